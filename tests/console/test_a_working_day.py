@@ -12,7 +12,7 @@ from playwright.sync_api import expect
 
 from accounting.safeguarding.shortfall_store import find_shortfalls
 from tests.console.browser import inspect, log_in
-from tests.integration.cli.command_runs import outbox_mark, relay_since
+from tests.integration.command_support.command_runs import outbox_mark, relay_since
 from tests.integration.console.chores import NEW_ACCOUNT, a_credit, add_chores, add_erased_seller, record_days
 from workers.query.operators.tasks import Overdue, TaskKind, find_tasks
 

@@ -4,7 +4,7 @@ from sqlalchemy import text
 
 from accounting.audit.archives import check_archives
 from accounting.audit.run import CHECKS
-from tests.integration.cli.marks_of_audits import a_relay
+from tests.integration.accounting.audit.marks_of_audits import a_relay
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.events import register_signers
 from workers.relay.anchor import extend_chain, sign_and_export_head

@@ -17,9 +17,9 @@ from holdfast.sandbox.programs import find_database
 from infra.crypto.destinations import mask_iban
 from infra.postgres.tables import metadata
 from tests.integration.accounting.retention_support import catch_up, sign_chain
-from tests.integration.cli.data_losses import record_a_loss
-from tests.integration.cli.forgotten_transfers import ListingBank
-from tests.integration.cli.proven import runner
+from tests.integration.command_support.data_losses import record_a_loss
+from tests.integration.command_support.forgotten_transfers import ListingBank
+from tests.integration.command_support.proven import runner
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.canaries import spellings
 from tests.workflow_support.commands import execute

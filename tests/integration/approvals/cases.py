@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from holdfast.command_names import current_name
 from infra.crypto.destinations import destination_context
 from ledger.ids import key_id
-from tests.integration.cli.command_runs import a_public_key
-from tests.integration.cli.forgotten_transfers import forgotten_payout
-from tests.integration.cli.recorded_messages import a_message, record
+from tests.integration.command_support.command_runs import a_public_key
+from tests.integration.command_support.forgotten_transfers import forgotten_payout
+from tests.integration.command_support.recorded_messages import a_message, record
 from tests.workflow_support.banks import NO_ANSWER, REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.commands import execute

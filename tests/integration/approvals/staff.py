@@ -12,7 +12,7 @@ from holdfast.approvals.api import Operator
 from holdfast.cli import app as cli
 from holdfast.cli.app import main
 from infra.settings import load_settings
-from tests.integration.cli.command_runs import Ran
+from tests.integration.command_support.command_runs import Ran
 from tests.workflow_support.events import fresh
 from tests.workflow_support.harness import database_engine
 from tests.workflow_support.kept_sessions import KeptSessions

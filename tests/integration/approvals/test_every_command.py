@@ -9,7 +9,7 @@ from accounting.audit.invariants import operators as audit
 from accounting.operators.commands import RemoveOperator
 from holdfast.approvals.catalogue import all_commands
 from tests.integration.approvals.cases import CASES, World
-from tests.integration.cli.forgotten_transfers import ListingBank
+from tests.integration.command_support.forgotten_transfers import ListingBank
 from tests.integration.console.office import text_of
 from tests.workflow_support.dual_control import two_operator_commands
 from workers.recovery import restore_reconciliation

@@ -13,7 +13,7 @@ from holdfast.cli.running import connected
 from holdfast.deploy.urls import login_of
 from infra.crypto.encryption import Vault
 from tests.integration.approvals.cases import a_code
-from tests.integration.cli.command_runs import a_public_key
+from tests.integration.command_support.command_runs import a_public_key
 from tests.workflow_support.events import fresh
 from tests.workflow_support.harness import ENCRYPTION_KEY
 from workers.onboarding.commands import CreateShop

@@ -19,7 +19,7 @@ from accounting.actions.fields import Source
 from holdfast.approvals.catalogue import all_commands
 from infra.postgres.migrate import migrate
 from infra.postgres.roles import role_statements
-from tests.integration.cli.proven import Team, approvals, runner
+from tests.integration.command_support.proven import Team, approvals, runner
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY
 
 RECORDED = Path(__file__).with_name("proposals_5acf2ec1")

@@ -5,7 +5,7 @@ from io import StringIO
 from pathlib import Path
 
 from infra.settings import PausePayoutsOn
-from tests.integration.cli.client_accounts import a_day_passes, an_account, relay_looks
+from tests.integration.command_support.client_accounts import a_day_passes, an_account, relay_looks
 from tests.workflow_support.days import yesterday
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid, refund_requested
 from tests.workflow_support.schedules import allow_schedules

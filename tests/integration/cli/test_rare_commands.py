@@ -2,7 +2,7 @@
 
 import json
 
-from tests.integration.cli.command_runs import a_public_key
+from tests.integration.command_support.command_runs import a_public_key
 from tests.workflow_support.banks import NO_ANSWER, ScriptedBank
 from tests.workflow_support.events import DESTINATION, bank_credited, credit_data, order_data
 

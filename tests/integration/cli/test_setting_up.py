@@ -11,8 +11,8 @@ from infra.crypto.encryption import Vault
 from infra.keys.senders import KeyStore
 from infra.rabbitmq.declaring import declare
 from infra.rabbitmq.topology import topology
-from tests.integration.cli.broker_access import channel
-from tests.integration.cli.command_runs import Holdfast, a_public_key
+from tests.integration.command_support.broker_access import channel
+from tests.integration.command_support.command_runs import Holdfast, a_public_key
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY
 

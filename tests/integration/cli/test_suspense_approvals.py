@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.integration.cli.forgotten_transfers import forgotten_payout
+from tests.integration.command_support.forgotten_transfers import forgotten_payout
 from tests.workflow_support.events import (
     bank_credited,
     bank_debited,

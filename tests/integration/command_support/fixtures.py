@@ -10,10 +10,10 @@ from sqlalchemy import Engine
 
 from holdfast.cli import app as cli
 from infra.rabbitmq import declaring
-from tests.integration.cli.command_runs import Holdfast, Ran
-from tests.integration.cli.forgotten_transfers import ListingBank
-from tests.integration.cli.proven import ROLES, House, Team, approvals, runner
-from tests.integration.cli.terminal import Logins, Terminal
+from tests.integration.command_support.command_runs import Holdfast, Ran
+from tests.integration.command_support.forgotten_transfers import ListingBank
+from tests.integration.command_support.proven import ROLES, House, Team, approvals, runner
+from tests.integration.command_support.terminal import Logins, Terminal
 from tests.workflow_support.events import SellersPlatform
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness
 from workers.recovery import restore_reconciliation

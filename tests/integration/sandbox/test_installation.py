@@ -20,7 +20,7 @@ from holdfast.launcher.process_records import find_running
 from holdfast.sandbox.errors import LocalServiceError
 from holdfast.sandbox.installation import Installation
 from holdfast.sandbox.process_states import process_states
-from tests.integration.cli.broker_access import channel
+from tests.integration.command_support.broker_access import channel
 from tests.workflow_support.system import CHECKOUT, START_SECONDS
 
 

@@ -10,9 +10,9 @@ from sqlalchemy import text
 
 from accounting.actions.errors import CommandFailed
 from accounting.audit.run import run_audit
+from tests.integration.accounting.audit.corruptions import violations
+from tests.integration.accounting.audit.marks_of_audits import mark_of_now
 from tests.integration.accounting.retention_support import catch_up
-from tests.integration.cli.corruptions import violations
-from tests.integration.cli.marks_of_audits import mark_of_now
 from tests.integration.workers.payment.settlements.card_support import (
     SIGNS,
     emitted,

@@ -1,4 +1,4 @@
-"""Two operators decide about a withdrawal that waits. tests/integration/cli tries the commands."""
+"""Two operators decide about a withdrawal that waits. test_reviewing_withdrawals.py has the commands."""
 
 from collections.abc import Callable
 from typing import Any

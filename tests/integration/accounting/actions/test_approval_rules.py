@@ -1,0 +1,217 @@
+"""One operator may always restrict; discarding a bank's message needs two."""
+
+import json
+import re
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg
+import pytest
+from psycopg.types.json import Jsonb
+
+from holdfast.doctor.diagnosis import merge_by_name
+from holdfast.doctor.operators import check_operators
+from ledger.ids import derive_id
+from schemas.outgoing import FreezeReason, SellerFrozen
+from tests.integration.command_support.proven import claim, wait_until_judged
+from tests.integration.command_support.recorded_messages import a_message, record, rows
+from tests.workflow_support.events import DESTINATION, fresh
+from tests.workflow_support.harness import database_engine
+from workers.payout.pauses.store import find_frozen
+
+# These tests register their own operators, and enforce logins themselves.
+pytestmark = pytest.mark.typed_names
+
+
+WHY = ("--why", "ticket 1")
+
+
+def test_in_production_one_operator_lowers_exposure_and_tolerance(house, harness):
+    shop = harness.a_shop(prefix="LOW")
+    assert house.ada("operator", "production", "on", *WHY).exit_code == 0
+
+    def change(*options, currency="CNY"):
+        ran = house.ada("shop", "add", shop, *options, "--currency", currency, *WHY, "--json")
+        assert ran.exit_code == 0, ran.err
+        return ran.json.get("proposal")
+
+    def limits():
+        return tuple(
+            harness.value(f"SELECT {column} FROM {table} WHERE (shop_id, currency) = (:s, 'CNY')", s=shop)
+            for column, table in (("bound_minor", "exposure_bounds"), ("tolerance_minor", "shop_tolerances"))
+        )
+
+    raised = change("--exposure", "1000", "--tolerance", "50")
+    assert house.ben("proposal", "approve", str(raised)).exit_code == 0
+    assert change("--exposure", "999") is None
+    assert change("--exposure", "0", "--tolerance", "51") is not None
+    assert change("--exposure", "0", "--fee-bps", "1") is not None
+    assert change("--exposure", "1", currency="USD") is not None
+    assert limits() == (999, 50)
+    assert change("--exposure", "0", "--tolerance", "0") is None
+    assert limits() == (0, 0)
+    raised = change("--refund-advance", "500", "--credit-limit", "100")
+    assert house.ben("proposal", "approve", str(raised)).exit_code == 0
+    assert change("--refund-advance", "501") is not None
+    assert change("--refund-advance", "0", "--credit-limit", "101") is not None
+    assert change("--credit-limit", "0") is None
+    assert harness.execute("SELECT * FROM shop_cost_limits WHERE shop_id = :s", s=shop) == [
+        (shop, "CNY", 500, 0, 0)
+    ]
+    raised = change("--return-after-days", "3", "--return-limit", "200")
+    assert house.ben("proposal", "approve", str(raised)).exit_code == 0
+    assert change("--return-limit", "201") is not None
+    assert change("--return-limit", "0", "--accept-overpayments") is not None
+    assert change("--return-limit", "0") is None
+    new_shop = house.ada("shop", "add", fresh("new"), "--exposure", "0", "--currency", "CNY", "--json")
+    assert new_shop.exit_code or new_shop.json["state"] == "proposed"
+
+
+def test_both_spellings_of_a_command_share_one_policy_and_one_proposal(house, harness):
+    shop = harness.a_shop()
+    seller = harness.a_seller(harness.platform(shop), available=500_000)
+    _, *arguments = claim(shop, seller, 200_000, "c-1")
+    new, old = (house.ada(word, *arguments, "--json").json for word in ("clawback", "claim"))
+    assert new == old
+    number = str(new["proposal"])
+    assert house.ben("proposal", "show", number, "--json").json["command"] == "claim add"
+    assert harness.value("SELECT count(*) FROM claims WHERE shop_id = :s", s=shop) == 0
+    assert house.ben("proposal", "approve", number).exit_code == 0
+    assert harness.value("SELECT count(*) FROM claims WHERE shop_id = :s", s=shop) == 1
+
+    for word, kind, amount in (("limit", "clawbacks", 900_000), ("bound", "claims", 950_000)):
+        raised = house.ada(word, "set", kind, "--amount", str(amount), "--currency", "CNY", "--json").json
+        assert raised["state"] == "proposed"
+        done = house.ben("proposal", "approve", str(raised["proposal"]), "--json").json
+        assert (done["kind"], done["amount"]) == ("claims", amount)
+
+
+def test_approving_a_proposed_rejection_rejects_the_payout(house, harness):
+    shop = harness.a_shop(fee_bps=1_000)
+    harness.released_order(shop, splits={"s-1": 100_000})
+    sue = house.team.login("sue")
+    hired = house.ada("operator", "add", "sue", "--login", sue.login, "--role", "support", "--json").json
+    assert house.ben("proposal", "approve", str(hired["proposal"])).exit_code == 0
+    harness.execute("UPDATE deployment SET production = false")
+    account = ("shop", "destination", "add", shop, "main", "--file", "-", *WHY)
+    assert house.ada(*account, stdin=json.dumps(DESTINATION)).exit_code == 0
+    payout = (shop, "p-1", *WHY)
+    proposed = house.ada("shop", "payout", "propose", *payout, "--from=fees", "--amount=1 CNY", "--to=main")
+    assert proposed.exit_code == 0, proposed.err
+
+    rejection = sue("shop", "payout", "reject", *payout, "--json").json["proposal"]
+    assert house.ben("proposal", "approve", str(rejection), *WHY).exit_code == 0
+    assert harness.value("SELECT state FROM shop_payouts WHERE shop_id = :s", s=shop) == "rejected"
+
+
+def test_the_owner_is_not_advised_as_an_operator_and_is_warned_of(house, harness):
+    def operators():
+        with database_engine(house.owner.url) as engine, engine.connect() as connection:
+            [found] = merge_by_name(check_operators(connection))
+        return found
+
+    harness.execute("UPDATE deployment SET production = true")
+    # As if the owner had never been an operator, like on a production installation.
+    harness.execute("DELETE FROM operators WHERE login = :login", login=house.owner.login)
+    assert operators().level == "ok"
+    proposed = house.ada("operator", "add", "root", "--login", house.owner.login, "--role", "admin", "--json")
+    assert (proposed.exit_code, "can bypass dual control" in proposed.err) == (0, True)
+    number = str(proposed.json["proposal"])
+    assert "can bypass dual control" in house.ben("proposal", "show", number).out
+    assert house.ben("proposal", "approve", number).exit_code == 0
+    assert (operators().level, "owner's login" in operators().detail) == ("warning", True)
+
+
+def freezes_of(harness, shop):
+    """Return each freeze with the text of its event, the outbox rows for that, and its action."""
+    found = []
+    for row in harness.execute("SELECT * FROM seller_freezes WHERE shop_id = :s ORDER BY frozen_at", s=shop):
+        event = derive_id("seller_frozen", row.freeze_id)
+        data = harness.value("SELECT min(CAST(data AS text)) FROM events WHERE event_id = :id", id=event)
+        found.append(
+            (
+                *(row.reason, row.is_silent, row.ended_at is None),
+                data and re.sub(r'"sequence":\d{16}', '"sequence":1', data),
+                harness.value("SELECT count(*) FROM outbox WHERE :id = ANY(event_ids)", id=event),
+                *harness.execute(
+                    "SELECT operator, reason, details - 'freeze_id' FROM operator_actions"
+                    " WHERE action = 'seller_frozen' AND details ->> 'freeze_id' = :id",
+                    id=str(row.freeze_id),
+                ),
+            )
+        )
+    return found
+
+
+SELLER = 's "1"'
+FROZEN = SellerFrozen(seller_id=SELLER, reason=FreezeReason.REVIEW, sequence=1).model_dump_json()
+FREEZES = [
+    ("review", False, False, FROZEN, 1, ("ada", "ticket 1", {"reason": "review", "silent": False})),
+    ("legal", True, True, None, 0, ("ada", "ticket 1", {"reason": "legal", "silent": True})),
+]
+
+
+def test_a_seller_is_frozen_while_approvals_is_down(staff, harness):
+    shop = harness.a_shop()
+    harness.released_order(shop, splits={SELLER: 100})
+    freeze = ("seller", "freeze", shop, SELLER, *WHY, "--reason")
+    assert staff.ada(*freeze, "review").out.endswith("is frozen\n")
+    assert "already" in staff.ada(*freeze, "review").out
+    assert staff.ada(*freeze, "legal", "--silent").exit_code == 0
+    assert freezes_of(harness, shop) == FREEZES
+    assert "has no seller" in staff.ada("seller", "freeze", shop, "nobody", "--reason", "legal").err
+    assert "no operator" in staff.team.login("eve")(*freeze, "request").err
+
+
+def test_a_freeze_that_an_earlier_release_submitted_is_executed_alike(house, harness):
+    shop = harness.a_shop()
+    harness.released_order(shop, splits={SELLER: 100})
+    for options in ({"reason": "review"}, {"reason": "legal", "silent": True}):
+        with psycopg.connect(house.ada.url) as connection:
+            [(number,)] = connection.execute(
+                "SELECT give_instruction('seller freeze', %s, NULL, 'ticket 1', false)",
+                [Jsonb({"shop": shop, "seller": SELLER, **options})],
+            )
+        assert wait_until_judged(house.ada.url, number) == "done"
+    assert freezes_of(harness, shop) == FREEZES
+
+
+def test_a_freeze_waits_for_a_worker_that_found_the_seller_free(staff, harness):
+    shop = harness.a_shop()
+    harness.released_order(shop, splits={"s": 100})
+    with ThreadPoolExecutor(1) as pool:
+        with harness.engine.begin() as worker:
+            assert find_frozen(worker, [(shop, "s")]) == {}
+            freezing = pool.submit(staff.ada, "seller", "freeze", shop, "s", "--reason", "legal")
+            while not harness.value(
+                "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
+            ):
+                assert not freezing.done()
+        assert freezing.result().exit_code == 0
+
+
+def test_discarding_a_banks_message_needs_two_operators(house, engine):
+    route = {"queue": "payment.bank", "routing_key": "bank.debited"}
+    for changes, needs_two in (
+        ({"sender": "banks/sim", "queue": "", "routing_key": "bank.debited", "headers": {}}, True),
+        ({"kind": "dead_letter", **route}, True),
+        ({"kind": "orphan", "queue": "orphans", "routing_key": "0.1.payment.bank"}, True),
+        ({"reason": "not_json", **route}, True),
+        ({"reason": "bad_signature", **route}, False),
+        ({"headers": {}, **route}, False),
+        ({"sender": "shops/acme"}, False),
+    ):
+        message = a_message(**changes)
+        record(engine, message)
+        ran = house.ada("quarantine", "discard", "--reason", message.reason, *WHY, "--json")
+        assert ("proposal" in ran.json) is needs_two, changes
+        assert [row.state for row in rows(engine, message.reason)] == ["open" if needs_two else "discarded"]
+
+    # An approval covers only what was there when it was proposed.
+    reason = fresh("reason")
+    record(engine, a_message(reason=reason), a_message(reason=reason, sender="banks/sim"))
+    proposal = house.ada("quarantine", "discard", "--reason", reason, *WHY, "--json").json["proposal"]
+    assert {row.state for row in rows(engine, reason)} == {"open"}
+    record(engine, a_message(reason=reason, sender="banks/sim"))
+    assert house.ben("proposal", "approve", str(proposal)).out == "2 discarded\n"
+    latest = house.ada("actions", "list", "--action", "message_discarded", "--limit", "2", "--json").json
+    assert [one["details"]["second_operator"] for one in latest] == ["ben", "ben"]

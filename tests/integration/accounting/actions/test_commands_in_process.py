@@ -1,0 +1,41 @@
+"""What a command guarantees to whoever executes it: the command line, the console or `approvals`."""
+
+from datetime import UTC, datetime
+
+import pytest
+
+from accounting.actions.command import Rule
+from accounting.actions.context import Request, Session
+from accounting.actions.errors import ApprovalRequired, CommandFailed
+from accounting.operators.commands import SetApprovalLimit
+from infra.settings import Settings
+from tests.integration.command_support.recorded_messages import a_message, record
+from tests.workflow_support.commands import execute
+from workers.escrow.clawbacks.commands import AddClawback
+from workers.quarantine.commands import DiscardMessages, ReplayMessages
+
+
+def session_of(engine, command, request=None, **settings):
+    return Session(engine, Settings.model_construct(**settings), command.policy, "why", "ada", None, request)
+
+
+def test_a_command_above_its_limit_is_refused_before_it_executes(engine, monkeypatch):
+    monkeypatch.setattr(AddClawback, "execute", lambda *_: pytest.fail("it was executed"))
+    command = AddClawback(shop="acme", seller="s-1", amount="1.01 EUR", why="fraud")
+    with pytest.raises(ApprovalRequired, match=r"a clawback above 1\.00 EUR"):
+        command.run(session_of(engine, command, claim_second_name_above_minor=100), rule=Rule.AS_REQUIRED)
+
+
+def test_an_approval_limit_is_not_stored_until_logins_are_enforced(harness):
+    with pytest.raises(CommandFailed, match="apply only after"):
+        execute(harness, SetApprovalLimit(kind="clawbacks", amount="5 EUR"))
+    assert harness.value("SELECT count(*) FROM bounds") == 0
+
+
+@pytest.mark.parametrize(("kind", "selected"), [(ReplayMessages, 1), (DiscardMessages, 0)])
+def test_only_a_discard_leaves_out_messages_that_arrived_after_its_request(engine, kind, selected):
+    message = a_message()
+    record(engine, message)
+    command = kind(reason=message.reason, dry_run=True, why="fixed")
+    earlier = Request(1, "ada", datetime(2026, 1, 1, tzinfo=UTC))
+    assert len(command.run(session_of(engine, command, earlier)).data) == selected

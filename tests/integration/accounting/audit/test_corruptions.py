@@ -1,0 +1,66 @@
+"""
+The audit finds and names changes made with full database rights and triggers disabled.
+
+Each corruption is made on books in which everything has happened. It turns exactly the checks red that are
+about it, and the sentence of the first names the row: whether an audit reads everything, or what is new.
+"""
+
+import pytest
+from sqlalchemy import Engine, text
+
+from accounting.audit.inbox_signatures import prove_inbox
+from accounting.audit.run import run_audit
+from infra.crypto.encryption import Vault
+from infra.keys.opening import prove_encrypted
+from tests.integration.accounting.audit.corruptions import OF_THE_BOOKS, Corruption
+from tests.integration.accounting.audit.corruptions_of_records import OF_RECORDS
+from tests.integration.accounting.audit.corruptions_of_witnesses import OF_WITNESSES
+from tests.integration.accounting.audit.marks_of_audits import mark_of_the_beginning
+from tests.integration.command_support.rich_history import history
+from tests.workflow_support.cached_plans import disable_triggers, run_audit_with_cached_plans
+from tests.workflow_support.harness import ENCRYPTION_KEY, database_engine
+
+__all__ = ["history"]
+
+CORRUPTIONS = (*OF_THE_BOOKS, *OF_WITNESSES, *OF_RECORDS)
+
+
+def test_the_list_is_as_long_as_was_promised() -> None:
+    assert len({corruption.name for corruption in CORRUPTIONS}) == len(CORRUPTIONS) >= 40
+
+
+@pytest.fixture(scope="module")
+def full_audits(database_url):
+    """Sessions that keep the full audit's plans; an incremental audit would discard them."""
+    with database_engine(database_url) as engine:
+        disable_triggers(engine)
+        yield engine
+
+
+def corrupt(connection, corruption):
+    for statement in corruption.statements.split(";"):
+        connection.execute(text(statement))
+
+
+@pytest.mark.parametrize("corruption", CORRUPTIONS, ids=lambda one: one.name)
+def test_a_corruption_is_found_and_named(
+    history: Engine, full_audits: Engine, corruption: Corruption
+) -> None:
+    with full_audits.connect() as connection:
+        named = connection.execute(text(corruption.named)).scalar_one()
+        corrupt(connection, corruption)
+        findings = run_audit_with_cached_plans(connection)
+        red = {finding.check.name: finding.examples for finding in findings if not finding.ok}
+    with history.connect() as connection:
+        mark = mark_of_the_beginning(connection)
+        connection.execute(text("SET LOCAL session_replication_role = replica"))
+        corrupt(connection, corruption)
+        red_of_new = {one.check.name for one in run_audit(connection, mark=mark) if not one.ok}
+        assert red_of_new == set(red)
+        if faults := prove_inbox(connection, newest=None).broken:
+            red["inbox_was_signed"] = faults
+        if closed := prove_encrypted(connection, Vault(ENCRYPTION_KEY)).broken:
+            red["encrypted_opens"] = closed
+        connection.rollback()
+    assert set(red) == set(corruption.found_by)
+    assert any(named in example for example in red[corruption.found_by[0]])

@@ -1,0 +1,314 @@
+"""Each day's figures are recorded when its statement closes, and a shortfall pauses payouts."""
+
+import csv
+import json
+from collections.abc import Callable
+from datetime import date, timedelta
+from io import StringIO
+from pathlib import Path
+from typing import Any
+
+import pytest
+from sqlalchemy import create_engine, text
+from sqlalchemy.exc import DBAPIError
+
+from accounting.day_close.checks import Verdict
+from accounting.day_close.store import DayRecord, Kind
+from accounting.reconciliation import store as reconciliation
+from infra.postgres.engine import read_now
+from infra.postgres.roles import role_name
+from infra.settings import PausePayoutsOn
+from tests.integration.command_support.client_accounts import (
+    DAYS_LATER,
+    a_day_passes,
+    an_account,
+    relay_looks,
+)
+from tests.integration.command_support.command_runs import Holdfast
+from tests.workflow_support.banks import SETTLED, ScriptedBank
+from tests.workflow_support.days import today, yesterday
+from tests.workflow_support.events import (
+    bank_credited,
+    bank_debited,
+    credit_data,
+    fresh,
+    order_data,
+    order_paid,
+    refund_requested,
+    statement_closed,
+    statement_data,
+)
+from tests.workflow_support.harness import Harness
+from workers.payment.statement_entries.store import close_statements
+from workers.query.monitoring.gauges import GAUGES
+from workers.relay.days import Days, must_pause
+
+WHY = ("--why", "paid in")
+
+
+def recorded(holdfast: Holdfast, command: str, *more: str) -> list[Any]:
+    ran = holdfast(command, "--records", "--json", *more)
+    assert ran.exit_code == 0, ran.err
+    return list(ran.json)
+
+
+def pauses(holdfast: Holdfast) -> list[Any]:
+    return list(holdfast("payouts", "status", "--json").json)
+
+
+def test_a_day_is_recorded_when_its_statement_has_closed_and_never_changed(
+    set_up: Holdfast, harness: Harness
+) -> None:
+    account = an_account(set_up, harness, "SEK")
+    left = a_day_passes(harness, account, today(), 0, 700, currency="SEK")
+    relay_looks(harness)
+    relay_looks(harness)
+    [first] = recorded(set_up, "reconcile", "--account", account)
+    assert (first["closing"], first["ledger"], first["difference"]) == (700, 700, 0)
+    assert (first["verdict"], first["number"], first["open"][0]["since"]) == ("ok", 1, str(today()))
+    # Another statement of the same day is another row.
+    a_day_passes(harness, account, today(), left + 5, 100, currency="SEK")
+    relay_looks(harness)
+    second, again = recorded(set_up, "reconcile", "--account", account)
+    assert (again, second["number"]) == (first, 2)
+    assert (second["verdict"], second["difference"]) == ("unexplained", 5)
+    found = next(one for one in set_up("audit", "--json").json["days"] if one.get("account") == account)
+    assert found == second
+    assert f"{today()}, sim/{account.upper()}: unexplained" in set_up("audit").out
+    assert "unexplained" in set_up("reconcile", "--records").out
+
+
+def test_a_day_waits_for_all_lines_and_what_they_lead_to(set_up: Holdfast, harness: Harness) -> None:
+    """A debit of a payout that nobody has compared yet would look like missing money."""
+    account = an_account(set_up, harness, "NOK")
+    statement = statement_data(account, str(today()), 0, 700, currency="NOK")
+    harness.send_bank_events(statement_closed(statement))
+    relay_looks(harness)
+    assert recorded(set_up, "reconcile", "--account", account) == []
+    emitted = {
+        "account": account,
+        "statement_id": statement["statement_id"],
+        "booked_at": f"{today()}T12:00:00Z",
+    }
+    order = order_data(splits={"s-1": 700}, currency="NOK")
+    harness.send_bank_events(
+        bank_credited(credit_data(order, kind="transfer_return", end_to_end_id="x", **emitted))
+    )
+    unjudged = "UPDATE bank_credits SET judged_at = {} WHERE statement_id = :id"
+    harness.execute(unjudged.format("NULL"), id=statement["statement_id"])
+    relay_looks(harness)
+    assert recorded(set_up, "reconcile", "--account", account) == []
+    harness.execute(unjudged.format("clock_timestamp()"), id=statement["statement_id"])
+    relay_looks(harness)
+    assert len(recorded(set_up, "reconcile", "--account", account)) == 1
+
+
+def test_missing_money_pauses_payouts_once_a_day_until_operators_resume(
+    set_up: Holdfast, harness: Harness
+) -> None:
+    account = an_account(set_up, harness, "DKK")
+    left = a_day_passes(harness, account, yesterday(), 0, 700, -40, currency="DKK")
+    relay_looks(harness, PausePayoutsOn.NEVER)
+    [short] = recorded(set_up, "safeguarding", "--day", str(yesterday()))
+    assert (short["requirement"], short["resource"], short["difference"]) == (700, 660, -40)
+    assert (short["verdict"], short["paused_payouts"], pauses(set_up)) == ("shortfall", False, [])
+    left = a_day_passes(harness, account, today(), left, 100, currency="DKK")
+    relay_looks(harness)
+    [paused] = pauses(set_up)
+    assert (paused["shop"], paused["paused_by"]) == (None, "holdfast")
+    assert "-0.40 DKK" in paused["reason"]
+    assert set_up("payouts", "resume", *WHY).exit_code == 0
+    # More of the same day: people have seen it.
+    left = a_day_passes(harness, account, today(), left, -1, currency="DKK")
+    relay_looks(harness)
+    newest, *_ = recorded(set_up, "safeguarding", "--day", str(today()))
+    assert (newest["difference"], newest["paused_payouts"], pauses(set_up)) == (-41, False, [])
+    a_day_passes(harness, account, today() + timedelta(days=1), left, currency="DKK")
+    relay_looks(harness)
+    assert len(pauses(set_up)) == 1
+    assert set_up("payouts", "resume", *WHY).exit_code == 0
+
+
+def test_money_on_an_account_that_nobody_registered_is_not_missing(
+    set_up: Holdfast, harness: Harness
+) -> None:
+    order = order_data(splits={"s-1": 500}, currency="CHF")
+    harness.send_bank_events(bank_credited(credit_data(order)))
+    a_day_passes(harness, an_account(set_up, harness, "CHF"), today(), 0, 100, currency="CHF")
+    relay_looks(harness)
+    [found] = recorded(set_up, "safeguarding", "--day", str(today()))[:1]
+    assert (found["difference"], found["verdict"], pauses(set_up)) == (-500, "no_account", [])
+
+
+def test_a_day_goes_on_from_the_last_one_as_if_all_were_read(
+    set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Through payouts whose debits come later, refunds, lines of before, and own transfers."""
+    monkeypatch.setattr(reconciliation, "COMMITTED_WITHIN", timedelta())
+    bank = ScriptedBank(submit=[SETTLED] * 3)
+    harness = make_harness(bank)
+    harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
+    before, account = fresh("ACC"), fresh("ACC")
+    early = credit_data(order_data(splits={"s-1": 11}), account=before, booked_at=f"{today()}T01:00:00Z")
+    harness.send_bank_events(bank_credited(early))
+    for one in (before, account):
+        terms = ("--currency", "CNY", "--purpose", "clients")
+        assert set_up("bank", "account", "add", "sim", one, *terms).exit_code == 0
+    assert set_up("bank", "account", "payouts", "sim", account).exit_code == 0
+    platform, balances = harness.platform(harness.a_shop()), dict.fromkeys((before, account), 0)
+    balances[before] = 11
+    paid: list[tuple[str, int]] = []
+
+    def a_day(day: date) -> None:
+        """Tell the debits of the day before, and have an order paid, a payout and a refund made."""
+        emitted = {"account": account, "statement_id": fresh("st"), "booked_at": f"{day}T12:00:00Z"}
+        order = order_data()
+        harness.send_orders(order_paid(platform.shop, order))
+        harness.send_bank_events(bank_credited(credit_data(order, **emitted)))
+        amounts = [10_000]
+        ours = {"bank_reference": "", "currency": "CNY", "reason": "ours"}
+        for end_to_end_id, amount in paid:
+            line = {"amount": amount, "statement_line": fresh("line"), "end_to_end_id": end_to_end_id}
+            harness.send_bank_events(bank_debited(emitted | ours | line | {"kind": "transfer"}))
+            amounts.append(-amount)
+        own = ours | {"amount": 7, "statement_line": fresh("line"), "kind": "own_transfer"}
+        harness.send_bank_events(bank_debited(emitted | own | {"counter_account": before}))
+        amounts.append(-7)
+        paid.clear()
+        already = len(bank.submitted)
+        harness.send_buyer_requests(refund_requested(platform.shop, order, {"s-1": 3_000}))
+        paid.extend((one.end_to_end_id, 3_000) for one in bank.submitted[already:])
+        closed = statement_data(account, str(day), balances[account], *amounts)
+        harness.send_bank_events(statement_closed(closed | {"statement_id": emitted["statement_id"]}))
+        balances[account] += sum(amounts)
+        harness.send_bank_events(statement_closed(statement_data(before, str(day), balances[before])))
+
+    for number in range(3):
+        day = today() + timedelta(days=number)
+        a_day(day)
+        asked = ("reconcile", "--day", str(day), "--json")
+        whole = set_up(*asked, "--full").json
+        assert set_up(*asked).json == whole
+        relay_looks(harness, PausePayoutsOn.NEVER)
+        assert set_up(*asked).json == set_up(*asked, "--full").json == whole
+        assert next(one["in_transit"] for one in whole if one["account"] == account)
+    settled = "SELECT max(CAST(carried ->> 'settled_minor' AS bigint)) FROM day_records WHERE subject = :of"
+    assert harness.value(settled, of=f"sim/{account.upper()}") > 0
+
+
+def test_evidence_is_checked_with_public_keys_alone(
+    set_up: Holdfast, harness: Harness, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    keys = tmp_path / "keys.json"
+    keys.write_text(set_up("keys", "public", "--json").out)
+    account = an_account(set_up, harness, "PLN")
+    a_day_passes(harness, account, yesterday(), 0, 700, -40, currency="PLN")
+    relay_looks(harness, PausePayoutsOn.NEVER)
+    ran = set_up("safeguarding", "--evidence", str(tmp_path), "--day", str(yesterday()), "--json")
+    text_ = Path(ran.json["text"])
+    assert text_.read_text().startswith(f"holdfast-evidence-1\nday {yesterday()}\n")
+    pack = json.loads(text_.with_suffix(".json").read_text())
+    [of_account] = [one for one in pack["reconciliations"] if one["account"] == account]
+    assert (of_account["closing"], of_account["verdict"]) == (660, "ok")
+    [month] = [one for one in pack["month"] if one["currency"] == "PLN"]
+    assert (month["highest_requirement"], month["lowest_resource"], month["largest_shortfall"]) == (
+        700,
+        660,
+        40,
+    )
+    table = text_.with_suffix(".csv")
+    rows = list(csv.DictReader(StringIO(table.read_text())))
+    assert {"requirement", "difference"} <= {row["what"] for row in rows if row["currency"] == "PLN"}
+
+    monkeypatch.delenv("HOLDFAST_DATABASE_URL")
+    check = ("safeguarding", "--verify", str(text_), "--keys", str(keys))
+    assert set_up(*check).exit_code == 0
+    table.write_text(table.read_text().replace("700", "699"))
+    assert f"{table.name} was changed" in set_up(*check).out
+    text_.write_text(text_.read_text().replace("day ", "day  "))
+    refused = set_up(*check, "--json")
+    assert (refused.exit_code, refused.json["ok"]) == (1, False)
+    assert set_up("safeguarding", "--verify", str(keys), "--keys", str(keys)).exit_code == 2
+
+
+def test_only_written_evidence_of_the_last_day_resets_its_age(set_up, harness, tmp_path) -> None:
+    a_day_passes(harness, an_account(set_up, harness, "CZK"), yesterday(), 0, 700, currency="CZK")
+    relay_looks(harness, PausePayoutsOn.NEVER)
+    [gauge] = [one for one in GAUGES if one.name == "holdfast_evidence_age_seconds"]
+
+    def is_reset_by(*arguments: object) -> bool:
+        with harness.engine.connect() as connection:
+            began = read_now(connection)
+        set_up("safeguarding", "--evidence", *map(str, arguments))
+        with harness.engine.connect() as connection:
+            return gauge.read(connection).samples[0].value <= (read_now(connection) - began).total_seconds()
+
+    (tmp_path / "no folder").touch()
+    assert not is_reset_by(tmp_path / "no folder")
+    assert not is_reset_by(tmp_path, "--day", yesterday())
+    assert is_reset_by(tmp_path)
+
+
+def test_day_without_a_record_has_no_evidence(set_up: Holdfast, tmp_path: Path) -> None:
+    ran = set_up("safeguarding", "--evidence", str(tmp_path), "--day", "2020-01-01")
+    assert (ran.exit_code, list(tmp_path.iterdir())) == (1, [])
+
+
+def a_record(kind: Kind, verdict: Verdict, difference_minor: int, *, paused: bool = False) -> DayRecord:
+    return DayRecord(
+        kind=kind,
+        subject="",
+        currency="EUR",
+        day=today(),
+        statements=1,
+        verdict=verdict,
+        difference_minor=difference_minor,
+        content={},
+        paused_payouts=paused,
+    )
+
+
+@pytest.mark.parametrize(
+    ("found", "pausing"),
+    [
+        (a_record(Kind.SAFEGUARDING, Verdict.SHORTFALL, -1), {"shortfall", "difference"}),
+        (a_record(Kind.SAFEGUARDING, Verdict.OK, 1), set()),
+        (a_record(Kind.SAFEGUARDING, Verdict.NO_ACCOUNT, -1), set()),
+        (a_record(Kind.RECONCILIATION, Verdict.UNEXPLAINED, 1), {"difference"}),
+        (a_record(Kind.RECONCILIATION, Verdict.UNEXPLAINED, 0), set()),
+    ],
+)
+def test_pause_condition_is_configurable(found: DayRecord, pausing: set[str]) -> None:
+    assert {policy.value for policy in PausePayoutsOn if must_pause(policy, found, [])} == pausing
+    seen = a_record(found.kind, found.verdict, -9, paused=True)
+    assert not any(must_pause(policy, found, [seen]) for policy in PausePayoutsOn)
+
+
+def test_a_relay_records_and_pauses_with_its_own_rights_alone(
+    set_up: Holdfast, harness: Harness, database_url: str
+) -> None:
+    assert set_up("database", "roles").exit_code == 0
+    account = an_account(set_up, harness, "HUF")
+    a_day_passes(harness, account, today(), 0, 700, -40, currency="HUF")
+    with harness.engine.begin() as connection:
+        close_statements(connection)
+    url = "postgresql+psycopg://" + database_url.split("://", 1)[1]
+    engine = create_engine(url, connect_args={"options": f"-c role={role_name('relay')}"})
+    Days(engine, PausePayoutsOn.SHORTFALL, settled_seconds=DAYS_LATER).record()
+    engine.dispose()
+    assert [one["verdict"] for one in recorded(set_up, "reconcile", "--account", account)] == ["ok"]
+    assert len(pauses(set_up)) == 1
+    assert set_up("payouts", "resume", *WHY).exit_code == 0
+
+
+def test_a_relay_can_not_resume_or_change_a_record(set_up: Holdfast, harness: Harness) -> None:
+    assert set_up("database", "roles").exit_code == 0
+    for statement in (
+        "DELETE FROM payout_pauses",
+        "UPDATE day_records SET verdict = 'ok'",
+        "DELETE FROM day_records",
+    ):
+        with harness.engine.connect() as connection:
+            connection.execute(text(f"SET LOCAL ROLE {role_name('relay')}"))
+            with pytest.raises(DBAPIError, match="permission denied"):
+                connection.execute(text(statement))

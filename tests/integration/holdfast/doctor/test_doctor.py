@@ -1,0 +1,362 @@
+"""`holdfast doctor` reports each server fault within 15 s and still runs all other checks."""
+
+import os
+import time
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager
+from pathlib import Path
+from typing import Any
+from uuid import uuid4
+
+import psycopg
+import pytest
+from pika.adapters.blocking_connection import BlockingChannel
+from pika.exceptions import ChannelClosedByBroker
+from sqlalchemy import Engine, text
+
+from holdfast.doctor.bank import check_bank
+from holdfast.doctor.environment import check_settings
+from holdfast.sandbox.rabbitmq import PrivateRabbitMQ
+from infra.messaging.queue_progress import store_lease
+from infra.postgres.engine import read_now
+from infra.postgres.roles import role_name
+from infra.settings import read_schema
+from tests.integration.command_support.broker_access import channel
+from tests.integration.command_support.command_runs import Holdfast
+from tests.workflow_support.broken_servers import (
+    dead_synchronous_standby,
+    disk_alarm,
+    memory_alarm,
+    no_connection_left,
+    read_only_database,
+    stopped_broker,
+)
+from tests.workflow_support.events import fresh
+from tests.workflow_support.frozen_link import FrozenLink
+from tests.workflow_support.harness import Harness
+from workers.ordering.store import DeferredCommand, insert_deferred_commands
+
+WITHIN_SECONDS = 15.0
+# What every run shows, whatever is broken.
+ALWAYS = {"settings", "database", "broker", "topology", "bank"}
+OF_A_WORKING_DATABASE = {
+    "writes",
+    "clock",
+    "schema",
+    "day length",
+    "own keys",
+    "rights",
+    "quarantine",
+    "progress",
+}
+
+Checks = dict[str, dict[str, Any]]
+
+
+@pytest.fixture
+def set_up(set_up: Holdfast) -> Holdfast:
+    assert set_up("topology", "apply").exit_code == 0
+    return set_up
+
+
+@pytest.fixture
+def broker(test_servers: Any) -> PrivateRabbitMQ:
+    assert test_servers.rabbitmq is not None, "run this without HOLDFAST_BROKER_URL"
+    private: PrivateRabbitMQ = test_servers.rabbitmq
+    return private
+
+
+@pytest.fixture(params=["AMQP alone", "the management API, too"])
+def seen_through(
+    request: pytest.FixtureRequest, broker: PrivateRabbitMQ, monkeypatch: pytest.MonkeyPatch
+) -> PrivateRabbitMQ:
+    """The broker, with and without a URL of its management API."""
+    if request.param != "AMQP alone":
+        monkeypatch.setenv("HOLDFAST_BROKER_MANAGEMENT_URL", str(broker.management_url))
+    return broker
+
+
+def examine(holdfast: Holdfast) -> Checks:
+    """Run `holdfast doctor`; it is in time, and every line that is wrong says what to do."""
+    began = time.monotonic()
+    ran = holdfast("doctor", "--json")
+    assert time.monotonic() - began < WITHIN_SECONDS
+    assert ran.exit_code == 1, "there are no workers here"
+    checks: Checks = {check["name"]: check for check in ran.json["checks"]}
+    assert all(check["remedy"] for check in checks.values() if not check["ok"])
+    assert checks.keys() >= ALWAYS
+    assert len(checks) == len(ran.json["checks"])
+    return checks
+
+
+def test_write_access_is_probed_by_a_rolled_back_write(set_up: Holdfast, engine: Engine) -> None:
+    with engine.connect() as connection:
+        before = connection.execute(text("SELECT count(*) FROM operator_actions")).scalar_one()
+    checks = examine(set_up)
+    assert checks["writes"]["ok"], checks["writes"]
+    assert checks["broker alarms"]["ok"], checks["broker alarms"]
+    assert checks["shops"]["ok"], checks["shops"]
+    assert "bank-events, escrow, payment" in checks["workers"]["remedy"]
+    with engine.connect() as connection:
+        assert connection.execute(text("SELECT count(*) FROM operator_actions")).scalar_one() == before
+
+
+def test_deferred_work_is_explained_by_its_queue_and_its_silent_consumer(
+    set_up: Holdfast, engine: Engine, broker_url: str
+) -> None:
+    assert examine(set_up)["deferred work"]["level"] == "ok"
+    with engine.begin() as connection:
+        deferred = DeferredCommand(
+            "escrow.release", "release_hold", [uuid4()], ["payment.bank"], read_now(connection)
+        )
+        insert_deferred_commands(connection, [deferred])
+        connection.execute(text("UPDATE deferred_commands SET deferred_at = now() - interval '400 seconds'"))
+        store_lease(connection, "payment.bank", uuid4())
+    try:
+        missing = examine(set_up)["deferred work"]
+        with channel(broker_url) as hung:
+            hung.basic_consume("payment.bank", lambda *_: None)
+            silent = examine(set_up)["deferred work"]
+    finally:
+        with engine.begin() as connection:
+            connection.execute(text("TRUNCATE deferred_commands, consumer_leases"))
+    assert not missing["ok"]
+    assert "payment.bank, which has 0 ready messages and 0 consumers" in missing["detail"]
+    assert "start the worker bank-events" in missing["remedy"]
+    assert f"bank-events process {os.getpid()} on" in silent["detail"]
+
+
+def test_a_read_only_database_is_found(set_up: Holdfast, database_url: str) -> None:
+    with read_only_database(database_url):
+        checks = examine(set_up)
+    assert "read-only" in checks["writes"]["detail"]
+    assert "demoted" in checks["writes"]["remedy"]
+    assert checks["database"]["ok"]
+    assert checks.keys() >= OF_A_WORKING_DATABASE
+
+
+@pytest.fixture
+def full_disk(database_url: str, test_servers: Any) -> Iterator[None]:
+    """The file of a table is on a disk without room: its server reads it and can't make it longer."""
+    with psycopg.connect(database_url, autocommit=True) as connection:
+        # Empty and new: no page of it is in the server's memory, which would be found beyond its end.
+        connection.execute("TRUNCATE operator_actions")
+        connection.execute("CHECKPOINT")
+        row = connection.execute(
+            "SELECT current_setting('data_directory') || '/' || pg_relation_filepath('operator_actions')"
+        ).fetchone()
+    assert row is not None
+    file = Path(row[0])
+    kept = file.with_name(f"{file.name}.kept")
+    file.rename(kept)
+    file.symlink_to("/dev/full")
+    yield
+    with psycopg.connect(database_url, autocommit=True) as connection:
+        connection.execute(
+            "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
+            " WHERE datname = current_database() AND pid <> pg_backend_pid()"
+        )
+    file.unlink()
+    kept.rename(file)
+
+
+@pytest.mark.typed_names
+def test_a_full_disk_of_the_database_is_found(set_up: Holdfast, full_disk: None) -> None:
+    checks = examine(set_up)
+    assert "disk is full" in checks["writes"]["detail"]
+    assert "No space left on device" in checks["writes"]["detail"]
+    assert checks["database"]["ok"], "reads work"
+    assert checks.keys() >= OF_A_WORKING_DATABASE
+
+
+def test_a_right_that_a_group_of_workers_has_lost_is_named(set_up: Holdfast, database_url: str) -> None:
+    assert examine(set_up)["rights"]["ok"]
+    with psycopg.connect(database_url, autocommit=True) as owner:
+        role = role_name("escrow")
+        owner.execute(f"REVOKE INSERT, SELECT ON holds FROM {role}")
+    found = examine(set_up)["rights"]
+    assert found["detail"] == f"{role}: INSERT on holds, {role}: SELECT on holds: missing"
+    assert "holdfast migrate" in found["remedy"]
+    assert set_up("migrate").exit_code == 0
+    assert examine(set_up)["rights"]["ok"]
+
+
+def test_a_database_of_postgresql_14_in_which_everybody_may_create_is_named(
+    set_up: Holdfast, database_url: str
+) -> None:
+    """An update of the server keeps that right, and what anybody creates there could be taken for ours."""
+    with psycopg.connect(database_url, autocommit=True) as owner:
+        owner.execute(f"GRANT CREATE ON SCHEMA {read_schema()} TO PUBLIC")
+        found = examine(set_up)["rights"]
+        assert not found["ok"]
+        owner.execute(found["remedy"].partition(": ")[2])
+    assert examine(set_up)["rights"]["ok"]
+
+
+def test_commits_that_wait_for_a_dead_standby_are_found(set_up: Holdfast, test_servers: Any) -> None:
+    with dead_synchronous_standby(test_servers.database_server_url):
+        checks = examine(set_up)
+    assert "synchronous_standby_names = 'nobody'" in checks["writes"]["detail"]
+    assert "standby" in checks["writes"]["remedy"]
+    assert "Under Patroni, turn off synchronous_mode_strict" in checks["writes"]["remedy"]
+    assert checks["database"]["ok"]
+    assert checks.keys() >= OF_A_WORKING_DATABASE
+
+
+def test_a_database_that_does_not_answer_hides_nothing_else(
+    set_up: Holdfast, database_url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    link = FrozenLink(database_url)
+    link.freeze()
+    monkeypatch.setenv("HOLDFAST_DATABASE_URL", link.url)
+    try:
+        checks = examine(set_up)
+    finally:
+        link.close()
+    assert "does not answer" in checks["database"]["detail"]
+    assert "start it" not in checks["database"]["remedy"]
+    assert checks["broker"]["ok"]
+
+
+def test_a_locked_table_concerns_only_the_check_that_reads_it(set_up: Holdfast, database_url: str) -> None:
+    with psycopg.connect(database_url) as connection:
+        connection.execute("LOCK TABLE recorded_messages")
+        checks = examine(set_up)
+    assert not checks["quarantine"]["ok"]
+    assert "took too long" in checks["quarantine"]["detail"]
+    assert checks.keys() >= OF_A_WORKING_DATABASE
+    assert checks["writes"]["ok"]
+
+
+@pytest.mark.parametrize(
+    ("alarm", "kind"), [(memory_alarm, "memory"), (disk_alarm, "disk")], ids=["memory", "disk"]
+)
+def test_an_alarm_of_the_broker_is_found(
+    set_up: Holdfast,
+    seen_through: PrivateRabbitMQ,
+    alarm: Callable[[PrivateRabbitMQ], AbstractContextManager[None]],
+    kind: str,
+) -> None:
+    with alarm(seen_through):
+        checks = examine(set_up)
+    found = checks["broker alarms"]
+    assert not found["ok"]
+    assert kind in found["detail"]
+    assert f"short of {kind}" in found["remedy"]
+    assert checks["broker"]["ok"], "consumers go on"
+    assert checks.keys() >= OF_A_WORKING_DATABASE
+
+
+def test_a_broker_that_accepts_and_does_not_answer_is_found(
+    set_up: Holdfast, seen_through: PrivateRabbitMQ
+) -> None:
+    with stopped_broker(seen_through):
+        checks = examine(set_up)
+    assert "accepts connections and does not answer" in checks["broker"]["detail"]
+    assert "machine" in checks["broker"]["remedy"]
+    assert checks.keys() >= OF_A_WORKING_DATABASE
+    assert checks["writes"]["ok"]
+
+
+def test_connection_limit_is_reported_with_the_brokers_message(
+    set_up: Holdfast, broker: PrivateRabbitMQ, broker_url: str
+) -> None:
+    with no_connection_left(broker, broker_url):
+        found = examine(set_up)["broker"]
+    assert "connection limit (0) is reached" in found["detail"]
+    assert "virtual host for this user" not in found["detail"]
+    assert "raise the limit" in found["remedy"]
+
+
+def test_missing_virtual_host_is_reported_with_the_brokers_message(
+    set_up: Holdfast, broker_url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("HOLDFAST_BROKER_URL", f"{broker_url}-not-there")
+    found = examine(set_up)["broker"]
+    assert "no such virtual host" in found["detail"]
+    assert "-not-there" in found["detail"]
+
+
+def test_a_shop_that_does_not_read_is_named_and_the_relay_is_not_blamed(
+    set_up: Holdfast, engine: Engine, broker_url: str
+) -> None:
+    shop = fresh("slow")
+    assert set_up("shop", "add", shop, "--reference-prefix", shop.replace("-", "")[-12:]).exit_code == 0
+    with channel(broker_url) as open_channel:
+        open_channel.basic_publish("holdfast.events", f"{shop}.order.held", b"{}")
+        open_channel.basic_publish("holdfast.events", f"{shop}.order.held", b"{}")
+    with engine.begin() as connection:
+        # As a relay leaves it that has tried for hours: due again within a minute.
+        connection.execute(
+            text(
+                "INSERT INTO outbox (shop_id, type, event_ids, created_at, next_attempt_at, attempts)"
+                " VALUES (:shop, 'order.held', '{}', clock_timestamp() - interval '2 hours',"
+                " clock_timestamp() + interval '50 seconds', 130)"
+            ),
+            {"shop": shop},
+        )
+    try:
+        checks = examine(set_up)
+    finally:
+        with engine.begin() as connection:
+            connection.execute(text("DELETE FROM outbox WHERE shop_id = :shop"), {"shop": shop})
+    found = checks["shops"]
+    assert not found["ok"]
+    assert f"2 wait in events.{shop}, which has no consumer, 1 more are refused" in found["detail"]
+    assert "consume their queues" in found["remedy"]
+    assert f"events.{shop}" in checks["progress"]["detail"]
+    assert "no relay has tried it" not in checks["progress"]["detail"]
+
+
+def test_a_queue_that_may_not_be_looked_at_is_neither_missing_nor_fine(
+    set_up: Holdfast, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """RabbitMQ 4.3 asks for a right even of who only looks; older ones never refuse that."""
+    shop = fresh("shop")
+    assert set_up("shop", "add", shop, "--reference-prefix", shop.replace("-", "")[-12:]).exit_code == 0
+    declare = BlockingChannel.queue_declare
+
+    def refuse(channel: Any, queue: str, *, passive: bool = False, **others: Any) -> Any:
+        if passive and queue in {"escrow.hold", f"events.{shop}"}:
+            raise ChannelClosedByBroker(403, f"ACCESS_REFUSED - {queue}")
+        return declare(channel, queue, passive=passive, **others)
+
+    monkeypatch.setattr(BlockingChannel, "queue_declare", refuse)
+    checks = examine(set_up)
+    for line, queue in (("workers", "escrow.hold"), ("shops", f"events.{shop}")):
+        assert checks[line]["detail"] == f"the broker denies access to {queue} (ACCESS_REFUSED - {queue})"
+        assert "holdfast-operator" in checks[line]["remedy"]
+
+
+def test_outbox_rows_that_nobody_tries_are_the_relays(
+    set_up: Holdfast, harness: Harness, engine: Engine
+) -> None:
+    shop = harness.a_shop()
+    with engine.begin() as connection:
+        connection.execute(
+            text(
+                "INSERT INTO outbox (shop_id, type, event_ids, created_at, next_attempt_at)"
+                " VALUES (:shop, 'order.held', '{}', clock_timestamp() - interval '10 minutes',"
+                " clock_timestamp() - interval '10 minutes')"
+            ),
+            {"shop": shop},
+        )
+    try:
+        checks = examine(set_up)
+    finally:
+        with engine.begin() as connection:
+            connection.execute(text("DELETE FROM outbox WHERE shop_id = :shop"), {"shop": shop})
+    assert "no relay has tried it" in checks["progress"]["detail"]
+    assert "a relay is running" in checks["progress"]["remedy"]
+
+
+def test_a_missing_setting_is_an_error_for_a_login_that_is_no_operators(
+    set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("HOLDFAST_ENCRYPTION_KEY")
+    assert [one.level for one in (*check_settings(), *check_bank())] == ["ok", "warning", "warning"]
+    harness.execute("UPDATE operators SET removed_at = now()")
+    try:
+        assert [one.level for one in (*check_settings(), *check_bank())] == ["error", "error"]
+    finally:
+        harness.execute("UPDATE operators SET removed_at = NULL")

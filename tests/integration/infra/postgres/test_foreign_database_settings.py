@@ -1,0 +1,351 @@
+"""Session settings inherited from a server, database or role are overridden or clearly reported."""
+
+import os
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Any
+
+import psycopg
+import pytest
+import structlog
+from psycopg import errors, sql
+from sqlalchemy import text
+from sqlalchemy.exc import DBAPIError
+from structlog.testing import capture_logs
+
+from accounting.journal.unit_of_work import Transactions
+from infra.postgres.deployment import ensure_day_length
+from infra.postgres.migrate import migrate
+from infra.rabbitmq.messages import Failure
+from infra.settings import Environment, Settings, load_settings
+from tests.integration.command_support.command_runs import Holdfast
+from tests.workflow_support.books import find_violations
+from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness, database_engine
+from tests.workflow_support.postgres_pair import PostgresPair
+from tests.workflow_support.schemas import schema_variable
+from workers.runtime.failures import classify_failure
+from workers.runtime.process import WrongDeployment, check_deployment
+
+CHECKOUT = Path(__file__).parents[4]
+
+# Each of them broke an order or a command while sessions took it from the server.
+FOREIGN = {
+    "datestyle": "'German, DMY'",
+    "intervalstyle": "'sql_standard'",
+    "timezone": "'Asia/Kathmandu'",
+    "search_path": "pg_catalog",
+    "client_encoding": "'LATIN1'",
+    "bytea_output": "'escape'",
+    "extra_float_digits": "-15",
+    "standard_conforming_strings": "off",
+    "array_nulls": "off",
+    "transform_null_equals": "on",
+    "synchronous_commit": "off",
+    "default_transaction_isolation": "'serializable'",
+    "default_transaction_deferrable": "on",
+    "statement_timeout": "2000",
+    "lock_timeout": "2000",
+    "idle_in_transaction_session_timeout": "2000",
+}
+
+
+def alter(url: str, *statements: str) -> None:
+    """Run statements on a server as the superuser; `{}` is the database of the URL."""
+    ours = "-c statement_timeout=0 -c default_transaction_read_only=off"
+    with psycopg.connect(url, autocommit=True, options=ours) as connection:
+        for statement in statements:
+            connection.execute(
+                sql.SQL(statement).format(sql.Identifier(connection.info.dbname))  # type: ignore[arg-type]
+            )
+
+
+@contextmanager
+def altered(url: str, statement: str, *, back: str) -> Iterator[None]:
+    alter(url, statement)
+    try:
+        yield
+    finally:
+        alter(url, back)
+
+
+def settings_for(url: str, **given: str) -> Settings:
+    return load_settings(
+        broker_url="amqp://nobody@127.0.0.1:9/",
+        database_url=url,
+        encryption_key=ENCRYPTION_KEY,
+        **given,
+    )
+
+
+def start(module: str, url: str) -> subprocess.CompletedProcess[str]:
+    """Start a process of Holdfast that must end by itself."""
+    return subprocess.run(
+        [sys.executable, "-m", module],
+        env={
+            "PATH": os.environ["PATH"],
+            "HOLDFAST_BROKER_URL": "amqp://nobody:nothing@127.0.0.1:9/",
+            "HOLDFAST_DATABASE_URL": url,
+            **schema_variable(),
+            "HOLDFAST_ENCRYPTION_KEY": ENCRYPTION_KEY,
+        },
+        cwd=CHECKOUT,
+        check=False,
+        capture_output=True,
+        text=True,
+        timeout=60,
+    )
+
+
+def assert_an_order_is_released(engine):
+    with closing(Harness(engine)) as harness:
+        harness.released_order(harness.a_shop())
+        assert [emitted.type for emitted in harness.emitted] == [
+            "order.held",
+            "order.funded",
+            "hold.released",
+        ]
+
+
+def test_an_order_goes_through_whatever_the_database_would_give_a_session(blank_database_url: str) -> None:
+    """From the first migration on: what the code relies on, each session sets itself."""
+    with psycopg.connect(blank_database_url) as connection:
+        knows_it = connection.info.server_version >= 170_000
+    foreign = FOREIGN | ({"transaction_timeout": "100"} if knows_it else {})
+    alter(
+        blank_database_url, *(f"ALTER DATABASE {{}} SET {name} = {value}" for name, value in foreign.items())
+    )
+    migrate(blank_database_url)
+    with database_engine(blank_database_url) as engine:
+        assert_an_order_is_released(engine)
+        assert find_violations(engine) == {}
+
+
+def test_a_commit_that_waits_for_more_than_ours_keeps_waiting(database_url: str) -> None:
+    """`on` is the least; a standby that has shown the commit is better."""
+    back = "ALTER DATABASE {} RESET synchronous_commit"
+    for given, kept in (("off", "on"), ("local", "on"), ("remote_apply", "remote_apply")):
+        with (
+            altered(database_url, f"ALTER DATABASE {{}} SET synchronous_commit = {given}", back=back),
+            database_engine(database_url) as engine,
+            engine.connect() as connection,
+        ):
+            assert connection.execute(text("SHOW synchronous_commit")).scalar_one() == kept
+
+
+def test_a_database_that_was_made_read_only_stays_so(database_url: str) -> None:
+    """Who fences a server off, or keeps a full disk from filling, is not talked over."""
+    with (
+        altered(
+            database_url,
+            "ALTER DATABASE {} SET default_transaction_read_only = on",
+            back="ALTER DATABASE {} RESET default_transaction_read_only",
+        ),
+        database_engine(database_url) as engine,
+        engine.connect() as connection,
+        pytest.raises(DBAPIError) as refused,
+    ):
+        connection.execute(text("INSERT INTO deployment (protection_day_seconds) VALUES (1)"))
+    assert isinstance(refused.value.orig, errors.ReadOnlySqlTransaction)
+
+
+@pytest.mark.parametrize("is_unit_of_work", [False, True], ids=["transaction", "unit of work"])
+def test_after_a_read_only_snapshot_a_fenced_database_is_still_an_outage(
+    database_url: str, *, is_unit_of_work: bool
+) -> None:
+    """A console page takes such a snapshot, and its session then returns to the pool."""
+    with (
+        altered(
+            database_url,
+            "ALTER DATABASE {} SET default_transaction_read_only = on",
+            back="ALTER DATABASE {} RESET default_transaction_read_only",
+        ),
+        database_engine(database_url) as engine,
+    ):
+        with engine.connect() as page:
+            page.execution_options(isolation_level="REPEATABLE READ", postgresql_readonly=True)
+            page.execute(text("SELECT 1"))
+        transactions = Transactions(engine, after_commit=lambda _rows: None, grace_seconds=1)
+        with (
+            pytest.raises(DBAPIError) as refused,
+            transactions.begin() if is_unit_of_work else engine.begin() as one,
+        ):
+            (one.connection if is_unit_of_work else one).execute(text("DELETE FROM outbox WHERE false"))
+    assert classify_failure(refused.value) is Failure.UNAVAILABLE
+
+
+@pytest.mark.parametrize("command", [("migrate",), ("balances", "--shop", "acme"), ("doctor",)], ids=str)
+def test_database_in_another_encoding_is_refused_with_a_clear_error(
+    databases: Any, holdfast: Holdfast, monkeypatch: pytest.MonkeyPatch, command: tuple[str, ...]
+) -> None:
+    """Text came as bytes, and `migrate` ended in a TypeError."""
+    name = databases.create()
+    databases.drop(name)
+    alter(databases.server_url, f"CREATE DATABASE {name} ENCODING 'SQL_ASCII' TEMPLATE template0")
+    try:
+        monkeypatch.setenv("HOLDFAST_DATABASE_URL", databases.url(name))
+        ran = holdfast(*command)
+        assert ran.exit_code == 1
+        assert f"`{name}` is in SQL_ASCII, Holdfast needs UTF8" in ran.out + ran.err
+        assert "unexpected error" not in ran.err
+    finally:
+        alter(databases.server_url, f"DROP DATABASE {name} WITH (FORCE)")
+
+
+def test_sessions_without_foreign_keys_are_refused(database_url: str) -> None:
+    with (
+        altered(
+            database_url,
+            "ALTER DATABASE {} SET session_replication_role = replica",
+            back="ALTER DATABASE {} RESET session_replication_role",
+        ),
+        database_engine(database_url) as engine,
+        pytest.raises(WrongDeployment, match="session_replication_role is replica, not origin"),
+    ):
+        check_deployment(engine, settings_for(database_url))
+
+
+def test_tables_in_another_schema_are_not_migrated_a_second_time(
+    holdfast: Holdfast, databases: Any, template_in: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("HOLDFAST_DATABASE_SCHEMA")
+    name = databases.create(template=template_in("public"))
+    try:
+        url = databases.url(name)
+        alter(url, "ALTER SCHEMA public RENAME TO escrow", "CREATE SCHEMA public")
+        monkeypatch.setenv("HOLDFAST_DATABASE_URL", url)
+        ran = holdfast("migrate")
+        assert ran.exit_code == 1
+        assert "are in the schema `escrow`" in ran.err
+        with psycopg.connect(url) as connection:
+            left = connection.execute("SELECT count(*) FROM pg_tables WHERE schemaname = 'public'").fetchone()
+        assert left == (0,)
+    finally:
+        databases.drop(name)
+
+
+@pytest.fixture
+def unused_log(set_up: Holdfast, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give the worker a logger of its own: commands, as for the set-up, leave out what is no error."""
+    structlog.reset_defaults()
+    monkeypatch.setattr("workers.runtime.process.log", structlog.get_logger())
+
+
+@pytest.mark.parametrize(
+    ("limit", "back", "said", "is_ok"),
+    [
+        (
+            "ALTER DATABASE {} CONNECTION LIMIT 9",
+            "ALTER DATABASE {} CONNECTION LIMIT -1",
+            "the database's CONNECTION LIMIT allows 9 sessions, but one process of each kind may need 76",
+            False,
+        ),
+        (
+            "ALTER DATABASE {} CONNECTION LIMIT 40",
+            "ALTER DATABASE {} CONNECTION LIMIT -1",
+            "the database's CONNECTION LIMIT allows 40 sessions, but one process of each kind may need 76",
+            True,
+        ),
+        (
+            "ALTER ROLE CURRENT_USER CONNECTION LIMIT 5",
+            "ALTER ROLE CURRENT_USER CONNECTION LIMIT -1",
+            "the role's CONNECTION LIMIT allows 5 sessions, but one process may need 6",
+            False,
+        ),
+    ],
+    ids=["database", "only the workers fit", "role"],
+)
+@pytest.mark.typed_names
+def test_too_few_sessions_for_the_pools_are_reported(
+    set_up: Holdfast, database_url: str, unused_log: None, *, limit: str, back: str, said: str, is_ok: bool
+) -> None:
+    with altered(database_url, limit, back=back):
+        # Before the command, which sets logging up for itself.
+        with database_engine(database_url) as engine, capture_logs() as lines:
+            check_deployment(engine, settings_for(database_url))
+        [server] = [one for one in set_up("doctor", "--json").json["checks"] if one["name"] == "server"]
+    assert server["ok"] is is_ok
+    assert said in server["detail"]
+    assert "HOLDFAST_DATABASE_POOL_SIZE" in server["remedy"]
+    assert [line.get("problem") for line in lines] == [said]
+
+
+@pytest.fixture(scope="module")
+def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PostgresPair]:
+    """Two servers without fsync, of which the second follows the first."""
+    with PostgresPair(tmp_path_factory.mktemp("pair"), settings={"fsync": "off"}).running() as pair:
+        pair.primary.create_database("holdfast")
+        migrate(pair.primary.url("holdfast"))
+        with database_engine(pair.primary.url("holdfast")) as engine, engine.begin() as connection:
+            ensure_day_length(connection, DAY_SECONDS)
+        pair.wait_until_caught_up()
+        yield pair
+
+
+def several_hosts(pair: PostgresPair, query: str = "") -> str:
+    """Name the standby first, in the form with hosts before the path."""
+    of = pair.primary
+    return f"postgresql://holdfast:{of.password}@127.0.0.1:{pair.standby.port},127.0.0.1:{of.port}/holdfast{query}"
+
+
+def test_with_several_hosts_the_one_that_takes_writes_is_found(pair: PostgresPair) -> None:
+    url = several_hosts(pair, "?target_session_attrs=read-write")
+    migrate(url)
+    with database_engine(url) as engine:
+        assert_an_order_is_released(engine)
+
+
+def test_several_hosts_that_are_not_told_apart_are_warned_of(
+    pair: PostgresPair, holdfast: Holdfast, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url = several_hosts(pair)
+    with database_engine(url) as engine, capture_logs() as lines:
+        check_deployment(engine, settings_for(url))
+    warned = [line for line in lines if line["event"] == "database_at_risk"]
+    assert any("names 2 hosts" in line["problem"] for line in warned)
+    monkeypatch.setenv("HOLDFAST_DATABASE_URL", url)
+    checks = {one["name"]: one for one in holdfast("doctor", "--json").json["checks"]}
+    assert "names 2 hosts" in checks["server"]["detail"]
+    assert "target_session_attrs=read-write" in checks["server"]["remedy"]
+    assert f"127.0.0.1:{pair.standby.port},127.0.0.1:{pair.primary.port}/" in checks["database"]["detail"]
+
+
+def test_without_fsync_real_money_is_not_moved_and_play_money_with_a_warning(pair: PostgresPair) -> None:
+    url = pair.primary.url("holdfast")
+    production = settings_for(url).model_copy(update={"environment": Environment.PRODUCTION})
+    with database_engine(url) as engine:
+        with capture_logs() as lines:
+            check_deployment(engine, settings_for(url))
+        assert any("`fsync` is off" in line.get("problem", "") for line in lines)
+        with pytest.raises(WrongDeployment, match="`fsync` is off"):
+            check_deployment(engine, production)
+
+
+@pytest.mark.parametrize("module", ["workers.payment.worker", "workers.exporter.worker"])
+@pytest.mark.parametrize(
+    ("change", "said"),
+    [
+        (lambda url: url.rpartition("/")[0] + "/nowhere", "there is no database `nowhere`"),
+        (lambda url: url + "?options=-c%20nonsense%3D1", "the startup parameter `options` is refused"),
+        (lambda url: url + "?sslmode=verify-ful", "invalid sslmode value"),
+        (lambda url: url + "?keepalives=often", "libpq rejects"),
+    ],
+    ids=["unknown database", "refused option", "misspelt value", "not a number"],
+)
+def test_permanent_error_ends_a_process_with_a_clear_message(
+    blank_database_url: str, module: str, change: Callable[[str], str], said: str
+) -> None:
+    ended = start(module, change(blank_database_url))
+    assert ended.returncode == 2, ended.stderr
+    assert said in ended.stderr
+    assert "Traceback" not in ended.stderr
+
+
+def test_a_wrong_password_is_waited_for(database_url: str) -> None:
+    """It may be the server's side that is being mended, as when a password is rotated."""
+    user, _, rest = database_url.partition("://")[2].partition(":")
+    url = f"postgresql://{user}:wrong@{rest.partition('@')[2]}"
+    with database_engine(url) as engine, pytest.raises(DBAPIError, match="password authentication failed"):
+        check_deployment(engine, settings_for(url))

@@ -1,0 +1,281 @@
+"""`holdfast shop carry-over` gives one credit to sellers; the books are right after each step."""
+
+import csv
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
+from uuid import UUID
+
+import pytest
+
+from accounting.actions.context import Session
+from accounting.actions.errors import CommandFailed
+from accounting.actions.fields import RawFile
+from infra.settings import Settings
+from tests.integration.command_support.client_accounts import BY_TWO, an_account, reconciled, safeguarded
+from tests.integration.command_support.command_runs import books_are_right
+from tests.workflow_support.banks import SETTLED, ScriptedBank
+from tests.workflow_support.books import find_violations
+from tests.workflow_support.commands import execute
+from tests.workflow_support.days import today
+from tests.workflow_support.events import fresh, statement_closed, statement_data
+from tests.workflow_support.harness import unfinalized
+from tests.workflow_support.shop_books import assert_books_agree
+from tests.workflow_support.shops import HandlerShop
+from workers.escrow.carry_over.commands import CarryOverBalances
+from workers.escrow.clawbacks.commands import AddClawback
+from workers.escrow.credits.commands import CreditSeller
+from workers.payment.statement_entries.commands import BookFunding, RepayDebt, ResolveDebit, ReturnCredit
+from workers.payout.erasure.commands import EraseSeller
+from workers.query.sellers.balances import read_movements
+from workers.recovery.store import find_open_credits
+
+# These tests execute commands directly, which the audit reports once logins are enforced.
+pytestmark = pytest.mark.typed_names
+
+
+class MovingShop(HandlerShop):
+    def list_of(self, **amounts):
+        rows = "".join(f"{seller};{amount};{self.currency}\n" for seller, amount in amounts.items())
+        return f"seller_id;amount;currency\n{rows}"
+
+    def carrying(self, entry, **amounts):
+        file = RawFile("balances.csv", self.list_of(**amounts))
+        return CarryOverBalances(shop=self.id, bank="sim", line=entry, file=file, why="moving in")
+
+    def carry_over(self, entry, **amounts):
+        return self.command(self.carrying(entry, **amounts)).data
+
+    def claw_back(self, seller, amount):
+        self.command(AddClawback(shop=self.id, seller=seller, amount=amount, currency=self.currency, why="x"))
+
+    def events(self, type_):
+        query = "SELECT event_id, data FROM events WHERE (shop_id, type) = (:shop, :type)"
+        return {row.data["seller_id"]: row for row in self.harness.execute(query, shop=self.id, type=type_)}
+
+    def statement(self, seller):
+        start, end = datetime(2000, 1, 1, tzinfo=UTC), datetime(2200, 1, 1, tzinfo=UTC)
+        period = {"start": start, "end": end, "after": (start, UUID(int=0)), "limit": 10}
+        with self.harness.engine.connect() as connection:
+            found = read_movements(connection, self.id, seller, self.currency, **period)
+        return [(one.kind, one.amount_minor) for one in found]
+
+
+@pytest.fixture
+def shop(set_up, make_harness):
+    shop = MovingShop(make_harness(ScriptedBank(submit=[SETTLED])), fee_bps=1_000)
+    yield shop
+    assert find_violations(shop.harness.engine) == {}
+    assert_books_agree(shop.harness.engine, shop.id)
+
+
+def test_sellers_get_their_balances_once_and_the_shop_nothing(set_up, shop, tmp_path):
+    entry, file = shop.entry(130_050, "MOVE IN"), tmp_path / "balances.csv"
+    file.write_text(shop.list_of(ann="1.200,50", bob="100"))
+    command = ("shop", "carry-over", shop.id, "sim", entry, "--file", str(file))
+    assert set_up(*command, *BY_TWO[:4]).exit_code == 2
+    assert "1300.50 CNY" in set_up(*command, *BY_TWO).out
+    assert set_up(*command, *BY_TWO, "--json").json["again"] is True
+    assert shop.carry_over(entry, bob="100.00", ann="1200.5")["again"] is True
+    with pytest.raises(CommandFailed, match="another list, which differs for seller ann"):
+        shop.carry_over(entry, ann="100", bob="1200.50")
+    with pytest.raises(CommandFailed, match="to another shop"):
+        MovingShop(shop.harness).carry_over(entry, ann="1200.50", bob="100")
+    with pytest.raises(CommandFailed, match="carry_over"):
+        shop.command(ReturnCredit(bank="sim", line=entry, why="x"))
+    assert shop.balances() == {"available": 130_050, "bank_cash": -130_050}
+    told = {
+        seller: (row.data["amount"], row.data["carried_over"])
+        for seller, row in shop.events("credit.accepted").items()
+    }
+    assert told == {"ann": (120_050, True), "bob": (10_000, True)}
+    with shop.harness.engine.connect() as connection:
+        assert "MOVE IN" not in {one.bank_reference for one in find_open_credits(connection)}
+    books_are_right(set_up)
+
+
+@pytest.mark.parametrize("enrols_first", [False, True])
+def test_a_seller_is_paid_after_the_cooling_off_of_their_enrolment(shop, enrols_first):
+    steps = [lambda: shop.carry_over(shop.entry(10_000), bob="100"), lambda: shop.enrol("bob")]
+    for step in reversed(steps) if enrols_first else steps:
+        step()
+    shop.harness.seller_withdraws(shop.platform.withdraws("bob", 10_000, withdrawal_id=(id_ := fresh("w"))))
+    assert shop.harness.bank.submitted == []
+    shop.harness.end_cooling_off(id_)
+    shop.harness.fire_timers()
+    assert [one.amount_minor for one in shop.harness.bank.submitted] == [10_000]
+
+
+def test_it_repays_a_debt_first_and_is_reported_apart_from_sales_and_credits(set_up, shop):
+    shop.sell(ann=1_000, bob=1_000)
+    shop.claw_back("ann", 3_900)
+    shop.claw_back("bob", 3_900)
+    assert shop.carry_over(shop.entry(7_000), ann="50", bob="20")["repaid"] == 5_000
+    assert (shop.has("ann"), shop.has("bob")) == (2_000, -1_000)
+    assert shop.statement("ann")[2:] == [("carried_over", 2_000), ("debt_paid", 3_000)]
+    assert shop.statement("bob")[2:] == [("debt_paid", 2_000)]
+
+    totals = csv.DictReader(
+        set_up("report", "sellers", "--shop", shop.id, "--year", str(today().year)).out.splitlines()
+    )
+    assert [
+        [row[name] for name in ("seller", "orders", "gross", "credits", "carried_over")] for row in totals
+    ] == [
+        ["ann", "1", "10.00", "0.00", "50.00"],
+        ["bob", "1", "10.00", "0.00", "20.00"],
+    ]
+    journal = csv.DictReader(set_up("report", "journal", "--shop", shop.id).out.splitlines())
+    carried = {(row["seller"], row["credit_id"]) for row in journal if row["kind"] == "carried_over"}
+    assert carried == {
+        (seller, row.data["credit_id"]) for seller, row in shop.events("credit.accepted").items()
+    }
+    books_are_right(set_up)
+
+
+def test_a_wrong_amount_is_corrected_with_a_clawback_and_a_credit(shop):
+    shop.carry_over(shop.entry(10_000), ann="60", bob="40")
+    shop.claw_back("ann", 2_000)
+    shop.command(CreditSeller(shop=shop.id, seller="bob", credit="c-1", amount="20.00 CNY", why="x"))
+    assert (shop.has("ann"), shop.has("bob")) == (4_000, 6_000)
+    assert shop.balances() == {"available": 10_000, "bank_cash": -10_000}
+
+
+def test_a_credit_that_does_not_fit_or_may_be_somebody_elses_is_refused(shop):
+    other = HandlerShop(shop.harness, prefix="THEIRS")
+    unpaid, paid = shop.order(bank_reference="INV-4711"), shop.order()
+    shop.order(bank_reference="2026")
+    shop.entry(10_000, paid["bank_reference"])
+    shop.harness.execute(
+        "INSERT INTO providers (provider, shop_id, format, payer_account)"
+        " VALUES ('psp', :shop, 'generic', 'PSP1')",
+        shop=shop.id,
+    )
+    shop.sell(debtor=1_000)
+    shop.claw_back("debtor", 1_000)
+    repaid = shop.command(
+        RepayDebt(bank="sim", line=shop.entry(5_100), shop=shop.id, seller="debtor", why="x")
+    )
+    shop.entry(-100, takes_back=(doubted := shop.entry(5_000, "TWICE")), currency="EUR")
+    refused = {
+        "0.01 CNY more than the 49.99 CNY": shop.entry(4_999),
+        "0.01 CNY less than the 50.01 CNY": shop.entry(5_001),
+        "is in EUR, but balances.csv is in CNY": shop.entry(5_000, currency="EUR"),
+        f"belongs to shop {other.id}": shop.entry(5_000, "THEIRS-1"),
+        "is from provider psp": shop.entry(5_000, counter_account="PSP1"),
+        f"names order {unpaid['order_id']}": shop.entry(5_000, "inv 4711"),
+        f"names order {unpaid['order_id']} of": shop.entry(5_000, text="for INV-4711, thanks"),
+        f"names order {paid['order_id']}": shop.entry(5_000, paid["bank_reference"]),
+        "only a part of a transfer": repaid.data["rest_statement_line"],
+        "may reverse credit": doubted,
+        "has reported no credit": shop.entry(-5_000),
+    }
+    for problem, entry in refused.items():
+        with pytest.raises(CommandFailed, match=problem):
+            shop.carry_over(entry, ann="50")
+    assert shop.has("ann") == 0
+    shop.carry_over(shop.entry(5_000, "BALANCES 2026"), ann="50")
+    assert shop.has("ann") == 5_000
+
+
+def test_an_erased_seller_is_refused_with_their_line(shop):
+    shop.enrol("bob")
+    shop.command(EraseSeller(shop=shop.id, seller="bob", why="x"))
+    with pytest.raises(CommandFailed, match=r"erased sellers \(bob in line 3\)"):
+        shop.carry_over(shop.entry(300), ann="1", bob="2")
+    assert shop.has("ann") == 0
+
+
+def test_it_waits_until_the_database_is_finalized(shop):
+    entry = shop.entry(100)
+    with unfinalized(shop.harness.engine, "0125"), pytest.raises(CommandFailed, match="migrate --finalize"):
+        shop.carry_over(entry, ann="1")
+
+
+def test_production_needs_a_daily_limit_for_the_whole_shop_in_that_currency(shop):
+    entry = shop.entry(100)
+
+    def carry_over_with(scope, currency, column):
+        with shop.harness.transactions.begin() as work, work.connection.begin_nested() as undone:
+            work.connection.exec_driver_sql(
+                f"UPDATE deployment SET production = true; INSERT INTO withdrawal_limits (shop_id, scope,"
+                f" seller_id, currency, {column}) VALUES ('{shop.id}', '{scope}', '', '{currency}', 100)"
+            )
+            result = run_within(shop, work.connection, shop.carrying(entry, ann="1"))
+            undone.rollback()
+        return result
+
+    for limit in [
+        ("sellers", "CNY", "per_day_minor"),
+        ("shop", "EUR", "per_day_minor"),
+        ("shop", "CNY", "per_withdrawal_minor"),
+    ]:
+        with pytest.raises(CommandFailed, match="no daily withdrawal limit in CNY"):
+            carry_over_with(*limit)
+    assert carry_over_with("shop", "CNY", "per_day_minor").data["amount"] == 100
+
+
+def run_within(shop, connection, command):
+    session = Session(shop.harness.engine, Settings.model_construct(), command.policy, "x", "ada", "ben")
+    return command.run(session, within=connection)
+
+
+def test_a_carry_over_that_was_lost_is_repeated_under_the_same_ids(shop):
+    command = shop.carrying(shop.entry(300), ann="1", bob="2")
+    ids = f"""
+        SELECT event_id, data ->> 'credit_id' FROM events WHERE shop_id = '{shop.id}'
+        UNION ALL SELECT posting_id, seller_id FROM postings WHERE shop_id = '{shop.id}' ORDER BY 1
+    """
+    with shop.harness.engine.connect() as connection, connection.begin() as lost:
+        run_within(shop, connection, command)
+        before = connection.exec_driver_sql(ids).all()
+        lost.rollback()
+    assert shop.balances() == {}
+    shop.command(command)
+    assert (shop.harness.execute(ids), len(before)) == (before, 5)
+
+
+def test_a_credit_id_that_the_shop_has_used_is_refused(shop):
+    shop.sell(ann=10_000)
+    command = shop.carrying(shop.entry(100), ann="1")
+    used = command._credit_id("ann")
+    shop.command(CreditSeller(shop=shop.id, seller="ann", credit=used, amount="1.00 CNY", why="x"))
+    with pytest.raises(CommandFailed, match=f"has used the id {used}"):
+        shop.command(command)
+
+
+def test_two_at_once_book_it_once(shop):
+    command = shop.carrying(shop.entry(300), ann="1", bob="2")
+    with ThreadPoolExecutor(2) as pool:
+        results = [*pool.map(execute, [shop.harness] * 2, [command] * 2)]
+    assert sorted(one.data["again"] for one in results) == [False, True]
+    assert (shop.has("ann"), shop.has("bob")) == (100, 200)
+
+
+@pytest.mark.parametrize(("currency", "days"), [("SEK", -2), ("DKK", 0), ("PLN", 1)])
+def test_the_money_is_safeguarded_on_every_day_and_its_reversal_is_a_shortfall(set_up, shop, currency, days):
+    """The bank's day is before, on or after the day of the carry-over."""
+    shop.currency, day = currency, today() + timedelta(days)
+    account = an_account(set_up, shop.harness, currency)
+
+    def bank_day(day, opening, amount, **more):
+        told = {"account": account, "statement_id": fresh("st")}
+        entry = shop.entry(amount, f"MOVE {day}", booked_at=f"{day}T12:00:00Z", **told, **more)
+        closed = statement_data(account, str(day), opening, amount, currency=currency)
+        shop.harness.send_bank_events(statement_closed(closed | told))
+        return entry
+
+    def surplus(day):
+        assert reconciled(set_up, account, "--day", str(day))
+        return safeguarded(set_up, currency, "--day", str(day))["difference"]
+
+    entry = bank_day(day, 0, 10_000)
+    shop.carry_over(entry, ann="60", bob="40")
+    assert surplus(day) == 0
+    debit = bank_day(day + timedelta(1), 10_000, -10_000, takes_back=entry)
+    assert (surplus(day), surplus(day + timedelta(1))) == (0, -10_000)
+    with pytest.raises(CommandFailed, match="pay the amount in again"):
+        shop.command(ResolveDebit(bank="sim", line=debit, takes_back=entry, why="x"))
+    for line in (bank_day(day + timedelta(2), 0, 10_000), debit):
+        shop.command(BookFunding(bank="sim", line=line, why="x"))
+    assert surplus(day + timedelta(2)) == 0
+    assert (shop.has("ann"), shop.has("bob")) == (6_000, 4_000)
+    books_are_right(set_up)

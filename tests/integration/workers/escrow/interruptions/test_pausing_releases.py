@@ -1,0 +1,52 @@
+"""`holdfast releases`, and how a pause shows to operators."""
+
+from datetime import timedelta
+
+from infra.postgres.engine import read_now
+from tests.integration.command_support.command_runs import actions_on
+from tests.integration.workers.escrow.disputes.dispute_support import held_order, released_now
+from workers.escrow.interruptions.store import record_outage
+
+WHY = ("--why", "its site is down")
+
+
+def test_a_pause_and_the_wait_after_it_show_in_status_trace_and_doctor(set_up, harness):
+    shop = harness.a_shop()
+    order = held_order(harness, shop)
+    trace = ("trace", "--shop", shop, "--order", order["order_id"])
+
+    def doctor():
+        [line] = [line for line in set_up("doctor").out.splitlines() if " releases  " in line]
+        return line
+
+    assert "not paused or delayed" in doctor()
+    assert set_up("releases", "pause", "--shop", "nobody", *WHY).exit_code == 1
+    assert set_up("releases", "pause", "--shop", shop, *WHY, "--json").json["was_paused"] is False
+    assert "already" in set_up("releases", "pause", "--shop", shop, *WHY).out
+    assert released_now(harness, shop, order) == []
+    assert "it waits: releases are paused" in set_up(*trace).out
+    assert f"{shop}: paused since" in doctor()
+    assert "its site is down" in set_up("releases", "status").out
+
+    assert "were not paused" in set_up("releases", "resume", *WHY).out
+    resumed = set_up("releases", "resume", "--shop", shop, *WHY, "--json").json
+    assert resumed["due_holds"] == 1
+    traced = set_up(*trace, "--json").json
+    assert (traced["why"], traced["delayed_by"]) == ("period", "pause")
+    [shown] = set_up("releases", "status", "--json").json
+    assert traced["delayed_until"] == shown["waits_until"] == resumed["waits_until"]
+    assert f"{shop}: delayed until" in doctor()
+    assert [row[1] for row in actions_on(harness, shop)] == ["releases_paused", "releases_resumed"]
+
+
+def test_status_and_doctor_show_the_total_delay_by_a_relay_that_keeps_restarting(set_up, harness):
+    with harness.engine.begin() as connection:
+        now = read_now(connection)
+        for hours in (1, 2, 3):
+            record_outage(connection, now - timedelta(hours=hours), now - timedelta(hours=hours - 1))
+    try:
+        assert "total delay 4:00:00, by 3 outages" in set_up("releases", "status").out
+        [line] = [line for line in set_up("doctor").out.splitlines() if " releases  " in line]
+        assert line.split()[:5] == ["warning", "releases", "total", "delay", "4:00:00,"]
+    finally:
+        harness.execute("DELETE FROM outages")

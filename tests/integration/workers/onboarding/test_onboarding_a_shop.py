@@ -1,0 +1,77 @@
+"""Registering and changing a shop outside production, where one operator is enough."""
+
+import json
+
+import pytest
+
+from tests.integration.command_support.command_runs import a_public_key
+
+
+def test_a_shop_is_registered_at_once_with_its_key_and_webhook(set_up, tmp_path):
+    out, url = tmp_path / "birch.json", "https://shop.invalid/webhooks"
+    options = ("--reference-prefix", "BIRCH", "--ed25519", a_public_key(), "--webhook-url", url)
+    assert set_up("topology", "apply").exit_code == 0
+    ran = set_up("shop", "onboard", "birch", *options, "--out", str(out))
+    assert ran.exit_code == 0, ran.err
+    assert [key["is_bearer"] for key in set_up("shop", "key", "list", "birch", "--json").json] == [True]
+    assert url in set_up("shop", "webhook", "show", "birch").out
+    assert json.loads(out.read_text())["webhook_secret"].startswith("whsec_")
+    assert "--period-starts funding" in ran.err
+
+
+@pytest.fixture
+def local(set_up, tmp_path, monkeypatch):
+    """The command line in a shell that has sourced a local installation's variables."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("SHOP_BROKER_URL", "amqp://shops:secret@unused.invalid/")
+    monkeypatch.setenv("HOLDFAST_SELLERS_PUBLIC_KEY", a_public_key())
+    assert set_up("topology", "apply").exit_code == 0
+    return set_up
+
+
+def test_a_local_shop_needs_no_option_and_keeps_its_queue(local, tmp_path):
+    ran, file = local("shop", "create", "cedar-of-lebanon"), tmp_path / "cedar-of-lebanon.holdfast.json"
+    assert (ran.exit_code, "warning" in ran.err) == (0, False), ran.err
+    for words in ("7 days after the buyer's transfer", "several that add up", "14 days", "--return-limit"):
+        assert words in ran.out
+    content = json.loads(file.read_text())
+    assert (content["reference_prefix"], file.stat().st_mode & 0o777) == ("CEDAROFL", 0o600)
+    for name, is_bearer in (("api_key", True), ("signing_key", False)):
+        found = local(
+            "shop", "key", "list", content["shop"], "--matching", "-", "--json", stdin=content[name]
+        )
+        assert [key["is_bearer"] for key in found.json] == [is_bearer]
+        assert content[name] not in ran.out + ran.err
+    assert "is already registered" in local("shop", "create", content["shop"]).err
+    assert json.loads(file.read_text()) == content
+    assert "no more answers" in local("shop", "webhook", "set", content["shop"], "--discard").err
+
+
+def test_options_override_the_recommended_terms_and_an_update_keeps_them(local, tmp_path):
+    options = ("--http", "--no-accept-overpayments", "--unpaid-days", "0", "--scheduled-payouts")
+    ran = local("shop", "create", "fir", *options, "--json")
+    assert (ran.json["webhook"]["discard"], "warning" in ran.err) == (True, False)
+    assert "broker_url" not in json.loads((tmp_path / "fir.holdfast.json").read_text())
+    terms = local("shop", "update", "fir", "--fee-bps", "30", "--json").json
+    assert (terms["fee_bps"], terms["period_starts"]) == (30, "funding")
+    assert not terms.get("accept_overpayments")
+    assert not terms.get("unpaid_days")
+
+
+def test_a_refused_shop_leaves_nothing_behind(local, harness, tmp_path, monkeypatch):
+    harness.a_shop(prefix="OAK")
+    shops = local("shop", "list", "--json").json
+    assert "is not registered" in local("shop", "update", "pine", "--fee-bps", "30").err
+    for shop in ("oakland", "rf12"):
+        assert "give --reference-prefix" in local("shop", "create", shop).err
+    monkeypatch.delenv("SHOP_BROKER_URL")
+    assert "--broker-url or --http" in local("shop", "create", "pine").err
+    monkeypatch.setenv("HOLDFAST_ENVIRONMENT", "production")
+    assert "--ed25519" in local("shop", "create", "pine", "--http").err
+    assert (local("shop", "list", "--json").json, list(tmp_path.glob("*.json"))) == (shops, [])
+
+
+def test_add_warns_only_of_a_period_from_payment_that_nobody_asked_for(local):
+    assert "no time to object" in local("shop", "add", "yew", "--reference-prefix", "YEW").err
+    assert local("shop", "add", "yew", "--fee-bps", "30").err == ""
+    assert local("shop", "add", "elm", "--reference-prefix", "ELM", "--period-starts", "payment").err == ""

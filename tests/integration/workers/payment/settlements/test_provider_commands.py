@@ -1,0 +1,98 @@
+"""`holdfast provider` and `holdfast shop deposit`, with reconciliation and safeguarding after each step."""
+
+from tests.integration.command_support.client_accounts import BY_TWO, an_account, safeguarded
+from tests.workflow_support.cards import CardShop, line
+from tests.workflow_support.days import today
+from tests.workflow_support.events import fresh, refund_requested, statement_closed, statement_data
+from workers.query.monitoring.gauges import read_gauges
+
+
+def test_a_new_shop_goes_from_its_report_to_funded_orders(set_up, harness):
+    account = an_account(set_up, harness, "CHF")
+    on_entries = {"account": account, "statement_id": fresh("st")}
+    shop = CardShop(harness, currency="CHF", on_entries=on_entries)
+    paid, misnamed = shop.order(), shop.order()
+    lines = [line("payment", paid, fee=200), line("payment", misnamed, fee=200, reference="typo")]
+    settlement = shop.report(*lines)
+    credit, deposit = shop.entry(19_600, "no id"), shop.entry(400, "deposit")
+    closed = statement_data(account, str(today()), 0, 19_600, 400, currency="CHF") | on_entries
+    harness.send_bank_events(statement_closed(closed))
+
+    def run(*words):
+        ran = set_up(*words, *BY_TWO)
+        assert ran.exit_code == 0, ran.err
+        harness.relay()
+        reconciled = set_up("reconcile", "--account", account, "--json").json
+        assert (reconciled["difference"], reconciled["in_transit"]) == (0, [])
+        found = safeguarded(set_up, "CHF")
+        assert found["difference"] == 0
+        return {name: minor for name, minor in found["by"].items() if minor}
+
+    assert [one["state"] for one in set_up("provider", "settlements", "--json").json] == ["unmatched"]
+    wrong = set_up("provider", "match", shop.provider, settlement, deposit, *BY_TWO)
+    assert (wrong.exit_code, "the entry is 4.00 CHF" in wrong.err) == (1, True)
+    assert run("provider", "match", shop.provider, settlement, credit) == {
+        "suspense": 10_200,
+        "clearing": 9_800,
+    }
+    assert [one["why"] for one in set_up("provider", "lines", "--json").json] == ["suspense", "provider_fee"]
+    assert "typo" in set_up("provider", "lines").out
+    assert "typo" in set_up("suspense", "list").out
+    assert paid["order_id"] in set_up("order", "list", shop.id, "--waits-for", "provider_fee").out
+    assert "provider's fees" in set_up("trace", "--shop", shop.id, "--order", paid["order_id"]).out
+
+    alone = set_up("shop", "deposit", "sim", deposit, "--shop", shop.id)
+    assert (alone.exit_code != 0, "two operators" in alone.err) == (True, True)
+    assert run("shop", "deposit", "sim", deposit, "--shop", shop.id) == {
+        "suspense": 9_800,
+        "held": 10_000,
+        "shops": 200,
+    }
+    assert set_up("shop", "deposit", "sim", deposit, "--shop", shop.id, *BY_TWO).exit_code == 1
+    resolve = ("provider", "resolve", shop.provider, settlement, lines[1]["line_id"])
+    assert run(*resolve, "--order", misnamed["order_id"]) == {"held": 20_000}
+    assert "booked" in set_up("provider", "settlements", "--shop", shop.id).out
+
+
+def test_a_provider_belongs_to_one_shop(set_up, harness):
+    shop, other, name = harness.a_shop(), harness.a_shop(), fresh("psp")
+    add = ("provider", "add", name, "--format", "stripe", "--shop")
+    assert "mistyped" in set_up(*add, shop, "--payer-account", "DE03120300000000202051").err
+    assert set_up(*add, shop, "--payer-account", "de02 1203 0000 0000 2020 51").exit_code == 0
+    assert set_up(*add, shop).exit_code == 0
+    assert f"belongs to shop {shop}" in set_up(*add, other).err
+    [listed] = set_up("provider", "list", "--shop", shop, "--json").json
+    assert (listed["format"], listed["payer_account"]) == ("stripe", "DE02120300000000202051")
+    assert name in set_up("provider", "list").out
+
+
+def test_a_card_refund_that_no_report_shows_is_overdue_until_two_operators_settle_it(set_up, harness):
+    def overdue():
+        with harness.engine.connect() as connection:
+            [gauge] = [one for one in read_gauges(connection) if one.name == "holdfast_card_items_overdue"]
+        return {sample.labels["what"]: sample.value for sample in gauge.samples}
+
+    shop = CardShop(harness)
+    shop.settle(line("payment", order := shop.order()))
+    harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 100}, refund_id="r-1"))
+    assert overdue() == {"refunds": 0, "settlements": 0, "lines": 0}
+    harness.execute("UPDATE refunds SET requested_at = requested_at - interval '15 days'")
+    assert overdue()["refunds"] == 1
+    settle = ("refund", "settle", "--shop", shop.id, "--refund", "r-1")
+    alone = set_up(*settle, "--why", "repaid in cash", "--operator", "ada")
+    assert (alone.exit_code != 0, "two operators" in alone.err) == (True, True)
+    assert set_up(*settle, *BY_TWO).exit_code == 0
+    assert (overdue()["refunds"], shop.balances()["fees"]) == (0, 100)
+
+
+def test_settlements_that_offset_each_other_are_matched_without_an_entry(set_up, harness):
+    shop = CardShop(harness)
+    shop.deposit(100)
+    negative, positive = (
+        shop.report(line("fee", gross=-100)),
+        shop.report(line("payment", order := shop.order(100))),
+    )
+    ran = set_up("provider", "match", shop.provider, positive, *BY_TWO)
+    assert (ran.exit_code, negative in ran.out, "offset each other" in ran.out) == (0, True, True)
+    harness.relay()
+    assert shop.credited(order) == [100]

@@ -1,0 +1,374 @@
+"""Refunds that the bank rejected are retried or paid another way, once in total."""
+
+from collections.abc import Callable
+from typing import Any
+from uuid import UUID
+
+import pytest
+
+from tests.integration.command_support.command_runs import (
+    Holdfast,
+    books_are_right,
+    event_types,
+    outbox_mark,
+    relay_since,
+)
+from tests.workflow_support.banks import NEVER_SEEN, NO_ANSWER, PENDING, REJECTED, SETTLED, ScriptedBank
+from tests.workflow_support.books import balance
+from tests.workflow_support.events import (
+    bank_credited,
+    bank_debited,
+    credit_data,
+    debit_data,
+    fresh,
+    order_data,
+    order_paid,
+    refund_requested,
+)
+from tests.workflow_support.harness import Harness
+from workers.messages import CheckRefund
+from workers.payout.instructions import TransferAnswer
+from workers.payout.refunds import handlers as refund_handlers
+
+HarnessFactory = Callable[[ScriptedBank], Harness]
+WHY = ("--why", "the buyer sent proof", "--operator", "ada")
+
+
+def _failed_refund(
+    harness: Harness, amount: int = 4_000, *, total: int = 10_000
+) -> tuple[str, str, dict[str, Any]]:
+    shop = harness.a_shop()
+    order = order_data(splits={"s-1": total})
+    harness.send_orders(order_paid(shop, order))
+    harness.send_bank_events(bank_credited(credit_data(order)))
+    refund = fresh("r")
+    harness.send_buyer_requests(refund_requested(shop, order, {"s-1": amount}, refund_id=refund))
+    return shop, refund, order
+
+
+def _state(harness: Harness, refund: str) -> str:
+    return str(harness.value("SELECT state FROM refunds WHERE refund_id = :it", it=refund))
+
+
+def test_a_failed_refund_is_tried_again_under_a_new_id_and_settles_once(
+    set_up: Holdfast, make_harness: HarnessFactory
+) -> None:
+    bank = ScriptedBank(submit=[REJECTED, SETTLED])
+    harness = make_harness(bank)
+    shop, refund, order = _failed_refund(harness)
+    [listed] = set_up("refund", "list", "--shop", shop, "--state", "failed", "--json").json
+    assert (listed["refund_id"], listed["reason"]) == (refund, "AC04")
+    mark = outbox_mark(harness)
+    ran = set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY, "--json")
+    assert (ran.exit_code, ran.json["state"], ran.json["attempt"]) == (0, "ready", 1)
+    relay_since(harness, mark)
+    first, second = bank.submitted
+    assert first.end_to_end_id != second.end_to_end_id
+    assert (second.amount_minor, second.destination) == (first.amount_minor, first.destination)
+    assert _state(harness, refund) == "settled"
+    assert balance(harness.engine, shop, "s-1").get("refundable", 0) == 0
+    assert balance(harness.engine, shop, "s-1")["bank_cash"] == 4_000
+    assert event_types(harness, shop)[-2:] == ["refund.failed", "refund.settled"]
+    books_are_right(set_up)
+    actions = set_up("trace", "--shop", shop, "--order", order["order_id"], "--json").json["actions"]
+    assert [action["action"] for action in actions] == ["refund_retried"]
+    # It has settled: there is nothing to try.
+    assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 1
+
+
+def test_a_refund_that_came_back_twice_is_booked_each_time(
+    set_up: Holdfast, make_harness: HarnessFactory
+) -> None:
+    """The second attempt's postings are its own: under the first one's ids they would be skipped."""
+    bank = ScriptedBank(submit=[SETTLED])
+    harness = make_harness(bank)
+    shop, refund, _ = _failed_refund(harness)
+    for attempt in (0, 1):
+        bank.sends_back(bank.submitted[attempt].end_to_end_id)
+        harness.collect_returns()
+        assert _state(harness, refund) == "failed"
+        assert balance(harness.engine, shop, "s-1")["refundable"] == 4_000
+        mark = outbox_mark(harness)
+        assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
+        relay_since(harness, mark)
+        assert _state(harness, refund) == "settled"
+        assert balance(harness.engine, shop, "s-1").get("refundable", 0) == 0
+    assert len({instruction.end_to_end_id for instruction in bank.submitted}) == 3
+    assert event_types(harness, shop).count("refund.settled") == 3
+    books_are_right(set_up)
+
+
+def test_a_refund_paid_in_another_way_is_settled_and_never_sent(
+    set_up: Holdfast, make_harness: HarnessFactory
+) -> None:
+    bank = ScriptedBank(submit=[REJECTED])
+    harness = make_harness(bank)
+    shop, refund, _ = _failed_refund(harness)
+    mark = outbox_mark(harness)
+    ran = set_up("refund", "settle", "--shop", shop, "--refund", refund, *WHY)
+    assert ran.exit_code == 0, ran.err
+    relay_since(harness, mark)
+    assert (_state(harness, refund), len(bank.submitted)) == ("settled", 1)
+    assert balance(harness.engine, shop, "s-1").get("refundable", 0) == 0
+    assert balance(harness.engine, shop, "s-1")["bank_cash"] == 4_000
+    assert event_types(harness, shop)[-1] == "refund.settled"
+    books_are_right(set_up)
+    assert set_up("refund", "settle", "--shop", shop, "--refund", refund, *WHY).exit_code == 1
+    assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 1
+
+
+def test_a_retry_waits_while_the_bank_has_taken_the_credit_back(
+    set_up: Holdfast, make_harness: HarnessFactory
+) -> None:
+    """The buyer has the money from their own bank by then; twice would be once too often."""
+    bank = ScriptedBank(submit=[REJECTED, SETTLED])
+    harness = make_harness(bank)
+    shop, refund, order = _failed_refund(harness)
+    harness.send_bank_events(bank_debited(debit_data(order)))
+    mark = outbox_mark(harness)
+    assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
+    relay_since(harness, mark)
+    assert (_state(harness, refund), len(bank.submitted)) == ("waiting", 1)
+    harness.send_bank_events(bank_credited(credit_data(order)))
+    assert (_state(harness, refund), len(bank.submitted)) == ("settled", 2)
+    books_are_right(set_up)
+
+
+def _takes_back(harness: Harness, order: dict[str, Any], amount: int) -> None:
+    """The bank takes so much of the order's credit back."""
+    credit = "SELECT statement_line FROM bank_credits WHERE bank_reference = :it"
+    line = harness.value(credit, it=order["bank_reference"])
+    data = debit_data(order, amount=amount, takes_back=line, statement_line=fresh("debit"))
+    harness.send_bank_events(bank_debited(data))
+
+
+def test_reversed_part_of_a_failed_refund_is_not_resent(
+    set_up: Holdfast, make_harness: HarnessFactory
+) -> None:
+    """The buyer has that part from the own bank; the retry would pay it a second time."""
+    bank = ScriptedBank(submit=[REJECTED, REJECTED, SETTLED])
+    harness = make_harness(bank)
+    shop, refund, order = _failed_refund(harness, 10_000)
+    _takes_back(harness, order, 4_000)
+    [listed] = set_up("refund", "list", "--shop", shop, "--json").json
+    assert (listed["amount_minor"], listed["open_minor"]) == (10_000, 6_000)
+    for left in (6_000, 5_000):
+        mark = outbox_mark(harness)
+        ran = set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY, "--json")
+        assert (ran.exit_code, ran.json["amount"]) == (0, left)
+        relay_since(harness, mark)
+        assert bank.submitted[-1].amount_minor == left
+        if left == 6_000:
+            _takes_back(harness, order, 1_000)
+    assert _state(harness, refund) == "settled"
+    assert balance(harness.engine, shop, "s-1")["bank_cash"] == 5_000
+    assert balance(harness.engine, shop, "s-1").get("refundable", 0) == 0
+    books_are_right(set_up)
+
+
+def test_a_failed_refund_that_the_bank_has_paid_itself_needs_nobody_until_the_money_comes_again(
+    set_up: Holdfast, make_harness: HarnessFactory
+) -> None:
+    bank = ScriptedBank(submit=[SETTLED])
+    harness = make_harness(bank)
+    shop, refund, order = _failed_refund(harness)
+    first = bank.submitted[0].end_to_end_id
+    bank.sends_back(first)
+    harness.collect_returns()
+    # All that is held, and the refund: but for a cent of the latter's.
+    _takes_back(harness, order, 9_999)
+    named = ("--shop", shop, "--refund", refund, *WHY)
+    assert harness.value("SELECT open_minor FROM refunds WHERE refund_id = :it", it=refund) == 1
+    harness.send_bank_events(bank_credited(credit_data(order, amount=9_999)))
+    assert harness.value("SELECT open_minor FROM refunds WHERE refund_id = :it", it=refund) == 4_000
+    mark = outbox_mark(harness)
+    assert set_up("refund", "retry", *named).exit_code == 0
+    relay_since(harness, mark)
+    assert [one.amount_minor for one in bank.submitted] == [4_000, 4_000]
+    books_are_right(set_up)
+
+
+def test_amount_reversed_while_the_refund_was_at_the_bank_is_not_resent(
+    set_up: Holdfast, make_harness: HarnessFactory
+) -> None:
+    """It could be off nothing then, and was the shop's loss; the refund has not left after all."""
+    bank = ScriptedBank(submit=[PENDING, SETTLED], find=[REJECTED])
+    harness = make_harness(bank)
+    shop, refund, order = _failed_refund(harness, 10_000)
+    _takes_back(harness, order, 4_000)
+    harness.fire_timers("check_refund")
+    assert _state(harness, refund) == "failed"
+    named = ("--shop", shop, "--refund", refund, *WHY)
+    ran = set_up("refund", "settle", *named)
+    assert (ran.exit_code, "40.00 CNY of the order was charged back" in ran.err) == (1, True)
+    mark = outbox_mark(harness)
+    assert set_up("refund", "retry", *named).exit_code == 0
+    relay_since(harness, mark)
+    assert [one.amount_minor for one in bank.submitted] == [10_000, 6_000]
+    assert _state(harness, refund) == "settled"
+    books_are_right(set_up)
+
+
+def test_reversed_amount_is_not_booked_as_paid_another_way(
+    set_up: Holdfast, make_harness: HarnessFactory
+) -> None:
+    harness = make_harness(ScriptedBank(submit=[REJECTED]))
+    shop, refund, order = _failed_refund(harness, 10_000)
+    _takes_back(harness, order, 4_000)
+    mark = outbox_mark(harness)
+    ran = set_up("refund", "settle", "--shop", shop, "--refund", refund, *WHY, "--json")
+    assert (ran.exit_code, ran.json["amount"]) == (0, 6_000)
+    relay_since(harness, mark)
+    assert balance(harness.engine, shop, "s-1")["bank_cash"] == 6_000
+    books_are_right(set_up)
+
+
+def test_a_refund_whose_whole_credit_the_bank_took_back_is_not_paid_in_another_way(
+    set_up: Holdfast, make_harness: HarnessFactory
+) -> None:
+    harness = make_harness(ScriptedBank(submit=[REJECTED]))
+    shop, refund, order = _failed_refund(harness)
+    named = ("--shop", shop, "--refund", refund, *WHY)
+    # Nobody knows yet whether it is this order's.
+    harness.send_bank_events(bank_debited(debit_data(order, amount=1_000, statement_line=fresh("debit"))))
+    ran = set_up("refund", "settle", *named)
+    assert (ran.exit_code, "not known yet" in ran.err) == (1, True)
+    _takes_back(harness, order, 10_000)
+    ran = set_up("refund", "settle", *named)
+    assert (ran.exit_code, "buyer already has the money" in ran.err) == (1, True)
+    assert _state(harness, refund) == "failed"
+
+
+@pytest.mark.parametrize("since", ["taken back", "come again"])
+def test_late_settlement_needs_manual_review_if_the_refund_amount_changed(
+    set_up: Holdfast, make_harness: HarnessFactory, monkeypatch: pytest.MonkeyPatch, since: str
+) -> None:
+    """The ledger would say that what is open now has left, and not what the bank has sent."""
+    monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")
+    taken_first = since == "come again"
+    harness = make_harness(
+        ScriptedBank(submit=[REJECTED, NO_ANSWER] if taken_first else [NO_ANSWER], find=[SETTLED])
+    )
+    shop, refund, order = _failed_refund(harness, 10_000)
+    if taken_first:
+        _takes_back(harness, order, 3_000)
+        mark = outbox_mark(harness)
+        assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
+        relay_since(harness, mark)
+    harness.execute(
+        "UPDATE refunds SET sent_at = sent_at - interval '1 minute' WHERE refund_id = :it", it=refund
+    )
+    by_two = ("--evidence", "letter 4711", "--operator", "ada", "--second-operator", "grace")
+    assert set_up("refund", "end", shop, refund, "--not-made", *by_two).exit_code == 0
+    if taken_first:
+        harness.send_bank_events(bank_credited(credit_data(order, amount=3_000)))
+    else:
+        _takes_back(harness, order, 3_000)
+    question = CheckRefund(refund_keys=(_key(harness, refund),))
+    refund_handlers.check_refunds(harness.transactions, [question], tools=harness.transfer_tools)
+    assert _state(harness, refund) == "failed"
+    left = 10_000 if taken_first else 7_000
+    assert balance(harness.engine, shop, "s-1")["refundable"] == left
+    books_are_right(set_up)
+
+
+def test_two_retries_at_once_are_one(set_up: Holdfast, make_harness: HarnessFactory) -> None:
+    bank = ScriptedBank(submit=[REJECTED, SETTLED])
+    harness = make_harness(bank)
+    shop, refund, _ = _failed_refund(harness)
+    mark = outbox_mark(harness)
+    codes = [set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code for _ in range(2)]
+    assert codes == [0, 1]
+    relay_since(harness, mark)
+    assert len(bank.submitted) == 2
+
+
+def test_large_refund_needs_an_approver(set_up: Holdfast, make_harness: HarnessFactory) -> None:
+    harness = make_harness(ScriptedBank(submit=[REJECTED, SETTLED]))
+    shop, refund, _ = _failed_refund(harness, 150_000, total=200_000)
+    one = ("refund", "settle", "--shop", shop, "--refund", refund, *WHY)
+    assert set_up(*one).exit_code == 2
+    assert set_up(*one, "--second-operator", "grace").exit_code == 0
+
+
+def test_only_a_refund_that_has_failed_can_be_remedied(
+    set_up: Holdfast, make_harness: HarnessFactory
+) -> None:
+    harness = make_harness(ScriptedBank(submit=[SETTLED]))
+    shop, refund, _ = _failed_refund(harness)
+    settled = set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY)
+    assert (settled.exit_code, "settled" in settled.err) == (1, True)
+    assert set_up("refund", "retry", "--shop", shop, "--refund", "nobody", *WHY).exit_code == 1
+    assert set_up("refund", "retry", "--shop", shop, "--dispute", refund, *WHY).exit_code == 1
+    assert set_up("refund", "retry", "--shop", shop, *WHY).exit_code == 2
+
+
+def test_doctor_names_what_waits_for_a_decision(set_up: Holdfast, make_harness: HarnessFactory) -> None:
+    harness = make_harness(ScriptedBank(submit=[REJECTED]))
+    _failed_refund(harness)
+    shop, order = harness.a_shop(), order_data(splits={"s-1": 10_000})
+    harness.send_orders(order_paid(shop, order))
+    harness.send_bank_events(bank_credited(credit_data(order, bank_reference=fresh("MISSPELT"))))
+    found = {check["name"]: check for check in set_up("doctor", "--json").json["checks"]}
+    assert "holdfast refund list" in found["refunds"]["remedy"]
+    assert "holdfast suspense list" in found["suspense"]["remedy"]
+
+
+class _SlowBank(ScriptedBank):
+    """Something happens elsewhere while it thinks about a question."""
+
+    meanwhile: Callable[[], object] | None = None
+
+    def find(self, end_to_end_id: str) -> TransferAnswer:
+        answer = super().find(end_to_end_id)
+        meanwhile, self.meanwhile = self.meanwhile, None
+        if meanwhile is not None:
+            meanwhile()
+        return answer
+
+
+@pytest.mark.typed_names
+def test_late_status_of_the_previous_attempt_does_not_apply_to_the_new_one(
+    set_up: Holdfast, make_harness: HarnessFactory
+) -> None:
+    """Booked as failed while the bank makes it, the refund would be tried a third time, and paid twice."""
+    bank = _SlowBank(submit=[NO_ANSWER, PENDING], find=[REJECTED, REJECTED, SETTLED])
+    harness = make_harness(bank)
+    shop, refund, _ = _failed_refund(harness)
+    question = CheckRefund(refund_keys=(_key(harness, refund),))
+
+    def another_worker_hears_it_first_and_the_operator_tries_again() -> None:
+        refund_handlers.check_refunds(harness.transactions, [question], tools=harness.transfer_tools)
+        assert _state(harness, refund) == "failed"
+        mark = outbox_mark(harness)
+        assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
+        relay_since(harness, mark)
+        assert _state(harness, refund) == "submitted"
+
+    bank.meanwhile = another_worker_hears_it_first_and_the_operator_tries_again
+    refund_handlers.check_refunds(harness.transactions, [question], tools=harness.transfer_tools)
+    assert (_state(harness, refund), len(bank.submitted)) == ("submitted", 2)
+    refund_handlers.check_refunds(harness.transactions, [question], tools=harness.transfer_tools)
+    assert _state(harness, refund) == "settled"
+    assert balance(harness.engine, shop, "s-1")["bank_cash"] == 4_000
+    assert event_types(harness, shop).count("refund.failed") == 1
+    books_are_right(set_up)
+
+
+def test_status_query_for_the_previous_attempt_does_not_send_the_new_one(
+    set_up: Holdfast, make_harness: HarnessFactory
+) -> None:
+    """Sent without being marked, it would wait for the credit after a chargeback, and be paid twice."""
+    bank = ScriptedBank(submit=[REJECTED, NO_ANSWER], find=[NEVER_SEEN])
+    harness = make_harness(bank)
+    shop, refund, order = _failed_refund(harness)
+    assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
+    question = CheckRefund(refund_keys=(_key(harness, refund),))
+    refund_handlers.check_refunds(harness.transactions, [question], tools=harness.transfer_tools)
+    assert (_state(harness, refund), len(bank.submitted)) == ("ready", 1)
+    harness.send_bank_events(bank_debited(debit_data(order)))
+    assert (_state(harness, refund), len(bank.submitted)) == ("waiting", 1)
+
+
+def _key(harness: Harness, refund: str) -> UUID:
+    return UUID(str(harness.value("SELECT refund_key FROM refunds WHERE refund_id = :it", it=refund)))

@@ -1,0 +1,98 @@
+"""Two operators resolve withdrawals, refunds and shop payouts whose bank status stays unknown."""
+
+from collections.abc import Callable
+
+import pytest
+
+from tests.integration.command_support.command_runs import Holdfast, books_are_right
+from tests.integration.workers.escrow.disputes.dispute_support import SELLER, held_order
+from tests.workflow_support.banks import NO_ANSWER, ScriptedBank
+from tests.workflow_support.books import balance
+from tests.workflow_support.events import bank_credited, credit_data, fresh, order_data, refund_requested
+from tests.workflow_support.harness import Harness
+from workers.payout.instructions import BankStatus, TransferAnswer
+
+HarnessFactory = Callable[[ScriptedBank], Harness]
+SAID = TransferAnswer(BankStatus.UNKNOWN, detail="HTTP 502")
+EVIDENCE = ("--evidence", "letter 4711 of the bank", "--operator", "ada")
+BOTH = (*EVIDENCE, "--second-operator", "grace")
+
+
+@pytest.fixture
+def harness(make_harness: HarnessFactory) -> Harness:
+    """At a bank that says nothing about what it was handed."""
+    return make_harness(ScriptedBank(submit=[SAID], find=[NO_ANSWER]))
+
+
+def a_withdrawal(harness: Harness) -> tuple[str, str, str]:
+    platform = harness.platform(harness.a_shop())
+    seller = harness.a_seller(platform, available=10_000)
+    harness.seller_withdraws(platform.withdraws(seller, 4_000))
+    withdrawal = harness.value("SELECT withdrawal_id FROM withdrawals WHERE seller_id = :s", s=seller)
+    return platform.shop, seller, withdrawal
+
+
+def test_a_payout_is_ended_by_two_and_only_after_its_time(
+    set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shop, seller, withdrawal = a_withdrawal(harness)
+    early = set_up("withdrawal", "end", shop, withdrawal, "--not-made", *BOTH)
+    assert (early.exit_code, "the bank may still report it" in early.err) == (1, True)
+    monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")
+    harness.execute("UPDATE transfers SET sent_at = sent_at - interval '1 minute'")
+    assert set_up("withdrawal", "end", shop, withdrawal, "--not-made", *EVIDENCE).exit_code == 2
+    assert set_up("withdrawal", "end", shop, withdrawal, *BOTH).exit_code == 2
+    ended = set_up("withdrawal", "end", shop, withdrawal, "--not-made", *BOTH)
+    assert ended.exit_code == 0, ended.err
+    assert balance(harness.engine, shop, seller)["available"] == 10_000
+    again = set_up("withdrawal", "end", shop, withdrawal, "--made", *BOTH)
+    assert (again.exit_code, "is already final" in again.err) == (1, True)
+    books_are_right(set_up)
+
+
+def test_trace_shows_the_bank_response_and_who_resolved_it(
+    set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")
+    shop, _, withdrawal = a_withdrawal(harness)
+    harness.execute("UPDATE transfers SET sent_at = sent_at - interval '1 minute'")
+    assert set_up("withdrawal", "end", shop, withdrawal, "--made", *BOTH).exit_code == 0
+    emitted = set_up("trace", "--shop", shop, "--withdrawal", withdrawal, "--json").json
+    happened = [line["what"] for line in emitted["timeline"]]
+    assert "last bank status: HTTP 502" in happened
+    assert "withdrawal_ended by ada" in happened
+    assert emitted["actions"][-1]["details"]["evidence"] == "letter 4711 of the bank"
+
+
+def test_a_refund_is_ended_by_two(
+    set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")
+    shop, refund_id = harness.a_shop(), fresh("r")
+    harness.send_buyer_requests(
+        refund_requested(shop, held_order(harness, shop), {SELLER: 4_000}, refund_id=refund_id)
+    )
+    harness.execute("UPDATE refunds SET sent_at = sent_at - interval '1 minute'")
+    ended = set_up("refund", "end", shop, refund_id, "--made", "--json", *BOTH)
+    assert (ended.exit_code, ended.json["verdict"], ended.json["amount"]) == (0, "made", 4_000)
+    assert harness.value("SELECT state FROM refunds WHERE refund_id = :id", id=refund_id) == "settled"
+    books_are_right(set_up)
+
+
+def test_a_credit_that_was_sent_back_is_ended_by_two(
+    set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")
+    line = credit_data(order_data())
+    harness.send_bank_events(bank_credited(line))
+    named = ("sim", line["statement_line"])
+    early = set_up("suspense", "end", *named, "--made", *BOTH)
+    assert (early.exit_code, "was not returned" in early.err) == (1, True)
+    assert set_up("suspense", "return", *named, "--why", "paid twice", *BOTH[2:]).exit_code == 0
+    harness.relay()
+    harness.execute("UPDATE credit_returns SET sent_at = sent_at - interval '1 minute'")
+    assert set_up("suspense", "end", *named, "--made", *EVIDENCE).exit_code == 2
+    assert set_up("suspense", "end", *named, "--made", *BOTH).exit_code == 0
+    emitted = set_up("suspense", "return", *named, "--why", "paid twice", "--json", *BOTH[2:]).json
+    assert (emitted["again"], emitted["state"]) == (True, "settled")
+    books_are_right(set_up)

@@ -1,0 +1,124 @@
+"""Operators list a shop's orders and sellers: by what they wait for, and page by page."""
+
+import json
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from typing import Any
+
+import pytest
+from sqlalchemy import Engine, text
+
+from holdfast.cli.app import main
+from infra.postgres.sweep_marks import set_mark
+from ledger.waiting import OrderState, Why
+from tests.integration.command_support.rich_history import history
+from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
+from tests.workflow_support.harness import ENCRYPTION_KEY, Harness, database_engine
+from workers.query.listing.lists import Selection
+from workers.query.records.orders import ORDERS, ByOrderId
+from workers.query.records.status import find_order_statuses
+from workers.shops.remaining_store import find_remaining
+
+__all__ = ["history"]
+
+_PAST_ORDERS = 2_000
+_READ = text("""
+    SELECT sum(pg_stat_get_xact_tuples_returned(oid)) FROM pg_class
+    WHERE relname LIKE 'payments%' OR relname LIKE 'holds%'
+""")
+
+
+@pytest.fixture(scope="module")
+def long_past(databases: Any, migrated_template: str) -> Iterator[Engine]:
+    """Books with one shop, all of whose many orders are released and were seen by the sweep."""
+    name = databases.create(template=migrated_template)
+    with database_engine(databases.url(name)) as engine:
+        harness = Harness(engine)
+        shop = harness.a_shop()
+        harness.send_orders(*[order_paid(shop) for _ in range(_PAST_ORDERS)])
+        harness.close()
+        with engine.begin() as connection:
+            connection.execute(text("UPDATE holds SET state = 'released', released_at = release_at"))
+            set_mark(connection, "payments", datetime.now(UTC))
+        with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
+            connection.execute(text("VACUUM (ANALYZE, INDEX_CLEANUP ON) payments, holds"))
+        yield engine
+    databases.drop(name)
+
+
+def listed_ids(connection, only):
+    return [one.order_id for one in ORDERS.read(connection, only, ByOrderId())]
+
+
+def test_no_filter_loses_an_order_that_fits_it(history: Engine) -> None:
+    with history.connect() as connection:
+        orders = [
+            (shop, order)
+            for shop, order in connection.execute(text("SELECT shop_id, order_id FROM payments"))
+        ]
+        statuses = find_order_statuses(connection, orders)
+        assert len({(one.state, one.why) for one in statuses.values()}) >= 5
+        for (shop, order), one in statuses.items():
+            for state, why in ((one.state, one.why), (one.state, None), (None, one.why)):
+                assert order in listed_ids(connection, Selection(shop, state=state, why=why))
+            for hold in one.holds:
+                assert order in listed_ids(
+                    connection, Selection(shop, hold.seller_id, share_state=hold.state)
+                )
+
+
+@pytest.mark.parametrize(
+    "wanted", [one for one in (*OrderState, *Why) if one not in {OrderState.RELEASED, Why.SELLER_FROZEN}]
+)
+def test_a_filter_reads_none_of_the_orders_that_are_over(long_past: Engine, wanted: OrderState | Why) -> None:
+    state, why = (wanted, None) if isinstance(wanted, OrderState) else (None, wanted)
+    with long_past.connect() as connection:
+        shop = connection.scalar(text("SELECT shop_id FROM shops"))
+        before = connection.scalar(_READ)
+        listed_ids(connection, Selection(shop, state=state, why=why))
+        assert connection.scalar(_READ) - before < _PAST_ORDERS / 10
+
+
+def test_remaining_balance_of_a_shop_reads_no_finished_orders(long_past: Engine) -> None:
+    with long_past.connect() as connection:
+        shop = connection.scalar(text("SELECT shop_id FROM shops"))
+        connection.execute(
+            text("""
+                UPDATE holds SET state = 'held', released_at = NULL
+                WHERE hold_id IN (SELECT hold_id FROM holds LIMIT 40)
+            """)
+        )
+        connection.execute(text("UPDATE payments SET funded_at = received_at"))
+        connection.execute(text("ANALYZE holds, payments"))
+        before = connection.scalar(_READ)
+        assert [one["what"] for one in find_remaining(connection, shop)] == ["held"]
+        assert connection.scalar(_READ) - before < _PAST_ORDERS / 10
+
+
+def test_orders_and_sellers_are_listed_by_what_is_asked_and_page_by_page(
+    harness: Harness, database_url: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("HOLDFAST_DATABASE_URL", database_url)
+    monkeypatch.setenv("HOLDFAST_ENCRYPTION_KEY", ENCRYPTION_KEY)
+    monkeypatch.setattr("workers.query.records.orders._BATCH", 2)
+    shop = harness.a_shop()
+    orders = [order_data(order_id=f"o-{number}", splits={f"s-{number}": 100}) for number in range(5)]
+    harness.send_orders(*[order_paid(shop, order) for order in orders])
+    harness.send_bank_events(bank_credited(credit_data(orders[3])))
+
+    def listed(*arguments: str) -> list[str]:
+        capsys.readouterr()
+        assert main([*arguments, "--json"]) == 0
+        return [one.get("order") or one["seller_id"] for one in json.loads(capsys.readouterr().out)]
+
+    assert listed("order", "list", shop) == [f"o-{number}" for number in range(5)]
+    assert listed("order", "list", shop, "--waits-for", "period") == ["o-3"]
+    assert listed("order", "list", shop, "--state", "released") == []
+    assert listed("order", "list", shop, "--seller", "s-2") == ["o-2"]
+    assert listed("order", "list", shop, "--seller", "s-2", "--share-state", "held") == ["o-2"]
+    assert listed("order", "list", shop, "--share-state", "released") == []
+    assert listed("order", "list", shop, "--limit", "2", "--after", "o-1") == ["o-2", "o-3"]
+    assert listed("seller", "list", shop, "--limit", "2", "--after", "s-1") == ["s-2", "s-3"]
+    assert listed("seller", "list", shop, "--owing") == []
+    assert main(["order", "list", shop, "--limit", "2"]) == 0
+    assert "there are more: --after o-1" in capsys.readouterr().out

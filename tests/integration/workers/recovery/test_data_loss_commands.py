@@ -1,0 +1,236 @@
+"""After data loss: what operators see, and who may resume payouts."""
+
+from collections.abc import Callable, Iterator
+from datetime import UTC, datetime
+from typing import Any
+from uuid import UUID
+
+import pytest
+from sqlalchemy import text
+
+from tests.integration.command_support.command_runs import Holdfast
+from tests.integration.command_support.data_losses import record_a_loss
+from tests.integration.workers.payout.withdrawals.withdrawal_support import a_cooling_withdrawal, money
+from tests.workflow_support.banks import ScriptedBank
+from tests.workflow_support.events import SellersPlatform, order_data, order_paid
+from tests.workflow_support.harness import Harness
+from workers.payout.instructions import BankStatus, ListedTransfer
+from workers.recovery import commands, restore_reconciliation
+from workers.recovery.data_loss_store import find_open_loss, mark_replayed
+from workers.recovery.decisions import Decision, DiscrepancyKind
+from workers.recovery.high_water_store import ListedAction
+from workers.recovery.restore_reconciliation import resolve_recovered_losses
+from workers.recovery.store import find_known_transfers
+from workers.relay.reconciler import sweep
+
+WHY = ("--why", "the shop said all again")
+TWO = ("--operator", "ada", "--second-operator", "bob")
+
+
+class NoBank:
+    """A list of transfers of a bank that has made none."""
+
+    def __init__(self) -> None:
+        self.listed: list[Any] = []
+
+    def __call__(self, _settings: object) -> list[Any]:
+        return self.listed
+
+
+@pytest.fixture
+def listing(monkeypatch: pytest.MonkeyPatch) -> NoBank:
+    bank = NoBank()
+    monkeypatch.setenv("HOLDFAST_BANK_URL", "http://127.0.0.1:9")
+    monkeypatch.setattr(restore_reconciliation, "list_transfers", bank)
+    return bank
+
+
+@pytest.fixture
+def forget(harness: Harness) -> Iterator[Callable[..., UUID]]:
+    """Return a function by which the database has forgotten the last minute; nothing stays so."""
+
+    def lose(actions: tuple[ListedAction, ...] | None = ()) -> UUID:
+        with harness.engine.begin() as connection:
+            return record_a_loss(connection, actions)
+
+    yield lose
+    harness.execute("DELETE FROM forgotten")
+    harness.execute("DELETE FROM high_water_marks")
+
+
+@pytest.fixture
+def platform(harness: Harness) -> SellersPlatform:
+    return harness.platform(harness.a_shop())
+
+
+def test_data_loss_blocks_new_transfers_even_after_resuming_pauses(
+    set_up: Holdfast,
+    make_harness: Callable[[ScriptedBank], Harness],
+    forget: Callable[..., UUID],
+    listing: NoBank,
+) -> None:
+    bank = ScriptedBank()
+    harness = make_harness(bank)
+    platform = harness.platform(harness.a_shop())
+    seller = harness.a_seller(platform, available=10_000)
+    forget()
+    [emitted] = harness.seller_withdraws(platform.withdraws(seller, 4_000))
+    assert emitted.type == "withdrawal.accepted", "withdrawals are still judged"
+    for command in (("payouts", "pause", *WHY), ("payouts", "resume", *WHY)):
+        assert set_up(*command).exit_code == 0
+    harness.relay()
+    assert (
+        sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _queue: 0)["resting_transfers"] == 0
+    )
+    assert bank.submitted == []
+    ran = set_up("recover", "resume", *WHY, *TWO)
+    assert "1 payouts and refunds go to the bank now" in ran.out
+    harness.relay()
+    assert harness.emitted[-1].type == "payout.settled"
+    assert len(bank.submitted) == 1
+
+
+def test_data_loss_window_is_reported_to_everybody(
+    set_up: Holdfast, harness: Harness, forget: Callable[..., UUID], listing: NoBank
+) -> None:
+    forget()
+    with harness.engine.connect() as connection:
+        loss = find_open_loss(connection)
+    assert loss is not None
+    [memory] = [check for check in set_up("doctor", "--json").json["checks"] if check["name"] == "memory"]
+    assert not memory["ok"]
+    assert str(loss) in memory["detail"]
+    assert str(loss) in set_up("recover", "report").out
+    ran = set_up("audit")
+    assert ran.exit_code == 1
+    assert f"nothing_is_forgotten: from {loss.since:%Y-%m-%d}" in ran.out
+
+
+def test_report_shows_each_senders_last_message_before_the_data_loss(
+    set_up: Holdfast, harness: Harness, forget: Callable[..., UUID], listing: NoBank
+) -> None:
+    shop = harness.a_shop()
+    harness.send_orders(order_paid(shop, order_data()))
+    since = harness.value("SELECT clock_timestamp()")
+    harness.send_orders(order_paid(shop, order_data()))
+    id_ = forget()
+    harness.execute(
+        "UPDATE forgotten SET forgotten_from = :since WHERE forgotten_id = :id", since=since, id=id_
+    )
+    emitted = set_up("recover", "report", "--json").json
+    assert datetime.fromisoformat(emitted["last_heard"][f"/shops/{shop}"]) <= since
+    assert datetime.fromisoformat(emitted["forgotten"][0]["since"]) == since
+
+
+@pytest.mark.parametrize("known", [True, False])
+def test_operator_actions_are_listed_or_marked_unknown_and_need_an_approver(
+    set_up: Holdfast, harness: Harness, forget: Callable[..., UUID], listing: NoBank, *, known: bool
+) -> None:
+    """A key that was revoked a moment before is good again."""
+    revoked = ListedAction(datetime.now(UTC), "ben", "shop_key_revoked", "acme/01a2")
+    id_ = forget((revoked, revoked) if known else None)
+    with harness.engine.begin() as connection:
+        mark_replayed(connection, id_, by="holdfast")
+    said = set_up("recover", "report").out
+    assert ("shop_key_revoked" in said and "acme/01a2" in said) is known
+    assert ("operator actions in that period are unknown" in said) is not known
+    emitted = set_up("recover", "report", "--json").json["forgotten"][0]["actions"]
+    assert (emitted is None) is not known
+    assert not known or [action["subject"] for action in emitted] == ["acme/01a2"]
+    ran = set_up("recover", "resume", *WHY, "--operator", "ada")
+    assert ran.exit_code == 2
+    assert ("operator actions were lost (1)" in ran.err) is known
+    assert set_up("recover", "resume", *WHY, *TWO).exit_code == 0
+
+
+def test_payouts_go_on_by_themselves_where_nothing_is_unknown(
+    make_harness: Callable[[ScriptedBank], Harness], forget: Callable[..., UUID]
+) -> None:
+    bank = ScriptedBank()
+    harness = make_harness(bank)
+    platform = harness.platform(harness.a_shop())
+    seller = harness.a_seller(platform, available=10_000)
+    revoked = ListedAction(datetime.now(UTC), "ben", "shop_key_revoked", "acme/01a2")
+
+    def ended(
+        actions: tuple[ListedAction, ...] | None, *, replayed: bool, listed: Any = (), quiet: str = "1 minute"
+    ) -> bool:
+        harness.execute("DELETE FROM forgotten")
+        id_ = forget(actions)
+        if replayed:
+            with harness.engine.begin() as connection:
+                mark_replayed(connection, id_, by="holdfast")
+        harness.execute("UPDATE forgotten SET replayed_at = replayed_at - CAST(:by AS interval)", by=quiet)
+        bank.listed = [*_all_known(harness), *listed]
+        left_to_people = resolve_recovered_losses(harness.engine, bank)
+        assert left_to_people is bool(listed)
+        return bool(harness.value("SELECT state = 'ended' FROM forgotten"))
+
+    assert not ended((), replayed=False)
+    assert not ended((), replayed=True, quiet="1 second"), "a second server may be writing"
+    assert not ended(None, replayed=True), "nobody knows what operators did"
+    assert not ended((revoked,), replayed=True), "a stolen key is good again"
+    unknown = ListedTransfer(1_000_000, "f" * 32, BankStatus.SETTLED, 100, "CNY")
+    assert not ended((), replayed=True, listed=[unknown])
+    [emitted] = harness.seller_withdraws(platform.withdraws(seller, 4_000))
+    assert (emitted.type, bank.submitted) == ("withdrawal.accepted", [])
+    assert ended((), replayed=True)
+    sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _queue: 0)
+    harness.run()
+    assert len(bank.submitted) == 1
+
+
+def _all_known(harness: Harness) -> list[ListedTransfer]:
+    """Return what a bank would list that has all that this database believes to be there, as it is."""
+    words = {"settled": BankStatus.SETTLED, "returned": BankStatus.RETURNED, "failed": BankStatus.REJECTED}
+    with harness.engine.connect() as connection:
+        known = find_known_transfers(connection)
+    return [
+        ListedTransfer(number, one.end_to_end_id, words[one.state], one.amount_minor, one.currency)
+        for number, one in enumerate(known, start=1)
+        if one.state in words
+    ]
+
+
+def test_one_operator_is_enough_where_all_was_replayed_and_nothing_is_unknown(
+    set_up: Holdfast, harness: Harness, forget: Callable[..., UUID], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    id_ = forget()
+    alone = ("recover", "resume", *WHY, "--operator", "ada")
+    ran = set_up(*alone)
+    assert ran.exit_code == 2
+    assert "not replayed yet" in ran.err
+    with harness.engine.begin() as connection:
+        mark_replayed(connection, id_, by="relay")
+    credit = Decision(DiscrepancyKind.CREDIT_WITHOUT_ORDER, "RF18", "in suspense, as before", "")
+    decisions = [Decision(DiscrepancyKind.UNKNOWN_TO_US, "a", "the bank has it", ""), credit]
+    monkeypatch.setattr(commands, "find_decisions", lambda _engine, _listing: (1, decisions))
+    ran = set_up(*alone)
+    assert ran.exit_code == 2
+    assert "1 discrepancies need a decision" in ran.err
+    same = ("recover", "resume", *WHY, "--operator", "ada", "--second-operator", " ADA ")
+    assert set_up(*same).exit_code == 2
+    del decisions[0]
+    assert set_up(*alone).exit_code == 0
+    with harness.engine.connect() as connection:
+        row = connection.execute(text("SELECT state, ended_by, ended_by_second FROM forgotten")).one()
+    assert tuple(row) == ("ended", "ada", None)
+    assert "nothing is changed" in set_up(*alone).out
+
+
+def test_a_withdrawal_that_the_bank_paid_in_the_lost_period_cannot_be_rejected(
+    set_up, harness, forget, listing
+):
+    platform = harness.platform(harness.a_shop())
+    seller, _ = a_cooling_withdrawal(harness, platform, 4_000)
+    [row] = harness.execute("SELECT payout_id, withdrawal_id FROM withdrawals WHERE seller_id = :s", s=seller)
+    reject = ("withdrawal", "reject", platform.shop, row.withdrawal_id, *WHY, "--operator")
+    forget()
+    paid = ListedTransfer(1, row.payout_id.hex, BankStatus.SETTLED, 4_000, "CNY")
+    listing.listed = [paid]
+    refused = set_up(*reject, "ada")
+    assert (refused.exit_code, "the bank received it" in refused.err) == (1, True)
+
+    listing.listed = []
+    assert [set_up(*reject, name).exit_code for name in ("ada", "bob")] == [0, 0]
+    assert money(harness, platform, seller) == (10_000, 0)

@@ -1,0 +1,85 @@
+"""`holdfast shop api-key add`, and the client's `keygen --bearer`."""
+
+import base64
+import hashlib
+import os
+import subprocess
+import sys
+
+import pytest
+
+from infra.crypto.bearer_keys import parse_bearer_key
+from tests.integration.command_support.command_runs import a_public_key, actions_on
+from tests.workflow_support.canaries import plant
+from tests.workflow_support.child_processes import CHECKOUT
+
+ADD = ("shop", "api-key", "add")
+STORED = "SELECT public_key FROM sender_keys WHERE sender_id = :shop AND is_bearer"
+
+
+@pytest.fixture
+def shop(set_up, harness):
+    return harness.a_shop()
+
+
+def keygen(folder, *arguments):
+    return subprocess.run(
+        [sys.executable, "-m", "holdfast_client", "keygen", *arguments],
+        cwd=folder,
+        env=os.environ | {"PYTHONPATH": str(CHECKOUT / "clients" / "python" / "src")},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+
+def test_a_generated_key_is_printed_alone_and_only_its_public_half_is_stored(set_up, harness, shop):
+    ran = set_up(*ADD, shop, "--scope", "orders")
+    key = parse_bearer_key(ran.out.strip())
+    plant(ran.out.strip().removeprefix(f"hf_{shop}_"))
+    assert (ran.exit_code, key.shop_id, bytes(harness.value(STORED, shop=shop))) == (0, shop, key.public)
+    [listed] = [one for one in set_up("shop", "key", "list", shop, "--json").json if one["is_bearer"]]
+    assert (listed["scopes"], listed["key_id"] in ran.err) == (["orders"], True)
+    assert "API key" in set_up("shop", "key", "list", shop).out
+    assert "shop_api_key_added" in str(actions_on(harness, shop))
+
+
+def test_a_leaked_key_is_found_by_its_fingerprint(set_up, shop, tmp_path):
+    _, leaked = (set_up(*ADD, shop, "--scope", "orders").out for _ in range(2))
+    file, listing = tmp_path / "leaked", ("shop", "key", "list", shop)
+    file.write_text(leaked)
+    fingerprint = hashlib.sha256(parse_bearer_key(leaked.strip()).public).hexdigest()[:16]
+    assert [one["fingerprint"] for one in set_up(*listing, "--matching", str(file), "--json").json] == [
+        fingerprint
+    ]
+    assert fingerprint in set_up(*listing).out
+    for content, exit_code in (("A" * 43 + "=", 1), ("hunter2", 2)):
+        file.write_text(content)
+        ran = set_up(*listing, "--matching", str(file))
+        assert (ran.exit_code, content in ran.out + ran.err) == (exit_code, False)
+
+
+def test_no_key_is_printed_if_it_was_not_registered(set_up):
+    ran = set_up(*ADD, "nobody", "--scope", "orders")
+    assert (ran.exit_code != 0, "hf_" in ran.out + ran.err) == (True, False)
+
+
+def test_the_client_generates_a_key_whose_public_half_an_operator_registers(set_up, harness, shop, tmp_path):
+    public, file = keygen(tmp_path, "--bearer", shop).stdout.strip(), tmp_path / f"{shop}.api-key"
+    key = parse_bearer_key(file.read_text().strip())
+    assert (key.shop_id, key.public, file.stat().st_mode & 0o777) == (shop, base64.b64decode(public), 0o600)
+    assert keygen(tmp_path, "--bearer", shop).stdout.strip() == public
+    assert "no API key of the shop other" in keygen(tmp_path, "--bearer", "other", file.name).stderr
+    assert "a shop's id" in keygen(tmp_path, "--bearer", "../A").stderr
+    ids = {
+        set_up(*ADD, shop, "--scope", "orders", "--ed25519", public, "--json").json["key_id"] for _ in "12"
+    }
+    assert (len(ids), bytes(harness.value(STORED, shop=shop))) == (1, key.public)
+
+
+@pytest.mark.parametrize(("first", "second"), [("key", "api-key"), ("api-key", "key")])
+def test_a_key_is_either_a_signing_key_or_an_api_key(set_up, shop, first, second):
+    key = ("add", shop, "--scope", "orders", "--ed25519", a_public_key())
+    assert set_up("shop", first, *key).exit_code == 0
+    refused = set_up("shop", second, *key)
+    assert (refused.exit_code, "generate another one" in refused.err) == (1, True)

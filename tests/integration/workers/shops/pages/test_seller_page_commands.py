@@ -1,0 +1,83 @@
+"""`holdfast shop page enable` and `disable`."""
+
+import pytest
+
+from tests.integration.command_support.command_runs import a_public_key, actions_on
+from tests.workflow_support.harness import unfinalized
+from tests.workflow_support.links import add_link
+from workers.payout.links.store import find_live_link
+
+ENABLE, DISABLE = ("shop", "page", "enable"), ("shop", "page", "disable")
+
+
+@pytest.fixture
+def shop(set_up, harness):
+    return harness.a_shop()
+
+
+def active_scopes(set_up, shop):
+    return [key["scopes"] for key in set_up("shop", "key", "list", shop, "--json").json if key["active"]]
+
+
+def name_on_page(harness, token):
+    with harness.engine.connect() as connection:
+        link = find_live_link(connection, token)
+    return link and link.shop_name
+
+
+def test_enabling_again_changes_only_the_name_and_disabling_ends_the_links(set_up, harness, shop):
+    key = ("--ed25519", a_public_key())
+    assert set_up(*ENABLE, shop, "--name", "Acme", *key).exit_code == 0
+    token = add_link(harness, shop, "s-1")
+    for _ in range(2):
+        assert set_up(*ENABLE, shop, "--name", " Acmé <市场> ", *key).exit_code == 0
+    assert (active_scopes(set_up, shop), name_on_page(harness, token)) == ([["agent"]], "Acmé <市场>")
+    assert str(actions_on(harness, shop)).count("shop_page_enabled") == 2
+    assert "is disabled" in set_up(*DISABLE, shop).out
+    assert (active_scopes(set_up, shop), name_on_page(harness, token)) == ([], None)
+    assert "was not enabled" in set_up(*DISABLE, shop).out
+
+
+def test_disabling_revokes_every_key_of_the_page_and_none_of_the_shop(set_up, shop):
+    set_up("shop", "key", "add", shop, "--scope", "sellers", "--ed25519", a_public_key())
+    for _ in range(2):
+        set_up(*ENABLE, shop, "--name", "Acme", "--ed25519", a_public_key())
+    assert len(set_up(*DISABLE, shop, "--json").json["revoked"]) == 2
+    assert active_scopes(set_up, shop) == [["sellers"]]
+
+
+def test_the_pages_key_gets_no_other_scope(set_up, shop):
+    key = ("--ed25519", a_public_key())
+    set_up(*ENABLE, shop, "--name", "Acme", *key)
+    refused = set_up("shop", "key", "add", shop, "--scope", "sellers", *key)
+    assert (refused.exit_code, "its page's key" in refused.err) == (1, True)
+    assert set_up("shop", "key", "add", shop, "--scope", "agent", "--ed25519", a_public_key()).exit_code == 2
+
+
+@pytest.mark.parametrize(
+    ("options", "error"),
+    [
+        (("--name", "Acme"), "HOLDFAST_SELLERS_PUBLIC_KEY"),
+        (("--name", "Acme", "--ed25519", "AAAA"), "--ed25519"),
+        (("--name", " "), "1 to 60 characters"),
+        (("--name", "a\nb"), "one line"),
+    ],
+)
+def test_a_bad_option_is_named(set_up, shop, options, error):
+    refused = set_up(*ENABLE, shop, *options)
+    assert (refused.exit_code != 0, error in refused.err) == (True, True), refused.err
+    assert active_scopes(set_up, shop) == []
+
+
+def test_the_page_cannot_be_enabled_while_the_previous_release_may_run(set_up, harness, shop):
+    with unfinalized(harness.engine, "0084"):
+        refused = set_up(*ENABLE, shop, "--name", "Acme", "--ed25519", a_public_key())
+    assert (refused.exit_code, "migrate --finalize" in refused.err) == (1, True)
+
+
+def test_scheduled_payouts_are_switched_on_and_off(set_up, shop):
+    def add(*options):
+        return set_up("shop", "add", shop, *options, "--json").json.get("scheduled_payouts")
+
+    assert set_up("topology", "apply").exit_code == 0
+    assert [add("--scheduled-payouts"), add(), add("--no-scheduled-payouts")] == [True, True, None]

@@ -1,0 +1,256 @@
+"""Registering what attributes money to a shop: prefixes, collection accounts, operating accounts."""
+
+import socket
+from typing import Any
+
+import pytest
+
+from banks.iso20022.formats.ibans import is_iban
+from tests.integration.command_support.command_runs import Holdfast, a_public_key
+from tests.workflow_support.events import bank_credited, credit_data, fresh, order_data, order_paid
+from tests.workflow_support.harness import Harness, unfinalized
+
+IBAN = "DE75 5121 0800 1245 1261 99"
+
+
+@pytest.fixture
+def ready(set_up: Holdfast, topology: None) -> Holdfast:
+    """The broker's objects and one bank are there."""
+    # A bank has eight keys at most.
+    if set_up("bank", "key", "list", "sim").exit_code != 0:
+        assert set_up("bank", "key", "add", "sim", "--ed25519", a_public_key()).exit_code == 0
+    return set_up
+
+
+def a_prefix() -> str:
+    return fresh("p").replace("-", "")[-11:].upper() + "/"
+
+
+def add(ready: Holdfast, *arguments: str) -> str:
+    """Register a new shop and return its id."""
+    shop = fresh("shop")
+    ran = ready("shop", "add", shop, "--protection-days", "3", *arguments)
+    assert ran.exit_code == 0, ran.err
+    return shop
+
+
+def test_a_new_shop_has_its_prefix_at_once_and_no_grace(ready: Holdfast, harness: Harness) -> None:
+    prefix = a_prefix()
+    shop = add(ready, "--reference-prefix", prefix.lower())
+    listed = ready("shop", "collection", "list", shop, "--json").json
+    assert [row["prefix"] for row in listed["reference_prefixes"]] == [prefix]
+    [refused] = harness.send_orders(order_paid(shop, order_data()))
+    assert refused.data["detail"] == f"bank_reference: it lacks the shop's prefix {prefix}"
+    assert (
+        prefix
+        in {shop["shop"]: shop for shop in ready("shop", "list", "--json").json}[shop]["reference_prefixes"]
+    )
+
+
+def test_outside_production_a_second_shop_with_neither_gets_a_warning(
+    ready: Holdfast, harness: Harness
+) -> None:
+    harness.a_shop()
+    second = fresh("second")
+    added = ready("shop", "add", second, "--period-starts", "payment", "--json")
+    assert (added.exit_code, added.json["shop"]) == (0, second)
+    assert added.err.startswith("holdfast: warning: ")
+    assert second in {shop["shop"] for shop in ready("shop", "list", "--json").json}
+
+
+def test_in_production_only_one_shop_has_neither(ready: Holdfast, harness: Harness) -> None:
+    harness.a_shop()
+    harness.execute("UPDATE deployment SET production = true")
+    refused = ready("shop", "add", fresh("second"))
+    harness.execute("UPDATE deployment SET production = NULL")
+    assert refused.exit_code == 1
+    assert "--reference-prefix" in refused.err
+    shop = add(ready, "--reference-prefix", a_prefix())
+    own = ready("shop", "collection", "list", shop, "--json").json["reference_prefixes"][0]["prefix"]
+    last = ready("shop", "collection", "end", shop, "--reference-prefix", own)
+    assert (last.exit_code, "only one can" in last.err) == (1, True)
+    account = ("--collection-account", fresh("ACC"))
+    assert ready("shop", "collection", "add", shop, *account).exit_code == 0
+    assert ready("shop", "collection", "end", shop, "--reference-prefix", own).exit_code == 0
+    assert ready("shop", "collection", "end", shop, *account).exit_code == 1
+
+
+def test_shops_that_have_neither_are_named_by_doctor(ready: Holdfast, harness: Harness) -> None:
+    shops = [harness.a_shop(), harness.a_shop()]
+    checks = {check["name"]: check for check in ready("doctor", "--json").json["checks"]}
+    assert "neither a reference prefix nor a collection account" in checks["whose money"]["detail"]
+    assert checks["whose money"]["ok"] is True
+    for shop in shops:
+        assert ready("shop", "collection", "add", shop, "--reference-prefix", a_prefix()).exit_code == 0
+
+
+def test_no_prefix_begins_another_shops_and_none_is_ever_anothers(ready: Holdfast) -> None:
+    prefix = a_prefix()
+    shop = add(ready, "--reference-prefix", prefix, "--collection-account", fresh("ACC"))
+    for overlapping in (prefix, prefix[:-1], prefix[:4]):
+        refused = ready("shop", "add", fresh("other"), "--reference-prefix", overlapping)
+        assert (refused.exit_code, "is or was shop" in refused.err) == (1, True), overlapping
+    assert ready("shop", "collection", "end", shop, "--reference-prefix", prefix).exit_code == 0
+    assert ready("shop", "add", fresh("other"), "--reference-prefix", prefix).exit_code == 1
+    assert ready("shop", "collection", "add", shop, "--reference-prefix", prefix).exit_code == 0
+
+
+@pytest.mark.parametrize("prefix", ["", "RF18", "a_b", "ABCDEFGHIJKLM", "Ü"])
+def test_invalid_prefix_is_a_usage_error(ready: Holdfast, prefix: str) -> None:
+    assert ready("shop", "add", fresh("shop"), "--reference-prefix", prefix).exit_code == 2
+
+
+def test_a_prefix_that_another_shops_open_order_begins_with_is_refused(
+    ready: Holdfast, harness: Harness
+) -> None:
+    prefix, other = a_prefix(), harness.a_shop()
+    order = order_data(bank_reference=f"rf18 {prefix.lower()} 1")
+    harness.send_orders(order_paid(other, order))
+    shop = harness.a_shop()
+    refused = ready("shop", "collection", "add", shop, "--reference-prefix", prefix)
+    assert refused.exit_code == 1
+    assert (
+        f"1 open orders of other shops begin with {prefix}, such as {other}/{order['order_id']}"
+        in refused.err
+    )
+    harness.send_bank_events(bank_credited(credit_data(order)))
+    assert ready("shop", "collection", "add", shop, "--reference-prefix", prefix).exit_code == 0
+
+
+def test_a_shop_that_is_there_goes_on_while_its_grace_lasts(ready: Holdfast, harness: Harness) -> None:
+    shop = harness.a_shop()
+    before, without = order_data(), order_data()
+    harness.send_orders(order_paid(shop, before))
+    assert ready("shop", "collection", "add", shop, "--reference-prefix", a_prefix()).exit_code == 0
+    harness.send_orders(order_paid(shop, without))
+    emitted = harness.send_bank_events(*[bank_credited(credit_data(order)) for order in (before, without)])
+    assert [event.type for event in emitted] == ["order.funded", "order.funded"]
+    assert ready("shop", "collection", "add", shop, "--grace-days", "0").exit_code == 0
+    [refused] = harness.send_orders(order_paid(shop, order_data()))
+    assert refused.type == "order.rejected"
+
+
+def test_an_account_was_one_shops_and_is_never_anothers(ready: Holdfast) -> None:
+    account = fresh("ACC")
+    shop = add(ready, "--collection-account", account)
+    refused = ready("shop", "add", fresh("other"), "--collection-account", f" {account.lower()}")
+    assert (refused.exit_code, shop in refused.err) == (1, True)
+
+
+def test_payouts_of_a_currency_leave_from_one_account(ready: Holdfast) -> None:
+    one, other = fresh("ONE"), fresh("OTHER")
+    terms = ("--currency", "KWD", "--purpose", "clients")
+    added = ready.approved(
+        "bank", "account", "add", "sim", one, *terms, "--opening", "100", "--as-of", "2026-11-01", "--json"
+    )
+    assert (added.json["opening"], added.json["as_of"], added.json["payouts"]) == (100, "2026-11-01", False)
+    assert ready("bank", "account", "add", "sim", other, *terms).exit_code == 0
+    for account in (one, other):
+        assert ready("bank", "account", "payouts", "sim", account, "--json").json["payouts"] is True
+    accounts: dict[str, Any] = {
+        row["account"]: row for row in ready("bank", "account", "list", "--json").json
+    }
+    assert (accounts[one]["payouts"], accounts[other]["payouts"]) == (False, True)
+    assert ready("bank", "account", "end", "sim", other, "--json").json["payouts"] is False
+    assert ready("bank", "account", "payouts", "sim", other).exit_code == 1
+
+
+def test_nothing_is_registered_while_a_release_before_may_run(ready: Holdfast, harness: Harness) -> None:
+    shop = harness.a_shop()
+    with unfinalized(harness.engine, None):
+        for command in (
+            ("shop", "collection", "add", shop, "--reference-prefix", a_prefix()),
+            ("bank", "account", "add", "sim", fresh("ACC"), "--currency", "EUR", "--purpose", "clients"),
+        ):
+            refused = ready(*command)
+            assert (refused.exit_code, "migrate --finalize" in refused.err) == (1, True)
+        assert "migrate --finalize" in ready("migrate").out
+
+
+def test_trace_shows_no_credit_of_another_shop_with_the_same_reference(
+    ready: Holdfast, harness: Harness
+) -> None:
+    """Two shops of the release before, funded under one reference: each is shown its own credit."""
+    shops = [harness.a_shop(), harness.a_shop()]
+    order = order_data()
+    for shop in shops:
+        harness.send_orders(order_paid(shop, order))
+        harness.send_bank_events(bank_credited(credit_data(order)))
+    lines = []
+    for shop in shops:
+        traced = ready("trace", "--shop", shop, "--order", order["order_id"], "--json").json
+        [credit] = traced["bank_credits"]
+        lines.append(credit["statement_line"])
+        assert [event["type"] for event in traced["events"]].count("order.funded") == 1
+    assert len(set(lines)) == 2
+
+
+def test_a_credit_that_is_a_shops_is_assigned_to_no_other(ready: Holdfast, harness: Harness) -> None:
+    prefix = a_prefix()
+    add(ready, "--reference-prefix", prefix)
+    other = harness.a_shop()
+    order = order_data()
+    harness.send_orders(order_paid(other, order))
+    credit = credit_data(order, bank_reference=f"{prefix}1")
+    harness.send_bank_events(bank_credited(credit))
+    target = ("--shop", other, "--order", order["order_id"], "--why", "proof")
+    refused = ready("suspense", "assign", "sim", credit["statement_line"], *target)
+    assert (refused.exit_code, "belongs to shop" in refused.err) == (1, True)
+
+
+def test_suspense_hints_at_the_order_whose_reference_was_meant(ready: Holdfast, harness: Harness) -> None:
+    prefix, bank = a_prefix(), fresh("bank")
+    shop = add(ready, "--reference-prefix", prefix)
+    order, other = (order_data(bank_reference=f"{prefix}{end}") for end in ("30010001", "99990009"))
+    harness.send_orders(order_paid(shop, order), order_paid(shop, other))
+    quoted = (f"SVWZ+{prefix}3001 0O01", "30010001", "")
+    credits_ = [credit_data(order, bank_reference=text, amount=10_000) for text in quoted]
+    credits_[2] |= {"text": f"thank you, {order['bank_reference']}!"}
+    harness.send_bank_events(*[bank_credited(credit, bank=bank) for credit in credits_])
+    listed = ready("suspense", "list", "--bank", bank, "--kind", "credit", "--json").json
+    assert [hint["like"] for row in listed for hint in row["hints"]] == ["similar", "end", "within"]
+    assert {hint["order"] for row in listed for hint in row["hints"]} == {order["order_id"]}
+    assert "1 of 3 entries" in ready("suspense", "list", "--bank", bank, "--limit", "1", "--offset", "2").out
+
+
+def test_the_bank_of_an_account_must_be_named_where_there_are_several(ready: Holdfast) -> None:
+    assert ready("bank", "key", "add", "second", "--ed25519", a_public_key()).exit_code == 0
+    account = fresh("ACC")
+    unnamed = ready("shop", "add", fresh("shop"), "--collection-account", account)
+    assert (unnamed.exit_code, "--bank" in unnamed.err) == (2, True)
+    add(ready, "--collection-account", account, "--bank", "second")
+    add(ready, "--collection-account", account, "--bank", "sim")
+    add(ready, "--collection-account", IBAN, "--bank", "sim")
+    elsewhere = ready("bank", "account", "add", "second", IBAN, "--currency", "EUR", "--purpose", "own")
+    assert (elsewhere.exit_code, "at only one bank" in elsewhere.err) == (1, True)
+
+
+def test_an_iban_with_wrong_check_digits_is_not_registered(ready):
+    mistyped = "DE89370400440532013001"
+    refused = ready("bank", "account", "add", "sim", mistyped, "--currency", "EUR", "--purpose", "clients")
+    assert refused.exit_code == 1
+    assert "check digits" in refused.err
+    assert mistyped not in ready("bank", "account", "list").out
+
+
+def test_two_banks_may_share_a_domestic_number_that_passes_the_iban_check_by_chance(ready):
+    number = "US88370400440532013000"
+    assert is_iban(number)
+    for bank in (fresh("bank"), fresh("bank")):
+        assert ready("bank", "key", "add", bank, "--ed25519", a_public_key()).exit_code == 0
+        added = ready("bank", "account", "add", bank, number, "--currency", "USD", "--purpose", "own")
+        assert added.exit_code == 0, added.err
+
+
+def test_no_shop_is_registered_while_the_broker_is_unavailable(ready, monkeypatch):
+    shop = fresh("shop")
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        place = f"127.0.0.1:{closed.getsockname()[1]}"
+        monkeypatch.setenv("HOLDFAST_BROKER_URL", f"amqp://holdfast:secret@{place}/")
+        ran = ready("shop", "add", shop)
+    assert (ran.exit_code, ran.out, ran.err.count("\n")) == (1, "", 1)
+    assert f"the broker at {place}" in ran.err
+    assert "HOLDFAST_BROKER_URL" in ran.err
+    assert "secret" not in ran.err
+    assert shop not in ready("shop", "list").out
