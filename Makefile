@@ -144,7 +144,7 @@ model: ## manual: run the model and property tests on new random examples (EXAMP
 	HOLDFAST_MODEL_SEED=$$seed HOLDFAST_MODEL_EXAMPLES=$(or $(EXAMPLES),300) \
 	HOLDFAST_ORDERING_HISTORIES=$(or $(HISTORIES),2000) \
 	$(bin)/pytest --hypothesis-seed=$$seed $$(grep -rl --include='test_*.py' '^from hypothesis' tests) \
-		tests/integration/ordering
+		tests/integration/workers/ordering
 
 chaos: ## manual: inject every fault under load and account for each event (CHAOS="--seconds 600 --seed 7")
 	@$(set_up) dev

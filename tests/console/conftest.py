@@ -3,7 +3,7 @@
 import pytest
 
 from tests.console.browser import chromium
-from tests.integration.console.office import open_office
+from tests.integration.holdfast.console.office import open_office
 from tests.workflow_support.running_system import system
 
 __all__ = ["system"]

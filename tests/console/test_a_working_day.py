@@ -13,11 +13,17 @@ from playwright.sync_api import expect
 from accounting.safeguarding.shortfall_store import find_shortfalls
 from tests.console.browser import inspect, log_in
 from tests.integration.command_support.command_runs import outbox_mark, relay_since
-from tests.integration.console.chores import NEW_ACCOUNT, a_credit, add_chores, add_erased_seller, record_days
+from tests.integration.holdfast.console.chores import (
+    NEW_ACCOUNT,
+    a_credit,
+    add_chores,
+    add_erased_seller,
+    record_days,
+)
 from workers.query.operators.tasks import Overdue, TaskKind, find_tasks
 
 PROCESSES = ("payment", "bank-events", "escrow", "payout", "query", "relay", "approvals", "bank")
-# No command ends these: they go when their cause does. tests/integration/console/test_to_do.py has them.
+# No command ends these: they go when their cause does. tests/integration/holdfast/console/test_to_do.py has them.
 FOR_ADMINISTRATORS = {
     TaskKind.DATA_LOSS,
     TaskKind.FAILED_AUDIT,

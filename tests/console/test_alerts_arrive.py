@@ -10,7 +10,7 @@ from holdfast.cli.app import main
 from holdfast.deploy.manifests import DEFAULT_IMAGE, write_files
 from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.ports import choose_ports
-from tests.integration.deploy.shared_monitoring import combine, firing
+from tests.integration.holdfast.deploy.shared_monitoring import combine, firing
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import ENCRYPTION_KEY
 from tests.workflow_support.monitoring import alertmanager, prometheus

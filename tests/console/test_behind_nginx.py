@@ -15,8 +15,8 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.console.browser import log_in
-from tests.integration.console.certificates import a_certificate
-from tests.integration.console.office import Browser
+from tests.integration.holdfast.console.certificates import a_certificate
+from tests.integration.holdfast.console.office import Browser
 
 # The outer server appends the client's port, as some load balancers do. `$host` has no port.
 CONFIGURATION = """

@@ -4,7 +4,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.console.browser import inspect, log_in, search
-from tests.integration.console.office import pages_of
+from tests.integration.holdfast.console.office import pages_of
 
 
 @pytest.fixture(scope="module")

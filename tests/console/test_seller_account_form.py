@@ -7,7 +7,7 @@ from banks.iso20022.payments.reach import describe_reach
 from banks.iso20022.payments.store import claim_journal, write_reach
 from banks.iso20022.profile import read_profile
 from tests.console.seller_browser import Phone
-from tests.integration.sellers.market import Bank, Market
+from tests.integration.holdfast.sellers.market import Bank, Market
 from tests.workflow_support.harness import Harness, database_engine
 from tests.workflow_support.iso_connector import PROFILE
 from tests.workflow_support.seller_page import serving_page

@@ -7,7 +7,7 @@ from playwright.sync_api import expect
 
 from tests.console.browser import inspect
 from tests.console.seller_browser import CATALOGUES, PHONE, Phone
-from tests.integration.sellers.market import SECOND_ACCOUNT, Bank, Market
+from tests.integration.holdfast.sellers.market import SECOND_ACCOUNT, Bank, Market
 from tests.workflow_support.banks import PENDING, REJECTED
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (

@@ -11,7 +11,7 @@ import pytest
 
 from holdfast.deploy.processes import JOBS
 from holdfast.launcher.catalogue import PROCESSES
-from tests.integration.deploy.install_page import commands_under
+from tests.integration.holdfast.deploy.install_page import commands_under
 from tests.manual import images
 from tests.manual.guide_reader import HOSTS, Reader, read_example_profile
 from tests.manual.machine import ADDRESS, issuing, running_machine

@@ -27,7 +27,7 @@ from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.ports import choose_ports
 from infra.files import write_whole
 from tests.integration.infra.tls.throwaway_ca import ThrowawayCa
-from tests.unit.deploy.deployment_files import NAMES, manifests, of_kind, pod_of
+from tests.unit.holdfast.deploy.deployment_files import NAMES, manifests, of_kind, pod_of
 from tests.workflow_support.child_processes import wait_until
 
 

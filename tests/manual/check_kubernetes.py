@@ -14,7 +14,7 @@ import pytest
 from holdfast.deploy.manifests import DEFAULT_IMAGE
 from holdfast.deploy.processes import JOBS
 from holdfast.launcher.catalogue import PROCESSES
-from tests.integration.deploy.install_page import commands_under
+from tests.integration.holdfast.deploy.install_page import commands_under
 from tests.manual import images
 from tests.manual import kubernetes_node as node
 from tests.manual.guide_reader import HOSTS, Reader, read_example_profile

@@ -24,8 +24,8 @@ import pytest
 from joserfc import jwt
 from joserfc.jwk import RSAKey
 
-from tests.integration.console.certificates import a_certificate
-from tests.integration.console.office import Browser, open_office, text_of
+from tests.integration.holdfast.console.certificates import a_certificate
+from tests.integration.holdfast.console.office import Browser, open_office, text_of
 from tests.workflow_support.child_processes import wait_until
 
 GUIDE = (Path(__file__).parents[2] / "docs" / "console.md").read_text(encoding="utf-8")

@@ -21,9 +21,9 @@ from holdfast.launcher.env_files import read_file
 from holdfast.sandbox.ports import choose_ports, remembered_ports
 from holdfast.sandbox.programs import find_broker
 from infra.rabbitmq.amqp import connect
-from tests.integration.deploy.install_page import commands_under
-from tests.integration.deploy.machine import PASSWORDS, Machine, running_endpoint
-from tests.integration.deploy.plain_servers import HOST, PlainServers
+from tests.integration.holdfast.deploy.install_page import commands_under
+from tests.integration.holdfast.deploy.machine import PASSWORDS, Machine, running_endpoint
+from tests.integration.holdfast.deploy.plain_servers import HOST, PlainServers
 from tests.manual.guide_reader import page_request
 from tests.workflow_support import iso_files
 from tests.workflow_support.child_processes import CHECKOUT, wait_until

@@ -12,10 +12,10 @@ import pytest
 
 from holdfast.deploy.processes import JOBS
 from holdfast.launcher.catalogue import PROCESSES
-from tests.integration.deploy.install_page import commands_under
+from tests.integration.holdfast.deploy.install_page import commands_under
 from tests.manual.guide_reader import HOSTS, Reader, read_example_profile
 from tests.manual.machine import issuing, running_machine
-from tests.unit.deploy.deployment_files import WRITTEN
+from tests.unit.holdfast.deploy.deployment_files import WRITTEN
 from tests.workflow_support import provider_reports
 
 pytestmark = pytest.mark.timeout(3600)

@@ -18,10 +18,10 @@ from holdfast.launcher.catalogue import PROCESSES
 from holdfast.launcher.env_files import read_file
 from holdfast.sandbox.ports import choose_ports
 from infra.rabbitmq.amqp import connect
-from tests.integration.deploy.install_page import PROFILE
-from tests.integration.deploy.machine import BIN, is_ready
-from tests.integration.deploy.plain_servers import PlainServers
-from tests.integration.deploy.shared_monitoring import combine, firing
+from tests.integration.holdfast.deploy.install_page import PROFILE
+from tests.integration.holdfast.deploy.machine import BIN, is_ready
+from tests.integration.holdfast.deploy.plain_servers import PlainServers
+from tests.integration.holdfast.deploy.shared_monitoring import combine, firing
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.monitoring import alertmanager, prometheus
 

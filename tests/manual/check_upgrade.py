@@ -24,8 +24,8 @@ from holdfast.deploy.verifiers import make_verifier
 from holdfast.launcher.catalogue import PROCESSES
 from holdfast.launcher.env_files import read_file
 from infra.crypto.bearer_keys import generate_bearer_key
-from tests.integration.deploy.install_page import PROFILE
-from tests.integration.deploy.plain_servers import PlainServers
+from tests.integration.holdfast.deploy.install_page import PROFILE
+from tests.integration.holdfast.deploy.plain_servers import PlainServers
 from tests.workflow_support import iso_files, outsider
 from tests.workflow_support.child_processes import CHECKOUT, Launcher, start_process, wait_until
 from tests.workflow_support.http_api import HttpShop

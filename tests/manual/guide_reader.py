@@ -11,7 +11,7 @@ from joserfc import jwe
 from joserfc.jwk import OKPKey
 
 from banks.iso20022.formats.pain001 import read_payment_file
-from tests.integration.deploy.install_page import commands_under
+from tests.integration.holdfast.deploy.install_page import commands_under
 from tests.manual.machine import CHECKOUT, PATIENCE_SECONDS, issuing
 from tests.workflow_support import iso_files
 from tests.workflow_support.child_processes import wait_until

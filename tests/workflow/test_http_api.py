@@ -21,7 +21,7 @@ from holdfast.sandbox.ports import choose_ports
 from holdfast_client.references import derive_reference
 from infra.messaging.signed_messages import unpack
 from schemas.examples import EXAMPLES
-from tests.integration.console.certificates import a_certificate
+from tests.integration.holdfast.console.certificates import a_certificate
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.http_api import (
     ACCOUNT,

@@ -26,9 +26,9 @@ _IN_OTHER_SCHEMA = ("crash", "integration", "recovery", "workflow")
 # Earlier releases know only `public`, and the sandbox and the pages of the docs use it.
 _IN_PUBLIC = (
     "integration/changing",
-    "integration/deploy",
+    "integration/holdfast/deploy",
     "integration/docs",
-    "integration/sandbox",
+    "integration/holdfast/sandbox",
 )
 
 

@@ -14,7 +14,7 @@ _SUITE_OF = {
     "unit": "core",
     "integration/accounting/test_release_rule_parity.py": "core",
     "integration/model": "core",
-    "integration/ordering": "core",
+    "integration/workers/ordering": "core",
     "integration/workers/escrow": "core",
     "integration/workers/payment": "core",
     "integration/workers/payout": "core",
@@ -36,8 +36,8 @@ _SUITE_OF = {
     "console": "console",
     "guides": "guides",
     "install": "install",
-    "integration/deploy": "install",
-    "integration/sandbox": "install",
+    "integration/holdfast/deploy": "install",
+    "integration/holdfast/sandbox": "install",
 }
 SUITES = frozenset({"system", *_SUITE_OF.values()})
 

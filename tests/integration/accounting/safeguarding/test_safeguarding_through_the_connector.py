@@ -9,7 +9,7 @@ from infra.settings import DAY_SECONDS
 from tests.integration.banks.iso20022.connector_process import Running, environment
 from tests.integration.command_support.client_accounts import BY_TWO, relay_looks, safeguarded
 from tests.integration.command_support.connected_bank import STRIPE, Bank, major, stripe_report
-from tests.integration.console.office import Office
+from tests.integration.holdfast.console.office import Office
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.cards import CardShop
 from tests.workflow_support.days import today

@@ -14,8 +14,8 @@ from holdfast.launcher.catalogue import PROCESSES
 from infra.messaging.outbox import StoredEvent, write_events
 from infra.postgres.roles import role_name
 from infra.rabbitmq import declaring
-from tests.integration.approvals import staff as staff_module
-from tests.integration.approvals.conftest import staff
+from tests.integration.holdfast.approvals import staff as staff_module
+from tests.integration.holdfast.approvals.conftest import staff
 from tests.workflow_support.child_processes import start_process, wait_until
 from tests.workflow_support.events import fresh
 from tests.workflow_support.harness import DAY_SECONDS

@@ -11,7 +11,7 @@ import yaml
 
 from holdfast.deploy.identity import Identity
 from holdfast.deploy.manifests import DEFAULT_IMAGE, render_files, write_files
-from tests.unit.deploy.deployment_files import WRITTEN
+from tests.unit.holdfast.deploy.deployment_files import WRITTEN
 from tests.unit.infra.observability.metric_names import known_series, labels_in, names_in, selectors_in
 from tests.unit.infra.observability.promtool import CHECKOUT, RULES, promtool, write_yaml
 from tools.metrics_page import registered_metrics

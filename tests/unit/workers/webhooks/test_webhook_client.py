@@ -15,7 +15,7 @@ import pytest
 from infra.crypto.signatures import parse_hmac_secret
 from infra.messaging.outbox import StoredEvent
 from infra.tls import verifying_context
-from tests.integration.console.certificates import a_certificate
+from tests.integration.holdfast.console.certificates import a_certificate
 from tests.workflow_support.webhook_receiver import Receiver, a_secret
 from workers.webhooks.client import EndpointClient, compose
 

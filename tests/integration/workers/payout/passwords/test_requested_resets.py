@@ -3,7 +3,7 @@
 import pytest
 
 from accounting.actions.errors import CommandFailed
-from tests.integration.sellers.market import SECOND_ACCOUNT, Bank, Market
+from tests.integration.holdfast.sellers.market import SECOND_ACCOUNT, Bank, Market
 from tests.workflow_support.banks import REJECTED
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD, fresh

@@ -1,0 +1,111 @@
+"""`holdfast migrate` gives a proposal to the first approvals that earlier releases counted without one."""
+
+import json
+
+import pytest
+
+from accounting.journal.safeguard_log import find_violations
+from tests.integration.holdfast.approvals.cases import World
+
+WHY = ("--why", "ticket 1")
+NAMES = [
+    "withdrawal approve",
+    "withdrawal reject",
+    "shop payout propose",
+    "seller payout propose",
+    "seller reset-password",
+]
+
+
+def migrate(staff):
+    owner = type(staff.ada)("", "", "", staff.office.database_url)
+    ran = staff.run(owner, "migrate")
+    assert ran.exit_code == 0, ran.err
+
+
+def as_stored_by_0_3(staff, number, changes):
+    """Release 0.3 joined the parts of a topic with slashes."""
+    topic = json.loads(staff.harness.value("SELECT topic FROM proposals WHERE proposal_id = :id", id=number))
+    staff.harness.execute(
+        f"UPDATE proposals SET topic = :topic, {changes} WHERE proposal_id = :id",
+        topic="/".join(topic),
+        id=number,
+    )
+
+
+def test_pending_approvals_carry_over_once_and_rejected_ones_do_not(staff):
+    decided = f"decided_by = 'ben', decided_login = '{staff.ben.login}', decided_at = now()"
+    fates = {
+        "open": "state = 'proposed'",
+        "expired": "expires_at = now() - interval '1 day'",
+        "refused": f"state = 'refused', exit_code = 2, complained = 'why: Field required', {decided}",
+        "rejected": f"state = 'rejected', {decided}",
+        "expires again": "expires_at = now()",
+    }
+    stored = {}
+    for name in NAMES:
+        for fate, changes in fates.items():
+            stored[name, fate] = staff.propose(staff.ada, *World(staff, name).case().maker, *WHY)
+            as_stored_by_0_3(staff, stored[name, fate][0], changes)
+    migrate(staff)
+    for name in NAMES:
+        staff.expire(stored[name, "expires again"][0])
+    migrate(staff)
+    executed = {key for key, (_, line) in stored.items() if staff.run_printed(staff.ben, line).exit_code == 0}
+    assert executed == {(name, fate) for name in NAMES for fate in ("open", "expired", "refused")}
+    assert staff.unapproved() == set()
+
+
+def test_an_approval_from_before_logins_becomes_a_proposal_if_its_author_is_an_operator(staff):
+    harness, shops = staff.harness, {}
+    harness.execute("UPDATE deployment SET proven_since = NULL")
+    owner = type(staff.ada)("", "", "", staff.office.database_url)
+    for name in NAMES:
+        for author in ("Ada", "stranger"):
+            world = World(staff, name)
+            ran = staff.run(owner, *world.case().maker, *WHY, "--operator", author)
+            assert ran.exit_code == 0, ran.err
+            shops[world.shop] = author
+    assert staff.run(owner, "migrate", "--finalize").exit_code == 0
+    migrate(staff)
+    carried = [
+        one
+        for one in staff.run(staff.ben, "proposal", "list", "--json").json
+        if one["content"]["shop"] in shops
+    ]
+    assert sorted((one["command"], shops[one["content"]["shop"]]) for one in carried) == sorted(
+        (name, "Ada") for name in NAMES
+    )
+    for one in carried:
+        assert "Current facts" in staff.browser(staff.ben).read(f"/proposal?id={one['proposal']}")
+        assert "your own" in staff.run(staff.ada, "proposal", "approve", one["proposal"]).err
+        ran = staff.run(staff.ben, "proposal", "approve", one["proposal"])
+        assert ran.exit_code == 0, ran.err
+    assert staff.unapproved() == set()
+    with harness.engine.connect() as connection:
+        assert [find_violations(connection, f"proposals/{one['proposal']}") for one in carried] == [[]] * len(
+            NAMES
+        )
+
+
+@pytest.mark.parametrize(("checker", "is_reported"), [("ben", False), ("ada", True)])
+def test_the_audit_checks_a_second_call_as_0_3_logged_it(staff, checker, is_reported):
+    """Its action refers to the checker's own request, which has no approver."""
+    world, login = World(staff, "withdrawal approve"), getattr(staff, checker).login
+    staff.propose(staff.ada, *world.case().maker, *WHY)
+    action = staff.harness.value(
+        """
+        WITH request AS (
+            INSERT INTO proposals (command, content, why, as_json, state, proposed_by, proposed_login,
+                                   expires_at)
+            VALUES ('withdrawal approve', '{}', '', false, 'done', :name, :login, now()) RETURNING proposal_id
+        )
+        INSERT INTO operator_actions (operator, action, subject, reason, details, database_login, proposal_id)
+        SELECT :name, 'withdrawal_approved', :subject, '', '{}', :login, proposal_id FROM request
+        RETURNING action_id
+        """,
+        name=checker,
+        login=login,
+        subject=f"{world.shop}/w-1",
+    )
+    assert staff.unapproved() == ({f"action {action}"} if is_reported else set())

@@ -1,0 +1,140 @@
+"""Every command that needs two operators is executed on two standing approvals, and on nothing less."""
+
+import html
+
+import pytest
+
+from accounting.actions.fields import Source
+from accounting.audit.invariants import operators as audit
+from accounting.operators.commands import RemoveOperator
+from holdfast.approvals.catalogue import all_commands
+from tests.integration.command_support.forgotten_transfers import ListingBank
+from tests.integration.holdfast.approvals.cases import CASES, World
+from tests.integration.holdfast.console.office import text_of
+from tests.workflow_support.dual_control import two_operator_commands
+from workers.recovery import restore_reconciliation
+
+WHY = ("--why", "ticket 1")
+# The action by which each command's effect is logged.
+EFFECT_ACTIONS = audit.ALWAYS | audit.IN_PRODUCTION | audit.CONDITIONAL
+EFFECT_ACTIONS |= {name: checker for name, (_, checker) in audit.TWO_CALLS.items()}
+# They name no existing record, so their dry run is all there is to check.
+SELF_EXPLANATORY = {"actions accept", "bound set", "keys rotate", "operator production", "provider add"}
+SELF_EXPLANATORY |= {"shop add"}
+
+
+@pytest.fixture(scope="module")
+def environment(environment, broker_url):
+    """`shop add` declares the shop's queue."""
+    return environment | {"HOLDFAST_BROKER_URL": broker_url}
+
+
+def approves_in_a_shell(staff, who, case, printed, **options):
+    if case.checker:
+        ran = staff.run(who, *case.checker, *WHY, **options)
+    else:
+        ran = staff.run_printed(who, printed, **options)
+    assert ran.exit_code in {0, 1}, ran.err
+    assert "unexpected" not in ran.err
+    return ran.exit_code == 0
+
+
+def approves_in_the_console(staff, who, number):
+    """The comment is left empty."""
+    digest = staff.operator(who).preview(number).digest
+    page = staff.browser(who).submit(f"/proposal/approve?id={number}", password=who.password, digest=digest)
+    assert page.status_code in {200, 409}, text_of(page)
+    return "is approved and executed" in page.text
+
+
+def test_every_two_operator_command_has_a_row():
+    missing = sorted(two_operator_commands().keys() ^ CASES.keys())
+    assert not missing, f"add a row to tests/integration/holdfast/approvals/cases.py, or remove it: {missing}"
+
+
+@pytest.mark.parametrize("name", sorted(CASES))
+def test_only_a_standing_proposal_and_a_second_operator_execute_it(staff, name, monkeypatch):
+    harness, ada, ben, bank = staff.harness, staff.ada, staff.ben, ListingBank()
+    monkeypatch.setattr(restore_reconciliation, "HttpBank", lambda *_given, **_named: bank)
+
+    def a_case():
+        harness.execute("UPDATE deployment SET production = true; DELETE FROM bounds")
+        return World(staff, name, bank).case()
+
+    def effects():
+        counts = (
+            "SELECT count(*), (SELECT count(*) FROM postings) FROM operator_actions WHERE action = :action"
+        )
+        return harness.execute(counts, action=EFFECT_ACTIONS[name])
+
+    def propose_again(who):
+        me = staff.operator(who)
+        proposal = me.wait(me.submit(command))
+        assert proposal.state == "proposed", proposal.complained
+        return proposal.proposal_id
+
+    def assert_lapsed(number):
+        assert not approves_in_a_shell(staff, ben, case, f"holdfast proposal approve {number}")
+        assert not approves_in_the_console(staff, ben, number)
+        assert effects() == before
+
+    case = a_case()
+    before = effects()
+    rejected, printed = staff.propose(ada, *case.maker, *WHY, stdin=case.stdin)
+    stored = staff.operator(ada).preview(rejected).proposal
+    command = all_commands()[stored["command"]].decode(
+        stored["content"], why="x", source=Source({"-": case.stdin})
+    )
+    assert not approves_in_a_shell(staff, ada, case, printed), "nobody approves their own proposal"
+    assert staff.run(ben, "proposal", "reject", rejected).exit_code == 0
+    assert_lapsed(rejected)
+
+    withdrawn = propose_again(ada)
+    assert "is rejected" in staff.browser(ada).submit(f"/proposal/reject?id={withdrawn}").text
+    assert_lapsed(withdrawn)
+
+    staff.expire(expired := propose_again(ada))
+    assert_lapsed(expired)
+
+    void = propose_again(eve := staff.hire())
+    staff.operator(ada).submit(RemoveOperator(name=eve.name))
+    assert_lapsed(void)
+
+    in_a_shell = propose_again(ada)
+    assert approves_in_a_shell(
+        staff, ben, case, printed.replace(str(rejected), str(in_a_shell)), audited=True
+    )
+
+    case = a_case()
+    in_the_console, _ = staff.propose(ada, *case.maker, *WHY, stdin=case.stdin)
+    assert_reviewable(staff, name, in_the_console)
+    assert approves_in_the_console(staff, ben, in_the_console)
+    assert_audited(staff, [in_a_shell, in_the_console], EFFECT_ACTIONS[name])
+
+
+def assert_reviewable(staff, name, number):
+    page = html.unescape(staff.browser(staff.ben).get(f"/proposal?id={number}").text)
+    assert f" and {all_commands()[name].button}</button>" in page
+    review = staff.operator(staff.ben).review(number)
+    assert review.facts or review.records or name in SELF_EXPLANATORY, (
+        "see workers/query/operators/proposal_records.py"
+    )
+
+
+def assert_audited(staff, numbers, action):
+    """Both operators are on record, and the audit would notice if the approver were not."""
+    harness, logged = staff.harness, []
+    for number in numbers:
+        [done] = harness.execute("SELECT * FROM proposals WHERE proposal_id = :id", id=number)
+        assert (done.state, done.proposed_login, done.decided_login) == (
+            "done",
+            staff.ada.login,
+            staff.ben.login,
+        )
+        actions = harness.execute("SELECT * FROM operator_actions WHERE proposal_id = :id", id=number)
+        logged.append({f"action {one.action_id}" for one in actions if one.action == action})
+        assert logged[-1], f"the audit lists {action}, not one of {[one.action for one in actions]}"
+    harness.execute("UPDATE proposals SET decided_login = NULL WHERE proposal_id = :id", id=numbers[0])
+    findings = staff.unapproved()
+    assert logged[0] <= findings
+    assert findings.isdisjoint({*logged[1], f"proposal {numbers[1]}"})

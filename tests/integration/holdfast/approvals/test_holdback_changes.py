@@ -1,0 +1,89 @@
+"""One operator can raise a holdback; lowering it in any way needs an approver."""
+
+import pytest
+
+from tests.integration.holdfast.approvals.cases import World
+from tests.workflow_support.harness import unfinalized
+
+OF_SHOP = "--minimum 50 --holdback 1000 --holdback-bps 500 --holdback-days 30"
+OF_SELLER = "s-1 --holdback 2000 --holdback-bps 600"
+
+
+class Limits:
+    def __init__(self, staff):
+        self.staff, self.shop = staff, World(staff, "seller limits").shop
+
+    def words(self, options):
+        return "seller", "limits", self.shop, "--currency", "CNY", *options.split(), "--why", "risk"
+
+    def run(self, options):
+        """Run the command as an operator who has only the role `support`."""
+        return self.staff.run(self.staff.sam, *self.words(options))
+
+    def approved(self, options):
+        _, approve = self.staff.propose(self.staff.ada, *self.words(options))
+        ran = self.staff.run_printed(self.staff.ben, approve)
+        assert ran.exit_code == 0, ran.err
+
+    def of(self, seller=""):
+        """Return the minimum, the amount, the basis points and the days that apply."""
+        terms = self.run(f"{seller} --json").json["terms"].get("CNY", {})
+        return [terms.get(name) for name in ("minimum", "holdback", "holdback_bps", "holdback_days")]
+
+
+@pytest.fixture
+def limits(staff):
+    limits = Limits(staff)
+    staff.harness.execute("UPDATE deployment SET production = true")
+    limits.approved("s-1 --holdback 1 --holdback-bps 1 --holdback-days 30")
+    for options in (OF_SHOP, OF_SELLER):
+        ran = limits.run(options)
+        assert ran.exit_code == 0, ran.err
+    assert (limits.of(), limits.of("s-1")) == ([50, 1_000, 500, 30], [50, 2_000, 600, 30])
+    return limits
+
+
+def test_no_single_operator_lowers_a_holdback(staff, limits):
+    before = staff.harness.execute("SELECT * FROM withdrawal_terms")
+    for options in (
+        *("--holdback 999", "--holdback none", "--holdback-bps 499", "--holdback-bps 0", "--minimum 49"),
+        *("--holdback-bps none", "--holdback-days 29", "--holdback-days none"),
+        *("--holdback-bps 10000 --holdback-days 29", "--holdback 5000 --holdback-bps 1"),
+        *("s-1 --holdback 1500", "s-1 --holdback none", "s-1 --holdback-bps none"),
+        *("s-2 --holdback 0", "s-2 --holdback-days 1"),
+        # A seller's own value would escape the next increase of the shop's.
+        *("s-2 --holdback 1000", "s-2 --holdback-bps 500", "s-2 --holdback 1001", "s-2 --holdback-bps 501"),
+        "--holdback 5000 --per-day 1",
+    ):
+        staff.propose(staff.ada, *limits.words(options))
+    assert staff.harness.execute("SELECT * FROM withdrawal_terms") == before
+
+
+def test_a_sellers_own_values_and_limits_leave_the_rest_of_the_shops_terms(staff, limits):
+    assert limits.run("s-2 --per-day 500").exit_code == limits.run("s-2 --minimum 60").exit_code == 0
+    limits.approved("s-2 --clear")
+    assert limits.of("s-2") == [60, 1_000, 500, 30]
+    assert "10.00 CNY (the shop's)" in limits.run("s-2").out
+    limits.approved("s-2 --holdback 0")
+    assert limits.of("s-2") == [60, 0, 500, 30]
+    assert "lower holdback: s-1, s-2" in limits.run("--holdback 3000").err
+    limits.approved("s-2 --holdback none --holdback-bps 0")
+    assert limits.of("s-2") == [60, 3_000, 0, 0]
+    assert staff.unapproved() == set()
+
+
+def test_invalid_terms_and_terms_before_the_upgrade_is_finalized_are_refused(staff):
+    limits = Limits(staff)
+    for options, problem in {
+        "--holdback-bps 500": "needs --holdback-days",
+        "--holdback-bps 500 --holdback-days none": "needs --holdback-days",
+        "--holdback-days 30": "needs --holdback-bps",
+        "--holdback-bps 10001 --holdback-days 30": "0 to 10000",
+        "--holdback-bps 500 --holdback-days 0": "1 to 730",
+        "--holdback -1": "holdback",
+    }.items():
+        ran = limits.run(options)
+        assert (ran.exit_code, problem in ran.err) == (2, True), ran.err
+    with unfinalized(staff.harness.engine, "0084"):
+        assert "migrate --finalize" in limits.run("--holdback 100").err
+    assert limits.of() == [None] * 4

@@ -1,0 +1,29 @@
+"""Reviewers without the encryption key see both names, and nothing keeps them."""
+
+from tests.integration.holdfast.approvals.cases import World
+from tests.integration.holdfast.approvals.staff import KEY, is_stored, logged
+from tests.integration.workers.payout.verification.verification_support import require
+from tests.workflow_support.events import DESTINATION
+
+
+def test_a_reviewer_sees_both_names_while_they_differ(staff, monkeypatch):
+    world = World(staff, "")
+    shop, seller, harness = world.shop, world.seller(), world.harness
+    monkeypatch.delenv(KEY)
+    require(harness, world.platform)
+    harness.send_seller_requests(world.platform.verdict(seller, name="Eve Stranger"))
+    harness.seller_withdraws(world.platform.withdraws(seller, 100, withdrawal_id="w"))
+    names = ("seller", "names", shop, seller)
+
+    refused = staff.run(staff.sam, *names)
+    assert (refused.exit_code, refused.out, "needs the role finance" in refused.err) == (1, "", True)
+    shown = staff.run(staff.ada, *names).out
+    assert ("Eve Stranger" in shown, DESTINATION["holder_name"] in shown) == (True, True)
+    assert logged(staff, "names_compared") == [("ada", f"{shop}/{seller}")]
+    assert not is_stored(staff, "Stranger")
+    assert not is_stored(staff, DESTINATION["holder_name"])
+
+    for operator in (staff.ada, staff.ben):
+        staff.run(operator, "withdrawal", "approve", shop, "w", "--why", "the same person")
+    over = staff.run(staff.ada, *names)
+    assert (over.exit_code, over.out, "needs a name review" in over.err) == (1, "", True)

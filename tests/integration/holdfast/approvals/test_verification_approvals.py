@@ -1,0 +1,61 @@
+"""What two operators agree to when they require verification, end it, or verify a seller."""
+
+import pytest
+
+from tests.integration.holdfast.approvals.cases import World
+from tests.integration.holdfast.console.office import text_of
+from tests.integration.workers.payout.verification.verification_support import ago, state_of
+
+WHY = ("--why", "ticket 1")
+
+
+@pytest.fixture(scope="module")
+def environment(environment, broker_url):
+    return environment | {"HOLDFAST_BROKER_URL": broker_url}
+
+
+@pytest.fixture
+def world(staff):
+    assert staff.run(staff.ada, "topology", "apply").exit_code == 0
+    return World(staff, "seller verify")
+
+
+def test_the_approver_sees_how_many_sellers_stop_and_ending_it_always_needs_two(staff, world):
+    harness, option = staff.harness, ("shop", "add", world.shop, "--verification")
+    harness.send_seller_requests(world.platform.verdict(world.seller()))
+    seller = world.seller()
+    harness.execute("UPDATE deployment SET production = true")
+    number, approve = staff.propose(staff.ada, *option, "required")
+    [effect] = staff.operator(staff.ben).preview(number).proposal["effect"]
+    assert (effect["details"]["sellers_stopped"], effect["details"]["sellers"]) == (1, 2)
+    assert state_of(harness, world.platform, seller) is None
+    staff.run_printed(staff.ben, approve)
+    harness.execute("UPDATE deployment SET production = false")
+    number, approve = staff.propose(staff.ada, *option, "off")
+    assert state_of(harness, world.platform, seller) == "unverified"
+    staff.run_printed(staff.ben, approve)
+    assert (state_of(harness, world.platform, seller), staff.unapproved()) == (None, set())
+    harness.execute("UPDATE proposals SET decided_login = NULL WHERE proposal_id = :id", id=number)
+    assert staff.unapproved()
+
+
+def test_an_approval_does_not_override_a_negative_verdict_since_the_proposal(staff, world):
+    seller = world.seller()
+    _, approve = staff.propose(staff.ada, "seller", "verify", world.shop, seller, "--reference", "r", *WHY)
+    staff.harness.send_seller_requests(world.platform.verdict(seller, "unverified", decided_at=ago(1)))
+    ran = staff.run_printed(staff.ben, approve)
+    assert (ran.exit_code, "after this was proposed" in ran.err) == (1, True)
+
+
+def test_the_console_shows_the_state_and_changes_it(staff, world):
+    seller, ada = world.seller(), staff.browser(staff.ada)
+    staff.harness.execute("UPDATE shops SET verification_since = now() WHERE shop_id = :s", s=world.shop)
+    page, whom = f"/seller?shop={world.shop}&id={seller}", f"shop={world.shop}&seller={seller}"
+    assert "The seller is not verified." in ada.read(page)
+    form = {"reference": "case-7", "valid_until": "2999-01-01", "why": "x"}
+    proposal = ada.run(f"/actions/seller-verify?{whom}", staff.ada.password, **form)
+    assert proposal.url.path == "/proposal", text_of(proposal)
+    staff.browser(staff.ben).approve(proposal.url.params["id"], staff.ben.password)
+    assert ("Verification Verified" in ada.read(page), "Reference case-7" in ada.read(page)) == (True, True)
+    staff.browser(staff.sam).run(f"/actions/seller-unverify?{whom}", staff.sam.password, why="x")
+    assert "Nothing is paid out until two operators verify them" in ada.read(page)

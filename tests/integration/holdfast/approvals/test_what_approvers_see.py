@@ -1,0 +1,147 @@
+"""An approver can tell a wrong proposal from its screen alone, in the console and on the command line."""
+
+import html
+import re
+from hashlib import sha256
+
+import pytest
+
+from accounting.actions.errors import CommandFailed
+from holdfast.approvals.commands import ShowProposedAccount
+from holdfast.approvals.describe import describe_effect
+from holdfast.approvals.effects import title_of
+from tests.integration.holdfast.approvals.cases import World
+from tests.integration.holdfast.console.office import text_of, value_of
+from tests.workflow_support.events import DESTINATION
+
+WHY = ("--why", "ticket 1")
+IBAN = DESTINATION["iban"]
+
+
+def assert_shown(staff, number, *facts):
+    page = staff.browser(staff.ben).read(f"/proposal?id={number}")
+    printed = staff.run(staff.ben, "proposal", "show", number).out
+    for label, value in facts:
+        assert f"{label} {value}" in page
+        assert f"  {label}: {value}" in printed
+
+
+def proposed(staff, name):
+    staff.harness.execute("UPDATE deployment SET production = true; DELETE FROM bounds")
+    case = World(staff, name).case()
+    return staff.propose(staff.ada, *case.maker, *WHY, stdin=case.stdin)[0]
+
+
+def test_a_return_shows_its_payer_and_reference(staff):
+    payer = "AT611904300234573201"
+    entry = World(staff, "").credit(bank_reference="INV 7", text="<b>rent</b>", counter_account=payer)
+    number, _ = staff.propose(staff.ada, "suspense", "return", "sim", entry, *WHY)
+    assert_shown(staff, number, ("Reference", "INV 7"), ("Text", "<b>rent</b>"), ("Payer's account", payer))
+
+
+@pytest.mark.parametrize(
+    ("name", "facts"),
+    [
+        ("suspense accept", [("Amount", "101.00 CNY"), ("Amount", "100.00 CNY"), ("Funded", "not yet")]),
+        ("dispute resolve", [("Seller", "s-1: 100.00 CNY, frozen")]),
+        ("loss withdraw", [("Borne by", "s-1: 60.00 CNY")]),
+        ("provider resolve", [("Reference", "typo"), ("Funded", "not yet")]),
+        ("withdrawal end", [("Account", "DE89…3000"), ("State", "unknown")]),
+        ("suspense match-return", [("Account", "DE89…3000"), ("State", "settled")]),
+        ("bank files cancel", [("Their total", "50.00 EUR")]),
+        ("payouts resume", [("By", "sam")]),
+        ("releases resume", [("By", "sam")]),
+        ("quarantine discard", [("banks/sim", "1")]),
+    ],
+)
+def test_a_proposal_shows_the_records_that_it_names(staff, name, facts):
+    assert_shown(staff, proposed(staff, name), *facts)
+
+
+def test_a_carry_over_shows_its_file_and_who_is_enrolled_or_was_paid_by_now(staff, tmp_path):
+    world = World(staff, "shop carry-over")
+    first = world.case()
+    file = tmp_path / "wave 2.csv"
+    file.write_bytes("\ufeffseller_id;amount;currency\r\nold-2;70,00;CNY\r\n<b>;30,00;CNY\r\n".encode())
+    second = ("shop", "carry-over", world.shop, "sim", world.credit(), "--file", file)
+    number, _ = staff.propose(staff.ada, *second, *WHY)
+    digest = sha256(file.read_bytes()).hexdigest()
+    assert_shown(staff, number, ("old-2", "70.00 CNY"), ("<b>", "30.00 CNY"), ("Sellers", "0 of 2"))
+
+    # After the proposal: another wave is booked, somebody enrols, and the proposer's file changes.
+    staff.run_printed(staff.ben, staff.propose(staff.ada, *first.maker, *WHY, stdin=first.stdin)[1])
+    staff.harness.send_seller_requests(world.platform.enrols("<b>"))
+    file.write_text("seller_id,amount,currency\nmine,100,CNY\n")
+    assert_shown(staff, number, ("old-2", "40.00 CNY on 20"), ("<b>", "since 20"), ("Sellers", "1 of 2"))
+    page = staff.browser(staff.ben).read(f"/proposal?id={number}")
+    printed = staff.run(staff.ben, "proposal", "show", number).out
+    assert all(fact in page for fact in (digest, "Sellers 2", "Amount 100.00 CNY"))
+    assert all(fact in printed for fact in (f"sha256={digest}", "sellers=2", "amount=100.00 CNY"))
+
+    assert staff.run(staff.ben, "proposal", "approve", number).exit_code == 0
+    assert "old-2" not in staff.browser(staff.ben).read("/activity"), (
+        "the log shows no list of 10,000 sellers"
+    )
+    balances = "SELECT seller_id, available_minor FROM available_balances WHERE shop_id = :shop"
+    assert dict(staff.harness.execute(balances, shop=world.shop)) == {
+        "old-1": 6_000,
+        "old-2": 11_000,
+        "<b>": 3_000,
+    }
+
+
+def test_a_raised_fee_is_not_called_a_new_shop():
+    terms = {"before": {"fee_bps": 250, "funding": "a"}, "after": {"fee_bps": 2_500, "funding": "a"}}
+    effect = [{"action": "shop_terms_changed", "subject": "acme", "details": terms}]
+    assert title_of({"command": "shop add", "effect": effect}) == "Change the shop's terms"
+    assert describe_effect(effect) == ["shop_terms_changed acme: fee=2.5% -> 25%"]
+
+
+@pytest.mark.parametrize("name", ["shop destination add", "seller destination add"])
+def test_an_approver_compares_the_whole_account(staff, name, monkeypatch):
+    number, ben = proposed(staff, name), staff.browser(staff.ben)
+    monkeypatch.delenv("HOLDFAST_ENCRYPTION_KEY")
+    # The masked number is the same.
+    other, typed = f"{IBAN[:8]}9{IBAN[9:]}", f"{IBAN[:4].lower()} {IBAN[4:]}"
+    unchecked = ben.read(f"/proposal?id={number}")
+    assert ("Account DE89…3000" in unchecked, IBAN in unchecked) == (True, False)
+    for account, status, exit_code in ((other, 409, 1), (typed, 200, 0)):
+        page = ben.submit(f"/proposal/account?id={number}", account=account)
+        ran = staff.run(staff.ben, "proposal", "show", number, "--account", account)
+        assert (page.status_code, ran.exit_code) == (status, exit_code)
+        for text in (text_of(page), ran.out + ran.err):
+            assert ("do not approve" in text, IBAN in text) == (account == other, True)
+            assert DESTINATION["holder_name"] in text
+
+    without_role = staff.run(staff.sam, "proposal", "show", number, "--account", IBAN)
+    assert (without_role.exit_code, without_role.out, "needs the role" in without_role.err) == (1, "", True)
+    ben.approve(number, staff.ben.password, digest=value_of(page, "digest"))
+    assert "is done" in staff.run(staff.ben, "proposal", "show", number, "--account", IBAN).err
+    viewers = "SELECT operator FROM operator_actions WHERE subject = :proposal"
+    assert staff.harness.execute(viewers, proposal=f"proposal {number}") == [("ben",)] * 4
+    assert IBAN not in staff.harness.value("SELECT string_agg(p::text, '') FROM proposals AS p")
+
+
+def test_no_other_file_of_a_proposal_is_disclosed(staff):
+    staff.harness.execute("UPDATE deployment SET production = true")
+    add = ("shop", "key", "add", World(staff, "").shop, "--scope", "orders", "--hmac-file", "-")
+    number, _ = staff.propose(staff.ada, *add, stdin=f"whsec_{'k' * 44}")
+    with pytest.raises(CommandFailed, match="registers no payout account"):
+        staff.operator(staff.ben).disclose(ShowProposedAccount(proposal=number))
+
+
+def test_a_shops_fees_are_paid_out_from_its_page(staff):
+    world, ada = World(staff, ""), staff.browser(staff.ada)
+    world.shop_account()
+    link = html.unescape(
+        re.search(r'href="([^"]*)">Pay out CNY fees', ada.get(f"/shop?id={world.shop}").text)[1]
+    )
+    form = ada.get(link)
+    assert (value_of(form, "amount"), "main: DE…3000" in form.text) == ("100.00", True)
+    fields = {"source": "fees", "currency": "CNY", "destination": "main", "reference": "p-1", "why": "x"}
+    assert "is more than the 100.00 CNY" in ada.run(link, amount="100.01", **fields).text
+    number = ada.run(link, amount="40", **fields).url.params["id"]
+    staff.browser(staff.ben).approve(number, staff.ben.password)
+    paid = "SELECT state, amount_minor FROM shop_payouts WHERE shop_id = :shop"
+    assert staff.harness.execute(paid, shop=world.shop) == [("approved", 4_000)]
+    assert "Payable fees 60.00 CNY" in ada.read(link)

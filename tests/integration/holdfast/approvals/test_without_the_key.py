@@ -1,0 +1,79 @@
+"""What needs the encryption key reaches an operator who lacks it, and nobody else."""
+
+import json
+from datetime import date
+
+import pytest
+
+from accounting.day_close.checks import Verdict
+from accounting.day_close.store import DayRecord, Kind, write_record
+from tests.integration.holdfast.approvals.cases import World
+from tests.integration.holdfast.approvals.staff import KEY, is_stored, logged
+from tests.workflow_support.events import DESTINATION
+from tests.workflow_support.harness import ENCRYPTION_KEY
+
+WHY = ("--why", "ticket 1")
+
+
+@pytest.fixture(autouse=True)
+def _no_key(staff, monkeypatch):
+    """The `approvals` process of `staff` has read it already."""
+    assert staff
+    monkeypatch.delenv(KEY)
+
+
+def test_any_operator_gets_signed_evidence(staff, tmp_path):
+    nothing = staff.run(staff.sam, "safeguarding", "--evidence", tmp_path)
+    assert (nothing.exit_code, "there are no records" in nothing.err) == (1, True)
+    of = {"kind": Kind.SAFEGUARDING, "subject": "", "currency": "EUR", "statements": 1, "verdict": Verdict.OK}
+    with staff.harness.engine.begin() as connection:
+        for day in (2, 3):
+            content = {"requirement": 700, "resource": 700 + day}
+            write_record(
+                connection, DayRecord(**of, day=date(2026, 3, day), difference_minor=day, content=content)
+            )
+    keys = tmp_path / "keys.json"
+    keys.write_text(staff.run(staff.sam, "keys", "public", "--json").out)
+
+    for options, day in (((), 3), (("--day", "2026-03-02"), 2)):
+        manifest = staff.run(staff.sam, "safeguarding", "--evidence", tmp_path, *options, "--json").json[
+            "text"
+        ]
+        assert staff.run(staff.sam, "safeguarding", "--verify", manifest, "--keys", keys).exit_code == 0
+        [record] = json.loads((tmp_path / f"evidence-2026-03-0{day}.json").read_text())["safeguarding"]
+        assert record["resource"] == 700 + day
+    assert logged(staff, "evidence_signed") == [
+        ("sam", "evidence-2026-03-03"),
+        ("sam", "evidence-2026-03-02"),
+    ]
+
+
+def test_only_the_requester_of_an_approved_export_can_read_it(staff, monkeypatch):
+    world = World(staff, "")
+    shop, seller, other = world.shop, world.seller(), world.seller()
+
+    def is_refused(who, whom=seller):
+        ran = staff.run(who, "seller", "export", shop, whom)
+        return (ran.exit_code, ran.out, "seller request-export" in ran.err) == (2, "", True)
+
+    assert is_refused(staff.sam)
+    number, approval = staff.propose(staff.sam, "seller", "request-export", shop, seller, *WHY)
+    assert is_refused(staff.sam)
+    assert "sam can run: holdfast seller export" in staff.run_printed(staff.ben, approval).out
+    assert is_refused(staff.ben)
+    assert is_refused(staff.sam, other)
+    assert logged(staff, "seller_exported") == []
+
+    exported = staff.run(staff.sam, "seller", "export", shop, seller).json
+    assert exported["destinations"][0]["account"]["iban"] == DESTINATION["iban"]
+    assert logged(staff, "seller_exported") == [("sam", f"{shop}/{seller}")]
+    assert not is_stored(staff, DESTINATION["iban"])
+
+    staff.harness.execute(
+        "UPDATE operator_actions SET acted_at = now() - interval '73 hours' WHERE proposal_id = :id",
+        id=number,
+    )
+    assert is_refused(staff.sam)
+    monkeypatch.setenv(KEY, ENCRYPTION_KEY)
+    with_key = staff.run(staff.sam, "seller", "export", shop, seller).json
+    assert exported | {"exported_at": None} == with_key | {"exported_at": None}

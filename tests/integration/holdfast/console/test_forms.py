@@ -1,0 +1,186 @@
+"""Forms come from the typed commands, and do what their commands do."""
+
+import base64
+import html
+import re
+from pathlib import Path
+
+import pytest
+
+import holdfast.console
+from holdfast.cli.app import main
+from holdfast.console.forms.catalogue import FORMS
+from tests.integration.holdfast.console.chores import a_credit
+from tests.integration.holdfast.console.office import open_office, text_of, value_of
+from tests.integration.workers.payout.verification.verification_support import require
+
+SELLER = "shop=lantern&seller=s-4"
+
+
+@pytest.fixture(scope="module")
+def office(database_url, broker_url):
+    with open_office(database_url, broker_url) as office, pytest.MonkeyPatch.context() as patch:
+        patch.setenv("HOLDFAST_BROKER_URL", broker_url)
+        assert main(["topology", "apply"]) == 0
+        yield office
+
+
+@pytest.fixture
+def finish(office, ada, ben):
+    """Return a function with which ada runs a form, and ben approves it if it becomes a proposal."""
+
+    def finish(path, **form):
+        response = ada.run(f"/actions/{path}", office.ada.password, why="a test", **form)
+        if response.url.path == "/proposal":
+            response = ben.approve(response.url.params["id"], office.ben.password)
+        assert (response.status_code, 'role="status"' in response.text) == (200, True), text_of(response)
+        return text_of(response)
+
+    return finish
+
+
+def test_every_form_asks_for_all_that_its_command_requires_and_reads_without_a_shell(ada):
+    for name, form in FORMS.items():
+        required = {option for option, field in form.kind.model_fields.items() if field.is_required()}
+        assert required <= {field.option for field in form.fields}, name
+        assert {*form.omit, *form.either, *form.labels} <= form.kind.model_fields.keys(), name
+        text = ada.read(f"/actions/{name}")
+        assert not re.search(r"stdin|[Mm]inor units|repeatable|(?<!\S)--[a-z]", text), text
+        refused = ada.submit(f"/actions/{name}")
+        assert (refused.status_code, "fill it in" in refused.text) == (422, True), name
+
+
+def test_every_button_names_a_form():
+    templates = "".join(path.read_text() for path in Path(holdfast.console.__file__).parent.rglob("*.html"))
+    named = set(re.findall(r'ui\.action\("([^"]*)"', templates))
+    assert (len(named) > 20, named - FORMS.keys()) == (True, set())
+
+
+@pytest.mark.parametrize("typed", ["1234.5", "1,234.50", "1234.50 EUR"])
+def test_an_amount_may_be_typed_as_the_console_prints_it(ada, typed):
+    review = ada.submit(f"/actions/clawback?{SELLER}", amount=typed, currency="eur", why="x")
+    assert "Amount 1,234.50 EUR" in text_of(review)
+
+
+@pytest.mark.parametrize(
+    ("path", "form", "message"),
+    [
+        (f"clawback?{SELLER}", {"amount": "1,234", "currency": "EUR"}, "write it like 10.50"),
+        (f"clawback?{SELLER}", {"amount": "5 USD", "currency": "EUR"}, "write it like 10.50"),
+        (f"seller-limits?{SELLER}", {"per_day": "5"}, "Per day in no currency"),
+        (
+            "shop-terms?shop=lantern",
+            {"fee_bps": "2.5"},
+            "Fee (basis points): Input should be a valid integer",
+        ),
+        ("suspense-debit?bank=sim&entry=L-902", {}, "Give “Reversed entry” or “No reversal”"),
+        ("withdrawal-resolve?shop=lantern&withdrawal=w-1", {"evidence": "x"}, "The bank paid it: fill it in"),
+        ("dispute-resolve?shop=lantern&dispute=d-1", {"parts.s-2": "1.234"}, "EUR has 2 digits"),
+    ],
+)
+def test_an_error_names_the_field_by_its_label(ada, path, form, message):
+    response = ada.submit(f"/actions/{path}", why="x", **form)
+    assert (response.status_code, message in text_of(response)) == (422, True), text_of(response)
+
+
+def test_the_linked_record_cannot_be_edited_and_change_keeps_what_was_typed(ada):
+    review = ada.submit("/actions/match?bank=sim&entry=L-900", entry="L-901", shop="a", order="b", why="c d")
+    assert "Entry L-900" in text_of(review)
+    form = ada.get(html.unescape(re.search(r'href="([^"]*)">Change', review.text)[1]))
+    assert [value_of(form, name) for name in ("shop", "order", "why")] == ["a", "b", "c d"]
+    assert ada.submit("/confirm", token=value_of(review, "token")).status_code == 409
+
+
+def test_an_empty_field_that_widens_an_action_is_spelled_out(ada):
+    review = ada.submit("/actions/seller-limits?shop=lantern", currency="EUR", per_day="1", why="x")
+    assert "Seller All sellers" in text_of(review)
+    assert "Refund Nothing" in text_of(
+        ada.submit("/actions/dispute-resolve?shop=lantern&dispute=d-1", why="x")
+    )
+
+
+def test_limits_are_set_shown_and_removed(office, ada, finish):
+    limits = "SELECT per_withdrawal_minor, per_day_minor FROM withdrawal_limits WHERE seller_id = :seller"
+    finish(f"seller-limits?{SELLER}", currency="EUR", per_withdrawal="100", per_day="0")
+    assert office.harness.execute(limits, seller="s-4") == [(10_000, 0)]
+    assert "Limit now 100.00 EUR per withdrawal" in ada.read(f"/actions/seller-limits?{SELLER}")
+    finish(f"seller-limits?{SELLER}", currency="EUR", per_day="None")
+    assert office.harness.execute(limits, seller="s-4") == [(10_000, None)]
+    finish("shop-limits?shop=lantern", currency="JPY", per_day="5000")
+    assert office.harness.execute(limits, seller="") == [(None, 5_000)]
+
+
+def test_a_holdback_is_set_and_shown(office, ada, finish):
+    terms = {"minimum": "5", "holdback": "20.50", "holdback_bps": "250", "holdback_days": "30"}
+    finish("seller-limits?shop=lantern", currency="CHF", **terms)
+    stored = office.harness.execute("SELECT * FROM withdrawal_terms WHERE currency = 'CHF'")
+    assert stored == [("lantern", "", "CHF", 500, 2_050, 250, 30)]
+    assert "Holdback for each seller 20.50 CHF" in ada.read(f"/actions/seller-limits?{SELLER}")
+    assert "2.5% of the releases in the last 30 days" in ada.read("/shop?id=lantern")
+
+
+def test_a_shop_is_added_given_a_key_changed_suspended_and_resumed(office, ada, finish):
+    def terms():
+        return office.harness.execute(
+            "SELECT state, protection_days, fee_bps FROM shops WHERE shop_id = 'elm'"
+        )
+
+    finish("shop-add", shop="elm", protection_days="7", fee_bps="150", prefix="ELM")
+    key = base64.b64encode(bytes.fromhex("58" + "66" * 31)).decode()
+    finish("shop-key-add?shop=elm", ed25519=key, **{"scope.orders": "on"})
+    assert "Fee: 1.5%" in ada.read("/actions/shop-terms?shop=elm")
+    finish("shop-terms?shop=elm", fee_bps="0")
+    finish("shop-suspend?shop=elm")
+    assert terms() == [("suspended", 7, 0)]
+    finish("shop-resume?shop=elm")
+    assert terms() == [("active", 7, 0)]
+
+
+def test_a_password_is_reset_and_a_destination_removed(office, finish):
+    harness = office.harness
+    request = harness.platform("lantern").enrols("s-4", password="a password that is new")
+    harness.send_seller_requests(request)
+    event = harness.value("SELECT event_id FROM inbox ORDER BY received_at DESC LIMIT 1")
+    finish(f"seller-reset-password?{SELLER}", event=event)
+    assert harness.value("SELECT valid_until FROM password_resets") is not None
+    destination = harness.value("SELECT destination_id FROM destinations WHERE seller_id = 's-4'")
+    finish(f"seller-destination-remove?{SELLER}&destination={destination}")
+    assert harness.value("SELECT removed_at FROM destinations WHERE seller_id = 's-4'") is not None
+
+
+def test_an_operator_is_asked_again_if_the_facts_have_changed(office, ada, finish):
+    review = ada.submit("/actions/clawback?shop=lantern&seller=s-2", amount="3", currency="EUR", why="stale")
+    finish("clawback?shop=lantern&seller=s-2", amount="1", currency="EUR")
+    again = ada.submit("/confirm", token=value_of(review, "token"))
+    assert (again.status_code, "The facts have changed" in again.text) == (409, True)
+    booked = "SELECT amount_minor FROM claims WHERE reason = 'stale'"
+    assert office.harness.execute(booked) == []
+    ada.submit("/confirm", token=value_of(again, "token"))
+    assert office.harness.execute(booked) == [(300,)]
+
+
+def test_a_debt_is_repaid(office, ada, finish):
+    available = office.harness.value("SELECT available_minor FROM available_balances WHERE seller_id = 's-5'")
+    finish("clawback?shop=lantern&seller=s-5", amount=f"{(available + 3_000) / 100:.2f}", currency="EUR")
+    a_credit(office.harness, "L-950", 2_000)
+    path = "suspense-repay?bank=sim&entry=L-950&shop=lantern&seller=s-5"
+    assert "In suspense 20.00 EUR Withdrawable 0.00 EUR Debt 30.00 EUR" in ada.read(f"/actions/{path}")
+    finish(path)
+    assert "Debt 10.00 EUR" in ada.read(f"/actions/{path}")
+
+
+def test_a_reviewer_compares_names_from_the_confirmation(office, ada, sam):
+    harness = office.harness
+    platform = harness.platform(harness.a_shop())
+    seller = harness.a_seller(platform, available=10_000)
+    require(harness, platform)
+    harness.send_seller_requests(platform.verdict(seller, name="Eve <b>Stranger"))
+    harness.seller_withdraws(platform.withdraws(seller, 100, withdrawal_id="w"))
+    review = ada.submit(f"/actions/approve-withdrawal?shop={platform.shop}&withdrawal=w", why="checked")
+    assert "Stranger" not in review.text
+    button = html.unescape(re.search(r'action="(/names[^"]*)"', review.text)[1])
+    assert html.escape(button) in ada.get(f"/withdrawal?shop={platform.shop}&id=w").text
+    assert "Verified name Eve <b>Stranger Holder of" in text_of(ada.submit(button))
+    assert "needs the role finance" in text_of(sam.submit(button))
+    proposal = ada.submit("/confirm", token=value_of(review, "token"), password=office.ada.password)
+    assert (proposal.url.path, html.escape(button) in proposal.text) == ("/proposal", True)

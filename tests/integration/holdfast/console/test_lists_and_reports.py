@@ -1,0 +1,208 @@
+"""The console's lists, a shop's page, and the reports, against the database and the command line."""
+
+import html
+import re
+from collections import Counter
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+
+import httpx
+import pytest
+
+from holdfast.console import downloads
+from holdfast.console.formats import number
+from holdfast.console.pages import lists, reports
+from tests.integration.holdfast.console.books import SHOP, an_order
+from tests.integration.holdfast.console.office import download, text_of
+from tests.workflow_support.child_processes import wait_until
+from tests.workflow_support.events import dispute_opened, order_paid
+from workers.query.listing.exports import Export
+from workers.query.records.orders import ORDER_STATES
+from workers.query.records.status import ShownWithdrawal
+
+FORMULA = "=1+1"
+COMPLAINT = "-壊れて\u3000います، نمی\u200cخواهم"  # noqa: RUF001 - Japanese and Persian
+
+
+@pytest.fixture(scope="module", autouse=True)
+def other_shop(office):
+    """A second shop with one unpaid and disputed order, whose seller has not enrolled."""
+    office.harness.execute("INSERT INTO shops VALUES ('other', 'active', 7, 'confirmed', 0)")
+    order = an_order("o-1000", {FORMULA: 1_234}, bank_reference="OTHER-1")
+    office.harness.send_orders(order_paid("other", order))
+    office.harness.send_buyer_requests(dispute_opened("other", order, dispute_id="d-2", reason=COMPLAINT))
+
+
+def file_name(browser, path):
+    return re.fullmatch('attachment; filename="(.*)"', browser.get(path).headers["content-disposition"])[1]
+
+
+@pytest.mark.parametrize(("what", "table"), [("order", "payments"), ("withdrawal", "withdrawals")])
+def test_pages_and_csv_have_every_record_once_latest_first(office, ada, monkeypatch, what, table):
+    column = f"{what}_id"
+    monkeypatch.setattr(lists, "PAGE_SIZE", 17)
+    rows = download(ada, f"/{what}s.csv")
+    assert len({(row["shop"], row[column]) for row in rows}) == len(rows)
+    assert len(rows) == office.harness.value(f"SELECT count(*) FROM {table}")
+    times = [datetime.fromisoformat(next(iter(row.values()))) for row in rows]
+    assert times == sorted(times, reverse=True)
+    assert paged(ada, f"/{what}s", what) == [(row["shop"], row[column]) for row in rows]
+
+
+def paged(browser, path, what):
+    found = []
+    while path:
+        page = html.unescape(browser.get(path).text)
+        found += re.findall(rf'href="/{what}\?shop=([a-z]+)&id=[^"]*">([^<]*)', page)
+        path = (link := re.search(r'rel="next" href="([^"]*)"', page)) and link[1]
+    return found
+
+
+@pytest.mark.parametrize(("what", "states"), [("orders", ORDER_STATES), ("withdrawals", ShownWithdrawal)])
+def test_the_state_filters_divide_the_whole_list(ada, what, states):
+    everything = download(ada, f"/{what}.csv")
+    for state in states:
+        assert download(ada, f"/{what}.csv?state={state}") == [r for r in everything if r["state"] == state]
+
+
+def test_lists_filter_by_shop_seller_state_and_day(ada):
+    def ids(query, what="orders", column="order_id"):
+        return sorted(row[column] for row in download(ada, f"/{what}.csv?{query}"))
+
+    assert ids("state=unpaid") == ["o-2000", "o-2001"]
+    assert (ids("state=disputed"), ids("state=disputed&shop=lantern")) == (["o-1000", "o-1001"], ["o-1001"])
+    assert ids("state=unpaid&seller=s-4") == ["o-2001"]
+    assert ids("state=in_review", "withdrawals", "withdrawal_id") == ["w-90"]
+    assert (ids("state=settled&seller=s-3", "refunds"), ids("state=failed", "refunds")) == (["o-1002"], [])
+    assert (ids("state=open&seller=s-2", "disputes"), ids("state=overdue", "disputes")) == (["o-1001"], [])
+    day = datetime.fromisoformat(download(ada, "/orders.csv?shop=other")[0]["received_at"]).date()
+    assert ids(f"shop=other&from={day}&to={day}") == ["o-1000"]
+    assert ids(f"shop=other&from={day + timedelta(1)}") == ids(f"shop=other&to={day - timedelta(1)}") == []
+
+
+def test_sellers_are_listed_with_their_balances_also_before_they_enrol(office, ada, monkeypatch):
+    rows = download(ada, "/sellers.csv")
+    available = "SELECT sum(available_minor) FROM available_balances"
+    assert sum(Decimal(row["available"]) for row in rows) * 100 == office.harness.value(available)
+    assert [
+        (r["shop"], r["seller"], r["held"]) for r in download(ada, "/sellers.csv?state=not_enrolled")
+    ] == [("other", f"'{FORMULA}", "12.34")]
+    monkeypatch.setattr(lists, "PAGE_SIZE", 2)
+    assert paged(ada, "/sellers", "seller") == [*((SHOP, f"s-{n}") for n in range(1, 6)), ("other", FORMULA)]
+
+
+def test_a_complaint_stays_text_on_the_page_and_in_a_spreadsheet(ada):
+    assert COMPLAINT in ada.get("/disputes?shop=other").text
+    [row] = download(ada, "/disputes.csv?shop=other")
+    assert (row["complaint"], row["frozen"]) == (f"'{COMPLAINT}", "12.34")
+
+
+@pytest.mark.parametrize(
+    ("path", "status", "says"),
+    [
+        ("/orders?shop=nobody", 404, "There is no shop nobody."),
+        ("/reports/journal.csv?shop=nobody", 404, "There is no shop nobody."),
+        ("/refunds.csv?state=lost", 400, "A refund has no such state."),
+        ("/orders?from=2026-02-01&to=2026-01-31", 400, "The period ends before it begins."),
+        ("/reports/journal.csv?adjustments=yes", 400, "Adjustments need the end of the period."),
+        ("/reports/sellers.csv?to=31.1.2026", 400, "is not a date."),
+    ],
+)
+def test_a_bad_filter_is_explained(ada, path, status, says):
+    response = ada.get(path)
+    assert (response.status_code, says in text_of(response)) == (status, True)
+
+
+def test_a_shops_page_has_its_balances_and_terms(office, ada):
+    fees = office.harness.value("SELECT sum(fee_minor) FROM holds WHERE state = 'released'")
+    text = ada.read("/shop?id=lantern")
+    assert f"EUR {number(int(fees), 'EUR')} 0.00" in text
+    assert "1,500.00 0.00 0.00 369.00" in text
+    assert "Protection period 7 days from payment Releases need The bank's credit" in text
+    assert "Sellers' verification Off Fee 2.5%" in text
+    assert ada.get("/shop?id=nobody").status_code == 404
+
+
+def test_the_journal_names_orders_and_withdrawals_and_adds_up_to_the_trial_balance(office, ada):
+    journal = download(ada, "/reports/journal.csv?shop=lantern")
+    assert len(journal) == 2 * office.harness.value("SELECT count(*) FROM postings WHERE shop_id = 'lantern'")
+    assert all(bool(row["order_id"]) != bool(row["withdrawal_id"]) for row in journal)
+    assert {row["order_id"] for row in journal if row["kind"].startswith("refund_")} == {"o-1002"}
+
+    def balances(rows):
+        found = Counter()
+        for row in rows:
+            found[row["account"]] += Decimal(row["debit"]) - Decimal(row["credit"])
+        return found
+
+    assert balances(download(ada, "/reports/trial-balance.csv?shop=lantern")) == balances(journal)
+    day = datetime.now(UTC).date() - timedelta(days=10)
+    earlier = download(ada, f"/reports/journal.csv?shop=lantern&to={day}")
+    later = download(ada, f"/reports/journal.csv?shop=lantern&from={day + timedelta(1)}")
+    assert (earlier + later, bool(earlier)) == (journal, True)
+    assert balances(download(ada, f"/reports/trial-balance.csv?shop=lantern&to={day}")) == balances(earlier)
+    by_bank = "/reports/trial-balance.csv?cash=bank-day&chargebacks=net"
+    assert {row["status"] for row in download(ada, by_bank)} == {"provisional"}
+    assert file_name(ada, f"{by_bank}&to={day}") == f"trial-balance-all-shops-net-bank-day-{day}.csv"
+    today = datetime.now(UTC).date()
+    adjusted = f"/reports/journal.csv?adjustments=yes&to={today}"
+    assert {row["status"] for row in download(ada, adjusted)} == {"provisional"}
+    assert balances(download(ada, adjusted)) == balances(download(ada, f"{by_bank}&to={today}"))
+    assert file_name(ada, adjusted) == f"journal-all-shops-adjusted-to-{today}.csv"
+
+
+def test_the_sellers_report_and_the_evidence_cover_their_period(office, ada):
+    released = office.harness.value("SELECT sum(amount_minor) FROM postings WHERE kind = 'released'")
+    assert sum(Decimal(row["net"]) for row in download(ada, "/reports/sellers.csv")) * 100 == released
+    assert download(ada, "/reports/sellers.csv?to=2020-01-01") == []
+    day = office.books.day
+    evidence = download(ada, f"/reports/safeguarding.csv?from={day}&to={day}")
+    credited = str(office.harness.value("SELECT sum(amount_minor) FROM bank_credits"))
+    assert [row["amount_minor"] for row in evidence if row["what"] in {"resource", "closing"}] == [
+        credited
+    ] * 2
+    assert download(ada, "/reports/safeguarding.csv?to=2020-01-01") == []
+
+
+def test_files_are_named_after_their_shop_seller_and_period(ada):
+    period = "from=2026-01-01&to=2026-01-31"
+    assert (
+        file_name(ada, f"/reports/journal.csv?{period}")
+        == "journal-all-shops-from-2026-01-01-to-2026-01-31.csv"
+    )
+    assert file_name(ada, '/orders.csv?shop=lantern&seller=a/"é') == "orders-lantern-a___.csv"
+
+
+def test_an_endless_export_is_streamed_and_an_abandoned_one_frees_its_connection(office, ada, monkeypatch):
+    def endless(connection, *_):
+        return Export(["n"], (), iter(lambda: {"n": "x" * 1_000}, None))
+
+    monkeypatch.setattr(reports.books, "report_journal", endless)
+    with ada.stream("GET", "/reports/journal.csv") as response:
+        assert b"xxx" in next(response.iter_bytes(1_000_000))
+    open_ = """SELECT count(*) FROM pg_locks JOIN pg_stat_activity USING (pid)
+               WHERE usename = :login AND locktype = 'virtualxid'"""
+    wait_until(lambda: office.harness.value(open_, login=office.ada.login) == 0, what="the snapshot to end")
+
+
+def test_an_export_that_fails_half_way_does_not_look_complete(office, monkeypatch):
+    def failing(connection, *_):
+        def records():
+            yield from [{"n": "x" * 1_000}] * 200
+            connection.exec_driver_sql("SELECT 1 / 0")
+
+        return Export(["n"], (), records())
+
+    def read(response):
+        for part in response.iter_text():
+            received.append(part)  # noqa: PERF402 - it keeps what arrived before the error
+
+    received = []
+    monkeypatch.setattr(reports.books, "report_journal", failing)
+    with (
+        office.logged_in(office.ben) as ben,
+        ben.stream("GET", "/reports/journal.csv") as response,
+        pytest.raises(httpx.RemoteProtocolError),
+    ):
+        read(response)
+    assert "".join(received).endswith(downloads._INCOMPLETE)

@@ -1,0 +1,201 @@
+"""What the to-do list and the suspense page find, and when an item goes again."""
+
+import os
+import re
+import subprocess
+import time
+
+import pytest
+from sqlalchemy import text as sql
+
+from holdfast.cli.app import main
+from holdfast.launcher.catalogue import PROCESSES
+from infra.postgres.roles import role_name
+from tests.integration.holdfast.console.books import ACCOUNT
+from tests.integration.holdfast.console.chores import a_credit, add_suspense, unpaid_orders
+from tests.workflow_support.cards import CardShop, line, missing_deposit
+from tests.workflow_support.events import bank_credited, credit_data
+from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY
+from tests.workflow_support.schemas import schema_variable
+from workers.query.operators.tasks import Overdue, TaskKind, find_cases
+from workers.query.receipts.suspense import SuspenseFilter, find_suspense
+
+
+def entry(office, name):
+    with office.harness.engine.connect() as connection:
+        [found] = find_suspense(connection, SuspenseFilter(statement_line=name), limit=1)
+    return found
+
+
+@pytest.mark.parametrize(
+    ("currency", "paid_in", "others", "expected"),
+    [
+        ("USD", 0, [], 600),
+        ("GBP", 150, [], 450),
+        ("CHF", 150, [{"kind": "reserve", "gross": -1_000}], 1_450),
+        ("SEK", 0, [{"kind": "other", "gross": -700}], 1_300),
+    ],
+)
+def test_the_missing_deposit_is_exactly_what_funds_every_order(  # noqa: PLR0917
+    office, ada, currency, paid_in, others, expected
+):
+    shop = CardShop(office.harness, currency=currency)
+    if paid_in:
+        shop.deposit(paid_in)
+    orders = [shop.order() for _ in range(3)]
+    shop.settle(*(line("payment", order, fee=200) for order in orders), *(line(**one) for one in others))
+    assert f"{shop.id} lacks {expected / 100:.2f} {currency}" in ada.read("/")
+    shop.deposit(expected - 1)
+    assert (missing_deposit(shop), 0 in shop.credited(*orders)) == (1, True)
+    shop.deposit(1)
+    assert (missing_deposit(shop), shop.credited(*orders)) == (0, [10_000] * 3)
+    assert "deposit" not in ada.read("/")
+
+
+def test_several_currencies_share_one_table(office, ada):
+    CardShop(office.harness, currency="JPY").order(5_000)
+    text = ada.read("/")
+    assert (text.count("Owed to sellers"), "JPY 0 0 0 0 0 5,000" in text) == (1, True)
+
+
+def test_a_process_is_listed_until_it_runs_and_again_once_it_stops(office, ada):
+    def wait_until(*, is_listed):
+        deadline = time.monotonic() + 60
+        while ("approvals" in ada.read("/todo?kind=stopped_processes")) != is_listed:
+            assert time.monotonic() < deadline
+            time.sleep(0.1)
+
+    assert "approvals, bank, bank-events, escrow, payment, payout, query, relay: not" in ada.read("/")
+    variables = {name: value for name, value in os.environ.items() if not name.startswith("HOLDFAST_")}
+    variables |= schema_variable() | {
+        "HOLDFAST_DATABASE_URL": office.database_url,
+        "HOLDFAST_BROKER_URL": "amqp://unused@unused.invalid/",
+        "HOLDFAST_ENCRYPTION_KEY": ENCRYPTION_KEY,
+        "HOLDFAST_PROTECTION_DAY_SECONDS": str(DAY_SECONDS),
+    }
+    with subprocess.Popen(PROCESSES["approvals"].command, env=variables) as process:
+        try:
+            wait_until(is_listed=False)
+        finally:
+            process.terminate()
+    wait_until(is_listed=True)
+
+
+def test_a_statement_is_missing_after_the_longest_weekend_or_while_it_lacks_entries(office, ada):
+    def listed(change):
+        office.harness.execute(f"UPDATE bank_statements SET {change}")
+        return ada.read("/todo?kind=missing_statements")
+
+    assert "Nothing is left" in listed("first_day = current_date - 5, last_day = current_date - 5")
+    text = listed("first_day = current_date - 6, last_day = current_date - 6")
+    assert ("EUR account …0001 at sim has no statement after" in text, ACCOUNT in text) == (True, False)
+    assert "Nothing is left" in listed("last_day = current_date, closed_at = NULL")
+    assert "lacks entries" in listed("received_at = now() - interval '61 minutes'")
+    assert "1 Ask the bank for statements" in ada.read("/")
+    assert "Nothing is left" in listed("closed_at = now()")
+
+
+@pytest.mark.parametrize(
+    ("title", "cause", "end"),
+    [
+        (
+            "Recover from data loss",
+            """INSERT INTO forgotten (forgotten_id, forgotten_until, server)
+               VALUES (gen_random_uuid(), now(), '{}')""",
+            "UPDATE forgotten SET state = 'ended', ended_at = now(), ended_by = 'ada'",
+        ),
+        (
+            "Contact shops that do not read events",
+            "INSERT INTO full_queues VALUES ('lantern', now(), now())",
+            "DELETE FROM full_queues",
+        ),
+        ("Investigate a failed audit", "SELECT note_full_audit(0, false)", "SELECT note_full_audit(0, true)"),
+    ],
+)
+def test_an_item_links_to_its_list_and_goes_with_its_cause(office, ada, title, cause, end):
+    office.harness.execute(cause)
+    path = ada.get("/").text.partition(f'">{title}')[0].rpartition('href="')[2]
+    text = ada.read(path)
+    assert (title in text, "Nothing is left" in text) == (True, False)
+    office.harness.execute(end)
+    assert title not in ada.read("/")
+
+
+_SOON = {"until": 29}
+
+
+@pytest.mark.parametrize(
+    ("key", "others", "is_listed"),
+    [
+        ({}, [], False),
+        ({"until": 31}, [], False),
+        (_SOON, [], True),
+        (_SOON | {"revoked": True}, [], False),
+        (_SOON, [{}], False),
+        (_SOON, [{"since": 28}], False),
+        (_SOON, [{"since": 30}], True),
+        (_SOON, [{"until": 28}], True),
+        (_SOON, [{"revoked": True}], True),
+        (_SOON, [{"sender": "stranger"}], True),
+        (_SOON, [{"scopes": ["orders"]}], True),
+        (_SOON, [{"scopes": ["orders"]}, {"scopes": ["sellers"]}], False),
+        (_SOON | {"bearer": True}, [{}], True),
+        (_SOON | {"bearer": True}, [{"bearer": True}], False),
+        (_SOON | {"kind": "bank", "scopes": []}, [{}], True),
+        (_SOON | {"kind": "bank", "scopes": []}, [{"kind": "bank", "scopes": []}], False),
+        ({"until": -6}, [], True),
+        ({"until": -6}, [{"since": -1}], False),
+        ({"until": -8}, [], False),
+    ],
+)
+def test_an_expiring_key_is_listed_unless_others_take_over_in_time(office, key, others, is_listed):
+    add = sql("""
+        INSERT INTO sender_keys (key_id, sender_kind, sender_id, scheme, public_key, scopes, is_bearer,
+                                 not_before, not_after, revoked_at)
+        VALUES (gen_random_uuid(), :kind, :sender, 'v1a', 'key', :scopes, :bearer,
+                now() + make_interval(days => :since), now() + make_interval(days => :until),
+                CASE WHEN :revoked THEN now() END)
+        RETURNING CAST(key_id AS text)
+    """)
+    plain = {"kind": "shop", "sender": "acme", "scopes": ["orders", "sellers"], "since": -100, "until": None}
+    plain |= {"bearer": False, "revoked": False}
+    with office.harness.engine.connect() as connection:
+        key_id, *_ = [connection.scalar(add, plain | one) for one in (key, *others)]
+        connection.execute(sql(f"SET LOCAL ROLE {role_name('viewer')}"))
+        cases = find_cases(connection, TaskKind.EXPIRING_KEYS, Overdue(1, 1), None).items
+    assert any(key_id in case["detail"] for case in cases) == is_listed
+
+
+def test_the_failed_checks_of_an_incremental_audit_are_listed_until_they_pass(office, ada, monkeypatch):
+    def audit(change_minor):
+        office.harness.execute(
+            f"UPDATE available_balances SET available_minor = available_minor + {change_minor}"
+        )
+        main(["audit"])
+        page = ada.read("/todo?kind=failed_audit")
+        return bool(re.search(r"Does not hold: \w.* \(available_balances_equal_postings\)", page))
+
+    monkeypatch.setenv("HOLDFAST_DATABASE_URL", office.sam.url)
+    assert [audit(0), audit(1), audit(0), audit(-1)] == [False, True, True, False]
+
+
+def test_a_transfer_that_quotes_two_orders_is_offered_their_split_and_no_other_order(office, ada):
+    add_suspense(office.harness)
+    response = ada.get("/suspense?id=L-910")
+    text = ada.read("/suspense?id=L-910")
+    assert "o-3001 of lantern Quoted as LANTERN-3001 30.00 EUR o-3002 of lantern" in text
+    assert ("Together Exactly the credit 75.00 EUR Split" in text, "o-3003" in text) == (True, False)
+    assert "order=o-3001%0Ao-3002" in response.text
+    assert [hint.order for hint in entry(office, "L-910").hints] == ["o-3001", "o-3002"]
+
+
+def test_every_quoted_order_is_listed_whatever_its_state_and_however_it_is_written(office, ada):
+    harness = office.harness
+    orders = unpaid_orders(harness, o_40=100, **{f"o_40{n}": 100 for n in range(8)})
+    harness.send_bank_events(bank_credited(credit_data(orders[1])))
+    text = "LANTERN-400,LANTERN-401;lantern-402/LANTERN - 403 SVWZ+LANTERN-404LANTERN-405 (LANTERN-406)"
+    a_credit(harness, "L-940", 650, "LANTERN-407", text=text)
+    assert [one.order for one in entry(office, "L-940").quoted] == [f"o-40{n}" for n in (7, *range(7))]
+    shown = ada.read("/suspense?id=L-940")
+    assert "Quoted as LANTERN-400, but already paid or cancelled" in shown
+    assert ("The credit is 0.50 EUR short of them all" in shown, "Split" in shown) == (True, False)

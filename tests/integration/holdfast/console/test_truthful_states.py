@@ -1,0 +1,300 @@
+"""An order's or withdrawal's badge, headline and timeline agree with where its money is."""
+
+import json
+import re
+
+import pytest
+
+from holdfast.cli.app import main
+from tests.integration.holdfast.console.office import download, text_of
+from tests.workflow_support.banks import REJECTED, SETTLED, ScriptedBank
+from tests.workflow_support.cards import CardShop, line
+from tests.workflow_support.commands import execute
+from tests.workflow_support.events import (
+    bank_credited,
+    bank_debited,
+    credit_data,
+    debit_data,
+    dispute_opened,
+    order_cancelled,
+    order_data,
+    order_paid,
+    refund_requested,
+)
+from tests.workflow_support.harness import Harness
+from tests.workflow_support.schedules import a_run, allow_schedules
+from tests.workflow_support.shops import HandlerShop
+from workers.payout.withdrawals.limit_commands import ChangeSellerLimits
+
+# Stored names, and ids that only Holdfast reads.
+INTERNAL = re.compile(r"\b[a-zA-Z]+_[a-z_]+\b|[0-9a-f]{8}-[0-9a-f]{4}-|\b[Cc]laim|[Tt]old by")
+
+
+@pytest.fixture(scope="module")
+def rejecting(office):
+    """A harness whose bank rejects every transfer."""
+    harness = Harness(office.harness.engine, bank=ScriptedBank(submit=[REJECTED]))
+    yield harness
+    harness.close()
+
+
+@pytest.fixture(scope="module")
+def paying(office):
+    harness = Harness(office.harness.engine, bank=ScriptedBank(submit=[SETTLED]))
+    yield harness
+    harness.close()
+
+
+def read(browser, what, shop, id_):
+    """Return a page's badge, headline and timeline; its list must show the same state."""
+    response = browser.get(f"/{what}", params={"shop": shop, "id": id_})
+    assert response.status_code == 200
+    for_staff = response.text.partition("<details")[0]
+    assert INTERNAL.findall(re.sub(r"<[^>]*>", " ", for_staff)) == []
+    badge = re.search(r'<h1>.*?<span class="badge[^>]*>([^<]*)', response.text)[1]
+    assert (
+        re.search(
+            rf'>{id_}</a>.*?<span class="badge[^>]*>([^<]*)', browser.get(f"/{what}s?shop={shop}").text
+        )[1]
+        == badge
+    )
+    [row] = (one for one in download(browser, f"/{what}s.csv?shop={shop}") if one[f"{what}_id"] == id_)
+    assert row in download(browser, f"/{what}s.csv?shop={shop}&state={row['state']}")
+    headline, _, rest = text_of(response).partition(f"{id_} {badge} ")[2].partition(" Timeline ")
+    return (
+        badge,
+        headline,
+        re.sub(r" ?\d{4}-\d\d-\d\d \d\d:\d\d:\d\d ", "|", rest.partition(" Details ")[0]) + "|",
+    )
+
+
+def an_order(harness, *, paid=True):
+    shop, order = harness.a_shop(), order_data(splits={"s-1": 123_450}, currency="EUR")
+    harness.send_orders(order_paid(shop, order))
+    if paid:
+        harness.send_bank_events(bank_credited(credit_data(order)))
+    return shop, order
+
+
+def test_an_unpaid_order_never_reads_as_paid(ada, paying):
+    shop, order = an_order(paying, paid=False)
+    paying.send_bank_events(bank_credited(credit_data(order, amount=100, statement_line="short")))
+    badge, headline, timeline = read(ada, "order", shop, order["order_id"])
+    assert badge == "Awaiting funds"
+    assert headline.startswith("1,234.50 EUR is expected for s-1 and waits because")
+    assert "|Order announced 1,234.50 EUR|" in timeline
+    assert "|Credit short of bank sim 1.00 EUR (not matched to this order)|" in timeline
+    assert "received" not in ada.read(f"/order?shop={shop}&id={order['order_id']}").lower()
+
+
+def test_a_sellers_unpaid_orders_are_not_shown_as_held(ada, paying):
+    shop = HandlerShop(paying, currency="EUR")
+    paying.send_bank_events(bank_credited(credit_data(shop.order(7_900))))
+    shop.order(2_500)
+    page = ada.read(f"/seller?shop={shop.id}&id=s-1")
+    assert "Held 79.00 Unpaid orders 25.00" in page
+    assert "79.00 EUR is still held" in page
+    assert "104.00" not in page
+
+
+def test_an_order_is_refunded_only_once_the_buyer_has_the_money(ada, paying, rejecting):
+    shop, order = an_order(rejecting)
+    rejecting.send_buyer_requests(refund_requested(shop, order, {"s-1": 123_450}, refund_id="r-1"))
+    badge, headline, timeline = read(ada, "order", shop, order["order_id"])
+    assert badge == "Refund failed"
+    assert headline.startswith(
+        "1,234.50 EUR could not be refunded to the buyer (AC04: the account is closed)."
+    )
+    assert "|Refund r-1 requested 1,234.50 EUR|" in timeline
+    assert "|Refund r-1 failed 1,234.50 EUR (AC04: the account is closed)|" in timeline
+    assert "Due for" not in timeline
+
+    shop, order = an_order(paying, paid=False)
+    paying.send_buyer_requests(refund_requested(shop, order, {"s-1": 123_450}))
+    assert read(ada, "order", shop, order["order_id"])[0] == "Refund under way"
+    paying.send_bank_events(bank_credited(credit_data(order)))
+    paying.fire_timers()
+    assert read(ada, "order", shop, order["order_id"])[:2] == (
+        "Refunded",
+        "1,234.50 EUR was refunded to the buyer.",
+    )
+
+
+def test_rejected_requests_and_a_cancelled_order_read_as_such(ada, paying):
+    shop, order = an_order(paying, paid=False)
+    paying.send_buyer_requests(order_cancelled(shop, order))
+    paying.send_buyer_requests(dispute_opened(shop, order, dispute_id="d-1"))
+    paying.send_buyer_requests(refund_requested(shop, order, {"s-1": 5}, refund_id="r-1"))
+    badge, _, timeline = read(ada, "order", shop, order["order_id"])
+    assert badge == "Cancelled"
+    assert re.findall(r"(Dispute d-1|Refund r-1) (\w+)", timeline) == [
+        ("Dispute d-1", "rejected"),
+        ("Refund r-1", "rejected"),
+    ]
+
+
+def test_a_recalled_order_that_is_cancelled_is_not_said_to_be_unpaid(ada, paying):
+    shop, order = an_order(paying)
+    paying.send_bank_events(bank_debited(debit_data(order)))
+    paying.send_buyer_requests(order_cancelled(shop, order))
+    badge, headline, _ = read(ada, "order", shop, order["order_id"])
+    assert badge == "Cancelled"
+    assert headline.endswith("was charged back, and is cancelled.")
+
+
+def test_a_charged_back_order_is_not_shown_as_released(ada, paying):
+    shop = paying.a_shop()
+    order = paying.released_order(shop, splits={"s-1": 5_000}, currency="EUR")
+    paying.send_bank_events(bank_debited(debit_data(order)))
+    badge, headline, _ = read(ada, "order", shop, order["order_id"])
+    assert badge == "Charged back"
+    assert headline.startswith("50.00 EUR was charged back and 50.00 EUR was clawed back after release")
+
+
+@pytest.mark.parametrize(
+    ("is_released", "minor", "badge"),
+    [(True, 30_00, "Released"), (True, 100_00, "Released"), (False, 100_00, "Refunded")],
+)
+def test_a_return_that_only_the_provider_reports_is_no_chargeback(ada, paying, is_released, minor, badge):
+    shop = CardShop(paying, currency="EUR", fee_bps=1_000)
+    order = shop.order(100_00)
+    shop.settle(line("payment", order))
+    if is_released:
+        shop.release(order)
+    shop.settle(line("refund", order, -minor))
+    shown, headline, timeline = read(ada, "order", shop.id, order["order_id"])
+    assert shown == badge
+    assert headline.startswith(f"{minor // 100}.00 EUR was refunded by the provider")
+    assert re.findall("charged? ?back|claw|took back", headline + timeline) == []
+    assert "chargeback" not in text_of(ada.get("/seller", params={"shop": shop.id, "id": "s-1"}))
+
+
+def test_a_card_refund_awaits_the_provider_and_the_journal_names_its_order(ada, paying):
+    shop = CardShop(paying, currency="EUR")
+    order = shop.order(10_000)
+    shop.settle(line("payment", order))
+    paying.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 10_000}))
+    assert read(ada, "order", shop.id, order["order_id"])[:2] == (
+        "Refund under way",
+        "100.00 EUR is to be refunded to the buyer.",
+    )
+    assert [row["state"] for row in download(ada, f"/refunds.csv?shop={shop.id}")] == ["with_provider"]
+    shop.settle(line("refund", order, -10_000))
+    assert read(ada, "order", shop.id, order["order_id"])[:2] == (
+        "Refunded",
+        "100.00 EUR was refunded to the buyer.",
+    )
+    journal = download(ada, f"/reports/journal.csv?shop={shop.id}")
+    assert {row["kind"] for row in journal if row["order_id"] != order["order_id"]} == {
+        "settlement_received",
+        "settlement_debited",
+    }
+
+
+def test_a_failed_payout_is_explained_at_the_step_that_failed(ada, rejecting):
+    shop = rejecting.a_shop()
+    platform = rejecting.platform(shop)
+    seller = rejecting.a_seller(platform, available=5_000)
+    rejecting.seller_withdraws(platform.withdraws(seller, 5_000, withdrawal_id="w-1"))
+    badge, headline, timeline = read(ada, "withdrawal", shop, "w-1")
+    assert badge == "Failed"
+    assert headline.endswith("the transfer failed (AC04: the account is closed).")
+    assert "|Transfer sent to the bank|" in timeline
+    assert "|Transfer failed (AC04: the account is closed)|" in timeline
+    assert "has failed (AC04: the account is closed)" in ada.read(f"/seller?shop={shop}&id={seller}")
+
+
+def test_a_withdrawal_in_review_is_not_withdrawn(ada):
+    assert read(ada, "withdrawal", "lantern", "w-90")[0] == "In review"
+    statement = ada.read("/seller/statement?shop=lantern&id=s-1&from=2020-01-01")
+    assert "Withdrawal In review w-90" in statement
+    assert "Withdrawal Paid w-5" in statement
+
+
+def test_an_accepted_payout_is_listed_under_what_holds_it(ada, paying):
+    platform = paying.platform(shop := paying.a_shop())
+    seller = paying.a_seller(platform, available=5_000)
+    paying.execute("INSERT INTO payout_pauses VALUES (:shop, now(), 'relay', 'checks')", shop=shop)
+    paying.seller_withdraws(platform.withdraws(seller, 5_000, withdrawal_id="w-1"))
+    assert len(download(ada, f"/withdrawals.csv?shop={shop}&state=accepted")) == 1
+    ada.run(f"/actions/freeze?shop={shop}&seller={seller}", why="Checks", reason="review")
+    assert read(ada, "withdrawal", shop, "w-1")[0] == "Seller frozen"
+    refuse = "UPDATE destinations SET refused_payout_id = payout_id FROM withdrawals AS w WHERE"
+    paying.execute(f"{refuse} w.shop_id = :shop AND destinations.shop_id = :shop", shop=shop)
+    assert "Withdrawal w-1" in ada.read("/todo?kind=reviews")
+    assert read(ada, "withdrawal", shop, "w-1")[0] == "In review"
+    assert "In review Approve Reject" in ada.read(f"/withdrawal?shop={shop}&id=w-1")
+    assert download(ada, f"/withdrawals.csv?shop={shop}&state=accepted") == []
+
+
+def test_a_cart_shows_each_share_its_net_commission_and_a_duplicate(
+    ada, paying, database_url, monkeypatch, capsys
+):
+    shop = HandlerShop(paying, fee_bps=1_000)
+    paying.execute("UPDATE shops SET refund_days = 14 WHERE shop_id = :shop", shop=shop.id)
+    order = shop.order(splits={"a": 6_000, "b": 4_000})
+    for _ in range(2):
+        paying.send_bank_events(bank_credited(credit_data(order)))
+    paying.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1", seller_ids=["b"]))
+    paying.pass_protection(shop.id, order["order_id"])
+    paying.fire_timers()
+    paying.send_buyer_requests(refund_requested(shop.id, order, {"a": 3_000}))
+    held = f"/orders.csv?shop={shop.id}&share_state=held&seller="
+    assert [len(download(ada, held + seller)) for seller in "ab"] == [0, 1]
+    page = ada.read(f"/order?shop={shop.id}&id={order['order_id']}")
+    assert "Seller a Released 60.00 CNY Net commission 3.00 CNY Seller b" in page
+    assert "Unapplied payment, in suspense 100.00 CNY" in page
+    monkeypatch.setenv("HOLDFAST_DATABASE_URL", database_url)
+    trace = ["trace", "--shop", shop.id, "--order", order["order_id"]]
+    assert main(trace) == 0
+    assert "net commission from seller a: 3.00 CNY" in capsys.readouterr().out
+    assert main([*trace, "--json"]) == 0
+    traced = json.loads(capsys.readouterr().out)
+    assert (traced["net_fees"], traced["unapplied_payments"][0]["in_suspense"]) == (
+        {"a": 300, "b": 0},
+        10_000,
+    )
+
+
+def test_money_that_is_held_back_or_below_the_minimum_is_not_called_withdrawable(ada, paying):
+    shop = paying.a_shop()
+    seller = paying.a_seller(paying.platform(shop), available=5_000)
+    execute(paying, ChangeSellerLimits(shop=shop, minimum="20.00 CNY", holdback="40.00 CNY"))
+    page = ada.read(f"/seller?shop={shop}&id={seller}")
+    assert "Withdrawable 10.00 CNY Held back 40.00" in page
+    assert "10.00 CNY is below the minimum withdrawal of 20.00 CNY" in page
+    assert "waits for the seller to request it" not in page
+
+
+def test_a_sellers_schedule_is_shown_with_the_seller_and_with_its_run(ada, paying):
+    platform = paying.platform(shop := paying.a_shop())
+    allow_schedules(paying, shop)
+    seller = paying.a_seller(platform, available=5_000)
+    paying.send_seller_requests(platform.sets_schedule(seller))
+    paying.seller_withdraws(run := a_run(shop, seller, 2_000))
+    assert "Scheduled payouts Allowed" in ada.read(f"/shop?id={shop}")
+    assert "or for their next scheduled payout" in ada.read(f"/seller?shop={shop}&id={seller}")
+    paying.send_seller_requests(platform.cancels_schedule(seller))
+    page = ada.read(f"/seller?shop={shop}&id={seller}")
+    assert "Schedule sch-1 CNY to d-1, daily; ended" in page
+    assert "next scheduled payout" not in page
+    assert "Schedule sch-1, daily" in ada.read(f"/withdrawal?shop={shop}&id={run.data.withdrawal_id}")
+
+
+def test_a_suspended_shops_seller_cannot_request_a_withdrawal(ada, paying):
+    shop = paying.a_shop()
+    page = f"/seller?shop={shop}&id={paying.a_seller(paying.platform(shop), available=5_000)}"
+    assert "waits for the seller to request it" in ada.read(page)
+    paying.execute("UPDATE shops SET state = 'suspended' WHERE shop_id = :shop", shop=shop)
+    assert "waits for the seller to request it" not in ada.read(page)
+    assert "The shop is suspended." in ada.read(page)
+
+
+def test_an_order_does_not_show_the_actions_on_a_seller_with_the_same_id(ada, paying):
+    shop = paying.a_shop()
+    paying.released_order(shop, order_id="1001", splits={"1001": 5_000}, currency="EUR")
+    ada.run(f"/actions/freeze?shop={shop}&seller=1001", why="Checks", reason="review")
+    assert "Seller frozen" in ada.read(f"/seller?shop={shop}&id=1001")
+    _, headline, timeline = read(ada, "order", shop, "1001")
+    assert headline == "50.00 EUR was released to 1001. A seller is frozen, and cannot be paid out."
+    assert "frozen" not in timeline

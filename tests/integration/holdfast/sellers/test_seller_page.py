@@ -1,0 +1,404 @@
+"""What the page's server shows and refuses, with a login that has only its role."""
+
+import csv
+import json
+from datetime import datetime, timedelta
+from decimal import Decimal
+from uuid import uuid4
+
+import pytest
+
+from holdfast.sellers import endpoints, store, views
+from holdfast.sellers.app import SITE, VIEWS
+from holdfast.sellers.requests import read_request
+from schemas.outgoing import FreezeReason
+from schemas.seller_link_requested import link_id_of
+from tests.integration.holdfast.sellers.market import SECOND_ACCOUNT, Bank, Market
+from tests.workflow_support.banks import REJECTED
+from tests.workflow_support.commands import execute
+from tests.workflow_support.events import WRONG_PASSWORD, dispute_opened, fresh
+from tests.workflow_support.seller_page import serving_page, visitor
+from workers.escrow.clawbacks.commands import AddClawback
+from workers.payout.instructions import BankStatus, TransferAnswer
+from workers.payout.passwords.commands import ResetPassword
+from workers.payout.pauses.commands import PausePayouts
+from workers.payout.sellers.commands import FreezeSeller
+from workers.payout.withdrawals.limit_commands import ChangeShopLimits
+
+ALL_TIME = {"currency": "EUR", "from": "2020-01-01T00:00:00Z", "to": "2100-01-01T00:00:00Z"}
+ID = f"page-{uuid4().hex}"
+WITHDRAWAL = {"amount": 100, "currency": "EUR", "destination_id": "d-1", "sealed": "a.b"}
+
+
+@pytest.fixture(scope="module")
+def url(database_url, broker_url):
+    with serving_page(database_url, broker_url) as url:
+        yield url
+
+
+@pytest.fixture
+def market(make_harness):
+    return Market(make_harness(Bank()))
+
+
+@pytest.fixture
+def ada(market, url):
+    """The client of the enrolled seller `ada`."""
+    with visitor(url, market.link(market.enrol("ada"))) as client:
+        yield client
+
+
+def read(client, name, **parameters):
+    return client.get(f"/api/{name}", params=parameters).raise_for_status().json()
+
+
+def all_pages(read_page):
+    page = read_page("")
+    items = page["items"]
+    while page["next"]:
+        page = read_page(page["next"])
+        items += page["items"]
+    return items
+
+
+def test_every_response_has_the_security_headers_and_the_document_has_no_form(ada):
+    for path in ("/", "/static/main.js", "/api/overview", "/api/holds", "/nowhere"):
+        response = ada.get(path)
+        assert {name: response.headers[name] for name in SITE.headers} == SITE.headers
+        assert response.headers["cache-control"] == ("no-cache" if "static" in path else "no-store")
+        assert "set-cookie" not in response.headers
+    policy = SITE.headers["Content-Security-Policy"]
+    assert {"default-src 'none'", "form-action 'none'", "frame-ancestors 'none'"} <= set(policy.split("; "))
+    assert "unsafe" not in policy
+    assert not any(tag in ada.get("/").text for tag in ("<form", "<input"))
+    assert ada.get("/", headers={"Host": "other.example.com"}).status_code == 421
+
+
+def test_only_the_token_of_a_live_link_opens_anything(market, url):
+    live, expired = market.link("ada"), market.link("ada")
+    market.harness.execute(
+        "UPDATE seller_links SET created_at = created_at - interval '31 minutes',"
+        " expires_at = expires_at - interval '31 minutes' WHERE link_id = :id",
+        id=link_id_of(expired),
+    )
+    body = {"type": "withdrawal.requested", "id": ID, "data": WITHDRAWAL}
+    # The link's id is in events and tables, so it must not work as a token.
+    for token in (expired, link_id_of(live), live[:-1], "x" * 300):
+        with visitor(url, token) as client:
+            statuses = {client.get(path, params=ALL_TIME).status_code for path in VIEWS}
+            assert statuses | {client.post("/api/requests", json=body).status_code} == {401}
+    with visitor(url, live) as client:
+        assert read(client, "overview")["seller_id"] == "ada"
+
+
+def test_a_link_shows_nothing_of_another_seller_or_shop(market, ada, url):
+    market.sell("ada", 10_000)
+    market.hold("ada", 2_000)
+    payout = market.withdraw("ada", 1_000)
+    assert read(ada, "payout", id=payout)["payout"]["amount"] == 1_000
+    wanted = {"seller_id": "ada", "shop_id": market.shop, **ALL_TIME}
+    for token in (market.link("ben"), Market(market.harness).link("ada")):
+        with visitor(url, token) as other:
+            overview = read(other, "overview", **wanted)
+            assert (overview["balances"], overview["accounts"], overview["password"]) == ([], [], None)
+            assert [read(other, name, **wanted)["items"] for name in ("holds", "payouts", "statement")] == [
+                []
+            ] * 3
+            assert other.get("/api/payout", params={"id": payout, **wanted}).status_code == 404
+            assert payout not in other.get("/api/statement.csv", params=wanted).text
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"data": WITHDRAWAL | {"seller_id": "ben"}},
+        {"data": WITHDRAWAL | {"schedule_id": "s-1"}},
+        {"data": WITHDRAWAL | {"withdrawal_id": "w-1"}},
+        {"data": WITHDRAWAL | {"password": "in the clear"}},
+        {"data": WITHDRAWAL | {"amount": 1.5}},
+        {"data": {"amount": 100, "currency": "EUR", "destination_id": "d-1"}},
+        {"id": "paid-o-1"},
+        {"id": f"{ID}\n"},
+        {"type": "seller.link_requested", "data": {}},
+        {"type": "events.requested", "data": {}},
+        {"shop_id": "other"},
+    ],
+)
+def test_a_request_that_the_page_never_makes_is_refused_before_it_is_signed(ada, changes):
+    body = {"type": "withdrawal.requested", "id": ID, "data": WITHDRAWAL} | changes
+    assert ada.post("/api/requests", json=body).status_code == 400
+
+
+def test_a_request_is_about_the_seller_of_the_link():
+    event = read_request(
+        json.dumps({"type": "withdrawal.requested", "id": ID, "data": WITHDRAWAL}).encode(), "ada"
+    )
+    assert (event.id, json.loads(event.data)) == (ID, WITHDRAWAL | {"seller_id": "ada", "withdrawal_id": ID})
+
+
+def test_bad_input_gets_a_client_error(ada):
+    as_json = {"Content-Type": "application/json"}
+    for body, status in ((b"{", 400), (b'{"type": "\xff"}', 400), (b"[" * 8_000, 400), (b" " * 9_000, 413)):
+        assert ada.post("/api/requests", content=body, headers=as_json).status_code == status
+    assert ada.post("/api/requests", data={"type": "x"}).status_code == 415
+    for path in ("/api/holds", "/api/payouts", "/api/statement"):
+        for cursor in ("x", "WyJhIiwgImIiXQ=="):
+            assert ada.get(path, params=ALL_TIME | {"after": cursor}).status_code == 400
+    for changes in ({"currency": "eur"}, {"from": "yesterday"}, {"to": "2019-01-01T00:00:00Z"}):
+        assert ada.get("/api/statement", params=ALL_TIME | changes).status_code == 400
+    assert ada.get("/api/payout", params={"id": "\0"}).status_code == 400
+
+
+def test_a_seller_over_the_rate_limit_delays_no_other(market, ada, url):
+    statuses = [ada.post("/api/requests", json={}).status_code for _ in range(2 * endpoints.SENDS_PER_MINUTE)]
+    assert (set(statuses[: endpoints.SENDS_PER_MINUTE]), 429 in statuses) == ({400}, True)
+    with visitor(url, market.link("ben")) as ben:
+        assert ben.post("/api/requests", json={}).status_code == 400
+
+
+def test_the_balance_and_its_holds_add_up(market, ada, monkeypatch):
+    monkeypatch.setattr(store, "_PAGE_SIZE", 2)
+    market.sell("ada", 10_000)
+    market.set_terms("ada", minimum=500, holdback=2_000)
+    market.hold("ada", 3_000, "late", left="3 days")
+    market.hold("ada", 1_000, "unpaid", left="1 day", is_paid=False)
+    disputed = market.hold("ada", 2_000, "disputed")
+    market.harness.send_buyer_requests(dispute_opened(market.shop, disputed, dispute_id=fresh("d")))
+    [balance] = read(ada, "overview")["balances"]
+    assert [balance[name] for name in ("withdrawable", "held_back", "minimum", "held", "unpaid")] == [
+        7_500,
+        2_000,
+        500,
+        5_000,
+        1_000,
+    ]
+    holds = all_pages(lambda after: read(ada, "holds", currency="EUR", after=after))
+    holds += read(ada, "holds", currency="EUR", unpaid="true")["items"]
+    assert [(one["order_id"], one["amount"], one["fee"], one["waits_for"]) for one in holds] == [
+        ("disputed", 2_000, 100, "dispute"),
+        ("late", 3_000, 150, None),
+        ("unpaid", 1_000, 50, "payment"),
+    ]
+
+
+def test_a_hold_that_an_outage_delays_shows_its_new_date(market, ada):
+    market.hold("ada", 1_000, "delayed", left="1 hour")
+    until = market.harness.value(
+        "INSERT INTO outages VALUES (:shop, now() - interval '2 hours', now(), now() + interval '2 hours')"
+        " RETURNING waits_until",
+        shop=market.shop,
+    )
+    [hold] = read(ada, "holds", currency="EUR")["items"]
+    assert hold["waits_for"] == "interruption"
+    assert abs(datetime.fromisoformat(hold["delayed_until"]) - until) < timedelta(seconds=1)
+
+
+def test_a_payout_is_explained_by_the_movements_since_the_last_one_that_was_paid(market, ada, monkeypatch):
+    monkeypatch.setattr(views, "PAGE_SIZE", 2)
+    market.sell("ada", 10_000, "o-1")
+    first = market.withdraw("ada", 9_000)
+    market.sell("ada", 2_000, "o-2")
+    failed = market.withdraw("ada", 1_000, bank=REJECTED)
+    market.sell("ada", 4_000, "o-3")
+    market.withdraw("ada", 1, password=WRONG_PASSWORD)
+    last = market.withdraw("ada", 6_000)
+    market.sell("ada", 8_000, "o-4")
+
+    listed = [(one["id"], one["state"], one["bank_problem"]) for one in read(ada, "payouts")["items"]]
+    assert listed == [(last, "paid", None), (failed, "failed", "closed"), (first, "paid", None)]
+    shown = read(ada, "payout", id=last)
+    assert (shown["previous_id"], shown["sources"]["opening"], shown["sources"]["closing"]) == (
+        first,
+        500,
+        6_200,
+    )
+    lines = all_pages(lambda after: read(ada, "payout", id=last, after=after)["sources"])
+    assert [(one["order_id"], one["amount"]) for one in lines] == [
+        ("o-2", 1_900),
+        (None, -1_000),
+        (None, 1_000),
+        ("o-3", 3_800),
+    ]
+
+
+def test_the_statement_equals_its_csv_and_order_ids_stay_text(market, ada, monkeypatch):
+    market.sell("ada", 10_000, "=1+1")
+    market.withdraw("ada", 2_550)
+    statement = read(ada, "statement", **ALL_TIME)
+    opening, *lines, closing = csv.DictReader(
+        ada.get("/api/statement.csv", params=ALL_TIME).text.splitlines()
+    )
+    assert (
+        [one["amount"] for one in statement["items"]]
+        == [Decimal(one["amount"]) * 100 for one in lines]
+        == [9_500, -2_550]
+    )
+    assert (opening["balance"], closing["balance"], statement["closing"]) == ("0.00", "69.50", 6_950)
+    assert lines[0]["order_id"] == "'=1+1"
+    monkeypatch.setattr(views, "MAX_CSV_LINES", 3)
+    assert ada.get("/api/statement.csv", params=ALL_TIME).status_code == 413
+
+
+def test_a_lock_and_a_cooling_off_are_shown_with_their_ends(market, ada):
+    market.sell("ada", 10_000)
+    market.enrol("ada", destination_id="d-2", destination=SECOND_ACCOUNT)
+    payout = read(ada, "payout", id=market.withdraw("ada", 100, destination_id="d-2"))["payout"]
+    account = read(ada, "overview")["accounts"][1]
+    assert (payout["state"], account["masked"]) == ("cooling_off", "NL91…4300")
+    assert payout["until"] == account["cooling_until"] is not None
+    for left in (5, 4, 3, 2, 1):
+        password = read(ada, "overview")["password"]
+        assert (password["attempts_left"], password["is_locked"]) == (left, False)
+        market.withdraw("ada", 100, password=WRONG_PASSWORD)
+    password = read(ada, "overview")["password"]
+    assert (password["is_locked"], password["locked_until"] is None) == (True, False)
+
+
+def test_a_closed_account_and_a_lapsed_reset_are_shown(market, ada):
+    market.sell("ada", 10_000)
+    market.enrol("ada", destination_id="d-2", destination=SECOND_ACCOUNT)
+    market.withdraw("ada", 100, bank=REJECTED)
+    assert [one["is_closed"] for one in read(ada, "overview")["accounts"]] == [True, False]
+    reset = "UPDATE sellers SET password_reset_until = now() + CAST(:left AS interval) WHERE shop_id = :shop"
+    for left, shown in (("1 hour", (True, False)), ("-1 hour", (False, True)), (None, (False, False))):
+        market.harness.execute(reset, left=left, shop=market.shop)
+        password = read(ada, "overview")["password"]
+        assert (password["is_reset"], password["is_reset_lapsed"]) == shown
+
+
+def test_a_sale_shows_its_price_and_fee_also_in_the_csv(market, ada):
+    market.sell("ada", 500_000)
+    market.withdraw("ada", 100)
+    sales = [(one.get("price"), one.get("commission")) for one in read(ada, "statement", **ALL_TIME)["items"]]
+    assert sales == [(500_000, 25_000), (None, None)]
+    _, sale, payout, _ = csv.DictReader(ada.get("/api/statement.csv", params=ALL_TIME).text.splitlines())
+    assert [sale[name] for name in ("gross", "fee", "amount")] == ["5000.00", "250.00", "4750.00"]
+    assert payout["gross"] == payout["fee"] == ""
+
+
+def test_a_holdback_shows_the_rule_that_applies_and_when_it_ends(market, ada):
+    market.sell("ada", 10_000)
+    market.set_terms("ada", minimum=None, holdback=2_000)
+    share = "UPDATE withdrawal_terms SET holdback_bps = :bps, holdback_days = 30 WHERE shop_id = :shop"
+    market.harness.execute(share, bps=1_000, shop=market.shop)
+    assert read(ada, "overview")["balances"][0]["holdback"] == {"fixed": 2_000}
+    market.harness.execute(share, bps=5_000, shop=market.shop)
+    holdback = read(ada, "overview")["balances"][0]["holdback"]
+    [sale] = read(ada, "statement", **ALL_TIME)["items"]
+    assert (holdback["bps"], holdback["days"], holdback["falls_at"]) == (5_000, 30, holdback["ends_at"])
+    assert datetime.fromisoformat(holdback["ends_at"]) - datetime.fromisoformat(sale["at"]) == timedelta(30)
+
+
+def test_the_account_last_paid_in_a_currency_is_offered(market, ada):
+    market.sell("ada", 10_000)
+    market.sell("ada", 10_000, currency="USD")
+    market.withdraw("ada", 100)
+    market.enrol("ada", destination_id="d-2", destination=SECOND_ACCOUNT)
+    market.withdraw("ada", 100, destination_id="d-2")
+    offered = {one["currency"]: one["last_account_id"] for one in read(ada, "overview")["balances"]}
+    assert offered == {"EUR": "d-1", "USD": None}
+
+
+def notices(client):
+    return [(one["cause"], one["step"]) for one in read(client, "notices")["items"]]
+
+
+def test_a_payout_that_is_not_paid_has_a_notice_until_the_seller_withdraws_again(market, ada):
+    market.sell("ada", 10_000)
+    market.withdraw("ada", 100)
+    assert notices(ada) == []
+    market.withdraw("ada", 100, bank=TransferAnswer(BankStatus.REJECTED, "FRAD Ada Seller"))
+    assert notices(ada) == [("payout_failed", "shop")]
+    assert read(ada, "notices")["items"][0]["detail"] == "bank.other"
+    market.withdraw("ada", 100, bank=TransferAnswer(BankStatus.RETURNED, "AC04"))
+    assert notices(ada) == [("payout_returned", "add_account")]
+    market.enrol("ada", destination_id="d-2", destination=SECOND_ACCOUNT)
+    assert notices(ada) == [("payout_to_repeat", "withdraw")]
+    market.withdraw("ada", 100, destination_id="d-2")
+    market.limit("ada", 100)
+    market.withdraw("ada", 200, destination_id="d-2")
+    assert notices(ada) == [("payout_in_review", "payout"), ("payout_cooling_off", "payout")]
+    market.harness.send_seller_requests(market.platform.removes_destination("ada", "d-2"))
+    assert notices(ada) == [("payout_rejected", "payout"), ("account_closed", "add_account")]
+
+
+def test_a_forgotten_password_has_a_notice_at_each_stage(market, ada):
+    harness = market.harness
+    harness.execute("UPDATE sellers SET locked_by_failures = true WHERE shop_id = :shop", shop=market.shop)
+    locked = ("locked_for_good", "forgot")
+    assert notices(ada) == [locked]
+    harness.send_seller_requests(market.platform.requests_reset("ada"))
+    assert notices(ada) == [("reset_requested", "shop")]
+    execute(harness, ResetPassword(shop=market.shop, seller="ada", cancel=True, why="no answer"))
+    assert notices(ada) == [("reset_declined", "shop"), locked]
+    harness.send_seller_requests(request := market.platform.requests_reset("ada"))
+    reset = ResetPassword(
+        shop=market.shop, seller="ada", event=request.envelope.id, identity_check="call", why="asked"
+    )
+    for operator in ("ben", "cy"):
+        execute(harness, reset, operator=operator)
+    assert notices(ada) == [("reset_open", "set_password")]
+    harness.send_seller_requests(market.platform.sets_password("ada", "an entirely new one"))
+    assert notices(ada) == []
+
+
+def test_stops_and_balances_that_allow_no_payout_have_notices(market, ada):
+    harness = market.harness
+    market.sell("ada", 10_000)
+    execute(harness, FreezeSeller(shop=market.shop, seller="ada", reason=FreezeReason.REVIEW))
+    execute(harness, PausePayouts(shop=market.shop, why="incident"))
+    market.set_terms("ada", minimum=10_000, holdback=None)
+    assert notices(ada) == [("frozen", "shop"), ("paused", "shop"), ("below_minimum", "statement")]
+    harness.execute("UPDATE withdrawal_terms SET holdback_minor = 9500 WHERE shop_id = :s", s=market.shop)
+    assert notices(ada)[2:] == [("held_back", "statement")]
+    execute(harness, AddClawback(shop=market.shop, seller="ada", amount="100.00 EUR", why="fraud"))
+    assert notices(ada)[2:] == [("debt", "statement")]
+
+
+def test_a_schedule_has_a_date_only_if_it_can_run(market, ada):
+    harness = market.harness
+
+    def after(change):
+        harness.execute(f"UPDATE {change} WHERE shop_id = :shop", shop=market.shop)
+        [schedule] = read(ada, "overview")["schedules"]
+        assert (schedule["next_payday"] is None) == (schedule["waits_for"] is not None)
+        return schedule["waits_for"], [cause for cause, _ in notices(ada)]
+
+    market.sell("ada", 10_000)
+    market.set_terms("", minimum=1_000, holdback=None)
+    harness.execute("UPDATE shops SET scheduled_payouts = true WHERE shop_id = :shop", shop=market.shop)
+    harness.send_seller_requests(market.platform.sets_schedule("ada", currency="EUR"))
+    assert after("shops SET scheduled_payouts = false") == ("disabled", ["schedule_disabled"])
+    assert after("shops SET scheduled_payouts = true") == (None, [])
+    lowered = execute(harness, ChangeShopLimits(shop=market.shop, per_day="100.00 EUR"))
+    assert after("withdrawal_terms SET minimum_minor = 9501") == ("below_minimum", ["below_minimum"])
+    too_low = execute(harness, ChangeShopLimits(shop=market.shop, per_day="9.99 EUR"))
+    assert (lowered.warning, "no scheduled payout in EUR can run" in too_low.warning) == (None, True)
+    assert after("withdrawal_terms SET minimum_minor = 1000") == ("limited", ["schedule_limited"])
+
+
+def test_nothing_reveals_a_silent_freeze_or_a_reason_in_words(market, ada):
+    market.sell("ada", 10_000)
+    market.hold("ada", 2_000)
+    market.limit("ada", 1_000)
+    suspected = market.withdraw("ada", 100, bank=TransferAnswer(BankStatus.REJECTED, "FRAD"))
+    over_limit = market.withdraw("ada", 2_000)
+
+    def everything():
+        shown = {
+            path: ada.get(path, params={"id": suspected, **ALL_TIME}).raise_for_status().text
+            for path in VIEWS
+        }
+        return shown | {"/api/overview": json.loads(shown["/api/overview"]) | {"seconds_left": None}}
+
+    before = everything()
+    assert "FRAD" not in str(before)
+    execute(
+        market.harness, FreezeSeller(shop=market.shop, seller="ada", reason=FreezeReason.LEGAL, silent=True)
+    )
+    assert everything() == before
+    frozen, limited = (
+        read(ada, "payout", id=one)["payout"] for one in (market.withdraw("ada", 500), over_limit)
+    )
+    assert frozen["state"] == "review"
+    assert {name for name in frozen if frozen[name] != limited[name]} == {"id", "amount", "requested_at"}

@@ -1,0 +1,172 @@
+"""`holdfast deploy write`, and the input that `holdfast init` refuses before it connects to anything."""
+
+import os
+import re
+
+import pytest
+import yaml
+
+from accounting.actions.errors import BadUsage, CommandFailed
+from holdfast.cli import app as cli
+from holdfast.deploy.installation import locked
+from holdfast.deploy.processes import AUDIT, SET_UP
+from holdfast.deploy.secret_files import CA_FILE, KUBERNETES_SECRETS, SecretFiles
+from holdfast.deploy.secret_plan import Addresses, InUse, add_missing_secrets
+from holdfast.deploy.urls import Login, login_of, with_ca_file, with_login
+from holdfast.deploy.verifiers import is_verifier, make_verifier
+from holdfast.launcher.catalogue import PROCESSES
+from infra.database_hosts import conninfo_of
+from infra.files import write_whole
+from infra.rabbitmq.access import installation_users
+from tests.unit.holdfast.deploy.deployment_files import WRITTEN
+
+
+def test_write_keeps_edited_files_unless_forced(tmp_path, capsys):
+    write = ["deploy", "write", str(tmp_path)]
+    assert (cli.main(write), cli.main(write)) == (0, 0)
+    assert {
+        str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*") if path.is_file()
+    } == WRITTEN.keys()
+    (tmp_path / "compose.yaml").write_text("edited")
+    (tmp_path / "servers.yaml").unlink()
+    assert cli.main(write) == 1
+    assert "compose.yaml" in capsys.readouterr().err
+    assert ((tmp_path / "compose.yaml").read_text(), (tmp_path / "servers.yaml").exists()) == (
+        "edited",
+        False,
+    )
+    assert cli.main([*write, "--force", "--image", "example.com/escrow:7"]) == 0
+    assert "image: example.com/escrow:7\n" in (tmp_path / "compose.yaml").read_text()
+    assert not any("holdfast:0." in path.read_text() for path in tmp_path.rglob("*.yaml"))
+    assert cli.main([*write, "--force", "--image", "a\nb: c"]) == 2
+
+
+@pytest.mark.parametrize(
+    ("variables", "options", "expected"),
+    [
+        ({"DATABASE_URL": ""}, "", "set HOLDFAST_DATABASE_URL"),
+        ({"DATABASE_URL": "mysql://a:hunter2@db.invalid/x"}, "", "must be a URL of PostgreSQL"),
+        ({"DATABASE_URL": "postgresql://a:hunter2@db.invalid"}, "", "must name a database"),
+        ({"DATABASE_URL": "postgresql://a:hunter2@db.invalid/x"}, "", "sslmode=verify-full"),
+        ({"BROKER_MANAGEMENT_URL": ""}, "", "set HOLDFAST_BROKER_MANAGEMENT_URL"),
+        ({"BROKER_MANAGEMENT_URL": "https://mq.invalid"}, "", "https://USER:PASSWORD@HOST"),
+        ({"BROKER_MANAGEMENT_URL": "https://a:hunter2@mq.invalid:x"}, "", "https://USER:PASSWORD@HOST"),
+        ({"BROKER_MANAGEMENT_URL": "http://a:hunter2@mq.invalid"}, "", "must be https"),
+        ({}, "--broker-url amqps://a:hunter2@mq.invalid/x", "--broker-url must have the form amqps://HOST"),
+        ({}, "--ca-file text", "cannot load certificates from text"),
+        ({}, "--operator ada=text", "does not hold a SCRAM-SHA-256 verifier"),
+        ({}, "--operator =text", "must begin with a person's login"),
+        ({}, "--ca-for broker", "--ca-for needs --ca-file"),
+        ({}, "--api-url https://a.invalid", "out/api.key: No such file"),
+        ({}, "--sellers-url http://a.invalid", "--sellers-url must have the form https://"),
+        ({}, "--console-url https://a.invalid/console", "--console-url must have the form https://"),
+        ({}, "--api-url https://a.invalid --proxies 0.0.0.0/0", "--proxies: must name the proxy's"),
+        ({}, "--proxies 10.0.0.7", "--proxies needs"),
+        ({}, "--for compose --api-url https://a.invalid", "give only --sellers-url"),
+        ({}, "--bank-profile text", "the bank's profile"),
+    ],
+)
+def test_init_names_bad_input(variables, options, expected, tmp_path, monkeypatch, capsys):  # noqa: PLR0917
+    valid = {
+        "DATABASE_URL": "postgresql://a:hunter2@db.invalid/x?sslmode=verify-full",
+        "BROKER_MANAGEMENT_URL": "https://a:hunter2@mq.invalid",
+    }
+    for name, value in (valid | variables).items():
+        monkeypatch.setenv(f"HOLDFAST_{name}", value)
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "text").write_text("hunter2")
+    assert cli.main(["init", "--out", "out", *options.split()]) == 2
+    error = capsys.readouterr().err
+    assert (expected in error, "hunter2" in error) == (True, False), error
+    assert list(tmp_path.glob("out/*")) == []
+
+
+def test_a_process_inherits_the_administrators_hosts_and_none_of_the_credentials():
+    admin = "postgresql://adm:pw@db1,[::1]:6432/my%20db?target_session_attrs=read-write&sslkey=/k&passfile=/p"
+    login = Login("a@b", "p/w?'")
+    url = with_ca_file(with_login(admin, login), "/etc/my ca.pem")
+    assert login_of(url) == login
+    assert conninfo_of(with_login(url, None)) == {
+        "host": "db1,::1",
+        "port": "5432,6432",
+        "dbname": "my db",
+        "target_session_attrs": "read-write",
+        "sslmode": "verify-full",
+        "sslrootcert": "/etc/my ca.pem",
+    }
+    assert "'" not in url
+
+
+def test_verifiers_are_salted_and_only_of_long_ascii_passwords():
+    first, second = make_verifier("a" * 16), make_verifier("a" * 16)
+    assert (is_verifier(first), first == second, is_verifier(first[:-2])) == (True, False, False)
+    for password in ("a" * 15, "ä" * 16):
+        with pytest.raises(BadUsage, match="16 or more"):
+            make_verifier(password)
+
+
+def test_definitions_name_the_users_left_without_a_password(tmp_path, capsys):
+    users = [user.name for user in installation_users()]
+    passwords = tmp_path / "passwords"
+    for given, is_warned in ((users[:-2], True), (users, False)):
+        passwords.write_text("".join(f"{name}:{'x' * 16}\n" for name in given))
+        assert cli.main(["topology", "definitions", "--passwords-file", str(passwords)]) == 0
+        warning = capsys.readouterr().err
+        assert [name for name in users if name in warning] == users[-2:] * is_warned
+
+
+@pytest.mark.parametrize(("stored", "options"), [("development", []), ("production", ["--development"])])
+def test_init_never_takes_the_other_environment_from_the_folder(
+    stored, options, tmp_path, monkeypatch, capsys
+):
+    monkeypatch.setenv("HOLDFAST_DATABASE_URL", "postgresql://a:b@db.invalid/x")
+    monkeypatch.setenv("HOLDFAST_BROKER_MANAGEMENT_URL", "http://a:b@mq.invalid")
+    (tmp_path / "settings.env").write_text(f"HOLDFAST_ENVIRONMENT={stored}\n")
+    assert cli.main(["init", "--out", str(tmp_path), *options]) == 2
+    assert f"settings.env says {stored}" in capsys.readouterr().err
+
+
+def test_the_owner_can_reach_the_bank_and_any_user_the_authority_whatever_the_umask(tmp_path):
+    files = SecretFiles(tmp_path / "etc")
+    addresses = Addresses("postgresql://db.invalid/holdfast", "amqps://mq.invalid/", "https://bank.invalid")
+    add_missing_secrets(
+        files, [SET_UP, *PROCESSES.values(), AUDIT], addresses, InUse((), (), has_schema=False), "bank"
+    )
+    assert files.variables("set-up")["HOLDFAST_BANK_URL"] == files.variables("payout")["HOLDFAST_BANK_URL"]
+    before = os.umask(0o077)
+    try:
+        with locked(files.folder):
+            write_whole(files.folder / CA_FILE, "certificate")
+            files.write("set-up")
+    finally:
+        assert os.umask(before) == 0o077
+    modes = {path.name: path.stat().st_mode & 0o777 for path in tmp_path.rglob("*")}
+    assert modes == {"etc": 0o755, "tls": 0o755, "ca.pem": 0o644, "set-up.env": 0o600}
+    files.write_kubernetes_secrets([SET_UP, *PROCESSES.values(), AUDIT], namespace="holdfast", more={})
+    written = yaml.safe_load_all((files.folder / KUBERNETES_SECRETS).read_text())
+    keys = {(one["metadata"]["name"], key) for one in written for key in one.get("stringData", ())}
+    needed = re.findall(r"secretKeyRef: \{name: ([\w-]+), key: ([\w-]+)\}", "".join(WRITTEN.values()))
+    # Optional, because secrets from an earlier release lack it.
+    assert keys == {*needed, ("holdfast-approvals", "sellers-public-key")}
+
+
+def test_the_verifier_command_prints_only_a_hash(monkeypatch, capsys):
+    monkeypatch.setattr("getpass.getpass", lambda _prompt: "a typed pass phrase")
+    assert cli.main(["deploy", "verifier"]) == 0
+    assert is_verifier(capsys.readouterr().out.strip())
+
+
+def test_a_lost_key_of_the_seller_page_is_not_silently_replaced(tmp_path):
+    def complete():
+        files = SecretFiles(tmp_path)
+        addresses = Addresses("postgresql://db.invalid/x", "amqps://mq.invalid/", "https://bank.invalid")
+        add_missing_secrets(files, [SET_UP], addresses, InUse((), (), has_schema=False), None)
+        return files
+
+    first = complete()
+    for name in first.added:
+        first.write(name)
+    assert complete().added == {}
+    first.path("sellers").unlink()
+    with pytest.raises(CommandFailed, match="lacks the signing key that belongs to"):
+        complete()

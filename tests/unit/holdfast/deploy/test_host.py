@@ -1,0 +1,144 @@
+"""From `init`'s public addresses and the bank's profile to the units, and the scheduled jobs."""
+
+import re
+import subprocess
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from zoneinfo import ZoneInfo
+
+import pytest
+
+from accounting.actions.errors import BadUsage
+from holdfast.cli import app as cli
+from holdfast.deploy.host import read_host
+from holdfast.deploy.manifests import render_files
+from holdfast.deploy.processes import JOBS
+from holdfast.deploy.public_addresses import add_public_addresses
+from holdfast.deploy.secret_files import SecretFiles
+from tests.integration.infra.tls.throwaway_ca import ThrowawayCa
+from tests.unit.holdfast.deploy.deployment_files import (
+    WRITTEN,
+    Unit,
+    compose,
+    documents,
+    of_kind,
+    pod_of,
+    units,
+)
+
+CHECKOUT = Path(__file__).parents[4]
+GERMAN = (CHECKOUT / "examples" / "banks" / "german.toml").read_text()
+
+
+def unit_for(folder, name):
+    return Unit(render_files(host=read_host(folder))[f"systemd/holdfast-{name}@.service"])
+
+
+def with_profile(folder, profile):
+    (folder / "settings.env").write_text("")
+    (folder / "profile.toml").write_text(profile)
+    (folder / "bank.env").write_text(f"HOLDFAST_BANK_PROFILE={folder}/profile.toml\n")
+    return folder
+
+
+def test_a_web_server_gets_its_key_as_a_credential(tmp_path):
+    certificate, key = ThrowawayCa(tmp_path, "ca").issue("payouts.example.com")
+    certificate.rename(tmp_path / "sellers.crt")
+    key.rename(tmp_path / "sellers.key")
+    files = SecretFiles(tmp_path)
+    add_public_addresses(files, {"sellers": "https://payouts.example.com:8443/"}, None, is_host=True)
+    assert files.added["settings"] == {"HOLDFAST_SELLERS_URL": "https://payouts.example.com:8443"}
+    assert files.get("sellers", "sellers_port") == "8443"
+    for name in files.added:
+        files.write(name)
+    unit = unit_for(tmp_path, "sellers")
+    assert f"tls.key:{tmp_path}/sellers.key" in unit.all("Service", "LoadCredential")
+    assert "HOLDFAST_SELLERS_TLS_KEY=${CREDENTIALS_DIRECTORY}/tls.key" in unit.one("Service", "ExecStart")
+    with pytest.raises(BadUsage, match=r"has HOLDFAST_SELLERS_URL=https://payouts.example.com:8443, not"):
+        add_public_addresses(files, {"sellers": "https://other.example.com"}, None, is_host=True)
+
+
+@pytest.mark.parametrize(("proxy", "is_public"), [("127.0.0.1", False), ("10.0.0.0/24", True)])
+def test_behind_a_proxy_no_certificate_is_needed(tmp_path, proxy, is_public):
+    files = SecretFiles(tmp_path)
+    add_public_addresses(files, {"api": "https://escrow.example.com"}, proxy, is_host=True)
+    assert files.added["api"].pop("HOLDFAST_API_PROXIES") == proxy
+    assert list(files.added["api"]) == ["HOLDFAST_API_ADDRESS"] * is_public
+
+
+def test_the_connector_may_write_its_folders_and_rename_between_them(tmp_path):
+    writable = unit_for(with_profile(tmp_path, GERMAN), "bank").all("Service", "ReadWritePaths")
+    assert writable == ["/srv/hausbank", "/var/lib/holdfast-kept/hausbank"]
+    assert "--into /srv/hausbank/in " in unit_for(tmp_path, "fetch").one("Service", "ExecStart")
+    at_home = with_profile(tmp_path, GERMAN.replace("/srv/hausbank/out", "/home/ebics/out"))
+    assert unit_for(at_home, "bank").all("Service", "BindPaths") == ["/home/ebics/out"]
+
+
+@pytest.mark.parametrize(
+    ("folder", "expected"),
+    [("/srv/hausbank/50% in", "must be an absolute path of"), ("/mnt/in", "inside one")],
+)
+def test_folders_that_a_unit_cannot_have_are_refused(tmp_path, folder, expected, capsys):
+    with_profile(tmp_path, GERMAN.replace("/srv/hausbank/in", folder))
+    assert cli.main(["deploy", "write", str(tmp_path / "deploy"), "--env-dir", str(tmp_path)]) == 2
+    assert (expected in capsys.readouterr().err, (tmp_path / "deploy").exists()) == (True, False)
+
+
+def test_libpq_may_look_into_a_units_home():
+    assert {unit.one("Service", "ProtectHome") for unit in units().values()} == {"tmpfs"}
+
+
+@pytest.mark.parametrize("job", JOBS, ids=lambda job: job.name)
+def test_a_job_is_scheduled_everywhere_with_one_login_that_is_not_the_owners(job):
+    command, login = " ".join(("holdfast", *job.arguments)), job.login.name
+    assert job.login.role in {"operator", "viewer"}
+    unit = Unit(WRITTEN[f"systemd/holdfast-{job.name}.service"])
+    assert command in unit.one("Service", "ExecStart")
+    assert unit.all("Service", "EnvironmentFile")[1:] == [f"/etc/holdfast/{login}.env"]
+    assert Unit(WRITTEN[f"systemd/holdfast-{job.name}.timer"]).one("Timer", "OnCalendar")
+    service = compose()["services"][job.name]
+    assert " ".join(service["command"]).startswith(command)
+    assert service["env_file"][1]["path"] == f"secrets/{login}.env"
+    assert re.search(rf"^{re.escape(job.cron)} .* {job.name}$", WRITTEN["crontab"], re.MULTILINE)
+    [cron_job] = [one for one in of_kind("CronJob") if one.name == f"holdfast-{job.name}"]
+    [container] = pod_of(cron_job)["containers"]
+    assert container["command"] == service["command"]
+    assert {one["valueFrom"]["secretKeyRef"]["name"] for one in container["env"]} == {f"holdfast-{login}"}
+
+
+@pytest.mark.parametrize(
+    "zone", ["Europe/London", "Europe/Berlin", "Europe/Helsinki", "America/New_York", "America/Santiago"]
+)
+def test_no_clock_change_skips_a_job(zone):
+    for job in JOBS:
+        for hour in job.hours.split(","):
+            first = datetime(2026, 1, 1, int(hour), job.minute, tzinfo=ZoneInfo(zone))
+            for run in (first + timedelta(days=days) for days in range(365)):
+                assert run.astimezone(UTC).astimezone(run.tzinfo).hour == run.hour, (job.name, run)
+
+
+def test_a_stuck_job_ends_within_a_day_and_an_audit_may_take_longer():
+    seconds = {
+        one.name: one.document["spec"]["jobTemplate"]["spec"]["activeDeadlineSeconds"]
+        for one in of_kind("CronJob")
+    } | {
+        name: int(Unit(text).one("Service", "TimeoutStartSec").removesuffix("h")) * 3_600
+        for name, text in WRITTEN.items()
+        if "Type=oneshot" in text
+    }
+    longer = {name for name, deadline in seconds.items() if deadline >= 86_400}
+    assert longer == {"holdfast-audit", "systemd/holdfast-audit.service"}
+
+
+@pytest.mark.parametrize("file", ["compose.yaml", "servers.yaml"])
+def test_every_containers_log_is_limited(file):
+    [document] = documents(file)
+    for service in document["services"].values():
+        assert service["logging"]["options"].keys() == {"max-size", "max-file"}
+
+
+def test_git_ignores_the_secrets_that_the_guides_write():
+    names = ["acme.api-key", "acme.pem", "acme.holdfast.json", "acme.holdfast.broker-user.json"]
+    names += ["ben.verifier", "deploy/secrets/payout.env", "secrets/secrets.yaml"]
+    ignored = subprocess.check_output(["git", "check-ignore", *names], cwd=CHECKOUT, text=True)
+    assert ignored.split() == names

@@ -1,0 +1,206 @@
+"""Manifests and the Compose file fit their schemas, and containers get what the code asks for."""
+
+import re
+import subprocess
+import sys
+from typing import Any
+
+import kubernetes_validate
+import pytest
+
+from holdfast.deploy.installation import CONTAINER_CA_FILE
+from infra.rabbitmq.topology import MAX_MESSAGE_BYTES
+from infra.settings import Settings
+from tests.unit.holdfast.deploy.deployment_files import (
+    WRITTEN,
+    Manifest,
+    documents,
+    environment_of,
+    manifests,
+    of_kind,
+    pod_labels,
+    pod_of,
+    workloads,
+)
+
+# The oldest Kubernetes that is promised, and the newest whose schemas are at hand.
+KUBERNETES_VERSIONS = ("1.29", kubernetes_validate.latest_version())
+
+
+def containers() -> list[Any]:
+    return [
+        pytest.param(manifest, container, id=f"{manifest.kind} {manifest.name}")
+        for manifest in of_kind("Deployment", "StatefulSet", "Job", "CronJob")
+        if manifest.name != "holdfast-fetch"
+        for container in pod_of(manifest)["containers"]
+    ]
+
+
+@pytest.mark.parametrize("version", KUBERNETES_VERSIONS)
+def test_manifests_fit_kubernetes_own_schemas(version: str) -> None:
+    own = [manifest for manifest in manifests() if manifest.is_kubernetes_own]
+    assert {manifest.kind for manifest in own} >= {
+        "Deployment",
+        "StatefulSet",
+        "Job",
+        "PodDisruptionBudget",
+        "NetworkPolicy",
+    }
+    for manifest in own:
+        kubernetes_validate.validate(manifest.document, version, strict=True)
+
+
+def test_a_misspelt_field_does_not_fit() -> None:
+    """A check that cannot fail proves nothing."""
+    [deployment, *_] = of_kind("Deployment")
+    spoilt = {**deployment.document, "spec": {**deployment.document["spec"], "replica": 2}}
+    with pytest.raises(kubernetes_validate.ValidationError, match="replica"):
+        kubernetes_validate.validate(spoilt, KUBERNETES_VERSIONS[0], strict=True)
+
+
+def test_compose_files_fit_the_compose_schema(tmp_path) -> None:
+    files = [tmp_path / "compose.yaml", tmp_path / "servers.yaml"]
+    for path in files:
+        path.write_text(WRITTEN[path.name])
+    command = [sys.executable, "-m", "check_jsonschema", "--builtin-schema", "vendor.compose-spec"]
+    done = subprocess.run([*command, *files], capture_output=True, text=True, check=False, timeout=60)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_the_compose_broker_has_the_message_size_limit_that_verify_demands():
+    assert f"-rabbit max_message_size {MAX_MESSAGE_BYTES}\n" in WRITTEN["servers.yaml"]
+
+
+def test_every_kustomization_lists_all_files_of_its_folder() -> None:
+    for manifest in (m for m in of_kind("Kustomization") if m.path.parent.name != "kubernetes"):
+        beside = {m.path.name for m in manifests() if m.path.parent == manifest.path.parent} - {
+            manifest.path.name
+        }
+        assert set(manifest.document["resources"]) == beside, manifest.path
+
+
+def test_the_top_kustomization_has_everything_but_the_finalizing_job_and_the_providers_example() -> None:
+    [top] = documents("kubernetes/kustomization.yaml")
+    folders = {one.path.parent.name for one in manifests()} - {"kubernetes"}
+    assert folders ^ set(top["resources"]) == {"after-update", "fetch"}
+    assert [name for name, text in WRITTEN.items() if "--finalize" in text] == [
+        "kubernetes/after-update/contract.yaml"
+    ]
+
+
+def argo(manifest: Manifest, key: str, default: str = "") -> str:
+    return manifest.document["metadata"].get("annotations", {}).get(f"argocd.argoproj.io/{key}", default)
+
+
+def test_sync_waves_follow_the_upgrade_page() -> None:
+    pods = workloads()
+    approvals, bank, relay = (pods.pop(name) for name in ("approvals", "bank", "relay"))
+    [migration] = [one for one in of_kind("Job") if one.name == "holdfast-set-up"]
+    steps = [
+        of_kind("Namespace", "ConfigMap", "NetworkPolicy", "Service"),
+        [migration],
+        [approvals],
+        pods.values(),
+        [bank],
+        [relay],
+        # Each can be unhealthy for long, and no wave may wait for that.
+        of_kind("ScaledObject", "CronJob", "PersistentVolumeClaim"),
+    ]
+    waves = [{argo(one, "sync-wave", "0") for one in step} for step in steps]
+    assert waves == [{str(number)} for number in range(len(steps))]
+    # A PreSync hook would run before its namespace and settings exist.
+    assert (argo(migration, "hook"), argo(migration, "hook-delete-policy")) == ("Sync", "BeforeHookCreation")
+
+
+def test_pods_reach_a_resolver_that_is_no_pod_and_a_trace_collector() -> None:
+    [policy] = [one.document["spec"] for one in of_kind("NetworkPolicy") if one.name == "holdfast"]
+    peers = {
+        (one["protocol"], one["port"]): rule.get("to") for rule in policy["egress"] for one in rule["ports"]
+    }
+    assert {port for port, to in peers.items() if to is None} == {("UDP", 53), ("TCP", 53)}
+    assert peers["TCP", 4318] == policy["ingress"][0]["from"], "the namespace of the monitoring"
+
+
+def test_every_variable_is_a_setting() -> None:
+    known = {f"HOLDFAST_{name.upper()}" for name in Settings.model_fields}
+    named = {
+        (variable, name)
+        for name, text in WRITTEN.items()
+        for variable in re.findall(r"HOLDFAST_[A-Z0-9_]+", text)
+    }
+    assert {variable for variable, _ in named} >= {"HOLDFAST_BROKER_URL", "HOLDFAST_DRAIN_SECONDS"}
+    assert {(variable, file) for variable, file in named if variable not in known} == set()
+
+
+@pytest.mark.parametrize(("manifest", "container"), containers())
+def test_container_gets_every_setting_that_has_no_default(
+    manifest: Manifest, container: dict[str, Any]
+) -> None:
+    given = environment_of(container)
+    required = {
+        f"HOLDFAST_{name.upper()}" for name, field in Settings.model_fields.items() if field.is_required()
+    }
+    assert given.keys() >= ({"HOLDFAST_DATABASE_URL"} if manifest.name == "holdfast-console" else required)
+    assert ("HOLDFAST_BANK_URL" in given) == (
+        manifest.name in {"holdfast-payout", "holdfast-approvals", "holdfast-bank"}
+    )
+    assert given["HOLDFAST_ENVIRONMENT"] == "production"
+
+
+@pytest.mark.parametrize(("manifest", "container"), containers())
+def test_secrets_come_by_reference_only(manifest: Manifest, container: dict[str, Any]) -> None:
+    for name, value in environment_of(container).items():
+        if re.search(r"URL|KEY|PEPPER|PASSWORD", name) and not re.search("POOL|CONSOLE|_TLS_KEY", name):
+            assert isinstance(value, dict), f"{manifest.name}: {name}"
+            assert value.keys() == {"secretKeyRef"}, f"{manifest.name}: {name}"
+    assert of_kind("Secret") == []
+
+
+@pytest.mark.parametrize(("manifest", "container"), containers())
+def test_containers_are_confined(manifest: Manifest, container: dict[str, Any]) -> None:
+    pod, confined = pod_of(manifest), container["securityContext"]
+    assert pod["securityContext"]["runAsNonRoot"] is True
+    assert pod["automountServiceAccountToken"] is False
+    assert confined == {
+        "allowPrivilegeEscalation": False,
+        "readOnlyRootFilesystem": True,
+        "capabilities": {"drop": ["ALL"]},
+    }
+    assert "memory" in container["resources"]["limits"]
+
+
+@pytest.mark.parametrize(("manifest", "container"), containers())
+def test_every_pod_has_the_certificate_authority_where_the_urls_name_it(manifest, container) -> None:
+    mounted = {mount["mountPath"]: mount["name"] for mount in container["volumeMounts"]}
+    volumes = {volume["name"]: volume for volume in pod_of(manifest)["volumes"]}
+    assert volumes[mounted[CONTAINER_CA_FILE.removesuffix("/ca.pem")]]["configMap"]["name"] == "holdfast-ca"
+
+
+def selects(selector, labels) -> bool:
+    return selector.get("matchLabels", {}).items() <= labels.items() and all(
+        one["operator"] == "In" and labels[one["key"]] in one["values"]
+        for one in selector.get("matchExpressions", ())
+    )
+
+
+def allows(direction, peers, pod, other, port) -> bool:
+    """Whether a policy of `pod` has a rule in this direction for the pod `other`."""
+    return any(
+        selects(peer["podSelector"], pod_labels(other)) and {"protocol": "TCP", "port": port} in rule["ports"]
+        for policy in of_kind("NetworkPolicy")
+        if selects(policy.document["spec"]["podSelector"], pod_labels(pod))
+        for rule in policy.document["spec"].get(direction, ())
+        for peer in rule.get(peers, ())
+        if "podSelector" in peer
+    )
+
+
+def test_exactly_the_processes_that_have_the_connectors_url_may_reach_it() -> None:
+    pods = workloads()
+    bank = pods.pop("bank")
+    [service] = [one.document["spec"] for one in of_kind("Service") if one.name == "holdfast-bank"]
+    assert service["selector"] == pod_labels(bank)
+    [port] = [one["port"] for one in service["ports"]]
+    outgoing = {name for name, pod in pods.items() if allows("egress", "to", pod, bank, port)}
+    incoming = {name for name, pod in pods.items() if allows("ingress", "from", bank, pod, port)}
+    assert outgoing == incoming == {"payout", "approvals"}

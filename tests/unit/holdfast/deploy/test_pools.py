@@ -1,0 +1,179 @@
+"""Every process is deployed alike: its command, secrets, probes, disks and time to stop."""
+
+import re
+from dataclasses import replace
+
+import pytest
+
+from holdfast.deploy.installation import CONTAINER_CA_FILE
+from holdfast.deploy.manifests import FILES
+from holdfast.launcher.catalogue import PROCESSES
+from infra.observability.health import LIVE_PATH, READY_PATH
+from infra.postgres.roles import GRANTS
+from infra.rabbitmq import publisher, supervisor
+from infra.settings import Settings
+from tests.unit.holdfast.deploy.deployment_files import (
+    NAMES,
+    WRITTEN,
+    compose,
+    environment_of,
+    of_kind,
+    pod_of,
+    units,
+    workloads,
+)
+from tools import process_files
+from workers.runtime.tracing import FLUSH_SECONDS
+
+# A process may take so long to end: what it has in hand, then its connections one after another.
+LONGEST_END_SECONDS = (
+    Settings.model_fields["drain_seconds"].default
+    + supervisor.CLOSE_SECONDS
+    + publisher.CLOSE_SECONDS
+    + FLUSH_SECONDS
+)
+
+
+def test_every_process_is_deployed_on_every_platform() -> None:
+    commands = {name: ["holdfast", "worker", name] for name in NAMES}
+    services = compose()["services"]
+    assert {name: pod_of(one)["containers"][0]["command"] for name, one in workloads().items()} == commands
+    assert {name: services[name]["command"] for name in NAMES} == commands
+    assert {name: unit.one("Service", "ExecStart") for name, unit in units().items()} == {
+        name: f"/opt/holdfast/venv/bin/holdfast worker {name}" for name in NAMES
+    }
+    assert len({one.host_port for one in PROCESSES.values()}) == len(PROCESSES)
+
+
+def test_every_process_has_its_database_role():
+    roles = {one.role for one in PROCESSES.values()} - {None}
+    assert roles == GRANTS.keys() - {"operator"}, "add the role to GRANTS in infra/postgres/roles.py"
+
+
+def test_generated_files_list_every_process():
+    stale = [str(path) for path, text in process_files.render(PROCESSES).items() if path.read_text() != text]
+    assert stale == [], "run `make contract`"
+
+
+def test_a_new_entry_reaches_the_procfile_the_alerts_and_the_dashboards():
+    new = replace(PROCESSES["query"], name="extra")
+    files = {path.name: text for path, text in process_files.render({**PROCESSES, "extra": new}).items()}
+    assert files["Procfile"].endswith("extra: holdfast worker extra\n")
+    assert 'absent(up{job="holdfast-extra", installation=""})' in files["workers.yaml"]
+    assert 'absent(up{job="holdfast-console"' not in files["workers.yaml"]
+    for name in ("workers.yaml", "workers.json"):
+        assert "|extra)" in files[name]
+        assert "|relay)" not in files[name]
+
+
+def test_each_process_gets_only_its_own_secrets() -> None:
+    """Whoever takes over one process must not find what opens the others."""
+    named = {
+        manifest.name: {
+            reference["secretKeyRef"]["name"]
+            for reference in environment_of(pod_of(manifest)["containers"][0]).values()
+            if isinstance(reference, dict)
+        }
+        for manifest in of_kind("Deployment", "StatefulSet", "Job")
+    }
+    set_up = {"holdfast-set-up": {"holdfast-set-up"}, "holdfast-contract": {"holdfast-set-up"}}
+    assert named == {f"holdfast-{name}": {f"holdfast-{name}"} for name in NAMES} | set_up
+    for name in NAMES:
+        service = compose()["services"][name]
+        files = [one if isinstance(one, str) else one["path"] for one in service["env_file"]]
+        assert files == ["secrets/settings.env", f"secrets/{name}.env"]
+        assert [volume for volume in service["volumes"] if "secrets" in volume] == [
+            f"./secrets/tls:{CONTAINER_CA_FILE.removesuffix('/ca.pem')}:ro"
+        ]
+
+
+def test_compose_survives_a_reboot_builds_nothing_and_requires_no_variable() -> None:
+    services = compose()["services"].values()
+    assert {one["restart"] for one in services if one.get("profiles") != ["jobs"]} == {"unless-stopped"}
+    assert not any("build" in service for service in services)
+    assert ":?" not in WRITTEN["compose.yaml"], "Compose interpolates the services of every profile"
+
+
+def test_named_volumes_are_writable_by_the_images_user() -> None:
+    """A new volume takes its owner from the image's folder, and is root's if there is none."""
+    services = compose()["services"]
+    mounts = [volume.split(":") for name in (*NAMES, "evidence") for volume in services[name]["volumes"]]
+    named = {target for source, target, *_ in mounts if source in compose()["volumes"]}
+    [owned] = re.findall(r"install -d -o 10001 -g 10001 (.+)", (FILES / "Dockerfile").read_text())
+    assert (
+        named == {"/bank/kept", "/var/lib/holdfast/chain", "/var/lib/holdfast/evidence"} <= set(owned.split())
+    )
+
+
+def test_the_hash_chain_is_exported_to_a_disk_that_lasts() -> None:
+    variable = "HOLDFAST_CHAIN_EXPORT_FOLDER"
+    unit, service, relay = units()["relay"], compose()["services"]["relay"], workloads()["relay"]
+    assert f"{variable}=/var/lib/{unit.one('Service', 'StateDirectory')}" in unit.all(
+        "Service", "Environment"
+    )
+    assert f"chain:{service['environment'][variable]}" in service["volumes"]
+    [container], [claim] = pod_of(relay)["containers"], relay.document["spec"]["volumeClaimTemplates"]
+    mount = {"name": claim["metadata"]["name"], "mountPath": environment_of(container)[variable]}
+    assert mount in container["volumeMounts"]
+    assert pod_of(relay)["securityContext"]["fsGroup"] == 10001
+
+
+def test_one_connector_runs_and_keeps_its_payment_files() -> None:
+    bank = workloads()["bank"]
+    assert (bank.kind, bank.document["spec"]["replicas"]) == ("StatefulSet", 1)
+    assert {"name": "kept", "mountPath": "/bank/kept"} in pod_of(bank)["containers"][0]["volumeMounts"]
+    assert "kept" in [claim["metadata"]["name"] for claim in bank.document["spec"]["volumeClaimTemplates"]]
+    assert units()["bank"].one("Service", "StateDirectory") == units()["bank"].one("Service", "User")
+
+
+@pytest.mark.parametrize("pool", NAMES)
+def test_a_process_may_end_in_its_own_time_before_it_is_killed(pool: str) -> None:
+    deployment = workloads()[pool]
+    compose_seconds = int(compose()["services"][pool]["stop_grace_period"].removesuffix("s"))
+    pause = pod_of(deployment)["containers"][0].get("lifecycle", {}).get("preStop")
+    pause_seconds = int(pause["exec"]["command"][1]) if pause else 0
+    if pool in {"api", "sellers"}:
+        assert (deployment.document["spec"]["replicas"], pause_seconds >= 5) == (2, True)
+    assert pod_of(deployment)["terminationGracePeriodSeconds"] > pause_seconds + LONGEST_END_SECONDS
+    assert compose_seconds > LONGEST_END_SECONDS
+    assert int(units()[pool].one("Service", "TimeoutStopSec")) > LONGEST_END_SECONDS
+    given = environment_of(pod_of(deployment)["containers"][0])["HOLDFAST_DRAIN_SECONDS"]
+    assert float(str(given)) == Settings.model_fields["drain_seconds"].default
+
+
+@pytest.mark.parametrize("pool", NAMES)
+def test_probes_ask_what_the_process_answers(pool: str) -> None:
+    deployment = workloads()[pool]
+    [container] = pod_of(deployment)["containers"]
+    given = environment_of(container)
+    [port] = container["ports"]
+    assert str(port["containerPort"]) == given["HOLDFAST_METRICS_PORT"]
+    assert given["HOLDFAST_METRICS_ADDRESS"] == "0.0.0.0", "kubelet asks from outside of the container"  # noqa: S104
+    asked = {
+        probe: (container[probe]["httpGet"]["path"], container[probe]["httpGet"]["port"])
+        for probe in ("startupProbe", "livenessProbe", "readinessProbe")
+    }
+    assert asked == {
+        "startupProbe": (LIVE_PATH, port["name"]),
+        "livenessProbe": (LIVE_PATH, port["name"]),
+        "readinessProbe": (READY_PATH, port["name"]),
+    }
+    [scraped] = [m for m in of_kind("NetworkPolicy") if m.name == "holdfast"]
+    [ingress] = scraped.document["spec"]["ingress"]
+    assert [entry["port"] for entry in ingress["ports"]] == [port["containerPort"]]
+    service = compose()["services"][pool]
+    assert f"127.0.0.1:{service['environment']['HOLDFAST_METRICS_PORT']}{LIVE_PATH}" in str(
+        service["healthcheck"]["test"]
+    )
+
+
+@pytest.mark.parametrize("pool", NAMES)
+def test_units_read_their_own_files_and_stay_down_after_a_wrong_setting(pool: str) -> None:
+    unit = units()[pool]
+    assert unit.one("Service", "RestartPreventExitStatus") == "2", "a wrong setting does not fix itself"
+    assert unit.all("Service", "EnvironmentFile") == [
+        "/etc/holdfast/settings.env",
+        f"/etc/holdfast/{pool}.env",
+        f"-/etc/holdfast/{pool}@%i.env",
+    ]
+    assert unit.one("Install", "WantedBy") == "holdfast.target"
