@@ -4,7 +4,7 @@ import pytest
 
 from accounting.actions.policy import Approval
 from holdfast.approvals.catalogue import all_policies
-from tests.integration.accounting.retention_support import catch_up, sign_chain
+from tests.integration.accounting.retention.retention_support import catch_up, sign_chain
 from tests.integration.command_support.data_losses import record_a_loss
 from tests.integration.command_support.proven import Team, runner
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness, database_engine

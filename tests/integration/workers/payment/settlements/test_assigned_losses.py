@@ -12,7 +12,7 @@ from accounting.actions.errors import CommandFailed
 from accounting.audit.run import run_audit
 from tests.integration.accounting.audit.corruptions import violations
 from tests.integration.accounting.audit.marks_of_audits import mark_of_now
-from tests.integration.accounting.retention_support import catch_up
+from tests.integration.accounting.retention.retention_support import catch_up
 from tests.integration.workers.payment.settlements.card_support import (
     SIGNS,
     emitted,

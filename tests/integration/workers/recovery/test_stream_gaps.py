@@ -7,7 +7,7 @@ from sqlalchemy import text
 
 from infra.postgres.engine import read_now
 from infra.rabbitmq.topology import RETAINED_QUEUES
-from tests.integration.workers.relay.database_copies import losses
+from tests.integration.workers.recovery.database_copies import losses
 from workers.recovery.restore_reconciliation import describe_unresolved_loss
 
 

@@ -15,7 +15,7 @@ from infra.messaging.queue_progress import store_report
 from infra.postgres.engine import read_now
 from infra.rabbitmq.mark_stream import MarksInMemory
 from infra.rabbitmq.probes import Probe, ProbeReport
-from tests.integration.workers.relay.database_copies import Copies, declare_marks, losses, newest
+from tests.integration.workers.recovery.database_copies import Copies, declare_marks, losses, newest
 from tests.workflow_support.events import order_data, order_paid
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.wal_functions import refuse_wal_function

@@ -16,7 +16,7 @@ from holdfast.sandbox.postgres import _server_environment
 from holdfast.sandbox.programs import find_database
 from infra.crypto.destinations import mask_iban
 from infra.postgres.tables import metadata
-from tests.integration.accounting.retention_support import catch_up, sign_chain
+from tests.integration.accounting.retention.retention_support import catch_up, sign_chain
 from tests.integration.command_support.data_losses import record_a_loss
 from tests.integration.command_support.forgotten_transfers import ListingBank
 from tests.integration.command_support.proven import runner

@@ -11,7 +11,7 @@ from sqlalchemy import text
 
 from infra.postgres.roles import GRANTS
 from schemas.inbound import INBOUND
-from tests.integration.accounting.retention_support import catch_up, failing, sign_chain
+from tests.integration.accounting.retention.retention_support import catch_up, failing, sign_chain
 from tests.integration.command_support.proven import runner
 from tests.workflow_support import cards
 from tests.workflow_support.commands import execute

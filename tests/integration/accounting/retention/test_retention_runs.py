@@ -14,7 +14,7 @@ from accounting.retention import store
 from accounting.retention.archive import list_files
 from accounting.retention.archiving import apply_retention
 from accounting.retention.horizon_store import Kind
-from tests.integration.accounting.retention_support import catch_up, sign_chain
+from tests.integration.accounting.retention.retention_support import catch_up, sign_chain
 from tests.workflow_support.events import (
     bank_credited,
     bank_debited,

@@ -14,7 +14,7 @@ from infra.postgres.engine import read_now
 from infra.rabbitmq.mark_stream import MarksInMemory, MarksUnavailable
 from infra.rabbitmq.probes import Probe, ProbeReport
 from infra.rabbitmq.publisher import Publisher
-from tests.integration.workers.relay.database_copies import losses, newest
+from tests.integration.workers.recovery.database_copies import losses, newest
 from tests.workflow_support.harness import Harness
 from workers.escrow.interruptions.store import find_interruptions, record_outage
 from workers.recovery.data_loss_detection import HighWater

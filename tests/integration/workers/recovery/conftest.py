@@ -1,11 +1,11 @@
-"""Fixtures for the relay's tests."""
+"""Fixtures for tests of data loss."""
 
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
-from tests.integration.workers.relay.database_copies import Copies, declare_marks
+from tests.integration.workers.recovery.database_copies import Copies, declare_marks
 
 
 @pytest.fixture
