@@ -23,7 +23,7 @@ from tests.integration.holdfast.console.chores import (
 from workers.query.operators.tasks import Overdue, TaskKind, find_tasks
 
 PROCESSES = ("payment", "bank-events", "escrow", "payout", "query", "relay", "approvals", "bank")
-# No command ends these: they go when their cause does. tests/integration/holdfast/console/test_to_do.py has them.
+# No command ends these: they go when their cause does. test_to_do.py has them.
 FOR_ADMINISTRATORS = {
     TaskKind.DATA_LOSS,
     TaskKind.FAILED_AUDIT,
