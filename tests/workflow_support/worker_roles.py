@@ -1,7 +1,7 @@
 """
 Run the handlers that a test calls under their worker's database role, so that a missing grant fails.
 
-A pytest plugin. It applies to the suite `core`, which tests the handlers. Others use the harness to
+A pytest plugin. It applies to the tests of handlers, in whichever suite they run. Others use the harness to
 prepare data.
 """
 
@@ -13,8 +13,16 @@ from psycopg import sql
 
 from accounting.actions.policy import Approval
 from infra.postgres.roles import role_name
-from tests.workflow_support.suites import suite_of
+from tests.workflow_support.suites import TESTS
 
+_TESTS_OF_HANDLERS = (
+    "integration/accounting/test_release_rule_parity.py",
+    "integration/model",
+    "integration/workers/escrow",
+    "integration/workers/ordering",
+    "integration/workers/payment",
+    "integration/workers/payout",
+)
 # The first prefix that matches a module decides.
 _PROCESS_OF = {
     "workers.payment.orders.": "payment",
@@ -32,7 +40,7 @@ _applies = False
 def pytest_runtest_setup(item):
     """Switch the roles on or off for the tests of a file."""
     global _applies  # noqa: PLW0603 - handlers also run in threads, which have no fixtures
-    _applies = suite_of(item.path) == "core"
+    _applies = any(item.path.is_relative_to(TESTS / place) for place in _TESTS_OF_HANDLERS)
 
 
 @contextmanager

@@ -102,6 +102,8 @@ class Logins:
 
 def _explain_fixtures(connection):
     """Log an action for a test's own SQL on shops, keys or limits, which the audit would report otherwise."""
+    # A handler's transaction runs under its worker's role, which may not read that log.
+    connection.exec_driver_sql("SET LOCAL ROLE NONE")
     if has_changed_safeguards(connection):
         record_actions(connection, [Action("tests", "fixture_written", "a fixture")])
 
