@@ -243,14 +243,16 @@ _CHECKS = {
         WHERE coalesce(booked, 0) <> coalesce(open, 0)
     """,
 }
-_ARE_BROKEN = "SELECT " + ", ".join(f"EXISTS ({check})" for check in _CHECKS.values())
+# Counted, because for EXISTS the planner expects an early row and picks nested loops. Correct books have no
+# such row, so those loops take quadratic time.
+ARE_BROKEN = "SELECT " + ", ".join(f"(SELECT count(*) > 0 FROM ({one}) AS found)" for one in _CHECKS.values())
 
 
 def find_violations(engine: Engine) -> dict[str, list[Any]]:
     """Return the violated invariants with their rows; empty when the ledger is correct."""
     with engine.connect() as connection:
         # Prepared once for a session: planning takes far longer than reading a test's rows.
-        are_broken = connection.connection.driver_connection.execute(_ARE_BROKEN, prepare=True).fetchone()
+        are_broken = connection.connection.driver_connection.execute(ARE_BROKEN, prepare=True).fetchone()
         return {name: list(connection.execute(text(_CHECKS[name]))) for name in compress(_CHECKS, are_broken)}
 
 
