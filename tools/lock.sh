@@ -19,3 +19,6 @@ pin --extra bench --output-file requirements/bench.lock
 pin --constraints requirements/bench.lock --extra dev --output-file requirements/dev.lock
 pin --constraints requirements/bench.lock --output-file requirements/runtime.lock
 pin --constraints requirements/bench.lock --extra stripe --extra tracing --output-file requirements/production.lock
+# The installer of the other locks.
+printf 'uv\n' | "$tools/bin/uv" pip compile --quiet "${options[@]}" --generate-hashes --no-header --no-annotate \
+    --output-file requirements/uv.lock -

@@ -179,10 +179,8 @@ install_python_packages() {
     local log=$local_folder/log/python-packages.log
     mkdir -p "$local_folder/log"
     if ! {
-        # The lock file is complete, so pip resolves nothing: for `package[extra]` it would choose the newest
-        # release instead of the locked one. `pip check` reports anything missing. Modules are compiled on
-        # first import; most never are.
-        "$venv/bin/python" -m pip install --require-hashes --no-deps --no-compile -r "$checkout/$lock" &&
+        # `pip check` reports anything that the lock lacks.
+        "$checkout/tools/install_lock.sh" "$venv" "$checkout/$lock" &&
             "$venv/bin/python" -m pip install --no-build-isolation --no-deps --no-compile \
                 -e "$checkout" -e "$checkout/clients/python" &&
             "$venv/bin/python" -m pip check
