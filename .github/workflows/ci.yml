@@ -1,0 +1,30 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    # Set-up installs Debian's packages as root. The tests need an init that reaps the servers which they kill,
+    # and keep those servers' data in /dev/shm.
+    container:
+      image: debian:12
+      options: --init --shm-size 8g
+    steps:
+      - name: Install what the checkout and set-up need
+        run: |
+          apt-get update
+          apt-get install --yes --no-install-recommends ca-certificates git make procps python3-venv
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - run: bash .ci/run
