@@ -25,38 +25,82 @@ side_by_side = log=$$(mktemp); trap 'rm -f "$$log"' EXIT; status=0; \
 
 tests_of_dir = $(if $(DIR),$(wildcard tests/unit/$(DIR) tests/integration/$(DIR)))
 
-.PHONY: help demo demo-bank test test-system test-release test-core audit-packages test-servers test-crashes test-smoke test-guides test-install test-console test-lowest test-deploy test-oauth2-proxy test-image test-systemd test-compose test-kubernetes test-staging test-upgrade test-cluster one quick model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract migration schema diagrams dependencies
+.PHONY: help demo demo-bank test test-system test-release test-long test-core audit-packages test-servers test-crashes test-smoke test-guides test-install test-console test-lowest test-deploy test-oauth2-proxy test-image test-systemd test-compose test-kubernetes test-staging test-upgrade test-cluster one quick model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract migration schema diagrams dependencies
 
-help: ## this list
-	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+##@ Start here
 
 demo: ## set up, run the order lifecycle with real messages, then audit it (< 2 minutes)
 	@$(set_up) runtime
 	@$(bin)/holdfast demo
+
+up: ## start RabbitMQ, PostgreSQL, the simulated bank and the workers in the background (HOLDFAST_SCALE="payment=2")
+	@$(set_up) runtime
+	@$(bin)/holdfast up
+
+test: ## set up, then run the static checks, the unit tests and the main paths on real servers
+	@$(set_up) test
+	+@$(call side_by_side,test-core,static audit-packages)
+
+##@ Run it locally
+
+status: ## show which processes are running and why any is not ready
+	@if [ -x $(bin)/python ]; then $(bin)/python -m holdfast status; fi
+
+down: ## stop them; data is kept
+	@if [ -x $(bin)/python ]; then $(bin)/python -m holdfast down; fi
 
 demo-bank: ## simulate two days of ISO 20022 files: credits, payouts and reconciled statements
 	@$(set_up) pages
 	@$(set_up) runtime
 	@$(bin)/holdfast demo --bank-files
 
-test: ## set up, then run the static checks, the unit tests and the money rules on real services (10 to 15 minutes)
+clean: ## stop everything and delete .local/ with all its data
+	@if [ -x $(bin)/python ]; then $(bin)/python -m holdfast down --everything; fi
+	rm -rf .local
+
+distclean: clean ## as `clean`, and delete the packages that were unpacked without root
+	@python3 -m holdfast.sandbox.programs forget
+
+##@ Work on a change
+
+check: ## run the checks that need no services: lint, types, import rules, all unit tests
+	@$(set_up) checks
+	@$(MAKE) --no-print-directory static
+	$(bin)/pytest $(call in_parallel,2) tests/unit
+
+quick: ## run one package's tests, except the long ones, on a PostgreSQL that stays running (DIR=workers/escrow)
+	@test -n "$(tests_of_dir)" || { echo "DIR must name a package that has tests: make quick DIR=workers/escrow" >&2; exit 2; }
 	@$(set_up) dev
-	+@$(call side_by_side,test-core,static audit-packages)
+	HOLDFAST_TEST_KEEP_POSTGRES=1 $(bin)/pytest --quiet -m "not release" $(call in_parallel,2) $(tests_of_dir) $(if $(TEST),-k "$(TEST)")
+
+one: ## run one test file on a private RabbitMQ and PostgreSQL (FILE=tests/… TEST=part_of_a_name)
+	@test -n "$(FILE)" || { echo "which one? make one FILE=tests/…" >&2; exit 2; }
+	@$(set_up) dev
+	$(bin)/pytest --quiet $(FILE) $(if $(TEST),-k "$(TEST)")
+
+help: ## this list
+	@awk 'BEGIN { FS = ":.*## " } /^##@ / { printf "%s%s\n", (groups++ ? "\n" : ""), substr($$0, 5) } \
+		/^[a-z0-9-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+# Ruff's rules S are the security lint: see pyproject.toml.
+static:
+	$(bin)/ruff check .
+	$(bin)/ruff format --check .
+	$(bin)/mypy
+	$(bin)/lint-imports
 
 test-core:
-	$(bin)/pytest --suite core $(call in_parallel,3)
+	$(bin)/pytest --suite core $(call in_parallel,2)
 
 # 2 is an index that could not be asked, which is said loudly; `make dependencies` fails at it.
 audit-packages:
 	@$(bin)/python -m tools.dependencies || test $$? = 2
 
-test-system: test-servers test-crashes test-smoke ## run the other tests of CI: test-servers, test-crashes and test-smoke (about an hour)
+##@ The rest of CI
 
-# These suites use about one core each, so two run at a time.
-test-release: ## manual: run test-console, test-install, interpreters and test-guides
-	+@$(call side_by_side,test-console,test-install interpreters test-guides)
+test-system: test-servers test-crashes test-smoke ## run the other tests of CI: test-servers, test-crashes and test-smoke
 
-test-servers: ## test commands, the broker, the database, bank files and whole installations
+test-servers: ## test every subject and command, the broker, the database, bank files and a simulated marketplace
 	@$(set_up) dev
 	$(bin)/pytest --suite system $(call in_parallel,4)
 
@@ -68,20 +112,74 @@ test-smoke: ## use the seller page and the console in Chromium, and run the demo
 	@$(set_up) console
 	$(bin)/pytest --suite smoke $(call in_parallel,2)
 
-test-guides: ## run the examples in PHP, Java and Go against a whole system; installs what they need
-	@$(set_up) guides
-	$(bin)/pytest --suite guides
+##@ Before a release
 
-test-install: ## install the wheel and the git URL into clean environments, follow the deploy guide, and test the local installation
+# The suites after test-long use about one core each, so two run at a time.
+test-release: test-long ## manual: run test-long, test-console, test-install, interpreters and test-guides
+	+@$(call side_by_side,test-console,test-install interpreters test-guides)
+
+test-long: ## run the full matrices, long random histories, all older releases' recordings and the drills on real clocks
 	@$(set_up) dev
-	$(bin)/pytest --suite install
+	$(bin)/pytest --suite long $(call in_parallel,2)
 
 test-console: ## run the other browser tests: a working day, every seller's screen with axe-core, nginx and Alertmanager
 	@$(set_up) console
 	$(bin)/pytest --suite console
 
+test-install: ## install the wheel and the git URL into clean environments, follow the deploy guide, and test the local installation
+	@$(set_up) dev
+	$(bin)/pytest --suite install
+
+interpreters: ## validate the contract's recorded messages with every installed Python version
+	@$(set_up) pages
+	@$(bin)/python -m tools.interpreters
+
+test-guides: ## run the examples in PHP, Java and Go against a whole system; installs what they need
+	@$(set_up) guides
+	$(bin)/pytest --suite guides
+
+test-upgrade: ## manual: upgrade installations of 0.4.0, 0.5.1 and 0.7.1 with unfinished work by the upgrade page
+	@$(set_up) dev
+	$(bin)/pytest -rP --show-capture=stdout tests/manual/check_upgrade.py
+
 test-lowest: ## manual: run the unit tests with the lowest allowed version of each dependency
 	./tools/lowest.sh
+
+matrix: ## demo and tests from nothing on Debian 12, 13 and sid, and without root (root, debootstrap; over an hour for each)
+	@tools/matrix.sh $(MATRIX)
+
+dependencies: ## audit pinned packages for known vulnerabilities (needs the package index) and write .local/sbom.json
+	@$(set_up) pages
+	@$(bin)/python -m tools.dependencies
+
+##@ Look for faults
+
+model: ## manual: run the model and property tests on new random examples (EXAMPLES=300 HISTORIES=2000 SEED=7; about 30 minutes)
+	@$(set_up) dev
+	seed=$(or $(SEED),$$RANDOM$$RANDOM); echo "SEED=$$seed repeats this run"; \
+	HOLDFAST_MODEL_SEED=$$seed HOLDFAST_MODEL_EXAMPLES=$(or $(EXAMPLES),300) \
+	HOLDFAST_ORDERING_HISTORIES=$(or $(HISTORIES),2000) \
+	$(bin)/pytest --hypothesis-seed=$$seed $$(grep -rl --include='test_*.py' '^from hypothesis' tests) \
+		tests/integration/workers/ordering
+
+simulate: ## manual: run a marketplace and check who ends with the money (SEED=7 ORDERS=1000 MIX=ordinary STORY=o-17)
+	@$(set_up) dev
+	@$(bin)/python -m tests.marketplace $(if $(SEED),--seed $(SEED)) $(if $(ORDERS),--orders $(ORDERS)) \
+		$(if $(MIX),--mix $(MIX)) $(if $(STORY),--story $(STORY))
+
+chaos: ## manual: inject every fault under load and account for each event (CHAOS="--seconds 600 --seed 7")
+	@$(set_up) dev
+	@$(bin)/python -m tests.chaos $(CHAOS)
+
+drill: ## restore a database to an earlier moment beside an empty broker, and recover (a minute)
+	@$(set_up) dev
+	@HOLDFAST_DRILL=1 $(bin)/pytest tests/recovery --quiet
+
+test-cluster: ## manual: fail over and scale three RabbitMQ nodes, Patroni and all workers under load (CLUSTER="--help")
+	@$(set_up) cluster
+	@$(bin)/python -m tests.cluster $(CLUSTER)
+
+##@ Test a deployment
 
 test-deploy: ## manual: check the Compose and Kubernetes files with docker-compose, etcd, kube-apiserver and kubectl
 	@$(set_up) pages
@@ -115,84 +213,7 @@ test-staging: ## manual: two installations in one Prometheus, and the deploy gui
 	@$(set_up) console
 	$(bin)/pytest tests/manual/check_two_installations.py tests/manual/check_rehearsal.py
 
-test-upgrade: ## manual: upgrade installations of 0.4.0, 0.5.1 and 0.7.1 with unfinished work by the upgrade page
-	@$(set_up) dev
-	$(bin)/pytest -rP --show-capture=stdout tests/manual/check_upgrade.py
-
-test-cluster: ## manual: fail over and scale three RabbitMQ nodes, Patroni and all workers under load (CLUSTER="--help")
-	@$(set_up) cluster
-	@$(bin)/python -m tests.cluster $(CLUSTER)
-
-check: ## run the checks that need no services: lint, types, import rules, unit tests (< 1 minute)
-	@$(set_up) checks
-	@$(MAKE) --no-print-directory static
-	$(bin)/pytest $(call in_parallel,2) tests/unit
-
-one: ## run one test file on a private RabbitMQ and PostgreSQL (FILE=tests/… TEST=part_of_a_name)
-	@test -n "$(FILE)" || { echo "which one? make one FILE=tests/…" >&2; exit 2; }
-	@$(set_up) dev
-	$(bin)/pytest --quiet $(FILE) $(if $(TEST),-k "$(TEST)")
-
-quick: ## run one package's unit and handler tests on a PostgreSQL that stays running (DIR=workers/escrow)
-	@test -n "$(tests_of_dir)" || { echo "DIR must name a package that has tests: make quick DIR=workers/escrow" >&2; exit 2; }
-	@$(set_up) dev
-	HOLDFAST_TEST_KEEP_POSTGRES=1 $(bin)/pytest --quiet $(call in_parallel,2) $(tests_of_dir) $(if $(TEST),-k "$(TEST)")
-
-model: ## manual: run the model and property tests on new random examples (EXAMPLES=300 HISTORIES=2000 SEED=7; about 30 minutes)
-	@$(set_up) dev
-	seed=$(or $(SEED),$$RANDOM$$RANDOM); echo "SEED=$$seed repeats this run"; \
-	HOLDFAST_MODEL_SEED=$$seed HOLDFAST_MODEL_EXAMPLES=$(or $(EXAMPLES),300) \
-	HOLDFAST_ORDERING_HISTORIES=$(or $(HISTORIES),2000) \
-	$(bin)/pytest --hypothesis-seed=$$seed $$(grep -rl --include='test_*.py' '^from hypothesis' tests) \
-		tests/integration/workers/ordering
-
-chaos: ## manual: inject every fault under load and account for each event (CHAOS="--seconds 600 --seed 7")
-	@$(set_up) dev
-	@$(bin)/python -m tests.chaos $(CHAOS)
-
-simulate: ## manual: run a marketplace and check who ends with the money (SEED=7 ORDERS=1000 MIX=ordinary STORY=o-17)
-	@$(set_up) dev
-	@$(bin)/python -m tests.marketplace $(if $(SEED),--seed $(SEED)) $(if $(ORDERS),--orders $(ORDERS)) \
-		$(if $(MIX),--mix $(MIX)) $(if $(STORY),--story $(STORY))
-
-dependencies: ## audit pinned packages for known vulnerabilities (needs the package index) and write .local/sbom.json
-	@$(set_up) pages
-	@$(bin)/python -m tools.dependencies
-
-# Ruff's rules S are the security lint: see pyproject.toml.
-static:
-	$(bin)/ruff check .
-	$(bin)/ruff format --check .
-	$(bin)/mypy
-	$(bin)/lint-imports
-
-up: ## start RabbitMQ, PostgreSQL, the simulated bank and the workers in the background (HOLDFAST_SCALE="payment=2")
-	@$(set_up) runtime
-	@$(bin)/holdfast up
-
-down: ## stop them; data is kept
-	@if [ -x $(bin)/python ]; then $(bin)/python -m holdfast down; fi
-
-status: ## show which processes are running and why any is not ready
-	@if [ -x $(bin)/python ]; then $(bin)/python -m holdfast status; fi
-
-distclean: clean ## as `clean`, and delete the packages that were unpacked without root
-	@python3 -m holdfast.sandbox.programs forget
-
-clean: ## stop everything and delete .local/ with all its data
-	@if [ -x $(bin)/python ]; then $(bin)/python -m holdfast down --everything; fi
-	rm -rf .local
-
-interpreters: ## validate the contract's recorded messages with every installed Python version
-	@$(set_up) pages
-	@$(bin)/python -m tools.interpreters
-
-matrix: ## demo and tests from nothing on Debian 12, 13 and sid, and without root (root, debootstrap; over an hour for each)
-	@tools/matrix.sh $(MATRIX)
-
-drill: ## restore a database to an earlier moment beside an empty broker, and recover (a minute)
-	@$(set_up) dev
-	@HOLDFAST_DRILL=1 $(bin)/pytest tests/recovery --quiet
+##@ Measure
 
 bench: ## measure the default order lifecycle beside an ORM baseline (< 10 minutes; BENCH="--help")
 	@$(set_up) runtime
@@ -201,6 +222,8 @@ bench: ## measure the default order lifecycle beside an ORM baseline (< 10 minut
 bench-full: ## the same, and scaling, a statement beside a full suspense account, storage, the console's pages, Celery and DBOS
 	@$(set_up) bench
 	@$(bin)/python bench --full $(BENCH)
+
+##@ Generate files
 
 docs: ## build the documentation site in .local/site, offline
 	@$(set_up) pages

@@ -2,7 +2,8 @@
 # Sets up what Holdfast needs on this machine; quick when nothing is to be done.
 #
 #   tools/setup.sh runtime    what `make demo` and `make up` need
-#   tools/setup.sh dev        the same, and the tools of `make test`
+#   tools/setup.sh test       the same, and the tests' Python packages: what `make test` needs
+#   tools/setup.sh dev        the same, and the programs of `make test-servers` and `make test-crashes`
 #   tools/setup.sh guides     what `make up` needs, and PHP, Java and Go with the libraries of the examples
 #   tools/setup.sh console    what `make up` needs, and Chromium, Playwright, axe-core, nginx and Alertmanager
 #   tools/setup.sh cluster    what `make up` needs, the tests' Python packages, and Patroni and etcd
@@ -20,7 +21,7 @@ set -eo pipefail
 # Before bash 4.4, an empty array counts as unset.
 if ((BASH_VERSINFO[0] * 100 + BASH_VERSINFO[1] >= 404)); then set -u; fi
 
-purpose=${1:?usage: setup.sh runtime|dev|guides|console|cluster|bench|checks|pages}
+purpose=${1:?usage: setup.sh runtime|test|dev|guides|console|cluster|bench|checks|pages}
 checkout=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd -P)
 local_folder=$checkout/.local
 venv=$local_folder/venv
@@ -240,16 +241,16 @@ install_axe() {
 
 case $purpose in
     runtime) lock=requirements/runtime.lock ;;
-    dev | guides | console | cluster | checks | pages) lock=requirements/dev.lock ;;
+    test | dev | guides | console | cluster | checks | pages) lock=requirements/dev.lock ;;
     bench) lock=requirements/bench.lock ;;
-    *) fail "usage: setup.sh runtime|dev|guides|console|cluster|bench|checks|pages" ;;
+    *) fail "usage: setup.sh runtime|test|dev|guides|console|cluster|bench|checks|pages" ;;
 esac
 
 has_apt() { command -v apt-get && command -v dpkg; } >/dev/null
 can_install() { [ "$(id -u)" = 0 ] && has_apt; }
 
 # The product does not need it, but the tests' certificates and Erlang's `erl_call` do.
-if [[ $purpose =~ ^(dev|guides|cluster|bench)$ ]] && command -v getent >/dev/null && ! getent hosts localhost >/dev/null; then
+if [[ $purpose =~ ^(test|dev|guides|cluster|bench)$ ]] && command -v getent >/dev/null && ! getent hosts localhost >/dev/null; then
     fail "the name localhost does not resolve, and the tests need it: add the line '127.0.0.1 localhost' to /etc/hosts"
 fi
 

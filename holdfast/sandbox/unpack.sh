@@ -32,7 +32,7 @@ mapfile -t names < <(apt-get "${own[@]}" install --simulate --no-install-recomme
 
 # All or nothing: an incomplete folder is discarded.
 rm -rf "$root.new"
-# Keep what is already unpacked: `make test` requests only what `make demo` did not.
+# Keep what is already unpacked: `make test-system` requests only what `make demo` did not.
 if [ -d "$root" ]; then cp -a "$root" "$root.new"; else mkdir -p "$root.new"; fi
 for package in "$lists"/archives/*.deb; do
     dpkg -x "$package" "$root.new"

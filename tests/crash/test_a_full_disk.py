@@ -24,7 +24,7 @@ ORDERS = 400
 _SIZE = "64m"
 _LARGE, _SMALL = 1 << 20, 512
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(600)]
 
 
 class SmallDisk:

@@ -81,6 +81,7 @@ def test_a_request_that_is_repeated_after_a_crash_takes_effect_once(system, api,
     check_outcome(system, shop, answers, orders=1)
 
 
+@pytest.mark.release
 def test_kills_under_load_lose_and_double_nothing(system, api):
     shop, _ = an_http_shop(system, api)
     answers, interrupted, is_over = [], [], []

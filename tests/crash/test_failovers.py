@@ -87,6 +87,7 @@ def test_a_primary_that_is_killed_costs_no_order_when_its_standby_is_promoted(
     doctor_finds_the_primary(place)
 
 
+@pytest.mark.release
 def test_temporarily_read_only_primary_is_reported_as_an_outage(
     place: Place, pair: PostgresPair, tmp_path: Path
 ) -> None:
@@ -105,6 +106,7 @@ def test_temporarily_read_only_primary_is_reported_as_an_outage(
     wait_until(lambda: ask(port, "/readyz")[0] == 200, what="ready again", log=place.site.read_log)
 
 
+@pytest.mark.release
 def test_a_switch_over_whose_old_primary_stays_up_costs_no_order(place: Place, pair: PostgresPair) -> None:
     """Its sessions go on, and say 25006 to every write for ever: they must not be used again."""
     child, before = begin(place)
@@ -114,6 +116,7 @@ def test_a_switch_over_whose_old_primary_stays_up_costs_no_order(place: Place, p
     doctor_finds_the_primary(place)
 
 
+@pytest.mark.release
 def test_a_primary_that_is_frozen_is_left_for_the_promoted_standby(place: Place, pair: PostgresPair) -> None:
     """Nobody fences it: its kernel takes connections and bytes, and it comes first in the URL."""
     child, before = begin(place, **SHORT_STATEMENTS)
@@ -132,6 +135,7 @@ def test_a_primary_that_is_frozen_is_left_for_the_promoted_standby(place: Place,
         pair.thaw(frozen)
 
 
+@pytest.mark.release
 def test_a_right_that_is_missing_on_one_table_for_a_while_costs_no_order(place: Place) -> None:
     site = place.site
     child, before = begin_as_a_plain_user(place)

@@ -24,6 +24,8 @@ from tests.crash.crash_sites import Site, open_site
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import fresh, order_data
 
+pytestmark = pytest.mark.release
+
 HOLDS = int(os.environ.get("HOLDFAST_DRILL_HOLDS", "320"))
 HOLDS_AN_ORDER = 64
 # Time enough to have all of them held before the first is due.

@@ -68,6 +68,7 @@ def _alternate(lines: list[dict[str, Any]], first: str, second: str) -> bool:
     return names == [first, second] * (len(names) // 2)
 
 
+@pytest.mark.release
 def test_messages_wait_during_a_database_outage_and_work_resumes(
     place: Place, servers: tuple[PrivatePostgres, PrivateRabbitMQ]
 ) -> None:
@@ -118,6 +119,7 @@ def test_confirmed_messages_are_processed_after_a_broker_outage(
     site.check_audit()
 
 
+@pytest.mark.release
 def test_sigterm_under_load_ends_well_and_loses_nothing(place: Place) -> None:
     site = place.site
     child = site.start()

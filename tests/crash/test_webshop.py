@@ -26,7 +26,7 @@ SELLERS = [f"s-{number}" for number in range(7)]
 VICTIMS = ("web-1", "consumer-1", "web-2", "consumer-2", "broker")
 STUCK = "o-1"
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(900)]
 
 
 @pytest.fixture

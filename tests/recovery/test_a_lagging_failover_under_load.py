@@ -24,6 +24,8 @@ from tests.workflow_support.outsider import Shop, order_data
 from tests.workflow_support.postgres_pair import PostgresPair, eventually
 from tests.workflow_support.system import System
 
+pytestmark = pytest.mark.release
+
 SELLERS = [f"s-{number}" for number in range(4)]
 ORDERS_A_SECOND = 20
 

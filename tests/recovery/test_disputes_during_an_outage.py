@@ -2,10 +2,14 @@
 
 from datetime import UTC, datetime, timedelta
 
+import pytest
+
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.http_api import an_http_shop, running_api
 from tests.workflow_support.outsider import fresh
 from tests.workflow_support.system import System
+
+pytestmark = pytest.mark.release
 
 # The wait after an outage is at most a day, and the retry must fit into it.
 DAY_SECONDS = 10

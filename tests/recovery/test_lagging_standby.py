@@ -18,6 +18,8 @@ from tests.workflow_support.outsider import Message, Shop, order_data
 from tests.workflow_support.postgres_pair import Member, PostgresPair, eventually
 from tests.workflow_support.system import SCAN_GRACE_SECONDS, SCAN_SECONDS, System
 
+pytestmark = pytest.mark.release
+
 _LOST = 20
 
 

@@ -117,6 +117,7 @@ def test_a_ledger_from_a_dump_is_noticed_and_counts_right_once_it_is_resealed(
         assert counted == 1
 
 
+@pytest.mark.release
 @pytest.mark.timeout(240)
 def test_a_reseal_is_the_owners_and_leaves_nothing_unproven(
     database_url: str, young_server: PrivatePostgres, monkeypatch: pytest.MonkeyPatch
@@ -207,6 +208,7 @@ _WITH_THE_LARGEST_XID = """
 """
 
 
+@pytest.mark.release
 @pytest.mark.timeout(120)
 def test_a_feed_cursor_from_the_old_server_skips_nothing(database_url, young_server):
     def read(engine, cursor):

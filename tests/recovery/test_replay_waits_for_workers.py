@@ -15,6 +15,8 @@ from tests.workflow_support.outsider import SINGLE, Ed25519Key, Message, order_d
 from tests.workflow_support.postgres_pair import eventually
 from tests.workflow_support.system import System
 
+pytestmark = pytest.mark.release
+
 
 def told_of_replay(system: System, since: datetime) -> dict[str, Any]:
     _, said = system._terminal.run(

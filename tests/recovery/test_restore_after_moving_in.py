@@ -16,6 +16,8 @@ from tests.recovery.restored_system import (
 )
 from tests.workflow_support.postgres_pair import eventually
 
+pytestmark = pytest.mark.release
+
 BY_TWO = ("--why", "moving in", "--operator", "ada", "--second-operator", "grace")
 
 

@@ -18,6 +18,8 @@ from tests.recovery.restored_system import (
 from tests.workflow_support.outsider import PASSWORD, Ed25519Key, fresh, now, order_data
 from tests.workflow_support.postgres_pair import eventually
 
+pytestmark = pytest.mark.release
+
 
 def send_verdict(shop, compliance_key, seller, status):
     own_key, shop.key = shop.key, compliance_key

@@ -19,6 +19,8 @@ from tests.workflow_support.postgres_pair import eventually
 from tests.workflow_support.schedules import set_schedule
 from tests.workflow_support.seller_page import running_page
 
+pytestmark = pytest.mark.release
+
 CY = "s-cy"
 
 

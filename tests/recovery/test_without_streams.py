@@ -14,6 +14,8 @@ from tests.workflow_support.outsider import order_data
 from tests.workflow_support.postgres_pair import PostgresPair, eventually
 from tests.workflow_support.system import System
 
+pytestmark = pytest.mark.release
+
 
 def doctor(system):
     _, printed = system._terminal.run(["doctor", "--json"])

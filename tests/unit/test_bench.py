@@ -15,6 +15,7 @@ from bench.proxy import Route, running_proxy
 from holdfast.sandbox.installation import CHECKOUT
 
 
+@pytest.mark.system
 def test_the_benchmark_imports_and_refuses_to_publish_without_its_baseline():
     command = [sys.executable, "bench", "--only", "lifecycle", "--write-docs"]
     ran = subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True, check=False)
@@ -69,6 +70,7 @@ def proxied(round_trip_ms):
             yield proxy, client, server
 
 
+@pytest.mark.system
 def test_the_proxy_delays_both_directions_and_counts_only_waits_for_a_reply():
     with proxied(round_trip_ms=40) as (proxy, client, server):
         for sender in (client, server, client, client, client, server, server):

@@ -35,6 +35,7 @@ def secrets_in(text: str) -> list[str]:
     return [what for what, pattern in _SECRETS.items() if re.search(pattern, unpublished)]
 
 
+@pytest.mark.system
 def test_no_secret_is_in_the_repository() -> None:
     listed = subprocess.run(
         ["git", "ls-files", "-z"], cwd=CHECKOUT, capture_output=True, text=True, check=False

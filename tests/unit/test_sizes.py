@@ -5,6 +5,8 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+import pytest
+
 CHECKOUT = Path(__file__).parents[2]
 MOST_LINES_OF_A_FUNCTION = 59
 
@@ -40,6 +42,7 @@ def _long_functions(source: str) -> list[str]:
     ]
 
 
+@pytest.mark.system
 def test_no_function_has_sixty_lines() -> None:
     long = {f"{file} {name}" for file, source in _sources().items() for name in _long_functions(source)}
     assert long == set()

@@ -1,38 +1,117 @@
-"""CI and `make test-release` run every test file exactly once, whatever the caller's shell has sourced."""
+"""CI and `make test-release` run every test exactly once, whatever the caller's shell has sourced."""
 
 import json
 import re
 import shlex
 import subprocess
+import sys
+from itertools import chain
+from types import SimpleNamespace
 
 import pytest
 
 from holdfast.sandbox.env_files import write_env_file
-from tests.workflow_support import audited_commands, given_servers
-from tests.workflow_support.suites import SUITES, TESTS, suite_of
+from tests.workflow_support import audited_commands, given_servers, suites, worker_roles
+from tests.workflow_support.suites import LEVELS, SUITES, TESTS, suite_of
 
 CHECKOUT = TESTS.parent
 
 
-@pytest.fixture(scope="module")
-def pytest_calls():
-    """The arguments of each call of pytest that `.ci/run` and `make test-release` lead to."""
+def make(*arguments):
+    return subprocess.check_output(["make", "--no-print-directory", *arguments], cwd=CHECKOUT, text=True)
+
+
+def test_ci_runs_the_first_two_levels():
     targets = re.findall(r"^make (.+)$", (CHECKOUT / ".ci/run").read_text(), flags=re.MULTILINE)
     assert targets == ["test", "test-system"]
-    printed = subprocess.check_output(
-        ["make", "--dry-run", *targets, "test-release"], cwd=CHECKOUT, text=True
-    )
-    return [shlex.split(arguments) for arguments in re.findall(r"bin/pytest (.*)", printed)]
 
 
-def test_each_suite_runs_once_and_whole(pytest_calls):
-    assert sorted(call[1] for call in pytest_calls) == sorted(SUITES)
-    for call in pytest_calls:
+@pytest.mark.parametrize("target", LEVELS)
+def test_each_suite_runs_once_and_whole(target):
+    calls = [shlex.split(one) for one in re.findall(r"bin/pytest (.*)", make("--dry-run", target))]
+    assert sorted(call[1] for call in calls) == sorted(LEVELS[target])
+    for call in calls:
         assert re.fullmatch(r"--suite \w+( --numprocesses \d --dist loadfile \S+)?", " ".join(call))
 
 
-def test_the_suites_divide_all_test_files():
-    assert {suite_of(file) for file in TESTS.rglob("test_*.py")} == SUITES
+def suites_that_run(file, markers):
+    """Take a test with these markers through the plugin's two filters, once for each suite."""
+    test = SimpleNamespace(path=file, iter_markers=lambda: [getattr(pytest.mark, name) for name in markers])
+    test.get_closest_marker = lambda _name: None
+    hook = SimpleNamespace(pytest_deselected=lambda items: items)
+    for suite in SUITES:
+        config = SimpleNamespace(option=SimpleNamespace(suite=suite), hook=hook)
+        tests = [] if suites.pytest_ignore_collect(file, config) else [test]
+        suites.pytest_collection_modifyitems(config, tests)
+        if tests:
+            yield suite
+
+
+@pytest.mark.parametrize(
+    ("file", "plain", "system", "release"),
+    [
+        ("unit/new/test_new.py", "core", "system", "long"),
+        ("integration/new/test_new.py", "system", "system", "long"),
+        ("new/test_new.py", "system", "system", "long"),
+        ("crash/test_new.py", "crashes", "crashes", "long"),
+        ("console/test_in_a_browser.py", "smoke", "smoke", "console"),
+        ("console/test_new.py", "console", "console", "console"),
+        ("guides/test_new.py", "guides", "guides", "guides"),
+        ("install/test_new.py", "install", "install", "install"),
+    ],
+)
+def test_each_test_runs_in_one_suite_whatever_its_markers(file, plain, system, release):
+    markers = ([], ["system"], ["release"], ["system", "release"])
+    found = [list(suites_that_run(TESTS / file, names)) for names in markers]
+    assert found == [[plain], [system], [release], [release]]
+
+
+@pytest.mark.system
+def test_a_matrix_keeps_its_first_and_last_case_and_evenly_spaced_ones_between(tmp_path):
+    (tmp_path / "test_cases.py").write_text(
+        "import pytest\n"
+        + "".join(
+            f"@pytest.mark.matrix(keep={keep})\n@pytest.mark.parametrize('n', range(5))\n"
+            f"def test_{keep}(n): ...\n"
+            for keep in (1, 2, 3, 9)
+        )
+    )
+    options = [
+        "-p",
+        suites.__name__,
+        "--disable-plugin-autoload",
+        "--collect-only",
+        "-q",
+        "-m",
+        "not release",
+    ]
+    listed = subprocess.check_output(
+        [sys.executable, "-m", "pytest", *options], cwd=tmp_path, env={"PYTHONPATH": CHECKOUT}, text=True
+    )
+    assert " ".join(re.findall(r"::test_(.*)", listed)) == (
+        "1[0] 2[0] 2[4] 3[0] 3[2] 3[4] 9[0] 9[1] 9[2] 9[3] 9[4]"
+    )
+
+
+def test_no_list_of_tests_names_a_path_that_has_moved():
+    paths = [*chain.from_iterable(suites.PATHS.values()), *worker_roles._TESTS_OF_HANDLERS]
+    assert [path for path in paths if not (TESTS / path).exists()] == []
+
+
+def test_make_quick_finds_tests_for_every_package():
+    packages = [
+        file.parent.relative_to(CHECKOUT)
+        for top in ("accounting", "banks", "holdfast", "infra", "workers")
+        for file in CHECKOUT.glob(f"{top}/*/__init__.py")
+    ]
+    assert packages
+    assert [one for one in packages if not any(TESTS.glob(f"*/{one}/**/test_*.py"))] == []
+
+
+def test_help_lists_every_described_target_and_starts_with_the_first_steps():
+    described = re.findall(r"^(\S+):.*## ", (CHECKOUT / "Makefile").read_text(), flags=re.MULTILINE)
+    assert re.findall(r"^  make (\S+)", make("help"), flags=re.MULTILINE) == described
+    assert described[:3] == ["demo", "up", "test"]
 
 
 def test_no_other_file_imports_a_test_file():
@@ -48,10 +127,11 @@ def test_no_other_file_imports_a_test_file():
 
 
 def test_the_suite_that_checks_for_unaudited_commands_has_the_tests_of_commands():
-    files = [*TESTS.glob("integration/cli/test_*.py"), *TESTS.glob("integration/approvals/test_*.py")]
-    files += [file for file in TESTS.glob("integration/**/test_*.py") if "cli.main(" in file.read_text()]
+    files = list(TESTS.glob("integration/holdfast/approvals/test_*.py"))
+    runs_commands = re.compile(r"cli\.main\(|\bset_up\(").search
+    files += [file for file in TESTS.glob("integration/**/test_*.py") if runs_commands(file.read_text())]
     # Its commands run on an installation of its own, which the plugin does not audit.
-    files.remove(TESTS / "integration/deploy/test_install.py")
+    files.remove(TESTS / "integration/holdfast/deploy/test_install.py")
     assert {suite_of(file) for file in files} == {audited_commands.SUITE}
 
 

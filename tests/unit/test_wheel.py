@@ -13,6 +13,8 @@ from sqlalchemy import create_engine
 from infra.postgres import client_deadlines
 from infra.postgres.engine import bound_waits
 
+pytestmark = pytest.mark.system
+
 CHECKOUT = Path(__file__).parents[2]
 PACKAGES = {"accounting", "banks", "holdfast", "infra", "ledger", "schemas", "workers"}
 # The modules and packages directly inside PyPI's banks 2.5.1 and ops 3.9.0.

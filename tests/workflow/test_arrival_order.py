@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pika
 import psycopg
+import pytest
 
 from infra.rabbitmq.probes import PROBE_TYPE
 from infra.rabbitmq.topology import ESCROW_DISPUTE
@@ -59,6 +60,7 @@ def wait_until_trace_names(system, shop, cause, *what):
     )
 
 
+@pytest.mark.release
 def test_disputes_and_refunds_that_arrived_during_downtime_beat_the_release(system):
     shop = system.a_shop("--funding", "announced", days=7)
     orders = [an_order() for _ in range(41)]
@@ -77,6 +79,7 @@ def test_disputes_and_refunds_that_arrived_during_downtime_beat_the_release(syst
     assert shop.count_distinct_received("hold.released") == 1
 
 
+@pytest.mark.release
 def test_a_consumer_that_hangs_with_a_dispute_is_not_overtaken(system):
     shop = system.a_shop("--funding", "announced")
     order, resolved = an_order(), an_order()
@@ -132,6 +135,7 @@ def test_a_refund_waits_for_its_order_and_only_then_is_an_order_unknown(system):
     wait_until(lambda: not sql(system, pending, f"/shops/{shop.id}"), what="nothing is pending")
 
 
+@pytest.mark.release
 def test_a_failing_dispute_holds_up_only_its_own_order_and_a_forgery_none(system):
     shop = system.a_shop("--funding", "announced")
     order, other = an_order(), an_order()
@@ -156,6 +160,7 @@ def test_a_failing_dispute_holds_up_only_its_own_order_and_a_forgery_none(system
     assert shop.count_received("hold.released", order_id=order["order_id"]) == 0
 
 
+@pytest.mark.release
 def test_a_dead_letter_holds_up_its_order_until_it_is_discarded(system):
     shop = system.a_shop("--funding", "announced")
     order = an_order()
@@ -288,6 +293,7 @@ def wait_until_due(shop):
     wait_until(lambda: datetime.now(UTC) > release_at, what="the period is over")
 
 
+@pytest.mark.release
 def test_a_dispute_that_fails_on_a_locked_inbox_still_blocks_its_order(system):
     shop = system.a_shop("--funding", "announced")
     with psycopg.connect(system.environment["HOLDFAST_DATABASE_URL"]) as vacuum:
@@ -322,6 +328,7 @@ def test_a_failed_dispute_stays_in_its_queue_while_it_cannot_be_recorded(system)
     assert shop.count_received("hold.released") == 0
 
 
+@pytest.mark.release
 def test_an_expired_key_verifies_what_arrived_before_its_expiry_and_nothing_later(system):
     shop = system.a_shop("--funding", "announced")
     [(key_id,)] = sql(system, "SELECT key_id FROM sender_keys WHERE sender_id = %s", shop.id)

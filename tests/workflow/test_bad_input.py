@@ -195,6 +195,7 @@ QUARANTINED: dict[str, tuple[str, Spoil]] = {
 }
 
 
+@pytest.mark.matrix(keep=8)
 @pytest.mark.parametrize("name", QUARANTINED)
 def test_unauthentic_message_is_quarantined_whole_with_the_reason(
     system: System, shop: Shop, name: str
@@ -285,6 +286,7 @@ REJECTED: dict[str, tuple[str, Callable[[], dict[str, Any]]]] = {
 }
 
 
+@pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("name", REJECTED)
 def test_authentic_data_that_breaks_the_schema_is_rejected_with_the_field(shop: Shop, name: str) -> None:
     where, make = REJECTED[name]
@@ -317,6 +319,7 @@ SELLER_EVENTS = {
 }
 
 
+@pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("type_", SELLER_EVENTS)
 @pytest.mark.parametrize("sealed", [..., 5, "", "not a token", "a.b.c.d.e", "x" * 20_000])
 def test_a_seal_that_can_not_be_opened_is_answered(shop: Shop, type_: str, sealed: object) -> None:

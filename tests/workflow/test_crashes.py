@@ -35,6 +35,7 @@ def all_released_once_and_in_time(shop: Shop, count: int) -> None:
         assert datetime.fromisoformat(event.data["released_at"]) >= due[event.data["order_id"]]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("victim", ["payment", "escrow", "payout", "relay"])
 def test_a_worker_killed_in_the_middle_loses_and_doubles_nothing(system: System, victim: str) -> None:
     shop = system.a_shop()
@@ -103,6 +104,7 @@ def own_broker(tmp_path: Path) -> Iterator[PrivateRabbitMQ]:
         broker.stop()
 
 
+@pytest.mark.release
 def test_a_broker_restart_while_holds_wait_changes_nothing(
     own_broker: PrivateRabbitMQ, databases: Any, migrated_template: str, tmp_path: Path
 ) -> None:

@@ -13,6 +13,8 @@ from tests.workflow_support.postgres_pair import eventually
 from tests.workflow_support.stepped_clock import SteppedClock, stepped_clock
 from tests.workflow_support.system import System
 
+pytestmark = pytest.mark.release
+
 HOUR = 3_600
 
 

@@ -9,6 +9,8 @@ import pytest
 from tests.workflow_support.example_clients import Client
 from tests.workflow_support.system import CHECKOUT, System
 
+pytestmark = pytest.mark.release
+
 _NODE = CHECKOUT / "examples" / "node"
 
 

@@ -542,6 +542,7 @@ async def post_raw(api, shop, order):
     return status
 
 
+@pytest.mark.release
 def test_a_thousand_waiting_requests_take_little_memory_and_leave_room_for_other_shops(system, api, tmp_path):
     _allow_open_files(4_000)
     (busy, _), (other, _) = an_http_shop(system, api), an_http_shop(system, api)

@@ -49,6 +49,7 @@ def run(*command, folder, **variables):
     return done.stdout
 
 
+@pytest.mark.release
 @pytest.mark.usefixtures("webhooks")
 def test_the_typescript_shop_compiles_strictly_and_goes_from_order_to_payout(system, api, tmp_path):
     folder = tmp_path / "shop"

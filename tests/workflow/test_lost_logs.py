@@ -10,6 +10,8 @@ import pytest
 from tests.workflow_support.outsider import fresh, order_data
 from tests.workflow_support.system import CHECKOUT, Process, System
 
+pytestmark = pytest.mark.release
+
 WORKERS = ("payment", "escrow", "relay", "bank")
 
 

@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 
 import pika
+import pytest
 
 from infra.rabbitmq.delay_lanes import BASE, RUNGS, ladder_lane, period_lanes
 from tests.workflow_support.child_processes import wait_until
@@ -53,6 +54,7 @@ def failing_at_first(system, shop, types):
     sql(system, "UPDATE pending_messages SET due_at = clock_timestamp()")
 
 
+@pytest.mark.release
 def test_events_are_answered_and_money_arrives_late_but_once(system):
     shop = system.a_shop("--period-starts", "funding", days=7)
     orders = [order_data(splits={"s": 1_000}) for _ in range(ORDERS)]

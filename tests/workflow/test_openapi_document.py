@@ -63,6 +63,7 @@ def test_it_is_valid_and_has_every_event_with_an_example(document):
         Draft202012Validator(schema | {"components": document["components"]}).validate(example)
 
 
+@pytest.mark.release
 def test_generated_requests_get_documented_responses(system, api, tmp_path):
     shop, _ = an_http_shop(system, api)
     # Rules such as "the splits add up" are beyond a schema, so a request that fits it may be refused.
@@ -100,6 +101,7 @@ print(type(held).__name__, held.data.holds[0].amount, status.data.state, type(pa
 """
 
 
+@pytest.mark.release
 def test_a_generated_client_pays_and_reads(system, api, document, tmp_path):
     shop, _ = an_http_shop(system, api)
     (tmp_path / "openapi.json").write_text(json.dumps(document))

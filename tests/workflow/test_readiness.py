@@ -102,6 +102,7 @@ def broker(test_servers: Any) -> PrivateRabbitMQ:
     return private
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("variable", "words"),
     [
@@ -123,6 +124,7 @@ def test_readyz_answers_within_a_second_while_a_server_hangs(
     health.must_become_ready()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("alarm", "words"),
     [(memory_alarm, "low on memory"), (disk_alarm, "low on disk")],
@@ -148,6 +150,7 @@ def test_readyz_says_that_the_database_is_read_only(health: Health, system: Syst
     health.must_become_ready()
 
 
+@pytest.mark.release
 def test_readyz_says_that_commits_wait_for_a_standby(health: Health, system: System) -> None:
     """Reads go on, so only the commits of those who write show it."""
     health.must_become_ready()

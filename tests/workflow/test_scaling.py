@@ -146,6 +146,7 @@ def test_pools_grow_to_four_and_shrink_to_one_while_work_comes_in(
     assert system.broken_promises() == []
 
 
+@pytest.mark.release
 def test_the_payout_pool_grows_and_shrinks_while_withdrawals_come_in(
     system: System, pool_of: Callable[[str], Pool]
 ) -> None:

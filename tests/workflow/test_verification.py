@@ -10,6 +10,8 @@ from tests.workflow_support.http_api import HttpShop, add_api_key, running_api
 from tests.workflow_support.outsider import now
 from tests.workflow_support.system import CHECKOUT
 
+pytestmark = pytest.mark.release
+
 VERDICT = "seller.verification_changed"
 
 

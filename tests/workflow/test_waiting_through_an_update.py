@@ -14,6 +14,7 @@ from tests.workflow_support.system import System, sql
 RELEASES = sorted((Path(__file__).parents[1] / "integration" / "changing").glob("release_*"))
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
 def test_queued_event_and_command_from_an_old_release_are_processed(system: System, release: Path) -> None:
     old = json.loads((release / "messages.json").read_text())

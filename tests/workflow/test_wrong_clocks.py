@@ -12,6 +12,8 @@ from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import order_data
 from tests.workflow_support.system import Process, System
 
+pytestmark = pytest.mark.release
+
 PATIENCE_SECONDS = 30.0
 # The worker as it is, in a process whose time is ten minutes behind.
 _BEHIND = """

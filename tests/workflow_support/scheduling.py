@@ -5,8 +5,6 @@ from xdist.scheduler import LoadScopeScheduling
 
 # Whoever comes to an end last should be at something short.
 _LONGEST_FIRST = ("marketplace", "workflow", "chaos", "crash", "recovery", "integration", "unit")
-# The simulation takes nearly all CPU time, and `doctor` would miss its own deadline beside it.
-_AFTER_THE_SIMULATION = ("tests/crash/test_failovers.py", "tests/recovery/test_lagging_standby.py")
 # Its tests share a running system, which nobody starts twice.
 _TOGETHER = "tests/workflow/"
 
@@ -18,11 +16,7 @@ def longest_first(items: list[pytest.Item]) -> None:
         folder = item.nodeid.removeprefix("tests/").partition("/")[0]
         return _LONGEST_FIRST.index(folder) if folder in _LONGEST_FIRST else len(_LONGEST_FIRST)
 
-    late = [item for item in items if item.nodeid.startswith(_AFTER_THE_SIMULATION)]
-    items[:] = sorted((item for item in items if item not in late), key=place)
-    files = [item.path for item in items]
-    middle = files.index(files[len(files) // 2]) if files else 0
-    items[middle:middle] = late
+    items.sort(key=place)
 
 
 class FilesLongestFirst(LoadScopeScheduling):  # type: ignore[misc]  # xdist ships no types

@@ -31,11 +31,8 @@ _BY_THE_CLOCK = re.compile(
 
 @pytest.fixture(scope="module")
 def templates(databases: Any) -> Iterator[dict[str, str]]:
-    """The name of a database for each released revision."""
-    revisions = {messages_of(release)["revision"] for release in RELEASES}
-    names = {revision: databases.create() for revision in revisions}
-    for revision, name in names.items():
-        migrate(databases.url(name), to=revision)
+    """The name of a database for each released revision that a test has needed."""
+    names = {}
     yield names
     for name in names.values():
         databases.drop(name)
@@ -49,7 +46,11 @@ def release() -> Path:
 @pytest.fixture
 def url(databases: Any, templates: dict[str, str], release: Path) -> Iterator[str]:
     """An empty database with the release's schema."""
-    name = databases.create(templates[messages_of(release)["revision"]])
+    revision = messages_of(release)["revision"]
+    if revision not in templates:
+        templates[revision] = databases.create()
+        migrate(databases.url(templates[revision]), to=revision)
+    name = databases.create(templates[revision])
     yield databases.url(name)
     databases.drop(name)
 
@@ -103,6 +104,7 @@ def unpublished_commands(engine: Engine) -> list[CommandRow]:
         return [CommandRow(row.queue, row.command, row.arguments) for row in rows]
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
 def test_a_releases_statements_do_on_the_new_schema_what_they_did_on_its_own(
     release: Path, url: str, engine: Engine
@@ -119,6 +121,7 @@ def test_the_last_release_works_while_its_own_contraction_is_deferred(url: str, 
     nothing_is_wrong(engine)
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
 def test_new_code_goes_on_with_rows_and_commands_that_a_release_left(
     release: Path, url: str, engine: Engine

@@ -7,6 +7,8 @@ import pytest
 
 from tests.workflow_support.system import CHECKOUT
 
+pytestmark = pytest.mark.release
+
 EXAMPLE = CHECKOUT / "examples" / "node" / "shop.mjs"
 _COMPILE = (
     "--noEmit",

@@ -262,14 +262,16 @@ def _audit_engine(database_url):
         yield
 
 
+@pytest.mark.matrix(keep=1)
+@pytest.mark.parametrize("examples", [EXAMPLES] if IS_LONG_RUN else [4, EXAMPLES // 2])
 @pytest.mark.timeout(0 if IS_LONG_RUN else 600)
-def test_card_payments_end_as_the_providers_books_say_in_any_order_of_events(engine):
+def test_card_payments_end_as_the_providers_books_say_in_any_order_of_events(engine, examples):
     print(f"HOLDFAST_MODEL_SEED={SEED} repeats this run")  # noqa: T201 - pytest shows it with a failure
     Cards.engine = engine
     run_state_machine_as_test(
         seed(SEED)(Cards),
         settings=settings(
-            max_examples=EXAMPLES if IS_LONG_RUN else EXAMPLES // 2,
+            max_examples=examples,
             stateful_step_count=STEPS,
             deadline=None,
             database=None,

@@ -33,9 +33,11 @@ def audit_engine(database_url, clock):
         yield
 
 
+@pytest.mark.matrix(keep=1)
+@pytest.mark.parametrize("examples", [EXAMPLES] if IS_LONG_RUN else [6, EXAMPLES])
 @pytest.mark.timeout(0 if IS_LONG_RUN else 600)
 def test_the_handlers_agree_with_the_plain_books_in_any_order_of_events(
-    engine: Engine, clock: SteppedClock
+    engine: Engine, clock: SteppedClock, examples: int
 ) -> None:
     print(f"HOLDFAST_MODEL_SEED={SEED} repeats this run")  # noqa: T201 - pytest shows it with a failure
 
@@ -48,7 +50,7 @@ def test_the_handlers_agree_with_the_plain_books_in_any_order_of_events(
     run_state_machine_as_test(  # type: ignore[no-untyped-call]  # Hypothesis leaves it untyped
         OnThisDatabase,
         settings=settings(
-            max_examples=EXAMPLES,
+            max_examples=examples,
             stateful_step_count=STEPS,
             deadline=None,
             # The seed alone decides what a run does; no file of earlier failures does.

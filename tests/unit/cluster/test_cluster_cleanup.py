@@ -9,6 +9,8 @@ import pytest
 from holdfast.launcher.process_records import record_of
 from tests.workflow_support.child_processes import CHECKOUT
 
+pytestmark = pytest.mark.system
+
 RUN = """
 import os, signal, subprocess, sys, threading
 from tests.cluster.cleanup import run_and_clean_up

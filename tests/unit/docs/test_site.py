@@ -11,6 +11,8 @@ from typing import Any
 import pytest
 import yaml
 
+pytestmark = pytest.mark.system
+
 CHECKOUT = Path(__file__).parents[3]
 DOCS = CHECKOUT / "docs"
 

@@ -3,6 +3,10 @@
 import subprocess
 import sys
 
+import pytest
+
+pytestmark = pytest.mark.system
+
 # `Event.wait` holds this lock for a moment whenever it begins or ends.
 _SIGNALLED_INSIDE_WAIT = """
 import signal, threading

@@ -149,6 +149,7 @@ def test_each_place_that_lacks_a_new_event_is_named():
     ]
 
 
+@pytest.mark.system
 def test_routing_rights_ordering_and_replay_follow_from_the_declaration():
     ran = subprocess.run(
         [sys.executable, "-c", _WITH_A_DUMMY], cwd=CHECKOUT, capture_output=True, text=True, check=True

@@ -8,6 +8,8 @@ import pytest
 
 from tests.workflow_support.child_processes import CHECKOUT
 
+pytestmark = pytest.mark.system
+
 # The real pip reads the configuration; installations are only recorded.
 PYTHON = f"""#!/bin/sh
 if [ "$3" = config ]; then exec "{sys.executable}" "$@"; fi

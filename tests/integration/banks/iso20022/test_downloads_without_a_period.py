@@ -91,6 +91,7 @@ def test_a_new_download_is_compared_with_those_that_release_0_7_read(bank, old, 
     assert amounts(bank) == ALL
 
 
+@pytest.mark.release
 def test_a_running_connector_books_them_once_from_a_server_that_hands_each_out_once(
     running, connector, server
 ):

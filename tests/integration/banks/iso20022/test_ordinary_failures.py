@@ -24,6 +24,7 @@ from tests.workflow_support.openssh import openssh
 __all__ = ["environment", "running"]
 
 
+@pytest.mark.release
 def test_four_dropped_connections_and_a_refused_login_cost_minutes(running, server, monkeypatch):
     for name in ("HOLDFAST_BANK_URL", "HOLDFAST_DATABASE_URL"):
         monkeypatch.setenv(name, running.environment[name])
@@ -43,6 +44,7 @@ def test_four_dropped_connections_and_a_refused_login_cost_minutes(running, serv
     assert re.fullmatch("last sent: 20.* UTC; last received: 20.* UTC", files.detail)
 
 
+@pytest.mark.release
 def test_after_a_reboot_it_waits_for_the_database_its_old_session_and_the_folder(running, connector):
     lingering = ConnectorLock(connector.engine, "haus")
     lingering.hold()
@@ -71,6 +73,7 @@ def test_it_outlasts_a_database_error_while_publishing(running, connector):
     running.settle(["w-1"], running.folder)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("event", ["SIGTERM", "lost lock"])
 def test_an_upload_is_finished_and_no_other_is_started(running, connector, server, event):
     opened, may_go_on = threading.Event(), threading.Event()

@@ -42,6 +42,7 @@ def written(one):
     return content
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("scenario", Scenario)
 def test_a_history_cut_into_any_files_is_booked_once_or_held_with_a_warning(bank, scenario):
     for seed in range(6):

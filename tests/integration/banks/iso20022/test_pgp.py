@@ -257,6 +257,7 @@ def test_a_file_waits_while_the_banks_key_has_expired(connector, pgp, configure)
     assert b">w-1<" in pgp.read(sent)[1]
 
 
+@pytest.mark.release
 def test_a_running_connector_survives_the_cleaning_of_the_temporary_folder(running, pgp):
     def clean():
         [keyring] = Path(temporary).glob("holdfast-pgp-*")

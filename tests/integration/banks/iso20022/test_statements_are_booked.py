@@ -155,6 +155,7 @@ def test_after_a_restore_files_of_release_0_2_give_the_same_lines(bank, released
 # --- pages ---
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("order", [(0, 1, 2), (2, 1, 0), (0, 2, 1)])
 @pytest.mark.parametrize(
     "pages",

@@ -36,6 +36,7 @@ def subject(world):
             return maker, maker, (*maker[:4], "--cancel"), opened
 
 
+@pytest.mark.matrix(keep=1)
 @pytest.mark.parametrize(
     "name", ["withdrawal approve", "shop payout propose", "seller payout propose", "seller reset-password"]
 )

@@ -241,6 +241,7 @@ def test_a_key_can_not_be_given_a_time_that_is_over_or_be_one_that_is_none(
     assert registered("shop", *arguments).exit_code == 1
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize(
     "arguments",
     [

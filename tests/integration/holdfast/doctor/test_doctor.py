@@ -193,6 +193,7 @@ def test_a_database_of_postgresql_14_in_which_everybody_may_create_is_named(
     assert examine(set_up)["rights"]["ok"]
 
 
+@pytest.mark.release
 def test_commits_that_wait_for_a_dead_standby_are_found(set_up: Holdfast, test_servers: Any) -> None:
     with dead_synchronous_standby(test_servers.database_server_url):
         checks = examine(set_up)
@@ -228,6 +229,7 @@ def test_a_locked_table_concerns_only_the_check_that_reads_it(set_up: Holdfast, 
     assert checks["writes"]["ok"]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("alarm", "kind"), [(memory_alarm, "memory"), (disk_alarm, "disk")], ids=["memory", "disk"]
 )
@@ -247,6 +249,7 @@ def test_an_alarm_of_the_broker_is_found(
     assert checks.keys() >= OF_A_WORKING_DATABASE
 
 
+@pytest.mark.release
 def test_a_broker_that_accepts_and_does_not_answer_is_found(
     set_up: Holdfast, seen_through: PrivateRabbitMQ
 ) -> None:

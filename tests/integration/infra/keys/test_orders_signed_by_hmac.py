@@ -67,6 +67,7 @@ _SPOILED: dict[str, Callable[[Delivery], Delivery]] = {
 }
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("fault", _SPOILED)
 def test_a_spoiled_order_is_refused_and_its_neighbours_are_not(gate: Gate, shop: str, fault: str) -> None:
     first, spoiled, last = (order_from(shop, SECRET) for _ in range(3))

@@ -233,6 +233,7 @@ def unused_log(set_up: Holdfast, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("workers.runtime.process.log", structlog.get_logger())
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("limit", "back", "said", "is_ok"),
     [
@@ -290,6 +291,7 @@ def several_hosts(pair: PostgresPair, query: str = "") -> str:
     return f"postgresql://holdfast:{of.password}@127.0.0.1:{pair.standby.port},127.0.0.1:{of.port}/holdfast{query}"
 
 
+@pytest.mark.release
 def test_with_several_hosts_the_one_that_takes_writes_is_found(pair: PostgresPair) -> None:
     url = several_hosts(pair, "?target_session_attrs=read-write")
     migrate(url)
@@ -323,6 +325,7 @@ def test_without_fsync_real_money_is_not_moved_and_play_money_with_a_warning(pai
             check_deployment(engine, production)
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("module", ["workers.payment.worker", "workers.exporter.worker"])
 @pytest.mark.parametrize(
     ("change", "said"),

@@ -91,6 +91,7 @@ SHARING = {
 }
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("kind", SHARING)
 @pytest.mark.parametrize("used_by_others", [False, True], ids=["alone", "busy"])
 def test_a_pooler_that_shares_sessions_is_refused(

@@ -217,6 +217,7 @@ def coverage(url: str, kept: KeptInbound) -> list[float | None]:
     ]
 
 
+@pytest.mark.release
 def test_a_young_stream_has_its_age_and_no_shortfall(url: str) -> None:
     kept, before = KeptInbound(600, 16 << 20), time.time()
     declaring.apply(url, 1, kept)
@@ -231,6 +232,7 @@ def test_a_young_stream_has_its_age_and_no_shortfall(url: str) -> None:
     assert shortfall == 0
 
 
+@pytest.mark.release
 def test_a_stream_that_its_size_cuts_short_has_a_shortfall(url: str) -> None:
     kept = KeptInbound(600, 1 << 20)
     declaring.apply(url, 1, kept)
@@ -243,6 +245,7 @@ def test_a_stream_that_its_size_cuts_short_has_a_shortfall(url: str) -> None:
     assert shortfall == 600 - age
 
 
+@pytest.mark.release
 def test_a_stream_that_cannot_be_read_exports_no_age(url: str) -> None:
     assert None not in coverage(url, KEPT_FOR_A_DAY)
     with pika.BlockingConnection(pika.URLParameters(url)) as connection:

@@ -76,6 +76,7 @@ def named(broker_with_shop: str, management_url: str) -> Callable[[], dict[str, 
     return findings
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize(
     ("name", "definition"),
     [
@@ -132,6 +133,7 @@ def test_an_alternate_exchange_by_policy_is_named_on_each_exchange_without_one_o
     assert "count as published" in named()[name]
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize(
     ("pattern", "definition", "applies_to"),
     [

@@ -152,6 +152,7 @@ def _are_as_first(sent: Sequence[Delivery], url: str) -> None:
             assert arrived[first.body] == structs.replace(first, attempt=0)
 
 
+@pytest.mark.release
 def test_what_is_quarantined_after_any_delay_is_replayable(
     fast_url: str, publish: Callable[[Iterable[Outgoing]], None], engine: Engine
 ) -> None:
@@ -171,6 +172,7 @@ def test_what_is_quarantined_after_any_delay_is_replayable(
     _are_as_first(sent, fast_url)
 
 
+@pytest.mark.release
 def test_what_an_earlier_version_quarantined_for_its_ladder_key_is_replayable(
     fast_url: str, publish: Callable[[Iterable[Outgoing]], None], engine: Engine
 ) -> None:
@@ -199,6 +201,7 @@ def test_what_an_earlier_version_quarantined_for_its_ladder_key_is_replayable(
         _are_as_first(sent, fast_url)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("queue", ["payment.intake.XQ", "quarantine", "orphans"])
 def test_message_that_cannot_be_recorded_is_retried_indefinitely(fast_url: str, queue: str) -> None:
     """Such a queue has no dead-letter queue: who gave up would wait for one for ever, with all the rest."""

@@ -74,6 +74,7 @@ def test_idle_it_stops_at_once(url: str) -> None:
         assert time.monotonic() - began < 2 + 3, "sooner than with a handler that hangs"
 
 
+@pytest.mark.release
 def test_a_handler_that_hangs_does_not_keep_it_from_stopping_and_its_message_is_handed_back(url: str) -> None:
     _command(url)
     with _process(url, "60") as process:
@@ -83,6 +84,7 @@ def test_a_handler_that_hangs_does_not_keep_it_from_stopping_and_its_message_is_
     wait_until(lambda: depth(url, "escrow.hold") == 1)
 
 
+@pytest.mark.release
 def test_it_stops_in_time_when_the_broker_has_fallen_silent(url: str) -> None:
     with Cable(url) as cable:
         _command(url)
@@ -102,6 +104,7 @@ def test_it_takes_no_message_before_the_database_is_there_and_stops_all_the_same
         assert process.wait(10) == 0
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("wrong", ["thread", "worker", "consumer"])
 def test_a_part_that_has_died_ends_the_process_with_an_error(url: str, wrong: str) -> None:
     """Stock Dramatiq goes on without it: the process looks alive and its queue fills."""
@@ -111,6 +114,7 @@ def test_a_part_that_has_died_ends_the_process_with_an_error(url: str, wrong: st
     wait_until(lambda: depth(url, "escrow.hold") == 1)
 
 
+@pytest.mark.release
 def test_it_exits_when_its_liveness_check_keeps_failing(url: str) -> None:
     _command(url)
     with _process(url, "600", "hung") as process:

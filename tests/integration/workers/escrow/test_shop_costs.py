@@ -347,6 +347,7 @@ def books_from_events(shop):
     return books["available"], books["owed"]
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("steps", list(itertools.permutations(["refund", "credit", "sale"])), ids="-".join)
 def test_an_advance_a_credit_and_a_sale_end_the_same_in_any_order(shop, steps):
     shop.allow(refund_advance=9_000, credit_limit=5_000)

@@ -111,6 +111,7 @@ def test_only_a_later_acceptance_ends_a_hold(code, held_with, minutes_later, exp
     assert supersedes(Status(code), NOON + timedelta(minutes=minutes_later), payment) is expected
 
 
+@pytest.mark.system
 def test_reading_time_is_linear_in_the_number_of_payments(read):
     def seconds(count):
         content = status_report("HF-1", payments=[(f"w-{number}", "RJCT") for number in range(count)])

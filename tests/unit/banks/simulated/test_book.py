@@ -161,6 +161,7 @@ def test_transfer_unknown_to_the_bank_is_distinguished(bank: Bank) -> None:
     assert refused.value.body["error"] == "never_seen"
 
 
+@pytest.mark.system
 def test_a_late_transfer_is_pending_then_settles_once(bank: Bank) -> None:
     bank.book.behave(BehaviourRequest(behaviour=Behaviour.LATE, delay_seconds=0.05))
     assert bank.book.submit(a_transfer()).answer["state"] == "pending"
@@ -170,6 +171,7 @@ def test_a_late_transfer_is_pending_then_settles_once(bank: Bank) -> None:
     assert settled_amount(bank.restart()) == 1_250
 
 
+@pytest.mark.system
 def test_a_late_transfer_settles_after_a_restart_too(bank: Bank) -> None:
     bank.book.behave(BehaviourRequest(behaviour=Behaviour.LATE, delay_seconds=0.05))
     bank.book.submit(a_transfer())
@@ -178,6 +180,7 @@ def test_a_late_transfer_settles_after_a_restart_too(bank: Bank) -> None:
     run_clock_until(book, lambda: book.find("e-1")["state"] == "settled")
 
 
+@pytest.mark.system
 def test_returned_transfer_was_settled_first_and_is_listed_in_returns(bank: Bank) -> None:
     bank.book.behave(BehaviourRequest(behaviour=Behaviour.RETURN_AFTER_SETTLING, delay_seconds=0.05))
     for end_to_end_id in ("e-1", "e-2"):

@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 from tools.client_types import MODULE, render
 
 _PROGRAM = """
@@ -34,6 +36,7 @@ def test_types_are_those_of_the_schemas():
     assert MODULE.read_text(encoding="utf-8") == render(), "run `make contract`"
 
 
+@pytest.mark.system
 def test_mypy_knows_the_data_after_a_test_of_the_type(tmp_path):
     # Only these two modules, because checking the client's dependencies takes many times as long.
     package = tmp_path / "holdfast_client"

@@ -63,6 +63,7 @@ def connect(api, tmp_path, monkeypatch):
         yield lambda **changes: leaving.enter_context(Publisher("amqp://unused.invalid", **options | changes))
 
 
+@pytest.mark.system
 def test_request_signs_the_same_body_again_until_it_is_answered(api, connect, tmp_path):
     api.responses = [(202, {}), (429, {}), (503, {}), NO_RESPONSE, (502, "<html>"), (200, [ANSWER, {}])]
     assert connect().request("seller.enrolled", {}, secrets={"password": "x" * 8}).envelope == ANSWER
@@ -72,6 +73,7 @@ def test_request_signs_the_same_body_again_until_it_is_answered(api, connect, tm
     assert int(headers[-1]["webhook-timestamp"]) > int(headers[0]["webhook-timestamp"])
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(
     ("responses", "expected"),
     [([(202, {})], NoAnswer), ([(202, {}), (503, {})], NoAnswer), ([(429, {})], Unavailable)],
@@ -147,6 +149,7 @@ def test_slow_answers_block_neither_the_event_loop_nor_publishing(api, connect, 
     assert [answer.envelope for answer in asyncio.run(main())] == [ANSWER] * 3
 
 
+@pytest.mark.system
 def test_call_that_waits_behind_another_ends_at_its_own_deadline_and_is_never_sent(connect, monkeypatch):
     sent, confirm = [], threading.Event()
     monkeypatch.setattr(

@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.system
+
 CHECKOUT = Path(__file__).parents[4]
 COMMAND = [sys.executable, "-c", "import sys; from holdfast.cli.app import main; sys.exit(main())"]
 # Short and long: below and above what Python buffers.

@@ -8,6 +8,8 @@ import pytest
 
 from holdfast.cli import app as cli
 
+pytestmark = pytest.mark.system
+
 
 def _printed_by(script: str) -> list[str]:
     ran = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)

@@ -91,6 +91,7 @@ _OF_STAGING = _PASSWORDS.replace("}", ',installation="staging"}')
 _OLD_OUTBOX = {"holdfast_outbox_oldest_seconds": "40x20"}
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(
     ("trigger", "series", "value"),
     [
@@ -114,6 +115,7 @@ def test_triggers_measure_work_that_more_pods_would_help(trigger, series, value,
     _assert_answer(_query(*trigger.split()), series, value, tmp_path)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(
     ("waits", "age_seconds"),
     [

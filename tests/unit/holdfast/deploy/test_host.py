@@ -137,6 +137,7 @@ def test_every_containers_log_is_limited(file):
         assert service["logging"]["options"].keys() == {"max-size", "max-file"}
 
 
+@pytest.mark.system
 def test_git_ignores_the_secrets_that_the_guides_write():
     names = ["acme.api-key", "acme.pem", "acme.holdfast.json", "acme.holdfast.broker-user.json"]
     names += ["ben.verifier", "deploy/secrets/payout.env", "secrets/secrets.yaml"]

@@ -65,6 +65,7 @@ def test_dashboards_open_with_the_installation():
     assert [one["current"].get("value") for one in variables] == [None, "2027", "next"]
 
 
+@pytest.mark.system
 def test_a_virtual_host_may_have_any_name(tmp_path):
     vhost = 'it\'s a \\ "shop": é #1'
     query = Identity(vhost=vhost).scope_queries('sum(rabbitmq_detailed_queue_messages{installation=""})')

@@ -58,6 +58,7 @@ def test_a_misspelt_field_does_not_fit() -> None:
         kubernetes_validate.validate(spoilt, KUBERNETES_VERSIONS[0], strict=True)
 
 
+@pytest.mark.system
 def test_compose_files_fit_the_compose_schema(tmp_path) -> None:
     files = [tmp_path / "compose.yaml", tmp_path / "servers.yaml"]
     for path in files:

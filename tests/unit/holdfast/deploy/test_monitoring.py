@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import jsonschema
+import pytest
 import yaml
 
 from holdfast.deploy.manifests import DEFAULT_IMAGE, write_files
@@ -149,6 +150,7 @@ def test_pods_are_scraped_under_the_names_that_rules_and_dashboards_go_by() -> N
     assert jobs == example.keys()
 
 
+@pytest.mark.system
 def test_rules_for_kubernetes_are_the_alerts_word_for_word(tmp_path: Path) -> None:
     alerts = {f"holdfast-{alert.stem}": yaml.safe_load(alert.read_text()) for alert in ALERTS}
     rules = of_kind("PrometheusRule")

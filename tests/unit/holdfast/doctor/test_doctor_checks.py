@@ -31,6 +31,7 @@ def hangs() -> Iterator[Diagnosis]:
     threading.Event().wait(60)
 
 
+@pytest.mark.system
 def test_failing_check_reports_one_line_and_hides_nothing() -> None:
     found = run_checks([Check("broken", fails), Check("fine", fine)], seconds=5)
     assert [(one.name, one.ok) for one in found] == [("before", True), ("broken", False), ("fine", True)]
@@ -38,6 +39,7 @@ def test_failing_check_reports_one_line_and_hides_nothing() -> None:
     assert found[1].remedy
 
 
+@pytest.mark.system
 def test_looks_that_hang_take_no_longer_together_than_one() -> None:
     began = time.monotonic()
     looks = [*(Check(f"hangs {n}", hangs, "look there") for n in range(5)), Check("fine", fine)]
@@ -48,6 +50,7 @@ def test_looks_that_hang_take_no_longer_together_than_one() -> None:
     assert found[-1] == FINE
 
 
+@pytest.mark.system
 def test_the_process_ends_without_a_shutdown_that_could_crash_an_abandoned_check():
     """The exit handler stands in for OpenSSL's, which crashes only now and then."""
     script = """if True:

@@ -63,6 +63,7 @@ def is_served(client):
     return client.recv(1_000).startswith(b"HTTP/1.1 200")
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(
     "sent", [b"", GET[:-2], b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\nhalf", GET + GET[:5]]
 )
@@ -72,6 +73,7 @@ def test_a_client_that_does_not_finish_its_request_is_disconnected(server, sent)
     assert bytes_until_closed(client) < 200
 
 
+@pytest.mark.system
 def test_a_client_that_trickles_its_headers_is_disconnected(server):
     client = server.connect()
     client.sendall(GET[:-2] + b"X: ")
@@ -85,6 +87,7 @@ def test_a_client_that_trickles_its_headers_is_disconnected(server):
     wait_until(is_cut_off, what="the server disconnects", patience=30)
 
 
+@pytest.mark.system
 def test_a_slow_answer_and_an_idle_connection_outlast_the_limit_but_a_slow_reader_does_not(server):
     reader, waiting, idle = server.connect(), server.connect(), server.connect()
     reader.sendall(GET.replace(b"/ ", b"/large "))
@@ -101,6 +104,7 @@ def test_a_slow_answer_and_an_idle_connection_outlast_the_limit_but_a_slow_reade
     assert is_served(waiting)
 
 
+@pytest.mark.system
 def test_at_the_limit_the_longest_idle_connection_makes_room(server):
     busy = server.connect()
     busy.sendall(GET.replace(b"/ ", b"/slow "))

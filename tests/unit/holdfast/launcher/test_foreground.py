@@ -16,6 +16,8 @@ from holdfast.launcher.env_files import read_variables
 from holdfast.launcher.process_records import record_of
 from tests.workflow_support.child_processes import wait_until
 
+pytestmark = pytest.mark.system
+
 CHECKOUT = Path(__file__).parents[4]
 HOLDFAST = Path(sys.executable).with_name("holdfast")
 NAMES = {"payment", "relay"}

@@ -17,6 +17,8 @@ from holdfast.launcher.supervisor import Plan
 from tests.unit.holdfast.sandbox.supervisors import pid_of, supervise
 from tests.workflow_support.child_processes import wait_until
 
+pytestmark = pytest.mark.system
+
 __all__ = ["supervise"]
 
 LIBRARY = """

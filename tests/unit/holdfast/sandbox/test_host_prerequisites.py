@@ -167,6 +167,7 @@ mkdir -p "$3/usr/lib/erlang/bin" && cp "$ERL" "$3/usr/lib/erlang/bin/erl" && bas
 """
 
 
+@pytest.mark.system
 def test_without_root_packages_are_unpacked_and_erlang_finds_itself_there(tmp_path: Path) -> None:
     tools, root = tmp_path / "tools", tmp_path / "cache" / "debian"
     tools.mkdir()
@@ -195,6 +196,7 @@ def test_a_server_that_was_unpacked_is_started_with_the_libraries_that_came_with
     assert f"{tmp_path}/usr/lib" in environment["LD_LIBRARY_PATH"].split(":")
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("file", ["schemas/__init__.py", "workers.py", "infra/__init__.py"])
 def test_a_users_package_that_hides_ours_is_named_in_one_line(tmp_path, file):
     (tmp_path / file).parent.mkdir(exist_ok=True)
@@ -205,6 +207,7 @@ def test_a_users_package_that_hides_ours_is_named_in_one_line(tmp_path, file):
     assert f"{tmp_path / file} hides Holdfast's package" in ran.stderr
 
 
+@pytest.mark.system
 def test_a_full_disk_is_named_with_how_much_is_needed(tmp_path: Path) -> None:
     disk = tmp_path / "df"
     disk.write_text("#!/bin/sh\nprintf 'Filesystem\\nmy disk 9000 1832 7168 20%% /\\n'\n")
@@ -255,6 +258,7 @@ def test_server_that_cannot_be_fetched_is_reported_with_a_remedy(failing, messag
         programs.fetch_missing(print, broker=True, database=False)
 
 
+@pytest.mark.system
 def test_setup_holds_its_lock_without_the_flock_command(tmp_path):
     [function] = re.findall(
         r"^lock_descriptor\(.*?^}", (CHECKOUT / "tools/setup.sh").read_text(), re.DOTALL | re.MULTILINE

@@ -124,6 +124,7 @@ def test_a_chosen_port_is_given_to_no_other_service_before_its_own_listens(tmp_p
     socket.create_server((LOOPBACK, first)).close()
 
 
+@pytest.mark.system
 def test_process_id_that_belongs_to_another_process_is_not_ours(tmp_path: Path) -> None:
     """Process ids are used again; `make down` must never signal a stranger."""
     mine = record_of(os.getpid())
@@ -135,6 +136,7 @@ def test_process_id_that_belongs_to_another_process_is_not_ours(tmp_path: Path) 
         assert stop_recorded(path, signal.SIGKILL, timeout_s=1)
 
 
+@pytest.mark.system
 def test_background_process_is_found_and_stopped_by_its_record(tmp_path: Path) -> None:
     path = tmp_path / "worker.pid.json"
     started = start_background(
@@ -150,6 +152,7 @@ def test_background_process_is_found_and_stopped_by_its_record(tmp_path: Path) -
     assert not path.exists()
 
 
+@pytest.mark.system
 def test_process_that_has_ended_but_was_not_reaped_does_not_run() -> None:
     child = subprocess.Popen([sys.executable, "-c", ""])
     os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)
@@ -165,6 +168,7 @@ ctypes.CDLL(None).pthread_exit(None)
 """
 
 
+@pytest.mark.system
 def test_killed_server_keeps_its_address_although_its_main_thread_ends_first(tmp_path):
     chosen = choose_ports(tmp_path / "ports.json", ["server"])
     server = start_background(

@@ -5,10 +5,14 @@ import signal
 import sys
 from collections.abc import Callable
 
+import pytest
+
 from holdfast.launcher.process_records import find_running, is_alive, record_of
 from holdfast.launcher.supervisor import Plan, pause_seconds
 from tests.unit.holdfast.sandbox.supervisors import PATIENCE_SECONDS, Running, pid_of, supervise
 from tests.workflow_support.child_processes import wait_until
+
+pytestmark = pytest.mark.system
 
 __all__ = ["supervise"]
 

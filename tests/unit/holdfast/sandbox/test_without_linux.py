@@ -9,6 +9,8 @@ from holdfast.launcher.catalogue import python_command
 from holdfast.launcher.supervisor import Plan
 from tests.unit.holdfast.sandbox.supervisors import supervise
 
+pytestmark = pytest.mark.system
+
 __all__ = ["supervise"]
 
 # psutil keeps /proc, in place of the other system's calls: it does not use pathlib.

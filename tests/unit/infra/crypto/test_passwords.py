@@ -175,6 +175,7 @@ def test_a_stored_hash_that_is_none_of_ours_is_no_wrong_password(stored: str) ->
         cheap().verify(stored, PASSWORD)
 
 
+@pytest.mark.system
 def test_only_so_many_checks_run_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     passwords = cheap(concurrency=2)
     stored = passwords.hash(PASSWORD)
@@ -197,6 +198,7 @@ def test_only_so_many_checks_run_at_once(monkeypatch: pytest.MonkeyPatch) -> Non
     assert most == 2
 
 
+@pytest.mark.system
 def test_a_check_that_gets_no_turn_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
     passwords = cheap(concurrency=1, wait_seconds=0.01)
     stored = passwords.hash(PASSWORD)

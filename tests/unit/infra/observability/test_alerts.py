@@ -137,11 +137,13 @@ def run_scenarios(document: Any, folder: Path, edit: Callable[[str], str] = str)
     assert promtool("test", "rules", *written).count("SUCCESS") == len(written)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("path", RULES, ids=lambda path: path.stem)
 def test_every_alert_fires_and_stays_quiet_as_its_scenarios_say(path: Path, tmp_path: Path) -> None:
     run_scenarios(read_yaml(SCENARIOS / f"{path.stem}.test.yaml"), tmp_path)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("name", ["prometheus.yml", "prometheus-host.yml"])
 @pytest.mark.parametrize(
     "identity", [Identity(), Identity("no", 'it\'s a \\ "shop": é #1')], ids=["unnamed", "named"]
@@ -153,6 +155,7 @@ def test_the_example_configuration_loads_every_rule(name: str, identity: Identit
     assert sum(map(int, re.findall(r"SUCCESS: (\d+) rules found", said))) == len(alerts())
 
 
+@pytest.mark.system
 def test_a_scenario_that_expects_the_wrong_thing_fails(tmp_path: Path) -> None:
     """A check that cannot fail proves nothing."""
     name = "HoldfastLedgerImbalance fires"
@@ -164,6 +167,7 @@ def test_a_scenario_that_expects_the_wrong_thing_fails(tmp_path: Path) -> None:
         run_scenarios({**document, "tests": [spoilt]}, tmp_path)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(
     ("name", "pattern", "replacement"),
     [

@@ -70,6 +70,7 @@ def test_legends_name_labels_that_the_expression_leaves(path: Path) -> None:
                 assert named <= {"job", "instance"}, target["expr"]
 
 
+@pytest.mark.system
 def test_prometheus_can_parse_every_expression(tmp_path: Path) -> None:
     program = shutil.which("promtool")
     assert program is not None, "promtool is missing: tools/setup.sh installs Debian's prometheus"

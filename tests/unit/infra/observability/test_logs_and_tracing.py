@@ -163,6 +163,7 @@ def test_suppressed_lines_are_reported_at_exit(written: Lines) -> None:
     assert written()[-1]["count"] == 1
 
 
+@pytest.mark.system
 def test_workers_do_not_import_opentelemetry_while_tracing_is_off() -> None:
     program = (
         "import sys, workers.payment.worker, workers.escrow.worker, workers.payout.worker,"
@@ -180,6 +181,7 @@ def test_places_in_the_code_are_not_watched_unless_somebody_asks(monkeypatch: py
     assert passed == ["step: committed"]
 
 
+@pytest.mark.system
 def test_a_collector_that_hangs_does_not_keep_a_worker_from_ending(monkeypatch: pytest.MonkeyPatch) -> None:
     class Hanging(SpanProcessor):
         def shutdown(self) -> None:

@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.system
+
 CHECKOUT = Path(__file__).parents[4]
 CHILD = [sys.executable, str(Path(__file__).parent / "lost_lines_child.py")]
 ALL_LINES = 401

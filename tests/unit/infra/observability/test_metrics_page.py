@@ -7,6 +7,8 @@ import re
 import subprocess
 import sys
 
+import pytest
+
 from infra.rabbitmq.topology import WORK_QUEUES
 from schemas.reasons import QuarantineReason
 from tests.unit.infra.observability.metric_names import RABBITMQ_METRICS, registered_in_process
@@ -60,6 +62,7 @@ print(json.dumps([
 """
 
 
+@pytest.mark.system
 def test_counters_show_every_value_of_their_labels_as_0_before_they_count() -> None:
     """`increase` knows no first value: an alert on a series that begins with 1 does not see that one."""
     nowhere = "127.0.0.1:1/none"

@@ -3,6 +3,8 @@
 import threading
 import time
 
+import pytest
+
 from infra.observability.health import PATIENCE_SECONDS, Observer, first_problem
 
 
@@ -13,6 +15,7 @@ class Clock:
         return self.now
 
 
+@pytest.mark.system
 def test_hanging_check_is_reported_after_a_while_and_blocks_nobody() -> None:
     clock, hanging, released = Clock(), threading.Event(), threading.Event()
 

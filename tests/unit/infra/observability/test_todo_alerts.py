@@ -1,5 +1,7 @@
 """Every kind of to-do item raises an alert. `HoldfastTodoOverdue` covers a new kind without any change."""
 
+import pytest
+
 from holdfast.launcher.catalogue import PROCESSES
 from tests.unit.infra.observability.promtool import RULES, promtool, write_yaml
 from workers.exporter.todo import REQUIRED_PROCESSES, TODO_ITEMS, TODO_OLDEST_SECONDS
@@ -47,6 +49,7 @@ def _scenario(kind):
     }
 
 
+@pytest.mark.system
 def test_an_old_item_of_every_kind_meets_the_condition_of_its_own_rule_or_else_the_general_one(tmp_path):
     document = {"rule_files": [*map(str, RULES)], "tests": [*map(_scenario, TaskKind)]}
     assert "SUCCESS" in promtool("test", "rules", write_yaml(tmp_path / "todo.test.yaml", document))

@@ -38,6 +38,7 @@ def test_the_package_asks_for_the_same_versions() -> None:
     assert f"pika>={OLDEST_VERSION},<{FIRST_UNTRIED_VERSION}" in project["dependencies"]
 
 
+@pytest.mark.system
 def test_a_worker_refuses_another_pika_before_it_connects() -> None:
     script = (
         "import sys, pika; pika.__version__ = '2.0.0'; from workers.runtime.process import run_worker;"

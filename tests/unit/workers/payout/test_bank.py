@@ -20,6 +20,8 @@ from workers.payout.instructions import (
     TransferInstruction,
 )
 
+pytestmark = pytest.mark.system
+
 IBAN = "DE89370400440532013000"
 INSTRUCTION = TransferInstruction(
     end_to_end_id="e/1",

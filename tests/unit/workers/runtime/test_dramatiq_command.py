@@ -5,7 +5,10 @@ import sys
 
 import pytest
 
+pytestmark = pytest.mark.system
 
+
+@pytest.mark.matrix(keep=1)
 @pytest.mark.parametrize(
     ("module", "advice"),
     [

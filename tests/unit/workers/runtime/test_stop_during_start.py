@@ -13,7 +13,10 @@ import pytest
 from holdfast.launcher.catalogue import BY_NAME
 from tests.workflow_support.system import CHECKOUT
 
+pytestmark = pytest.mark.system
 
+
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("name", BY_NAME)
 def test_sigterm_during_the_imports(name, tmp_path):
     # Every service imports structlog; this stand-in delivers the signal at that moment.

@@ -122,6 +122,7 @@ def test_the_address_that_answered_is_tried_first_by_later_clients(monkeypatch):
     assert hosts == ["::1", "127.0.0.1", "127.0.0.1"]
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(
     ("beginning", "status"),
     [

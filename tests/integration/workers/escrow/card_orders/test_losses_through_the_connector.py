@@ -1,11 +1,15 @@
 """Carts of A 60.00 and B 40.00 with 10 % commission, paid in Stripe's reports that the connector reads."""
 
+import pytest
+
 from tests.integration.banks.iso20022.connector_process import environment
 from tests.integration.command_support.connected_bank import STRIPE, bank, stripe_report
 from tests.workflow_support.books import balance
 from tests.workflow_support.cards import CardShop, audit_findings
 from tests.workflow_support.events import refund_requested
 from workers.payment.settlements.commands import AddProvider
+
+pytestmark = pytest.mark.release
 
 __all__ = ["bank", "environment"]
 

@@ -12,6 +12,8 @@ from tests.workflow_support.events import fresh
 from tests.workflow_support.shop_books import assert_books_agree
 from tests.workflow_support.shops import HandlerShop
 
+pytestmark = pytest.mark.release
+
 __all__ = ["bank", "environment"]
 
 

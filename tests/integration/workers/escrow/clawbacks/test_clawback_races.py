@@ -63,6 +63,7 @@ def in_this_order(harness: Harness, shop: str, *acts: Act) -> None:
     harness.run()
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("taking", ["a claim", "a charge-back"])
 @pytest.mark.parametrize("coming", ["a release", "a payout that failed", "a payout that was returned"])
 @pytest.mark.parametrize("first", ["the claim", "the money"])

@@ -90,6 +90,7 @@ def new_shop(clock, database_url):
         yield lambda **terms: Shop(harness, clock, **terms)
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("is_card", [False, True])
 @pytest.mark.parametrize(
     ("withdrawn", "withdrawn_next_morning", "released_next_morning", "shortfall"),

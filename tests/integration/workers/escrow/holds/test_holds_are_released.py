@@ -159,6 +159,7 @@ def test_a_hold_of_a_release_before_goes_by_its_shops_terms(harness: Harness) ->
     assert [event.type for event in harness.fire_timers("release_hold")] == ["hold.released"]
 
 
+@pytest.mark.system
 def test_a_credit_just_before_the_end_calls_the_hold_a_second_time(harness: Harness) -> None:
     """The alarm that rings while the credit commits may not see it yet."""
     shop = harness.a_shop()

@@ -573,6 +573,7 @@ def test_the_bank_events_role_may_book_every_kind_of_line(harness, database_url,
         restricted.close()
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize(
     "statement",
     [

@@ -294,6 +294,7 @@ _PAIRED = {
 }
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("case", _PAIRED)
 def test_an_order_that_pairing_charged_twice_is_listed_and_corrected_by_operators(shop, case):
     steps, had, twice, right = _PAIRED[case]

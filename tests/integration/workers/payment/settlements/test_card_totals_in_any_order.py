@@ -133,6 +133,7 @@ def play(shop, runs):
     return credits_
 
 
+@pytest.mark.matrix(keep=1)
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(
     ("currency", "splits", "fee_bps", "per_story"),
@@ -165,6 +166,7 @@ def test_sellers_bear_the_larger_of_declared_and_deducted(harness, currency, spl
     assert (audit_findings(harness.engine), find_violations(harness.engine)) == ({}, {})
 
 
+@pytest.mark.release
 @pytest.mark.timeout(900)
 def test_reversing_a_settlements_credit_and_paying_it_again_changes_nothing(harness):
     shop = CardShop(harness, currency="CHF", refund_days=30)

@@ -1,9 +1,13 @@
 """A provider's payout fails, and the connector reads the repeat's credit before the repeat's report."""
 
+import pytest
+
 from tests.integration.banks.iso20022.connector_process import environment
 from tests.integration.command_support.connected_bank import STRIPE, bank, stripe_report
 from tests.workflow_support.cards import CardShop, audit_findings
 from workers.payment.settlements.commands import AddProvider
+
+pytestmark = pytest.mark.release
 
 __all__ = ["bank", "environment"]
 

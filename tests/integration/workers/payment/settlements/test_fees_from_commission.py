@@ -56,6 +56,7 @@ def lose_a_withdrawn_sale(shop):
     return line("chargeback", sale, -20_000)
 
 
+@pytest.mark.matrix(keep=1)
 @pytest.mark.parametrize("is_netted", [False, True], ids=["debited", "netted"])
 @pytest.mark.parametrize("is_due_first", [False, True], ids=["paid first", "due first"])
 def test_forty_orders_pay_their_own_fees_after_a_loss(shop, is_netted, is_due_first):
@@ -101,6 +102,7 @@ def test_an_order_is_not_paid_with_money_that_the_provider_kept_or_that_is_anoth
     assert (shop.credited(order), shop.surplus(), requested(shop)) == ([0], before, [3_100])
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("steps", list(itertools.permutations(["paid", "due", "resolved"])), ids="-".join)
 def test_a_cart_is_funded_once_its_released_holds_together_cover_the_fee(shop, steps):
     harness, order, dispute = shop.harness, shop.order(splits={"a": 6_000, "b": 4_000}), fresh("d")

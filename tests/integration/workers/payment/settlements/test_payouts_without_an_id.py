@@ -73,6 +73,7 @@ def test_a_shared_text_counts_on_the_shops_own_account(new_shop):
     assert shop.credited(*orders) == [5_000, 0]
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("steps", sorted({"".join(one) for one in permutations("rrcc")}))
 def test_equal_payouts_match_whenever_reports_and_credits_are_equally_many(new_shop, steps):
     shop, orders = new_shop(), []
@@ -98,6 +99,7 @@ def test_equal_payouts_wait_while_another_shops_fits(new_shop):
     assert shop.credited(*orders) == [5_000] * 3
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("steps", ["frc", "rfc", "rcf", "crf"])
 def test_a_failed_payout_takes_no_credit_and_is_paid_from_its_repeat(new_shop, steps):
     shop = new_shop()
@@ -128,6 +130,7 @@ def repeat_after_its_credit(shop, *more, **changes):
     return order, MatchSettlement(name=shop.provider, settlement="r", from_shop=True, why="repeat")
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("which", [{"all": True}, {"line": "back"}], ids=str)
 @pytest.mark.parametrize(("deposit", "deducted"), [(200, 0), (1_000, 700), (20_000, 0)])
 def test_a_repeat_whose_credit_came_first_costs_the_shop_nothing(new_shop, deposit, deducted, which):

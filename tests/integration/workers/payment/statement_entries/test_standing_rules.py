@@ -471,6 +471,7 @@ def test_parts_within_the_tolerance_fund_an_order_once_fees_cover_it(harness, cl
     assert sum(shop.returned) == 9_950
 
 
+@pytest.mark.release
 def test_doubtful_transfers_read_by_a_running_connector_are_left_to_operators(
     shop, environment, broker_url, tmp_path
 ):

@@ -20,6 +20,7 @@ def reported(market, result, key):
     return {amounts[id_] for id_ in result.data[key]}
 
 
+@pytest.mark.matrix(keep=17)
 @pytest.mark.parametrize("stage", ["holdfast", "connector", "file"])
 @pytest.mark.parametrize("name", STOPS)
 def test_a_stop_before_the_upload_wins(market, name, stage):
@@ -57,6 +58,7 @@ def test_a_credit_that_the_bank_has_reversed_is_not_also_returned_by_the_connect
     assert market.violations() == []
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize(
     "name", [name for name, stop in STOPS.items() if stop.reports or "rejection" in name]
 )

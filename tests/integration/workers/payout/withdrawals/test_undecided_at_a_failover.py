@@ -157,6 +157,7 @@ def failover(harness, platform, payout_engine):
 RECOVERY = ("promote", "detect", "begin_replay", "end_replay")
 
 
+@pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("released_after", RECOVERY)
 def test_a_paid_withdrawal_waits_for_a_hold_that_fell_due_after_its_request(failover, kind, released_after):
@@ -181,6 +182,7 @@ def test_one_that_the_bank_lacks_is_decided_after_the_releases(failover, amount,
     assert failover.answers(request) == answer
 
 
+@pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("kind", ["counted", "run"])
 @pytest.mark.parametrize("steps", ["work release second", "work second release", "release work second"])
 @pytest.mark.parametrize(("paid", "held"), [("second", 50_00), ("second", 100_00), ("first", 50_00)])

@@ -50,6 +50,7 @@ def listed_ids(connection, only):
     return [one.order_id for one in ORDERS.read(connection, only, ByOrderId())]
 
 
+@pytest.mark.release
 def test_no_filter_loses_an_order_that_fits_it(history: Engine) -> None:
     with history.connect() as connection:
         orders = [

@@ -122,6 +122,7 @@ def test_refunds_before_and_after_the_release_lower_the_commission(cards):
     assert periods.close() == {"refunds": 30_00, "fees": -3_00, "net": -27_00}
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("amount", [100_00, 40_00])
 @pytest.mark.parametrize("is_released", [False, True])
 @pytest.mark.parametrize("column", ["clawbacks", "refunds"])
@@ -182,6 +183,7 @@ def provider_refunds(shop, seller):
     )
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("story", RETURNS)
 def test_a_return_is_a_refund_and_a_chargeback_a_clawback_in_every_order_of_events(cards, story):
     periods, sellers = Periods(cards), []
@@ -273,6 +275,7 @@ def in_review(cards, one):
     return lambda order, **more: cards.command(ResolveLine(**named, order=order["order_id"], **more))
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("reported_as", ["no order", "other kind", "other order"])
 @pytest.mark.parametrize(
     "steps", ["capture report release", "report capture release", "capture release report"]
