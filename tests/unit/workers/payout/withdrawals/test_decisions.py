@@ -1,6 +1,7 @@
 """What becomes of a withdrawal whose password was checked."""
 
 from datetime import UTC, datetime, timedelta
+from typing import Any
 
 import pytest
 
@@ -12,6 +13,7 @@ from workers.payout.withdrawals.decisions import (
     Limit,
     Limits,
     Proposal,
+    Proposed,
     Reserve,
     ReviewStep,
     Usage,
@@ -22,6 +24,7 @@ from workers.payout.withdrawals.decisions import (
     decide_review,
     decide_withdrawal,
     find_exceeded,
+    find_objection,
 )
 from workers.refusals import Refused
 
@@ -184,3 +187,23 @@ def test_what_waited_for_the_end_of_a_freeze_goes_on_or_cools_off() -> None:
     assert resumed(None) == resumed(NOON) == Reserve()
     assert resumed(NOON + MICROSECOND) == WaitUntil(NOON + MICROSECOND)
     assert resumed(None, in_review=True) == AwaitReview()
+
+
+PROPOSED = Proposed("EUR", 100, "d-1", NOON, "ada")
+FINE = {"destination_id": "d-1", "by": "bob", "now": NOON, "is_frozen": False, "available_minor": 1}
+
+
+@pytest.mark.parametrize(
+    ("changed", "objection"),
+    [
+        ({}, None),
+        ({"destination_id": "d-2"}, "d-1"),
+        ({"by": " ADA"}, "a different operator"),
+        ({"now": NOON - timedelta(microseconds=1)}, "object"),
+        ({"is_frozen": True}, "frozen"),
+        ({"available_minor": 0}, "withdrawable"),
+    ],
+)
+def test_payout_is_executed_when_nothing_blocks_it(changed: dict[str, Any], objection: str | None) -> None:
+    found = find_objection(PROPOSED, **(FINE | changed))
+    assert found == objection if objection is None or found is None else objection in found
