@@ -1,10 +1,20 @@
-"""When a schedule is due, against a calendar that is walked day by day."""
+"""When a schedule is due, and which runs it allows (docs/scheduled-payouts.md)."""
 
-from datetime import date, timedelta
+from dataclasses import replace
+from datetime import UTC, date, datetime, timedelta
 
 import pytest
 
-from workers.payout.schedules.decisions import Recurrence, ScheduleKey, run_id
+from ledger.states import ScheduleEnd
+from workers.payout.schedules.decisions import (
+    Recurrence,
+    Schedule,
+    ScheduleKey,
+    ended_event_id,
+    run_id,
+    utc_date,
+    validate_run,
+)
 
 DAYS = [date(2027, 1, 1) + timedelta(days=n) for n in range(2 * 366)]
 
@@ -39,3 +49,93 @@ def test_the_id_of_a_run_never_changes():
         run_id(ScheduleKey("acme", "s-1", "sch-1"), date(2027, 1, 4))
         == "schedule-20270104-a43a80e62cc68d7a94778dfc27dde05d"
     )
+
+
+def january(day):
+    """The Mondays are the 4th, 11th, 18th and 25th."""
+    return date(2027, 1, day)
+
+
+# Its last run was on 4 January.
+MONDAYS = Schedule(
+    "acme",
+    "s-1",
+    "sch-1",
+    "d-1",
+    "EUR",
+    Recurrence("weekly", 1),
+    next_due=january(11),
+    set_at=datetime(2027, 1, 1, tzinfo=UTC),
+)
+
+
+def validate(schedule=MONDAYS, *, due=11, signed=11, **changed):
+    run = {"withdrawal_id": run_id(schedule.key, january(due)), "destination_id": "d-1", "currency": "EUR"}
+    return validate_run(schedule, signed_on=january(signed), **(run | changed))
+
+
+@pytest.mark.parametrize("instant", ["2027-01-05T00:30+01:00", "2027-01-03T19:00-05:00"])
+def test_days_are_utc_days(instant):
+    assert utc_date(datetime.fromisoformat(instant)) == january(4)
+
+
+@pytest.mark.parametrize(
+    ("recurrence", "text"),
+    [
+        (Recurrence("daily"), "daily"),
+        (Recurrence("weekly", 1), "weekly on Monday"),
+        (Recurrence("weekly", 7), "weekly on Sunday"),
+        (Recurrence("monthly", 1), "monthly on day 1"),
+    ],
+)
+def test_a_recurrence_is_described_with_its_day(recurrence, text):
+    assert str(recurrence) == text
+
+
+@pytest.mark.parametrize(("today", "payday"), [(4, 11), (10, 11), (11, 11), (12, 18), (19, 25)])
+def test_the_next_payday_is_neither_past_nor_already_paid(today, payday):
+    assert MONDAYS.next_payday(january(today)) == january(payday)
+
+
+@pytest.mark.parametrize(
+    ("signed", "due"),
+    [
+        pytest.param(11, 11, id="on time"),
+        pytest.param(17, 11, id="six days late"),
+        pytest.param(19, 18, id="two missed days give one run"),
+    ],
+)
+def test_a_run_has_the_latest_due_date(signed, due):
+    assert MONDAYS.open_due_date(january(signed)) == january(due)
+    assert validate(due=due, signed=signed) == january(due)
+
+
+@pytest.mark.parametrize(
+    ("run", "field"),
+    [
+        pytest.param({"destination_id": "d-2"}, "destination_id", id="another account"),
+        pytest.param({"currency": "USD"}, "currency", id="another currency"),
+        pytest.param({"due": 4, "signed": 4}, "withdrawal_id", id="already paid"),
+        pytest.param({"due": 11, "signed": 10}, "withdrawal_id", id="a day early"),
+        pytest.param({"due": 12, "signed": 12}, "withdrawal_id", id="not a Monday"),
+        pytest.param({"due": 11, "signed": 18}, "withdrawal_id", id="superseded by the next run"),
+        pytest.param({"withdrawal_id": "w-1"}, "withdrawal_id", id="an ordinary id"),
+    ],
+)
+def test_a_run_that_the_seller_did_not_authorise_is_refused(run, field):
+    refusal = validate(**run)
+    assert refusal.reason == "invalid_data"
+    assert refusal.detail.startswith(f"{field}:")
+
+
+@pytest.mark.parametrize("end", ScheduleEnd)
+def test_an_ended_schedule_pays_nothing(end):
+    refusal = validate(replace(MONDAYS, end_reason=end))
+    assert refusal.reason == "unknown_schedule"
+    assert end in refusal.detail
+
+
+def test_different_schedules_share_no_ids():
+    keys = [MONDAYS.key, *(MONDAYS.key._replace(**{field: "other"}) for field in ScheduleKey._fields)]
+    assert len({run_id(key, january(11)) for key in keys}) == 4
+    assert len({ended_event_id(key) for key in keys}) == 4

@@ -1,14 +1,17 @@
 """What becomes of a withdrawal whose password was checked."""
 
 from datetime import UTC, datetime, timedelta
+from itertools import product
 from typing import Any
+from uuid import UUID
 
 import pytest
 
-from ledger.states import Freeze
+from ledger.states import Freeze, RecoveryState
 from schemas.reasons import Reason
 from workers.payout.withdrawals.decisions import (
     AwaitReview,
+    DataLossImpact,
     KeepPending,
     Limit,
     Limits,
@@ -16,16 +19,22 @@ from workers.payout.withdrawals.decisions import (
     Proposed,
     Reserve,
     ReviewStep,
+    SetAside,
     Usage,
     Verdict,
     WaitUntil,
+    allows_minimum,
+    apply_data_loss_impact,
+    cap_to_limits,
     cooling_off_until,
     decide_resumption,
     decide_review,
     decide_withdrawal,
     find_exceeded,
     find_objection,
+    plan_amount,
 )
+from workers.payout.withdrawals.terms import Conditions
 from workers.refusals import Refused
 
 NOON = datetime(2026, 11, 23, 12, tzinfo=UTC)
@@ -62,7 +71,7 @@ def test_who_may_withdraw(*, password_ok: bool, amount: int, available: int, rea
     )
     assert reason_of(decision) is reason
     assert isinstance(decision, Reserve) == (reason is None)
-    # What would have to wait is told the same refusal.
+    # What would have to wait gets the same refusal.
     waiting = decide_withdrawal(
         password_ok=password_ok,
         amount_minor=amount,
@@ -152,7 +161,7 @@ def test_a_limit_is_what_may_go_and_not_one_unit_more(
         (Proposal(Verdict.APPROVE, "ada"), Verdict.APPROVE, "bob", ReviewStep.DECIDED),
         (Proposal(Verdict.REJECT, "ada"), Verdict.REJECT, "bob", ReviewStep.DECIDED),
         (Proposal(Verdict.APPROVE, "ada"), Verdict.APPROVE, " ADA ", ReviewStep.ALREADY_PROPOSED),
-        # Whoever disagrees starts anew: no verdict is ever reached on one name's word.
+        # Whoever disagrees starts anew: no verdict is ever reached by one operator.
         (Proposal(Verdict.APPROVE, "ada"), Verdict.REJECT, "bob", ReviewStep.PROPOSED),
         (Proposal(Verdict.REJECT, "ada"), Verdict.APPROVE, "ada", ReviewStep.PROPOSED),
     ],
@@ -207,3 +216,191 @@ FINE = {"destination_id": "d-1", "by": "bob", "now": NOON, "is_frozen": False, "
 def test_payout_is_executed_when_nothing_blocks_it(changed: dict[str, Any], objection: str | None) -> None:
     found = find_objection(PROPOSED, **(FINE | changed))
     assert found == objection if objection is None or found is None else objection in found
+
+
+def withdraw(amount, available=100_00, **facts):
+    ordinary = {"password_ok": True, "over_limit": None, "cooling_until": None, "now": NOON}
+    return decide_withdrawal(amount_minor=amount, available_minor=available, **(ordinary | facts))
+
+
+@pytest.mark.parametrize(
+    ("available", "holdback", "most"),
+    [(300_00, 50_00, 250_00), (1000_00, 100_00, 900_00), (80_00, 70_00, 10_00), (80_00, 50_00, 30_00)],
+)
+def test_everything_but_the_holdback_can_be_withdrawn(available, holdback, most):
+    """The amounts are those of "Minimum and holdback" in docs/concepts.md."""
+    conditions = Conditions(minimum_minor=10_00, holdback_minor=holdback)
+    assert withdraw(most, available, conditions=conditions) == Reserve()
+    refusal = withdraw(most + 1, available, conditions=conditions)
+    assert refusal.reason is Reason.INSUFFICIENT_FUNDS
+    assert "holdback" in refusal.detail
+
+
+@pytest.mark.parametrize(
+    ("amount", "facts", "reason"),
+    [
+        (10_00, {}, None),
+        (9_99, {}, Reason.BELOW_MINIMUM),
+        (9_99, {"available": 5_00}, Reason.INSUFFICIENT_FUNDS),
+        (10_00, {"is_unverified": True}, Reason.NOT_VERIFIED),
+        (9_99, {"available": 5_00, "is_unverified": True}, Reason.NOT_VERIFIED),
+        (9_99, {"available": 5_00, "is_unverified": True, "password_ok": False}, Reason.WRONG_PASSWORD),
+    ],
+)
+def test_refusals_come_in_the_order_of_the_contract(amount, facts, reason):
+    assert reason_of(withdraw(amount, conditions=Conditions(minimum_minor=10_00), **facts)) is reason
+
+
+VERDICT_ID = UUID(int=1)
+
+
+@pytest.mark.parametrize(
+    ("facts", "shop_sees", "operators_see"),
+    [
+        ({"over_limit": Limit.PER_DAY}, "over_limit", "per_day"),
+        ({"mismatched_verdict": VERDICT_ID}, "under_review", "name_mismatch"),
+        ({"is_account_refused": True}, "under_review", "account_refused"),
+        ({"is_new_after_reset": True}, "under_review", "new_after_reset"),
+        ({"freeze": Freeze.TOLD}, "under_review", None),
+        ({"freeze": Freeze.SILENT}, "over_limit", None),
+        ({"over_limit": Limit.PER_DAY, "mismatched_verdict": VERDICT_ID}, "over_limit", "per_day"),
+        # A different answer would reveal the silent freeze.
+        ({"freeze": Freeze.SILENT, "is_account_refused": True}, "under_review", "account_refused"),
+    ],
+)
+def test_a_review_or_freeze_holds_a_withdrawal_and_keeps_its_cooling_off(facts, shop_sees, operators_see):
+    for until in (None, NOON + timedelta(hours=24)):
+        pending = withdraw(50_00, cooling_until=until, **facts)
+        assert isinstance(pending, KeepPending)
+        assert (pending.reason, pending.review_cause, pending.until) == (shop_sees, operators_see, until)
+
+
+def test_each_withdrawal_counts_towards_the_day_and_the_hour():
+    assert Usage().with_one_more(60_00).with_one_more(15_00) == Usage(day_minor=75_00, hour_count=2)
+
+
+def test_a_capped_amount_is_the_largest_that_needs_no_review():
+    for *values, used, count, amount in product(
+        (None, 0, 3), (None, 0, 2, 5), (None, 1), (0, 1, 4, 6), (0, 1), range(7)
+    ):
+        limits, usage = Limits(*values), Usage(used, count)
+        allowed = [part for part in range(amount + 1) if find_exceeded(limits, usage, part) is None]
+        assert cap_to_limits(limits, usage, amount) == max(allowed, default=0), (limits, usage, amount)
+
+
+DAILY = Limits(per_day_minor=1000_00)
+
+
+@pytest.mark.parametrize(
+    ("run", "left_today", "paid"),
+    [
+        (800_00, 1000_00, 800_00),
+        (800_00, 800_00, 800_00),
+        (800_00, 799_99, 0),
+        (1000_00, 999_99, 0),
+        (1000_01, 999_99, 999_99),
+        (1500_00, 1000_00, 1000_00),
+        (1500_00, 500_00, 500_00),
+        (1500_00, 499_99, 0),
+        (1500_00, 0, 0),
+        (1500_00, -200_00, 0),  # operators have approved a withdrawal over the limit
+    ],
+)
+def test_a_scheduled_run_is_cut_only_if_it_exceeds_a_whole_day(run, left_today, paid):
+    """The amounts are those of "Withdrawal limits" in docs/scheduled-payouts.md."""
+    assert plan_amount(run, [(DAILY, Usage(day_minor=1000_00 - left_today))]) == paid
+
+
+@pytest.mark.parametrize(
+    ("limits", "usage", "used_by_shop", "paid"),
+    [
+        (Limits(), Usage(), 0, 800_00),
+        (Limits(per_withdrawal_minor=300_00), Usage(), 700_00, 300_00),
+        (Limits(per_withdrawal_minor=300_00), Usage(), 700_01, 0),  # 300.00 fits a whole day
+        (Limits(per_day_minor=400_00), Usage(day_minor=100_00), 100_00, 300_00),
+        (Limits(per_day_minor=400_00), Usage(), 800_00, 200_00),  # half of the lower limit
+        (Limits(per_day_minor=400_00), Usage(), 800_01, 0),
+        (Limits(per_hour_count=2), Usage(hour_count=1), 0, 800_00),
+        (Limits(per_hour_count=2), Usage(hour_count=2), 0, 0),
+    ],
+)
+def test_a_scheduled_run_keeps_both_the_sellers_and_the_shops_limits(limits, usage, used_by_shop, paid):
+    seller, shop = (limits, usage), (DAILY, Usage(day_minor=used_by_shop))
+    assert plan_amount(800_00, [seller, shop]) == plan_amount(800_00, [shop, seller]) == paid
+
+
+@pytest.mark.parametrize(
+    ("limits", "minimum", "allowed"),
+    [
+        (Limits(), 10_00, True),
+        (Limits(per_withdrawal_minor=10_00), 10_00, True),
+        (Limits(per_withdrawal_minor=9_99), 10_00, False),
+        (Limits(per_day_minor=9_99), 10_00, False),
+        (Limits(per_day_minor=1), 0, True),
+        (Limits(per_day_minor=0), 0, False),
+        (Limits(per_hour_count=0), 0, False),
+    ],
+)
+def test_a_limit_below_the_minimum_allows_no_run(limits, minimum, allowed):
+    assert allows_minimum([DAILY, limits], minimum) is allowed
+
+
+def withdraw_50_after_restore(impact, *, available, **facts):
+    return apply_data_loss_impact(withdraw(50_00, available, **facts), impact, left_minor=available - 50_00)
+
+
+ASK_THE_BANK = SetAside(None, RecoveryState.UNASKED)
+
+
+@pytest.mark.parametrize(
+    ("at_restore_point", "released_since", "decision"),
+    [
+        (0, 0, ASK_THE_BANK),  # the release may not have been repeated yet
+        (0, 100_00, ASK_THE_BANK),
+        (49_99, 100_00, ASK_THE_BANK),
+        (50_00, 100_00, Reserve()),
+        (50_00, 0, Reserve()),
+    ],
+)
+def test_the_bank_is_asked_if_a_lost_decision_depended_on_a_release(
+    at_restore_point, released_since, decision
+):
+    """See "Withdrawals that raced a release" in docs/backup.md."""
+    impact = DataLossImpact(may_be_decided=True, released_minor=released_since)
+    assert withdraw_50_after_restore(impact, available=at_restore_point + released_since) == decision
+
+
+def test_a_new_withdrawal_does_not_take_the_money_of_one_that_is_set_aside():
+    assert withdraw_50_after_restore(DataLossImpact(has_rival=True), available=100_00) == ASK_THE_BANK
+
+
+@pytest.mark.parametrize("state", [None, RecoveryState.CLEARED])
+def test_the_balance_decides_a_withdrawal_that_no_data_loss_affects(state):
+    impact = DataLossImpact(state)
+    assert withdraw_50_after_restore(impact, available=50_00) == Reserve()
+    assert reason_of(withdraw_50_after_restore(impact, available=49_99)) is Reason.INSUFFICIENT_FUNDS
+
+
+@pytest.mark.parametrize("state", [RecoveryState.PAID, RecoveryState.FUNDED])
+def test_a_withdrawal_that_the_bank_paid_waits_until_its_money_is_released_again(state):
+    impact = DataLossImpact(state)
+    assert withdraw_50_after_restore(impact, available=0) == SetAside(state, RecoveryState.PAID)
+    assert withdraw_50_after_restore(impact, available=100_00) == Reserve()
+
+
+@pytest.mark.parametrize("state", [RecoveryState.UNASKED, RecoveryState.UNPAID])
+@pytest.mark.parametrize("available", [0, 100_00])
+def test_a_withdrawal_not_known_to_be_paid_stays_set_aside_whatever_the_balance(state, available):
+    assert withdraw_50_after_restore(DataLossImpact(state), available=available) == SetAside(state, state)
+
+
+def test_a_lost_rejection_is_repeated_although_the_money_has_arrived():
+    decision = withdraw_50_after_restore(DataLossImpact(RecoveryState.SHORT), available=100_00)
+    assert reason_of(decision) is Reason.INSUFFICIENT_FUNDS
+
+
+@pytest.mark.parametrize("state", [None, *RecoveryState])
+def test_a_wrong_password_is_refused_at_every_stage_of_a_recovery(state):
+    impact = DataLossImpact(state, may_be_decided=True, has_rival=True)
+    decision = withdraw_50_after_restore(impact, available=0, password_ok=False)
+    assert reason_of(decision) is Reason.WRONG_PASSWORD
