@@ -1,23 +1,32 @@
 """How each bank status changes a transfer."""
 
 import itertools
+from collections import Counter
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
 
 from ledger.postings import ACCOUNTS_OF, PostingKind
-from ledger.states import OPEN_STATES, TransferState
+from ledger.states import OPEN_STATES, EndVerdict, TransferState
 from workers.payout.instructions import BankStatus, TransferAnswer
 from workers.payout.transfers.decisions import (
     AfterRefusal,
     Instruction,
+    NotResolvable,
     ReportedEntry,
+    Source,
+    TransferChange,
     check_delay_ms,
     contradicts,
+    decide_late,
     decide_never_seen,
+    decide_resolution,
     decide_transfer,
+    decide_unusable_response,
     matches_instruction,
     mismatches_transfer,
+    posting_kind_for,
 )
 
 _S, _W, _P = TransferState, BankStatus, PostingKind
@@ -29,12 +38,12 @@ _SUBMITTED, _SETTLED = "payout.submitted", "payout.settled"
 _FAILED, _RETURNED = "payout.failed", "payout.returned"
 
 
-# What the bank's word makes of a transfer; what is not here changes nothing.
+# What the bank's status makes of a transfer; what is not here changes nothing.
 _CHANGES = {
     **{
-        (state, word): change
+        (state, status): change
         for state in (_S.READY, _S.SENDING, _S.UNKNOWN)
-        for word, change in {
+        for status, change in {
             _W.PENDING: (_S.SUBMITTED, (), (_SUBMITTED,)),
             _W.SETTLED: (_S.SETTLED, (_P.PAYOUT_SETTLED,), (_SUBMITTED, _SETTLED)),
         }.items()
@@ -58,18 +67,18 @@ _CHANGES = {
 
 @pytest.mark.parametrize("state", TransferState)
 def test_every_bank_status_in_every_state(state: TransferState) -> None:
-    for word in BankStatus:
-        change = decide_transfer(state, TransferAnswer(word))
-        expected = _CHANGES.get((state, word))
-        assert (change and (change.state, change.postings, change.events)) == expected, word
+    for status in BankStatus:
+        change = decide_transfer(state, TransferAnswer(status))
+        expected = _CHANGES.get((state, status))
+        assert (change and (change.state, change.postings, change.events)) == expected, status
 
 
 def test_only_another_final_status_contradicts_the_first() -> None:
-    """Words that come late do not: asked before, and answered when it had gone on."""
+    """A stale status does not: the transfer moved on between the query and its answer."""
     assert {
-        (state, word)
-        for state, word in itertools.product(TransferState, BankStatus)
-        if contradicts(state, TransferAnswer(word))
+        (state, status)
+        for state, status in itertools.product(TransferState, BankStatus)
+        if contradicts(state, TransferAnswer(status))
     } == {
         (_S.FAILED, _W.SETTLED),
         (_S.FAILED, _W.RETURNED),
@@ -79,23 +88,23 @@ def test_only_another_final_status_contradicts_the_first() -> None:
 
 
 @pytest.mark.parametrize(
-    "word", [BankStatus.UNKNOWN, BankStatus.NEVER_SEEN, BankStatus.REFUSED, BankStatus.PENDING]
+    "status", [BankStatus.UNKNOWN, BankStatus.NEVER_SEEN, BankStatus.REFUSED, BankStatus.PENDING]
 )
-def test_silence_moves_no_money(word: BankStatus) -> None:
+def test_silence_moves_no_money(status: BankStatus) -> None:
     for state in TransferState:
-        change = decide_transfer(state, TransferAnswer(word))
+        change = decide_transfer(state, TransferAnswer(status))
         assert change is None or change.postings == (), state
 
 
 def test_any_sequence_of_bank_statuses_leaves_the_money_in_one_place() -> None:
-    for words in itertools.product(BankStatus, repeat=3):
-        _ends_in_one_place(words)
+    for statuses in itertools.product(BankStatus, repeat=3):
+        _ends_in_one_place(statuses)
 
 
-def _ends_in_one_place(words: tuple[BankStatus, ...]) -> None:
+def _ends_in_one_place(statuses: tuple[BankStatus, ...]) -> None:
     state, accounts = TransferState.SENDING, {"in_payout": 1, "available": 0, "bank_cash": 0}
-    for word in words:
-        change = decide_transfer(state, TransferAnswer(word))
+    for status in statuses:
+        change = decide_transfer(state, TransferAnswer(status))
         if change is None:
             continue
         state = change.state
@@ -108,7 +117,7 @@ def _ends_in_one_place(words: tuple[BankStatus, ...]) -> None:
         TransferState.FAILED: "available",
         TransferState.RETURNED: "available",
     }.get(state, "in_payout")
-    assert accounts == {"in_payout": 0, "available": 0, "bank_cash": 0} | {where: 1}, words
+    assert accounts == {"in_payout": 0, "available": 0, "bank_cash": 0} | {where: 1}, statuses
 
 
 def test_the_bank_is_asked_soon_at_first_and_never_less_than_hourly() -> None:
@@ -162,7 +171,7 @@ SENT = Instruction(500, "EUR", "sim/A", None)
 
 
 @pytest.mark.parametrize(
-    ("line", "instruction", "is_only_bank", "proves"),
+    ("entry", "instruction", "is_only_bank", "matches"),
     [
         (ReportedEntry(500, "EUR", "sim/A", came_back=False), SENT, False, True),
         (ReportedEntry(499, "EUR", "sim/A", came_back=False), SENT, False, False),
@@ -191,7 +200,104 @@ SENT = Instruction(500, "EUR", "sim/A", None)
         ),
     ],
 )
-def test_a_line_proves_an_instruction_of_its_account_currency_and_amount(
-    line: ReportedEntry, instruction: Instruction, *, is_only_bank: bool, proves: bool
+def test_an_entry_matches_an_instruction_of_its_account_currency_and_amount(
+    entry: ReportedEntry, instruction: Instruction, *, is_only_bank: bool, matches: bool
 ) -> None:
-    assert matches_instruction(line, instruction, is_only_bank=is_only_bank) is proves
+    assert matches_instruction(entry, instruction, is_only_bank=is_only_bank) is matches
+
+
+def test_a_return_of_the_whole_amount_matches():
+    assert matches_instruction(ReportedEntry(500, "EUR", "sim/A", came_back=True), SENT, is_only_bank=False)
+
+
+def test_a_superseded_attempt_matches_only_the_return_that_is_already_booked():
+    entry, superseded = ReportedEntry(475, "EUR", "sim/A", came_back=True), replace(SENT, is_over=True)
+    assert not matches_instruction(entry, superseded, is_only_bank=True)
+    assert matches_instruction(entry, replace(superseded, returned_minor=475), is_only_bank=True)
+
+
+OWN_ACCOUNT = {Source.SELLER: "available", Source.FEES: "fees", Source.RECOVERED: "recovered"}
+
+
+def balances_after(source, *postings):
+    """Reserve an owner's whole 100.00 and book the postings. What reaches `bank_cash` is paid out."""
+    balances = Counter({OWN_ACCOUNT[source]: 100_00})
+    for kind in (_P.PAYOUT_RESERVED, *postings):
+        debit, credit = ACCOUNTS_OF[posting_kind_for(source, kind)]
+        balances[debit] -= 100_00
+        balances[credit] += 100_00
+    return {account: amount for account, amount in balances.items() if amount}
+
+
+@pytest.mark.parametrize("source", Source)
+def test_a_payout_is_paid_or_goes_back_to_the_balance_that_it_came_from(source):
+    assert balances_after(source, _P.PAYOUT_SETTLED) == {"bank_cash": 100_00}
+    assert balances_after(source, _P.PAYOUT_FAILED) == {OWN_ACCOUNT[source]: 100_00}
+    assert balances_after(source, _P.PAYOUT_SETTLED, _P.PAYOUT_RETURNED) == {OWN_ACCOUNT[source]: 100_00}
+
+
+RESOLVED = {
+    EndVerdict.MADE: (_S.SETTLED, _P.PAYOUT_SETTLED),
+    EndVerdict.NOT_MADE: (_S.FAILED, _P.PAYOUT_FAILED),
+}
+
+
+@pytest.mark.parametrize("source", Source)
+@pytest.mark.parametrize(
+    ("verdict", "status", "is_paid"),
+    [
+        (EndVerdict.NOT_MADE, _W.SETTLED, True),
+        (EndVerdict.NOT_MADE, _W.RETURNED, False),
+        (EndVerdict.MADE, _W.REJECTED, False),
+        (EndVerdict.MADE, _W.RETURNED, False),
+    ],
+)
+def test_the_bank_corrects_a_manual_resolution_once(source, verdict, status, is_paid):
+    state, booked = RESOLVED[verdict]
+    change = decide_late(verdict, state, TransferAnswer(status))
+    account = "bank_cash" if is_paid else OWN_ACCOUNT[source]
+    assert balances_after(source, booked, *change.postings) == {account: 100_00}
+    assert (change.state, change.events[-1]) == (
+        (_S.SETTLED, _SETTLED) if is_paid else (_S.RETURNED, _RETURNED)
+    )
+    assert decide_late(verdict, change.state, TransferAnswer(status)) is None
+
+
+@pytest.mark.parametrize(
+    ("verdict", "agreement"), [(EndVerdict.MADE, _W.SETTLED), (EndVerdict.NOT_MADE, _W.REJECTED)]
+)
+def test_a_manual_resolution_stands_if_the_bank_agrees_or_has_no_final_status(verdict, agreement):
+    state, _ = RESOLVED[verdict]
+    for status in (agreement, _W.PENDING, _W.UNKNOWN, _W.NEVER_SEEN, _W.REFUSED):
+        assert decide_late(verdict, state, TransferAnswer(status)) is None, status
+
+
+def test_an_unusable_response_makes_the_status_unknown_and_moves_no_money():
+    for state in (_S.SENDING, _S.SUBMITTED):
+        assert decide_unusable_response(state) == TransferChange(_S.UNKNOWN, postings=(), events=())
+    assert decide_unusable_response(_S.UNKNOWN) is None
+
+
+DAY = timedelta(days=1)
+
+
+@pytest.mark.parametrize(
+    ("state", "is_doubted", "waited", "obstacle"),
+    [
+        (_S.UNKNOWN, False, DAY - timedelta(microseconds=1), NotResolvable.TOO_EARLY),
+        (_S.UNKNOWN, False, DAY, None),
+        (_S.SENDING, False, 9 * DAY, None),
+        (_S.READY, False, 9 * DAY, NotResolvable.AT_THE_BANK),
+        (_S.SUBMITTED, False, 9 * DAY, NotResolvable.AT_THE_BANK),
+        (_S.SUBMITTED, True, MINUTE, NotResolvable.TOO_EARLY),
+        (_S.SUBMITTED, True, DAY, None),
+        (_S.SETTLED, True, 9 * DAY, NotResolvable.ENDED),
+        (_S.FAILED, True, 9 * DAY, NotResolvable.ENDED),
+        (_S.RETURNED, True, 9 * DAY, NotResolvable.ENDED),
+    ],
+)
+def test_operators_resolve_a_transfer_only_after_a_day_without_a_reliable_status(
+    state, is_doubted, waited, obstacle
+):
+    found = decide_resolution(state, is_doubted=is_doubted, waiting_since=NOON, now=NOON + waited, bound=DAY)
+    assert found is obstacle
