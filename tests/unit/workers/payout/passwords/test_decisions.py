@@ -1,4 +1,4 @@
-"""How password attempts are counted."""
+"""How password attempts are counted, and who may have a password reset."""
 
 import itertools
 from datetime import UTC, datetime, timedelta
@@ -6,7 +6,16 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from schemas.reasons import Reason
-from workers.payout.passwords.decisions import Count, Proceed, decide_count, decide_request
+from workers.payout.passwords.decisions import (
+    Count,
+    Proceed,
+    RecentRequests,
+    decide_count,
+    decide_request,
+    may_enrol_again,
+    name_lock,
+    refuse_reset_request,
+)
 from workers.refusals import Refused
 
 NOON = datetime(2026, 11, 23, 12, tzinfo=UTC)
@@ -68,3 +77,63 @@ def test_no_guess_is_taken_while_locked_to_the_last_microsecond() -> None:
 def test_a_lock_that_is_over_is_not_renewed_by_the_next_attempt() -> None:
     over = NOON - timedelta(hours=1)
     assert count(5, until=over) == Count(6, over, locked_for_good=False)
+
+
+def test_each_lockout_is_labelled_with_its_duration():
+    labels = {failures: name_lock(failures) for failures in range(17) if name_lock(failures)}
+    assert labels == {5: "15_minutes", 10: "24_hours", 15: "operator", 16: "operator"}
+
+
+@pytest.mark.parametrize("destination_known", [True, False])
+@pytest.mark.parametrize("locked", [True, False])
+def test_an_erasure_is_reported_before_an_unknown_destination_or_a_lockout(destination_known, locked):
+    decision = decide_request(
+        shop_active=True,
+        seller_known=True,
+        destination_known=destination_known,
+        locked=locked,
+        sealed_problem=None,
+        erased=True,
+    )
+    assert reason_of(decision) is Reason.SELLER_ERASED
+
+
+@pytest.mark.parametrize(
+    ("until", "allowed"),
+    [(None, False), (NOON + MICROSECOND, True), (NOON, False), (NOON - MICROSECOND, False)],
+)
+def test_a_seller_may_enrol_again_only_before_the_reset_expires(until, allowed):
+    assert may_enrol_again(password_reset_until=until, now=NOON) is allowed
+
+
+@pytest.mark.parametrize(("of_seller", "of_shop"), [(0, 0), (2, 49)])
+def test_resets_are_accepted_up_to_the_sellers_third_and_the_shops_fiftieth(of_seller, of_shop):
+    recent = RecentRequests(has_open=False, of_seller=of_seller, of_shop=of_shop)
+    assert refuse_reset_request(recent, shop_active=True, seller_known=True) is None
+
+
+@pytest.mark.parametrize(
+    ("recent", "text"),
+    [
+        (RecentRequests(has_open=True, of_seller=1, of_shop=1), "still waits"),
+        (RecentRequests(has_open=False, of_seller=3, of_shop=3), "3 resets in 30 days"),
+        (RecentRequests(has_open=False, of_seller=0, of_shop=50), "50 resets in a day"),
+    ],
+)
+def test_one_reset_too_many_is_refused_with_its_limit(recent, text):
+    refusal = refuse_reset_request(recent, shop_active=True, seller_known=True)
+    assert refusal.reason is Reason.TOO_MANY
+    assert text in refusal.detail
+
+
+@pytest.mark.parametrize(
+    ("shop_active", "seller_known", "reason"),
+    [
+        (False, True, Reason.SHOP_SUSPENDED),
+        (False, False, Reason.SHOP_SUSPENDED),
+        (True, False, Reason.UNKNOWN_SELLER),
+    ],
+)
+def test_a_reset_needs_an_active_shop_and_an_enrolled_seller(shop_active, seller_known, reason):
+    recent = RecentRequests(has_open=False, of_seller=0, of_shop=0)
+    assert refuse_reset_request(recent, shop_active=shop_active, seller_known=seller_known).reason is reason

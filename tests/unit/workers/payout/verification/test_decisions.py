@@ -1,0 +1,29 @@
+"""`decided_at` is at most 5 minutes in the future, and earlier than `valid_until` (docs/events.md)."""
+
+from datetime import datetime
+
+import pytest
+
+from workers.payout.verification.decisions import find_time_problem
+
+
+def at(time):
+    return datetime.fromisoformat(f"2027-01-04T{time}Z")
+
+
+@pytest.mark.parametrize(
+    ("decided_at", "valid_until", "problem"),
+    [
+        (at("09:00"), None, None),
+        (at("12:00"), None, None),
+        (at("12:05"), None, None),
+        (at("12:05:00.000001"), None, "decided_at: more than 5 minutes in the future"),
+        (at("12:00"), at("12:00:00.000001"), None),
+        (at("12:00"), at("12:00"), "valid_until: not later than decided_at"),
+        (at("12:04"), at("12:02"), "valid_until: not later than decided_at"),
+        # An expired verdict is still recorded, because it outranks earlier ones.
+        (at("09:00"), at("10:00"), None),
+    ],
+)
+def test_times_of_a_verdict_that_arrives_at_noon(decided_at, valid_until, problem):
+    assert find_time_problem(decided_at=decided_at, valid_until=valid_until, now=at("12:00")) == problem
