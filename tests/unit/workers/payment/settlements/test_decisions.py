@@ -1,0 +1,418 @@
+"""Which bank entry pays a settlement, and which lines are booked. The rules are in docs/guides/cards.md."""
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+from msgspec import structs
+
+from ledger.states import LineState
+from schemas.provider_settled import LineKind
+from tests.unit.workers.payment.settlements.builders import (
+    NOW,
+    capture_reversal,
+    card_order,
+    chargeback,
+    chargeback_reversal,
+    line,
+    new_id,
+    paid_order,
+    payment,
+    refund,
+)
+from workers.payment.settlements import decisions
+from workers.payment.settlements.cover import Cover
+from workers.payment.settlements.decisions import (
+    Plan,
+    decide_by_commission,
+    decide_lines,
+    decide_matches,
+    sum_excess,
+    ways_to_pay,
+)
+from workers.payment.settlements.records import BankEntry, Provider, Settlement, UnnamedCredit
+
+ACCOUNT = "DE02120300000000202051"
+TEXT = "STRIPE TRANSFER"
+STRIPE = Provider("acme-stripe", "acme", "stripe", statement_text=TEXT)
+OTHER_SHOP = {"provider": "other-stripe", "shop_id": "other"}
+DAY = timedelta(days=1)
+
+
+def settlement(name="po_1", net=98_00, **fields):
+    default = Settlement(
+        new_id(), "mybank", "acme-stripe", name, "acme", "EUR", net, ACCOUNT, NOW, is_returned=False
+    )
+    return replace(default, **fields)
+
+
+def entry(wording="", amount=98_00, payer=None, **fields):
+    key = new_id()
+    return replace(BankEntry(key, key, "mybank", amount, "EUR", NOW, None, payer, wording, None), **fields)
+
+
+def paid_by(waiting, entries, providers=(STRIPE,), account_of=None, expected_by=()):
+    """Return the bank entry of each matched settlement, having checked that the amounts add up."""
+    unnamed = {one.entry_id: UnnamedCredit(account_of, expected_by) for one in entries}
+    paid = {}
+    for match in decide_matches(waiting, entries, providers, unnamed):
+        assert sum(one.net_minor for one in match.settlements) == (
+            match.entry.amount_minor if match.entry else 0
+        )
+        for one in match.settlements:
+            assert one.settlement_id not in paid
+            paid[one.settlement_id] = match.entry
+    return paid
+
+
+@pytest.mark.parametrize(
+    "credit",
+    [
+        entry("payout PO_1."),
+        entry("po_1", payer="ELSEWHERE", booked_at=NOW + 60 * DAY),
+        entry("po_1", shop_id="acme"),
+        entry(payer=ACCOUNT),
+        entry("ACH stripe-transfer 0042"),
+        entry(TEXT, booked_at=NOW + 14 * DAY),
+        entry(TEXT, booked_at=NOW - 14 * DAY),
+    ],
+)
+def test_a_credit_matches_by_amount_and_id_account_or_text(credit):
+    assert paid_by([settlement()], [credit]) == {"po_1": credit}
+
+
+@pytest.mark.parametrize("payer_account", [ACCOUNT, None])
+@pytest.mark.parametrize(
+    "credit",
+    [
+        entry(),
+        entry("po_1", 97_99),
+        entry("po_1", 98_01),
+        entry("po_12"),
+        entry("expo_1"),
+        entry("po_1", bank_id="another"),
+        entry("po_1", shop_id="other"),
+        entry(TEXT, payer="ELSEWHERE"),
+        entry(TEXT, booked_at=NOW + timedelta(days=14, seconds=1)),
+        entry(TEXT, booked_at=NOW - timedelta(days=14, seconds=1)),
+    ],
+)
+def test_any_other_credit_stays_in_suspense(credit, payer_account):
+    assert paid_by([settlement(payer_account=payer_account)], [credit]) == {}
+
+
+def test_the_text_does_not_count_if_the_credit_quotes_an_order():
+    assert decide_matches([settlement()], [entry(TEXT)], [STRIPE], unnamed={}) == []
+
+
+@pytest.mark.parametrize(
+    ("other_shops_text", "account_of", "expected_by", "matches"),
+    [
+        ("ADYEN", None, [], True),
+        ("ADYEN", None, ["other"], True),
+        ("ADYEN", None, ["acme"], False),
+        (TEXT, None, [], False),
+        (TEXT, "acme", [], True),
+        (TEXT, "acme", ["acme"], False),
+    ],
+)
+def test_the_text_counts_only_if_nobody_else_may_be_meant(other_shops_text, account_of, expected_by, matches):
+    providers = [STRIPE, replace(STRIPE, **OTHER_SHOP, statement_text=other_shops_text)]
+    assert bool(paid_by([settlement()], [entry(TEXT)], providers, account_of, expected_by)) is matches
+
+
+@pytest.mark.parametrize(("payer_account", "matches"), [(None, True), (ACCOUNT, False)])
+def test_on_the_shops_account_the_text_counts_unless_the_payer_is_wrong(payer_account, matches):
+    waiting, credit = settlement(payer_account=payer_account), entry(TEXT, payer="ELSEWHERE")
+    assert bool(paid_by([waiting], [credit], account_of="acme")) is matches
+
+
+def test_another_shops_equal_payout_blocks_the_text_until_it_registers_a_different_one():
+    waiting, credit = [settlement(), settlement("po_2", **OTHER_SHOP)], entry(TEXT)
+    adyen = replace(STRIPE, **OTHER_SHOP, statement_text="ADYEN")
+    assert paid_by(waiting, [credit], [STRIPE]) == {}
+    assert paid_by(waiting, [credit], [STRIPE, adyen]) == {"po_1": credit}
+
+
+def test_two_shops_that_are_paid_from_one_account_need_an_id():
+    waiting = [settlement(), settlement("po_2", **OTHER_SHOP)]
+    plain, named = entry(payer=ACCOUNT), entry("po_2", payer=ACCOUNT)
+    assert paid_by(waiting, [plain]) == {}
+    assert paid_by(waiting, [named]) == {"po_2": named}
+    assert paid_by(waiting, [named, plain]) == {"po_1": plain, "po_2": named}
+
+
+def test_equal_payouts_are_matched_by_age_once_there_are_as_many_credits():
+    waiting = [settlement("po_1", 50_00), settlement("po_2", 50_00)]
+    later, earlier = entry(TEXT, 50_00, booked_at=NOW + DAY), entry(TEXT, 50_00)
+    assert paid_by(waiting, [earlier]) == {}
+    assert paid_by(waiting[:1], [later, earlier]) == {}
+    assert paid_by(waiting, [later, earlier]) == {"po_1": earlier, "po_2": later}
+
+
+def test_equal_payouts_both_wait_if_one_credit_may_be_a_buyers():
+    waiting, entries = [settlement(), settlement("po_2")], [entry(payer=ACCOUNT), entry(TEXT)]
+    assert paid_by(waiting, entries, expected_by=["acme"]) == {}
+
+
+def test_a_failed_payout_matches_only_a_credit_that_quotes_its_id():
+    waiting = [settlement(is_returned=True), settlement("po_2")]
+    plain, named = entry(payer=ACCOUNT), entry("po_1")
+    assert paid_by(waiting, [plain]) == {"po_2": plain}
+    assert paid_by(waiting, [named]) == {"po_1": named}
+
+
+@pytest.mark.parametrize(
+    ("nets", "bank_shows", "booked"),
+    [
+        ([-40_00], [-40_00], [1]),
+        ([-40_00, 100_00], [60_00], [1, 2]),
+        ([100_00, -40_00], [60_00], [1, 2]),
+        ([-40_00, 100_00], [100_00], [2]),
+        ([-100_00, 60_00, 200_00], [160_00], [1, 2, 3]),
+        ([-100_00, 60_00, 200_00], [100_00], [1, 3]),
+        ([25_00, -100_00, 60_00, 200_00], [160_00], [2, 3, 4]),
+        ([-100_00, 100_00], [], []),
+        ([60_00, 200_00], [260_00], []),
+        ([0], [], [1]),
+        ([0, 60_00, 200_00], [260_00], [1]),
+        # The 40.00 cannot have been deducted twice.
+        ([-40_00, 100_00, 100_00], [60_00, 60_00], []),
+        ([-40_00, 100_00], [-40_00, 60_00], []),
+    ],
+)
+def test_a_negative_settlement_is_debited_or_deducted_from_a_payout(nets, bank_shows, booked):
+    waiting = [settlement(f"po_{number}", net) for number, net in enumerate(nets, 1)]
+    entries = [entry(amount=amount, payer=ACCOUNT) for amount in bank_shows]
+    assert sorted(paid_by(waiting, entries)) == [f"po_{number}" for number in booked]
+
+
+@pytest.mark.parametrize(
+    "later",
+    [
+        settlement("po_2", **OTHER_SHOP),
+        settlement("po_2", bank_id="another"),
+        settlement("po_2", 0),
+        settlement("po_2", -10_00),
+    ],
+)
+def test_a_negative_settlement_is_carried_only_into_a_payout_of_the_same_provider_and_bank(later):
+    assert ways_to_pay(later, [settlement(net=-40_00), later]) == {later.net_minor: (later,)}
+
+
+# --- lines ---
+
+
+def by_id(orders):
+    return {order.payment_id: order for order in orders}
+
+
+def cover_for(lines, deposit):
+    """The shop's balances once the bank has paid the net sum of these lines."""
+    cash = sum(
+        one.gross_minor for one in lines if one.state is not LineState.APPLIED and not one.is_suspended
+    )
+    return Cover(cash - sum(one.open_fee_minor for one in lines), deposit, deposit)
+
+
+def next_step(lines, *orders, deposit=0, only=None):
+    """Return the plan, and the balances that it leaves."""
+    cover = cover_for(lines, deposit)
+    return decide_lines(lines, by_id(orders), cover, only=only), cover
+
+
+def changed(plan):
+    return [change.order for change in plan.orders]
+
+
+@pytest.mark.parametrize(
+    ("deposit", "funded", "deposit_left", "in_clearing"),
+    [(10_00, 2, 6_00, 0), (4_00, 2, 0, 0), (3_99, 1, 1_99, 98_00), (1_99, 0, 1_99, 196_00)],
+)
+def test_orders_are_funded_as_far_as_the_deposit_covers_their_fees(
+    deposit, funded, deposit_left, in_clearing
+):
+    orders = [card_order(), card_order()]
+    plan, cover = next_step(
+        [payment(100_00, fee=2_00, order=one) for one in orders], *orders, deposit=deposit
+    )
+    assert changed(plan) == orders[:funded]
+    assert cover == Cover(in_clearing, deposit_left, deposit_left)
+    assert bool(plan) is bool(funded)
+
+
+def test_a_small_order_does_not_overtake_an_earlier_large_one():
+    large, small = card_order(), card_order(amount=10_00)
+    lines = [payment(100_00, fee=1_00, order=large), payment(10_00, fee=1_00, order=small)]
+    plan, _ = next_step(lines, large, small, deposit=1_00)
+    assert changed(plan) == [large]
+
+
+def test_a_chargeback_is_booked_first_and_does_not_wait_for_its_fee():
+    new, old = card_order(), paid_order()
+    plan, _ = next_step([payment(100_00, order=new), chargeback(40_00, fee=15_00, order=old)], new, old)
+    assert (changed(plan), plan.fees) == ([old], [])
+
+
+def test_a_deduction_beyond_its_order_waits_for_the_shop_and_then_frees_other_orders():
+    new, old = card_order(), paid_order(refund(30_00), declared=30_00)
+    lines = [payment(100_00, order=new), chargeback(100_00, order=old)]
+    assert not next_step(lines, new, old, deposit=29_99)[0]
+    plan, cover = next_step(lines, new, old, deposit=30_00)
+    assert (changed(plan), cover) == ([old, new], Cover(0, 0, 0))
+
+
+def test_each_fee_of_an_order_with_a_chargeback_is_charged_once():
+    order = card_order()
+    disputed = chargeback(40_00, fee=15_00, order=order)
+    plan, cover = next_step([payment(100_00, fee=2_00, order=order), disputed], order, deposit=20_00)
+    assert (changed(plan), plan.fees, cover) == ([order], [disputed], Cover(0, 3_00, 3_00))
+
+
+def test_a_returned_fee_pays_for_another_fee():
+    charged = chargeback(40_00, fee=15_00, state=LineState.APPLIED)
+    returned = refund(30_00, fee=-1_00, state=LineState.APPLIED)
+    order = card_order()
+    plan, cover = next_step([charged, returned, payment(100_00, order=order)], order, deposit=14_00)
+    assert (plan.fees, changed(plan), cover) == ([returned, charged], [order], Cover(0, 0, 0))
+
+
+@pytest.mark.parametrize(
+    ("lines", "balance", "payable"),
+    [
+        ([line(LineKind.RESERVE, -7_00)], 10_00, 3_00),
+        ([line(LineKind.RESERVE, -7_00, fee=1_00)], 9_00, 2_00),
+        ([refund(7_00, fee=1_00, is_for_shop=True)], 2_00, 2_00),
+        ([line(LineKind.OTHER, 5_00, is_for_shop=True)], 15_00, 15_00),
+        # The gain covers the cost that is listed before it.
+        ([refund(12_00, is_for_shop=True), line(LineKind.OTHER, 5_00, is_for_shop=True)], 3_00, 3_00),
+    ],
+)
+def test_reserves_and_the_shops_lines_change_its_deposit_of_ten(lines, balance, payable):
+    order = card_order()
+    plan, cover = next_step([*lines, payment(100_00, order=order)], order, deposit=10_00)
+    assert (len(plan.of_shop), changed(plan)) == (len(lines), [order])
+    assert cover == Cover(0, balance, payable)
+
+
+@pytest.mark.parametrize("cost", [line(LineKind.RESERVE, -10_01), refund(10_01, is_for_shop=True)])
+def test_a_cost_above_the_deposit_waits(cost):
+    assert not next_step([cost], deposit=10_00)[0]
+
+
+@pytest.mark.parametrize(("deposit", "is_funded"), [(10_00, True), (7_00, True), (6_99, False)])
+def test_the_deposit_covers_a_refund_in_review(deposit, is_funded):
+    order, unknown = card_order(), refund(7_00)
+    plan, _ = next_step([payment(100_00, order=order), unknown], order, deposit=deposit)
+    assert (plan.to_review, plan.to_suspense, bool(plan.orders)) == ([unknown], [], is_funded)
+
+
+def test_a_positive_line_that_matches_no_order_goes_to_suspense_and_stops_only_itself():
+    order = card_order()
+    unknown = [payment(20_00), payment(30_00, order=card_order()), line(LineKind.OTHER, 5_00, order=order)]
+    first, second = payment(100_00, order=order), payment(100_00, order=order)
+    plan, cover = next_step([*unknown, first, second], order)
+    assert plan.to_review == plan.to_suspense == [*unknown, second]
+    assert plan.reasons == {second.line_key: "the order is paid without this payment"}
+    assert (changed(plan), cover) == ([order], Cover(0, 0, 0))
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [[payment(20_00, is_suspended=True)], [payment(1_00, fee=1_00)], [payment(20_00), refund(70_00)]],
+    ids=["already there", "nothing after its fee", "the provider kept the cash"],
+)
+def test_a_line_without_cash_in_clearing_does_not_move_to_suspense(lines):
+    assert not next_step([structs.replace(one, state=LineState.REVIEW) for one in lines], deposit=50_00)[0]
+
+
+def test_a_line_leaves_review_before_it_funds_its_late_order():
+    order = card_order()
+    early = payment(100_00, order=order, state=LineState.REVIEW)
+    assert next_step([early], order)[0] == Plan(to_waiting=[early])
+
+
+def test_a_refunded_charge_without_an_order_cancels_out_in_a_step_of_its_own():
+    order, pair = card_order(), [payment(20_00, reference="pi_1"), refund(20_00, reference="pi_1")]
+    assert next_step([*pair, payment(100_00, order=order)], order)[0] == Plan(cancelling=pair)
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        [payment(20_00, reference="pi_1"), refund(19_99, reference="pi_1")],
+        [payment(20_00, reference="pi_1"), refund(20_00, reference="pi_2")],
+        [payment(20_00, reference="pi_1"), line(LineKind.OTHER, -20_00, reference="pi_1")],
+        [payment(20_00, reference="pi_1"), refund(20_00, reference="pi_1", order=card_order())],
+        [payment(20_00), refund(20_00)],
+    ],
+)
+def test_other_opposite_lines_need_review(lines):
+    plan, _ = next_step(lines)
+    assert (plan.cancelling, plan.to_review) == ([], lines)
+
+
+def test_a_step_can_be_limited_to_some_orders():
+    orders = [card_order(), card_order()]
+    plan, cover = next_step(
+        [payment(100_00, order=one) for one in orders], *orders, only={orders[1].payment_id}
+    )
+    assert (changed(plan), cover.clearing_minor) == (orders[1:], 100_00)
+
+
+@pytest.mark.parametrize(("new_order", "kind"), [(card_order, payment), (paid_order, chargeback)])
+@pytest.mark.parametrize(("count", "in_first_step"), [(3, 2), (12, 4)])
+def test_a_step_takes_a_full_batch_or_a_third_of_the_orders(
+    monkeypatch, new_order, kind, count, in_first_step
+):
+    monkeypatch.setattr(decisions, "_MIN_ORDERS_AT_ONCE", 2)
+    orders = [new_order() for _ in range(count)]
+    plan, _ = next_step([kind(100_00, order=one) for one in orders], *orders)
+    assert changed(plan) == orders[:in_first_step]
+
+
+def test_the_excess_leaves_out_fees_and_what_another_order_will_return():
+    new, old, won = card_order(), paid_order(refund(30_00)), paid_order(chargeback(120_00))
+    lines = [
+        payment(100_00, fee=2_00, order=new),
+        chargeback(105_00, fee=15_00, order=new),
+        chargeback(100_00, order=old),
+        chargeback_reversal(120_00, order=won),
+    ]
+    assert sum_excess(lines, by_id([new, old, won])) == 5_00 + 30_00
+
+
+# --- fees that an order's own commission pays ---
+
+
+@pytest.mark.parametrize(
+    ("fee", "shop_before", "is_funded", "shop_after"),
+    [(1_00, 0, True, 4_00), (1_00, -20_00, True, -16_00), (5_00, 0, True, 0), (5_01, 0, False, 0)],
+)
+def test_a_due_order_pays_its_fee_from_its_commission_of_five(fee, shop_before, is_funded, shop_after):
+    not_due, due = card_order(amount=50_00), card_order(amount=50_00)
+    lines = [payment(50_00, fee=fee, order=one) for one in (not_due, due)]
+    cover = cover_for(lines, shop_before)
+    changes = decide_by_commission(lines, by_id([not_due, due]), cover, {due.payment_id: 5_00})
+    assert [change.order for change in changes] == ([due] if is_funded else [])
+    assert cover.fees_minor == shop_after
+
+
+@pytest.mark.parametrize(
+    ("order", "lines"),
+    [
+        (card_order(), [payment(100_00, fee=1_00), chargeback(10_00)]),
+        (card_order(declared=100_00), [payment(100_00, fee=1_00), refund(101_00)]),
+        (card_order(payment(60_00), declared=40_00), [payment(40_00, fee=1_00)]),
+        (
+            structs.replace(paid_order(capture_reversal(100_00)), was_reversed=True),
+            [payment(100_00, fee=1_00)],
+        ),
+        (structs.replace(card_order(), follows_totals=False), [payment(100_00, fee=1_00)]),
+        (card_order(), [payment(100_00, fee=1_00), line(LineKind.OTHER, 5_00)]),
+    ],
+    ids=["chargeback", "excess", "already funded", "funded before", "rule of 0.3.1", "another line is first"],
+)
+def test_commission_pays_only_for_a_first_funding_in_full(order, lines):
+    lines = [structs.replace(one, payment_id=order.payment_id) for one in lines]
+    assert decide_by_commission(lines, by_id([order]), cover_for(lines, 0), {order.payment_id: 5_00}) == []
