@@ -3,7 +3,7 @@
 import pytest
 
 from schemas.reasons import Reason
-from workers.payment.orders.decisions import Accepted, decide_payment
+from workers.payment.orders.decisions import Accepted, decide_payment, find_reference_error
 from workers.refusals import Refused
 
 
@@ -18,3 +18,24 @@ def test_a_suspended_shop_is_refused_whatever_it_asks() -> None:
     decision = decide_payment(shop_active=False, shop_protection_days=3, requested_protection_days=5)
     assert isinstance(decision, Refused)
     assert decision.reason is Reason.SHOP_SUSPENDED
+
+
+@pytest.mark.parametrize(
+    ("reference", "prefixes", "is_another_shops", "in_grace", "error"),
+    [
+        ("ACME17", ["ACME"], False, False, None),
+        ("RF18ACME17", ["ACME"], False, False, None),
+        ("NEW17", ["ACME", "NEW"], False, False, None),
+        ("17", [], False, False, None),
+        ("17", ["ACME"], False, True, None),
+        ("17ACME", ["ACME", "NEW"], False, False, "it lacks the shop's prefix ACME or NEW"),
+        ("OTHER17", [], True, False, "it begins with another shop's prefix"),
+        ("OTHER17", ["ACME"], True, True, "it begins with another shop's prefix"),
+        ("", [], False, True, "it is blank"),
+    ],
+)
+def test_a_reference_must_lead_the_credit_to_its_shop(reference, prefixes, is_another_shops, in_grace, error):
+    found = find_reference_error(
+        reference, own_prefixes=prefixes, is_another_shops=is_another_shops, in_grace=in_grace
+    )
+    assert found == (error and f"bank_reference: {error}")

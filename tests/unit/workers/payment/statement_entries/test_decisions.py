@@ -1,6 +1,7 @@
 """Which credit confirms which payment, and which debit reverses which credit."""
 
 import itertools
+from dataclasses import replace
 from datetime import UTC, datetime
 from uuid import UUID
 
@@ -9,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from workers.payment.statement_entries.decisions import (
+    Credited,
     OpenCredit,
     OpenDebit,
     ReversibleCredit,
@@ -16,6 +18,12 @@ from workers.payment.statement_entries.decisions import (
     decide_matches,
     decide_reversals,
     decide_shortages,
+    decide_sum,
+    leave_out_freed,
+    left_after,
+    remaining_after,
+    reversal_of,
+    share_reversal,
 )
 
 
@@ -129,3 +137,209 @@ def test_a_shop_bears_what_is_within_its_tolerance_and_of_several_credits_the_le
     assert (match.credit.credit_id.int, match.short_minor) == (3, 2)
     assert decide_shortages(credits_, [a_payment(9, shop="other")], tolerances) == []
     assert decide_shortages(credits_, [a_payment(8), a_payment(9, shop="other")], tolerances) == []
+
+
+# --- whose credit it is: docs/contract.md ---
+
+
+def credit_of(shop, number, amount=100):
+    return replace(a_credit(number, amount=amount), shop_id=shop)
+
+
+@pytest.mark.parametrize(
+    ("owner", "accepts_unassigned", "is_unmatchable", "matches"),
+    [
+        ("acme", False, False, True),
+        ("other", True, False, False),
+        (None, True, False, True),
+        (None, False, False, False),
+        (None, True, True, False),
+    ],
+)
+def test_a_credit_funds_only_its_own_shops_order(owner, accepts_unassigned, is_unmatchable, matches):
+    payments = [replace(a_payment(9), accepts_unassigned=accepts_unassigned)]
+    exact = replace(credit_of(owner, 1), is_unmatchable=is_unmatchable)
+    assert bool(decide_matches([exact], payments)) is matches
+    assert (
+        bool(decide_shortages([replace(exact, amount_minor=99)], payments, {("acme", "CNY"): 1})) is matches
+    )
+
+
+def test_an_unassigned_credit_funds_the_order_that_assigned_credits_leave():
+    payments = [a_payment(8, shop="acme"), a_payment(9, shop="other")]
+    assert pairs([a_credit(1), credit_of("acme", 2)], payments) == [(2, 8), (1, 9)]
+
+
+def test_one_credit_does_not_choose_between_two_equal_orders():
+    assert pairs([credit_of("acme", 1)], [a_payment(8), a_payment(9)]) == []
+
+
+def test_a_match_that_operators_undid_is_not_made_again():
+    undone = replace(a_credit(1), freed_from=frozenset({UUID(int=9)}))
+    assert leave_out_freed([undone, a_credit(2)], [a_payment(9)]) == [a_credit(2)]
+    assert leave_out_freed([undone], [a_payment(8), a_payment(9, reference="OTHER")]) == [undone]
+
+
+def test_a_credit_that_is_matched_again_posts_under_a_new_id():
+    assert a_credit(1).cause_id == UUID(int=1)
+    assert replace(a_credit(1), match_id=UUID(int=7)).cause_id == UUID(int=7)
+
+
+# --- underpayments and overpayments of an order of 100.00: docs/ledger.md ---
+
+ORDER = a_payment(9, amount=100_00)
+
+
+@pytest.mark.parametrize(
+    ("paid", "tolerance", "refund", "shortages"),
+    [
+        (98_50, 2_00, 0, [1_50]),
+        (98_00, 2_00, 0, [2_00]),
+        (97_99, 2_00, 0, []),
+        (99_99, 0, 0, []),
+        (100_00, 2_00, 0, []),
+        (101_00, 2_00, 0, []),
+        (90_00, 0, 20_00, [10_00]),
+        (80_00, 2_00, 20_00, [20_00]),
+        (79_50, 0, 20_00, []),
+    ],
+)
+def test_a_shortage_is_accepted_within_the_tolerance_or_an_unsent_refund(paid, tolerance, refund, shortages):
+    matches = decide_shortages(
+        [a_credit(1, amount=paid)], [ORDER], {("acme", "CNY"): tolerance}, {ORDER.payment_id: refund}
+    )
+    assert [match.short_minor for match in matches] == shortages
+
+
+def test_the_tolerance_does_not_apply_after_a_partial_chargeback():
+    order = replace(ORDER, amount_minor=40_00, charged_back=True)
+    credits_ = [a_credit(1, amount=39_00), a_credit(2, amount=99_00)]
+    assert decide_shortages(credits_, [order], {("acme", "CNY"): 2_00}) == []
+
+
+@pytest.mark.parametrize(
+    ("paid", "excused", "used", "shop_bears", "surplus"),
+    [
+        ([105_00], 0, [105_00], 0, 5_00),
+        ([60_00, 40_00], 0, [60_00, 40_00], 0, 0),
+        ([60_00, 50_00], 0, [60_00, 50_00], 0, 10_00),
+        ([60_00, 40_00, 10_00], 0, [60_00, 40_00], 0, 0),
+        ([60_00, 39_50], 2_00, [60_00, 39_50], 50, 0),
+        ([60_00, 38_00], 2_00, [60_00, 38_00], 2_00, 0),
+        ([60_00, 37_99], 2_00, [], 0, 0),
+        # The shop bears nothing that the buyer has paid.
+        ([99_00, 1_00], 2_00, [99_00, 1_00], 0, 0),
+        ([], 100_00, [], 0, 0),
+    ],
+)
+def test_credits_fund_an_order_together_in_any_order(paid, excused, used, shop_bears, surplus):
+    for arrival in itertools.permutations(paid):
+        matches = decide_sum([a_credit(n, amount=amount) for n, amount in enumerate(arrival)], ORDER, excused)
+        assert [match.credit.amount_minor for match in matches] == used
+        assert sum(match.short_minor for match in matches) == shop_bears
+        assert sum(match.surplus_minor for match in matches) == surplus
+        assert all(match.reported_credit == matches[0].credit.credit_id for match in matches[1:])
+
+
+# --- chargebacks: docs/ledger.md ---
+
+OVERPAID = replace(reversible(1, 110_00, pays=9), surplus_minor=10_00)
+FUNDED = Credited(ORDER.payment_id, "acme", "o-9", amount_minor=100_00, missing_minor=0)
+
+
+@pytest.mark.parametrize(
+    ("amounts", "from_surplus", "order_keeps"),
+    [
+        ([4_00], [4_00], []),
+        ([10_00], [10_00], []),
+        ([15_00], [10_00], [95_00]),
+        ([4_00, 11_00], [4_00, 6_00], [95_00]),
+        ([11_00, 4_00], [10_00, 0], [99_00, 95_00]),
+        ([110_00], [10_00], [0]),
+    ],
+)
+def test_chargebacks_take_the_surplus_before_the_order(amounts, from_surplus, order_keeps):
+    debits = [a_debit(n, amount, named="line-1") for n, amount in enumerate(amounts)]
+    reversals = decide_reversals(debits, [OVERPAID])
+    assert [reversal.surplus_minor for reversal in reversals] == from_surplus
+    assert list(remaining_after({ORDER.payment_id: FUNDED}, reversals).values()) == order_keeps
+
+
+@pytest.mark.parametrize(("debited", "left", "surplus_left"), [(4_00, 106_00, 6_00), (15_00, 95_00, 0)])
+def test_a_credit_keeps_what_was_not_reversed(debited, left, surplus_left):
+    after = left_after(OVERPAID, reversal_of(a_debit(1, debited), OVERPAID, 10_00))
+    assert (after.credit.amount_minor, after.surplus_minor) == (left, surplus_left)
+
+
+def test_an_order_keeps_only_what_is_still_at_the_bank():
+    # The buyer paid 98.50. The bank has reversed 30.00, and now reverses another 20.00.
+    order = replace(FUNDED, missing_minor=30_00, short_minor=1_50)
+    reversals = decide_reversals([a_debit(2, 20_00, named="line-1")], [reversible(1, 68_50, pays=9)])
+    assert remaining_after({ORDER.payment_id: order}, reversals) == {UUID(int=2): 48_50}
+
+
+SPLIT = (reversible(1, 60_00, pays=8), reversible(2, 40_00, pays=9), reversible(3, 20_00))
+REPAYMENT = replace(reversible(4, 70_00), is_repayment=True)
+
+
+@pytest.mark.parametrize(
+    ("parts", "debited", "shares"),
+    [
+        (SPLIT, 15_00, [0, 0, 15_00]),
+        (SPLIT, 20_00, [0, 0, 20_00]),
+        (SPLIT, 45_00, [15_00, 10_00, 20_00]),
+        (SPLIT, 120_00, [60_00, 40_00, 20_00]),
+        ((REPAYMENT, reversible(5, 30_00)), 40_00, [10_00, 30_00]),
+    ],
+)
+def test_a_split_credit_is_reversed_from_suspense_first_and_then_in_proportion(parts, debited, shares):
+    assert share_reversal(debited, parts) == shares
+
+
+def test_the_shares_of_a_reversal_add_up_and_none_exceeds_its_part():
+    parts = [reversible(1, 7, pays=7), reversible(2, 11, pays=8), reversible(3, 1, pays=9), reversible(4, 5)]
+    for debited in range(1, 25):
+        shares = share_reversal(debited, parts)
+        assert sum(shares) == debited
+        assert all(0 <= share <= part.credit.amount_minor for share, part in zip(shares, parts, strict=True))
+
+
+@pytest.mark.parametrize(
+    ("credit", "restores_debt"),
+    [
+        (REPAYMENT, True),
+        (replace(reversible(6, 100_00), parts=(REPAYMENT, reversible(5, 30_00))), True),
+        (replace(reversible(6, 120_00), parts=SPLIT), False),
+        (OVERPAID, False),
+    ],
+)
+def test_a_reversal_reports_whether_its_credit_repaid_a_debt(credit, restores_debt):
+    [reversal] = decide_reversals([a_debit(1, credit.credit.amount_minor)], [credit])
+    assert reversal.touches_a_repayment is restores_debt
+
+
+@pytest.mark.parametrize("used", [REPAYMENT, replace(reversible(6, 120_00), parts=SPLIT)])
+def test_a_second_payment_is_reversed_before_a_repayment_or_a_split_credit(used):
+    amount = used.credit.amount_minor
+    assert taken([a_debit(1, amount)], [used, reversible(9, amount)]) == [(1, 9)]
+
+
+def test_a_debit_that_names_the_credit_goes_before_one_that_does_not():
+    assert taken([a_debit(1, 100), a_debit(2, 100, named="line-9")], [reversible(9, 100, pays=5)]) == [(2, 9)]
+
+
+@pytest.mark.parametrize(
+    ("debited", "credited", "matches"),
+    [("A", "A", True), ("A", None, True), (None, "A", True), ("A", "B", False)],
+)
+def test_a_debit_does_not_reverse_a_credit_on_another_account(debited, credited, matches):
+    assert bool(taken([a_debit(1, 100, account=debited)], [reversible(9, 100, account=credited)])) is matches
+
+
+def test_a_blank_reference_identifies_no_credit():
+    blank = replace(reversible(9, 100), credit=a_credit(9, reference=""))
+    assert taken([replace(a_debit(1, 100), reference="")], [blank]) == []
+
+
+def test_a_reference_does_not_identify_a_part_of_a_split_credit():
+    assert taken([a_debit(1, 100)], [replace(reversible(9, 100), is_part=True)]) == []
