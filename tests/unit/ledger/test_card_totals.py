@@ -1,8 +1,10 @@
-"""The rule for card orders, for every combination of small totals."""
+"""The rule for card orders: every combination of small totals, and the tables of docs/guides/cards.md."""
 
 import itertools
 
-from ledger.card_totals import Share, Totals, decide_position, divide_chargeback
+import pytest
+
+from ledger.card_totals import Position, Share, Totals, decide_position, divide_awaited, divide_chargeback
 
 AMOUNT = 5
 
@@ -39,3 +41,174 @@ def test_a_seller_whom_no_share_names_bears_only_what_exceeds_all_shares():
         assert min(loss, standing + withdrawn, rooms["a"]) <= borne["a"] <= rooms["a"]
         assert borne["b"] <= min(4, max(0, loss - standing - withdrawn))
         assert position.excess_minor <= max(0, loss - rooms["a"])
+
+
+def share(seller, room, *, standing=0, withdrawn=0, disputed=0, won=()):
+    return Share(seller, room, standing, withdrawn, disputed, tuple(won))
+
+
+def cart(*, deducted=0, a=None, b=None, refunded_by_a=0, reversals=0):
+    """Return the totals of the guide's paid cart of A 60.00 and B 40.00, and what each has after refunds."""
+    rooms = {"A": 60_00 - refunded_by_a, "B": 40_00}
+    shares = tuple(share(id_, rooms[id_], **losses) for id_, losses in (("A", a), ("B", b)) if losses)
+    return Totals(100_00, 100_00, refunded_by_a, deducted, shares=shares, reversed_minor=reversals), rooms
+
+
+def outcome(**facts):
+    """Return what A keeps, what B keeps and what the shop bears."""
+    totals, rooms = cart(**facts)
+    position = decide_position(totals)
+    borne = divide_chargeback(totals, position, rooms)
+    return rooms["A"] - borne["A"], rooms["B"] - borne["B"], position.excess_minor
+
+
+@pytest.mark.parametrize(
+    ("paid", "declared", "deducted", "sellers_keep", "reserved", "shop_bears"),
+    [
+        (100_00, 50_00, 30_00, 50_00, 20_00, 0),
+        (100_00, 50_00, 50_00, 50_00, 0, 0),
+        (100_00, 0, 30_00, 70_00, 0, 0),
+        (100_00, 30_00, 70_00, 30_00, 0, 0),
+        (100_00, 30_00, 130_00, 0, 0, 30_00),
+        (60_00, 40_00, 0, 60_00, 0, 0),  # the missing part counts as deducted
+        (110_00, 0, 15_00, 95_00, 0, 0),  # the buyer's surplus goes first
+    ],
+)
+def test_sellers_bear_what_the_buyer_got_back_once(
+    *, paid, declared, deducted, sellers_keep, reserved, shop_bears
+):
+    position = decide_position(Totals(100_00, paid, declared, deducted))
+    assert position.credited_minor - declared == sellers_keep
+    assert declared - position.settled_minor == reserved
+    assert position.excess_minor == shop_bears
+
+
+def test_a_refund_does_not_make_up_for_a_short_payment_while_old_workers_may_run():
+    assert not Totals(100_00, 60_00, 40_00, 0, may_be_short=False).is_paid
+
+
+@pytest.mark.parametrize(
+    ("facts", "deducted", "expected"),
+    [
+        ({}, 30_00, (42_00, 28_00, 0)),
+        ({"a": {"standing": 60_00}}, 0, (60_00, 40_00, 0)),
+        ({"a": {"standing": 60_00}}, 60_00, (0, 40_00, 0)),
+        ({"a": {"standing": 20_00}}, 60_00, (20_00, 20_00, 0)),
+        ({"a": {"standing": 60_00}, "refunded_by_a": 60_00}, 120_00, (0, 40_00, 60_00)),
+        ({"a": {"withdrawn": 60_00}, "b": {"standing": 40_00}}, 40_00, (60_00, 0, 0)),
+        ({"a": {"standing": 10_00}, "b": {"standing": 30_00}}, 20_00, (55_00, 25_00, 0)),
+    ],
+)
+def test_an_assigned_loss_falls_on_its_sellers_first(facts, deducted, expected):
+    assert outcome(deducted=deducted, **facts) == expected
+
+
+@pytest.mark.parametrize(
+    ("facts", "deducted", "expected"),
+    [
+        ({}, 0, (60_00, 40_00, 0)),
+        ({}, 60_00, (0, 40_00, 0)),
+        ({}, 70_00, (0, 30_00, 0)),
+        ({"b": {"standing": 40_00}}, 40_00, (60_00, 0, 0)),
+        ({"b": {"withdrawn": 40_00}}, 40_00, (20_00, 40_00, 0)),
+        ({"refunded_by_a": 30_00}, 90_00, (0, 40_00, 30_00)),
+        ({"refunded_by_a": 30_00}, 100_00, (0, 30_00, 30_00)),
+    ],
+)
+def test_an_open_dispute_covers_up_to_its_sellers_split(facts, deducted, expected):
+    assert outcome(a={"disputed": 60_00}, deducted=deducted, **facts) == expected
+
+
+@pytest.mark.parametrize(
+    "facts",
+    [
+        {"a": {"disputed": 60_00}, "refunded_by_a": 20_00},
+        {"a": {"disputed": 60_00, "standing": 20_00}},
+        {"a": {"disputed": 60_00, "won": [(20_00, 20_00)]}},
+    ],
+)
+def test_disputed_sellers_share_in_proportion_to_what_they_have_left(facts):
+    """A bears the first 20.00 alone. Both then have 40.00, so each bears half of the other 40.00."""
+    assert outcome(b={"disputed": 40_00}, deducted=60_00, **facts) == (20_00, 20_00, 0)
+
+
+def test_a_lost_dispute_covers_only_its_resolution():
+    assert outcome(refunded_by_a=20_00, deducted=30_00) == (35_00, 35_00, 0)
+
+
+@pytest.mark.parametrize(
+    ("reversals", "deducted", "expected"),
+    [
+        (0, 60_00, (0, 40_00, 0)),
+        (40_00, 20_00, (40_00, 40_00, 0)),
+        (60_00, 0, (60_00, 40_00, 0)),
+        # Both sellers share a new chargeback of 10.00.
+        (40_00, 30_00, (35_00, 35_00, 0)),
+        (60_00, 10_00, (54_00, 36_00, 0)),
+        (70_00, 10_00, (54_00, 36_00, 0)),
+    ],
+)
+def test_a_won_dispute_covers_its_chargeback_until_the_reversal(reversals, deducted, expected):
+    assert outcome(a={"won": [(60_00, 60_00)]}, reversals=reversals, deducted=deducted) == expected
+
+
+@pytest.mark.parametrize(
+    ("facts", "unexplained", "awaited", "reversed_by"),
+    [
+        ({}, 0, 0, 0),
+        ({}, 25_00, 25_00, 25_00),
+        ({}, 70_00, 60_00, 60_00),  # at most the split
+        ({"reversals": 10_00}, 25_00, 25_00, 35_00),  # an earlier reversal does not count
+        ({"b": {"disputed": 40_00}}, 30_00, 0, 0),  # B's open dispute explains all of it
+        ({"b": {"disputed": 40_00}}, 65_00, 25_00, 25_00),
+        ({"b": {"won": [(40_00, 40_00)]}}, 65_00, 25_00, 65_00),  # B's reversal comes first
+    ],
+)
+def test_a_won_dispute_awaits_what_no_other_dispute_explains(facts, unexplained, awaited, reversed_by):
+    totals, _ = cart(a={"disputed": 60_00}, deducted=unexplained, **facts)
+    assert divide_awaited(totals, ["A"], unexplained) == {"A": (awaited, reversed_by)}
+
+
+def test_sellers_of_one_won_dispute_await_its_reversal_in_turn():
+    totals, _ = cart(a={"disputed": 60_00}, b={"disputed": 40_00}, deducted=50_00)
+    assert divide_awaited(totals, ["A", "B"], 50_00) == {"A": (30_00, 30_00), "B": (20_00, 50_00)}
+
+
+def test_an_operators_clawback_does_not_move_an_assigned_loss_to_another_seller():
+    totals, rooms = cart(a={"standing": 60_00}, deducted=60_00)
+    assert divide_chargeback(totals, decide_position(totals), rooms | {"A": 45_00}) == {"A": 45_00, "B": 0}
+
+
+@pytest.mark.parametrize(
+    ("chargeback", "meanwhile", "afterwards"),
+    [
+        (30_00, [10_00, 20_00, 0], [10_00, 15_00, 0]),
+        (40_00, [10_00, 30_00, 0], [10_00, 20_00, 0]),
+        # The last 8.00 exceed B's share. B has 10.00 left and C 30.00, so they bear 2.00 and 6.00.
+        (48_00, [10_00, 32_00, 6_00], [10_00, 24_00, 0]),
+    ],
+)
+def test_named_sellers_bear_the_shops_part_until_it_is_booked(chargeback, meanwhile, afterwards):
+    """A and B have shares of 30.00 each, but a refund of 20.00 has left A only 10.00."""
+    rooms = {"A": 10_00, "B": 40_00, "C": 30_00}
+    shares = (share("A", 10_00, standing=30_00), share("B", 40_00, standing=30_00))
+    totals = Totals(100_00, 100_00, 20_00, 20_00 + chargeback, shares=shares)
+    booked = Position(credited_minor=100_00 - chargeback, settled_minor=20_00)
+
+    assert list(divide_chargeback(totals, booked, rooms).values()) == meanwhile
+    assert list(divide_chargeback(totals, decide_position(totals), rooms).values()) == afterwards
+
+
+def test_what_the_shop_bears_for_one_seller_does_not_reach_a_later_share():
+    """The standing shares explain all 40.00, half each. A has only 10.00, so the shop bears 10.00."""
+    rooms = {"A": 10_00, "B": 40_00, "C": 30_00}
+    shares = (
+        share("A", 10_00, standing=30_00),
+        share("B", 40_00, standing=30_00),
+        share("C", 30_00, disputed=30_00),
+    )
+    totals = Totals(100_00, 100_00, 20_00, 60_00, shares=shares)
+    position = decide_position(totals)
+
+    assert position.excess_minor == 10_00
+    assert divide_chargeback(totals, position, rooms) == {"A": 10_00, "B": 20_00, "C": 0}

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ledger.money import fee_minor, format_minor, share_out
+from ledger.money import fee_minor, format_minor, hold_rate_bps, share_out
 
 amounts = st.integers(1, 10**15)
 rates = st.integers(0, 10_000)
@@ -66,3 +66,11 @@ def test_nothing_is_lost_and_no_part_gets_more_than_it_had(parts: list[int], dat
     shares = share_out(came_back, parts)
     assert sum(shares) == came_back
     assert all(0 <= share <= part for share, part in zip(shares, parts, strict=True))
+
+
+@pytest.mark.parametrize(
+    ("split_fee", "released", "fee"),
+    [(None, 90_00, 2_25), (9_00, 90_00, 9_00), (9_00, 60_00, 6_00), (1, 90_00, 1), (0, 90_00, 0)],
+)
+def test_a_splits_fee_replaces_the_shops_rate_and_shrinks_with_refunds(split_fee, released, fee):
+    assert fee_minor(released, hold_rate_bps(250, split_fee, 90_00)) == fee

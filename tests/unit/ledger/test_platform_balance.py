@@ -27,3 +27,80 @@ def test_a_shop_gets_no_more_than_leaves_everybody_else_covered(
     own: PlatformBalance, fees: int, recovered: int
 ) -> None:
     assert (own.payable_minor(Source.FEES), own.payable_minor(Source.RECOVERED)) == (fees, recovered)
+
+
+def balance(**amounts):
+    empty = dict.fromkeys(("fees", "recovered", "charged_back", "owed", "lost"), 0)
+    return PlatformBalance(**{f"{name}_minor": minor for name, minor in (empty | amounts).items()})
+
+
+@pytest.mark.parametrize(
+    ("deductions", "payable"),
+    [
+        ({"lost": 150_00, "reserve": 100_00}, 250_00),
+        ({"owed": 70_00}, 430_00),
+        ({"over_netted": 20_00}, 480_00),
+        ({"reimbursed": 30_00}, 470_00),
+        ({"overdrawn": 12_00}, 488_00),
+        ({"unbooked": 7_00}, 493_00),
+        ({"overdrawn": 12_00, "unbooked": 7_00}, 488_00),  # the line may be part of the debit
+        ({"reserve": 600_00}, 0),
+    ],
+)
+def test_fees_are_payable_except_for_what_is_missing_or_owed_to_others(deductions, payable):
+    assert balance(fees=500_00, **deductions).payable_minor(Source.FEES) == payable
+
+
+@pytest.mark.parametrize(
+    ("amounts", "deficit"),
+    [
+        ({"overdrawn": 12_00}, 2_00),
+        ({"overdrawn": 10_00}, 0),
+        ({"lost": 25_00}, 15_00),
+        # These cannot be paid out, but the money is still at the bank.
+        ({"over_netted": 4_00, "overdrawn": 10_00}, 0),
+        ({"reimbursed": 30_00}, 0),
+    ],
+)
+def test_the_deficit_is_what_has_left_the_bank_beyond_the_shops_own_money(amounts, deficit):
+    assert balance(fees=10_00, **amounts).deficit_minor == deficit
+
+
+@pytest.mark.parametrize(
+    ("amounts", "fees", "recovered"),
+    [
+        ({"fees": 100_00}, 100_00, 50_00),
+        ({"fees": 100_00, "owed": 50_00, "reserve": 100_00}, 100_00, 50_00),
+        ({"fees": 100_00, "lost": 30_00}, 100_00, 20_00),
+        ({"fees": 100_00, "lost": 70_00}, 80_00, 0),
+        ({"fees": 100_00, "lost": 200_00}, 0, 0),
+        ({"fees": -10_00}, 0, 40_00),
+    ],
+)
+def test_losses_reduce_what_a_shop_owns_but_debts_and_reserves_do_not(amounts, fees, recovered):
+    shop = balance(recovered=50_00, **amounts)
+    assert (shop.own_minor(Source.FEES), shop.own_minor(Source.RECOVERED)) == (fees, recovered)
+
+
+@pytest.mark.parametrize("fees", [-3, 0, 4, 9])
+@pytest.mark.parametrize("others", [{}, {"recovered": 6}, {"reserve": 2}, {"recovered": 1, "lost": 7}])
+def test_the_deposit_needed_is_the_smallest_that_makes_the_amount_payable(fees, others):
+    enough = [
+        paid for paid in range(20) if balance(fees=fees + paid, **others).payable_minor(Source.FEES) >= 5
+    ]
+    assert balance(fees=fees, **others).deposit_needed_minor(5) == enough[0]
+
+
+@pytest.mark.parametrize(
+    ("amounts", "seller_owes", "reversible"),
+    [
+        ({}, 0, 50_00),
+        ({"owed": 30_00}, 30_00, 50_00),
+        ({"owed": 30_00}, 0, 20_00),  # another seller's debt
+        ({"owed": 30_00, "fees": 100_00}, 30_00, 50_00),
+        ({"owed": 30_00, "reserve": 100_00}, 30_00, 30_00),
+        ({"owed": 50_00, "charged_back": 40_00, "lost": 40_00}, 50_00, 10_00),  # 40.00 went to the bank
+    ],
+)
+def test_a_clawback_is_reversible_from_recovered_cash_and_the_sellers_debt(amounts, seller_owes, reversible):
+    assert balance(recovered=50_00, **amounts).reversible_minor(seller_owes_minor=seller_owes) == reversible

@@ -26,3 +26,9 @@ def test_what_changes_a_sellers_balance_is_in_the_totals_unless_it_is_a_payout_o
     for kind in find_kinds(InTotals.UNUSED):
         is_payment = moves_cash(kind) or AccountKind.IN_PAYOUT in ACCOUNTS_OF[kind]
         assert is_payment or not effect_of(kind, 1), kind
+
+
+def test_kinds_are_found_by_their_part_in_the_totals_and_by_cause():
+    assert find_kinds(InTotals.CARRY_OVER) == [PostingKind.CARRIED_OVER]
+    assert find_kinds(InTotals.HOLD_CHANGE, CauseKind.HOLD) == [PostingKind.RELEASED, PostingKind.FEE_TAKEN]
+    assert find_kinds(InTotals.CARRY_OVER, CauseKind.HOLD) == []

@@ -65,3 +65,9 @@ def test_money_of_a_seller_names_the_seller(kind: PostingKind) -> None:
     else:
         with pytest.raises(InvalidPosting, match="has no seller"):
             a_posting(kind, seller_id="s-1")
+
+
+def test_only_a_cash_posting_may_name_a_bank_account():
+    assert a_posting(PostingKind.PAYMENT_FUNDED, account="mybank/1").account == "mybank/1"
+    with pytest.raises(InvalidPosting, match="moves no cash"):
+        a_posting(PostingKind.RELEASED, account="mybank/1")

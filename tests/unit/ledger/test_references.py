@@ -2,7 +2,7 @@
 
 import pytest
 
-from ledger.references import comparable, identifying_part, is_prefix
+from ledger.references import comparable, derive_reference, identifying_part, is_prefix
 
 
 @pytest.mark.parametrize(
@@ -45,3 +45,12 @@ def test_a_prefix_begins_behind_the_check_digits(reference: str, part: str) -> N
 )
 def test_what_can_be_a_prefix(text: str, right: bool) -> None:  # noqa: FBT001
     assert is_prefix(text) is right
+
+
+def test_a_derived_reference_matches_the_example_in_the_manual():
+    assert derive_reference("ACME", "acme", "o-1") == "RF41ACME65KENK9NCXNW4"
+
+
+@pytest.mark.parametrize("prefix", ["", "ACME/", "ABCDEFGHI"])
+def test_deriving_needs_a_prefix_of_at_most_eight_letters_and_digits(prefix):
+    assert derive_reference(prefix, "acme", "o-1") is None
