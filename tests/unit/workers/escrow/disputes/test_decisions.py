@@ -1,5 +1,7 @@
 """What disputes and refunds may do to a hold: tables of every state, without a database."""
 
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from uuid import UUID, uuid4
 
 import pytest
@@ -11,12 +13,20 @@ from schemas.reasons import Reason
 from workers.escrow.disputes.decisions import (
     Freeze,
     GiveBack,
+    OrderMoney,
     ProtectedHold,
+    RefundCover,
     RefundOf,
+    ReleasedShare,
+    decide_cover,
+    decide_delivery,
     decide_dispute,
+    decide_late_refund,
     decide_refund,
+    decide_resolution,
     freeze,
     give_back,
+    refuse_cancellation,
     unfreeze,
 )
 from workers.refusals import Refused
@@ -144,3 +154,185 @@ def test_no_request_sequence_refunds_a_cent_twice(asked: list[int]) -> None:
             given_back += amount
         assert hold.refunded_minor == given_back <= hold.amount_minor
         assert (hold.state is HoldState.REFUNDED) == (given_back == hold.amount_minor)
+
+
+DEADLINE = datetime(2026, 12, 7, 12, tzinfo=UTC)
+IN_TIME = DEADLINE - timedelta(microseconds=1)
+HELD = a_hold(seller="held")
+RELEASED = replace(a_hold(HoldState.RELEASED, seller="released", amount=100_00), refundable_until=DEADLINE)
+REFUNDED = a_hold(HoldState.REFUNDED, seller="refunded", amount=60_00, refunded=60_00)
+CHARGED_BACK = replace(REFUNDED, seller_id="charged-back", taken_back_minor=60_00)
+CANCELLED = a_hold(HoldState.CANCELLED, seller="cancelled")
+
+
+def reason_of(decision):
+    return decision.reason if isinstance(decision, Refused) else None
+
+
+def test_only_a_card_dispute_includes_a_hold_that_a_chargeback_has_emptied():
+    holds = [HELD, REFUNDED, CHARGED_BACK, replace(RELEASED, refunded_minor=1, taken_back_minor=1)]
+    assert decide_dispute(holds, None, is_card=True) == Freeze((HELD, CHARGED_BACK))
+    assert decide_dispute(holds, None) == Freeze((HELD,))
+
+
+def test_a_charged_back_hold_records_its_dispute_and_stays_refunded():
+    dispute = uuid4()
+    assert freeze(CHARGED_BACK, dispute) == replace(CHARGED_BACK, disputes={dispute})
+
+
+def test_a_hold_without_money_cannot_be_disputed():
+    assert reason_of(decide_dispute([a_hold(refunded=100)], None)) is Reason.NOT_REFUNDABLE
+
+
+@pytest.mark.parametrize(
+    ("asked", "refund", "excess"),
+    [(20_00, 20_00, 0), (30_00, 30_00, 0), (30_01, 30_00, 1), (60_00, 30_00, 30_00)],
+)
+def test_a_card_resolution_refunds_what_is_left_and_reports_the_excess(asked, refund, excess):
+    hold = a_hold(HoldState.FROZEN, amount=60_00, refunded=30_00)
+    decision = decide_resolution([hold, HELD], {hold.hold_id}, ["s-1"], {"s-1": asked})
+    assert decision == (GiveBack((RefundOf(hold, refund),)), {"s-1": excess})
+
+
+@pytest.mark.parametrize(("named", "limit"), [(None, 30_00), ([], 60_00)], ids=["transfer", "card"])
+def test_a_resolution_is_limited_to_what_is_held_or_for_a_card_to_the_split(named, limit):
+    hold = a_hold(HoldState.FROZEN, amount=60_00, refunded=30_00)
+    within, _ = decide_resolution([hold], {hold.hold_id}, named, {"s-1": limit})
+    beyond, _ = decide_resolution([hold], {hold.hold_id}, named, {"s-1": limit + 1})
+    assert (reason_of(within), reason_of(beyond)) == (None, Reason.NOT_REFUNDABLE)
+
+
+@pytest.mark.parametrize("named", [[], ["held", "refunded"]])
+def test_a_card_resolution_for_a_fully_refunded_seller_is_all_excess(named):
+    decision = decide_resolution([HELD, REFUNDED], {HELD.hold_id}, named, {"refunded": 60_00})
+    assert decision == (GiveBack(()), {"refunded": 60_00})
+
+
+@pytest.mark.parametrize(("other", "named"), [(REFUNDED, ["held"]), (a_hold(), ["held"]), (RELEASED, [])])
+def test_a_resolution_cannot_name_a_seller_outside_its_dispute(other, named):
+    decision, _ = decide_resolution([HELD, other], {HELD.hold_id}, named, {other.seller_id: 1})
+    assert reason_of(decision) is Reason.UNKNOWN_SELLER
+
+
+def late_refund(amount=30_00, *, hold=RELEASED, is_funded=True, asked_at=IN_TIME):
+    """Refund part of 100.00 that was released with a fee of 10.00, as in docs/concepts.md."""
+    share = ReleasedShare(seller_minor=90_00, fee_minor=10_00, fee_bps=1_000)
+    return decide_late_refund(hold, share, amount, is_funded=is_funded, asked_at=asked_at)
+
+
+@pytest.mark.parametrize(
+    ("amount", "from_seller", "from_fee"), [(30_00, 27_00, 3_00), (100_00, 90_00, 10_00), (1, 1, 0)]
+)
+def test_a_refund_after_release_comes_from_seller_and_fee_in_proportion(amount, from_seller, from_fee):
+    part = late_refund(amount)
+    assert (part.seller_minor, part.fee_minor, part.is_late) == (from_seller, from_fee, True)
+
+
+@pytest.mark.parametrize(
+    "facts",
+    [
+        {"amount": 100_01},
+        {"asked_at": DEADLINE},
+        {"is_funded": False},
+        {"hold": replace(RELEASED, refundable_until=None)},
+        {"hold": replace(RELEASED, refundable_until=None), "asked_at": None},
+    ],
+)
+def test_a_refund_after_release_must_be_allowed_timely_funded_and_within_the_sale(facts):
+    assert reason_of(late_refund(**facts)) is Reason.NOT_REFUNDABLE
+
+
+def test_the_deadline_does_not_apply_to_a_refund_that_the_bank_has_paid():
+    assert late_refund(asked_at=None) == RefundOf(RELEASED, 30_00, fee_minor=3_00)
+
+
+@pytest.mark.parametrize(
+    ("available", "cover", "returned_fees", "advance"),
+    [
+        (90_00, RefundCover(3_00), 0, 0),
+        (27_00, RefundCover(3_00), 0, 0),
+        (27_00, RefundCover(1_00), 2_00, 0),
+        (7_00, RefundCover(23_00, 0, 20_00), 0, 20_00),
+        (7_00, RefundCover(3_00, 20_00, 500_00), 0, 20_00),
+        (7_00, RefundCover(20_00, 0, 500_00), 3_00, 20_00),
+    ],
+)
+def test_the_shop_advances_what_the_seller_lacks(available, cover, returned_fees, advance):
+    parts = decide_cover(
+        [late_refund(30_00)], {"released": available}, cover, returned_fees_minor=returned_fees
+    )
+    assert parts == [RefundOf(RELEASED, 30_00, fee_minor=3_00, advance_minor=advance)]
+
+
+@pytest.mark.parametrize(
+    ("available", "cover", "detail"),
+    [
+        (26_99, RefundCover(100_00), "seller released is too low"),
+        (7_00, RefundCover(100_00, 0, 19_99), "more than the shop may still advance"),
+        (27_00, RefundCover(2_99, 100_00), "does not cover the fee"),
+        (7_00, RefundCover(22_99, 0, 500_00), "does not cover the advance"),
+        (7_00, RefundCover(3_00, 19_99, 500_00), "does not cover the advance"),
+    ],
+)
+def test_a_refund_after_release_is_refused_if_one_cent_is_not_covered(available, cover, detail):
+    refusal = decide_cover([late_refund(30_00)], {"released": available}, cover)
+    assert refusal.reason is Reason.INSUFFICIENT_FUNDS
+    assert refusal.detail.endswith(detail)
+
+
+def test_one_sellers_balance_does_not_cover_anothers_refund():
+    parts = [late_refund(30_00), late_refund(30_00, hold=replace(RELEASED, seller_id="other"))]
+    covered = decide_cover(parts, {"released": 7_00, "other": 90_00}, RefundCover(26_00, 0, 20_00))
+    assert [part.advance_minor for part in covered] == [20_00, 0]
+
+
+@pytest.mark.parametrize(
+    ("recovered", "fees_left", "recovered_left"), [(0, 77_00, 0), (5_00, 82_00, 0), (50_00, 97_00, 30_00)]
+)
+def test_an_advance_uses_recovered_money_before_fees(recovered, fees_left, recovered_left):
+    cover = RefundCover(100_00, recovered, advance_headroom_minor=500_00)
+    cover.spend(RefundOf(RELEASED, 30_00, fee_minor=3_00, advance_minor=20_00))
+    assert cover == RefundCover(fees_left, recovered_left, advance_headroom_minor=480_00)
+
+
+@pytest.mark.parametrize(
+    ("sellers", "delivered"),
+    [(None, [HELD, RELEASED, CHARGED_BACK]), (["held"], [HELD]), (["held", "refunded"], [HELD])],
+)
+def test_a_delivery_omits_holds_that_can_never_be_released(sellers, delivered):
+    assert decide_delivery([HELD, RELEASED, REFUNDED, CHARGED_BACK], sellers) == delivered
+
+
+@pytest.mark.parametrize(
+    ("holds", "sellers", "reason"),
+    [
+        ([HELD], ["held", "stranger"], Reason.UNKNOWN_SELLER),
+        ([HELD, REFUNDED], ["refunded"], Reason.ALREADY_RESOLVED),
+        ([CANCELLED], None, Reason.ALREADY_RESOLVED),
+    ],
+)
+def test_a_delivery_needs_known_sellers_and_something_to_deliver(holds, sellers, reason):
+    assert reason_of(decide_delivery(holds, sellers)) is reason
+
+
+@pytest.mark.parametrize(
+    ("holds", "facts", "shop_may", "operators_may"),
+    [
+        ([HELD], {}, True, True),
+        ([REFUNDED], {"lost_credit": True}, True, True),
+        ([HELD], {"has_credit": True}, False, False),
+        ([HELD], {"has_refund_at_bank": True}, False, False),
+        ([RELEASED], {}, False, False),
+        ([RELEASED, HELD], {}, False, True),
+        ([RELEASED], {"has_unpaid_refund": True}, False, True),
+    ],
+)
+def test_an_unpaid_order_can_be_cancelled_but_after_a_release_only_by_operators(
+    holds, facts, shop_may, operators_may
+):
+    unpaid = OrderMoney(
+        has_credit=False, lost_credit=False, has_refund_at_bank=False, has_unpaid_refund=False
+    )
+    for by_operators, may in ((False, shop_may), (True, operators_may)):
+        refusal = refuse_cancellation(holds, replace(unpaid, **facts), by_operators=by_operators)
+        assert reason_of(refusal) is (None if may else Reason.ALREADY_RESOLVED)

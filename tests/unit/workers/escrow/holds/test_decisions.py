@@ -174,3 +174,9 @@ def test_timers_are_grouped_by_period() -> None:
     (seven,) = decide_holds([a_payment(payment_id=UUID(int=8), protection_days=7)], now=NOON, day_seconds=1)
     groups = group_by_period([*three, *seven])
     assert groups == {3: [hold.hold_id for hold in three], 7: [hold.hold_id for hold in seven]}
+
+
+def test_without_a_delivery_the_period_starts_after_the_delivery_days():
+    (holds,) = decide_holds([a_payment(protection_days=3, delivery_days=30)], now=NOON, day_seconds=86_400)
+    assert {hold.release_at for hold in holds} == {NOON + timedelta(days=33)}
+    assert group_by_period(holds) == {33: [hold.hold_id for hold in holds]}

@@ -1,0 +1,75 @@
+"""Which of a shop's accounts pay for a credit to a seller; see docs/concepts.md."""
+
+import itertools
+
+import pytest
+
+from ledger.platform_balance import PlatformBalance
+from workers.escrow.credits.decisions import CreditParts, decide_credit
+
+
+def balance(*, fees=0, recovered=0, owed=0, charged_back=0, reserve=0):
+    return PlatformBalance(
+        fees, recovered, charged_back, owed, lost_minor=charged_back, reserve_minor=reserve
+    )
+
+
+@pytest.mark.parametrize(
+    ("fees", "from_fees", "from_recovered"),
+    [(80_00, 50_00, 0), (50_00, 50_00, 0), (20_00, 20_00, 30_00), (0, 0, 50_00), (-10_00, 0, 50_00)],
+)
+def test_cash_comes_from_fees_before_recovered_money(fees, from_fees, from_recovered):
+    parts = decide_credit(50_00, balance(fees=fees, recovered=100_00), owed_minor=0)
+    assert parts == CreditParts(from_fees, from_recovered, debt_minor=0)
+
+
+@pytest.mark.parametrize(
+    ("recovered", "charged_back", "from_fees", "from_recovered"),
+    [
+        (70_00, 0, 0, 30_00),
+        (10_00, 0, 20_00, 10_00),
+        (0, 0, 30_00, 0),
+        # What was clawed back for a chargeback has gone to the bank.
+        (30_00, 30_00, 30_00, 0),
+        (30_00, 25_00, 25_00, 5_00),
+    ],
+)
+def test_a_forgiven_debt_comes_from_recovered_money_first(recovered, charged_back, from_fees, from_recovered):
+    shop = balance(fees=100_00, recovered=recovered, charged_back=charged_back, owed=30_00)
+    assert decide_credit(30_00, shop, owed_minor=30_00) == CreditParts(from_fees, from_recovered, 30_00)
+
+
+def test_only_what_exceeds_the_sellers_debt_must_be_payable():
+    shop = balance(fees=20_00, recovered=30_00, owed=30_00)
+    assert decide_credit(50_00, shop, owed_minor=30_00) == CreditParts(20_00, 30_00, debt_minor=30_00)
+    assert decide_credit(50_01, shop, owed_minor=30_00) is None
+
+
+def test_a_shop_with_nothing_payable_can_forgive_a_debt_but_give_no_cash():
+    shop = balance(recovered=30_00, owed=30_00, reserve=5_00)
+    assert decide_credit(10_00, shop, owed_minor=30_00) == CreditParts(0, 10_00, debt_minor=10_00)
+    assert decide_credit(30_01, shop, owed_minor=30_00) is None
+
+
+def test_a_credit_reduces_both_accounts_and_the_debt():
+    before = balance(fees=100_00, recovered=70_00, owed=35_00)
+    after = balance(fees=80_00, recovered=40_00, owed=5_00)
+    assert CreditParts(20_00, 30_00, debt_minor=30_00).deduct_from(before) == after
+
+
+def after_credits(shop, *amounts):
+    """Return the balance after crediting the shop's only debtor, or None if a credit is refused."""
+    for amount in amounts:
+        parts = decide_credit(amount, shop, owed_minor=shop.owed_minor)
+        if parts is None:
+            return None
+        assert parts.fees_minor + parts.recovered_minor == amount
+        shop = parts.deduct_from(shop)
+    return shop
+
+
+def test_a_credit_in_two_parts_has_the_same_effect_as_the_whole():
+    for fees, recovered, owed in itertools.product(range(-2, 5), range(5), range(4)):
+        shop = balance(fees=fees, recovered=recovered, owed=owed)
+        for first, second in itertools.product(range(1, 4), repeat=2):
+            assert after_credits(shop, first, second) == after_credits(shop, first + second)

@@ -1,0 +1,94 @@
+"""Releases around interruptions, replays and the exposure limit. `test_decisions` has the ordinary cases."""
+
+from datetime import UTC, datetime
+from uuid import UUID
+
+import pytest
+from msgspec.structs import replace
+
+from ledger.states import HoldState
+from workers.escrow.holds.decisions import Funding
+from workers.escrow.holds.release_conditions import (
+    AwaitCredit,
+    AwaitExposureLimit,
+    Hold,
+    NoAction,
+    Release,
+    StartPeriod,
+    Wait,
+    decide_release,
+    last_allowed_at,
+)
+
+
+def at(hour):
+    return None if hour is None else datetime(2026, 11, 23, hour, tzinfo=UTC)
+
+
+ID = UUID(int=1)
+DUE_AT_11 = Hold(ID, "acme", "o-1", "s-1", "EUR", HoldState.HELD, 80_00, 250, at(11), Funding.CONFIRMED, True)
+
+
+def decide(hold, hour, **facts):
+    return decide_release(hold, now=at(hour), confirmed_until=at(hour), **facts)
+
+
+def test_a_hold_that_came_due_in_an_outage_is_released_when_the_wait_ends():
+    hold = replace(DUE_AT_11, delayed_until=at(14))
+    assert decide(hold, 13) == Wait(ID, until=at(14))
+    assert decide(hold, 14) == Release(hold, fee_minor=2_00)
+
+
+@pytest.mark.parametrize(
+    ("hour", "expected"), [(10, Wait(ID, at(11))), (11, NoAction(ID)), (12, NoAction(ID))]
+)
+def test_a_paused_hold_keeps_its_timer_until_due_and_is_not_released(hour, expected):
+    assert decide(replace(DUE_AT_11, is_paused=True), hour) == expected
+
+
+def test_late_funding_starts_the_period_instead_of_releasing():
+    assert decide(replace(DUE_AT_11, must_start_period=True), 12) == StartPeriod(ID)
+
+
+def test_an_unresolved_debit_blocks_a_funded_hold():
+    assert decide(replace(DUE_AT_11, awaits_debit=True), 12) == AwaitCredit(ID)
+
+
+@pytest.mark.parametrize(
+    ("funded", "within_limit", "expected"),
+    [(False, False, AwaitExposureLimit), (False, True, Release), (True, False, Release)],
+)
+def test_the_exposure_limit_applies_only_without_a_credit(funded, within_limit, expected):
+    hold = replace(DUE_AT_11, funding=Funding.ANNOUNCED, funded=funded)
+    assert isinstance(decide(hold, 12, within_limit=within_limit), expected)
+
+
+@pytest.mark.parametrize(
+    ("credited", "restored_to", "due"),
+    [
+        (None, 15, 11),
+        (9, 15, 11),
+        (13, 15, 13),
+        (15, 15, 15),
+        (16, 15, 11),  # booked again after the restore, so its first time is unknown
+        (13, None, 11),
+    ],
+)
+def test_a_replay_must_reach_the_due_time_and_any_restored_credit(credited, restored_to, due):
+    hold = replace(DUE_AT_11, allowed_at=at(credited))
+    assert isinstance(decide(hold, 20, restored_to=at(restored_to), due_until=at(due - 1)), Wait)
+    assert isinstance(decide(hold, 20, restored_to=at(restored_to), due_until=at(due)), Release)
+
+
+@pytest.mark.parametrize(
+    ("facts", "hour"),
+    [
+        ({}, 11),
+        ({"allowed_at": at(9)}, 11),
+        ({"allowed_at": at(13)}, 13),
+        ({"allowed_at": at(13), "delayed_until": at(14)}, 14),
+        ({"was_blocked": True}, 20),  # nothing records when the block ended
+    ],
+)
+def test_a_release_is_allowed_from_when_its_last_condition_was_met(facts, hour):
+    assert last_allowed_at(replace(DUE_AT_11, **facts), now=at(20)) == at(hour)
