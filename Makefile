@@ -25,7 +25,7 @@ side_by_side = log=$$(mktemp); trap 'rm -f "$$log"' EXIT; status=0; \
 
 tests_of_dir = $(if $(DIR),$(wildcard tests/unit/$(DIR) tests/integration/$(DIR)))
 
-.PHONY: help demo demo-bank test test-system test-release test-long test-core audit-packages test-servers test-crashes test-smoke test-guides test-install test-console test-lowest test-deploy test-oauth2-proxy test-image test-systemd test-compose test-kubernetes test-staging test-upgrade test-cluster one quick model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract migration schema diagrams dependencies
+.PHONY: help demo demo-bank test test-system test-release test-long test-core audit-packages test-servers test-crashes test-smoke test-guides test-install test-console test-lowest test-deploy test-oauth2-proxy test-image test-systemd test-compose test-kubernetes test-staging test-upgrade test-cluster one quick mutate model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract migration schema diagrams dependencies
 
 ##@ Start here
 
@@ -153,6 +153,10 @@ dependencies: ## audit pinned packages for known vulnerabilities (needs the pack
 	@$(bin)/python -m tools.dependencies
 
 ##@ Look for faults
+
+mutate: ## manual: change each operator of the money rules, and count what their unit tests catch (FILE=ledger/money.py)
+	@$(set_up) pages
+	@$(bin)/python -m tools.mutate $(FILE)
 
 model: ## manual: run the model and property tests on new random examples (EXAMPLES=300 HISTORIES=2000 SEED=7; about 30 minutes)
 	@$(set_up) dev

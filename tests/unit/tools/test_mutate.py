@@ -10,6 +10,8 @@ import pytest
 
 from tools import mutate
 
+pytestmark = pytest.mark.system
+
 CHECKOUT = Path(mutate.__file__).parent.parent
 BALANCE = """\
 from dataclasses import dataclass
