@@ -91,12 +91,12 @@ def test_only_a_full_audit_that_passes_resets_its_age(engine, harness):
     harness.execute("SELECT note_full_audit(0, true)")
     with engine.connect() as connection:
         [gauge] = [gauge for gauge in GAUGES if gauge.name == "holdfast_full_audit_age_seconds"]
-        for ok, is_reset in ((False, False), (True, True)):
-            began = connection.scalar(text("SELECT clock_timestamp()"))
+        connection.execute(text("SET LOCAL session_replication_role = replica"))
+        connection.execute(text("UPDATE operator_actions SET acted_at = acted_at - interval '2 hours'"))
+        for ok, hours in ((False, 2), (True, 0)):
             connection.execute(text("SELECT note_full_audit(0, :ok)"), {"ok": ok})
             [sample] = gauge.read(connection).samples
-            elapsed = connection.scalar(text("SELECT clock_timestamp()")) - began
-            assert (sample.value <= elapsed.total_seconds()) == is_reset
+            assert sample.value // 3_600 == hours
 
 
 def test_abandoned_orders_are_no_alert_until_a_shops_credits_stop(engine, harness):
