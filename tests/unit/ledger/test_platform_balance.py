@@ -62,7 +62,7 @@ def test_fees_are_payable_except_for_what_is_missing_or_owed_to_others(deduction
         ({"reimbursed": 30_00}, 0),
     ],
 )
-def test_the_deficit_is_what_has_left_the_bank_beyond_the_shops_own_money(amounts, deficit):
+def test_the_deficit_is_what_has_left_the_bank_beyond_the_platform_balance(amounts, deficit):
     assert balance(fees=10_00, **amounts).deficit_minor == deficit
 
 
