@@ -68,10 +68,10 @@ check: ## run the checks that need no services: lint, types, import rules, all u
 	@$(MAKE) --no-print-directory static
 	$(bin)/pytest $(call in_parallel,2) tests/unit
 
-quick: ## run one package's tests, except the long ones, on a PostgreSQL that stays running (DIR=workers/escrow)
+quick: ## run one package's tests of all levels on a PostgreSQL that stays running (DIR=workers/escrow)
 	@test -n "$(tests_of_dir)" || { echo "DIR must name a package that has tests: make quick DIR=workers/escrow" >&2; exit 2; }
 	@$(set_up) dev
-	HOLDFAST_TEST_KEEP_POSTGRES=1 $(bin)/pytest --quiet -m "not release" $(call in_parallel,2) $(tests_of_dir) $(if $(TEST),-k "$(TEST)")
+	HOLDFAST_TEST_KEEP_POSTGRES=1 $(bin)/pytest --quiet $(call in_parallel,2) $(tests_of_dir) $(if $(TEST),-k "$(TEST)")
 
 one: ## run one test file on a private RabbitMQ and PostgreSQL (FILE=tests/… TEST=part_of_a_name)
 	@test -n "$(FILE)" || { echo "which one? make one FILE=tests/…" >&2; exit 2; }

@@ -179,6 +179,7 @@ def test_a_withdrawal_that_is_reloaded_and_confirmed_again_pays_once(open_tab, s
     assert withdrawals_of(system, seller) in ([(3_000, "accepted")], [(4_000, "accepted")])
 
 
+@pytest.mark.release
 def test_a_seller_manages_accounts_and_the_password_in_chinese(open_tab, page, shop, rich):
     phone = Phone(open_tab, page.url, page.a_link(shop, rich[1], locale="zh-CN"), "zh")
     phone.follow("settings.title")
@@ -235,6 +236,7 @@ def test_wrong_passwords_lock_in_german_and_leaving_closes_the_page(open_tab, pa
     phone.sees("expired.title")
 
 
+@pytest.mark.release
 def test_a_locked_seller_with_an_old_browser_recovers_and_is_paid(open_tab, system, page, shop, rich):
     seller = rich[4]
     shop.withdraws(seller, 1_000, currency="EUR")
@@ -278,6 +280,7 @@ def withdraw_and_be_paid(phone, typed, password):
     expect(phone.tab.locator(".problem")).to_have_count(0)
 
 
+@pytest.mark.release
 def test_a_seller_whose_account_was_closed_sees_why_replaces_it_and_is_paid(
     open_tab, system, page, shop, rich
 ):

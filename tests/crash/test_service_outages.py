@@ -29,7 +29,7 @@ ORDERS = 200
 CLOSING_SECONDS = 5.0
 
 # Starting two servers is most of it.
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(900)]
 
 
 @pytest.fixture(scope="module")
@@ -68,7 +68,6 @@ def _alternate(lines: list[dict[str, Any]], first: str, second: str) -> bool:
     return names == [first, second] * (len(names) // 2)
 
 
-@pytest.mark.release
 def test_messages_wait_during_a_database_outage_and_work_resumes(
     place: Place, servers: tuple[PrivatePostgres, PrivateRabbitMQ]
 ) -> None:
@@ -119,7 +118,6 @@ def test_confirmed_messages_are_processed_after_a_broker_outage(
     site.check_audit()
 
 
-@pytest.mark.release
 def test_sigterm_under_load_ends_well_and_loses_nothing(place: Place) -> None:
     site = place.site
     child = site.start()

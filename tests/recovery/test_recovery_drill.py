@@ -27,6 +27,8 @@ from tests.recovery.restored_system import (
 from tests.workflow_support.outsider import Message, Shop
 from tests.workflow_support.system import WORKERS, System
 
+pytestmark = pytest.mark.release
+
 
 @pytest.fixture
 def narrate(say: Callable[[str], None]) -> Callable[[str], None]:

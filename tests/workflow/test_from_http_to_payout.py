@@ -1,7 +1,11 @@
 """One order from an HTTP request to the bank's transfer, through every worker."""
 
+import pytest
+
 from tests.workflow_support.http_api import an_http_shop, running_api
 from tests.workflow_support.outsider import PASSWORD
+
+pytestmark = pytest.mark.release
 
 ACCOUNT = {"type": "iban", "iban": "DE89370400440532013000", "holder_name": "Ada Seller"}
 

@@ -13,6 +13,8 @@ from infra.settings import Settings
 from tests.workflow_support.outsider import Shop, fresh, order_data
 from tests.workflow_support.system import COOLING_OFF_SECONDS, System
 
+pytestmark = pytest.mark.release
+
 # Checking a flood takes the worker's threads this many seconds, and so many times as long as one withdrawal
 # takes by itself, on a machine that is busy with other things.
 FLOOD_SECONDS = 4.0
@@ -93,7 +95,6 @@ def test_over_a_limit_two_operators_decide_and_the_relay_does_the_rest(system: S
     assert system.balances(shop, seller)["paid_out"] == 10_000
 
 
-@pytest.mark.release
 def test_a_flood_of_password_checks_does_not_hold_up_others(system: System) -> None:
     """A seller of another shop is paid while the flood is still being checked."""
     flooding, other = (system.a_shop("--funding", "announced") for _ in range(2))

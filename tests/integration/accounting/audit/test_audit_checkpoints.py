@@ -15,6 +15,8 @@ from tests.workflow_support.harness import Harness
 from tests.workflow_support.races import wait_for_autovacuum
 from workers.relay.anchor import extend_chain, sign_and_export_head
 
+pytestmark = pytest.mark.release
+
 
 def test_audit_resumes_from_the_signed_checkpoint(
     harness: Harness, holdfast: Holdfast, tmp_path: Path

@@ -15,6 +15,8 @@ from tests.workflow_support.iso_connector import PROFILE, BankOfFiles, Connector
 from tests.workflow_support.iso_files import DAY, OURS
 from tests.workflow_support.statement_files import block, camt053, camt054, entry, tag, tx
 
+pytestmark = pytest.mark.release
+
 __all__ = ["broker_url"]
 
 

@@ -27,6 +27,8 @@ from tests.workflow_support.events import (
 from workers.webhooks import store as webhooks
 from workers.webhooks.intake import check_for_missed, record_events
 
+pytestmark = pytest.mark.release
+
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory):

@@ -18,6 +18,8 @@ from tests.workflow_support.inbound import Inbound
 from tests.workflow_support.shops import HandlerShop
 from workers.payment.settlements.commands import AddProvider
 
+pytestmark = pytest.mark.release
+
 __all__ = ["environment"]
 
 NOTE = "opening balance counts as your company's money and covers shortfalls, so sellers' money must come by"

@@ -4,6 +4,8 @@ import subprocess
 import sys
 from datetime import timedelta
 
+import pytest
+
 from banks.keys import make_signing_key
 from infra.files import write_whole
 from tests.integration.banks.iso20022.connector_process import START_SECONDS, environment, take
@@ -13,6 +15,8 @@ from tests.workflow_support.cards import CardShop, provider_settled
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.events import an_event, bank_credited, bank_debited, refund_requested
 from tests.workflow_support.inbound import Inbound
+
+pytestmark = pytest.mark.release
 
 __all__ = ["environment"]
 

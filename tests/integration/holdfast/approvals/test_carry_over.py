@@ -7,6 +7,8 @@ import pytest
 from accounting.journal.safeguard_log import find_violations
 from tests.integration.holdfast.approvals.cases import World
 
+pytestmark = pytest.mark.release
+
 WHY = ("--why", "ticket 1")
 NAMES = [
     "withdrawal approve",

@@ -10,6 +10,8 @@ from tests.integration.holdfast.approvals.cases import World
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.events import PASSWORD
 
+pytestmark = pytest.mark.release
+
 WHY = ("--why", "ticket 1")
 ACTS = ["propose", "propose", "confirm", "confirm", "object", "approve", "reject", "expire", "remove", "wait"]
 # Each step: what, who, and which proposal, counted from the latest.
@@ -36,7 +38,6 @@ def subject(world):
             return maker, maker, (*maker[:4], "--cancel"), opened
 
 
-@pytest.mark.matrix(keep=1)
 @pytest.mark.parametrize(
     "name", ["withdrawal approve", "shop payout propose", "seller payout propose", "seller reset-password"]
 )

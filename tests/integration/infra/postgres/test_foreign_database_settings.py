@@ -29,6 +29,8 @@ from tests.workflow_support.schemas import schema_variable
 from workers.runtime.failures import classify_failure
 from workers.runtime.process import WrongDeployment, check_deployment
 
+pytestmark = pytest.mark.release
+
 CHECKOUT = Path(__file__).parents[4]
 
 # Each of them broke an order or a command while sessions took it from the server.
@@ -233,7 +235,6 @@ def unused_log(set_up: Holdfast, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("workers.runtime.process.log", structlog.get_logger())
 
 
-@pytest.mark.release
 @pytest.mark.parametrize(
     ("limit", "back", "said", "is_ok"),
     [
@@ -291,7 +292,6 @@ def several_hosts(pair: PostgresPair, query: str = "") -> str:
     return f"postgresql://holdfast:{of.password}@127.0.0.1:{pair.standby.port},127.0.0.1:{of.port}/holdfast{query}"
 
 
-@pytest.mark.release
 def test_with_several_hosts_the_one_that_takes_writes_is_found(pair: PostgresPair) -> None:
     url = several_hosts(pair, "?target_session_attrs=read-write")
     migrate(url)
@@ -325,7 +325,6 @@ def test_without_fsync_real_money_is_not_moved_and_play_money_with_a_warning(pai
             check_deployment(engine, production)
 
 
-@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("module", ["workers.payment.worker", "workers.exporter.worker"])
 @pytest.mark.parametrize(
     ("change", "said"),

@@ -28,6 +28,8 @@ from tests.workflow_support.postgres_pair import PostgresPair
 from workers.runtime.database_watch import DatabaseWatch
 from workers.runtime.failures import wait_for_database
 
+pytestmark = pytest.mark.release
+
 DATABASE = "holdfast"
 
 
@@ -105,7 +107,6 @@ def test_a_session_that_met_a_read_only_server_is_not_used_again(pair: PostgresP
         assert not before & sessions_of(engine)
 
 
-@pytest.mark.release
 def test_the_database_is_back_when_it_takes_writes_and_not_when_it_answers(pair: PostgresPair) -> None:
     with an_engine(pair) as engine, ThreadPoolExecutor(1) as waiting:
         with pair.read_only():
@@ -118,7 +119,6 @@ def test_the_database_is_back_when_it_takes_writes_and_not_when_it_answers(pair:
         assert not wait_for_database(engine, threading.Event())
 
 
-@pytest.mark.release
 def test_a_full_disk_is_noticed_by_whoever_asks_whether_the_database_is_back(pair: PostgresPair) -> None:
     """
     What a step needs is room, so the probe needs some.
@@ -144,7 +144,6 @@ def test_a_full_disk_is_noticed_by_whoever_asks_whether_the_database_is_back(pai
         assert back.result(20)
 
 
-@pytest.mark.release
 def test_reader_also_leaves_a_server_that_turned_read_only(pair: PostgresPair) -> None:
     """An exporter never writes, so no error would tell it that its books are of a server left behind."""
     with an_engine(pair) as engine:
@@ -157,7 +156,6 @@ def test_reader_also_leaves_a_server_that_turned_read_only(pair: PostgresPair) -
         assert not before & sessions_of(engine, 1)
 
 
-@pytest.mark.release
 def test_a_process_without_work_notices_a_read_only_server(
     pair: PostgresPair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -179,7 +177,6 @@ def test_a_process_without_work_notices_a_read_only_server(
             thread.join()
 
 
-@pytest.mark.release
 def test_doctor_tries_a_write_and_rolls_it_back(pair: PostgresPair) -> None:
     with an_engine(pair) as engine:
         with engine.connect() as connection:
@@ -196,7 +193,6 @@ def test_doctor_tries_a_write_and_rolls_it_back(pair: PostgresPair) -> None:
             )
 
 
-@pytest.mark.release
 def test_a_commit_that_waits_for_its_standby_is_waited_for(pair: PostgresPair, soon: None) -> None:
     """The server lives, and promises nothing that one machine alone has."""
     pair.make_synchronous()
@@ -214,7 +210,6 @@ def test_a_commit_that_waits_for_its_standby_is_waited_for(pair: PostgresPair, s
         committed.result(20)
 
 
-@pytest.mark.release
 def test_a_commit_is_not_waited_for_longer_than_was_set(pair: PostgresPair, soon: None) -> None:
     pair.make_synchronous()
     with an_engine(pair, commit=2.0) as engine, an_engine(pair) as patient:
@@ -233,7 +228,6 @@ def test_a_commit_is_not_waited_for_longer_than_was_set(pair: PostgresPair, soon
     pair.primary.run("ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()")
 
 
-@pytest.mark.release
 def test_a_statement_without_a_time_out_is_waited_for_as_long_as_the_server_lives(
     pair: PostgresPair, soon: None
 ) -> None:
@@ -255,7 +249,6 @@ def test_a_statement_without_a_time_out_is_waited_for_as_long_as_the_server_live
         assert isinstance(late.value.orig, errors.QueryCanceled), "the next one has its time-out again"
 
 
-@pytest.mark.release
 def test_a_host_that_does_not_answer_is_waited_for_once_and_not_by_every_session(pair: PostgresPair) -> None:
     """Else `holdfast doctor`, whose checks have a session each, says that a healthy primary hangs."""
     with socket.create_server(("127.0.0.1", 0)) as silent:
@@ -272,7 +265,6 @@ def test_a_host_that_does_not_answer_is_waited_for_once_and_not_by_every_session
             silent.accept()
 
 
-@pytest.mark.release
 def test_a_frozen_primary_is_waited_for_until_the_deadline_and_the_promoted_server_found(
     pair: PostgresPair, soon: None
 ) -> None:

@@ -28,6 +28,8 @@ from tests.integration.infra.rabbitmq.rabbitmq_support import (
     wait_until,
 )
 
+pytestmark = pytest.mark.release
+
 
 @pytest.fixture(autouse=True)
 def _patience(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,6 +13,8 @@ from infra.rabbitmq.topology import Drift, Finding
 from infra.rabbitmq.verification import verify_broker
 from tests.integration.infra.rabbitmq.rabbitmq_support import DAY_SECONDS, amqp, depth, read, send, wait_until
 
+pytestmark = pytest.mark.release
+
 SetPolicy = Callable[..., None]
 
 
@@ -76,7 +78,6 @@ def named(broker_with_shop: str, management_url: str) -> Callable[[], dict[str, 
     return findings
 
 
-@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize(
     ("name", "definition"),
     [
@@ -133,7 +134,6 @@ def test_an_alternate_exchange_by_policy_is_named_on_each_exchange_without_one_o
     assert "count as published" in named()[name]
 
 
-@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize(
     ("pattern", "definition", "applies_to"),
     [

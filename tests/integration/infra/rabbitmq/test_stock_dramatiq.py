@@ -27,6 +27,8 @@ from tests.integration.infra.rabbitmq.rabbitmq_support import (
     wait_until,
 )
 
+pytestmark = pytest.mark.release
+
 ENVELOPE = {
     "queue_name": "stock",
     "actor_name": "work",

@@ -20,6 +20,8 @@ from infra.rabbitmq.topology import Drift
 from infra.rabbitmq.verification import Verdict, verify_broker
 from tests.integration.infra.rabbitmq.rabbitmq_support import DAY_SECONDS, amqp, broker_version
 
+pytestmark = pytest.mark.release
+
 QUORUM = {"x-queue-type": "quorum"}
 
 
@@ -262,7 +264,6 @@ class NodeWithoutStreams(PrivateRabbitMQ):
         return {**super()._environment(ports), "RABBITMQ_FEATURE_FLAGS": "quorum_queue"}
 
 
-@pytest.mark.release
 def test_a_feature_flag_that_is_off_is_found_with_and_without_the_management_api(tmp_path: Path) -> None:
     """Since RabbitMQ 3.12 it can't be off: the node has streams, whatever it was told."""
     node = NodeWithoutStreams(tmp_path)
@@ -344,7 +345,6 @@ def test_wrong_management_url_gives_one_error_without_the_password(
     assert str(password) not in str(refused.value)
 
 
-@pytest.mark.release
 @pytest.mark.parametrize(
     ("limit", "problem"), [(16 << 20, "accepts messages above"), (500_000, "above 500000")]
 )
