@@ -76,10 +76,11 @@ OF_WITNESSES: tuple[Corruption, ...] = (
     Corruption(
         "a credit's amount changed",
         "UPDATE bank_credits SET amount_minor = 1 WHERE statement_line = (SELECT min(statement_line)"
-        " FROM bank_credits WHERE payment_id IS NOT NULL AND part_of IS NULL AND surplus_minor = 0)",
+        " FROM bank_credits WHERE payment_id IS NOT NULL AND part_of IS NULL AND surplus_minor = 0"
+        " AND taken_minor = 0)",
         ("rows_say_what_was_signed", "credits_add_up", "chained_records_are_unchanged"),
         "SELECT 'credit sim/' || min(statement_line) FROM bank_credits"
-        " WHERE payment_id IS NOT NULL AND part_of IS NULL AND surplus_minor = 0",
+        " WHERE payment_id IS NOT NULL AND part_of IS NULL AND surplus_minor = 0 AND taken_minor = 0",
     ),
     Corruption(
         "a debit invented",
