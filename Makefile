@@ -236,7 +236,6 @@ docs: ## build the documentation site in .local/site, offline
 
 contract: ## regenerate JSON Schemas, the AsyncAPI document, the reference pages, permissions and the Procfile
 	@$(set_up) pages
-	@$(bin)/holdfast contract write docs
 	@$(bin)/python -m tools.contract_pages
 	@$(bin)/python -m tools.client_types
 	@$(bin)/python -m tools.commands_page

@@ -39,53 +39,53 @@ validation:
 nav:
   - Overview: index.md
   - Get started:
-      - Quick start: quick-start.md
-      - Sandbox: sandbox.md
-      - Concepts: concepts.md
+      - Quick start: start/quick-start.md
+      - Sandbox: start/sandbox.md
+      - Concepts: start/concepts.md
   - Shop developers:
-      - Integrate a shop: guides/shops.md
-      - Webhooks: webhooks.md
-      - Seller page: seller-page.md
+      - Integrate a shop: shops/integrate.md
+      - Webhooks: shops/webhooks.md
+      - Seller page: shops/seller-page.md
       - Optional features:
-          - Card payments: guides/cards.md
-          - Scheduled payouts: scheduled-payouts.md
-          - Verify sellers: guides/verification.md
+          - Card payments: shops/cards.md
+          - Scheduled payouts: shops/scheduled-payouts.md
+          - Verify sellers: shops/verification.md
       - Reference:
-          - HTTP API: http.md
-          - Message contract: contract.md
-          - Events: events.md
+          - HTTP API: reference/http.md
+          - Message contract: reference/contract.md
+          - Events: reference/events.md
   - Finance and support:
-      - Web console: console.md
-      - Stop payouts: stopping-payouts.md
-      - Ledger and reconciliation: ledger.md
-      - Close a month: close-a-month.md
-      - Sellers' totals: seller-totals.md
-      - Move in: move-in.md
+      - Web console: finance/console.md
+      - Stop payouts: finance/stopping-payouts.md
+      - Ledger and reconciliation: finance/ledger.md
+      - Close a month: finance/close-a-month.md
+      - Sellers' totals: finance/seller-totals.md
+      - Move in: finance/move-in.md
       - Reference:
-          - Security and approvals: security.md
-          - Personal data: personal-data.md
-          - Commands: commands.md
-          - Tables: tables.md
+          - Security and approvals: operate/security.md
+          - Personal data: finance/personal-data.md
+          - Commands: reference/commands.md
+          - Tables: reference/tables.md
   - SREs:
-      - Deploy: deploying.md
-      - Connect a bank: guides/banks.md
-      - Monitoring: monitoring.md
-      - Backup and recovery: backup.md
+      - Deploy: operate/deploying.md
+      - Connect a bank: operate/banks.md
+      - Monitoring: operate/monitoring.md
+      - Backup and recovery: operate/backup.md
       - Reference:
           - Runbook: runbook.md
-          - Upgrade: upgrade.md
-          - Scale to a cluster: scaling.md
-          - Retention: retention.md
-          - Bank file formats: bank-files.md
-          - Settings: settings.md
-          - Metrics: metrics.md
-          - Database roles: database-roles.md
+          - Upgrade: operate/upgrade.md
+          - Scale to a cluster: operate/scaling.md
+          - Retention: operate/retention.md
+          - Bank file formats: reference/bank-files.md
+          - Settings: reference/settings.md
+          - Metrics: reference/metrics.md
+          - Database roles: reference/database-roles.md
   - Maintainers:
-      - Architecture: architecture.md
-      - Messaging: messaging.md
-      - Compatibility rules: changing.md
+      - Architecture: internals/architecture.md
+      - Messaging: internals/messaging.md
+      - Compatibility rules: internals/changing.md
       - Reference:
-          - Design decisions: decisions.md
-          - Guarantees: guarantees.md
-          - Performance: performance.md
-          - Bank interface: bank.md
+          - Design decisions: internals/decisions.md
+          - Guarantees: internals/guarantees.md
+          - Performance: internals/performance.md
+          - Bank interface: internals/bank.md

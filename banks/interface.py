@@ -1,4 +1,4 @@
-"""The HTTP interface that every bank connector offers to the payout worker; see docs/bank.md."""
+"""The HTTP interface that every bank connector offers to the payout worker; see docs/internals/bank.md."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""Measure Holdfast with default settings, beside baselines that do the same work; see docs/performance.md."""
+"""Measure Holdfast with default settings, beside baselines; see docs/internals/performance.md."""
 
 import argparse
 import asyncio
@@ -65,7 +65,11 @@ def _parse() -> argparse.Namespace:
     add("--large", type=int, default=100_000, help="size of scaling, suspense, webhooks, age (%(default)s)")
     add("--orders", type=int, default=1_000_000, help="orders behind pages and lists (%(default)s)")
     add("--payouts", type=int, default=10_000, help="scheduled payouts on the payday (%(default)s)")
-    add("--write-docs", action="store_true", help="write the results to docs/performance.md and README.md")
+    add(
+        "--write-docs",
+        action="store_true",
+        help="write the results to docs/internals/performance.md and README.md",
+    )
     options = parser.parse_args()
     usual = _COMPARED if options.against else _USUAL
     options.parts = {*(options.only or (_FULL if options.full else usual)), *options.also}

@@ -1,4 +1,4 @@
-"""Runs an installation with three years of history, and one with a tenth of that; see docs/performance.md."""
+"""Runs installations with three years of history and with a tenth; see docs/internals/performance.md."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""The results as Markdown, for the terminal, docs/performance.md and the README."""
+"""The results as Markdown, for the terminal, docs/internals/performance.md and the README."""
 
 import os
 import platform
@@ -144,12 +144,12 @@ def headline(results: Results) -> str:
 
 
 def write_docs(results: Results) -> None:
-    """Replace the marked results in docs/performance.md and README.md."""
-    # docs/retention.md states the storage figures.
+    """Replace the marked results in docs/internals/performance.md and README.md."""
+    # docs/operate/retention.md states the storage figures.
     page = render(
         replace(results, storage=None, pages=_slowest(results.pages), lists=_slowest(results.lists))
     )
-    for name, content in (("docs/performance.md", page), ("README.md", headline(results))):
+    for name, content in (("docs/internals/performance.md", page), ("README.md", headline(results))):
         before, start, rest = (CHECKOUT / name).read_text(encoding="utf-8").partition("<!-- bench -->")
         _, end, after = rest.partition("<!-- /bench -->")
         (CHECKOUT / name).write_text(f"{before}{start}\n{content}\n{end}{after}", encoding="utf-8")

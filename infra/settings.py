@@ -134,13 +134,13 @@ class Settings(BaseSettings):
     Everything that differs between installations.
 
     Names end in their unit. Secrets never appear in `repr` or in errors. Each field's docstring is its row in
-    docs/settings.md, which `make contract` generates.
+    docs/reference/settings.md, which `make contract` generates.
     """
 
     model_config = SettingsConfigDict(env_prefix="HOLDFAST_", frozen=True, hide_input_in_errors=True)
 
     environment: Environment = Environment.DEVELOPMENT
-    """`production` enables the [production checks](security.md#production-checks)."""
+    """`production` enables the [production checks](../operate/security.md#production-checks)."""
     broker_url: AmqpDsn = Field(repr=False)
     """RabbitMQ's address: `amqp://…` or `amqps://…`, with user, password and vhost."""
     broker_management_url: Annotated[HttpUrl, AfterValidator(_names_its_user)] | None = Field(
@@ -148,13 +148,13 @@ class Settings(BaseSettings):
     )
     """
     RabbitMQ's management API, `https://user:password@host:15671`, for
-    [verifying the broker](deploying.md#verify-the-broker) in `topology verify` and `doctor`. Production
-    allows `http` only on loopback.
+    [verifying the broker](../operate/deploying.md#verify-the-broker) in `topology verify` and `doctor`.
+    Production allows `http` only on loopback.
     """
     database_url: Annotated[str, AfterValidator(check_database_url)] = Field(repr=False)
     """
     PostgreSQL's address in libpq's form, `postgresql://…`, optionally with
-    [several hosts](deploying.md#failover).
+    [several hosts](../operate/deploying.md#failover).
     """
     database_schema: Annotated[str, AfterValidator(_is_schema_name)] = PUBLIC_SCHEMA
     """
@@ -164,12 +164,14 @@ class Settings(BaseSettings):
     bank_url: HttpUrl | None = None
     """Where the bank connector listens, and where `payout` and `approvals` reach it."""
     bank_profile: FilePath | None = None
-    """Path of the [profile](guides/banks.md) with the bank's file formats. Only the connector reads it."""
+    """
+    Path of the [profile](../operate/banks.md) with the bank's file formats. Only the connector reads it.
+    """
     encryption_key: Annotated[SecretStr, AfterValidator(_is_256_bit_key)]
     """32 bytes in base64. Encrypts private keys, HMAC secrets and bank accounts at rest (AES-256-GCM)."""
     old_encryption_keys: Annotated[SecretStr, AfterValidator(_are_encryption_keys)] | None = None
     """
-    Comma-separated keys for [rotation](security.md#rotate-secrets). They only decrypt what
+    Comma-separated keys for [rotation](../operate/security.md#rotate-secrets). They only decrypt what
     `holdfast keys reencrypt` has not reached yet.
     """
     password_peppers: Annotated[SecretStr, AfterValidator(_are_peppers)] | None = None
@@ -243,17 +245,18 @@ class Settings(BaseSettings):
     broker_requeue_seconds: Annotated[int, Field(ge=20, le=3_600)] = 140
     """
     The longest time that the broker takes to requeue the messages of a lost node's consumers. Releases then
-    pause for 20 seconds more. [Lower it](deploying.md#losing-a-broker-node) only with the broker's timeouts.
+    pause for 20 seconds more. [Lower it](../operate/deploying.md#losing-a-broker-node) only with the broker's
+    timeouts.
     """
     broker_streams: bool = True
     """
-    False for a [broker without streams](deploying.md#managed-services), such as Amazon MQ. That overrides
-    `HOLDFAST_KEEP_INBOUND`, and each relay then keeps its data-loss checkpoints in memory.
+    False for a [broker without streams](../operate/deploying.md#managed-services), such as Amazon MQ. That
+    overrides `HOLDFAST_KEEP_INBOUND`, and each relay then keeps its data-loss checkpoints in memory.
     """
     keep_inbound: bool = True
     """
-    Keep inbound events in a stream, for [replay](backup.md#recover-from-data-loss) after data loss. Read by
-    the relay and `holdfast topology`.
+    Keep inbound events in a stream, for [replay](../operate/backup.md#recover-from-data-loss) after data
+    loss. Read by the relay and `holdfast topology`.
     """
     keep_inbound_seconds: Annotated[PositiveInt, Field(ge=600)] = DAY_SECONDS
     """How long that stream keeps events; at least 10 minutes."""
@@ -274,15 +277,15 @@ class Settings(BaseSettings):
     """How long a proposal can be approved; at most 30 days."""
     pause_payouts_on: PausePayoutsOn = PausePayoutsOn.SHORTFALL
     """
-    Which [daily result](ledger.md#daily-records) pauses payouts until operators resume them: `shortfall`,
-    `difference` (also an unreconciled account) or `never`.
+    Which [daily result](../finance/ledger.md#daily-records) pauses payouts until operators resume them:
+    `shortfall`, `difference` (also an unreconciled account) or `never`.
     """
     dispute_alarm_seconds: PositiveInt = 30 * DAY_SECONDS
     """Age at which an open dispute raises an alert, and operators may resolve it."""
     claim_second_name_above_minor: NonNegativeInt = 100_000
     """
     Initial amount, in minor units, above which a clawback needs a second operator. Ignored once
-    [operator logins are enforced](security.md#operators).
+    [operator logins are enforced](../operate/security.md#operators).
     """
 
     argon2_memory_kib: PositiveInt = 19_456
@@ -301,23 +304,23 @@ class Settings(BaseSettings):
 
     closing_notice_seconds: Annotated[NonNegativeInt, Field(le=365 * DAY_SECONDS)] | None = None
     """
-    Time for objections before operators may pay out a [closed shop's seller](runbook.md#a-shop-is-gone): 14
-    times `HOLDFAST_PROTECTION_DAY_SECONDS` if unset.
+    Time for objections before operators may pay out a [closed shop's seller](../runbook.md#a-shop-is-gone):
+    14 times `HOLDFAST_PROTECTION_DAY_SECONDS` if unset.
     """
 
     mark_seconds: PositiveFloat = 1.0
     """
-    How often a relay [checks for data loss](backup.md#how-data-loss-is-detected) and writes a checkpoint.
-    A shorter [outage](concepts.md#interruptions) can go unnoticed.
+    How often a relay [checks for data loss](../operate/backup.md#how-data-loss-is-detected) and writes a
+    checkpoint. A shorter [outage](../start/concepts.md#interruptions) can go unnoticed.
     """
 
     chain_head_seconds: PositiveFloat = 60.0
-    """How often the head of the ledger's [hash chain](security.md#hash-chain) is signed."""
+    """How often the head of the ledger's [hash chain](../operate/security.md#hash-chain) is signed."""
     chain_export_folder: DirectoryPath | None = None
     """Existing folder to which signed heads are written, preferably on another machine."""
 
     retain_events_days: _RetentionDays | None = None
-    """[Retention](retention.md) of `order.funded` and `hold.released`; at least 30."""
+    """[Retention](../operate/retention.md) of `order.funded` and `hold.released`; at least 30."""
     retain_messages_days: _RetentionDays | None = None
     """Retention of signed messages; at least 30."""
     retain_inbox_days: Annotated[int, Field(ge=EVENT_ID_DAYS, le=_CENTURY_DAYS)] | None = None
@@ -325,7 +328,10 @@ class Settings(BaseSettings):
     retain_password_attempts_days: _RetentionDays | None = None
     """Retention of refused password attempts; at least 30."""
     retain_payees_days: _RetentionDays | None = None
-    """Retention of an [erased](personal-data.md) seller's paid accounts and name, from the last payout."""
+    """
+    Retention of an [erased](../finance/personal-data.md) seller's paid accounts and name, from the last
+    payout.
+    """
     retain_bank_texts_days: _RetentionDays | None = None
     """Retention of the texts and counter-accounts of settled bank entries; at least 30."""
     retain_archives_days: _RetentionDays | None = None
@@ -354,8 +360,8 @@ class Settings(BaseSettings):
 
     tracing: bool = False
     """
-    Enable [OpenTelemetry traces](monitoring.md#traces), from a shop's message to the payout. Needs the extra
-    `tracing`.
+    Enable [OpenTelemetry traces](../operate/monitoring.md#traces), from a shop's message to the payout. Needs
+    the extra `tracing`.
     """
     log_format: str = Field(default="auto", pattern="^(auto|json|console)$")
     """`json`, `console`, or `auto` (console on a terminal)."""
@@ -370,8 +376,8 @@ class Settings(BaseSettings):
 
     console_address: str = "127.0.0.1"
     """
-    Listen address of the [web console](console.md#serve-it-to-a-team). Any but loopback needs a TLS
-    certificate or a TLS proxy.
+    Listen address of the [web console](../finance/console.md#serve-it-to-a-team). Any but loopback needs a
+    TLS certificate or a TLS proxy.
     """
     console_port: Annotated[NonNegativeInt, Field(le=65_535)] = 8480
     """The console's port; 0 picks a free one and logs it."""
@@ -388,15 +394,15 @@ class Settings(BaseSettings):
     """Comma-separated addresses or networks of the console's TLS proxy; only they may connect."""
     console_identity_header: str | None = None
     """
-    The header in which that proxy names whom it has [authenticated](console.md#add-a-second-factor), such
-    as `X-Forwarded-Email`.
+    The header in which that proxy names whom it has
+    [authenticated](../finance/console.md#add-a-second-factor), such as `X-Forwarded-Email`.
     """
     console_identities: str | None = None
     """The one database login that each such person may use: `ada@example.com=ada,ben@example.com=ben`."""
 
     api_address: str = "127.0.0.1"
     """
-    Listen address of the [HTTP API](deploying.md#serve-the-http-api). Any but loopback needs a TLS
+    Listen address of the [HTTP API](../operate/deploying.md#serve-the-http-api). Any but loopback needs a TLS
     certificate or a TLS proxy.
     """
     api_port: Annotated[NonNegativeInt, Field(le=65_535)] = 8470
@@ -414,8 +420,8 @@ class Settings(BaseSettings):
 
     sellers_address: str = "127.0.0.1"
     """
-    Listen address of the [seller page](deploying.md#serve-the-seller-page). Any but loopback needs a TLS
-    certificate or a TLS proxy.
+    Listen address of the [seller page](../operate/deploying.md#serve-the-seller-page). Any but loopback needs
+    a TLS certificate or a TLS proxy.
     """
     sellers_port: Annotated[NonNegativeInt, Field(le=65_535)] = 8490
     """The page's port; 0 picks a free one and logs it."""

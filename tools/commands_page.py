@@ -1,4 +1,4 @@
-"""`python -m tools.commands_page`: generate the table in docs/commands.md, and the summaries of `--help`."""
+"""`python -m tools.commands_page`: generate docs/reference/commands.md and the `--help` summaries."""
 
 import json
 from collections.abc import Iterator
@@ -12,7 +12,7 @@ from holdfast.cli import app as cli
 from holdfast.command_names import released_name
 from tools.generated_table import table, with_generated
 
-PAGE = Path(__file__).parents[1] / "docs" / "commands.md"
+PAGE = Path(__file__).parents[1] / "docs/reference/commands.md"
 
 
 def commands(group: Any = None, path: str = "") -> Iterator[tuple[str, Any]]:  # noqa: ANN401 - typer's own

@@ -1,4 +1,4 @@
-"""`python -m tools.contract_pages`: generate the reasons in docs/contract.md, and the routes in http.md."""
+"""`python -m tools.contract_pages`: generate the schemas, examples, events, reasons and routes in docs/."""
 
 import ast
 import inspect
@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from pathlib import Path
 
+from holdfast.cli.contract_files import contract_files
 from holdfast.gateway.reads import READS
 from holdfast.gateway.routes import EVENTS_PATH, KEYS_PATH, LINKS_PATH, OPENAPI_PATH, POSTED, QUERIED
 from schemas.event_data import SHOP_SCOPES, EventData
@@ -14,6 +15,7 @@ from schemas.seller_link_requested import SellerLinkRequested
 from tools.generated_table import table, with_generated
 
 DOCS = Path(__file__).parents[1] / "docs"
+REFERENCE = "reference/"
 
 
 def with_reasons(page: str) -> str:
@@ -68,8 +70,13 @@ def _answers(model: type[EventData]) -> str:
     return " or ".join(f"[`{type_}`]({_link(type_)})" for type_ in model.HANDLING.answers)
 
 
-PAGES = {DOCS / "contract.md": with_reasons, DOCS / "http.md": with_routes}
+PAGES = {DOCS / "reference/contract.md": with_reasons, DOCS / "reference/http.md": with_routes}
 
 if __name__ == "__main__":
+    files = contract_files(REFERENCE)
+    for old in (*DOCS.glob("schemas/*.json"), *DOCS.glob("examples/*.json")):
+        old.unlink()
+    for name, text in files.items():
+        (DOCS / name).write_text(text, encoding="utf-8")
     for file, generate in PAGES.items():
         file.write_text(generate(file.read_text(encoding="utf-8")), encoding="utf-8")

@@ -1,4 +1,4 @@
-"""`python -m tools.metrics_page`: generate the tables in docs/metrics.md from the metrics' help texts."""
+"""`python -m tools.metrics_page`: generate docs/reference/metrics.md from the metrics' help texts."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -11,7 +11,7 @@ from workers.exporter.snapshot import Snapshot
 from workers.exporter.todo import TODO_GAUGES
 from workers.query.monitoring.gauges import GAUGES
 
-PAGE = Path(__file__).parents[1] / "docs" / "metrics.md"
+PAGE = Path(__file__).parents[1] / "docs/reference/metrics.md"
 
 # Every process registers all of `metrics`. These are set by only one process; the rest by the workers.
 _SET_BY = {

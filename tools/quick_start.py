@@ -1,4 +1,4 @@
-"""`python -m tools.quick_start`: runs the commands in docs/quick-start.md and writes their output into it.
+"""`python -m tools.quick_start`: runs the commands in docs/start/quick-start.md and saves their output.
 
 Run it after `make clean`; it leaves the installation stopped. A command followed by a comment is shown but
 not run.
@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import IO, cast
 
 CHECKOUT = Path(__file__).parents[1]
-PAGE = CHECKOUT / "docs" / "quick-start.md"
+PAGE = CHECKOUT / "docs/start/quick-start.md"
 # What the commands leave in the checkout beside `.local/`.
 _LEFT = "acme.holdfast.json"
 _PART = re.compile(r"^```console\n(?P<block>.*?)^```", re.DOTALL | re.MULTILINE)

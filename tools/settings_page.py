@@ -1,4 +1,4 @@
-"""`python -m tools.settings_page`: generate the table in docs/settings.md from the fields of `Settings`."""
+"""`python -m tools.settings_page`: generate docs/reference/settings.md from the fields of `Settings`."""
 
 import ast
 import inspect
@@ -10,7 +10,7 @@ from pydantic.fields import FieldInfo
 from infra.settings import Settings, variable_of
 from tools.generated_table import table, with_generated
 
-PAGE = Path(__file__).parents[1] / "docs" / "settings.md"
+PAGE = Path(__file__).parents[1] / "docs/reference/settings.md"
 
 
 def _descriptions() -> dict[str, str]:

@@ -25,7 +25,7 @@ class Area(Enum):
 
 
 class Approval(StrEnum):
-    """How many operators must approve a command; the values are printed in docs/commands.md."""
+    """How many operators must approve a command; the values are printed in docs/reference/commands.md."""
 
     ONE = "one"
     TWO = "two"
@@ -90,7 +90,7 @@ class Policy:
     uses: Resource = Resource.DATABASE
     second_call: SecondCall | None = None
     remark: str = ""
-    """The conditions of `Command.required_approval`, for docs/commands.md."""
+    """The conditions of `Command.required_approval`, for docs/reference/commands.md."""
 
     @property
     def is_queued(self) -> bool:
@@ -99,7 +99,7 @@ class Policy:
 
     @property
     def words(self) -> str:
-        """The approval requirement, as printed in docs/commands.md."""
+        """The approval requirement, as printed in docs/reference/commands.md."""
         return f"{self.approval.value}{self.remark}"
 
 

@@ -3,7 +3,7 @@ The ledger in PostgreSQL: write postings, lock balances, roll up.
 
 Postings are append-only. A seller's withdrawable balance is the only sum that is checked before money moves,
 so only it is stored as a lockable row. Every other balance is the rolled-up subtotal plus the postings since
-the last rollup (`seal`). See docs/ledger.md.
+the last rollup (`seal`). See docs/finance/ledger.md.
 """
 
 from collections import defaultdict

@@ -1,4 +1,4 @@
-"""The bank's HTTP interface; docs/bank.md and the module's `--help` describe it for its clients."""
+"""The bank's HTTP interface; docs/internals/bank.md and the module's `--help` describe it for its clients."""
 
 import asyncio
 from collections.abc import Callable

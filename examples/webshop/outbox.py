@@ -54,7 +54,7 @@ def record_answer(db: Connection, event_id: str, rejection: str | None) -> str |
 
 
 def _may_succeed_later(type_: str, reason: str) -> bool:
-    """Follow "Idempotency" in docs/contract.md: most rejections use up the business id."""
+    """Follow "Idempotency" in docs/reference/contract.md: most rejections use up the business id."""
     if type_ in {"dispute.resolved", "loss.assigned", "loss.withdrawn", "order.cancelled"}:
         return reason not in {"already_resolved", "conflicting_duplicate"}
     return (type_, reason) in {("order.paid", "shop_suspended"), ("dispute.opened", "unknown_order")}

@@ -22,7 +22,7 @@ from schemas.outgoing import OUTGOING
 from schemas.told import OutgoingData
 
 PAGE: Final = "events.md"
-# A public test key, named in docs/guides/shops.md; it must never be trusted.
+# A public test key, named in docs/shops/integrate.md; it must never be trusted.
 _TEST_KEY: Final = Ed25519PrivateKey.from_private_bytes(bytes([7]) * 32)
 _SIGNED_AT: Final = 1_764_111_600
 _FIRST_LINES: Final = """\
@@ -32,13 +32,13 @@ _FIRST_LINES: Final = """\
 
 The fields, rules and an example of each event type. The [message contract](contract.md) covers what
 applies to all of them: formats, signatures, sealed content, duplicates and rejections. Each type has a JSON
-Schema, linked below, and there is one [AsyncAPI 3 document](asyncapi.json). `holdfast contract schema TYPE`
-and `holdfast contract asyncapi` print them.
+Schema, linked below, and there is one [AsyncAPI 3 document]({root}asyncapi.json).
+`holdfast contract schema TYPE` and `holdfast contract asyncapi` print them.
 """
 
 
-def contract_files() -> dict[str, str]:
-    """Return every generated file's text by its path below `docs/`."""
+def contract_files(pages_folder: str = "") -> dict[str, str]:
+    """Return every generated file's text by its path. The two pages go into `pages_folder`, such as `a/`."""
     # Only this command needs the HTTP server's modules, which are slow to import.
     from holdfast.gateway.openapi import openapi_document  # noqa: PLC0415
 
@@ -48,8 +48,8 @@ def contract_files() -> dict[str, str]:
     files["examples/keys.json"] = _json(_test_keys())
     files["asyncapi.json"] = _json(asyncapi())
     files["openapi.json"] = _json(openapi_document())
-    files[PAGE] = _page()
-    files["database-roles.md"] = roles_page()
+    files[pages_folder + PAGE] = _page(root="../" * pages_folder.count("/"))
+    files[pages_folder + "database-roles.md"] = roles_page()
     return files
 
 
@@ -79,19 +79,24 @@ def asyncapi() -> dict[str, Any]:
     )
 
 
-def _page() -> str:
-    parts = [_FIRST_LINES, "## Inbound events\n"]
-    parts += [_section(type_, model) for type_, model in INBOUND.items()]
+def _page(root: str) -> str:
+    parts = [_FIRST_LINES.format(root=root), "## Inbound events\n"]
+    parts += [_section(type_, model, root) for type_, model in INBOUND.items()]
     parts.append("## Outbound events\n")
-    parts += [_section(type_, model) for type_, model in OUTGOING.items()]
+    parts += [_section(type_, model, root) for type_, model in OUTGOING.items()]
     return "\n".join(parts)
 
 
-def _section(type_: str, model: type[EventData | OutgoingData]) -> str:
+def _section(type_: str, model: type[EventData | OutgoingData], root: str) -> str:
     description = " ".join((model.__dict__.get("__doc__") or "").split())
     queue = "".join(f" Queue: `{name}`." for name, types in WORK_QUEUES.items() if type_ in types)
     schema = event_schema(type_)
-    lines = [f"### {type_}", "", f"Signed by {signer(type_)}.{queue} [JSON Schema](schemas/{type_}.json)", ""]
+    lines = [
+        f"### {type_}",
+        "",
+        f"Signed by {signer(type_)}.{queue} [JSON Schema]({root}schemas/{type_}.json)",
+        "",
+    ]
     if description:
         lines += [description, ""]
     lines += field_table(schema["properties"]["data"], schema.get("$defs", {}))
@@ -101,7 +106,7 @@ def _section(type_: str, model: type[EventData | OutgoingData]) -> str:
     if type_ in SEALED:
         sealed = sealed_schema(type_)
         lines += [
-            f"Inside `sealed` ([JSON Schema](schemas/{type_}.sealed.json)):",
+            f"Inside `sealed` ([JSON Schema]({root}schemas/{type_}.sealed.json)):",
             "",
             *field_table(sealed, sealed.get("$defs", {})),
             "```json",

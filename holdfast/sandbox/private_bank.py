@@ -25,7 +25,7 @@ BANK_ID = "sim"
 _CONNECTOR = "iso20022"
 
 # The account is the default one of PyPI's `mock-bank`, so the two work together without configuration.
-_PROFILE = """# Made by `holdfast up` and yours from then on; docs/guides/banks.md explains it.
+_PROFILE = """# Made by `holdfast up` and yours from then on; docs/operate/banks.md explains it.
 
 # Statements of any account are read.
 any_account = true

@@ -1,7 +1,7 @@
 """
 Counters and histograms of the workers: base units, bounded labels, no label by seller or order.
 
-`make contract` generates docs/metrics.md from the help texts, so each ends with "Normal: …".
+`make contract` generates docs/reference/metrics.md from the help texts, so each ends with "Normal: …".
 """
 
 import itertools

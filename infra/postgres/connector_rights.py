@@ -27,7 +27,7 @@ CONNECTOR: Final = (
     *(f"GRANT SELECT ({names}) ON connector.{table} TO {{viewer}}" for table, names in _FOR_VIEWERS.items()),
 )
 
-# The paragraph about this schema in docs/database-roles.md.
+# The paragraph about this schema in docs/reference/database-roles.md.
 ABOUT_CONNECTOR: Final = (
     "The schema `connector` is the bank connector's journal. `holdfast_bank` has all rights on its tables."
     " Operators can read them and record decisions about files. `holdfast_viewer` can read the state of files"

@@ -5,7 +5,8 @@ There are two kinds of migration, distinguished by file name. Most *expand*: the
 release keeps running. A `NNNN_contract_….py` removes what no running code uses, and is run separately once
 every process of older releases has stopped. Later expand migrations do not wait for it, so the current
 revision does not imply that an earlier contraction has run. Skipped ones are recorded in
-`alembic_version.deferred`, and an expand migration must work with or without them. See docs/changing.md.
+`alembic_version.deferred`, and an expand migration must work with or without them. See
+docs/internals/changing.md.
 
 Every process checks at startup, so only file names are read: loading Alembic and the migrations is slow.
 """

@@ -1,9 +1,9 @@
 """
 Database privileges: one least-privilege group role for each kind of process.
 
-`holdfast migrate` grants them and docs/database-roles.md lists them. Tests compare both with the database and
-try what each role must not do. No role, not even the owner, may change or delete postings or chain links.
-`infra.postgres.least_rights` narrows these privileges once no older release runs.
+`holdfast migrate` grants them and docs/reference/database-roles.md lists them. Tests compare both with the
+database and try what each role must not do. No role, not even the owner, may change or delete postings or
+chain links. `infra.postgres.least_rights` narrows these privileges once no older release runs.
 """
 
 from collections.abc import Collection, Mapping

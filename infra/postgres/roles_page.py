@@ -1,4 +1,4 @@
-"""Generates docs/database-roles.md from the privilege tables."""
+"""Generates docs/reference/database-roles.md from the privilege tables."""
 
 from infra.postgres.connector_rights import ABOUT_CONNECTOR
 from infra.postgres.least_rights import KINDS
@@ -11,7 +11,7 @@ def _role(process: str) -> str:
 
 
 def roles_page() -> str:
-    """Return docs/database-roles.md: one row for each table, one column for each role."""
+    """Return docs/reference/database-roles.md: one row for each table, one column for each role."""
     rights = {process: rights_of(process, narrowed=True) for process in GRANTS}
     lines = [
         "<!-- Made by `make contract` from infra/postgres/roles.py and least_rights.py. Change those. -->",
@@ -20,8 +20,8 @@ def roles_page() -> str:
         "",
         (
             "What the group role of each kind of process may do: read (r), insert (i), update or lock (u),"
-            " delete (d). `holdfast migrate` grants it; [how to use it]"
-            "(security.md#database-roles). Nobody has u or d on `postings`, `chain_links`"
+            " delete (d). `holdfast migrate` grants it; [how to use"
+            " it](../operate/security.md#database-roles). Nobody has u or d on `postings`, `chain_links`"
             " and `chain_heads`, the owner included, and nobody changes the terms of a hold."
         ),
         "",

@@ -58,12 +58,12 @@ def test_a_reader_gets_to_a_payout_a_card_order_and_through_the_guide(tmp_path, 
     by_card = _COMMAND.findall(by_card)
     assert (len(to_the_payout), len(by_card)) == (3, 2)
     assert (CHECKOUT / "examples" / "first_payout.py").read_text().endswith(script)
-    quick_start, guide = sections("docs/quick-start.md"), sections("docs/guides/shops.md")
+    quick_start, guide = sections("docs/start/quick-start.md"), sections("docs/shops/integrate.md")
     inspection = quick_start.pop("Inspect the result")
     assert _COMMAND.findall("".join(quick_start.values())) == [up, *to_the_payout]
     # tests/workflow/test_http_examples.py builds and runs it.
     del guide["Start from an example"]
-    situations = re.findall(r"\n\| `(\w+)` \|", sections("docs/sandbox.md")["Test situations"])
+    situations = re.findall(r"\n\| `(\w+)` \|", sections("docs/start/sandbox.md")["Test situations"])
     assert situations
 
     for name in [name for name in os.environ if name.startswith("HOLDFAST_")]:

@@ -1,5 +1,5 @@
 """
-Earlier releases with unfinished work upgrade by docs/upgrade.md: `make test-upgrade`.
+Earlier releases with unfinished work upgrade by docs/operate/upgrade.md: `make test-upgrade`.
 
 Needs the git history and the package index. The file's name keeps it out of other runs. A protection day
 lasts seconds, so that the old release's timers end during the check. That rules out the production checks;

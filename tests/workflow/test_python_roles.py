@@ -107,7 +107,7 @@ def test_python_in_the_clients_readme_and_the_page_on_scheduled_payouts_runs(sys
     system.holdfast("shop", "add", shop.id, "--scheduled-payouts")
     page_key = generate_key(shop.folder / "page.key")
     system.holdfast("shop", "page", "enable", shop.id, "--name", "Acme", "--ed25519", page_key)
-    blocks = python_blocks(README) + python_blocks(CHECKOUT / "docs" / "scheduled-payouts.md")
+    blocks = python_blocks(README) + python_blocks(CHECKOUT / "docs/shops/scheduled-payouts.md")
     *_, withdrawal, balance, schedule = shop.run_program("".join(blocks), api_url=api.url).split()
     assert withdrawal in {"withdrawal.accepted", "withdrawal.pending"}
     assert (balance, schedule) == ("balance.reported", "seller.accepted")

@@ -44,7 +44,7 @@ def test_a_seller_is_paid_only_between_two_verdicts(system, tmp_path):
             withdraw("w-1")
         assert state() == "unverified"
 
-        [example] = python_blocks(CHECKOUT / "docs" / "guides" / "verification.md")
+        [example] = python_blocks(CHECKOUT / "docs/shops/verification.md")
         api = leaving.enter_context(running_api(system, tmp_path))
         publisher = shop.publisher(key=tmp_path / "compliance.key", api_url=api.url)
         exec(example, {"holdfast": publisher})  # noqa: S102 - our own page

@@ -35,7 +35,9 @@ def build_transfer_tools(process: WorkerProcess) -> TransferTools:
 def build_password_tools(process: WorkerProcess, requests: Mapping[Purpose, Requests]) -> PasswordTools:
     settings = process.settings
     if settings.peppers is None and settings.environment is Environment.PRODUCTION:
-        raise WrongDeployment("HOLDFAST_PASSWORD_PEPPERS: production needs a pepper, see docs/settings.md")
+        raise WrongDeployment(
+            "HOLDFAST_PASSWORD_PEPPERS: production needs a pepper, see docs/reference/settings.md"
+        )
     return PasswordTools(
         Passwords(
             memory_kib=settings.argon2_memory_kib,

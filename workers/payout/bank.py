@@ -153,7 +153,7 @@ class _NoAnswer(Exception):
 
 class HttpBank:
     """
-    A bank that speaks the HTTP interface of docs/bank.md; safe to share between threads.
+    A bank that speaks the HTTP interface of docs/internals/bank.md; safe to share between threads.
 
     Args:
         base_url: scheme, host and port; `?cacertfile=` names the certificate authorities to trust.

@@ -133,4 +133,4 @@ def grant_database_roles(
     problem = grant_privileges(environment)
     if problem is not None:
         raise CommandFailed(problem)
-    print_line("each group role has exactly the privileges listed in docs/database-roles.md")
+    print_line("each group role has exactly the privileges listed in docs/reference/database-roles.md")

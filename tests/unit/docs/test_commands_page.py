@@ -1,4 +1,4 @@
-"""docs/commands.md lists every command, and every command keeps to what the page promises of all."""
+"""docs/reference/commands.md lists every command, and each keeps to what the page promises of all."""
 
 from pathlib import Path
 from typing import Any
@@ -8,7 +8,7 @@ from holdfast.approvals.catalogue import all_policies
 from holdfast.command_names import current_name
 from tools.commands_page import commands, with_table
 
-PAGE = Path(__file__).parents[3] / "docs" / "commands.md"
+PAGE = Path(__file__).parents[3] / "docs/reference/commands.md"
 
 # What prints one sentence about what it has done; everything else prints data and takes --json.
 TELLS_ONLY = {

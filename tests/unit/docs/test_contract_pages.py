@@ -19,13 +19,13 @@ def test_the_generated_table_is_up_to_date(path):
 def test_the_table_of_routes_has_every_route_of_the_server():
     app = create_app(Mock(), proxies=(), sandbox={})
     served = {f"{method} {route.path}" for route in app.routes for method in route.methods - {"HEAD"}}
-    page = (DOCS / "http.md").read_text(encoding="utf-8")
+    page = (DOCS / "reference/http.md").read_text(encoding="utf-8")
     assert sorted(re.findall(r"^\| \[?`(\w+ /v1/\S+?)`", page, re.MULTILINE)) == sorted(served)
 
 
 def test_the_sandbox_page_has_the_events_that_each_situation_waits_for():
     script = ast.parse((DOCS.parent / "examples/situations.py").read_text(encoding="utf-8"))
-    page = (DOCS / "sandbox.md").read_text(encoding="utf-8")
+    page = (DOCS / "start/sandbox.md").read_text(encoding="utf-8")
     rows = dict(re.findall(r"^\| `(\w+)` \|.*\|(.*)\|$", page, re.MULTILINE))
     situations = {
         node.name: ast.unparse(node)

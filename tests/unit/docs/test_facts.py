@@ -30,7 +30,7 @@ def supported() -> dict[str, str]:
 
 
 def test_the_pg_hba_example_admits_the_jobs_before_it_restricts_their_role() -> None:
-    users = re.findall(r"^hostssl +all +(\S+)", text_of("docs/console.md"), flags=re.MULTILINE)
+    users = re.findall(r"^hostssl +all +(\S+)", text_of("docs/finance/console.md"), flags=re.MULTILINE)
     jobs = {login_name("holdfast", "public", job.login) for job in JOBS if job.login.role == "operator"}
     assert set(users[: users.index("+holdfast_operator")]) == jobs
 
@@ -77,7 +77,7 @@ def test_every_source_path_that_a_page_names_exists() -> None:
 
 
 def test_the_changelog_and_upgrade_page_begin_with_this_version() -> None:
-    for page in ("CHANGELOG.md", "docs/upgrade.md"):
+    for page in ("CHANGELOG.md", "docs/operate/upgrade.md"):
         assert re.findall(r"^## ([\d.]+)$", text_of(page), flags=re.MULTILINE)[0] == PROJECT["version"]
 
 
@@ -93,6 +93,6 @@ def test_the_readme_repeats_the_summary_of_the_performance_page() -> None:
     """`make bench BENCH=--write-docs` writes both."""
     summary, results = (
         text_of(page).split("<!-- bench -->")[1].split("<!-- /bench -->")[0].strip()
-        for page in ("README.md", "docs/performance.md")
+        for page in ("README.md", "docs/internals/performance.md")
     )
     assert results.startswith(summary or "No results are recorded.")

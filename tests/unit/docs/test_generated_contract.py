@@ -18,6 +18,7 @@ from schemas.inbound import INBOUND, InvalidData, validate_data
 from schemas.json_schemas import RULES_IN_WORDS, SEALED, event_schema, sealed_schema
 from schemas.outgoing import OUTGOING
 from tests.workflow_support.sources import sources, texts
+from tools.contract_pages import REFERENCE
 
 CHECKOUT = Path(__file__).parents[3]
 DOCS = CHECKOUT / "docs"
@@ -26,7 +27,7 @@ ASYNCAPI = asyncapi()
 
 
 def test_generated_files_are_up_to_date() -> None:
-    made = contract_files()
+    made = contract_files(REFERENCE)
     kept = {name: (DOCS / name).read_text(encoding="utf-8") for name in made if (DOCS / name).exists()}
     kept |= {
         f"{kind}/{path.name}": path.read_text(encoding="utf-8")

@@ -33,14 +33,14 @@ def anchor(heading: str) -> str:
 
 
 def test_event_reference_names_the_queue_of_every_inbound_event() -> None:
-    inbound = section("events.md", "Inbound events")
+    inbound = section("reference/events.md", "Inbound events")
     listed = dict(re.findall(r"^### (\S+)\n\n.* Queue: `(\S+)`", inbound, flags=re.MULTILINE))
     assert listed == {type_: queue for queue, types in WORK_QUEUES.items() for type_ in types}
     assert listed.keys() == INBOUND.keys()
 
 
 def test_contract_pairs_requests_with_answers_that_exist() -> None:
-    table = section("contract.md", "Events")
+    table = section("reference/contract.md", "Events")
     requests, answers = ({name for row in cells(table, column) for name in row} for column in (0, 1))
     elsewhere = {*WORK_QUEUES["payment.bank"], *WORK_QUEUES["query.question"]}
     assert requests == INBOUND.keys() - elsewhere
@@ -55,11 +55,13 @@ def test_event_reference_gives_nested_fields_with_their_limits() -> None:
         "| `opening` | yes | integer, -10^18 to 10^18 |",
         "| `destination.iban` | if `type` is `iban` | string, up to 50 characters |",
         "| `destination.address.town` | yes | string, 1 to 35 characters |",
-    } <= set(section("events.md", "Inbound events").splitlines())
+    } <= set(section("reference/events.md", "Inbound events").splitlines())
 
 
 def test_contract_explains_every_rejection_reason() -> None:
-    assert cells(section("contract.md", "Reasons"), 0) == [[reason.value] for reason in sorted(Reason)]
+    assert cells(section("reference/contract.md", "Reasons"), 0) == [
+        [reason.value] for reason in sorted(Reason)
+    ]
 
 
 def test_runbook_explains_every_reason_for_quarantine() -> None:

@@ -9,7 +9,7 @@ from pydantic import TypeAdapter
 
 from banks.iso20022 import profile
 
-PAGE = (Path(__file__).parents[3] / "docs" / "bank-files.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs/reference/bank-files.md").read_text()
 SECTIONS = dict(re.findall(r"### `\[+(\w+)\]+`\n(.*?)(?=\n#|\Z)", PAGE, re.DOTALL))
 
 

@@ -1,4 +1,4 @@
-"""docs/settings.md is generated from the fields of `Settings`."""
+"""docs/reference/settings.md is generated from the fields of `Settings`."""
 
 import pytest
 

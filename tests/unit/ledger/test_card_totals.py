@@ -1,4 +1,4 @@
-"""The rule for card orders: every combination of small totals, and the tables of docs/guides/cards.md."""
+"""The rule for card orders: every combination of small totals, and the tables of docs/shops/cards.md."""
 
 import itertools
 

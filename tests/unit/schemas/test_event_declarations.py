@@ -91,7 +91,7 @@ def _has(pattern, word):
 
 
 def _answers_in_the_contract(type_):
-    table = (CHECKOUT / "docs/contract.md").read_text().split("\n## Events\n")[1].split("\n## ")[0]
+    table = (CHECKOUT / "docs/reference/contract.md").read_text().split("\n## Events\n")[1].split("\n## ")[0]
     rows = [row.split("|") for row in table.splitlines() if row.startswith("| `")]
     return {name for row in rows if f"`{type_}`" in row[1] for name in re.findall(r"`(\S+)`", row[2])}
 
@@ -114,7 +114,7 @@ def find_missing_places(model):
             f"{place}: handle it": _has(place, model.__name__)
             for place in _PASSED_ON.get(type_, _HANDLERS[handling.queue])
         },
-        "docs/contract.md: list its answers": not is_in_contract
+        "docs/reference/contract.md: list its answers": not is_in_contract
         or _answers_in_the_contract(type_) == answers,
         "tests/unit/schemas/schema_examples.py: add it to VALID_DATA": type_ in VALID_DATA,
         "tests/unit/schemas/field_kinds.py: add its fields to TABLE": type_ in TABLE,
@@ -142,7 +142,7 @@ def test_each_place_that_lacks_a_new_event_is_named():
         "schemas/examples.py: add an example",
         "schemas/json_schemas.py: add it to RULES_IN_WORDS",
         "workers/payment/orders/handlers.py: handle it",
-        "docs/contract.md: list its answers",
+        "docs/reference/contract.md: list its answers",
         "tests/unit/schemas/schema_examples.py: add it to VALID_DATA",
         "tests/unit/schemas/field_kinds.py: add its fields to TABLE",
         "run `make contract`",

@@ -2,7 +2,7 @@
 Accept, defer or reject a withdrawal after its password check.
 
 Funds are reserved as soon as the password is verified, even for a pending withdrawal. They cannot be spent
-twice, so resuming checks only for a debt incurred meanwhile. See docs/decisions.md.
+twice, so resuming checks only for a debt incurred meanwhile. See docs/internals/decisions.md.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence

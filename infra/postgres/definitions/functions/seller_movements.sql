@@ -1,5 +1,5 @@
 -- Some sellers' sales, refunds, clawbacks, commission, credits and carry-overs, from `since` to `until` (excluded), in
--- minor units. Statements list these rows and totals add them up; docs/seller-totals.md has the rules.
+-- minor units. Statements list these rows and totals add them up; docs/finance/seller-totals.md has the rules.
 --
 --     SELECT * FROM seller_movements('acme', '{anna}', '2026-12-01', '2027-01-01') ORDER BY at;
 --

@@ -1,11 +1,11 @@
-"""The commands that docs/deploying.md shows, and a bank profile to run them with."""
+"""The commands that docs/operate/deploying.md shows, and a bank profile to run them with."""
 
 import re
 from pathlib import Path
 
 from tests.workflow_support import iso_files
 
-PAGE = Path(__file__).parents[4] / "docs" / "deploying.md"
+PAGE = Path(__file__).parents[4] / "docs/operate/deploying.md"
 PROFILE = f"""
 [bank]
 id = "hausbank"

@@ -1,4 +1,4 @@
-"""One Prometheus and one Alertmanager for several installations, as docs/monitoring.md describes."""
+"""One Prometheus and one Alertmanager for several installations, as docs/operate/monitoring.md describes."""
 
 import yaml
 

@@ -22,7 +22,7 @@ from infra.settings import read_schema
 from workers.query.monitoring.gauges import GAUGES, Gauge
 from workers.runtime.process import WrongDeployment, must_have_own_login
 
-PAGE = Path(__file__).parents[4] / "docs" / "database-roles.md"
+PAGE = Path(__file__).parents[4] / "docs/reference/database-roles.md"
 _AN_EVENT = "INSERT INTO inbox (source, event_id, type, content_hash) VALUES ('/s', 'e', '{}', '')"
 _A_POSTING = """
     INSERT INTO postings (kind, debit, credit, seller_id, amount_minor, posting_id, cause_id, shop_id,

@@ -36,7 +36,7 @@ from tests.workflow_support.shop_costs import allow_costs
 from workers.escrow.clawbacks.commands import AddClawback, UndoClawback
 from workers.payment.statement_entries.commands import RepayDebt
 
-GUIDE = Path(__file__).parents[4] / "docs" / "guides" / "shops.md"
+GUIDE = Path(__file__).parents[4] / "docs/shops/integrate.md"
 
 
 @pytest.fixture

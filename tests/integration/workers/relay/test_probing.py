@@ -33,7 +33,7 @@ QUEUE = "escrow.dispute"
 def test_a_watermark_advances_through_a_lasting_backlog_but_never_past_an_unfinished_message(
     broker_url, database_url, monkeypatch
 ):
-    """RabbitMQ 4.3 delivers the probe after later messages of the default priority (docs/messaging.md)."""
+    """RabbitMQ 4.3 delivers the probe after later default-priority messages (docs/internals/messaging.md)."""
     monkeypatch.setattr(probing, "STALLED_SECONDS", 0)
     declaring.apply(broker_url, DAY_SECONDS)
     settings = SimpleNamespace(broker_url=broker_url, broker_requeue_seconds=140, publish_timeout_seconds=30)

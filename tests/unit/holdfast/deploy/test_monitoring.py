@@ -184,8 +184,8 @@ def test_an_alert_fires_when_a_process_has_no_target() -> None:
 
 
 def test_every_metric_that_an_alert_reads_comes_from_a_scraped_job() -> None:
-    """The sections of docs/metrics.md say which process serves a metric."""
-    page = (Path(__file__).parents[4] / "docs" / "metrics.md").read_text()
+    """The sections of docs/reference/metrics.md say which process serves a metric."""
+    page = (Path(__file__).parents[4] / "docs/reference/metrics.md").read_text()
     sections = dict(re.findall(r"^## (.+?)\n(.*?)(?=^#|\Z)", page, re.MULTILINE | re.DOTALL))
     jobs_of = {
         "Workers": [

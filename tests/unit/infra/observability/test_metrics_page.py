@@ -1,4 +1,4 @@
-"""docs/metrics.md is generated from the help texts, which name the label values that the code uses."""
+"""docs/reference/metrics.md is generated from the help texts, which name the label values in use."""
 
 import base64
 import json

@@ -119,7 +119,7 @@ def test_a_pools_docstring_lists_its_tables_and_names_events_and_files_that_exis
 )
 def test_the_architecture_page_names_every_folder_of_the_workers(heading, folder):
     checkout = Path(__file__).parents[4]
-    page = (checkout / "docs/architecture.md").read_text(encoding="utf-8")
+    page = (checkout / "docs/internals/architecture.md").read_text(encoding="utf-8")
     section = page.partition(f"### {heading}\n")[2].partition("\n#")[0]
     folders = {path.parent.name for path in checkout.glob(f"{folder}/*/__init__.py")}
     assert set(re.findall(r"^\| `(\w+)/` \|", section, re.MULTILINE)) == folders

@@ -150,7 +150,7 @@ def test_an_endless_response_ends_with_a_fixed_status(beginning, status):
 
 
 def test_the_receiver_in_the_manual_accepts_only_signed_events(monkeypatch, capsys):
-    page = (Path(__file__).parents[4] / "docs" / "webhooks.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[4] / "docs/shops/webhooks.md").read_text(encoding="utf-8")
     definitions, _, serving = page.split("```python\n")[1].split("```")[0].rpartition("\n\n\n")
     monkeypatch.setenv("WEBHOOK_SECRET", SECRET)
     names = {}

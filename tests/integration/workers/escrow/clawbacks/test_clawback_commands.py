@@ -85,7 +85,7 @@ def test_clawbacks_of_an_order_are_at_most_the_sellers_net_share(set_up, harness
 
 
 def test_repeated_command_claws_back_nothing_more(set_up: Holdfast, harness: Harness) -> None:
-    """docs/commands.md promises that running a command again is safe."""
+    """docs/reference/commands.md promises that running a command again is safe."""
     shop = harness.a_shop()
     seller = harness.a_seller(harness.platform(shop))
     order = harness.released_order(shop, splits={seller: 10_000})

@@ -275,7 +275,7 @@ def follow_the_manual(holdfast, books, shop, day, offset):
     # Releasing a hold early backdates its first posting.
     first = day - 30 * DAY if day == LAST else day
     dates = {"2026-12-01": f"{first}{offset}", "2027-01-01": f"{day + DAY}{offset}", "2026-12-31": str(day)}
-    manual = (ROOT / "docs" / "close-a-month.md").read_text()
+    manual = (ROOT / "docs/finance/close-a-month.md").read_text()
     written = []
     for command in re.findall(r"\$ ((?:holdfast report (?:trial-balance|journal)|hledger) .*)", manual):
         words = [dates.get(word) or word.replace("2026-12", str(day)) for word in command.split()]

@@ -1,4 +1,4 @@
-"""Which of a shop's accounts pay for a credit to a seller; see docs/concepts.md."""
+"""Which of a shop's accounts pay for a credit to a seller; see docs/start/concepts.md."""
 
 import itertools
 

@@ -1,4 +1,4 @@
-"""Which bank entry pays a settlement, and which lines are booked. The rules are in docs/guides/cards.md."""
+"""Which bank entry pays a settlement, and which lines are booked. The rules are in docs/shops/cards.md."""
 
 from dataclasses import replace
 from datetime import timedelta

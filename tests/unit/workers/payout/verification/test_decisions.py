@@ -1,4 +1,4 @@
-"""`decided_at` is at most 5 minutes in the future, and earlier than `valid_until` (docs/events.md)."""
+"""`decided_at` is at most 5 minutes in the future, and before `valid_until` (docs/reference/events.md)."""
 
 from datetime import datetime
 

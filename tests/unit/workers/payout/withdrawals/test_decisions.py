@@ -228,7 +228,7 @@ def withdraw(amount, available=100_00, **facts):
     [(300_00, 50_00, 250_00), (1000_00, 100_00, 900_00), (80_00, 70_00, 10_00), (80_00, 50_00, 30_00)],
 )
 def test_everything_but_the_holdback_can_be_withdrawn(available, holdback, most):
-    """The amounts are those of "Minimum and holdback" in docs/concepts.md."""
+    """The amounts are those of "Minimum and holdback" in docs/start/concepts.md."""
     conditions = Conditions(minimum_minor=10_00, holdback_minor=holdback)
     assert withdraw(most, available, conditions=conditions) == Reserve()
     refusal = withdraw(most + 1, available, conditions=conditions)
@@ -307,7 +307,7 @@ DAILY = Limits(per_day_minor=1000_00)
     ],
 )
 def test_a_scheduled_run_is_cut_only_if_it_exceeds_a_whole_day(run, left_today, paid):
-    """The amounts are those of "Withdrawal limits" in docs/scheduled-payouts.md."""
+    """The amounts are those of "Withdrawal limits" in docs/shops/scheduled-payouts.md."""
     assert plan_amount(run, [(DAILY, Usage(day_minor=1000_00 - left_today))]) == paid
 
 
@@ -365,7 +365,7 @@ ASK_THE_BANK = SetAside(None, RecoveryState.UNASKED)
 def test_the_bank_is_asked_if_a_lost_decision_depended_on_a_release(
     at_restore_point, released_since, decision
 ):
-    """See "Withdrawals that raced a release" in docs/backup.md."""
+    """See "Withdrawals that raced a release" in docs/operate/backup.md."""
     impact = DataLossImpact(may_be_decided=True, released_minor=released_since)
     assert withdraw_50_after_restore(impact, available=at_restore_point + released_since) == decision
 
