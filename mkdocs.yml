@@ -68,12 +68,19 @@ nav:
           - Tables: reference/tables.md
   - SREs:
       - Deploy: operate/deploying.md
+      - systemd: operate/systemd.md
+      - Container image: operate/image.md
+      - Compose: operate/compose.md
+      - Kubernetes: operate/kubernetes.md
       - Connect a bank: operate/banks.md
       - Monitoring: operate/monitoring.md
       - Backup and recovery: operate/backup.md
+      - What a replay does: operate/replay.md
       - Reference:
           - Runbook: runbook.md
           - Upgrade: operate/upgrade.md
+          - Roll back: operate/roll-back.md
+          - Notes by release: operate/upgrade-notes.md
           - Scale to a cluster: operate/scaling.md
           - Retention: operate/retention.md
           - Bank file formats: reference/bank-files.md

@@ -58,7 +58,7 @@ def install(reader):
     for name, host in (HOSTS | {"bank": "bank"}).items():
         machine.run(issuing(f"deploy/{name}/tls", host.partition(":")[0]))
     reader.init_for_containers("--for compose --out deploy/secrets", "deploy/bank")
-    for command in commands_under("Compose"):
+    for command in commands_under("Deploy with Compose"):
         reader.type(f"export PROMETHEUS_IMAGE=prometheus; {command}")
 
 

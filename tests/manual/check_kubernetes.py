@@ -90,7 +90,7 @@ def prepare(reader):
 
 def deploy(reader):
     machine = reader.machine
-    for command in commands_under("Kubernetes"):
+    for command in commands_under("Deploy with Kubernetes"):
         reader.type(command)
     # As KEDA would.
     for workload in machine.run(_WORKLOADS).split():

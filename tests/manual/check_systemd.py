@@ -78,7 +78,7 @@ def install(reader):
         reader.type(command)
     reader.install_wheels()
     reader.init(commands_under("Install")[2])
-    for command in commands_under("systemd"):
+    for command in commands_under("Deploy with systemd"):
         reader.type(command)
 
 

@@ -16,7 +16,21 @@ _GENERATED = re.compile(r"<!-- commands: begin.*", re.DOTALL)
 
 _FENCE = re.compile(r"^ *```(\w*)\n(.*?)^ *```", re.MULTILINE | re.DOTALL)
 # What somebody copies at three in the morning is whole; elsewhere a command may be named with less.
-_WHOLE_ON = {"runbook", "deploying", "security", "upgrade", "backup", "quick-start"}
+_WHOLE_ON = {
+    "runbook",
+    "quick-start",
+    "deploying",
+    "security",
+    "upgrade",
+    "backup",
+    "replay",
+    "roll-back",
+    "upgrade-notes",
+    "systemd",
+    "image",
+    "compose",
+    "kubernetes",
+}
 
 
 def _spans(page: str) -> Iterator[tuple[str, bool]]:

@@ -77,7 +77,7 @@ def test_every_source_path_that_a_page_names_exists() -> None:
 
 
 def test_the_changelog_and_upgrade_page_begin_with_this_version() -> None:
-    for page in ("CHANGELOG.md", "docs/operate/upgrade.md"):
+    for page in ("CHANGELOG.md", "docs/operate/upgrade-notes.md"):
         assert re.findall(r"^## ([\d.]+)$", text_of(page), flags=re.MULTILINE)[0] == PROJECT["version"]
 
 

@@ -1,11 +1,11 @@
-"""The commands that docs/operate/deploying.md shows, and a bank profile to run them with."""
+"""The commands that the pages of docs/operate/ show, and a bank profile to run them with."""
 
 import re
 from pathlib import Path
 
 from tests.workflow_support import iso_files
 
-PAGE = Path(__file__).parents[4] / "docs/operate/deploying.md"
+PAGES = Path(__file__).parents[4] / "docs/operate"
 PROFILE = f"""
 [bank]
 id = "hausbank"
@@ -26,6 +26,7 @@ settle_seconds = 0
 
 def commands_under(heading: str) -> list[str]:
     """Return the commands of a section's first block, each on one line."""
-    section = PAGE.read_text(encoding="utf-8").partition(f"## {heading}\n")[2]
+    pages = "".join(page.read_text(encoding="utf-8") for page in PAGES.glob("*.md"))
+    _, section = pages.split(f"# {heading}\n")
     block = re.search(r"```console\n(.*?)```", section, re.DOTALL)[1]
     return [line.removeprefix("$ ") for line in re.sub(r"\\\n\s*", "", block).splitlines()]

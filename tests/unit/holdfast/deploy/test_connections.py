@@ -42,7 +42,7 @@ def test_patroni_allows_the_largest_scale_during_a_rolling_update():
 
 def test_the_manifests_and_the_manual_state_the_same_numbers():
     autoscaling = WRITTEN["kubernetes/workers/autoscaling.yaml"]
-    for text in (autoscaling, (CHECKOUT / "docs/operate/deploying.md").read_text()):
+    for text in (autoscaling, (CHECKOUT / "docs/operate/kubernetes.md").read_text()):
         assert re.findall(r"max_connections = (\d+)", text) == [str(MAX_CONNECTIONS)]
     for text in (autoscaling, (CHECKOUT / "docs/operate/scaling.md").read_text()):
         assert re.findall(r"up to (\d+) (?:database conn|of the database)", text) == [str(per_process())]

@@ -365,7 +365,7 @@ ASK_THE_BANK = SetAside(None, RecoveryState.UNASKED)
 def test_the_bank_is_asked_if_a_lost_decision_depended_on_a_release(
     at_restore_point, released_since, decision
 ):
-    """See "Withdrawals that raced a release" in docs/operate/backup.md."""
+    """See "Withdrawals that raced a release" in docs/operate/replay.md."""
     impact = DataLossImpact(may_be_decided=True, released_minor=released_since)
     assert withdraw_50_after_restore(impact, available=at_restore_point + released_since) == decision
 
