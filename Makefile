@@ -241,6 +241,7 @@ contract: ## regenerate JSON Schemas, the AsyncAPI document, the reference pages
 	@$(bin)/python -m tools.commands_page
 	@$(bin)/python -m tools.settings_page
 	@$(bin)/python -m tools.metrics_page
+	@$(bin)/python -m tools.tables_page
 	@$(bin)/python -m tools.process_files
 
 migration: ## write the migration for edited views and functions: make migration NAME=new_stop

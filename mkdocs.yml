@@ -15,7 +15,7 @@ extra:
 theme:
   name: material
   font: false # no external requests
-  features: [navigation.sections, navigation.top, content.code.copy, toc.follow]
+  features: [navigation.tabs, navigation.sections, navigation.top, content.code.copy, toc.follow]
   palette:
     - media: "(prefers-color-scheme: light)"
       scheme: default
@@ -35,64 +35,140 @@ markdown_extensions:
 validation:
   nav: {omitted_files: info, not_found: warn, absolute_links: warn}
   links: {not_found: warn, anchors: warn, absolute_links: warn, unrecognized_links: warn}
-# Every page of docs/ must be listed here.
+# Every page of docs/ must be listed here. Each tab is a folder; deployed alerts link to runbook.md, so it stays.
 nav:
-  - Overview: index.md
-  - Get started:
-      - Quick start: start/quick-start.md
-      - Sandbox: start/sandbox.md
-      - Concepts: start/concepts.md
-  - Shop developers:
-      - Integrate a shop: shops/integrate.md
-      - Webhooks: shops/webhooks.md
-      - Seller page: shops/seller-page.md
-      - Optional features:
-          - Card payments: shops/cards.md
-          - Scheduled payouts: shops/scheduled-payouts.md
-          - Verify sellers: shops/verification.md
-      - Reference:
-          - HTTP API: reference/http.md
-          - Message contract: reference/contract.md
-          - Events: reference/events.md
-  - Finance and support:
-      - Web console: finance/console.md
-      - Stop payouts: finance/stopping-payouts.md
-      - Ledger and reconciliation: finance/ledger.md
-      - Close a month: finance/close-a-month.md
-      - Sellers' totals: finance/seller-totals.md
-      - Move in: finance/move-in.md
-      - Reference:
-          - Security and approvals: operate/security.md
-          - Personal data: finance/personal-data.md
-          - Commands: reference/commands.md
-          - Tables: reference/tables.md
-  - SREs:
-      - Deploy: operate/deploying.md
-      - systemd: operate/systemd.md
-      - Container image: operate/image.md
-      - Compose: operate/compose.md
-      - Kubernetes: operate/kubernetes.md
-      - Connect a bank: operate/banks.md
-      - Monitoring: operate/monitoring.md
-      - Backup and recovery: operate/backup.md
-      - What a replay does: operate/replay.md
-      - Reference:
-          - Runbook: runbook.md
-          - Upgrade: operate/upgrade.md
-          - Roll back: operate/roll-back.md
-          - Notes by release: operate/upgrade-notes.md
-          - Scale to a cluster: operate/scaling.md
-          - Retention: operate/retention.md
-          - Bank file formats: reference/bank-files.md
-          - Settings: reference/settings.md
-          - Metrics: reference/metrics.md
-          - Database roles: reference/database-roles.md
-  - Maintainers:
-      - Architecture: internals/architecture.md
-      - Messaging: internals/messaging.md
-      - Compatibility rules: internals/changing.md
-      - Reference:
-          - Design decisions: internals/decisions.md
-          - Guarantees: internals/guarantees.md
-          - Performance: internals/performance.md
-          - Bank interface: internals/bank.md
+  - Start:
+      - Overview: index.md
+      - start/quick-start.md
+      - start/concepts.md
+      - start/protection-period.md
+      - start/states.md
+      - start/local-installation.md
+      - start/sandbox.md
+      - start/glossary.md
+  - Shops:
+      - Integrate:
+          - shops/integrate.md
+          - shops/refunds.md
+          - shops/errors.md
+      - Other ways to connect:
+          - shops/connect-with-http.md
+          - shops/webhooks.md
+          - shops/amqp.md
+          - shops/examples.md
+      - Go live:
+          - shops/test.md
+          - shops/onboarding.md
+      - Orders:
+          - shops/cancel-an-order.md
+          - shops/books.md
+      - Sellers:
+          - shops/seller-page.md
+          - shops/password-reset.md
+          - shops/own-screens.md
+          - shops/scheduled-payouts.md
+          - shops/verification.md
+          - shops/charge-a-seller.md
+          - shops/credit-a-seller.md
+      - Cards:
+          - shops/cards.md
+          - shops/card-webhooks.md
+          - shops/card-refunds.md
+          - shops/card-losses.md
+      - Terms:
+          - shops/terms.md
+          - shops/holdback.md
+          - shops/standing-rules.md
+  - Finance:
+      - Every day:
+          - finance/console.md
+          - finance/approvals.md
+          - finance/reconcile.md
+          - finance/safeguarding.md
+          - finance/stopping-payouts.md
+      - Cases:
+          - finance/unmatched-credits.md
+          - finance/partial-chargebacks.md
+          - finance/card-settlements.md
+          - finance/personal-data.md
+          - finance/move-in.md
+      - Books:
+          - finance/ledger.md
+          - finance/platform-balance.md
+          - finance/close-a-month.md
+          - finance/seller-totals.md
+  - Operate:
+      - Install:
+          - operate/deploying.md
+          - operate/systemd.md
+          - operate/image.md
+          - operate/compose.md
+          - operate/kubernetes.md
+          - operate/init.md
+          - operate/rehearse.md
+          - operate/staging.md
+      - Servers:
+          - operate/rabbitmq.md
+          - operate/postgresql.md
+          - operate/managed-services.md
+          - operate/high-availability.md
+      - Bank:
+          - operate/banks.md
+          - operate/connector.md
+          - operate/sftp-and-pgp.md
+          - operate/payment-references.md
+          - operate/fetch-reports.md
+      - Run:
+          - operate/processes.md
+          - operate/serve-console.md
+          - operate/monitoring.md
+          - runbook.md
+          - operate/scheduled-jobs.md
+          - operate/scaling.md
+          - operate/retention.md
+      - Recover and upgrade:
+          - operate/backup.md
+          - operate/replay.md
+          - operate/upgrade.md
+          - operate/upgrade-notes.md
+          - operate/roll-back.md
+      - Secure:
+          - operate/security.md
+          - operate/logins.md
+          - operate/rotate-secrets.md
+          - operate/audit.md
+  - Reference:
+      - Shops' interface:
+          - reference/http.md
+          - reference/contract.md
+          - reference/events.md
+          - reference/reasons.md
+          - reference/seller-rules.md
+      - Installation:
+          - reference/commands.md
+          - reference/settings.md
+          - reference/metrics.md
+          - reference/systems.md
+      - Data:
+          - reference/tables.md
+          - reference/accounts.md
+          - reference/database-roles.md
+          - reference/stored-data.md
+      - Banks:
+          - reference/bank-profile.md
+          - reference/bank-files.md
+          - reference/statements.md
+          - reference/provider-reports.md
+          - reference/bank-entries.md
+          - reference/transfer-gate.md
+  - Internals:
+      - internals/architecture.md
+      - internals/messaging.md
+      - internals/changing.md
+      - internals/decisions.md
+      - internals/guarantees.md
+      - internals/simulation.md
+      - internals/performance.md
+      - internals/benchmarks.md
+      - internals/seller-totals.md
+      - internals/bank.md

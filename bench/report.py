@@ -80,8 +80,8 @@ def describe_commit() -> str:
     return f"commit `{commit}`" + (" with uncommitted changes" if changes else "")
 
 
-def render(results: Results) -> str:
-    """Return the sections that have results."""
+def render(results: Results, *, with_warnings: bool = True) -> str:
+    """Return the sections that have results. The warnings concern one run, so the manual leaves them out."""
     cpu = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text(encoding="utf-8"))
     memory_gib = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
     origin = (
@@ -109,7 +109,11 @@ def render(results: Results) -> str:
             ("entries", "credits in suspense", "to `order.funded`", "to `hold.released`", "warnings logged"),
             map(_statement_row, results.statements),
         ),
-        _table("Latency, webhooks, payouts and idle cost", ("what", "measured"), _other_rows(results)),
+        _table(
+            "Latency, webhooks, payouts and idle cost",
+            ("what", "measured"),
+            _other_rows(results, with_warnings=with_warnings),
+        ),
         _table(
             f"Console pages on {results.console_orders:,} orders",
             ("page", "first load", "median"),
@@ -147,7 +151,8 @@ def write_docs(results: Results) -> None:
     """Replace the marked results in docs/internals/performance.md and README.md."""
     # docs/operate/retention.md states the storage figures.
     page = render(
-        replace(results, storage=None, pages=_slowest(results.pages), lists=_slowest(results.lists))
+        replace(results, storage=None, pages=_slowest(results.pages), lists=_slowest(results.lists)),
+        with_warnings=False,
     )
     for name, content in (("docs/internals/performance.md", page), ("README.md", headline(results))):
         before, start, rest = (CHECKOUT / name).read_text(encoding="utf-8").partition("<!-- bench -->")
@@ -264,7 +269,7 @@ def _storage_table(one: Storage) -> str:
     return _table(f"Bytes an order, on {one.orders:,} orders", headings, rows)
 
 
-def _other_rows(results: Results) -> Iterator[Sequence[str]]:
+def _other_rows(results: Results, *, with_warnings: bool) -> Iterator[Sequence[str]]:
     if latency := results.latency:
         yield (
             f"from `order.paid` to `order.held` at {LATENCY_ORDERS_PER_SECOND} orders a second",
@@ -301,7 +306,11 @@ def _other_rows(results: Results) -> Iterator[Sequence[str]]:
             "a first `holdfast up`",
             f"{start.seconds:.0f} s, of which the workers {start.workers_seconds:.0f} s",
         )
-    if results.versions and (results.lifecycles or results.scaling or latency or paid or idle):
+    if (
+        with_warnings
+        and results.versions
+        and (results.lifecycles or results.scaling or latency or paid or idle)
+    ):
         yield "warnings and errors that Holdfast logged outside the statement", _listed(results.warnings)
 
 

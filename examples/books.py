@@ -2,7 +2,7 @@
 """
 A shop's own books, kept from Holdfast's events alone: they may come twice, and in any order.
 
-It follows the table in docs/shops/integrate.md, and needs only the standard library.
+It follows the table in docs/shops/books.md, and needs only the standard library.
 """
 
 from collections import Counter, defaultdict

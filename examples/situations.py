@@ -8,7 +8,7 @@ Run common shop scenarios in the sandbox and print the resulting events.
     holdfast shop create acme --protection-days 3
     python examples/situations.py acme                # all of them, or name some: `acme paid refund`
 
-Nobody else may read the shop's queue meanwhile. What each event means is in docs/shops/integrate.md.
+Nobody else may read the shop's queue meanwhile. What each event means is in docs/shops/test.md.
 """
 # ruff: noqa: INP001 - a script on its own, no package
 

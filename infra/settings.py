@@ -140,7 +140,7 @@ class Settings(BaseSettings):
     model_config = SettingsConfigDict(env_prefix="HOLDFAST_", frozen=True, hide_input_in_errors=True)
 
     environment: Environment = Environment.DEVELOPMENT
-    """`production` enables the [production checks](../operate/security.md#production-checks)."""
+    """`production` enables the [production checks](../operate/logins.md#production-checks)."""
     broker_url: AmqpDsn = Field(repr=False)
     """RabbitMQ's address: `amqp://…` or `amqps://…`, with user, password and vhost."""
     broker_management_url: Annotated[HttpUrl, AfterValidator(_names_its_user)] | None = Field(
@@ -148,13 +148,13 @@ class Settings(BaseSettings):
     )
     """
     RabbitMQ's management API, `https://user:password@host:15671`, for
-    [verifying the broker](../operate/deploying.md#verify-the-broker) in `topology verify` and `doctor`.
+    [verifying the broker](../operate/rabbitmq.md#verify-the-broker) in `topology verify` and `doctor`.
     Production allows `http` only on loopback.
     """
     database_url: Annotated[str, AfterValidator(check_database_url)] = Field(repr=False)
     """
     PostgreSQL's address in libpq's form, `postgresql://…`, optionally with
-    [several hosts](../operate/deploying.md#failover).
+    [several hosts](../operate/postgresql.md#failover).
     """
     database_schema: Annotated[str, AfterValidator(_is_schema_name)] = PUBLIC_SCHEMA
     """
@@ -171,7 +171,7 @@ class Settings(BaseSettings):
     """32 bytes in base64. Encrypts private keys, HMAC secrets and bank accounts at rest (AES-256-GCM)."""
     old_encryption_keys: Annotated[SecretStr, AfterValidator(_are_encryption_keys)] | None = None
     """
-    Comma-separated keys for [rotation](../operate/security.md#rotate-secrets). They only decrypt what
+    Comma-separated keys for [rotation](../operate/rotate-secrets.md). They only decrypt what
     `holdfast keys reencrypt` has not reached yet.
     """
     password_peppers: Annotated[SecretStr, AfterValidator(_are_peppers)] | None = None
@@ -245,12 +245,12 @@ class Settings(BaseSettings):
     broker_requeue_seconds: Annotated[int, Field(ge=20, le=3_600)] = 140
     """
     The longest time that the broker takes to requeue the messages of a lost node's consumers. Releases then
-    pause for 20 seconds more. [Lower it](../operate/deploying.md#losing-a-broker-node) only with the broker's
+    pause for 20 seconds more. [Lower it](../operate/rabbitmq.md#losing-a-broker-node) only with the broker's
     timeouts.
     """
     broker_streams: bool = True
     """
-    False for a [broker without streams](../operate/deploying.md#managed-services), such as Amazon MQ. That
+    False for a [broker without streams](../operate/managed-services.md), such as Amazon MQ. That
     overrides `HOLDFAST_KEEP_INBOUND`, and each relay then keeps its data-loss checkpoints in memory.
     """
     keep_inbound: bool = True
@@ -277,7 +277,7 @@ class Settings(BaseSettings):
     """How long a proposal can be approved; at most 30 days."""
     pause_payouts_on: PausePayoutsOn = PausePayoutsOn.SHORTFALL
     """
-    Which [daily result](../finance/ledger.md#daily-records) pauses payouts until operators resume them:
+    Which [daily result](../finance/safeguarding.md#daily-records) pauses payouts until operators resume them:
     `shortfall`, `difference` (also an unreconciled account) or `never`.
     """
     dispute_alarm_seconds: PositiveInt = 30 * DAY_SECONDS
@@ -285,7 +285,7 @@ class Settings(BaseSettings):
     claim_second_name_above_minor: NonNegativeInt = 100_000
     """
     Initial amount, in minor units, above which a clawback needs a second operator. Ignored once
-    [operator logins are enforced](../operate/security.md#operators).
+    [operator logins are enforced](../finance/approvals.md#operators).
     """
 
     argon2_memory_kib: PositiveInt = 19_456
@@ -298,7 +298,7 @@ class Settings(BaseSettings):
     """Concurrent password checks per process. Each uses `HOLDFAST_ARGON2_MEMORY_KIB`."""
     cooling_off_seconds: Annotated[NonNegativeInt, Field(le=30 * DAY_SECONDS)] | None = None
     """
-    How long [withdrawals wait](contract.md#pending-withdrawals) after a new password or bank account: one
+    How long [withdrawals wait](seller-rules.md#pending-withdrawals) after a new password or bank account: one
     `HOLDFAST_PROTECTION_DAY_SECONDS` if unset, disabled by 0.
     """
 
@@ -311,11 +311,11 @@ class Settings(BaseSettings):
     mark_seconds: PositiveFloat = 1.0
     """
     How often a relay [checks for data loss](../operate/backup.md#how-data-loss-is-detected) and writes a
-    checkpoint. A shorter [outage](../start/concepts.md#interruptions) can go unnoticed.
+    checkpoint. A shorter [outage](../start/protection-period.md#interruptions) can go unnoticed.
     """
 
     chain_head_seconds: PositiveFloat = 60.0
-    """How often the head of the ledger's [hash chain](../operate/security.md#hash-chain) is signed."""
+    """How often the head of the ledger's [hash chain](../operate/audit.md#hash-chain) is signed."""
     chain_export_folder: DirectoryPath | None = None
     """Existing folder to which signed heads are written, preferably on another machine."""
 
@@ -376,7 +376,7 @@ class Settings(BaseSettings):
 
     console_address: str = "127.0.0.1"
     """
-    Listen address of the [web console](../finance/console.md#serve-it-to-a-team). Any but loopback needs a
+    Listen address of the [web console](../operate/serve-console.md). Any but loopback needs a
     TLS certificate or a TLS proxy.
     """
     console_port: Annotated[NonNegativeInt, Field(le=65_535)] = 8480
@@ -395,14 +395,14 @@ class Settings(BaseSettings):
     console_identity_header: str | None = None
     """
     The header in which that proxy names whom it has
-    [authenticated](../finance/console.md#add-a-second-factor), such as `X-Forwarded-Email`.
+    [authenticated](../operate/serve-console.md#add-a-second-factor), such as `X-Forwarded-Email`.
     """
     console_identities: str | None = None
     """The one database login that each such person may use: `ada@example.com=ada,ben@example.com=ben`."""
 
     api_address: str = "127.0.0.1"
     """
-    Listen address of the [HTTP API](../operate/deploying.md#serve-the-http-api). Any but loopback needs a TLS
+    Listen address of the [HTTP API](../operate/processes.md#serve-the-http-api). Any but loopback needs a TLS
     certificate or a TLS proxy.
     """
     api_port: Annotated[NonNegativeInt, Field(le=65_535)] = 8470
@@ -420,7 +420,7 @@ class Settings(BaseSettings):
 
     sellers_address: str = "127.0.0.1"
     """
-    Listen address of the [seller page](../operate/deploying.md#serve-the-seller-page). Any but loopback needs
+    Listen address of the [seller page](../operate/processes.md#serve-the-seller-page). Any but loopback needs
     a TLS certificate or a TLS proxy.
     """
     sellers_port: Annotated[NonNegativeInt, Field(le=65_535)] = 8490

@@ -3,7 +3,7 @@ The chart of accounts.
 
 Every account belongs to one shop and one currency; some also to one seller of that shop. A posting stays
 within one shop and one currency and touches at most one seller. So (shop, seller, currency) and an
-`AccountKind` for each side identify both of its accounts. See docs/finance/ledger.md.
+`AccountKind` for each side identify both of its accounts. See docs/reference/accounts.md.
 """
 
 from enum import StrEnum

@@ -44,7 +44,7 @@ class LossAssigned(EventData):
 
 
 class LossWithdrawn(EventData):
-    """The dispute is won, or the assignment was a mistake. Its shares now come after all standing ones."""
+    """The dispute is won, or the assignment was a mistake. Its shares now come after those not withdrawn."""
 
     TYPE: ClassVar[str] = "loss.withdrawn"
     SCOPE: ClassVar[str | None] = "orders"

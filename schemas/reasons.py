@@ -7,7 +7,7 @@ class Reason(StrEnum):
     """Why an authenticated request was rejected; part of the public contract."""
 
     # Each member's text has two paragraphs: what it means, and what the shop should do. `make contract`
-    # copies them to docs/reference/contract.md.
+    # copies them to docs/reference/reasons.md.
 
     INVALID_DATA = "invalid_data"
     """

@@ -70,7 +70,7 @@ def _answers(model: type[EventData]) -> str:
     return " or ".join(f"[`{type_}`]({_link(type_)})" for type_ in model.HANDLING.answers)
 
 
-PAGES = {DOCS / "reference/contract.md": with_reasons, DOCS / "reference/http.md": with_routes}
+PAGES = {DOCS / "reference/reasons.md": with_reasons, DOCS / "reference/http.md": with_routes}
 
 if __name__ == "__main__":
     files = contract_files(REFERENCE)

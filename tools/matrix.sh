@@ -4,7 +4,7 @@
 #   tools/matrix.sh [SYSTEM…]      a SYSTEM is a suite of Debian, or SUITE:user for an ordinary user without root
 #
 # Needs root and debootstrap. Systems run beside each other, as many as there are pairs of processors. What each printed
-# lies in .local/matrix/SYSTEM.log; the results in docs/matrix.json, from which docs/internals/guarantees.md gets its table. It runs what is
+# lies in .local/matrix/SYSTEM.log; the results in docs/matrix.json, from which docs/reference/systems.md gets its table. It runs what is
 # committed. MATRIX_STEPS="demo test" leaves out the long suites, and the table then says "not run" for them.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."

@@ -3,7 +3,7 @@
 A run replaces its system's whole row, so a step that it left out shows as "not run".
 
     python -m tools.matrix_table FOLDER SYSTEM…      after a run; exits 1 where a system failed
-    python -m tools.matrix_table                     rewrites the table in docs/internals/guarantees.md
+    python -m tools.matrix_table                     rewrites the table in docs/reference/systems.md
 """
 
 import json
@@ -14,7 +14,7 @@ from pathlib import Path
 
 CHECKOUT = Path(__file__).parent.parent
 RESULTS = CHECKOUT / "docs" / "matrix.json"
-PAGE = CHECKOUT / "docs/internals/guarantees.md"
+PAGE = CHECKOUT / "docs/reference/systems.md"
 BEGIN, END = "<!-- matrix: begin -->\n", "<!-- matrix: end -->\n"
 COLUMNS = ("system", "Python", "RabbitMQ", "PostgreSQL", "demo", "test", "test-system", "date")
 

@@ -1,7 +1,7 @@
 """
 The audit of the ledger and its safeguards.
 
-Beyond what docs/operate/security.md lists, the database owner can do these unnoticed:
+Beyond what docs/operate/audit.md lists, the database owner can do these unnoticed:
 
 - Imitate a worker, with triggers enabled. These changes are logged but need no action: pausing payouts,
   recording and replaying a data loss, ending a replayed one, the time of a password change, a proposal's

@@ -4,7 +4,7 @@ Copies of the rows changed since the last audit, and related rows, in temporary 
 A bounded check thus runs its usual statement on fewer rows. The copies are self-contained: an order comes
 with its holds, credits, refunds and postings, however old. Rows that can still change, such as open holds,
 are always copied. A violation is confirmed against the real tables before it is reported, so at worst the
-copies miss a change to old rows: see docs/internals/guarantees.md.
+copies miss a change to old rows: see docs/operate/audit.md.
 """
 
 from collections.abc import Iterator

@@ -12,7 +12,7 @@ When you change the code:
   `ignored` and into the trigger's arguments.
 - If a worker writes one of the tables, describe that change in `routine`.
 - A new table goes into `SAFEGUARDS`, with a trigger and baseline as in `*_safeguard_baseline.py`. Otherwise
-  list it under "What the audit does not see" in docs/operate/security.md.
+  list it under "What the audit does not see" in docs/operate/audit.md.
 - A command for the database owner has no operator's login. List its actions in `UNAUTHENTICATED_ACTIONS`.
 - A migration that changes rows inserts an operator action in the same transaction. List the action with its
   tables in `UNAUTHENTICATED_ACTIONS`.

@@ -2,7 +2,7 @@
 The safeguarding requirement: the money of buyers, sellers and shops due in client accounts at day's end.
 
 Days are the bank's, as in reconciliation: a cash posting counts on the day of its matching line, or else on
-its booking day. docs/finance/ledger.md defines each figure.
+its booking day. docs/finance/safeguarding.md defines each figure.
 
 A balance at the end of a day is the sum of all postings, minus those that count on a later day. To save
 time, postings are summed per order only for orders whose credit may be missing.

@@ -46,5 +46,5 @@ class ConnectorLock:
         if owner != self._bank_id:
             raise CannotStart(
                 f"this database has the journal of bank {owner}, and a journal is one bank's: give the"
-                f" connector of {self._bank_id} a database of its own (see docs/operate/banks.md)"
+                f" connector of {self._bank_id} a database of its own (see docs/operate/connector.md)"
             )

@@ -1,4 +1,4 @@
-"""The columns of each report format, and what one row means. See docs/reference/bank-files.md."""
+"""The columns of each report format, and what one row means. See docs/reference/provider-reports.md."""
 
 import re
 from collections.abc import Callable

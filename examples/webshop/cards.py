@@ -1,5 +1,5 @@
 """
-Passes card refunds and disputes on to Holdfast, as docs/shops/cards.md describes.
+Passes card refunds and disputes on to Holdfast, as docs/shops/card-webhooks.md describes.
 
 Webhooks arrive in any order, and more than once. So a webhook only updates its case, and `send_next_events`
 derives what to send from the case and from Holdfast's answers so far.

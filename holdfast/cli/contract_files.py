@@ -22,7 +22,7 @@ from schemas.outgoing import OUTGOING
 from schemas.told import OutgoingData
 
 PAGE: Final = "events.md"
-# A public test key, named in docs/shops/integrate.md; it must never be trusted.
+# A public test key, named in docs/shops/amqp.md; it must never be trusted.
 _TEST_KEY: Final = Ed25519PrivateKey.from_private_bytes(bytes([7]) * 32)
 _SIGNED_AT: Final = 1_764_111_600
 _FIRST_LINES: Final = """\

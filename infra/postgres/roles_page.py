@@ -21,7 +21,7 @@ def roles_page() -> str:
         (
             "What the group role of each kind of process may do: read (r), insert (i), update or lock (u),"
             " delete (d). `holdfast migrate` grants it; [how to use"
-            " it](../operate/security.md#database-roles). Nobody has u or d on `postings`, `chain_links`"
+            " it](../operate/logins.md#database-roles). Nobody has u or d on `postings`, `chain_links`"
             " and `chain_heads`, the owner included, and nobody changes the terms of a hold."
         ),
         "",

@@ -149,7 +149,7 @@ class PatroniCluster:
             member.start()
 
     def url(self, database: str, login: str = SUPERUSER, password: str | None = None) -> str:
-        """Return the multi-host URL that docs/operate/deploying.md recommends."""
+        """Return the multi-host URL that docs/operate/postgresql.md recommends."""
         hosts = ",".join(f"{LOOPBACK}:{member.port}" for member in self.members)
         password = password or self.members[0].password
         return f"postgresql://{login}:{password}@{hosts}/{database}?target_session_attrs=read-write"

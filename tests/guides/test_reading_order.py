@@ -14,6 +14,8 @@ from tests.workflow_support.system import CHECKOUT
 
 _BLOCK = re.compile(r"^```(console|python)\n(.*?)^```", re.DOTALL | re.MULTILINE)
 _COMMAND = re.compile(r"^\$ (.*(?:\n {4}.*)*)", re.MULTILINE)
+# Not examples.md, whose program tests/workflow/test_http_examples.py builds and runs.
+_GUIDE = ("integrate", "refunds", "errors", "cancel-an-order", "connect-with-http", "onboarding", "test")
 
 
 def sections(page):
@@ -58,12 +60,11 @@ def test_a_reader_gets_to_a_payout_a_card_order_and_through_the_guide(tmp_path, 
     by_card = _COMMAND.findall(by_card)
     assert (len(to_the_payout), len(by_card)) == (3, 2)
     assert (CHECKOUT / "examples" / "first_payout.py").read_text().endswith(script)
-    quick_start, guide = sections("docs/start/quick-start.md"), sections("docs/shops/integrate.md")
+    quick_start = sections("docs/start/quick-start.md")
+    guide = [(CHECKOUT / f"docs/shops/{page}.md").read_text(encoding="utf-8") for page in _GUIDE]
     inspection = quick_start.pop("Inspect the result")
     assert _COMMAND.findall("".join(quick_start.values())) == [up, *to_the_payout]
-    # tests/workflow/test_http_examples.py builds and runs it.
-    del guide["Start from an example"]
-    situations = re.findall(r"\n\| `(\w+)` \|", sections("docs/start/sandbox.md")["Test situations"])
+    situations = re.findall(r"\n\| `(\w+)` \|", sections("docs/shops/test.md")["Test situations"])
     assert situations
 
     for name in [name for name in os.environ if name.startswith("HOLDFAST_")]:
@@ -84,7 +85,7 @@ def test_a_reader_gets_to_a_payout_a_card_order_and_through_the_guide(tmp_path, 
         held, paid = map(reader.type, by_card)
         assert (json.loads(held)["type"], "by card" in paid) == ("order.held", True)
         reader.follow(inspection)
-        printed = "".join(map(reader.follow, guide.values()))
+        printed = "".join(map(reader.follow, guide))
         assert [name for name in situations if f"\n{name}: " not in printed] == []
 
         def balances():
@@ -94,6 +95,6 @@ def test_a_reader_gets_to_a_payout_a_card_order_and_through_the_guide(tmp_path, 
                 for one in answer.data["balances"]
             }
 
-        expected = {"s-1": (0, 0, 1250), "s-2": (0, 4000, 0), "s-3": (10_000, 15_000, 0)}
+        expected = {"s-1": (0, 0, 1250), "s-2": (0, 4000, 0), "s-3": (10_000, 25_000, 0)}
         wait_until(lambda: balances() == expected, what="the pages' amounts", log=lambda: str(balances()))
         reader.type("holdfast audit --full")

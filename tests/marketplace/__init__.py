@@ -1,1 +1,1 @@
-"""A simulated marketplace that checks who ends with the money; see docs/internals/guarantees.md."""
+"""A simulated marketplace that checks who ends with the money; see docs/internals/simulation.md."""

@@ -14,7 +14,7 @@ ASK_FOR = "ask the bank for statements as camt.053 (XML) or MT940, and status re
 PROVIDER_EXPORTS = {
     "stripe": "Stripe's itemised payout reconciliation report",
     "adyen": "Adyen's settlement details report",
-    "generic": "the generic format in docs/reference/bank-files.md",
+    "generic": "the generic format in docs/reference/provider-reports.md",
 }
 _CSV_ADVICE = (
     f"if it is from a payment provider, export {' or '.join(PROVIDER_EXPORTS.values())}; otherwise {ASK_FOR}"

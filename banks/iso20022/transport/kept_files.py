@@ -1,7 +1,7 @@
 """The `kept` folder: an archive of sent payment files, which a database restore cannot roll back.
 
 Each file is on disk here before its first byte leaves, beside the record of its upload. The folder must be on
-a different disk from the database and be backed up; see docs/operate/banks.md.
+a different disk from the database and be backed up; see docs/operate/connector.md.
 """
 
 import fcntl

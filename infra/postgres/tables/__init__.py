@@ -2,7 +2,8 @@
 The tables, as SQLAlchemy Core definitions, in one module per subject. Import them from this package.
 
 The migrations build the schema. These definitions give queries their types, and a test compares the two.
-Comments state what each index is for; the database has no other indexes.
+The comment above a table describes it; `make contract` copies its first paragraph to
+docs/reference/tables.md. Comments state what each index is for; the database has no other indexes.
 """
 
 # ruff: noqa: F403 - a new table needs no second entry here

@@ -19,6 +19,7 @@ from sqlalchemy.dialects.postgresql import ARRAY, JSONB
 from infra.postgres.states import ProposalState
 from infra.postgres.tables.columns import is_one_of, metadata, moment, written_by
 
+# The log of operators' actions: who did what to which subject, and why.
 operator_actions = Table(
     "operator_actions",
     metadata,

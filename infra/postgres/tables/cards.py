@@ -78,6 +78,7 @@ settlements = Table(
     Index("settlements_settlement_id_idx", "settlement_id"),
 )
 
+# The lines of a settlement, such as payments, refunds and fees, and how far each is booked.
 settlement_lines = Table(
     "settlement_lines",
     metadata,

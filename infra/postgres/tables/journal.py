@@ -22,6 +22,8 @@ from sqlalchemy.dialects.postgresql import ARRAY, JSON
 
 from infra.postgres.tables.columns import Xid8, metadata, moment, written_by
 
+# The ledger: each row moves an amount from a debit to a credit account, and never changes. The view `entries`
+# has a debit and a credit line for each.
 postings = Table(
     "postings",
     metadata,
@@ -108,6 +110,7 @@ cash_subtotals = Table(
     Column("total_minor", Numeric(38, 0), nullable=False),
 )
 
+# The rollup's horizon, in one row: the subtotals contain all postings of earlier transaction ids.
 seal = Table(
     "seal",
     metadata,

@@ -40,6 +40,7 @@ trace_contexts = Table(
     Index("trace_contexts_recorded_at_idx", "recorded_at", postgresql_using="brin"),
 )
 
+# The id, content hash and answer of each inbound event, so that a duplicate gets the first answer.
 inbox = Table(
     "inbox",
     metadata,
@@ -162,6 +163,7 @@ probe_reports = Table(
     Column("consumers", Integer, nullable=False),
 )
 
+# The leases of queues' consumers. Work that waits for a queue awaits the consumers that hold one.
 consumer_leases = Table(
     "consumer_leases",
     metadata,
@@ -176,6 +178,7 @@ consumer_leases = Table(
     prefixes=["UNLOGGED"],
 )
 
+# Outbound events as they are published to shops.
 events = Table(
     "events",
     metadata,
@@ -212,6 +215,7 @@ question_allowances = Table(
     moment("counted_at", nullable=True),
 )
 
+# Commands and events to publish, written in the transaction that caused them.
 outbox = Table(
     "outbox",
     metadata,
@@ -263,6 +267,7 @@ set_aside_events = Table(
     Column("events", BigInteger, nullable=False),
 )
 
+# Quarantined, dead-lettered and orphaned messages, which operators can replay or discard.
 recorded_messages = Table(
     "recorded_messages",
     metadata,

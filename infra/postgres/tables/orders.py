@@ -21,6 +21,8 @@ from infra.postgres.references import bare_sql, comparable_sql
 from infra.postgres.tables.columns import is_one_of, metadata, minor_units, moment
 from ledger.states import DisputeState, HoldState, PaymentState
 
+# Orders as shops reported them, and whether each is funded.
+#
 # An ordinary order writes two versions of its row: received and funded. Each enters every index whose
 # predicate it meets, at the cost of one log record; "Entries" counts them.
 payments = Table(
@@ -140,6 +142,8 @@ payments = Table(
 )
 
 
+# Each seller's share of an order in escrow, with its terms, state and release time.
+#
 # An ordinary hold has three versions: created, with its period started by funding, and released.
 holds = Table(
     "holds",
@@ -242,6 +246,7 @@ holds = Table(
 )
 
 
+# Shops' disputes of orders, including rejected ones.
 disputes = Table(
     "disputes",
     metadata,

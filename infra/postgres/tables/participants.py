@@ -26,6 +26,7 @@ def _instruction_columns() -> list[Column[str]]:
     return [Column(name, Text, nullable=True) for name in ("receives_currency", "holder", "bic", "bank_code")]
 
 
+# The installation, in one row: the length of its day, its production rules, and the oldest code that may run.
 deployment = Table(
     "deployment",
     metadata,
@@ -48,6 +49,7 @@ deployment = Table(
     CheckConstraint("protection_day_seconds > 0", name="day_length"),
 )
 
+# The marketplaces, with their state and terms.
 shops = Table(
     "shops",
     metadata,
@@ -123,6 +125,7 @@ shop_cost_limits = Table(
     CheckConstraint("refund_advance_minor >= 0 AND credit_limit_minor >= 0", name="amounts"),
 )
 
+# The banks that may send statement entries.
 banks = Table(
     "banks",
     metadata,
@@ -173,6 +176,7 @@ collection_accounts = Table(
     Index(None, "shop_id"),  # a shop's accounts
 )
 
+# The prefixes by which a payment reference names its shop. An ended one is never reassigned.
 reference_prefixes = Table(
     "reference_prefixes",
     metadata,
@@ -184,6 +188,7 @@ reference_prefixes = Table(
     Index(None, "shop_id"),  # a shop's reference prefixes
 )
 
+# The keys that verify shops' and banks' events, with their scopes and periods of validity.
 sender_keys = Table(
     "sender_keys",
     metadata,
@@ -209,6 +214,7 @@ sender_keys = Table(
     Index(None, "sender_kind", "sender_id"),  # key lookup by a message's sender
 )
 
+# Holdfast's own keys, for signing events and opening sealed content. The private halves are encrypted.
 holdfast_keys = Table(
     "holdfast_keys",
     metadata,

@@ -26,6 +26,7 @@ from infra.postgres.tables.columns import (
 )
 from ledger.states import EndVerdict, SellerPayoutState, ShopPayoutState, TransferState, WithdrawalState
 
+# Sellers' withdrawals, including scheduled and rejected ones. An accepted one is paid by a transfer.
 withdrawals = Table(
     "withdrawals",
     metadata,
@@ -225,6 +226,7 @@ payout_pauses = Table(
     Column("reason", Text, nullable=False),
 )
 
+# The bank transfer of each payout, with its end-to-end id and the bank's status.
 transfers = Table(
     "transfers",
     metadata,
@@ -279,6 +281,7 @@ ended_instructions = Table(
     Index(None, "asked_at"),  # polling order
 )
 
+# How far Holdfast has read a feed of the bank, such as its returns.
 bank_cursors = Table(
     "bank_cursors",
     metadata,

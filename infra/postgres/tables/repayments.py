@@ -21,6 +21,7 @@ from sqlalchemy.dialects.postgresql import JSON
 from infra.postgres.tables.columns import bank_response_columns, is_one_of, metadata, minor_units, moment
 from ledger.states import RefundState, TransferState
 
+# Refunds to buyers, from a request or a dispute's resolution, and the state of their bank transfers.
 refunds = Table(
     "refunds",
     metadata,
@@ -86,6 +87,7 @@ refunds = Table(
     ),
 )
 
+# The amount that a refund takes from each seller's hold.
 refund_parts = Table(
     "refund_parts",
     metadata,
@@ -176,6 +178,7 @@ taken_parts = Table(
     Index("taken_parts_released_idx", "returned_at", postgresql_where=text("released_minor IS NOT NULL")),
 )
 
+# Clawbacks: released money that is recovered from a seller, for a chargeback, a refund or by operators.
 claims = Table(
     "claims",
     metadata,

@@ -19,6 +19,7 @@ from sqlalchemy import (
 from infra.postgres.tables.columns import DUAL_CONTROL, dual_control_columns, is_one_of, metadata, moment
 from ledger.states import AttemptState
 
+# Enrolled sellers, with their password hashes and lockouts.
 sellers = Table(
     "sellers",
     metadata,
@@ -175,6 +176,7 @@ reset_requests = Table(
     Index("reset_requests_recent_idx", "requested_at"),
 )
 
+# The bank accounts of sellers and shops, encrypted, each with a masked number for display.
 destinations = Table(
     "destinations",
     metadata,
@@ -218,6 +220,7 @@ seller_links = Table(
     Index("seller_links_undrained_idx", "expires_at", postgresql_where=text("drained_at IS NULL")),
 )
 
+# Requests that carry a seller's password. Each is committed before its check, so every guess counts.
 password_attempts = Table(
     "password_attempts",
     metadata,

@@ -50,6 +50,8 @@ def _optional_line_columns() -> Sequence[Column[object]]:
     )
 
 
+# Credit entries of bank statements, and the order that each funds, if any.
+#
 # An ordinary credit writes two versions of its row: unmatched and matched. Each enters every index whose
 # predicate it meets, at the cost of one log record; "Entries" counts them.
 bank_credits = Table(
@@ -141,6 +143,7 @@ bank_credits = Table(
     ),
 )
 
+# Debit entries of bank statements, and the bank credit that each reverses, if any.
 bank_debits = Table(
     "bank_debits",
     metadata,

@@ -17,6 +17,7 @@ webhook_endpoints = Table(
     Column("facts_only", Boolean, nullable=False, server_default=text("false")),
 )
 
+# The encrypted secrets that sign a shop's webhooks: the current one, and earlier ones during a rotation.
 webhook_secrets = Table(
     "webhook_secrets",
     metadata,
@@ -29,6 +30,7 @@ webhook_secrets = Table(
     moment("not_after", nullable=True),
 )
 
+# The health of each shop's endpoint, the process that sends to it, and how far its events are covered.
 webhook_states = Table(
     "webhook_states",
     metadata,
@@ -47,6 +49,7 @@ webhook_states = Table(
     moment("drained_at", nullable=True),
 )
 
+# Events that wait for delivery to a shop's endpoint, or were just delivered, with their attempts.
 webhook_deliveries = Table(
     "webhook_deliveries",
     metadata,

@@ -75,7 +75,7 @@ def test_the_role_of_a_process_is_made_as_the_page_shows(granted: psycopg.Connec
 def test_the_pages_show_what_this_looks_for() -> None:
     """Else a change of how pages are written would leave nothing to check."""
     assert len(_QUERIES) >= 10
-    assert {"runbook", "security"} <= {page for page, _ in SHOWN}
+    assert {"runbook", "approvals"} <= {page for page, _ in SHOWN}
 
 
 def test_a_statement_that_is_wrong_or_not_the_operators_is_found(granted: psycopg.Connection) -> None:

@@ -16,21 +16,13 @@ _GENERATED = re.compile(r"<!-- commands: begin.*", re.DOTALL)
 
 _FENCE = re.compile(r"^ *```(\w*)\n(.*?)^ *```", re.MULTILINE | re.DOTALL)
 # What somebody copies at three in the morning is whole; elsewhere a command may be named with less.
-_WHOLE_ON = {
-    "runbook",
-    "quick-start",
-    "deploying",
-    "security",
-    "upgrade",
-    "backup",
-    "replay",
-    "roll-back",
-    "upgrade-notes",
-    "systemd",
-    "image",
-    "compose",
-    "kubernetes",
-}
+_WHOLE_ON = (
+    "docs/runbook",
+    "docs/operate/",
+    "docs/start/quick-start",
+    "docs/start/local-",
+    "docs/finance/approvals",
+)
 
 
 def _spans(page: str) -> Iterator[tuple[str, bool]]:
@@ -46,7 +38,7 @@ def _spans(page: str) -> Iterator[tuple[str, bool]]:
 
 
 SHOWN = {
-    page.stem: shown
+    str(page.relative_to(CHECKOUT)): shown
     for page in PAGES
     if (shown := list(dict.fromkeys(_spans(_GENERATED.sub("", page.read_text(encoding="utf-8"))))))
 }
@@ -54,7 +46,9 @@ SHOWN = {
 
 @pytest.mark.parametrize("page", SHOWN)
 def test_command_lines_of_the_docs_are_such_as_holdfast_takes(page: str) -> None:
-    problems = {line: problem_of(line, whole=in_block or page in _WHOLE_ON) for line, in_block in SHOWN[page]}
+    problems = {
+        line: problem_of(line, whole=in_block or page.startswith(_WHOLE_ON)) for line, in_block in SHOWN[page]
+    }
     assert {line: problem for line, problem in problems.items() if problem is not None} == {}
 
 
@@ -65,7 +59,9 @@ def test_example_of_a_commands_help_is_one_that_holdfast_takes(command: str) -> 
 
 def test_the_pages_show_what_this_looks_for() -> None:
     """Else a change of how pages are written would leave nothing to check."""
-    assert {"runbook", "deploying", "security", "backup", "quick-start"} <= set(SHOWN)
+    assert {"runbook", "deploying", "rotate-secrets", "backup", "quick-start"} <= {
+        Path(page).stem for page in SHOWN
+    }
     assert sum(map(len, SHOWN.values())) > 100
 
 

@@ -1,4 +1,4 @@
-"""The tables of docs/finance/ledger.md match the ledger's accounts and posting kinds."""
+"""The tables of docs/reference/accounts.md match the ledger's accounts and posting kinds."""
 
 import re
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 from ledger.accounts import ASSET_KINDS, SELLER_KINDS, AccountKind
 from ledger.postings import ACCOUNTS_OF
 
-PAGE = Path(__file__).parents[3] / "docs/finance/ledger.md"
+PAGE = Path(__file__).parents[3] / "docs/reference/accounts.md"
 
 
 def rows_between(start: str, end: str) -> list[list[str]]:

@@ -59,7 +59,7 @@ def test_event_reference_gives_nested_fields_with_their_limits() -> None:
 
 
 def test_contract_explains_every_rejection_reason() -> None:
-    assert cells(section("reference/contract.md", "Reasons"), 0) == [
+    assert cells((DOCS / "reference/reasons.md").read_text(encoding="utf-8"), 0) == [
         [reason.value] for reason in sorted(Reason)
     ]
 

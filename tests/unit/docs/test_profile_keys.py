@@ -9,8 +9,8 @@ from pydantic import TypeAdapter
 
 from banks.iso20022 import profile
 
-PAGE = (Path(__file__).parents[3] / "docs/reference/bank-files.md").read_text()
-SECTIONS = dict(re.findall(r"### `\[+(\w+)\]+`\n(.*?)(?=\n#|\Z)", PAGE, re.DOTALL))
+PAGE = (Path(__file__).parents[3] / "docs/reference/bank-profile.md").read_text()
+SECTIONS = dict(re.findall(r"## `\[+(\w+)\]+`\n(.*?)(?=\n#|\Z)", PAGE, re.DOTALL))
 
 
 def test_every_section_is_described():

@@ -61,7 +61,8 @@ def test_the_site_has_pages_and_no_programs(site: Path) -> None:
 
 def test_the_copy_button_copies_commands_and_not_what_they_print(site: Path) -> None:
     pages = "".join(
-        (site / name).read_text("utf-8") for name in ("start/quick-start.html", "shops/integrate.html")
+        (site / name).read_text("utf-8")
+        for name in ("start/quick-start.html", "shops/connect-with-http.html")
     )
     copied = [unescape(one) for one in re.findall(r'data-copy="([^"]*)"', pages)]
     assert {"HOLDFAST_PROTECTION_DAY_SECONDS=3 make up", "python examples/first_payout.py"} <= set(copied)

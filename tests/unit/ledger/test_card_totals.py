@@ -1,4 +1,4 @@
-"""The rule for card orders: every combination of small totals, and the tables of docs/shops/cards.md."""
+"""The rule for card orders: every combination of small totals, and those of docs/shops/card-refunds.md."""
 
 import itertools
 

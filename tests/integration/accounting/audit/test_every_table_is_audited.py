@@ -201,7 +201,7 @@ def test_each_trigger_logs_the_key_and_columns_that_the_audit_compares(history: 
 
 def test_every_table_is_tested_here_or_listed_in_the_threat_model() -> None:
     """A new table is added to `SAFEGUARDS`, gets a check of its own, or is documented as unseen."""
-    page = (Path(__file__).parents[4] / "docs/operate/security.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[4] / "docs/operate/audit.md").read_text(encoding="utf-8")
     section = page.partition("## What the audit does not see")[2].partition("\n## ")[0]
     # Each item is "- `table`, `table`: what covers them"; a name in the explanation does not count.
     items = section.partition("The remaining tables")[2].split("\n- ")[1:]

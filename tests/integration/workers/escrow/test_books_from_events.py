@@ -36,7 +36,7 @@ from tests.workflow_support.shop_costs import allow_costs
 from workers.escrow.clawbacks.commands import AddClawback, UndoClawback
 from workers.payment.statement_entries.commands import RepayDebt
 
-GUIDE = Path(__file__).parents[4] / "docs/shops/integrate.md"
+GUIDE = Path(__file__).parents[4] / "docs/shops/books.md"
 
 
 @pytest.fixture
@@ -175,9 +175,7 @@ def test_sequence_follows_the_order_of_changes_and_not_the_start_of_transactions
 def test_the_example_adds_what_the_guides_table_says():
     values = {"amount": 1, "fee": 10, "debt_paid": 100, "taken": 1_000, "sent": 10_000}
     values |= {"fee_returned": 100_000, "fee_restored": 1_000_000}
-    section = (
-        GUIDE.read_text(encoding="utf-8").partition("## Keep your own books")[2].partition("No other")[0]
-    )
+    section = GUIDE.read_text(encoding="utf-8").partition("# Keep your own books")[2].partition("No other")[0]
     rows = [row.split("|")[1:-1] for row in section.splitlines() if row.startswith("| ")][2:]
     rules = {}
     for events, *cells in rows:

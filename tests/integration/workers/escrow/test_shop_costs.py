@@ -383,6 +383,31 @@ def test_the_voucher_of_the_guide(shop):
     )
 
 
+@pytest.mark.parametrize(
+    ("before", "after", "kept", "fee"),
+    [
+        (0, 0, 8_600, 1_400),
+        (5_000, 0, 4_300, 700),
+        (0, 5_000, 4_300, 700),
+        (10_000, 0, 0, 0),
+        (0, 10_000, 0, 0),
+    ],
+)
+def test_the_label_of_the_guide_with_a_refund_before_or_after_the_release(shop, before, after, kept, fee):
+    order = shop.order_data(10_000) | {"splits": [{"seller_id": "a", "amount": 10_000, "fee": 1_400}]}
+    shop.harness.send_orders(order_paid(shop.id, order))
+    shop.settle(line("payment", order))
+    if before:
+        assert shop.ask(shop.refund(order, a=before)) == [None]
+    shop.release(order)
+    if after:
+        assert shop.ask(shop.refund(order, a=after)) == [None]
+    own = [one for one in shop.harness.emitted if one.data.get("order_id") == order["order_id"]]
+    taken = sum(one.data["fee"] for one in own if one.type == "hold.released")
+    returned = sum(one.data["fee_returned"] for one in own if one.type == "seller.debited")
+    assert (shop.has("a"), shop.balances().get("fees", 0), taken - returned) == (kept, fee, fee)
+
+
 def test_the_escrow_worker_has_the_rights(shop, database_url):
     shop.allow(refund_advance=10_000, credit_limit=10_000)
     shop.deposit(20_000)

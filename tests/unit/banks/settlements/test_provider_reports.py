@@ -158,7 +158,7 @@ def test_only_a_converted_payment_is_left_for_manual_review(read, report, conver
 
 def documented(column):
     """Return the (name, kind, sign) of each type in a column of the docs' table."""
-    table = Path("docs/reference/bank-files.md").read_text().split("### Row types")[1].split("\n## ")[0]
+    table = Path("docs/reference/provider-reports.md").read_text().split("## Row types")[1].split("\n## ")[0]
     rows = [row.split("|")[1:] for row in table.splitlines() if row.startswith("| `")]
     return [
         (name, row[0].strip(" `"), 1 if "above" in row[1] else -1)
@@ -210,7 +210,9 @@ def test_a_providers_other_export_is_told_which_one_to_choose(read, header, expo
 
 
 def test_the_docs_example_is_a_report_whose_ids_survive_a_spreadsheet(read):
-    example = Path("docs/reference/bank-files.md").read_text().split("```csv\nprovider,")[1].split("```")[0]
+    example = (
+        Path("docs/reference/provider-reports.md").read_text().split("```csv\nprovider,")[1].split("```")[0]
+    )
     [data] = read(f"provider,{example}").values()
     assert data["settlement_id"][0].isalpha()
 

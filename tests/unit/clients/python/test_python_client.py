@@ -25,7 +25,7 @@ from holdfast_client import (
     generate_key,
 )
 
-GUIDE = Path(__file__).parents[4] / "docs/shops/integrate.md"
+GUIDE = Path(__file__).parents[4] / "docs/shops/amqp.md"
 KEY = SigningKey(base64.b64encode(bytes([7]) * 32).decode())
 
 

@@ -1,4 +1,4 @@
-"""Which of a shop's accounts pay for a credit to a seller; see docs/start/concepts.md."""
+"""Which of a shop's accounts pay for a credit to a seller; see docs/shops/credit-a-seller.md."""
 
 import itertools
 

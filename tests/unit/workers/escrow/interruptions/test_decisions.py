@@ -1,4 +1,4 @@
-"""How long releases wait after an outage or a pause; see docs/start/concepts.md."""
+"""How long releases wait after an outage or a pause; see docs/start/protection-period.md."""
 
 from datetime import UTC, datetime, timedelta
 

@@ -1,4 +1,4 @@
-"""Which bank entry pays a settlement, and which lines are booked. The rules are in docs/shops/cards.md."""
+"""Which bank entry pays a settlement, and which lines are booked; see docs/finance/card-settlements.md."""
 
 from dataclasses import replace
 from datetime import timedelta

@@ -1,4 +1,4 @@
-"""Who has a card order's money after its settlement lines. The rules are those of docs/shops/cards.md."""
+"""Who has a card order's money after its settlement lines; see docs/shops/card-refunds.md."""
 
 import itertools
 from typing import NamedTuple

@@ -139,7 +139,7 @@ def test_a_shop_bears_what_is_within_its_tolerance_and_of_several_credits_the_le
     assert decide_shortages(credits_, [a_payment(8), a_payment(9, shop="other")], tolerances) == []
 
 
-# --- whose credit it is: docs/reference/contract.md ---
+# --- whose credit it is: docs/reference/bank-entries.md ---
 
 
 def credit_of(shop, number, amount=100):
@@ -185,7 +185,7 @@ def test_a_credit_that_is_matched_again_posts_under_a_new_id():
     assert replace(a_credit(1), match_id=UUID(int=7)).cause_id == UUID(int=7)
 
 
-# --- underpayments and overpayments of an order of 100.00: docs/finance/ledger.md ---
+# --- underpayments and overpayments of an order of 100.00: docs/finance/unmatched-credits.md ---
 
 ORDER = a_payment(9, amount=100_00)
 
@@ -241,7 +241,7 @@ def test_credits_fund_an_order_together_in_any_order(paid, excused, used, shop_b
         assert all(match.reported_credit == matches[0].credit.credit_id for match in matches[1:])
 
 
-# --- chargebacks: docs/finance/ledger.md ---
+# --- chargebacks: docs/finance/partial-chargebacks.md ---
 
 OVERPAID = replace(reversible(1, 110_00, pays=9), surplus_minor=10_00)
 FUNDED = Credited(ORDER.payment_id, "acme", "o-9", amount_minor=100_00, missing_minor=0)

@@ -1,0 +1,35 @@
+"""Every path below docs/ that the product prints, writes into a file or names in a comment exists."""
+
+import re
+from pathlib import Path
+
+from tests.workflow_support.sources import PACKAGES
+
+CHECKOUT = Path(__file__).parents[3]
+_SUFFIXES = {
+    ".py",
+    ".sql",
+    ".j2",
+    ".yaml",
+    ".yml",
+    ".toml",
+    ".html",
+    ".js",
+    ".json",
+    ".md",
+    ".service",
+    ".sh",
+}
+_PATH = re.compile(rb"(?<![\w/.-])docs/[\w/.-]*\w")
+
+
+def test_every_named_path_of_the_manual_exists():
+    files = [
+        file
+        for folder in (*PACKAGES, "examples", "clients/python/src", "tools", "bench")
+        for file in (CHECKOUT / folder).rglob("*")
+        if file.suffix in _SUFFIXES and "node_modules" not in file.parts
+    ]
+    named = {(file, path.decode()) for file in files for path in _PATH.findall(file.read_bytes())}
+    assert len(named) > 50
+    assert sorted((file, path) for file, path in named if not (CHECKOUT / path).exists()) == []
