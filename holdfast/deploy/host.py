@@ -1,9 +1,10 @@
-"""What the systemd units must know about one machine's installation: its TLS files and the bank's folders."""
+"""What the systemd units must know about one machine: its programs, its TLS files and the bank's folders."""
 
 import os
 import re
+import sys
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +15,9 @@ from holdfast.deploy.secret_files import SETTINGS, SecretFiles
 from infra.settings import variable_of
 
 BANK_STATE: Final = Path("/var/lib/holdfast-bank")
+DEFAULT_PROGRAMS: Final = Path("/opt/holdfast/venv/bin")
+# ProtectHome= and PrivateTmp= replace these with empty folders.
+_HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108
 # Unit files give a meaning to spaces, quotes, colons, `%` and `$`.
 _PLAIN_PATH: Final = re.compile(r"/[\w/.@+=,-]*")
 
@@ -28,11 +32,34 @@ class Host:
     bank_folders: Sequence[Path] = ()
     """What the connector writes to outside `BANK_STATE`."""
     bank_incoming: Path = BANK_STATE / "in"
+    programs: Path = DEFAULT_PROGRAMS
+    """The folder with `holdfast` and `python`."""
+
+
+def is_hidden(path: Path) -> bool:
+    """Whether the units' sandbox hides this absolute path."""
+    return any(path.is_relative_to(folder) for folder in _HIDDEN)
+
+
+def running_environment_problem() -> str | None:
+    """Return why a unit cannot start the Python environment that runs this command; None if it can."""
+    python = Path(sys.executable)
+    programs = python.parent
+    if not _PLAIN_PATH.fullmatch(str(programs)):
+        return f"{programs} has characters other than letters, digits and /._@+=,-"
+    for path in (programs, programs.resolve(), python.resolve(), Path(sys.base_prefix).resolve()):
+        if is_hidden(path):
+            return f"their sandbox hides {path}"
+    missing = [name for name in ("holdfast", "python") if not (programs / name).exists()]
+    return f"there is no {programs / missing[0]}" if missing else None
 
 
 def read_host(folder: Path) -> Host:
     """
     Read the folder that `holdfast init` wrote, and the bank's profile that it names.
+
+    The programs are those of the running environment, if a unit can start them. Symbolic links are kept,
+    because a virtual environment's `python` is a link to an interpreter that lacks its packages.
 
     Raises:
         BadUsage: it is another folder, the profile is invalid, or a unit file cannot name a path.
@@ -46,15 +73,19 @@ def read_host(folder: Path) -> Host:
         paths = [_plain(Path(path), variable_of(one)) for one in settings if (path := files.get(name, one))]
         if len(paths) == len(settings):
             tls_files[name] = paths[0], paths[1]
+    programs = DEFAULT_PROGRAMS if running_environment_problem() else Path(sys.executable).parent
+    host = Host(files.folder, tls_files, programs=programs)
     profile = files.get(BANK.name, "bank_profile")
     if profile is None:
-        return Host(files.folder, tls_files)
+        return host
     try:
         folders = read_profile(Path(profile)).folders
     except BadProfile as error:
         raise BadUsage(f"the bank's profile {profile}: {error}") from None
     writable = [_plain(one, f"{profile}: folders") for one in _find_writable(folders)]
-    return Host(files.folder, tls_files, writable, _plain(folders.incoming, f"{profile}: folders.in"))
+    return replace(
+        host, bank_folders=writable, bank_incoming=_plain(folders.incoming, f"{profile}: folders.in")
+    )
 
 
 def _find_writable(folders: Folders) -> list[Path]:

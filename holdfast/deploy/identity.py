@@ -18,6 +18,8 @@ from infra.files import BadText, read_text
 
 NAME_FILE: Final = "installation"
 VHOST_FILE: Final = "vhost"
+# A folder with any of these holds deployment files. It may have secrets and certificates before that.
+_WRITTEN: Final = (VHOST_FILE, "systemd", "kubernetes", "monitoring", "compose.yaml")
 # With the prefix `holdfast-`, it must be valid as a Kubernetes namespace and as a Compose project.
 _NAME: Final = re.compile(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?")
 _NAME_RULE: Final = "1 to 40 lower-case letters, digits and inner hyphens, such as staging"
@@ -90,7 +92,7 @@ def find_identity(folder: Path, given: str | None, env_dir: Path | None) -> Iden
     Return whose deployment files belong into `folder`: by what it remembers, the option and `init`'s folder.
 
     Raises:
-        BadUsage: a name is invalid, or two of them disagree.
+        BadUsage: a name is invalid, two of them disagree, or only `env_dir` would name an unnamed folder.
     """
     name, vhost = find_name(folder, given), _read_line(folder / VHOST_FILE) or None
     if env_dir is None:
@@ -98,8 +100,14 @@ def find_identity(folder: Path, given: str | None, env_dir: Path | None) -> Iden
     of_secrets = find_name(env_dir, name or None) if (env_dir / NAME_FILE).exists() else ""
     if name and not of_secrets:
         raise BadUsage(
-            f"--env-dir: {env_dir} is for an installation without a name, not {name}: correct the folder, or"
-            f" first run `holdfast init --out FOLDER --installation {name}` for it"
+            f"--env-dir: {env_dir} is for an installation without a name, not {name}: give the folder that"
+            f" `init` wrote for {name}"
+        )
+    if of_secrets and not name and any((folder / one).exists() for one in _WRITTEN):
+        raise BadUsage(
+            f"nothing was written, because {folder} has the files of an installation without a name, and"
+            f" --env-dir is for {of_secrets}: use another folder. Only if these files are {of_secrets}'s own,"
+            f" add --installation {of_secrets}"
         )
     broker_url = SecretFiles(env_dir).first(("payment", "escrow", "relay", "set-up"), "broker_url")
     return Identity(of_secrets, vhost if broker_url is None else vhost_of(broker_url))

@@ -9,7 +9,7 @@ from typing import Final
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from accounting.actions.errors import BadUsage, CommandFailed
-from holdfast.deploy.host import Host
+from holdfast.deploy.host import Host, is_hidden
 from holdfast.deploy.identity import NAME_FILE, VHOST_FILE, Identity
 from holdfast.deploy.processes import (
     BANK,
@@ -57,6 +57,7 @@ def render_files(
         "jobs": JOBS,
         "job_deadline_hours": JOB_DEADLINE_HOURS,
         "host": host or Host(),
+        "is_hidden": is_hidden,
         "memory_limit_mib": memory_limit_mib,
         "set_up": SET_UP,
         "bank_port": BANK_PORT,

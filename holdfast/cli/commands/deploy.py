@@ -14,7 +14,7 @@ from accounting.actions.errors import BadUsage, CommandFailed
 from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption, read_text_file
 from holdfast.cli.output import print_error, print_json, print_line
-from holdfast.deploy.host import read_host
+from holdfast.deploy.host import DEFAULT_PROGRAMS, read_host, running_environment_problem
 from holdfast.deploy.identity import find_identity
 from holdfast.deploy.installation import Installation, Platform, Request, locked
 from holdfast.deploy.manifests import DEFAULT_IMAGE, write_files
@@ -352,7 +352,8 @@ def write_deployment_files(
             metavar="DIR",
             help=(
                 "The folder that `init` wrote, for the installation's name, its virtual host, and the systemd"
-                " units' TLS files and bank folders."
+                " units' TLS files and bank folders. The units then start the environment that runs this"
+                " command."
             ),
         ),
     ] = None,
@@ -367,10 +368,22 @@ def write_deployment_files(
         written = write_files(folder, image=image, overwrite=force, host=host, identity=identity)
     except OSError as error:
         raise CommandFailed(f"cannot use {error.filename or folder}: {error.strerror}") from error
+    if host is not None and (problem := running_environment_problem()):
+        print_error(
+            f"warning: the systemd units start {DEFAULT_PROGRAMS}/holdfast and not this environment, because"
+            f" {problem}. If you use them, run this command from a virtual environment under /opt"
+        )
     if json:
         print_json({"files": written, "installation": identity.name or None, "vhost": identity.vhost})
     else:
         print_line(f"wrote {len(written)} files to {folder}")
+        if host is None:
+            print_line(
+                f"the systemd units start {DEFAULT_PROGRAMS}/holdfast; with --env-dir they start the"
+                " environment that runs this command"
+            )
+        else:
+            print_line(f"the systemd units start {host.programs}/holdfast")
         if identity.name:
             print_line(
                 f"they are for the installation {identity.name}, in the namespace {identity.namespace}"

@@ -84,6 +84,57 @@ def test_folders_that_a_unit_cannot_have_are_refused(tmp_path, folder, expected,
     assert (expected in capsys.readouterr().err, (tmp_path / "deploy").exists()) == (True, False)
 
 
+@pytest.fixture
+def write_from(tmp_path, monkeypatch, capsys):
+    """Return a function that runs `deploy write` in an environment, and returns what the units start."""
+    # The test's own folder is in one that the sandbox hides, so another plays that part.
+    monkeypatch.setattr("holdfast.deploy.host._HIDDEN", [tmp_path / "home"])
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "settings.env").touch()
+    for folder in ("usr", "home/python", "home/venv", "opt/0.9", "opt/my venv", "opt/pyenv"):
+        (programs := tmp_path / folder / "bin").mkdir(parents=True)
+        if folder in {"usr", "home/python"}:
+            (programs / "python").touch()
+        else:
+            base = "home/python" if folder == "opt/pyenv" else "usr"
+            (programs / "python").symlink_to(tmp_path / base / "bin/python")
+            (programs / "holdfast").touch()
+    (tmp_path / "opt/current").symlink_to("0.9")
+    (tmp_path / "opt/link").symlink_to("../home/venv")
+
+    def write(environment, *options):
+        monkeypatch.setattr("sys.executable", f"{tmp_path}/{environment}/bin/python")
+        assert cli.main(["deploy", "write", "deploy", *options]) == 0
+        texts = [path.read_text() for path in tmp_path.glob("deploy/systemd/*.service")]
+        [folder] = {re.search(r"ExecStart=.*?(\S+)/(holdfast|python) ", text)[1] for text in texts}
+        return folder, "".join(capsys.readouterr())
+
+    return write
+
+
+@pytest.mark.parametrize("environment", ["opt/0.9", "opt/current"])
+def test_the_units_start_the_environment_that_wrote_them(write_from, tmp_path, environment):
+    folder, printed = write_from(environment, "--env-dir", ".")
+    assert (folder, "warning" in printed) == (f"{tmp_path}/{environment}/bin", False)
+
+
+@pytest.mark.parametrize(
+    ("environment", "options", "reason"),
+    [
+        ("opt/0.9", "", "with --env-dir they start"),
+        ("home/venv", "--env-dir . --json", "their sandbox hides"),
+        ("opt/link", "--env-dir .", "their sandbox hides"),
+        ("opt/pyenv", "--env-dir .", "their sandbox hides"),
+        ("opt/my venv", "--env-dir .", "has characters other than"),
+        ("usr", "--env-dir .", "there is no"),
+    ],
+)
+def test_otherwise_they_keep_the_default_and_the_command_says_so(write_from, environment, options, reason):
+    folder, printed = write_from(environment, *options.split())
+    assert folder == "/opt/holdfast/venv/bin"
+    assert (f"units start {folder}/holdfast" in printed, reason in printed) == (True, True), printed
+
+
 def test_libpq_may_look_into_a_units_home():
     assert {unit.one("Service", "ProtectHome") for unit in units().values()} == {"tmpfs"}
 

@@ -95,6 +95,25 @@ def test_the_output_folder_takes_both_names_from_init_and_remembers_them(tmp_pat
     assert {name: (tmp_path / "out" / name).read_text() for name in NAMED} == NAMED
 
 
+def test_an_unnamed_folder_gets_a_name_only_from_the_option(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    secrets_folder(tmp_path / "staging", b"staging\n")
+    assert cli.main(["deploy", "write", "production"]) == 0
+    before = {path: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()}
+    write = ["deploy", "write", "production", "--env-dir", "staging"]
+    assert (cli.main(write), cli.main([*write, "--force"])) == (2, 2)
+    assert "production has the files of an installation without a name" in capsys.readouterr().err
+    assert {path: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()} == before
+    assert cli.main([*write, "--force", "--installation", "staging"]) == 0
+    assert (tmp_path / "production" / "installation").read_text() == "staging\n"
+
+
+def test_a_folder_with_only_the_secrets_takes_their_name(tmp_path):
+    """As with Compose."""
+    secrets_folder(tmp_path / "secrets", b"staging\n")
+    assert cli.main(["deploy", "write", str(tmp_path), "--env-dir", str(tmp_path / "secrets")]) == 0
+
+
 @pytest.mark.parametrize(
     ("command", "expected"),
     [

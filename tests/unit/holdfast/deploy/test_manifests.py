@@ -95,17 +95,17 @@ def argo(manifest: Manifest, key: str, default: str = "") -> str:
 
 def test_sync_waves_follow_the_upgrade_page() -> None:
     pods = workloads()
-    approvals, bank, relay = (pods.pop(name) for name in ("approvals", "bank", "relay"))
+    approvals, relay = pods.pop("approvals"), pods.pop("relay")
+    optional = [pods.pop(name) for name in ("bank", "webhooks", "console", "api", "sellers")]
     [migration] = [one for one in of_kind("Job") if one.name == "holdfast-set-up"]
     steps = [
         of_kind("Namespace", "ConfigMap", "NetworkPolicy", "Service"),
         [migration],
         [approvals],
         pods.values(),
-        [bank],
         [relay],
         # Each can be unhealthy for long, and no wave may wait for that.
-        of_kind("ScaledObject", "CronJob", "PersistentVolumeClaim"),
+        [*optional, *of_kind("ScaledObject", "CronJob", "PersistentVolumeClaim", "PodDisruptionBudget")],
     ]
     waves = [{argo(one, "sync-wave", "0") for one in step} for step in steps]
     assert waves == [{str(number)} for number in range(len(steps))]
