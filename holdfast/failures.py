@@ -90,7 +90,12 @@ def _refusal_of_database(error: SQLAlchemyError, cause: BaseException | None) ->
             found = no_schema
         case postgres_errors.UndefinedFunction() if isinstance(error, ProgrammingError):
             found = no_schema
-        case postgres_errors.QueryCanceled() | postgres_errors.LockNotAvailable():
+        case postgres_errors.LockNotAvailable():
+            found = (
+                f"took too long, because another transaction holds a lock ({said})",
+                "repeat the command when that transaction has ended",
+            )
+        case postgres_errors.QueryCanceled():
             found = f"took too long ({said})", "raise HOLDFAST_STATEMENT_TIMEOUT_MS"
         case postgres_errors.ReadOnlySqlTransaction():
             found = (

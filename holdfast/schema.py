@@ -1,9 +1,11 @@
 """Create or upgrade a database: the schema, the day length, the first keys and the roles' privileges."""
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
+from psycopg.errors import LockNotAvailable
 from sqlalchemy import Connection
 
 from accounting.actions.errors import BadUsage, CommandFailed
@@ -28,9 +30,12 @@ from infra.postgres.deployment import (
 )
 from infra.postgres.migrate import MisplacedSchema, migrate
 from infra.postgres.namespace import find_asked_schema
+from infra.postgres.open_transactions import describe_long_transactions
 from infra.postgres.revisions import (
     current_revision,
+    exclusion_problem,
     find_installations,
+    find_unknown_revision,
     head_revision,
     misplaced_schema,
     pending_contraction,
@@ -58,6 +63,8 @@ class Upgraded:
     is_finalized: bool
     roles_problem: str | None
     """Why the roles' privileges were not granted."""
+    is_newer: bool = False
+    """Whether the schema is a newer release's. It then keeps its privileges, and nothing is pending here."""
 
 
 def check_schema_choice(settings: Settings) -> str | None:
@@ -96,17 +103,69 @@ def upgrade_database(
     """
     Bring the database of `settings` up to date, as its owner; it is safe to repeat.
 
+    A newer release's schema and privileges are left alone, so that a deployment can be rolled back.
+
     Raises:
-        CommandFailed: the database is unavailable, has another day length, or cannot run with one operator;
-            or finalizing lacks operators, or would exclude a connected process.
+        CommandFailed: the database is unavailable, excludes this code, has another day length, or cannot run
+            with one operator; another transaction is in the way; or finalizing lacks operators, would
+            exclude a connected process, or meets a newer schema.
     """
     environment = Environment(Resource.DATABASE | Resource.VAULT, settings)
     with environment.reading() as connection:
         refuse_citus(connection)
+        newer = check_newer_schema(connection)
+    if newer and finalize:
+        raise CommandFailed(
+            f"cannot finalize: the schema is at revision {newer}, and this release knows only"
+            f" {head_revision()}. Only the newer release can finalize it, once all processes run that release"
+        )
     if finalize and not ignore_connected:
         # Look before any change too: a later refusal leaves new tables without their privileges.
         _await_old_processes(environment, warn)
-    _migrate(settings, contract=False)
+    if not newer:
+        _migrate(settings, contract=False)
+    _set_up(environment, one_operator=one_operator)
+    if finalize:
+        if not ignore_connected:
+            _await_old_processes(environment, warn)
+        elif old := _find_old_sessions(environment):
+            warn(f"finalizing although older processes are connected: {describe_sessions(old)}")
+        _finalize(environment, alone=one_operator)
+    with environment.changing() as connection:
+        carry_over_first_approvals(connection, seconds=settings.proposal_seconds)
+        record_set_up(connection)
+    _move_own_keys(environment)
+    if newer:
+        return Upgraded(newer, waiting=None, is_finalized=True, roles_problem=None, is_newer=True)
+    with environment.reading() as connection:
+        revision, waiting = current_revision(connection), pending_contraction(connection)
+        contracted = refuses_older_code(connection, head_revision())
+    return Upgraded(revision, waiting, contracted, grant_privileges(environment))
+
+
+def check_newer_schema(connection: Connection) -> str | None:
+    """
+    Return the schema's revision if a newer release has migrated it.
+
+    Raises:
+        CommandFailed: that schema excludes this code, or the revision is of no newer release.
+    """
+    revision = find_unknown_revision(connection)
+    if revision is None:
+        return None
+    if not (revision.isdigit() and len(revision) == len(head_revision()) and revision > head_revision()):
+        raise CommandFailed(
+            f"nothing was changed, because the table alembic_version has the revision {revision}, which is"
+            " not Holdfast's: check HOLDFAST_DATABASE_URL and HOLDFAST_DATABASE_SCHEMA"
+        )
+    if problem := exclusion_problem(connection):
+        raise CommandFailed(f"nothing was changed, because {problem}")
+    return revision
+
+
+def _set_up(environment: Environment, *, one_operator: bool) -> None:
+    """Give a new database its day length, keys and kind of operators; check those of any other."""
+    settings = environment.settings
     with environment.changing() as connection:
         is_new = find_day_length(connection) is None
         stored = ensure_day_length(connection, settings.protection_day_seconds)
@@ -124,20 +183,6 @@ def upgrade_database(
         if one_operator:
             _refuse_to_end_dual_control(connection)
         record_set_up(connection)
-    if finalize:
-        if not ignore_connected:
-            _await_old_processes(environment, warn)
-        elif old := _find_old_sessions(environment):
-            warn(f"finalizing although older processes are connected: {describe_sessions(old)}")
-        _finalize(environment, alone=one_operator)
-    with environment.changing() as connection:
-        carry_over_first_approvals(connection, seconds=settings.proposal_seconds)
-        record_set_up(connection)
-    with environment.reading() as connection:
-        revision, waiting = current_revision(connection), pending_contraction(connection)
-        contracted = refuses_older_code(connection, head_revision())
-    _move_own_keys(environment)
-    return Upgraded(revision, waiting, contracted, grant_privileges(environment))
 
 
 def refuse_citus(connection: Connection) -> None:
@@ -146,8 +191,27 @@ def refuse_citus(connection: Connection) -> None:
         raise CommandFailed(problem)
 
 
+@contextmanager
+def migration_failures(settings: Settings) -> Iterator[None]:
+    """Translate database errors into `CommandFailed`; after a lock timeout, name the open transactions."""
+    try:
+        with database_failures(settings):
+            yield
+    except CommandFailed as error:
+        if not isinstance(getattr(error.__cause__, "orig", None), LockNotAvailable):
+            raise
+        names = ""
+        with suppress(CommandFailed), Environment(Resource.DATABASE, settings).reading() as connection:
+            names = describe_long_transactions(connection)
+        which = f": {names}" if names else ", such as a long report, a dump or another `migrate`"
+        raise CommandFailed(
+            f"stopped waiting for a lock, because another transaction is open{which}. Repeat the command when"
+            " it has ended; it continues where it stopped"
+        ) from error
+
+
 def _migrate(settings: Settings, *, contract: bool) -> None:
-    with database_failures(settings):
+    with migration_failures(settings):
         try:
             migrate(settings.database_url, schema=settings.database_schema, contract=contract)
         except MisplacedSchema as error:
@@ -231,7 +295,7 @@ def _move_own_keys(environment: Environment) -> None:
 
 def grant_privileges(environment: Environment) -> str | None:
     """Grant the privileges; return the reason if that is not possible."""
-    with environment.changing() as connection:
+    with migration_failures(environment.settings), environment.changing() as connection:
         try:
             grant_roles(connection)
         except NotGranted as error:

@@ -48,7 +48,7 @@ from holdfast.deploy.urls import Login, login_of, place_of, vhost_of, with_ca_fi
 from holdfast.deploy.verifiers import check_password, make_verifier
 from holdfast.failures import database_failures
 from holdfast.launcher.catalogue import PROCESSES, Process
-from holdfast.schema import refuse_citus, upgrade_database
+from holdfast.schema import check_newer_schema, migration_failures, refuse_citus, upgrade_database
 from infra import production
 from infra.database_hosts import conninfo_of
 from infra.files import read_text, write_whole
@@ -215,6 +215,7 @@ class Installation:
                 self._files.add(process.name, "metrics_port", str(process.host_port))
         self._settings = {one: self._settings_of(one) for one in self._processes if one.role is not None}
         require_listener(str(self._settings[SET_UP].broker_url))
+        self._newer_revision = self._find_newer_revision() if self._server.has_schema else None
         self._registered = self._inspect_schema() if self._server.has_schema else set()
 
     @property
@@ -269,7 +270,13 @@ class Installation:
         """
         operators = self._new_operators()
         steps = [*self._file_steps(), *self._database_steps(operators, ask_for_password)]
-        steps.append(Step("migrate the schema, and grant the group roles their privileges", self._migrate))
+        migrating = "migrate the schema, and grant the group roles their privileges"
+        if self._newer_revision:
+            migrating = (
+                "leave the schema, its privileges and the broker users' permissions unchanged: revision"
+                f" {self._newer_revision} is a newer release's, and still admits this one"
+            )
+        steps.append(Step(migrating, self._migrate))
         if operators:
             names = (
                 f"{name} (password unchanged)" if name in self._server.roles else name for name in operators
@@ -442,6 +449,10 @@ class Installation:
         except SettingsError as error:
             raise BadUsage(f"the settings of {name} would be invalid: {error}") from error
 
+    def _find_newer_revision(self) -> str | None:
+        with self._as_owner() as connection:
+            return check_newer_schema(connection)
+
     def _inspect_schema(self) -> set[str]:
         """Check the keys against the existing schema, and return the registered operators' logins."""
         with self._as_owner() as connection:
@@ -508,7 +519,11 @@ class Installation:
             )
         if self._profile is not None and not (key := self._profile.bank.signing_key).exists():
             if (user := stored_login(files, BANK, "broker_url").name) in self._broker.users:
-                raise secrets_lost([f"the connector's signing key {key} (the broker user {user} exists)"])
+                raise secrets_lost(
+                    [f"the connector's signing key {key} (the broker user {user} exists)"],
+                    f"If it is lost for good, run `python -m banks.iso20022 keygen {key}`, and then `init`,"
+                    " which prints the command that registers the new key",
+                )
             yield Step(f"write {key}", partial(make_signing_key, key))
         if self._platform is Platform.KUBERNETES:
             yield Step(f"write {folder / KUBERNETES_SECRETS}", self._write_kubernetes_secrets)
@@ -594,10 +609,12 @@ class Installation:
     def _user_steps(self, by_file: Mapping[str, BrokerUser | None]) -> Iterator[Step]:
         users: list[BrokerUser] = []
         passwords: dict[str, str] = {}
+        # A newer release's permissions serve both releases, and its processes may still run.
+        kept = self._broker.permitted if self._newer_revision else self._broker.up_to_date
         for name, user in by_file.items():
             login = login_of(self._files.get(name, "broker_url") or "")
             # A user with another name was made by hand, and several processes may share it.
-            if user is not None and user.name == login.name and user.name not in self._broker.up_to_date:
+            if user is not None and user.name == login.name and user.name not in kept:
                 users.append(user)
                 passwords |= {} if user.name in self._broker.users else {user.name: login.password}
         if users:
@@ -645,8 +662,8 @@ class Installation:
         with self._as_owner() as connection:
             refuse_citus(connection)
             is_new = _is_new(connection)
-        with self._blaming(SET_UP), database_failures(settings):
-            if is_new:
+        with self._blaming(SET_UP), migration_failures(settings):
+            if is_new and not self._newer_revision:
                 # After an interrupted first run, `migrate` would defer migrations for workers that never ran.
                 migrate(settings.database_url, schema=self.schema, to="head")
             # Operators are identified by their logins from the start, also without TLS.

@@ -23,6 +23,11 @@ _KEY_HOLDERS: Final = [
     process.name for process in (SET_UP, *PROCESSES.values(), AUDIT) if process.has_shared_key
 ]
 _BANK_CLIENTS: Final = [process.name for process in PROCESSES.values() if process.has_bank_url]
+_IRREPLACEABLE: Final = "A key or pepper is never generated again"
+_NEW_PASSWORD: Final = (
+    "If a password is lost for good, and no other installation uses its login or broker user, set a new"  # noqa: S105
+    " one with `ALTER ROLE` or `rabbitmqctl change_password`, and write the URL with it into that file"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +49,15 @@ class InUse:
     logins: Collection[str]
     broker_users: Collection[str]
     has_schema: bool
+
+
+@dataclass(frozen=True, slots=True)
+class _Lost:
+    """A secret that a process's file lacks, although something depends on it."""
+
+    process: Process
+    setting: str
+    used_by: str
 
 
 def login_name(database: str, schema: str, process: Process) -> str:
@@ -73,13 +87,14 @@ def add_missing_secrets(
     Add to `files`, in memory, every secret that the processes lack.
 
     Raises:
-        CommandFailed: a missing secret is already in use; the message names each.
+        CommandFailed: a missing secret is already in use, here or by another installation on the broker.
     """
-    lost: list[str] = []
+    lost: list[_Lost] = []
+    knows_broker = files.first((process.name for process in processes), "broker_url") is not None
 
     def add(process: Process, setting: str, value: str, *, used_by: str | None = None) -> None:
         if used_by is not None and files.get(process.name, setting) is None:
-            lost.append(f"{variable_of(setting)} in {files.path(process.name)} ({used_by})")
+            lost.append(_Lost(process, setting, used_by))
         files.add(process.name, setting, value)
 
     database = conninfo_of(addresses.database)["dbname"]
@@ -112,8 +127,24 @@ def add_missing_secrets(
         if "password_peppers" in secrets_of(process):
             add(process, "password_peppers", f"1:{_new_key()}", used_by=has_data)
     if lost:
-        raise secrets_lost(lost)
+        raise _refusal(files, lost, addresses.schema, knows_broker=knows_broker)
     _add_public_page_key(files)
+
+
+def _refusal(files: SecretFiles, lost: Sequence[_Lost], schema: str, *, knows_broker: bool) -> CommandFailed:
+    settings = {one.setting for one in lost}
+    # Neither the folder nor the database shows that this installation has ever used the broker.
+    if settings == {"broker_url"} and not knows_broker:
+        return CommandFailed(
+            f"nothing was changed, because another installation with the schema `{schema}` uses this broker"
+            f" ({lost[0].used_by}), and broker users are named after the schema. Use another broker, or set"
+            " HOLDFAST_DATABASE_SCHEMA to another name, such as staging, and name a new virtual host in"
+            " --broker-url. If you meant that installation, correct --out and HOLDFAST_DATABASE_URL"
+        )
+    return secrets_lost(
+        [f"{variable_of(one.setting)} in {files.path(one.process.name)} ({one.used_by})" for one in lost],
+        _NEW_PASSWORD if settings <= {"database_url", "broker_url"} else _IRREPLACEABLE,
+    )
 
 
 def _add_public_page_key(files: SecretFiles) -> None:
@@ -127,8 +158,9 @@ def _add_public_page_key(files: SecretFiles) -> None:
     if public not in {None, derived}:
         raise CommandFailed(
             f"nothing was changed, because {files.path(SELLERS.name)} lacks the signing key that belongs to"
-            f" HOLDFAST_SELLERS_PUBLIC_KEY in {files.path(APPROVALS.name)}. Restore it from your backup, or"
-            " delete that public key and run `holdfast shop page enable` again for each shop"
+            f" HOLDFAST_SELLERS_PUBLIC_KEY in {files.path(APPROVALS.name)}. Restore it from your backup. Or"
+            " delete that public key, run `init` again, restart `approvals`, run `holdfast shop page enable`"
+            " for each shop that has the page, and restart `sellers`"
         )
     files.add(APPROVALS.name, "sellers_public_key", derived)
 
@@ -144,18 +176,19 @@ def add_monitor(files: SecretFiles, urls: Mapping[str, str], schema: str, in_use
     stored = files.get(OPERATORS, "broker_url")
     if stored is None and name in in_use.broker_users:
         raise secrets_lost(
-            [f"HOLDFAST_BROKER_URL in {files.path(OPERATORS)} (the broker user {name} exists)"]
+            [f"HOLDFAST_BROKER_URL in {files.path(OPERATORS)} (the broker user {name} exists)"],
+            _NEW_PASSWORD,
         )
     login = _new_login(name) if stored is None else login_of(stored)
     for setting, url in urls.items():
         files.add(OPERATORS, setting, with_login(url, login))
 
 
-def secrets_lost(lost: Sequence[str]) -> CommandFailed:
+def secrets_lost(lost: Sequence[str], replacing: str = _IRREPLACEABLE) -> CommandFailed:
+    """Build the refusal for missing secrets. It advises no deletion, since they may be another's."""
     return CommandFailed(
         f"nothing was changed, because secrets that are in use are missing: {'; '.join(lost)}. Restore them"
-        " from your backup, or correct --out. A password that is lost for good is generated again once you"
-        " delete its login or broker user; a key or pepper never is"
+        f" from your backup, or check that --out and the servers are those of one installation. {replacing}"
     )
 
 

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from sqlalchemy import Connection, text
 
-from infra.postgres.namespace import schema_of
+from infra.postgres.namespace import connector_schema, schema_of
 from infra.settings import PUBLIC_SCHEMA
 
 MIGRATIONS = Path(__file__).parent / "migrations"
@@ -62,20 +62,36 @@ def find_installations(connection: Connection) -> dict[str, bool]:
     return {name: is_renamed for name, is_renamed in found}  # noqa: C416 - a result is not a mapping
 
 
+def _original_name(connection: Connection, schema: str) -> str:
+    """Return the name under which a schema was created, which its functions still search."""
+    setting = connection.scalar(
+        text("""
+            SELECT setting FROM pg_proc JOIN pg_namespace ON pg_namespace.oid = pronamespace,
+                                unnest(proconfig) AS setting
+            WHERE nspname = :schema AND proname = 'give_instruction' AND setting LIKE 'search_path=%'
+        """),
+        {"schema": schema},
+    )
+    names = (name.strip(' "') for name in (setting or "").partition("=")[2].split(","))
+    return next((name for name in names if name not in {"", "pg_catalog", "pg_temp"}), PUBLIC_SCHEMA)
+
+
 def misplaced_schema(connection: Connection) -> str | None:
     """Return an error message if this installation's tables are in a schema that has been renamed."""
     schema, found = schema_of(connection), find_installations(connection)
-    if found.get(schema):
-        return (
-            f"the schema `{schema}` was created under another name, which its functions and roles still use:"
-            " rename it back"
-        )
-    renamed = [name for name, is_renamed in found.items() if is_renamed]
-    if schema in found or schema != PUBLIC_SCHEMA or not renamed:
+    suspects = found if schema == PUBLIC_SCHEMA and schema not in found else [schema]
+    renamed = next((name for name in suspects if found.get(name)), None)
+    if renamed is None:
         return None
+    original, place = _original_name(connection, renamed), f"Holdfast's tables are in the schema `{renamed}`"
+    if original == renamed:
+        return f"{place}, but `{connector_schema(renamed)}` is missing: restore it, or rename it back"
+    cause = f"{place}, but their functions and roles use its original name, `{original}`: rename it back"
+    if original != PUBLIC_SCHEMA:
+        return f"{cause}, and `{connector_schema(original)}` too if that was renamed"
     return (
-        f"Holdfast's tables are in the schema `{renamed[0]}`, but sessions search only `public`: drop the"
-        f" empty schema `public` and rename `{renamed[0]}` to it"
+        f'{cause} with `DROP SCHEMA IF EXISTS public; ALTER SCHEMA "{renamed}" RENAME TO public`. That fails'
+        " unless `public` is empty; then move its objects to another schema, and do not add CASCADE"
     )
 
 
@@ -131,6 +147,12 @@ def current_revision(connection: Connection) -> str:
     if connection.execute(text("SELECT to_regclass('alembic_version') IS NULL")).scalar_one():
         return ""
     return connection.execute(text("SELECT version_num FROM alembic_version")).scalar_one_or_none() or ""
+
+
+def find_unknown_revision(connection: Connection) -> str | None:
+    """Return the database's revision if this code does not know it, as after a rollback."""
+    current = current_revision(connection)
+    return current if current and all(script.revision != current for script in _scripts()) else None
 
 
 def schema_problem(connection: Connection) -> str | None:

@@ -16,7 +16,7 @@ from infra.postgres.definers import LOOK_AT_TEMPORARY_TABLES_LAST, TAKE_FROM_EVE
 from infra.postgres.deployment import Gate, refuses_older_code
 from infra.postgres.least_rights import NARROWED, Columns, guard_statements
 from infra.postgres.namespace import per_installation, schema_of, translate
-from infra.postgres.revisions import head_revision
+from infra.postgres.revisions import find_unknown_revision, head_revision
 from infra.postgres.tables import metadata
 from infra.settings import read_schema
 
@@ -517,6 +517,19 @@ class NotTheOwner(NotGranted):
     """The tables belong to another database user."""
 
 
+class NewerSchema(NotGranted):
+    """A newer release has granted the privileges, and this one's would revoke some that it needs."""
+
+
+def refuse_newer_schema(connection: Connection) -> None:
+    """Raise `NewerSchema` if this code does not know the schema whose privileges it would replace."""
+    if revision := find_unknown_revision(connection):
+        raise NewerSchema(
+            f"privileges are unchanged: the schema is at revision {revision}, and this release knows only"
+            f" {head_revision()}. Run the command from the newer release"
+        )
+
+
 def role_name(process: str, schema: str | None = None) -> str:
     """Return the group role for a kind of process; `schema` defaults to HOLDFAST_DATABASE_SCHEMA."""
     return f"{per_installation('holdfast', schema or read_schema())}_{process}"
@@ -641,7 +654,9 @@ def grant_roles(connection: Connection) -> None:
     Raises:
         NotTheOwner: the tables are not this user's; nothing was granted.
         RolesMissing: a role is missing and this user may not create it; nothing was granted.
+        NewerSchema: a newer release has migrated the database; nothing was granted.
     """
+    refuse_newer_schema(connection)
     if not connection.execute(
         text("SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = 'postings'::regclass")
     ).scalar_one():

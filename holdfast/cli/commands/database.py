@@ -12,9 +12,12 @@ from holdfast.cli.output import print_error, print_json, print_line
 from holdfast.environment import Environment
 from holdfast.schema import check_schema_choice, grant_privileges, upgrade_database
 from infra.postgres.deployment import Gate
+from infra.postgres.revisions import head_revision
 from infra.postgres.roles import (
+    NewerSchema,
     find_new_writes,
     grant_statements,
+    refuse_newer_schema,
     role_statements,
 )
 from infra.settings import PUBLIC_SCHEMA
@@ -65,13 +68,18 @@ def migrate_database(
     done = upgrade_database(
         settings, finalize=contract, one_operator=one_operator, ignore_connected=ignore_connected, warn=_warn
     )
+    if done.is_newer:
+        _warn(
+            f"the schema and its privileges are unchanged: revision {done.revision} is newer than this"
+            f" release's {head_revision()}, and still admits it"
+        )
     if json:
         print_json(
             {
                 "revision": done.revision,
                 "protection_day_seconds": settings.protection_day_seconds,
                 "contraction_waiting": done.waiting or (None if done.is_finalized else done.revision),
-                "roles_granted": done.roles_problem is None,
+                "roles_granted": done.roles_problem is None and not done.is_newer,
             }
         )
         return
@@ -122,6 +130,10 @@ def grant_database_roles(
     environment = Environment(Resource.DATABASE)
     if sql:
         with environment.reading() as connection:
+            try:
+                refuse_newer_schema(connection)
+            except NewerSchema as error:
+                raise CommandFailed(str(error)) from error
             narrowed, new_writes = Gate.LEAST_RIGHTS.is_open(connection), find_new_writes(connection)
         schema = environment.settings.database_schema
         if schema != PUBLIC_SCHEMA:

@@ -6,6 +6,8 @@ import json
 import re
 import shlex
 import shutil
+import subprocess
+import sys
 from contextlib import ExitStack, closing
 from datetime import UTC, datetime, timedelta
 from urllib.parse import quote
@@ -30,7 +32,7 @@ from holdfast.sandbox.rabbitmq import USER
 from infra.crypto.page_keys import public_page_key
 from infra.postgres.client_deadlines import BoundedConnection
 from infra.postgres.migrate import migrate
-from infra.postgres.revisions import deferred_contractions
+from infra.postgres.revisions import deferred_contractions, head_revision
 from infra.rabbitmq.amqp import connect
 from infra.rabbitmq.management import ManagementApi, ManagementUnavailable
 from infra.rabbitmq.topology import MAX_MESSAGE_BYTES
@@ -333,6 +335,39 @@ class TestEmptyServers:
         monkeypatch.setenv("HOLDFAST_BROKER_STREAMS", "true")
         assert "has HOLDFAST_BROKER_STREAMS=false, not true" in init(tmp_path)[1]
 
+    def test_a_lost_key_of_the_seller_page_is_replaced_as_advised(
+        self, servers, init, first, tmp_path, monkeypatch, capsys
+    ):
+        def enable_the_page(*earlier):
+            """Start `approvals`, which reads its file only then, and return the key that it registers."""
+            variables = read_file(tmp_path / "settings.env") | read_file(tmp_path / "approvals.env")
+            variables |= {"HOLDFAST_METRICS_PORT": "0"}
+            approvals = Process("approvals", find_process("approvals").command, variables, tmp_path)
+            approvals.start()
+            with ExitStack() as leaving, monkeypatch.context() as patch:
+                leaving.callback(approvals.stop)
+                approvals.wait_until_ready()
+
+                def run_as(operator, command):
+                    url = with_ca_file(servers.database_url(operator), str(servers.ca.file))
+                    patch.setenv("HOLDFAST_DATABASE_URL", url)
+                    assert cli.main([*command.split(), "--json"]) == 0
+                    return json.loads(capsys.readouterr().out)
+
+                for command in (*earlier, "shop page enable acme --name Acme"):
+                    approved = run_as("ben", f"proposal approve {run_as('ada', command)['proposal']}")
+            return json.dumps(approved)
+
+        (verifier := tmp_path / "verifier").write_text(make_verifier(servers.password))
+        assert init(tmp_path, *first, f"--operator=ada={verifier}", f"--operator=ben={verifier}")[0] == 0
+        enable_the_page("shop add acme --protection-days 5 --reference-prefix ACME")
+        for name, exit_code in (("sellers", 1), ("approvals", 0)):
+            path = tmp_path / f"{name}.env"
+            path.write_text(re.sub(r"HOLDFAST_SELLERS_\w+_KEY=.*", "", path.read_text()))
+            assert init(tmp_path)[0] == exit_code
+        new_key = read_file(tmp_path / "sellers.env")["HOLDFAST_SELLERS_SIGNING_KEY"]
+        assert public_page_key(new_key) in enable_the_page()
+
     def test_group_roles_of_another_administrator_need_the_admin_option(self, servers, init, first, tmp_path):
         """Up to PostgreSQL 15, CREATEROLE includes it."""
         servers.sql("CREATE ROLE holdfast_escrow")
@@ -532,6 +567,65 @@ class TestInterruptedInstallation:
         manifests, *checks = json.loads(printed)["steps"]
         assert manifests == f"write {folder}/secrets.yaml"
         assert [step.split()[0] for step in checks] == ["migrate", "declare", "check"]
+
+    def test_a_lost_password_is_replaced_as_advised(self, servers, init, folder):
+        before = read_file(folder / "escrow.env")
+        (folder / "escrow.env").unlink()
+        assert "set a new one with `ALTER ROLE` or `rabbitmqctl change_password`" in init(folder)[1]
+        with psycopg.connect(servers.database_url(), autocommit=True) as administrator:
+            administrator.execute(f"ALTER ROLE holdfast_escrow_login PASSWORD '{'1f' * 24}'")
+        servers.api("PUT", "users/holdfast-escrow", {"password": "1f" * 24, "tags": ""})
+        with (folder / "escrow.env").open("w") as file:
+            for name in ("HOLDFAST_DATABASE_URL", "HOLDFAST_BROKER_URL"):
+                file.write(f"{name}='{before[name].replace(login_of(before[name]).password, '1f' * 24)}'\n")
+        exit_code, printed = init(folder)
+        assert exit_code == 0, printed
+        assert (
+            read_file(folder / "escrow.env")["HOLDFAST_ENCRYPTION_KEY"] == before["HOLDFAST_ENCRYPTION_KEY"]
+        )
+
+    def test_a_lost_key_of_the_connector_is_replaced_as_advised(self, init, folder):
+        (folder / "bank.key").unlink()
+        [keygen] = re.findall(r"`python (-m .+?)`", init(folder)[1])
+        public_key = subprocess.check_output([sys.executable, *keygen.split()], text=True)
+        exit_code, printed = init(folder)
+        assert (exit_code, f"bank key add hausbank --ed25519 {public_key}" in printed) == (0, True), printed
+
+    def test_after_a_rollback_it_keeps_the_newer_releases_permissions(self, servers, init, folder):
+        path = "permissions/holdfast/holdfast-escrow"
+        own = servers.api("GET", path)
+        newer = own | {"read": f"{own['read']}|^next$"}
+        servers.api("PUT", path, newer)
+        servers.sql("UPDATE alembic_version SET version_num = '9001'", "holdfast")
+        exit_code, printed = init(folder)
+        servers.sql(f"UPDATE alembic_version SET version_num = '{head_revision()}'", "holdfast")
+        assert (exit_code, servers.api("GET", path)) == (0, newer), printed
+        assert (init(folder)[0], servers.api("GET", path)) == (0, own)
+
+    def test_a_second_installation_on_its_broker_follows_the_advice(
+        self, servers, init, folder, tmp_path, monkeypatch
+    ):
+        (verifier := tmp_path / "verifier").write_text(make_verifier(servers.password))
+        monkeypatch.setenv("HOLDFAST_DATABASE_URL", f"{servers.database_url()}_next")
+        options = (
+            "--ca-file",
+            servers.ca.file,
+            "--operator",
+            f"cy={verifier}",
+            "--operator",
+            f"di={verifier}",
+        )
+        options += ("--broker-url", f"{servers.broker_url}-next")
+        before = state_of(servers, folder), servers.api("GET", "vhosts/holdfast/permissions")
+        exit_code, printed = init(tmp_path / "etc", *options)
+        assert (exit_code, "another installation with the schema `public`" in printed) == (1, True), printed
+        monkeypatch.setenv("HOLDFAST_DATABASE_SCHEMA", "staging")
+        exit_code, printed = init(tmp_path / "etc", *options)
+        servers.sql("DROP DATABASE holdfast_next WITH (FORCE)")
+        assert exit_code == 0, printed
+        for now, then in zip(state_of(servers, folder), before[0], strict=True):
+            assert then.items() <= now.items()
+        assert servers.api("GET", "vhosts/holdfast/permissions") == before[1]
 
     @pytest.mark.parametrize(
         ("pattern", "line", "replacement", "expected"),

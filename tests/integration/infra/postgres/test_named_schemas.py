@@ -233,6 +233,32 @@ def test_a_forgotten_setting_or_a_renamed_schema_creates_no_second_ledger(run, c
     assert (exit_code, "rename it back" in errors) == (1, True), errors
 
 
+def test_the_remedy_for_a_renamed_schema_leads_back_and_drops_nothing_else(run, copy_of, template_in):
+    url = copy_of(
+        template_in("public"),
+        "ALTER SCHEMA public RENAME TO escrow; CREATE SCHEMA public; CREATE TABLE public.others ()",
+    )
+    [remedy] = re.findall(r"`(DROP SCHEMA .+?)`", run(url, "migrate")[1])
+    with psycopg.connect(url, autocommit=True) as owner:
+        with pytest.raises(psycopg.errors.DependentObjectsStillExist):
+            owner.execute(remedy)
+        owner.execute("CREATE SCHEMA others; ALTER TABLE public.others SET SCHEMA others")
+        owner.execute(remedy)
+    assert run(url, "migrate")[0] == 0
+
+
+@pytest.mark.parametrize(
+    ("change", "expected"),
+    [
+        ("ALTER SCHEMA tested RENAME TO moved", "its original name, `tested`: rename it back"),
+        ("ALTER SCHEMA tested_connector RENAME TO moved", "`tested_connector` is missing"),
+    ],
+)
+def test_a_named_schema_is_never_sent_to_public(run, copy_of, template_in, change, expected):
+    exit_code, errors = run(copy_of(template_in("tested"), change), "migrate")
+    assert (exit_code, expected in errors, "drop" in errors.lower()) == (1, True, False), errors
+
+
 def test_doctor_names_a_login_that_reaches_two_databases(run, copy_of, shared_url):
     def warning():
         return [one for one in check_database() if one.name == "rights" and "CONNECT" in one.remedy]

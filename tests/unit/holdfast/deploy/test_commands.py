@@ -156,6 +156,29 @@ def test_the_verifier_command_prints_only_a_hash(monkeypatch, capsys):
     assert is_verifier(capsys.readouterr().out.strip())
 
 
+def refusal_of_secrets(folder, in_use):
+    addresses = Addresses("postgresql://db.invalid/x", "amqps://mq.invalid/", "https://bank.invalid")
+    with pytest.raises(CommandFailed) as refused:
+        add_missing_secrets(SecretFiles(folder), [SET_UP, PROCESSES["escrow"]], addresses, in_use, None)
+    assert "delete" not in str(refused.value), "they may be another installation's"
+    return str(refused.value)
+
+
+def test_another_installations_broker_users_are_not_taken_for_lost_secrets(tmp_path):
+    refusal = refusal_of_secrets(tmp_path, InUse((), ["holdfast-operator"], has_schema=False))
+    assert "another installation with the schema `public` uses this broker" in refusal
+    assert "set HOLDFAST_DATABASE_SCHEMA" in refusal
+
+
+def test_a_new_password_is_advised_only_if_the_folder_has_the_keys(tmp_path):
+    in_use = InUse(["x_owner", "x_escrow_login"], ["holdfast-operator", "holdfast-escrow"], has_schema=True)
+    assert "ALTER ROLE" not in refusal_of_secrets(tmp_path, in_use)
+    (tmp_path / "set-up.env").write_text(
+        "HOLDFAST_ENCRYPTION_KEY=a\nHOLDFAST_DATABASE_URL=b\nHOLDFAST_BROKER_URL=c\n"
+    )
+    assert "`ALTER ROLE` or `rabbitmqctl change_password`" in refusal_of_secrets(tmp_path, in_use)
+
+
 def test_a_lost_key_of_the_seller_page_is_not_silently_replaced(tmp_path):
     def complete():
         files = SecretFiles(tmp_path)
@@ -168,5 +191,5 @@ def test_a_lost_key_of_the_seller_page_is_not_silently_replaced(tmp_path):
         first.write(name)
     assert complete().added == {}
     first.path("sellers").unlink()
-    with pytest.raises(CommandFailed, match="lacks the signing key that belongs to"):
+    with pytest.raises(CommandFailed, match=r"lacks the signing key that belongs to.*restart `approvals`"):
         complete()
