@@ -16,6 +16,8 @@ about size.
     UPDATE or DELETE of a whole table          batches from the relay or a command
     DROP or RENAME in an expand migration      a contract migration; to widen a check, drop and re-add it
                                                in one statement
+    CREATE TABLE or ADD COLUMN before an       IF NOT EXISTS, or a migration of its own
+      autocommit_block()
     changing lock_timeout                      the fixed 5 seconds
 """
 
@@ -60,6 +62,9 @@ _DROPS_PLAIN_INDEX = re.compile(
     r"DROP INDEX CONCURRENTLY IF EXISTS (?!forgotten_open_idx|settlements_counted_once_idx)\w+_idx"
 )
 _ADDS_COLUMN = re.compile(r"\bADD COLUMN\b")
+_FAILS_THE_SECOND_TIME = re.compile(r"\b(CREATE TABLE|ADD COLUMN) (?!IF NOT EXISTS)")
+# Released before that rule. The manual's steps for 0.2.0 say how to continue them.
+_NOT_REPEATABLE = frozenset({"0025", "0035"})
 _ADDS_CONSTRAINT = re.compile(r"\bADD (CONSTRAINT \S+ )?(CHECK|FOREIGN KEY)\b")
 _CHANGES = re.compile(
     r"(?:CREATE (?:UNIQUE )?INDEX (?:CONCURRENTLY )?(?:IF NOT EXISTS )?\S+ ON (?:ONLY )?"
@@ -179,11 +184,24 @@ def problems_of(migration: Migration) -> list[str]:
         if _ADDS_CONSTRAINT.search(sql):
             constrained.add(table)
         found += [f"{problem}: {sql[:160]}" for problem, breaks in _RULES if breaks(facts)]
+    if migration.revision not in _NOT_REPEATABLE:
+        found += _problems_of_repeating(migration)
     breaks_older_code = not all(_DROPS_PLAIN_INDEX.fullmatch(s.sql) for s in migration.statements)
     names_oldest_code = any("oldest_code" in s.sql for s in migration.statements)
     if migration.contracts and breaks_older_code and not names_oldest_code:
         found.append("takes away without setting deployment.oldest_code to the code that does without it")
     return found
+
+
+def _problems_of_repeating(migration: Migration) -> list[str]:
+    """An autocommit block commits all before it, and after a lock timeout the whole migration runs again."""
+    statements = migration.statements
+    last = max((number for number, one in enumerate(statements) if not one.in_transaction), default=0)
+    return [
+        f"is committed early, and fails when the migration is repeated after a lock timeout: {sql[:160]}"
+        for one in statements[:last]
+        if _FAILS_THE_SECOND_TIME.search(sql := " ".join(one.sql.split()))
+    ]
 
 
 def _table_of(sql: str) -> str:

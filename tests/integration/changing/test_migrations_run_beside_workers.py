@@ -139,6 +139,15 @@ def test_lint_finds_a_validation_behind_the_lock_of_its_own_transaction() -> Non
     assert "migration of its own" in problem
 
 
+def test_lint_finds_what_cannot_be_repeated_after_an_index_has_timed_out() -> None:
+    statements = (
+        SentStatement("CREATE TABLE fresh (x integer)", True),
+        SentStatement("CREATE INDEX CONCURRENTLY x ON holds (shop_id)", False),
+    )
+    [problem] = problems_of(Migration("9999", False, statements, frozenset({"holds"})))
+    assert "when the migration is repeated" in problem
+
+
 def test_lint_finds_rows_that_are_written_again() -> None:
     migration = Migration("9999", False, (), frozenset({"holds"}), rewritten=frozenset({"holds"}))
     assert problems_of(migration) == ["holds: every row is written again"]
