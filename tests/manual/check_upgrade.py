@@ -1,21 +1,32 @@
 """
 Earlier releases with unfinished work upgrade by docs/operate/upgrade.md: `make test-upgrade`.
 
-Needs the git history and the package index. The file's name keeps it out of other runs. A protection day
-lasts seconds, so that the old release's timers end during the check. That rules out the production checks;
-the one that an upgrade can break, of each login's rights, is run separately.
+The previous release is also rolled back by docs/operate/roll-back.md, trades, and is upgraded again. The
+pages' commands run in a shell, where stand-ins record the calls of `systemctl` and `rabbitmqctl`. A process
+then starts from the environment that its unit names.
+
+Needs the git history, the package index, and a Python outside the folders that the units' sandbox hides. The
+file's name keeps it out of other runs. A protection day lasts seconds, so that the old release's timers end
+during the check. That rules out the production checks; the one that an upgrade can break, of each login's
+rights, is run separately.
 """
 
 import itertools
 import json
+import os
 import re
 import shlex
+import shutil
 import subprocess
 import sys
+import sysconfig
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
+from fnmatch import fnmatch
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 
@@ -24,7 +35,8 @@ from holdfast.deploy.verifiers import make_verifier
 from holdfast.launcher.catalogue import PROCESSES
 from holdfast.launcher.env_files import read_file
 from infra.crypto.bearer_keys import generate_bearer_key
-from tests.integration.holdfast.deploy.install_page import PROFILE
+from infra.postgres.revisions import head_revision
+from tests.integration.holdfast.deploy.install_page import PROFILE, commands_under
 from tests.integration.holdfast.deploy.plain_servers import PlainServers
 from tests.workflow_support import iso_files, outsider
 from tests.workflow_support.child_processes import CHECKOUT, Launcher, start_process, wait_until
@@ -37,10 +49,11 @@ OLD_RELEASES = {
     "0.4.0": ("aa16b67c", "requirements-production.lock"),
     "0.5.1": ("fd30212f", "requirements/production.lock"),
     "0.7.1": ("6b71be56", "requirements/production.lock"),
+    "0.8.0": ("d92b4c76", "requirements/production.lock"),
 }
+PREVIOUS = [*OLD_RELEASES][-1]
 DAY_SECONDS = 4
 TODAY = datetime.now(UTC).date()
-# In the order in which the page replaces them.
 WEB = ("api", "sellers", "console", "webhooks", "exporter")
 WORKERS = ("approvals", "payment", "bank-events", "escrow", "payout", "query", *WEB, "bank", "relay")
 SCOPES = "--scope orders --scope sellers"
@@ -53,12 +66,20 @@ for name, url in zip(sys.argv[1::2], sys.argv[2::2]):
         must_have_own_login(connection, name)
 """
 
-pytestmark = pytest.mark.timeout(600)
+STAND_INS = """
+set -e
+holdfast() { "$NEW/python" "$NEW/holdfast" "$@"; }
+rabbitmqctl() { echo "$@" >> calls; }
+systemctl() { if [ "$1" = daemon-reload ]; then cp units/* loaded/; else echo "$@" >> calls; fi; }
+"""
+
+pytestmark = pytest.mark.timeout(1800)
 
 
-def run(*command, cwd):
-    done = subprocess.run(command, cwd=cwd, capture_output=True, text=True, check=False)
+def run(*command, cwd, env=None):
+    done = subprocess.run(command, cwd=cwd, env=env, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout + done.stderr
 
 
 class Release:
@@ -80,20 +101,29 @@ def install_old_release(folder, commit, lock_file):
     return Release(folder / "venv/bin/python", folder)
 
 
+def install_new_release(folder):
+    """Make an environment that has the tests' own packages."""
+    run(sys.executable, "-m", "venv", "--without-pip", folder, cwd=folder)
+    [packages] = folder.glob("lib/*/site-packages")
+    (packages / "tests.pth").write_text(f"import site; site.addsitedir({sysconfig.get_path('purelib')!r})\n")
+    shutil.copy(Path(sys.executable).with_name("holdfast"), folder / "bin")
+    return Release(folder / "bin/python", CHECKOUT)
+
+
 class Site:
     """An installation with its operators and its bank's folders; `release` is the one in use."""
 
-    def __init__(self, servers, folder, release):
-        self.servers, self.folder, self.release = servers, folder, release
-        self.workers, self._numbers = {}, itertools.count()
-        for name in ("etc", "logs"):
+    def __init__(self, servers, folder, old, new):
+        self.servers, self.folder, self.old, self.new, self.release = servers, folder, old, new, old
+        self.workers, self.releases, self._numbers = {}, {}, itertools.count()
+        for name in ("etc", "logs", "units", "loaded"):
             (folder / name).mkdir()
         (folder / "etc/settings.env").write_text(
             f"HOLDFAST_PROTECTION_DAY_SECONDS={DAY_SECONDS}\nHOLDFAST_API_PORT={servers.ports['api']}\n"
             "HOLDFAST_CONSOLE_PORT=0\nHOLDFAST_SELLERS_PORT=0\nHOLDFAST_SELLERS_URL=http://127.0.0.1\n"
         )
         (folder / "profile.toml").write_text(PROFILE)
-        (folder / "password").write_text(servers.password)
+        (folder / "acme.password").write_text(servers.password)
         (folder / "verifier").write_text(make_verifier(servers.password))
 
     def variables(self, *files):
@@ -111,6 +141,47 @@ class Site:
         child = self.spawn(["holdfast", *shlex.split(command.replace("./", f"{self.folder}/"))], variables)
         assert child.wait(200) == exit_code, child.log.read_text()
         return child.log.read_text()
+
+    def follow(self, *headings):
+        """Type the commands under these headings into one shell, in the new release's environment."""
+        script = "\n".join(command for heading in headings for command in commands_under(heading))
+        for shown, own in {
+            "postgresql://admin:PASSWORD@db.example.com:5432/holdfast": self.servers.database_url(),
+            "https://admin:PASSWORD@mq.example.com:15671": self.servers.management_url,
+            "/etc/holdfast": f"{self.folder}/etc",
+            "/etc/systemd/system": "units",
+            "holdfast init": "holdfast init --development",
+        }.items():
+            script = script.replace(shown, own)
+        (calls := self.folder / "calls").write_text("")
+        variables = {"PATH": os.environ["PATH"], "NEW": str(self.new.python.parent)}
+        printed = run("bash", "-c", STAND_INS + script, cwd=self.folder, env=variables)
+        print(f"--- {', '.join(headings)}\n{printed}")  # noqa: T201 - warnings are for the reader
+        for call in calls.read_text().splitlines():
+            match call.split():
+                case ["import_definitions", file]:
+                    self.servers.rabbitmq.load(json.loads((self.folder / file).read_text()))
+                case ["restart", *units]:
+                    self._restart(units)
+                case _:
+                    raise AssertionError(f"there is no stand-in for `{call}`")
+
+    def _restart(self, units):
+        names = [
+            name
+            for name in WORKERS
+            if any(unit == "holdfast.target" or fnmatch(f"holdfast-{name}@1.service", unit) for unit in units)
+        ]
+        texts = [(self.folder / f"loaded/holdfast-{name}@.service").read_text() for name in names]
+        [programs] = {
+            re.search(r"(\S+)/holdfast worker ", text.partition("ExecStart=")[2])[1] for text in texts
+        }
+        self.release = {"/opt/holdfast/venv/bin": self.old, str(self.new.python.parent): self.new}[programs]
+        self.stop(*(name for name in names if name in self.workers))
+        self.start(*names)
+
+    def runs_only(self, release):
+        return {self.releases[name] for name in WORKERS} == {release}
 
     def init(self, options=""):
         administrators = {
@@ -139,7 +210,7 @@ class Site:
         self.as_operator("ben", f"proposal approve {proposal} --why checked")
 
     def import_shop_user(self):
-        user = self.as_operator("ada", f"shop broker-user acme {SCOPES} --password-file ./password")
+        user = self.as_operator("ada", f"shop broker-user acme {SCOPES} --password-file ./acme.password")
         self.servers.rabbitmq.load(user)
 
     def start(self, *names):
@@ -148,6 +219,7 @@ class Site:
             ready.unlink(missing_ok=True)
             variables = {"HOLDFAST_METRICS_PORT": "0", "HOLDFAST_READY_FILE": str(ready)}
             self.workers[name] = self.spawn([PROCESSES[name].module], self.variables(name) | variables)
+            self.releases[name] = self.release
         for name in names:
             ready, worker = self.folder / f"{name}.ready", self.workers[name]
             wait_until(ready.exists, what=f"{name} is ready", log=worker.log.read_text, patience=60)
@@ -223,7 +295,8 @@ def report(number, *lines):
 
 # All amounts are euros, and the shop's fee is a tenth. Seller s-1 is paid by transfer, and s-2 by card.
 FIRST_DAY = {"ACME1": 500, "ACME2": 300, "ACME3": 80, "ACME4": 120, "no order": 15, "payout-1": 100 - 2}
-SECOND_DAY = {"ACME5": 60, "ACME6": 70, "ACME7": 10, "payout-2": 200 - 4 - 30, "payout-3": 50 - 1}
+SECOND_DAY = {"ACME5": 60, "ACME6": 70, "ACME7": 10, "ACME8": 40, "ACME9": 90}
+SECOND_DAY |= {"payout-2": 200 - 4 - 30, "payout-3": 50 - 1}
 BOOKED_REPORT = report(1, ("payment", 11, 100, 2))
 PENDING_REPORT = report(2, ("payment", 12, 200, 4), ("chargeback", 11, -30, 0))
 UNREAD_REPORT = report(3, ("payment", 13, 50, 1))
@@ -262,6 +335,9 @@ def set_up(site):
         f" --bank-url http://127.0.0.1:{servers.ports['bank']}"
         " --operator ada=./verifier --operator ben=./verifier"
     )
+    site.holdfast("deploy write ./deploy", {})
+    for units in ("units", "loaded"):
+        shutil.copytree(site.folder / "deploy/systemd", site.folder / units, dirs_exist_ok=True)
     site.start(*WORKERS)
     for command in (
         f"bank key add hausbank --ed25519 {printed.partition('--ed25519')[2].split()[0]}",
@@ -342,16 +418,14 @@ def leave_messages_and_files(site, shop):
     assert filled >= {"payment.intake", "escrow.dispute", "payout.withdrawal", f"delay.{7 * DAY_SECONDS}000"}
 
 
-def upgrade(site, shop, new):
-    """Follow the page's steps, while the shop keeps publishing."""
-    old = site.release
-    site.release = new
+def migrate(site, shop):
+    """Follow the page's first two steps, while the shop keeps publishing."""
+    site.release = site.new
     site.as_owner("bank profile check ./profile.toml")
-    site.init()
-    site.import_shop_user()
+    site.follow("1. Migrate", "2. Import the broker users")
 
     # An old worker can restart on the new schema. It leaves commands for the new `escrow`.
-    site.release = old
+    site.release = site.old
     site.check_logins()
     sell(shop, 6, 70)
     site.start("payment")
@@ -360,22 +434,62 @@ def upgrade(site, shop, new):
     sell(shop, 7, 10)
     wait_until(lambda: {"payment.intake", "escrow.hold"} <= site.filled_queues(), what="waiting messages")
 
-    site.release = new
+    site.release = site.new
     site.check_logins()
     site.as_owner("safeguarding")
-    forgotten = site.workers.pop("bank-events")
-    for group in (WORKERS[:1], WORKERS[1:-2], ["bank"], ["relay"]):
-        site.stop(*(name for name in group if name in site.workers))
-        site.start(*group)
-    site.workers["forgotten"] = forgotten
-    refusal = site.as_owner("migrate --finalize", exit_code=1).partition("cannot finalize")[2]
-    assert re.findall(r"([\w-]+) \((?:before|revision) ", refusal) == ["bank-events"], refusal
+
+
+def replace_workers(site):
+    site.follow("3. Replace the workers")
+    assert site.runs_only(site.new), "the units do not start the new release"
+
+
+def trade(site, shop, between):
+    """Take an order, call `between`, and then release that order and another, and pay a withdrawal."""
+    shop.wait_for_event("payout.submitted", withdrawal_id="w-3")
+    sell(shop, 8, 40, days=7)
+    shop.wait_for_event("order.held", order_id="o-8")
+    between()
+    sell(shop, 9, 90)
+    withdraw(shop, "w-5", 25)
+    site.wait_for("SELECT state FROM holds WHERE order_id IN ('o-8', 'o-9')", [("released",)] * 2)
+    shop.wait_for_event("payout.submitted", withdrawal_id="w-5")
+    wait_until(lambda: 25_00 in [one.amount_minor for one in site.wait_for_payments(1)], what="w-5 in a file")
+
+
+def roll_back(site):
+    site.follow("Return to the old processes")
+    assert site.runs_only(site.old)
+    site.check_logins()
+
+
+def finalize(site, *, excludes_old):
+    """Finalize. Only a release that has added a migration can tell the old one's processes from its own."""
+    if excludes_old:
+        refusal = site.as_owner("migrate --finalize", exit_code=1).partition("cannot finalize")[2]
+        assert re.findall(r"([\w-]+) \((?:before|revision) ", refusal) == ["bank-events"], refusal
     site.stop("forgotten")
-    site.as_owner("migrate --finalize")
-    site.release = old
-    refused = site.spawn([PROCESSES["query"].module], site.variables("query"))
-    assert (refused.wait(60), "run the newer release" in refused.log.read_text()) == (2, True)
-    site.release = new
+    site.follow("4. Finalize", "5. Check")
+    if excludes_old:
+        site.release = site.old
+        refused = site.spawn([PROCESSES["query"].module], site.variables("query"))
+        assert (refused.wait(60), "run the newer release" in refused.log.read_text()) == (2, True)
+        site.release = site.new
+
+
+def upgrade(site, shop, *, rolls_back):
+    excludes_old = site.sql("SELECT version_num FROM alembic_version") != [(head_revision(),)]
+    migrate(site, shop)
+    if rolls_back:
+        replace_workers(site)
+        trade(site, shop, between=lambda: roll_back(site))
+        site.follow("Check the rollback")
+        site.follow("1. Migrate", "2. Import the broker users")
+    site.workers["forgotten"] = site.workers.pop("bank-events")
+    replace_workers(site)
+    if not rolls_back:
+        trade(site, shop, between=lambda: None)
+    finalize(site, excludes_old=excludes_old)
 
 
 def finish(site, shop, proposals):
@@ -391,40 +505,42 @@ def finish(site, shop, proposals):
     site.deliver("cards_2-again.csv", PENDING_REPORT.replace(b"\n", b"\r\n"))
     for proposal in proposals:
         site.approve(proposal)
-    payments = site.wait_for_payments(7)
+    payments = site.wait_for_payments(8)
     debits = {payment.end_to_end_id: -payment.amount_minor // 100 for payment in payments}
     site.deliver("3.xml", statement(3, sum(FIRST_DAY.values()) + sum(SECOND_DAY.values()), debits))
-    for type_, count in (("payout.settled", 4), ("refund.settled", 2), ("hold.released", 10)):
+    for type_, count in (("payout.settled", 5), ("refund.settled", 2), ("hold.released", 12)):
         shop.wait_for_events(lambda event, type_=type_: event.type == type_, count)
 
 
-@pytest.fixture(params=OLD_RELEASES)
-def site(request, tmp_path_factory):
+@pytest.fixture
+def site(version, tmp_path_factory):
     servers = PlainServers(tmp_path_factory.mktemp("servers"))
-    with ThreadPoolExecutor() as pool:
-        old = pool.submit(install_old_release, tmp_path_factory.mktemp("old"), *OLD_RELEASES[request.param])
+    # Unlike the usual temporary folders, the units' sandbox does not hide this one.
+    with ThreadPoolExecutor() as pool, TemporaryDirectory(dir="/dev/shm") as environment:
+        new = install_new_release(Path(environment))
+        old = pool.submit(install_old_release, tmp_path_factory.mktemp("old"), *OLD_RELEASES[version])
         with servers.running():
-            made = Site(servers, tmp_path_factory.mktemp("site"), old.result())
+            made = Site(servers, tmp_path_factory.mktemp("site"), old.result(), new)
             yield made
             for worker in made.workers.values():
                 worker.kill()
 
 
-def test_unfinished_work_of_the_old_release_finishes_after_the_upgrade(site):
-    new = Release(sys.executable, CHECKOUT)
+@pytest.mark.parametrize("version", OLD_RELEASES)
+def test_unfinished_work_of_the_old_release_finishes_after_the_upgrade(site, version):
     with closing(set_up(site)) as shop:
         proposals = leave_proposals_and_payments(site, shop)
         leave_payment_in_connector(site, shop)
         leave_messages_and_files(site, shop)
         api_key = add_api_key(site)
         assert site.order_state(api_key, "o-1") == "released"
-        upgrade(site, shop, new)
+        upgrade(site, shop, rolls_back=version == PREVIOUS)
         finish(site, shop, proposals)
         assert site.order_state(api_key, "o-7") == "released"
 
-    by_transfer = 500 + (300 - 40) + 80 + (120 - 20) + 60 + 70 + 10
+    by_transfer = 500 + (300 - 40) + 80 + (120 - 20) + 60 + 70 + 10 + 40 + 90
     by_card = (100 - 30) + 200 + 50
-    withdrawn, paid_back = [100, 200, 50, 30], [40, 20, 15]
+    withdrawn, paid_back = [100, 200, 50, 30, 25], [40, 20, 15]
     cash = sum(FIRST_DAY.values()) + sum(SECOND_DAY.values()) - sum(withdrawn) - sum(paid_back)
     # In cents, of which a seller gets 90 for each euro.
     site.wait_for(
@@ -442,7 +558,7 @@ def test_unfinished_work_of_the_old_release_finishes_after_the_upgrade(site):
             ("recovered", None, 30 * 100),
         ],
     )
-    assert sorted((one.payee_account, one.amount_minor) for one in site.wait_for_payments(7)) == sorted(
+    assert sorted((one.payee_account, one.amount_minor) for one in site.wait_for_payments(8)) == sorted(
         [("DE89370400440532013000", euros * 100) for euros in withdrawn]
         + [(iso_files.BUYERS, euros * 100) for euros in paid_back]
     )

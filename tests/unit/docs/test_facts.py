@@ -2,6 +2,7 @@
 
 import json
 import re
+import subprocess
 import tomllib
 from pathlib import Path
 from typing import Any
@@ -13,6 +14,7 @@ from holdfast.deploy.processes import JOBS
 from holdfast.deploy.secret_plan import login_name
 from infra.postgres.session import OLDEST_VERSION
 from infra.rabbitmq.topology import OLDEST_RABBITMQ
+from workers.query.finance.reports import report_sellers
 
 CHECKOUT = Path(__file__).parents[3]
 PAGES = sorted([*CHECKOUT.glob("*.md"), *(CHECKOUT / "docs").rglob("*.md")])
@@ -79,6 +81,16 @@ def test_every_source_path_that_a_page_names_exists() -> None:
 def test_the_changelog_and_upgrade_page_begin_with_this_version() -> None:
     for page in ("CHANGELOG.md", "docs/operate/upgrade-notes.md"):
         assert re.findall(r"^## ([\d.]+)$", text_of(page), flags=re.MULTILINE)[0] == PROJECT["version"]
+
+
+def test_the_comparison_of_filed_reports_keeps_the_columns_of_release_0_6() -> None:
+    [command] = re.findall(r"\$ (.+) now-2026.csv \| diff", text_of("docs/operate/upgrade-notes.md"))
+    filed = ["shop", "seller", "year", "quarter", "currency", "orders"]
+    filed += ["gross", "fees", "refunds", "clawbacks", "net"]
+    now = report_sellers(None, [], None, None).columns
+    # A seller's id may have a comma.
+    before, after = (",".join(row).replace("seller", '"s,1"') for row in (filed, now))
+    assert subprocess.check_output(["sh", "-c", command], input=f"{after}\r\n", text=True).strip() == before
 
 
 def test_the_asyncapi_document_has_this_version() -> None:
