@@ -2094,6 +2094,8 @@ CREATE TABLE public.password_attempts (
     sealed_id uuid,
     fingerprint text,
     mismatches smallint DEFAULT 0 NOT NULL,
+    arrived_after timestamp with time zone,
+    first_signed_at timestamp with time zone,
     CONSTRAINT password_attempts_payout_check CHECK (((purpose = 'withdrawal'::text) = (payout_id IS NOT NULL))),
     CONSTRAINT password_attempts_purpose_check CHECK ((purpose = ANY (ARRAY['enrolment'::text, 'password_change'::text, 'withdrawal'::text, 'destination_removal'::text, 'schedule'::text, 'repeat'::text]))),
     CONSTRAINT password_attempts_sealed_check CHECK (((state = ANY (ARRAY['waiting'::text, 'counted'::text])) = (sealed IS NOT NULL))),
@@ -2836,6 +2838,11 @@ CREATE VIEW public.transfer_gate AS
                     WHEN place.data_loss THEN 'data_loss'::text
                     WHEN (t.cancel_reason IS NOT NULL) THEN t.cancel_reason
                     WHEN (d.removed_at IS NOT NULL) THEN 'destination_removed'::text
+                    WHEN (EXISTS ( SELECT
+                       FROM public.replays r,
+                        public.password_attempts a
+                      WHERE (((a.shop_id = w.shop_id) AND (a.seller_id = w.seller_id)) AND (a.state = ANY (ARRAY['waiting'::text, 'counted'::text])) AND (a.purpose <> ALL (ARRAY['withdrawal'::text, 'repeat'::text])) AND (a.requested_at <= COALESCE(r.finished_at, 'infinity'::timestamp with time zone)))
+                     OFFSET 0)) THEN 'data_loss'::text
                     WHEN ((s.verification_since IS NOT NULL) AND (v.recorded_at IS NULL)) THEN 'not_verified'::text
                     WHEN ((s.verification_since IS NOT NULL) AND (place.stage = ANY (ARRAY['connector'::text, 'file'::text])) AND (GREATEST(v.recorded_at, s.verification_since) > COALESCE(t.names_compared_at, t.sent_at))) THEN 'name_check'::text
                     WHEN ((d.refused_payout_id IS NOT NULL) OR (EXISTS ( SELECT

@@ -64,6 +64,8 @@ class Gate(Enum):
     RELEASE_0_7 = "0123"
     # They know none of the features that release 0.8 adds.
     RELEASE_0_8 = "0126"
+    # They know none of the features that release 0.9 adds.
+    RELEASE_0_9 = "0132"
 
     @property
     def sql(self) -> str:

@@ -159,7 +159,11 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "payout_schedules": {"u": ("next_due", "last_payout_id", *_SCHEDULE_END)},
         "reset_requests": {"u": _REQUEST_END},
         "password_attempts": {
-            "u": ("state", "counted_at", "decided_at", "sealed", "fingerprint", "mismatches")
+            "u": (
+                *("state", "counted_at", "decided_at", "sealed", "fingerprint", "mismatches"),
+                # For a request that a replay puts in its first place.
+                *("is_replayed", "first_signed_at", "signed_on", "sealed_id"),
+            )
         },
         "sellers": {"u": _all_but("sellers", "shop_id", "seller_id", "enrolled_at")},
         "transfers": {"u": _all_but("transfers", "payout_id", "end_to_end_id", "created_at")},

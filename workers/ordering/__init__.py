@@ -13,5 +13,6 @@ they arrived before its last other condition was met:
 - a refund of released money, or sending a refund to the bank: debits and reports.
 
 An event about an unknown order, dispute, credit or link waits for the events that could create it. A
-cancellation waits for bank credits, and a change of password, account or schedule for seller events.
+cancellation waits for bank credits, and a change of password, account or schedule for seller events. After a
+data loss, new password requests also wait for the replay (`replay_store`).
 """

@@ -12,6 +12,7 @@ from infra.messaging.commands import MAX_IDS, Command
 from infra.messaging.inbox import find_seen
 from infra.messaging.ingress import InboundEvent
 from infra.messaging.queue_progress import NEVER, find_watermarks
+from infra.messaging.signed_messages import has_sealed
 from infra.rabbitmq.topology import QUEUE_OF_EVENT
 from workers.ordering import store
 from workers.ordering.decisions import AWAITED_QUEUES as AWAITED_QUEUES  # noqa: PLC0414 - exported
@@ -150,12 +151,18 @@ def leave_out(events: Sequence[InboundEvent], deferrals: Collection[Deferral]) -
 
 
 def leave_out_answered(connection: Connection, events: Sequence[InboundEvent]) -> list[InboundEvent]:
-    """Drop the redelivered events that an earlier delivery has already processed with the same content."""
+    """
+    Drop the redelivered events that an earlier delivery has already processed with the same content.
+
+    A replayed password request stays: a copy that was booked meanwhile may be waiting for it.
+    """
     seen = find_seen(connection, {event.key for event in events})
     return [
         event
         for event in events
-        if event.key not in seen or seen[event.key].content_hash != event.content_hash
+        if event.key not in seen
+        or seen[event.key].content_hash != event.content_hash
+        or (event.is_replayed and has_sealed([event.envelope.type]))
     ]
 
 

@@ -76,13 +76,28 @@ def follows_lost_backlog(request: str) -> str:
         AND NOT {precedes_replayed(request)})"""
 
 
-def waits_for_replay(attempt: str) -> str:
+def is_held_sql(attempt: str) -> str:
     """
-    Return the SQL condition that the password attempt with this alias waits for the open replay.
+    Return the SQL condition that an open replay holds back the password attempt with this alias.
 
-    A withdrawal that arrived after the data loss waits until the replay ends. It could take the money of a
-    lost withdrawal that the bank has paid, and its password check would delay each window of the replay.
+    It could overtake a lost request: use a password that was since changed, or take the money of a withdrawal
+    that the bank has paid. It waits until the replay reaches its message, or else ends. A withdrawal from
+    before the restore point is not held, because the replay has those decided first.
     """
-    return f"""({attempt}.purpose = 'withdrawal' AND {attempt}.state = 'waiting' AND NOT {attempt}.is_replayed
-        AND (EXISTS (SELECT FROM replays WHERE state <> 'finished' AND since < {attempt}.requested_at)
-             OR {follows_lost_backlog(attempt)}))"""
+    return f"""({attempt}.state = 'waiting' AND NOT {attempt}.is_replayed AND EXISTS (
+        SELECT FROM replays WHERE state <> 'finished'
+          AND (since < {attempt}.requested_at OR {attempt}.purpose <> 'withdrawal')))"""
+
+
+def waits_for_replay(attempt: str) -> str:
+    """Return the SQL condition that the password attempt with this alias waits for the open replay."""
+    return f"""({is_held_sql(attempt)} OR {attempt}.purpose = 'withdrawal' AND {attempt}.state = 'waiting'
+        AND {follows_lost_backlog(attempt)})"""
+
+
+def is_catching_up_sql(request: str) -> str:
+    """Return the SQL condition that attempts of this request's seller have waited for a finished replay."""
+    return f"""(NOT EXISTS (SELECT FROM replays WHERE state <> 'finished') AND EXISTS (
+        SELECT FROM replays AS r, password_attempts AS e
+        WHERE (e.shop_id, e.seller_id) = ({request}.shop_id, {request}.seller_id)
+          AND e.state IN ('waiting', 'counted') AND e.requested_at <= r.finished_at))"""

@@ -23,11 +23,13 @@ from workers.ordering.decisions import Prerequisite, balance_subject, order_subj
 from workers.ordering.handlers import CommandDeferrer, defer_commands
 from workers.ordering.store import find_charged_back_sellers
 from workers.payout import earlier_events_store as store
+from workers.payout.pauses.store import may_have_lost_data
 
 _BEFORE_WITHDRAWALS: Final = queues_that_reduce(Asset.BALANCE, Asset.CREDENTIALS)
 _BEFORE_CHANGES: Final = queues_that_reduce(Asset.CREDENTIALS)
 _BEFORE_REFUNDS: Final = queues_that_reduce(Asset.REFUND)
 _CHANGES: Final = frozenset(Purpose) - {Purpose.WITHDRAWAL, Purpose.ENROLMENT, Purpose.REPEAT}
+_ENROLMENTS_AND_CHANGES: Final = _CHANGES | {Purpose.ENROLMENT}
 _LOOK_AGAIN_MS: Final = 1000
 # A transfer is submitted only if what reached the broker this long ago, and could stop it, is processed.
 _VERDICT_LAG: Final = timedelta(seconds=60)
@@ -70,15 +72,10 @@ def defer_new_attempts(
     Defer the password checks that earlier events may affect, and return their attempts.
 
     A withdrawal waits for all that can reduce its seller's balance or change the seller; a change for other
-    changes. An enrolment waits only so that it does not overtake one, which may replace its password.
+    changes. An enrolment waits only where it could overtake a change, or a request that a restore has lost.
     """
     withdrawals = [attempt for attempt in attempts if attempt.purpose == Purpose.WITHDRAWAL]
-    enrolments = {
-        attempt.attempt_id: (attempt.shop_id, attempt.seller_id)
-        for attempt in attempts
-        if attempt.purpose == Purpose.ENROLMENT
-    }
-    unhindered = enrolments.keys() - store.find_open_attempts(work.connection, enrolments, _CHANGES)
+    unhindered = _find_unhindered(work, [one for one in attempts if one.purpose == Purpose.ENROLMENT])
     changes = [
         attempt
         for attempt in attempts
@@ -105,18 +102,31 @@ def defer_new_attempts(
     )
 
 
+def _find_unhindered(work: UnitOfWork, enrolments: Sequence[Request]) -> set[UUID]:
+    """
+    Return the enrolments that need not wait for a watermark.
+
+    While a data loss is in doubt, new ones do wait: watermarks stand still until its replay is requested.
+    """
+    if enrolments and may_have_lost_data(work.connection):
+        enrolments = [enrolment for enrolment in enrolments if enrolment.is_replayed]
+    sellers = {one.attempt_id: (one.shop_id, one.seller_id) for one in enrolments}
+    return sellers.keys() - store.find_open_attempts(work.connection, sellers, _CHANGES)
+
+
 def defer_attempts(work: UnitOfWork, attempt_ids: Collection[UUID]) -> set[UUID]:
     """
     Defer stored password attempts that must wait, and return their ids.
 
-    Besides the cases of `defer_new_attempts`, an attempt may wait for a running replay or for its seller's
-    undecided enrolment. A withdrawal also waits for its seller's unchecked changes, outstanding clawbacks
-    and earlier scheduled payout.
+    Besides the cases of `defer_new_attempts`, an attempt may wait for a running replay, for its seller's
+    earlier attempts that waited for one, or for its seller's undecided enrolment. A withdrawal also waits for
+    its seller's unchecked changes, outstanding clawbacks and earlier scheduled payout.
     """
     attempts = store.find_waiting_attempts(work.connection, attempt_ids)
     preceding = {attempt.attempt_id for attempt in attempts if attempt.precedes_replayed}
     deferred = defer_new_attempts(work, attempts, preceding_replayed=preceding)
     ready = [attempt for attempt in attempts if attempt.attempt_id not in deferred]
+    in_order = {attempt.attempt_id for attempt in ready if attempt.is_catching_up}
     withdrawals = {
         attempt.attempt_id: (attempt.shop_id, attempt.seller_id)
         for attempt in ready
@@ -125,11 +135,11 @@ def defer_attempts(work: UnitOfWork, attempt_ids: Collection[UUID]) -> set[UUID]
     unknown = {
         attempt.attempt_id: (attempt.shop_id, attempt.seller_id)
         for attempt in ready
-        if attempt.needs_enrolment
+        if attempt.needs_enrolment and attempt.attempt_id not in in_order
     }
     later = sorted(
-        {attempt.attempt_id for attempt in ready if attempt.waits_for_replay or attempt.follows_run}
-        | _find_unsettled(work, withdrawals)
+        {one.attempt_id for one in ready if one.waits_for_replay or one.follows_attempt or one.follows_run}
+        | _find_unsettled(work, withdrawals, in_order=in_order)
         | _find_behind_refunds(work, {id_: withdrawals[id_] for id_ in preceding & withdrawals.keys()})
         | store.find_open_attempts(work.connection, unknown, [Purpose.ENROLMENT])
     )
@@ -159,11 +169,17 @@ def defer_runs(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]:
         run.payout_id: _Payout(run.shop_id, run.seller_id, _arrival(run), run.precedes_replayed)
         for run in runs
     }
-    deferred = _await_sellers(work, payouts, DecideScheduledPayouts)
+    deferred = _defer_payouts(work, payouts, queue=PAYOUT_BANK, command=DecideScheduledPayouts)
     ready = [run for run in runs if run.payout_id not in deferred]
-    preceding = {run.payout_id: (run.shop_id, run.seller_id) for run in ready if run.precedes_replayed}
+    sellers = {run.payout_id: (run.shop_id, run.seller_id) for run in ready}
+    preceding = {run.payout_id: sellers[run.payout_id] for run in ready if run.precedes_replayed}
     later = sorted(
-        {run.payout_id for run in ready if run.follows_withdrawal or run.waits_for_replay}
+        {
+            run.payout_id
+            for run in ready
+            if run.follows_withdrawal or run.waits_for_replay or run.follows_attempt
+        }
+        | _find_unsettled(work, sellers, in_order={run.payout_id for run in ready if run.is_catching_up})
         | _find_behind_refunds(work, preceding)
     )
     retry_runs(work, later)
@@ -278,14 +294,18 @@ def _defer_payouts(
 def _await_sellers(
     work: UnitOfWork,
     payouts: Mapping[UUID, _Payout],
-    command: type[ResumeWithdrawal | SubmitTransfer | DecideScheduledPayouts],
+    command: type[ResumeWithdrawal | SubmitTransfer],
 ) -> set[UUID]:
-    """Defer payouts until earlier events, with their password checks and clawbacks, are booked."""
+    """
+    Defer reserved payouts until earlier events, with their password checks and clawbacks, are booked.
+
+    No replay awaits these, so they also wait for the attempts that one holds.
+    """
     deferred = _defer_payouts(work, payouts, queue=PAYOUT_BANK, command=command)
     ready = {
         id_: (payout.shop_id, payout.seller_id) for id_, payout in payouts.items() if id_ not in deferred
     }
-    later = sorted(_find_unsettled(work, ready))
+    later = sorted(_find_unsettled(work, ready, with_held=True))
     work.command_for_each(PAYOUT_BANK, later, lambda ids: command(payout_ids=ids), delay_ms=_LOOK_AGAIN_MS)
     return deferred.union(later)
 
@@ -301,11 +321,23 @@ def _find_behind_refunds(work: UnitOfWork, sellers: Mapping[UUID, tuple[str, str
     return {id_ for id_, balance in balances.items() if balance in blocked}
 
 
-def _find_unsettled(work: UnitOfWork, sellers: Mapping[UUID, tuple[str, str]]) -> set[UUID]:
-    """Return the ids whose seller has a request awaiting its password check, or an outstanding clawback."""
+def _find_unsettled(
+    work: UnitOfWork,
+    sellers: Mapping[UUID, tuple[str, str]],
+    *,
+    in_order: Collection[UUID] = (),
+    with_held: bool = False,
+) -> set[UUID]:
+    """
+    Return the ids whose seller has a request awaiting its password check, or an outstanding clawback.
+
+    The sellers of the ids `in_order` are catching up after a replay. Minutes may lie between their requests,
+    so each waits only for those that arrived before it, which the caller checks.
+    """
     if not sellers:
         return set()
     charged_back = find_charged_back_sellers(work.connection, now=work.now)
+    others = {id_: seller for id_, seller in sellers.items() if id_ not in in_order}
     return {id_ for id_, seller in sellers.items() if seller in charged_back} | store.find_open_attempts(
-        work.connection, sellers, [*_CHANGES, Purpose.ENROLMENT]
+        work.connection, others, _ENROLMENTS_AND_CHANGES, with_held=with_held
     )

@@ -13,7 +13,13 @@ from infra.rabbitmq.topology import PAYMENT_INTAKE
 from ledger.ids import OrderId, SellerId, ShopId
 from ledger.states import Purpose
 from workers.ordering.recovery_store import is_refund_set_aside_sql, is_set_aside_sql
-from workers.ordering.replay_store import follows_lost_backlog, precedes_replayed, waits_for_replay
+from workers.ordering.replay_store import (
+    follows_lost_backlog,
+    is_catching_up_sql,
+    is_held_sql,
+    precedes_replayed,
+    waits_for_replay,
+)
 
 
 def find_undecided_unreplayed(
@@ -44,6 +50,31 @@ def find_refunded_balances(connection: Connection, subjects: Collection[str]) ->
     return set(connection.scalars(blocked, {"subjects": list(subjects), "of_orders": PAYMENT_INTAKE}))
 
 
+def _place_sql(attempt: str) -> str:
+    """
+    SQL that sorts a seller's attempts by their arrival at the broker.
+
+    Withdrawals have their own queue, so one that was booked first may have arrived second. It comes before a
+    change only if it certainly arrived before it.
+    """
+    return f"""(CASE WHEN {attempt}.purpose = 'withdrawal' THEN {attempt}.requested_at
+                     ELSE coalesce({attempt}.arrived_after, '-infinity') END, {attempt}.requested_at)"""
+
+
+def _follows_attempt_sql(request: str, *, place: str, is_withdrawal: str) -> str:
+    """
+    SQL for whether a request's seller is catching up after a replay, and an earlier attempt is undecided.
+
+    Withdrawals keep their order among themselves without waiting; see `find_open_attempts_in_turn`.
+    """
+    return f"""{is_catching_up_sql(request)} AND EXISTS (
+        SELECT FROM password_attempts AS e
+        WHERE (e.shop_id, e.seller_id) = ({request}.shop_id, {request}.seller_id)
+          AND e.state IN ('waiting', 'counted') AND {_place_sql("e")} < {place}
+          AND e.purpose <> 'repeat' AND NOT (e.purpose = 'withdrawal' AND {is_withdrawal})
+          AND NOT {is_set_aside_sql("e.payout_id")})"""
+
+
 class WaitingAttempt(NamedTuple):
     attempt_id: UUID
     shop_id: ShopId
@@ -55,9 +86,14 @@ class WaitingAttempt(NamedTuple):
     precedes_replayed: bool
     needs_enrolment: bool
     follows_run: bool
+    is_catching_up: bool
+    follows_attempt: bool
 
 
 def find_waiting_attempts(connection: Connection, attempt_ids: Collection[UUID]) -> list[WaitingAttempt]:
+    follows_attempt = _follows_attempt_sql(
+        "a", place=_place_sql("a"), is_withdrawal="a.purpose = 'withdrawal'"
+    )
     rows = connection.execute(
         text(f"""
             SELECT attempt_id, shop_id, seller_id, purpose, requested_at, is_replayed,
@@ -71,7 +107,8 @@ def find_waiting_attempts(connection: Connection, attempt_ids: Collection[UUID])
                        WHERE (w.shop_id, w.seller_id) = (a.shop_id, a.seller_id) AND w.state = 'checking'
                          AND w.schedule_id IS NOT NULL AND w.requested_at <= a.requested_at
                          AND NOT {is_set_aside_sql("w.payout_id")}
-                   ) AS follows_run
+                   ) AS follows_run,
+                   {is_catching_up_sql("a")} AS is_catching_up, {follows_attempt} AS follows_attempt
             FROM password_attempts AS a WHERE attempt_id = ANY(CAST(:ids AS uuid[])) AND state = 'waiting'
         """),
         {"ids": uuid_array(attempt_ids)},
@@ -111,9 +148,14 @@ class UndecidedRun(NamedTuple):
     follows_withdrawal: bool
     waits_for_replay: bool
     precedes_replayed: bool
+    is_catching_up: bool
+    follows_attempt: bool
 
 
 def find_undecided_runs(connection: Connection, payout_ids: Iterable[UUID]) -> list[UndecidedRun]:
+    follows_attempt = _follows_attempt_sql(
+        "w", place="(w.requested_at, w.requested_at)", is_withdrawal="true"
+    )
     rows = connection.execute(
         text(f"""
             SELECT payout_id, shop_id, seller_id, requested_at, is_replayed, EXISTS (
@@ -123,7 +165,8 @@ def find_undecided_runs(connection: Connection, payout_ids: Iterable[UUID]) -> l
                          AND NOT {waits_for_replay("a")} AND NOT {is_set_aside_sql("a.payout_id")}
                    ) AS follows_withdrawal,
                    {follows_lost_backlog("w")} OR {is_set_aside_sql("w.payout_id")} AS waits_for_replay,
-                   {precedes_replayed("w")} AS precedes_replayed
+                   {precedes_replayed("w")} AS precedes_replayed,
+                   {is_catching_up_sql("w")} AS is_catching_up, {follows_attempt} AS follows_attempt
             FROM unnest(CAST(:ids AS uuid[])) AS given(id)
             CROSS JOIN LATERAL (SELECT * FROM withdrawals WHERE payout_id = given.id LIMIT 1) AS w
             WHERE state = 'checking'
@@ -194,21 +237,30 @@ def find_transfers_needing_verdicts(
 
 
 def find_open_attempts(
-    connection: Connection, sellers: Mapping[UUID, tuple[str, str]], purposes: Iterable[Purpose]
+    connection: Connection,
+    sellers: Mapping[UUID, tuple[str, str]],
+    purposes: Iterable[Purpose],
+    *,
+    with_held: bool = False,
 ) -> set[UUID]:
-    """Return the ids whose seller has an undecided password attempt with one of these purposes."""
+    """
+    Return the ids whose seller has an undecided password attempt with one of these purposes.
+
+    Work that a replay awaits must not ask `with_held`: those attempts wait for the replay.
+    """
     if not sellers:
         return set()
     return set(
         connection.scalars(
-            text("""
+            text(f"""
                 SELECT id
                 FROM unnest(CAST(:ids AS uuid[]), CAST(:shops AS text[]), CAST(:sellers AS text[]))
                     AS given(id, shop_id, seller_id)
                 WHERE EXISTS (
                     SELECT FROM password_attempts AS a
                     WHERE (a.shop_id, a.seller_id) = (given.shop_id, given.seller_id)
-                      AND a.state IN ('waiting', 'counted') AND a.purpose = ANY(CAST(:purposes AS text[])))
+                      AND a.state IN ('waiting', 'counted') AND a.purpose = ANY(CAST(:purposes AS text[]))
+                      {"" if with_held else f"AND NOT {is_held_sql('a')}"})
             """),
             {
                 "ids": uuid_array(sellers),

@@ -247,6 +247,10 @@ password_attempts = Table(
     Column("sealed_id", Uuid, nullable=True),
     Column("fingerprint", Text, nullable=True),
     Column("mismatches", SmallInteger, nullable=False, server_default="0"),
+    # Except for a withdrawal: its queue's watermark when it was booked. It reached the broker after that.
+    moment("arrived_after", nullable=True),
+    # For a replayed request: the time of its signature, by which lockouts begin and end as they first did.
+    moment("first_signed_at", nullable=True),
     CheckConstraint(
         "purpose IN ('enrolment', 'password_change', 'withdrawal', 'destination_removal', 'schedule',"
         " 'repeat')",

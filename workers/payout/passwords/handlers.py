@@ -166,7 +166,8 @@ def _begin_turn(
             failed_attempts=seller.failed_attempts,
             locked_until=seller.locked_until,
             locked_by_failures=seller.locked_by_failures,
-            now=work.now,
+            # A replay takes seconds for requests between which a lockout had ended.
+            now=min(attempt.first_signed_at or work.now, work.now),
         )
         if isinstance(decision, Refused):
             return decision
@@ -202,7 +203,7 @@ def _check(turn: Turn, tools: PasswordTools) -> Checked | None:
     if is_repeat:
         return repeats.compare(turn, content, tools.passwords)
     checked = _verify(turn, content, tools)
-    if checked is not None and checked.ok and attempt.has_compared_repeats:
+    if checked is not None and checked.ok and attempt.sealed_id is not None:
         return replace(checked, fingerprint=repeats.fingerprint(content, tools.passwords))
     return checked
 

@@ -71,6 +71,23 @@ def receive(work: UnitOfWork, event: InboundEvent, answer_id: UUID) -> bool:
     if repeat_id in stored:
         work.emit_again([rejection_id(repeat_id)])
         return stored[repeat_id].state is not AttemptState.ACCEPTED
+    queue_comparison(work, event, answer_id, repeat_id, request.sealed, is_replayed=event.is_replayed)
+    return True
+
+
+def queue_comparison(
+    work: UnitOfWork,
+    event: InboundEvent,
+    answer_id: UUID,
+    repeat_id: UUID,
+    sealed: str,
+    *,
+    is_replayed: bool = False,
+) -> None:
+    """Book a repeat of an enrolment or password change that has the ciphertext `sealed`."""
+    request = event.data
+    if not isinstance(request, _COMPARED):
+        raise TypeError(f"repeats of {event.envelope.type} are not compared")
     attempt = store.NewAttempt(
         attempt_id=repeat_id,
         shop_id=event.shop_id,
@@ -80,14 +97,13 @@ def receive(work: UnitOfWork, event: InboundEvent, answer_id: UUID) -> bool:
         answer_id=answer_id,
         payout_id=None,
         destination_id=request.destination_id if isinstance(request, SellerEnrolled) else None,
-        sealed=request.sealed,
+        sealed=sealed,
         state=AttemptState.WAITING.value,
         requested_at=work.now,
-        is_replayed=event.is_replayed,
+        is_replayed=is_replayed,
     )
     store.insert_attempts(work.connection, [attempt], skip_existing=True)
     work.command(PAYOUT_PASSWORD, CheckPassword(attempt_ids=(repeat_id,)))
-    return True
 
 
 def awaits_first(work: UnitOfWork, attempt: store.Attempt) -> bool:

@@ -1,6 +1,8 @@
 """First steps of every request with a password: check for a lockout and record the attempt."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from datetime import timedelta
 
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import PAYOUT_PASSWORD
@@ -30,6 +32,12 @@ def find_locked(work: UnitOfWork, sellers: Mapping[store.SellerKey, store.Seller
 
 
 def await_password(work: UnitOfWork, attempts: Sequence[store.NewAttempt]) -> None:
+    """Book attempts, which are given in their order of arrival, and queue their checks."""
+    # Their times keep that order, also if they must wait.
+    attempts = [
+        replace(attempt, requested_at=attempt.requested_at + timedelta(microseconds=place))
+        for place, attempt in enumerate(attempts)
+    ]
     store.insert_attempts(work.connection, attempts)
     deferred = defer_new_attempts(work, attempts)
     work.command_for_each(

@@ -8,12 +8,13 @@ from uuid import UUID
 
 from sqlalchemy import Connection, select, text, update
 
+from infra.postgres.arrays import uuid_array
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import password_attempts, sellers
 from ledger.ids import SellerId, ShopId
 from ledger.states import AttemptState, Purpose
 from workers.ordering.recovery_store import is_set_aside_sql
-from workers.ordering.replay_store import waits_for_replay
+from workers.ordering.replay_store import is_held_sql, waits_for_replay
 from workers.payout.passwords.decisions import Count, may_enrol_again
 
 SellerKey = tuple[ShopId, SellerId]  # shop id, seller id
@@ -80,6 +81,8 @@ class NewAttempt:
     is_replayed: bool
     signed_on: date | None = None
     sealed_id: UUID | None = None
+    arrived_after: datetime | None = None
+    first_signed_at: datetime | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +99,9 @@ class Attempt:
     destination_id: str | None
     sealed: str
     counted: bool
-    has_compared_repeats: bool = False
+    # Set if its repeats are compared.
+    sealed_id: UUID | None = None
+    first_signed_at: datetime | None = None
 
     @property
     def seller_key(self) -> SellerKey:
@@ -118,7 +123,7 @@ def find_open_attempts_in_turn(
     connection: Connection, attempt_ids: Sequence[UUID]
 ) -> list[tuple[UUID, SellerKey]]:
     """
-    Return the undecided attempts with their sellers, round-robin by shop.
+    Return the undecided attempts with their sellers, round-robin by shop, unless a replay holds them.
 
     Within a shop the order is round-robin by seller, each seller's oldest attempt first. Ties are broken at
     random on every call, because any fixed order could starve some sellers.
@@ -133,8 +138,8 @@ def find_open_attempts_in_turn(
                 WITH given AS (
                     SELECT attempt_id, shop_id, seller_id, requested_at, place, purpose, state
                     FROM unnest(CAST(:ids AS uuid[])) WITH ORDINALITY AS ids (attempt_id, place)
-                    JOIN password_attempts USING (attempt_id)
-                    WHERE state IN ('waiting', 'counted')
+                    JOIN password_attempts AS a USING (attempt_id)
+                    WHERE state IN ('waiting', 'counted') AND NOT {is_held_sql("a")}
                 ), overtaken AS (
                     SELECT oldest.* FROM (
                         SELECT shop_id, seller_id, min(requested_at) AS since FROM given
@@ -162,31 +167,46 @@ def find_open_attempts_in_turn(
 
 def lock_open_attempts(connection: Connection, attempt_ids: Iterable[UUID]) -> list[Attempt]:
     """Lock attempts that are not decided yet, oldest first; call `lock_sellers` before."""
-    return [
-        Attempt(
-            row.attempt_id,
-            row.shop_id,
-            row.seller_id,
-            Purpose(row.purpose),
-            row.event_id,
-            row.answer_id,
-            row.payout_id,
-            row.destination_id,
-            row.sealed,
-            row.state == AttemptState.COUNTED,
-            row.sealed_id is not None,
-        )
-        for row in connection.execute(
-            text("""
-                SELECT attempt_id, shop_id, seller_id, purpose, event_id, answer_id, payout_id,
-                       destination_id, sealed, state, sealed_id
-                FROM password_attempts
-                WHERE attempt_id = ANY(CAST(:ids AS uuid[])) AND state IN ('waiting', 'counted')
-                ORDER BY requested_at, attempt_id FOR UPDATE
-            """),
-            {"ids": list(attempt_ids)},
-        )
-    ]
+    return _lock_attempts(connection, "attempt_id = ANY(CAST(:ids AS uuid[]))", attempt_ids)
+
+
+def lock_held_attempts(connection: Connection, answer_ids: Iterable[UUID]) -> list[Attempt]:
+    """Lock the first attempts that will get these answers, if a replay holds them."""
+    is_wanted = "answer_id IN (SELECT unnest(CAST(:ids AS uuid[]))) AND purpose <> 'repeat'"
+    return _lock_attempts(connection, f"{is_wanted} AND {is_held_sql('a')}", answer_ids)
+
+
+def _lock_attempts(connection: Connection, condition: str, ids: Iterable[UUID]) -> list[Attempt]:
+    rows = connection.execute(
+        text(f"""
+            SELECT attempt_id, shop_id, seller_id, purpose, event_id, answer_id, payout_id, destination_id,
+                   sealed, state = 'counted' AS counted, sealed_id, first_signed_at
+            FROM password_attempts AS a WHERE {condition} AND state IN ('waiting', 'counted')
+            ORDER BY requested_at, attempt_id FOR UPDATE
+        """),
+        {"ids": uuid_array(ids)},
+    )
+    return [Attempt(**row._asdict() | {"purpose": Purpose(row.purpose)}) for row in rows]
+
+
+def mark_replayed(connection: Connection, attempt_id: UUID, *, signed_at: datetime | None) -> None:
+    """Record that a replay has reached a locked attempt, and when its first message was signed."""
+    connection.execute(
+        text("""
+            UPDATE password_attempts
+            SET is_replayed = true, first_signed_at = :at,
+                signed_on = CASE WHEN signed_on IS NOT NULL THEN
+                    least(signed_on, CAST(CAST(:at AS timestamptz) AT TIME ZONE 'UTC' AS date)) END
+            WHERE attempt_id = :id
+        """),
+        {"id": attempt_id, "at": signed_at},
+    )
+
+
+def replace_sealed(connection: Connection, attempt_id: UUID, sealed: str, *, sealed_id: UUID | None) -> None:
+    connection.execute(
+        update(password_attempts).filter_by(attempt_id=attempt_id).values(sealed=sealed, sealed_id=sealed_id)
+    )
 
 
 def find_sellers_being_checked(
@@ -215,16 +235,17 @@ def find_sellers_being_checked(
 def find_destinations_being_added(
     connection: Connection, keys: Iterable[tuple[str, str, str]]
 ) -> set[tuple[str, str, str]]:
-    """Return those of the (shop, seller, destination) keys whose enrolment is not decided yet."""
+    """Return those of the (shop, seller, destination) keys whose enrolment is about to be decided."""
     shops, sellers, destinations = map(list, zip(*keys, strict=True))
     rows = connection.execute(
-        text("""
+        text(f"""
                 SELECT shop_id, seller_id, destination_id
                 FROM unnest(CAST(:shops AS text[]), CAST(:sellers AS text[]), CAST(:destinations AS text[]))
                     AS given(shop_id, seller_id, destination_id)
                 WHERE (shop_id, seller_id, destination_id) IN (
-                    SELECT shop_id, seller_id, destination_id FROM password_attempts
-                    WHERE state IN ('waiting', 'counted') AND purpose = 'enrolment')
+                    SELECT shop_id, seller_id, destination_id FROM password_attempts AS a
+                    WHERE state IN ('waiting', 'counted') AND purpose = 'enrolment'
+                      AND NOT {is_held_sql("a")})
             """),
         {"shops": shops, "sellers": sellers, "destinations": destinations},
     )

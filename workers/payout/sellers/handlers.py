@@ -8,6 +8,7 @@ from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.crypto.encryption import Vault
 from infra.crypto.sealed import Opener
 from infra.messaging.ingress import InboundEvent
+from infra.messaging.queue_progress import NEVER
 from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import PAYOUT_SELLER
 from ledger.ids import SellerId, key_id
@@ -27,6 +28,7 @@ from workers.payout.links.handlers import create_links, require_links
 from workers.payout.passwords import repeats
 from workers.payout.passwords import store as password_store
 from workers.payout.passwords.decisions import decide_request
+from workers.payout.passwords.replayed import admit_held, first_signed_at
 from workers.payout.passwords.requests import await_password, find_locked
 from workers.payout.passwords.reset_requests import book_reset_requests
 from workers.payout.passwords.sealed_requests import check_sealed
@@ -76,6 +78,7 @@ def receive_seller_events(
                 work, [event for event in fresh if isinstance(event.data, _SellerRequest)], opener
             )
             deferrals += deferred
+        admit_held(work, events, opener)
     return deferrals
 
 
@@ -133,6 +136,7 @@ def _book_seller_requests(
     locked = find_locked(work, sellers)
     # An older worker would answer a repeat without the comparison that its sender waits for.
     compares_repeats = Gate.PROMISES.is_open(work.connection)
+    watermark = work.processed_until([PAYOUT_SELLER])
     attempts: list[password_store.NewAttempt] = []
     for event in events:
         request = _seller_request(event)
@@ -172,6 +176,8 @@ def _book_seller_requests(
                 is_replayed=event.is_replayed,
                 signed_on=schedules.signing_day(work, event) if is_schedule else None,
                 sealed_id=repeats.sealed_id(event) if compares_repeats else None,
+                arrived_after=None if watermark == NEVER else min(watermark, work.now),
+                first_signed_at=first_signed_at(event),
             )
         )
     await_password(work, attempts)

@@ -21,10 +21,12 @@ from schemas.withdrawal_requested import WithdrawalRequested
 from workers.messages import ResumeWithdrawal
 from workers.ordering.decisions import seller_subject
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
+from workers.ordering.replay_store import is_replay_open
 from workers.payout.earlier_events import defer_resumptions, wake_earlier_withdrawals
 from workers.payout.links.handlers import require_links
 from workers.payout.passwords import store as password_store
 from workers.payout.passwords.decisions import Proceed, decide_request
+from workers.payout.passwords.replayed import admit_held, first_signed_at
 from workers.payout.passwords.requests import await_password, find_locked
 from workers.payout.passwords.sealed_requests import check_sealed
 from workers.payout.pauses.store import find_frozen
@@ -46,6 +48,7 @@ from workers.runtime.actors import batch_actor
 from workers.runtime.intake import Known, deduplicate_events, first_difference, refuse_conflicts
 from workers.runtime.rounds import in_rounds
 
+_DestinationKey = tuple[str, str, str]
 _NEEDED_FOR_DEBT: Final = Refused(
     Reason.INSUFFICIENT_FUNDS, "the seller incurred a debt while the withdrawal was pending"
 )
@@ -61,7 +64,8 @@ def receive_withdrawals(
         deferrals += receive_runs(work, list(filter(is_run, events)))
         for round_ in in_rounds([event for event in events if not is_run(event)], _withdrawal_keys):
             admitted, deferred = require_links(work, round_, rejection=_withdrawal_rejection)
-            deferred += _await_destinations(work, admitted)
+            awaiting, unchecked = _await_destinations(work, admitted)
+            deferred += awaiting
             fresh = deduplicate_events(
                 work,
                 leave_out(admitted, deferred),
@@ -70,8 +74,9 @@ def receive_withdrawals(
                 preceding_events=other_event_ids,
                 find_known=_find_known,
             )
-            _book_withdrawals(work, fresh, opener)
+            _book_withdrawals(work, fresh, opener, unchecked=unchecked)
             deferrals += deferred
+        admit_held(work, events, opener)
         replayed = [
             event for event in events if event.is_replayed and isinstance(event.data, WithdrawalRequested)
         ]
@@ -81,11 +86,18 @@ def receive_withdrawals(
     return deferrals
 
 
-def _await_destinations(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[Deferral]:
-    """Defer withdrawals to an unknown destination while an earlier enrolment may be about to add it."""
+def _await_destinations(
+    work: UnitOfWork, events: Sequence[InboundEvent]
+) -> tuple[list[Deferral], set[_DestinationKey]]:
+    """
+    Defer withdrawals to an unknown destination while an earlier enrolment may be about to add it.
+
+    During a replay a new one is booked instead, to keep its place among its seller's requests. Also return
+    those withdrawals' destinations, which are checked only with the password.
+    """
     valid = [event for event in events if isinstance(event.data, WithdrawalRequested) and event.sender_active]
     if not valid:
-        return []
+        return [], set()
     subjects = {
         event.key: seller_subject(event.sender_id, event.data_as(WithdrawalRequested).seller_id)
         for event in valid
@@ -94,10 +106,15 @@ def _await_destinations(work: UnitOfWork, events: Sequence[InboundEvent]) -> lis
     enrolling = password_store.find_destinations_being_added(work.connection, map(_destination_key, valid))
     known = seller_store.find_destinations(work.connection, map(_destination_key, valid))
     unknown = [event for event in valid if _destination_key(event) not in known]
-    return deferrer.defer(
+    unchecked: set[_DestinationKey] = set()
+    if unknown and is_replay_open(work.connection):
+        unchecked = {_destination_key(event) for event in unknown if not event.is_replayed}
+        unknown = [event for event in unknown if event.is_replayed]
+    deferrals = deferrer.defer(
         [event for event in unknown if _destination_key(event) not in enrolling],
         unfinished=[event for event in unknown if _destination_key(event) in enrolling],
     )
+    return deferrals, unchecked
 
 
 def _withdrawal_keys(event: InboundEvent) -> tuple[object, ...]:
@@ -141,13 +158,19 @@ class _Request:
     decision: Refused | Proceed
 
 
-def _book_withdrawals(work: UnitOfWork, events: Sequence[InboundEvent], opener: Callable[[], Opener]) -> None:
+def _book_withdrawals(
+    work: UnitOfWork,
+    events: Sequence[InboundEvent],
+    opener: Callable[[], Opener],
+    *,
+    unchecked: set[_DestinationKey],
+) -> None:
     """Insert the withdrawals; reject those that are refused, and queue the others' password checks."""
     if not events:
         return
     requests: dict[UUID, _Request] = {}
     duplicates: list[_Request] = []
-    for request in _decide_requests(work, events, opener):
+    for request in _decide_requests(work, events, opener, unchecked=unchecked):
         if request.row.payout_id in requests:
             duplicates.append(request)
         else:
@@ -156,8 +179,7 @@ def _book_withdrawals(work: UnitOfWork, events: Sequence[InboundEvent], opener: 
     duplicates += [request for payout_id, request in requests.items() if payout_id not in written]
     _answer_duplicates(work, duplicates)
     attempts: list[password_store.NewAttempt] = []
-    for payout_id in written:
-        request = requests[payout_id]
+    for request in (request for payout_id, request in requests.items() if payout_id in written):
         event, decision = request.event, request.decision
         if isinstance(decision, Refused):
             rejection = _withdrawal_rejection(event, decision.reason, decision.detail)
@@ -168,7 +190,11 @@ def _book_withdrawals(work: UnitOfWork, events: Sequence[InboundEvent], opener: 
 
 
 def _decide_requests(
-    work: UnitOfWork, events: Sequence[InboundEvent], opener: Callable[[], Opener]
+    work: UnitOfWork,
+    events: Sequence[InboundEvent],
+    opener: Callable[[], Opener],
+    *,
+    unchecked: set[_DestinationKey],
 ) -> list[_Request]:
     """Check what needs no password: the shop, the seller, the destination and the sealed field."""
     shops = seller_store.find_active_shops(work.connection, (event.sender_id for event in events))
@@ -178,7 +204,7 @@ def _decide_requests(
     )
     locked = find_locked(work, sellers)
     stored = seller_store.find_destinations(work.connection, (_destination_key(event) for event in events))
-    destinations = {key for key, destination in stored.items() if not destination.is_removed}
+    destinations = unchecked | {key for key, destination in stored.items() if not destination.is_removed}
     requests: list[_Request] = []
     for event in events:
         data = event.data_as(WithdrawalRequested)
@@ -216,7 +242,7 @@ def _answer_duplicates(work: UnitOfWork, duplicates: Sequence[_Request]) -> None
     refuse_conflicts(work, conflicts, _withdrawal_rejection, _find_known)
 
 
-def _destination_key(event: InboundEvent) -> tuple[str, str, str]:
+def _destination_key(event: InboundEvent) -> _DestinationKey:
     request = event.data_as(WithdrawalRequested)
     return event.sender_id, request.seller_id, request.destination_id
 
@@ -237,6 +263,7 @@ def _withdrawal_attempt(
         state=AttemptState.WAITING.value,
         requested_at=work.now,
         is_replayed=event.is_replayed,
+        first_signed_at=first_signed_at(event),
     )
 
 

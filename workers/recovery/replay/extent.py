@@ -89,9 +89,14 @@ class Extent:
 
 
 def leave_out_known(engine: Engine, messages: Sequence[RetainedMessage]) -> list[RetainedMessage]:
-    """Drop the messages whose events are all in the inbox, so that their answers are not re-published."""
+    """
+    Drop the messages whose events are all in the inbox, so that their answers are not re-published.
+
+    A password request that the replay holds is kept: its first message gives it its place.
+    """
     with engine.connect() as connection:
-        known = store.find_taken_in(connection, [key for one in messages for key in one.events])
+        is_held = store.find_arrivals(connection, [key for one in messages for key in one.events])
+    known = {key for key in is_held if not is_held[key]}
     return [one for one in messages if not one.events or not known.issuperset(one.events)]
 
 

@@ -33,9 +33,14 @@ class Awaited:
         self._moved_at = self._logged_at = time.monotonic()
         self._record_at = self._moved_at + _RECORD_SECONDS
 
-    def look(self, connection: Connection, *, has_queued: Callable[[], bool]) -> int | None:
+    @property
+    def stalled_seconds(self) -> float:
+        return time.monotonic() - self._moved_at
+
+    def look(self, connection: Connection, *, has_queued: Callable[[], bool], with_held: bool) -> int | None:
         """Poll the messages: return None while any is outstanding, then the number of events not ingested."""
-        left = store.find_not_taken_in(connection, [key for one in self._messages for key in one.events])
+        keys = [key for one in self._messages for key in one.events]
+        left = store.find_not_taken_in(connection, keys, with_held=with_held)
         before = len(self._messages)
         self._messages = [one for one in self._messages if not left.isdisjoint(one.events)]
         now = time.monotonic()
@@ -59,7 +64,7 @@ class Awaited:
         """
         recorded = store.find_bodies_recorded_since(connection, self._begun.at)
         found = [one for one in self._messages if sha256(one.message.delivery.body).digest() in recorded]
-        if found or time.monotonic() - self._moved_at < _STALL_SECONDS:
+        if found or self.stalled_seconds < _STALL_SECONDS:
             return found
         counted = store.find_recorded(connection).counted - self._begun.counted
         return self._messages if counted >= len(self._messages) and not has_queued() else []

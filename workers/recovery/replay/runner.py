@@ -2,7 +2,8 @@
 Replay after data is lost in a restore: re-publish the inbound messages since the restore point.
 
 Messages bypass the stream and go straight to the work queues, where they are validated as usual. Events that
-the database already has are skipped, so a replay can be interrupted anywhere and restarted.
+the database already has are skipped, so a replay can be interrupted anywhere and restarted. Password requests
+that it holds undecided are not skipped; see `workers.payout.passwords.replayed`.
 """
 
 import threading
@@ -21,6 +22,7 @@ from sqlalchemy import Connection
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.failpoints import failpoint
 from infra.observability.metrics import REPLAYED, REPLAYING
+from infra.postgres.deployment import Gate
 from infra.postgres.polling import poll
 from infra.rabbitmq.amqp import NOT_FOUND
 from infra.rabbitmq.exchange_names import ROUTING_EXCHANGE
@@ -56,6 +58,7 @@ _AGAIN_SECONDS = 1.0
 # Few enough for the broker to confirm within the publish timeout.
 _PUBLISH_AT_ONCE = 250
 _RELEASE_SECONDS = 30.0
+_OLD_WORKERS_SECONDS = 30.0
 
 _Replay = Callable[[Sequence[RetainedMessage]], Progress]
 
@@ -99,6 +102,7 @@ class _Replaying:
         self._put_off: set[tuple[str, str]] = set()
         self._near_until = 0.0
         self._stalled: set[tuple[str, str]] = set()
+        self._awaits_held = True
 
     def run(self) -> None:
         replay = self._replay
@@ -107,15 +111,13 @@ class _Replaying:
         if self._state() is ReplayState.IN_ORDER:
             self._find_deferred()
             self._decide_earlier_withdrawals()
-            self._go_through(self._replay_stage, skips=self._is_put_off)
+            self._go_through(self._replay_stage, skips=self._puts_off)
             if self._put_off:
                 self._lease.write(lambda connection: store.begin_deferred(connection, replay.replay_id))
         if self._state() is ReplayState.DEFERRED:
             self._put_off.clear()
             self._near_until = time.monotonic() + WAIT_FOR_MONEY.total_seconds()
-            self._go_through(
-                self._replay_deferred_stage, skips=lambda one: one.kind is not ReplayKind.WITHDRAWAL
-            )
+            self._go_through(self._replay_deferred_stage, skips=lambda one: not one.requesters)
         self._finish()
 
     def _begin(self) -> bool:
@@ -171,7 +173,7 @@ class _Replaying:
         if not undecided or self._reader is None:
             return
         backlog_end = self._extent(self._reader).find_backlog_end()
-        self._go_through(self._replay_stage, skips=self._is_put_off, before=backlog_end)
+        self._go_through(self._replay_stage, skips=self._puts_off, before=backlog_end)
         self._advance(Progress(reached_at=max(undecided.values())))
         with self._begin_commands() as work:
             wake_earlier_withdrawals(work, undecided)
@@ -198,9 +200,7 @@ class _Replaying:
     def _in_windows(self, stage: Sequence[RetainedMessage], replay_window: _Replay) -> Progress:
         """Replay a stage's messages, dropping before each window those that no longer need one."""
         done, left = Progress(), list(stage)
-        while left := leave_out_known(
-            self._process.engine, [one for one in left if not self._is_put_off(one)]
-        ):
+        while left := leave_out_known(self._process.engine, [one for one in left if not self._puts_off(one)]):
             window = first_window(left)
             done = done.plus(replay_window(window))
             replayed = {one.message.offset for one in window}
@@ -208,14 +208,14 @@ class _Replaying:
         return done
 
     def _find_deferred(self) -> None:
-        """On taking over a replay, find the sellers with deferred withdrawals, to defer their later ones."""
+        """On taking over a replay, find the sellers with deferred requests, to defer their later ones."""
         replay = self._now()
         first, end = replay.first_offset or 0, replay.next_offset or 0
         if self._reader is None or first >= end:
             return
         extent = self._extent(self._reader)
         for unknown, _ in extent.read_unknown(first, end=end, margin=extent.find_margin()):
-            self._put_off.update(_sellers(unknown))
+            self._put_off.update(*(one.requesters for one in unknown))
             self._go_on()
 
     def _is_authentic(self, message: RetainedMessage) -> bool:
@@ -224,9 +224,16 @@ class _Replaying:
         queue = QUEUE_OF_EVENT.get(delivery.routing_key)
         return bool(queue and self._process.ingress.authenticate(structs.replace(delivery, queue_name=queue)))
 
-    def _is_put_off(self, message: RetainedMessage) -> bool:
-        """Return whether a message has only withdrawals that wait behind their sellers' deferred ones."""
-        return bool(message.withdrawals) and self._put_off.issuperset(_sellers([message]))
+    def _puts_off(self, message: RetainedMessage) -> bool:
+        """
+        Return whether a message waits behind a deferred withdrawal; if so, all its sellers' later ones do.
+
+        A password change that overtook the withdrawal would have it rejected.
+        """
+        if self._put_off.isdisjoint(message.requesters):
+            return False
+        self._put_off.update(message.requesters)
+        return True
 
     def _replay_stage(self, stage: Sequence[RetainedMessage]) -> Progress:
         """Replay a stage of the first pass."""
@@ -268,7 +275,7 @@ class _Replaying:
         covered = self._find_covered(window, coming=coming)
         self._put_off.update(set(sellers) - set(_sellers(covered)))
         # Withdrawals behind a deferred one are deferred too, to keep each seller's order of arrival.
-        return self._publish([one for one in covered if self._put_off.isdisjoint(_sellers([one]))])
+        return self._publish([one for one in covered if not self._puts_off(one)])
 
     def _decide_set_aside(self, sellers: set[tuple[str, str]], *, before: Sequence[RetainedMessage]) -> None:
         """Give withdrawals that are set aside their turn before a later event, such as a password change."""
@@ -290,10 +297,13 @@ class _Replaying:
         """Replay a stage of the second pass; withdrawals that nothing can cover take no window."""
         with self._process.engine.connect() as connection:
             possible = set(store.find_possible(connection, _withdrawals(stage)))
+        impossible = [one for one in stage if not possible.issuperset(one.withdrawals)]
+        withheld = self._leave_out_booked(impossible)
+        offsets = {one.message.offset for one in withheld}
         done = self._in_windows(
-            [one for one in stage if possible.issuperset(one.withdrawals)], self._replay_deferred
+            [one for one in stage if one.message.offset not in offsets], self._replay_deferred
         )
-        return done.plus(_withhold([one for one in stage if not possible.issuperset(one.withdrawals)]))
+        return done.plus(_withhold(withheld))
 
     def _replay_deferred(self, window: Sequence[RetainedMessage]) -> Progress:
         """
@@ -315,7 +325,14 @@ class _Replaying:
         # one.
         self._wait(nothing_comes, seconds=self._near_until - time.monotonic())
         covered = self._find_covered(window)
-        return self._publish(covered).plus(_withhold([one for one in window if one not in covered]))
+        withheld = self._leave_out_booked([one for one in window if one not in covered])
+        return self._publish([one for one in window if one not in withheld]).plus(_withhold(withheld))
+
+    def _leave_out_booked(self, messages: Sequence[RetainedMessage]) -> list[RetainedMessage]:
+        """Drop the withdrawals that cannot be withheld: they are booked, and only wait for their turn."""
+        with self._process.engine.connect() as connection:
+            booked = store.find_arrivals(connection, [key for one in messages for key in one.events])
+        return [one for one in messages if not booked.keys() >= set(one.events)]
 
     def _find_covered(
         self, window: Sequence[RetainedMessage], *, coming: Sequence[UUID] = ()
@@ -358,7 +375,14 @@ class _Replaying:
 
     def _look(self, awaited: Awaited) -> int | None:
         with self._process.engine.connect() as connection:
-            return awaited.look(connection, has_queued=lambda: any(map(self._depth, WORK_QUEUES)))
+            # An older payout worker ignores a republished withdrawal, and holds it until the replay ends.
+            if awaited.stalled_seconds > _OLD_WORKERS_SECONDS and not Gate.RELEASE_0_9.is_open(connection):
+                self._awaits_held = False
+            return awaited.look(
+                connection,
+                has_queued=lambda: any(map(self._depth, WORK_QUEUES)),
+                with_held=self._awaits_held,
+            )
 
     def _release_for(
         self, withdrawals: Sequence[RequestedWithdrawal], *, coming: Sequence[UUID] = ()

@@ -16,7 +16,7 @@ from ledger.states import ReplayState
 from workers.escrow.holds.overdue_store import RELEASABLE
 from workers.escrow.interruptions.store import due_at_sql
 from workers.ordering.recovery_store import is_in_recovery_sql, is_refund_set_aside_sql, is_set_aside_sql
-from workers.ordering.replay_store import QUEUES_BEFORE_RELEASES, waits_for_replay
+from workers.ordering.replay_store import QUEUES_BEFORE_RELEASES, is_held_sql, waits_for_replay
 from workers.payment.statement_entries.overdue_store import find_matchable_credits
 from workers.payout.withdrawals.terms_store import find_conditions
 from workers.recovery.replay.windows import RequestedWithdrawal
@@ -270,16 +270,22 @@ def find_set_aside_sellers(connection: Connection) -> dict[tuple[str, str], bool
 # The inbox row of an event `g`, by key: a join would scan the inbox for each chunk of the stream. Rows
 # written by earlier releases have a source without the scope.
 _INBOX_ROW: Final = f"""(
-    SELECT received_at FROM inbox
+    SELECT received_at, answer_id FROM inbox
     WHERE source IN (g.source, split_part(g.source, '#', 1)) AND event_id = g.id {FENCE})"""
 
 
-def find_not_taken_in(connection: Connection, keys: Sequence[tuple[str, str]]) -> set[tuple[str, str]]:
+# For a password attempt `a`: it waits for the replay to republish its message.
+_AWAITS_MESSAGE: Final = f"({is_held_sql('a')} AND a.purpose <> 'repeat')"
+
+
+def find_not_taken_in(
+    connection: Connection, keys: Sequence[tuple[str, str]], *, with_held: bool = True
+) -> set[tuple[str, str]]:
     """
     Return events, by source and id, that have not arrived or still await their password check or decision.
 
-    A lost withdrawal that its shop resent first is not awaited, because it waits for the replay. Nor is a
-    request that is set aside.
+    A request that is set aside is not awaited. One that was booked before the replay reached it is held until
+    a worker has seen the republished message, and is awaited meanwhile only `with_held`.
     """
     return {
         (row.source, row.id)
@@ -289,34 +295,36 @@ def find_not_taken_in(connection: Connection, keys: Sequence[tuple[str, str]]) -
                 WHERE NOT EXISTS {_INBOX_ROW} AND NOT EXISTS (
                        SELECT FROM pending_events AS e
                        WHERE (e.source, e.event_id) = (g.source, g.id) AND {is_refund_set_aside_sql("e")})
-                   OR EXISTS (
-                       SELECT FROM password_attempts AS a
-                       WHERE '/shops/' || a.shop_id = split_part(g.source, '#', 1) AND a.event_id = g.id
-                         AND a.state IN ('waiting', 'counted') AND NOT {waits_for_replay("a")}
-                         AND NOT {is_set_aside_sql("a.payout_id")})
+                   OR EXISTS (SELECT FROM {_INBOX_ROW} AS i WHERE i.answer_id IN (
+                       SELECT answer_id FROM password_attempts AS a
+                       WHERE a.state IN ('waiting', 'counted') AND NOT {is_set_aside_sql("a.payout_id")}
+                         AND (NOT {waits_for_replay("a")} OR :with_held AND {_AWAITS_MESSAGE})))
                    OR (g.source, g.id) IN (
                        SELECT '/shops/' || shop_id || '#sellers', event_id FROM withdrawals AS w
                        WHERE state = 'checking' AND schedule_id IS NOT NULL AND is_replayed
                          AND NOT {is_set_aside_sql("w.payout_id")})
             """),
-            {"sources": [source for source, _ in keys], "ids": [id_ for _, id_ in keys]},
+            {"with_held": with_held, **_keys(keys)},
         )
     }
 
 
-def find_taken_in(connection: Connection, keys: Sequence[tuple[str, str]]) -> set[tuple[str, str]]:
-    """Return which of these events, by source and id, have arrived."""
-    return {
-        (row.source, row.event_id)
-        for row in connection.execute(
-            text(f"""
-                SELECT g.source, g.id AS event_id
-                FROM unnest(CAST(:sources AS text[]), CAST(:ids AS text[])) AS g (source, id)
-                CROSS JOIN LATERAL {_INBOX_ROW} AS i
-            """),
-            {"sources": [source for source, _ in keys], "ids": [id_ for _, id_ in keys]},
-        )
-    }
+def find_arrivals(connection: Connection, keys: Sequence[tuple[str, str]]) -> dict[tuple[str, str], bool]:
+    """Return the events, by source and id, that have arrived, and whether the replay holds each."""
+    rows = connection.execute(
+        text(f"""
+            SELECT g.source, g.id AS event_id, i.answer_id IN (
+                       SELECT answer_id FROM password_attempts AS a WHERE {_AWAITS_MESSAGE}) AS is_held
+            FROM unnest(CAST(:sources AS text[]), CAST(:ids AS text[])) AS g (source, id)
+            CROSS JOIN LATERAL {_INBOX_ROW} AS i
+        """),
+        _keys(keys),
+    )
+    return {(row.source, row.event_id): bool(row.is_held) for row in rows}
+
+
+def _keys(keys: Sequence[tuple[str, str]]) -> dict[str, list[str]]:
+    return {"sources": [source for source, _ in keys], "ids": [id_ for _, id_ in keys]}
 
 
 def has_taken_in_by(connection: Connection, keys: Sequence[tuple[str, str]], moment: datetime) -> bool:
@@ -330,11 +338,7 @@ def has_taken_in_by(connection: Connection, keys: Sequence[tuple[str, str]], mom
                     WHERE i.received_at <= :moment
                 )
             """),
-            {
-                "sources": [source for source, _ in keys],
-                "ids": [id_ for _, id_ in keys],
-                "moment": moment,
-            },
+            {"moment": moment, **_keys(keys)},
         ).scalar_one()
     )
 

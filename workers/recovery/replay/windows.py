@@ -13,6 +13,7 @@ from typing import TypeGuard
 
 from infra.messaging.inbox import inbox_source
 from infra.rabbitmq.kept_inbound import KeptMessage
+from infra.rabbitmq.topology import PAYOUT_SELLER, PAYOUT_WITHDRAWAL
 from ledger.ids import SellerId, ShopId
 from schemas.disputes import RefundRequested
 from schemas.envelope import TIMESTAMP_HEADER, Envelope, MalformedMessage, parse_message
@@ -29,6 +30,10 @@ _MOST_SECONDS = 253_402_300_799
 
 # The field that lists the sellers whose balances an event can lower.
 _SELLERS_IN = {RefundRequested.TYPE: "refunds", LossAssigned.TYPE: "shares"}
+# The events that a seller's password guards, and those that such requests depend on.
+_OF_SELLERS = frozenset(
+    type_ for type_, model in INBOUND.items() if model.HANDLING.queue in {PAYOUT_SELLER, PAYOUT_WITHDRAWAL}
+)
 _KINDS = {type_: model.HANDLING.replay for type_, model in INBOUND.items()}
 # For each kind, the kinds that may follow it in the same stage.
 _MAY_FOLLOW: dict[ReplayKind, set[ReplayKind]] = {
@@ -53,7 +58,11 @@ class RequestedWithdrawal:
 
 @dataclass(frozen=True, slots=True)
 class RetainedMessage:
-    """A message from the inbound stream, with the fields that determine its order; empty if unreadable."""
+    """
+    A message from the inbound stream, with the fields that determine its order; empty if unreadable.
+
+    `requesters` has shop and seller of each withdrawal or other event that the payout worker books.
+    """
 
     message: KeptMessage
     kind: ReplayKind
@@ -61,6 +70,7 @@ class RetainedMessage:
     subjects: frozenset[tuple[str, ...]]
     withdrawals: tuple[RequestedWithdrawal, ...]
     signed_at: datetime | None
+    requesters: frozenset[tuple[str, str]] = frozenset()
 
 
 def parse_retained(message: KeptMessage) -> RetainedMessage:
@@ -79,6 +89,7 @@ def parse_retained(message: KeptMessage) -> RetainedMessage:
         frozenset(subject for envelope in envelopes for subject in _subjects(envelope)),
         tuple(withdrawal for envelope in envelopes for withdrawal in _withdrawals(envelope, signed_at)),
         signed_at,
+        frozenset(requester for envelope in envelopes for requester in _requesters(envelope)),
     )
 
 
@@ -136,6 +147,12 @@ def _subjects(envelope: Envelope) -> Iterable[tuple[str, ...]]:
             for part in parts:
                 if isinstance(part, dict) and _is_id(seller_id := part.get("seller_id")):
                     yield ("seller_id", envelope.source, seller_id)
+
+
+def _requesters(envelope: Envelope) -> Iterable[tuple[str, str]]:
+    data = envelope.data
+    if envelope.type in _OF_SELLERS and isinstance(data, dict) and _is_id(seller := data.get("seller_id")):
+        yield envelope.sender[1], seller
 
 
 def _withdrawals(envelope: Envelope, signed_at: datetime | None) -> Iterable[RequestedWithdrawal]:

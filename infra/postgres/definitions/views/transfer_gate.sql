@@ -54,6 +54,14 @@ CROSS JOIN LATERAL (
      OFFSET 0))
 {%- endmacro %}
 
+-- The seller of the withdrawal `w` has a request that waits or waited for a replay, and may remove an account.
+{% macro awaits_held_request() -%}
+EXISTS (SELECT FROM replays AS r, password_attempts AS a
+        WHERE (a.shop_id, a.seller_id) = (w.shop_id, w.seller_id) AND a.state IN ('waiting', 'counted')
+          AND a.purpose NOT IN ('withdrawal', 'repeat') AND a.requested_at <= coalesce(r.finished_at, 'infinity')
+        OFFSET 0)
+{%- endmacro %}
+
 -- A debt cancels the newest payouts first, and no more of them than it needs. Of unsent withdrawals of 50
 -- and then 40, a debt of 30 cancels the second, and a debt of 45 both.
 {% macro is_needed_for_debt() -%}
@@ -120,6 +128,7 @@ FROM (
            CASE WHEN place.data_loss THEN 'data_loss'
                 WHEN t.cancel_reason IS NOT NULL THEN t.cancel_reason
                 WHEN d.removed_at IS NOT NULL THEN 'destination_removed'
+                WHEN {{ awaits_held_request() }} THEN 'data_loss'
                 WHEN s.verification_since IS NOT NULL AND v.recorded_at IS NULL THEN 'not_verified'
                 WHEN s.verification_since IS NOT NULL AND place.stage IN ('connector', 'file')
                      AND greatest(v.recorded_at, s.verification_since)

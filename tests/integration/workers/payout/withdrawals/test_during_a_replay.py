@@ -71,14 +71,13 @@ def test_a_withdrawal_from_before_the_loss_keeps_its_place(harness, platform, se
     ]
 
 
-def test_the_replay_does_not_wait_for_a_lost_withdrawal_that_the_shop_resent_first(harness, platform, seller):
+def test_a_lost_withdrawal_that_the_shop_resent_first_is_decided_when_it_is_replayed(
+    harness, platform, seller
+):
     begin_replay(harness)
     lost = platform.withdraws(seller, 6_000)
-    assert harness.seller_withdraws(lost, replace(lost, is_replayed=True)) == []
+    assert withdrawal_answers(harness.seller_withdraws(lost, replace(lost, is_replayed=True))) == [ACCEPTED]
     assert not awaited(harness, lost)
-
-    end_replay(harness)
-    assert withdrawal_answers(harness.fire_timers("check_password")) == [ACCEPTED]
 
 
 def test_a_replayed_withdrawal_does_not_wait_for_the_backlog_of_later_events(harness, platform, seller):

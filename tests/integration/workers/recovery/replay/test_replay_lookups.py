@@ -22,6 +22,6 @@ def test_a_chunk_reads_only_its_own_inbox_rows(engine) -> None:
         connection.execute(text("ANALYZE inbox"))
         before = connection.scalar(text(ROWS_READ))
         assert store.find_not_taken_in(connection, keys) == set(keys[:1_000])
-        assert store.find_taken_in(connection, keys) == set(keys[1_000:])
+        assert store.find_arrivals(connection, keys).keys() == set(keys[1_000:])
         assert store.has_taken_in_by(connection, keys, read_now(connection))
         assert connection.scalar(text(ROWS_READ)) - before <= 3 * len(keys)

@@ -3,6 +3,7 @@
 import json
 import threading
 from collections.abc import Iterator
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -21,9 +22,10 @@ from infra.rabbitmq.topology import KEPT_FOR_A_DAY
 from infra.settings import Settings
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.events import dispute_opened, fresh, order_data, register_signers
-from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY
+from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, unfinalized
 from workers.ordering.replay_store import find_release_limit
 from workers.recovery.replay import extent as replay_extent
+from workers.recovery.replay import runner
 from workers.recovery.replay import store as replays
 from workers.recovery.replay.lease import Lease, ReplayStopped
 from workers.recovery.replay.runner import replay_next
@@ -123,10 +125,10 @@ class Site:
         with pika.BlockingConnection(pika.URLParameters(self.broker_url)) as connection:
             return int(connection.channel().queue_declare(queue, passive=True).method.message_count)
 
-    def carried_on(self) -> str:
-        """Go on behind the first message, as another relay left it; return in which pass one is published."""
+    def carried_on(self, queue: str = _WITHDRAWALS, *, next_offset: int = 1) -> str:
+        """Go on at an offset, as another relay left it; return in which pass a message reaches the queue."""
         with pika.BlockingConnection(pika.URLParameters(self.broker_url)) as connection:
-            connection.channel().queue_purge(_WITHDRAWALS)
+            connection.channel().queue_purge(queue)
         with self.engine.begin() as connection:
             since = datetime.now(UTC) - timedelta(hours=1)
             assert replays.ask_for_replay(connection, since=since, asked_by="ada", why="restored")
@@ -136,12 +138,12 @@ class Site:
             replays.begin_replay(
                 connection, replay.replay_id, first_offset=0, last_offset=last, is_complete=True
             )
-            replays.advance_replay(connection, replay.replay_id, replays.Progress(next_offset=1))
+            replays.advance_replay(connection, replay.replay_id, replays.Progress(next_offset=next_offset))
         stopping = threading.Event()
         replaying = threading.Thread(target=replay_next, args=(self.process, stopping))
         replaying.start()
         try:
-            wait_until(lambda: self._count(_WITHDRAWALS), patience=90)
+            wait_until(lambda: self._count(queue), patience=90)
             with self.engine.connect() as connection:
                 return replays.find_replay(connection, replay.replay_id).state.value
         finally:
@@ -255,6 +257,51 @@ def test_a_withdrawal_waits_for_an_earlier_one_also_where_another_relay_goes_on(
         assert site.carried_on() == "deferred"
     finally:
         site.write("DELETE FROM available_balances WHERE seller_id = :seller", seller=seller)
+
+
+@pytest.mark.parametrize("next_offset", [0, 1])
+def test_a_password_change_waits_for_an_earlier_withdrawal_that_lacks_its_money(site, next_offset):
+    seller = fresh("s")
+    site.publish("withdrawal.requested", withdrawal_id="w-1", seller_id=seller, currency="EUR", amount=100)
+    site.publish("seller.password_changed", seller_id=seller)
+    assert site.carried_on("payout.seller", next_offset=next_offset) == "deferred"
+
+
+def a_held_withdrawal(site, harness, available):
+    """Book a withdrawal that is in the stream too, after the restore point of the next replay."""
+    platform = harness.platform(harness.a_shop())
+    event = platform.withdraws(harness.a_seller(platform, available=available), 100)
+    site.publish_body(event.envelope.type, event.message.body)
+    harness.book_withdrawals(event)
+
+
+@pytest.mark.parametrize(("available", "published_in"), [(100, "in_order"), (0, "deferred")])
+def test_a_held_withdrawal_is_republished_and_never_withheld(site, harness, available, published_in):
+    a_held_withdrawal(site, harness, available)
+    assert site.carried_on(next_offset=0) == published_in
+    site.write("DELETE FROM replays")
+    harness.run()
+
+
+@pytest.mark.parametrize("is_finalized", [False, True])
+def test_only_a_finalized_installation_waits_for_a_held_withdrawal(site, harness, monkeypatch, is_finalized):
+    """No worker reads the queue here. To the relay that is the same as one of 0.8, which ignores the copy."""
+    monkeypatch.setattr(runner, "_OLD_WORKERS_SECONDS", 0.0)
+    a_held_withdrawal(site, harness, available=100)
+    ask(site)
+    stopping, looks = threading.Event(), []
+
+    @event.listens_for(site.engine, "before_cursor_execute")
+    def stop_after_three_looks(_connection, _cursor, _statement, parameters, *_):
+        if "with_held" in parameters:
+            looks.append(parameters)
+        if len(looks) == 3:
+            stopping.set()
+
+    with nullcontext() if is_finalized else unfinalized(site.engine, "0131"):
+        assert replay_next(site.process, stopping) != is_finalized
+    site.write("DELETE FROM replays")
+    harness.run()
 
 
 def ask(site: Site) -> datetime:

@@ -1,0 +1,460 @@
+"""A seller's password requests end after a restore as they would have ended without one."""
+
+import dataclasses
+import re
+from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from infra.rabbitmq.topology import PAYOUT_SELLER
+from tests.integration.workers.payout.verification.verification_support import a_verified_seller, ago
+from tests.integration.workers.payout.withdrawals.withdrawal_support import (
+    ACCEPTED,
+    COOLING_OFF,
+    a_cooling_withdrawal,
+    let_time_pass,
+    money,
+    payout_of,
+    withdrawal_answers,
+)
+from tests.workflow_support.banks import UnreliableBank
+from tests.workflow_support.events import (
+    DESTINATION,
+    PASSWORD,
+    bank_credited,
+    credit_data,
+    dispute_opened,
+    fresh,
+    order_data,
+    order_paid,
+    refund_requested,
+)
+from tests.workflow_support.schedules import a_run, allow_schedules, signed_at
+from workers.ordering.handlers import leave_out_answered
+from workers.payout.instructions import BankStatus
+from workers.payout.withdrawals.ids import end_to_end_id_of
+from workers.recovery.replay.store import ask_for_replay, find_arrivals, find_not_taken_in, give_up_replay
+from workers.relay.reconciler import sweep
+
+OLD, NEW, THIRD = PASSWORD, "an entirely new one", "the thief's own choice"
+REPLAY_PAGE = Path(__file__).parents[5] / "docs/operate/replay.md"
+OTHER_ACCOUNT = DESTINATION | {"holder_name": "Somebody Else"}
+# With it, no relay has checked this server yet.
+MARK_OF_ANOTHER_SERVER = """
+    INSERT INTO high_water_marks (mark_id, at, server_started_at, database_oid, outbox_id, link_id)
+    VALUES (gen_random_uuid(), clock_timestamp(), 'epoch', 0, 0, 0)
+"""
+
+
+@pytest.fixture
+def harness(make_harness):
+    made = make_harness(UnreliableBank())
+    made.transfer_tools = dataclasses.replace(made.transfer_tools, arrival_seconds=0)
+    yield made
+    made.execute("DELETE FROM replays")
+
+
+@pytest.fixture
+def platform(harness):
+    shop = harness.a_shop()
+    allow_schedules(harness, shop)
+    return harness.platform(shop)
+
+
+def send(harness, *events):
+    """Deliver events one after another, each with the password checks that can follow."""
+    for event in events:
+        is_withdrawal = event.envelope.type == "withdrawal.requested"
+        (harness.seller_withdraws if is_withdrawal else harness.send_seller_requests)(event)
+
+
+def poll(harness, rounds=8):
+    """Let waiting work look again, latest first: nothing may depend on the order of its commands."""
+    for _ in range(rounds):
+        waiting = [row for row in harness.delayed if row.command in {"check_password", "decide_runs"}]
+        harness.delayed = [row for row in harness.delayed if row not in waiting]
+        for row in reversed(waiting):
+            harness.handle(row)
+            harness.run()
+
+
+def scan(harness):
+    sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _queue: 0)
+    harness.run()
+
+
+def awaited(harness, event, **options):
+    with harness.engine.connect() as connection:
+        return bool(find_not_taken_in(connection, [event.key], **options))
+
+
+def replay(harness, *events):
+    """Republish events as the relay does: those that it lacks or holds, each once the last is decided."""
+    for event in events:
+        with harness.engine.connect() as connection:
+            if not find_arrivals(connection, [event.key]).get(event.key, True):
+                continue
+        send(harness, replace(event, is_replayed=True))
+        poll(harness, rounds=2)
+        assert not awaited(harness, event), "the replay would never end"
+
+
+@contextmanager
+def replaying(harness):
+    with harness.transactions.begin("replay") as work:
+        assert ask_for_replay(work.connection, since=work.now, asked_by="ada", why="restored")
+    try:
+        yield
+    finally:
+        with harness.engine.begin() as connection:
+            give_up_replay(connection)
+
+
+def answers(harness, *events):
+    """Return each event's first answer: its type, and its reason or change."""
+    found = [[one for one in harness.emitted if one.data.get("event_id") == e.envelope.id] for e in events]
+    return [
+        (first[0].type, first[0].data.get("reason") or first[0].data.get("change")) if first else None
+        for first in found
+    ]
+
+
+def state(harness, platform, seller):
+    """Return the valid passwords, the accounts, the running schedules and the withdrawals."""
+    passwords = harness.password_tools.passwords
+
+    def rows(query):
+        return sorted(map(tuple, harness.execute(query, s=seller)))
+
+    hashes = rows("SELECT password_hash FROM sellers WHERE seller_id = :s")
+    return {
+        "passwords": [
+            one for one in (OLD, NEW, THIRD) for (hash_,) in hashes if passwords.verify(hash_, one).ok
+        ],
+        "accounts": rows(
+            "SELECT destination_id, masked FROM destinations WHERE seller_id = :s AND removed_at IS NULL"
+        ),
+        "schedules": rows(
+            "SELECT schedule_id FROM payout_schedules WHERE seller_id = :s AND ended_at IS NULL"
+        ),
+        "withdrawals": rows("SELECT amount_minor, state FROM withdrawals WHERE seller_id = :s"),
+    }
+
+
+LOST = {
+    "enrolment": lambda p, s: p.enrols(s, password=NEW),
+    "change": lambda p, s: p.changes_password(s, old=OLD, new=NEW),
+    "removal": lambda p, s: p.removes_destination(s, "d-1"),
+    "schedule": lambda p, s: p.sets_schedule(s, "sch-1"),
+    "withdrawal": lambda p, s: p.withdraws(s, 5_000),
+}
+NEWER = {
+    "enrolment": lambda p, s, password: p.enrols(s, password=password, destination_id="d-2"),
+    "change": lambda p, s, password: p.changes_password(s, old=password, new=THIRD),
+    "removal": lambda p, s, password: p.removes_destination(s, "d-1", password=password),
+    "schedule": lambda p, s, password: p.sets_schedule(s, "sch-2", password=password),
+    "withdrawal": lambda p, s, password: p.withdraws(s, 9_000, password=password),
+}
+
+
+def restore_with_a_request_during_the_replay(harness, lost, newer):
+    send(harness, newer)
+    replay(harness, lost)
+
+
+def restore_with_a_request_during_the_outage(harness, lost, newer):
+    send(harness, newer)
+    replay(harness, lost, newer)
+
+
+def restore_after_which_the_shop_resends_both(harness, lost, newer):
+    send(harness, newer, lost)
+    replay(harness, lost, newer, lost)
+
+
+@pytest.mark.parametrize(
+    "restore",
+    [
+        restore_with_a_request_during_the_replay,
+        pytest.param(restore_with_a_request_during_the_outage, marks=pytest.mark.release),
+        pytest.param(restore_after_which_the_shop_resends_both, marks=pytest.mark.release),
+    ],
+)
+@pytest.mark.parametrize("newer_kind", NEWER)
+@pytest.mark.parametrize("lost_kind", LOST)
+def test_a_newer_request_does_not_overtake_a_lost_one(harness, platform, lost_kind, newer_kind, restore):
+    def history(password):
+        seller = fresh("s") if lost_kind == "enrolment" else harness.a_seller(platform)
+        harness.released_order(platform.shop, splits={seller: 10_000})
+        return seller, LOST[lost_kind](platform, seller), NEWER[newer_kind](platform, seller, password)
+
+    for password in (OLD, NEW) if lost_kind in {"enrolment", "change"} else (OLD,):
+        (undisturbed, *first), (restored, *again) = history(password), history(password)
+        send(harness, *first)
+        expected = answers(harness, *first)
+        assert None not in expected
+        with replaying(harness):
+            restore(harness, *again)
+        poll(harness)
+        assert answers(harness, *again) == expected
+        assert state(harness, platform, restored) == state(harness, platform, undisturbed)
+
+
+def test_a_new_password_used_during_the_replay_locks_nobody_out(harness, platform):
+    seller = harness.a_seller(platform)
+    change = platform.changes_password(seller, old=OLD, new=NEW)
+    additions = [platform.enrols(seller, password=NEW, destination_id=f"n-{n}") for n in range(5)]
+    with replaying(harness):
+        send(harness, *additions)
+        replay(harness, change)
+        assert answers(harness, *additions) == [None] * 5
+    poll(harness)
+    assert answers(harness, *additions) == [("seller.accepted", "destination_added")] * 5
+
+
+@pytest.mark.parametrize("is_one_batch", [False, True])
+def test_requests_that_waited_keep_their_order(harness, platform, is_one_batch):
+    seller = harness.a_seller(platform, available=10_000)
+    withdrawal = platform.withdraws(seller, 1_000, password=OLD)
+    changes = [
+        platform.changes_password(seller, old=OLD, new=NEW),
+        platform.changes_password(seller, old=NEW, new=OLD),
+        platform.enrols(seller, password=OLD, destination_id="d-2"),
+        platform.changes_password(seller, old=OLD, new=THIRD),
+    ]
+    last = platform.withdraws(seller, 2_000, password=THIRD, destination_id="d-2")
+    with replaying(harness):
+        send(harness, withdrawal)
+        harness.send_seller_requests(*changes) if is_one_batch else send(harness, *changes)
+        send(harness, last)
+    poll(harness)
+    assert answers(harness, withdrawal, last) == [ACCEPTED, COOLING_OFF]
+    assert {type_ for type_, _ in answers(harness, *changes)} == {"seller.accepted"}
+    assert state(harness, platform, seller)["passwords"] == [THIRD]
+
+
+def test_a_change_that_may_have_arrived_first_comes_before_a_withdrawal_booked_first(harness, platform):
+    seller = harness.a_seller(platform, available=10_000)
+    withdrawal = platform.withdraws(seller, 1_000, password=NEW)
+    with replaying(harness):
+        send(harness, withdrawal)
+        with harness.backlog(PAYOUT_SELLER):
+            send(harness, platform.changes_password(seller, old=OLD, new=NEW))
+    poll(harness)
+    assert answers(harness, withdrawal) == [COOLING_OFF]
+
+
+def test_a_change_that_was_undecided_at_the_restore_point_comes_before_a_lost_one(harness, platform):
+    seller = harness.a_seller(platform)
+    first = platform.changes_password(seller, old=OLD, new=NEW)
+    harness.book_seller_requests(first)
+    harness.commands.clear()
+    with replaying(harness):
+        replay(harness, first, platform.changes_password(seller, old=NEW, new=THIRD))
+    assert state(harness, platform, seller)["passwords"] == [THIRD]
+
+
+def test_a_lost_change_that_the_shop_resends_comes_before_a_lost_withdrawal(harness, platform):
+    seller = harness.a_seller(platform, available=10_000)
+    change, resent = (platform.changes_password(seller, old=OLD, new=NEW, event_id="e-1") for _ in range(2))
+    withdrawal = platform.withdraws(seller, 5_000, password=NEW)
+    with replaying(harness):
+        send(harness, resent)
+        assert awaited(harness, change)
+        replay(harness, change, withdrawal)
+    poll(harness)
+    assert answers(harness, change, withdrawal) == [("seller.accepted", "password_changed"), COOLING_OFF]
+    assert "seller.rejected" not in {event.type for event in harness.emitted}
+
+
+@pytest.mark.parametrize("event_id", ["e-1", "e-2"])
+def test_a_lost_withdrawal_that_the_shop_resends_comes_before_a_lost_change(harness, platform, event_id):
+    seller = harness.a_seller(platform, available=10_000)
+    lost = platform.withdraws(seller, 5_000, withdrawal_id="w-1", event_id="e-1")
+    resent = platform.withdraws(seller, 5_000, withdrawal_id="w-1", event_id=event_id, password=NEW)
+    with replaying(harness):
+        send(harness, resent)
+        replay(harness, lost, platform.changes_password(seller, old=OLD, new=NEW))
+    poll(harness)
+    assert state(harness, platform, seller)["withdrawals"] == [(5_000, "accepted")]
+
+
+def test_a_lost_enrolment_is_not_replaced_by_another_one_with_its_id(harness, platform):
+    seller = fresh("s")
+    lost = platform.enrols(seller, password=NEW, event_id="e-1")
+    with replaying(harness):
+        send(harness, platform.enrols(seller, password=THIRD, destination=OTHER_ACCOUNT, event_id="e-1"))
+        replay(harness, lost)
+    poll(harness)
+    assert state(harness, platform, seller)["passwords"] == [NEW]
+    assert {(event.type, event.data.get("reason")) for event in harness.emitted} == {
+        ("seller.accepted", None),
+        ("seller.rejected", "conflicting_duplicate"),
+    }
+
+
+def test_the_replay_ends_although_an_id_was_reused_for_another_request(harness, platform):
+    seller = harness.a_seller(platform, available=10_000)
+    with replaying(harness):
+        send(harness, platform.withdraws(seller, 1_000, event_id="e-1"))
+        replay(harness, platform.changes_password(seller, old=OLD, new=NEW, event_id="e-1"))
+    assert ("seller.rejected", "conflicting_duplicate") in {
+        (e.type, e.data.get("reason")) for e in harness.emitted
+    }
+
+
+def test_a_replayed_withdrawal_does_not_wait_for_a_held_enrolment_of_its_account(harness, platform):
+    seller = harness.a_seller(platform, available=10_000)
+    lost = platform.withdraws(seller, 5_000, destination_id="d-2")
+    with replaying(harness):
+        send(harness, platform.enrols(seller, destination_id="d-2"))
+        replay(harness, lost)
+    poll(harness)
+    assert answers(harness, lost) == [("withdrawal.rejected", "unknown_destination")]
+
+
+def test_a_replayed_run_does_not_wait_for_a_held_change(harness, platform):
+    seller = harness.a_seller(platform, available=10_000)
+    send(harness, platform.sets_schedule(seller))
+    run = a_run(platform.shop, seller, 10_000)
+    with replaying(harness):
+        send(harness, platform.changes_password(seller, old=OLD, new=NEW))
+        replay(harness, run)
+    poll(harness)
+    assert answers(harness, run) == [ACCEPTED]
+
+
+def test_a_replayed_request_that_was_deferred_still_reaches_its_held_copy(harness, platform):
+    lost = platform.withdraws(harness.a_seller(platform), 5_000)
+    with replaying(harness):
+        send(harness, lost)
+        returned = replace(lost, is_replayed=True)
+        with harness.engine.connect() as connection:
+            assert leave_out_answered(connection, [lost, returned]) == [returned]
+    poll(harness)
+
+
+@pytest.mark.parametrize(("minutes", "valid"), [(14, OLD), (16, NEW)])
+def test_a_replayed_lockout_ends_when_it_first_did(harness, platform, minutes, valid):
+    seller, began = harness.a_seller(platform), datetime.now(UTC) - timedelta(hours=1)
+    guesses = [platform.changes_password(seller, old=THIRD, new=NEW) for _ in range(5)]
+    change = platform.changes_password(seller, old=OLD, new=NEW)
+    with replaying(harness):
+        replay(harness, *(signed_at(guess, began) for guess in guesses))
+        replay(harness, signed_at(change, began + timedelta(minutes=minutes)))
+    assert state(harness, platform, seller)["passwords"] == [valid]
+
+
+def test_an_enrolment_waits_while_a_data_loss_is_in_doubt(harness, platform):
+    seller = fresh("s")
+    lost, newer = platform.enrols(seller, password=NEW), platform.enrols(seller, password=THIRD)
+    harness.execute(MARK_OF_ANOTHER_SERVER)
+    try:
+        with harness.backlog(PAYOUT_SELLER):
+            send(harness, newer)
+            assert answers(harness, newer) == [None]
+            with replaying(harness):
+                replay(harness, lost)
+    finally:
+        harness.execute("DELETE FROM high_water_marks")
+    poll(harness)
+    assert answers(harness, newer) == [("seller.rejected", "wrong_password")]
+
+
+def test_a_held_change_stops_a_withdrawal_whose_cooling_off_ends_in_the_replay(harness, platform):
+    (seller, _), (other, _) = a_cooling_withdrawal(harness, platform), a_cooling_withdrawal(harness, platform)
+    with replaying(harness):
+        send(harness, platform.changes_password(seller, old=NEW, new=THIRD))
+        let_time_pass(harness, seller), let_time_pass(harness, other)
+        harness.fire_timers("resume_withdrawal")
+        assert list(harness.bank.words) == [end_to_end_id_of(payout_of(harness, other))]
+    poll(harness)
+    assert withdrawal_answers(harness.emitted)[-1] == ("withdrawal.pending", "under_review")
+    assert withdrawal_answers(harness.fire_timers("resume_withdrawal")) == []
+
+
+@pytest.mark.parametrize("is_at_bank", [False, True])
+def test_a_held_removal_stops_a_transfer_unless_the_bank_has_it(harness, platform, is_at_bank):
+    seller, other = (harness.a_seller(platform, available=10_000) for _ in range(2))
+    with replaying(harness):
+        send(harness, platform.removes_destination(seller, "d-1"))
+        replay(harness, platform.withdraws(seller, 5_000), platform.withdraws(other, 5_000))
+        assert list(harness.bank.words) == [end_to_end_id_of(payout_of(harness, other))]
+        if is_at_bank:
+            harness.bank.words[end_to_end_id_of(payout_of(harness, seller))] = BankStatus.SETTLED
+    scan(harness)
+    poll(harness)
+    harness.fire_timers("check_transfer")
+    assert money(harness, platform, seller) == ((5_000, 0) if is_at_bank else (10_000, 0))
+    assert (end_to_end_id_of(payout_of(harness, seller)) in harness.bank.words) == is_at_bank
+
+
+def test_a_transfer_goes_on_once_its_sellers_held_change_is_decided(harness, platform):
+    seller = harness.a_seller(platform, available=10_000)
+    with replaying(harness):
+        send(harness, platform.changes_password(seller, old=OLD, new=NEW))
+        replay(harness, platform.withdraws(seller, 5_000))
+    poll(harness)
+    assert money(harness, platform, seller) == (5_000, 5_000)
+    scan(harness)
+    assert money(harness, platform, seller) == (5_000, 0)
+
+
+def test_the_manuals_query_finds_the_sellers_whose_requests_were_out_of_order(harness, platform):
+    [query] = re.findall(r"```sql\n(.*?)```", REPLAY_PAGE.read_text(encoding="utf-8"), re.DOTALL)
+    robbed, unharmed, before = (harness.a_seller(platform) for _ in range(3))
+    send(harness, platform.changes_password(before, old=OLD, new=NEW))
+    since = harness.value("SELECT clock_timestamp()")
+    # Before operators start a replay, nothing holds a request.
+    send(harness, platform.enrols(robbed, destination_id="d-2", destination=OTHER_ACCOUNT))
+    with replaying(harness):
+        harness.execute("UPDATE replays SET since = :since", since=since)
+        replay(harness, *(platform.changes_password(one, old=OLD, new=NEW) for one in (robbed, unharmed)))
+    assert harness.execute(query) == [(platform.shop, robbed)]
+
+
+def test_a_lost_verdict_does_not_undo_a_newer_one(harness, platform):
+    seller = a_verified_seller(harness, platform)
+    withdrawal = platform.withdraws(seller, 5_000)
+    with replaying(harness):
+        send(harness, platform.verdict(seller, "unverified", decided_at=ago(10)), withdrawal)
+        replay(harness, platform.verdict(seller, decided_at=ago(30)))
+    poll(harness)
+    assert answers(harness, withdrawal) == [("withdrawal.rejected", "not_verified")]
+
+
+def test_a_newer_verdict_overtakes_a_lost_withdrawal(harness, platform):
+    """A documented limit: a verdict that stops payouts does not wait."""
+    seller = a_verified_seller(harness, platform)
+    lost = platform.withdraws(seller, 5_000)
+    with replaying(harness):
+        send(harness, platform.verdict(seller, "unverified", decided_at=ago(10)))
+        replay(harness, lost)
+    assert answers(harness, lost) == [("withdrawal.rejected", "not_verified")]
+
+
+@pytest.mark.parametrize(
+    "objects",
+    [
+        lambda shop, order, _seller: dispute_opened(shop, order, dispute_id="d-1"),
+        lambda shop, order, seller: refund_requested(shop, order, {seller: 10_000}),
+    ],
+    ids=["dispute", "refund"],
+)
+def test_a_newer_withdrawal_does_not_get_the_money_of_a_lost_objection(harness, platform, objects):
+    seller = harness.a_seller(platform)
+    order = order_data(splits={seller: 10_000})
+    harness.send_orders(order_paid(platform.shop, order))
+    harness.send_bank_events(bank_credited(credit_data(order)))
+    withdrawal = platform.withdraws(seller, 10_000)
+    with replaying(harness):
+        harness.pass_protection(platform.shop, order["order_id"])
+        harness.fire_timers("release_hold")
+        send(harness, withdrawal)
+        harness.send_buyer_requests(replace(objects(platform.shop, order, seller), is_replayed=True))
+    scan(harness)
+    poll(harness)
+    assert answers(harness, withdrawal) == [("withdrawal.rejected", "insufficient_funds")]
