@@ -31,6 +31,7 @@ _REPORTED_FOR: Final = timedelta(days=30)
 class Cause(StrEnum):
     """Why a seller is not paid. Each has the text `notice.VALUE` in every catalogue."""
 
+    REQUEST_WAITING = "request_waiting"
     NOT_ENROLLED = "not_enrolled"
     ERASED = "erased"
     LOCKED = "locked"
@@ -115,8 +116,13 @@ def show_notices(visit: Visit) -> Response:
     )
     usable = [one for one in accounts if one["closed_at"] is None and not one["is_by_operators"]]
     of_payouts = list(_about_payouts(visit, usable))
-    notices = [*_about_password(visit, enrolment), *of_payouts]
-    needs_account = enrolment is not None and enrolment.erased_at is None and not usable
+    # The waiting request may be the very step that another notice would ask for.
+    is_waiting = store.has_waiting_change(visit.connection, link)
+    of_password = (
+        [Notice(Cause.REQUEST_WAITING, Step.SHOP)] if is_waiting else _about_password(visit, enrolment)
+    )
+    notices = [*of_password, *of_payouts]
+    needs_account = enrolment is not None and enrolment.erased_at is None and not (usable or is_waiting)
     if needs_account and all(one.step is not Step.ADD_ACCOUNT for one in of_payouts):
         is_closed = any(one["closed_at"] for one in accounts)
         notices.append(Notice(Cause.ACCOUNT_CLOSED if is_closed else Cause.NO_ACCOUNT, Step.ADD_ACCOUNT))

@@ -18,9 +18,9 @@ from sqlalchemy import (
     text,
 )
 
-from infra.postgres.tables import destinations, holds, sellers, transfers, withdrawals
+from infra.postgres.tables import destinations, holds, password_attempts, sellers, transfers, withdrawals
 from ledger.postings import RELEASES
-from ledger.states import TransferState, WithdrawalState
+from ledger.states import Purpose, TransferState, WithdrawalState
 from workers.payout.links.store import LiveLink
 from workers.query.listing.paging import Page, plan_for_pages, read_page
 from workers.query.sellers.unpaid_holds import IS_UNPAID, is_open_hold_of, of_order
@@ -65,6 +65,19 @@ def find_enrolment(connection: Connection, link: LiveLink) -> Enrolment | None:
     query = select(*sellers.c[Enrolment._fields]).filter_by(shop_id=link.shop_id, seller_id=link.seller_id)
     row = connection.execute(query).one_or_none()
     return None if row is None else Enrolment(*row)
+
+
+def has_waiting_change(connection: Connection, link: LiveLink) -> bool:
+    """Return whether a request about the seller's password, accounts or schedules is undecided."""
+    a = password_attempts.c
+    waiting = select(a.attempt_id).where(
+        a.shop_id == link.shop_id,
+        a.seller_id == link.seller_id,
+        # As text, so that the index of undecided attempts applies.
+        text("state IN ('waiting', 'counted')"),
+        a.purpose.not_in([Purpose.WITHDRAWAL.value, Purpose.REPEAT.value]),
+    )
+    return bool(connection.scalar(select(waiting.exists())))
 
 
 def find_holds(

@@ -483,7 +483,8 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
             *("shop_id", "seller_id", "destination_id", "masked", "added_at", "removed_at", "closed_at"),
             "is_by_operators",
         ),
-        **_REPEATS,
+        # Also enough to show that a request is waiting.
+        "password_attempts": (*_REPEATS["password_attempts"], "shop_id", "seller_id", "purpose"),
         **_PUBLIC_HALVES,
         **_REFUND_RETURNS,
     },

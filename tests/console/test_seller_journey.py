@@ -15,6 +15,7 @@ from tests.console.seller_browser import CATALOGUES, Phone
 from tests.workflow_support import canaries
 from tests.workflow_support.outsider import PASSWORD, fresh, order_data
 from tests.workflow_support.seller_page import RETURN_URL, running_page, visitor
+from tests.workflow_support.system import sql
 
 # Typed with a combining accent, and later precomposed, as different keyboards do.
 SECRET = canaries.plant("cafe\u0301 au lait 提现")
@@ -177,6 +178,38 @@ def test_a_withdrawal_that_is_reloaded_and_confirmed_again_pays_once(open_tab, s
     phone.sees("state.paid")
     assert len({one.post_data_json["id"] for one in phone.requests if one.method == "POST"}) == 1
     assert withdrawals_of(system, seller) in ([(3_000, "accepted")], [(4_000, "accepted")])
+
+
+@pytest.mark.release
+def test_an_enrolment_that_a_replay_holds_is_shown_as_waiting(open_tab, system, page, shop):
+    phone = Phone(open_tab, page.url, page.a_link(shop, fresh("s")))
+    phone.follow("enrol.title")
+    phone.enter_iban("Ada Seller", IBAN)
+    phone.field("password.new").fill(SECRET)
+    phone.field("password.again").fill(SECRET)
+    # A replay that another relay is running.
+    sql(
+        system,
+        "INSERT INTO replays (since, reached_at, asked_by, why, leased_until)"
+        " VALUES (now(), now(), 'ada', 'restored', now() + interval '1 hour')",
+    )
+    try:
+        with phone.tab.expect_response("**/api/requests") as sent:
+            phone.control("enrol.submit").click()
+        assert sent.value.status == 202
+        # The page's patience ends.
+        phone.tab.evaluate(
+            "() => { const now = performance.now.bind(performance); performance.now = () => now() + 6e4 }"
+        )
+        expect(phone.tab.locator(".outcome .notice.wait")).to_have_text(phone.words("failure.unanswered"))
+        phone.check("44-waiting-form")
+        phone.open("/", "balance.title")
+        expect(phone.tab.locator(".problem.wait")).to_have_attribute("data-cause", "request_waiting")
+        expect(phone.tab.locator(".problem")).to_have_count(1)
+        phone.check("45-waiting")
+    finally:
+        sql(system, "UPDATE replays SET state = 'finished', finished_at = now() WHERE state <> 'finished'")
+    expect(phone.tab.locator(".problem")).to_have_count(0)
 
 
 @pytest.mark.release

@@ -14,6 +14,9 @@ export class Refusal extends Error {
   }
 }
 
+/** A request that has no answer yet. It has not failed, and is shown as waiting. */
+export class Unanswered extends Refusal {}
+
 let fields = 0;
 
 /** A labelled input or select; `beside` is shown inside its frame. */
@@ -165,6 +168,7 @@ export function form(content, label, submit, kind = "primary") {
       button.removeAttribute("aria-disabled");
       if (error.status === 401) return dispatchEvent(new Event("hashchange"));
       marked = error instanceof Refusal ? error.field : null;
+      if (error instanceof Unanswered) return outcome.append(notice("wait", error.message));
       if (!marked)
         return outcome.append(
           notice("bad", error instanceof Refusal ? error.message : describeFailure(error)),

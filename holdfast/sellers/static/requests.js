@@ -1,6 +1,6 @@
 // Seals and sends a seller's request, and says in their words why it was or would be refused.
 
-import { Refusal, usableAccounts } from "./forms.js";
+import { Refusal, Unanswered, usableAccounts } from "./forms.js";
 import { href } from "./navigation.js";
 import { button, notice } from "./parts.js";
 import { canSeal, seal } from "./seal.js";
@@ -22,7 +22,7 @@ export async function send({ type, id, data = {}, secret }, overview) {
   const sealed = secret && { sealed: await seal({ ...ids, ...data, ...secret }, sealing_key) };
   const answer = await post({ type, id, data: { ...data, ...sealed } });
   if (!answer)
-    throw new Refusal(t(type === "withdrawal.requested" ? "withdraw.unanswered" : "failure.unanswered"));
+    throw new Unanswered(t(type === "withdrawal.requested" ? "withdraw.unanswered" : "failure.unanswered"));
   return answer;
 }
 

@@ -322,6 +322,18 @@ def test_a_payout_that_is_not_paid_has_a_notice_until_the_seller_withdraws_again
     assert notices(ada) == [("payout_rejected", "payout"), ("account_closed", "add_account")]
 
 
+def test_a_waiting_request_has_a_notice_in_place_of_the_step_that_it_takes(market, ada):
+    harness = market.harness
+    harness.send_seller_requests(market.platform.removes_destination("ada", "d-1"))
+    assert notices(ada) == [("no_account", "add_account")]
+    harness.book_seller_requests(
+        market.platform.enrols("ada", destination_id="d-2", destination=SECOND_ACCOUNT)
+    )
+    assert notices(ada) == [("request_waiting", "shop")]
+    harness.run()
+    assert notices(ada) == []
+
+
 def test_a_forgotten_password_has_a_notice_at_each_stage(market, ada):
     harness = market.harness
     harness.execute("UPDATE sellers SET locked_by_failures = true WHERE shop_id = :shop", shop=market.shop)
