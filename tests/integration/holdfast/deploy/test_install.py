@@ -346,6 +346,8 @@ class TestEmptyServers:
             approvals.start()
             with ExitStack() as leaving, monkeypatch.context() as patch:
                 leaving.callback(approvals.stop)
+                # Its first request makes it import every command.
+                patch.setattr("holdfast.approvals.api.WAIT_SECONDS", 50.0)
                 approvals.wait_until_ready()
 
                 def run_as(operator, command):
