@@ -34,9 +34,18 @@ def test_each_suite_runs_once_and_whole(target):
         assert re.fullmatch(r"--suite \w+( --numprocesses \d --dist loadfile \S+)?", " ".join(call))
 
 
-def suites_that_run(file, markers):
+@pytest.fixture
+def new_tests(tmp_path, monkeypatch):
+    monkeypatch.setattr(suites, "TESTS", tmp_path)
+    return tmp_path
+
+
+def suites_that_run(file, markers, *, text=None):
     """Take a test with these markers through the plugin's two filters, once for each suite."""
-    test = SimpleNamespace(path=file, iter_markers=lambda: [getattr(pytest.mark, name) for name in markers])
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(text or "".join(f"@pytest.mark.{name}\n" for name in markers))
+    marks = [getattr(pytest.mark, name) for name in markers]
+    test = SimpleNamespace(path=file, nodeid=file.name, iter_markers=lambda: marks)
     test.get_closest_marker = lambda _name: None
     hook = SimpleNamespace(pytest_deselected=lambda items: items)
     for suite in SUITES:
@@ -60,10 +69,15 @@ def suites_that_run(file, markers):
         ("install/test_new.py", "install", "install", "install"),
     ],
 )
-def test_each_test_runs_in_one_suite_whatever_its_markers(file, plain, system, release):
+def test_each_test_runs_in_one_suite_whatever_its_markers(new_tests, file, plain, system, release):
     markers = ([], ["system"], ["release"], ["system", "release"])
-    found = [list(suites_that_run(TESTS / file, names)) for names in markers]
+    found = [list(suites_that_run(new_tests / file, names)) for names in markers]
     assert found == [[plain], [system], [release], [release]]
+
+
+def test_a_marker_that_would_hide_a_unit_test_from_every_suite_is_refused(new_tests):
+    with pytest.raises(pytest.UsageError, match=r"No suite would run test_new\.py"):
+        list(suites_that_run(new_tests / "unit/test_new.py", ["system"], text="from cases import SLOW"))
 
 
 @pytest.mark.system

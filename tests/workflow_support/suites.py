@@ -88,10 +88,16 @@ def pytest_configure(config):
         config.addinivalue_line("markers", marker)
 
 
+def _names_the_marker_system(file):
+    return "mark.system" in file.read_text(encoding="utf-8")
+
+
 def pytest_ignore_collect(collection_path, config):
     """Leave out the files that can have no test of the suite, without importing them."""
     if config.option.suite and collection_path.match("test_*.py") and collection_path.is_relative_to(TESTS):
         possible = {suite_of(collection_path, markers) for markers in ((), ["system"], ["release"])}
+        if suite_of(collection_path) == "core" and not _names_the_marker_system(collection_path):
+            possible.remove("system")
         if config.option.suite not in possible:
             return True
     return None
@@ -118,6 +124,8 @@ def pytest_collection_modifyitems(config, items):
     chosen, others = [], []
     for item in items:
         suite = suite_of(item.path, {marker.name for marker in item.iter_markers()})
+        if (config.option.suite, suite) == ("core", "system") and not _names_the_marker_system(item.path):
+            raise pytest.UsageError(f"No suite would run {item.nodeid}: write `mark.system` in its own file")
         (chosen if suite == config.option.suite else others).append(item)
     config.hook.pytest_deselected(items=others)
     items[:] = chosen
