@@ -109,7 +109,7 @@ test-crashes: ## kill workers at every crash point, stop servers, restore backup
 	$(bin)/pytest --suite crashes $(call in_parallel,2)
 
 test-smoke: ## use the seller page and the console in Chromium, and run the demo from the installed wheel
-	@$(set_up) console
+	@$(set_up) smoke
 	$(bin)/pytest --suite smoke $(call in_parallel,2)
 
 ##@ Before a release

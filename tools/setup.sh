@@ -5,7 +5,8 @@
 #   tools/setup.sh test       the same, and the tests' Python packages: what `make test` needs
 #   tools/setup.sh dev        the same, and the programs of `make test-servers` and `make test-crashes`
 #   tools/setup.sh guides     what `make up` needs, and PHP, Java and Go with the libraries of the examples
-#   tools/setup.sh console    what `make up` needs, and Chromium, Playwright, axe-core, nginx and Alertmanager
+#   tools/setup.sh smoke      what `make up` needs, and Chromium, Playwright and axe-core
+#   tools/setup.sh console    the same, and Chinese fonts, nginx, Prometheus and Alertmanager
 #   tools/setup.sh cluster    what `make up` needs, the tests' Python packages, and Patroni and etcd
 #   tools/setup.sh bench      the same as dev, and what the benchmarks compare with
 #   tools/setup.sh checks     what `make check` needs: no RabbitMQ, no PostgreSQL
@@ -21,7 +22,7 @@ set -eo pipefail
 # Before bash 4.4, an empty array counts as unset.
 if ((BASH_VERSINFO[0] * 100 + BASH_VERSINFO[1] >= 404)); then set -u; fi
 
-purpose=${1:?usage: setup.sh runtime|test|dev|guides|console|cluster|bench|checks|pages}
+purpose=${1:?usage: setup.sh runtime|test|dev|guides|smoke|console|cluster|bench|checks|pages}
 checkout=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd -P)
 local_folder=$checkout/.local
 venv=$local_folder/venv
@@ -241,9 +242,9 @@ install_axe() {
 
 case $purpose in
     runtime) lock=requirements/runtime.lock ;;
-    test | dev | guides | console | cluster | checks | pages) lock=requirements/dev.lock ;;
+    test | dev | guides | smoke | console | cluster | checks | pages) lock=requirements/dev.lock ;;
     bench) lock=requirements/bench.lock ;;
-    *) fail "usage: setup.sh runtime|test|dev|guides|console|cluster|bench|checks|pages" ;;
+    *) fail "usage: setup.sh runtime|test|dev|guides|smoke|console|cluster|bench|checks|pages" ;;
 esac
 
 has_apt() { command -v apt-get && command -v dpkg; } >/dev/null
@@ -356,11 +357,11 @@ if [ "$purpose" = dev ] && ! has_gnupg; then packages+=(gpg gpg-agent); fi
 # Its SFTP is tested against OpenSSH's server.
 system_ssh=''
 if [ "$purpose" = dev ] && ! command -v sshd >/dev/null; then packages+=(openssh-server) system_ssh=ssh; fi
-if [[ $purpose =~ ^(dev|console)$ ]] && ! has_node; then
+if [[ $purpose =~ ^(dev|smoke|console)$ ]] && ! has_node; then
     if can_install; then packages+=(nodejs npm); else node_missing=1; fi
 fi
 
-if [ "$purpose" = console ] && ! command -v chromium >/dev/null; then
+if [[ $purpose =~ ^(smoke|console)$ ]] && ! command -v chromium >/dev/null; then
     # A browser depends on its system paths, so it cannot be unpacked elsewhere.
     if ! can_install; then fail "chromium is missing; install it, as root: apt-get install chromium fonts-liberation"; fi
     packages+=(chromium fonts-liberation)
@@ -435,7 +436,7 @@ if [ -n "$python_packages" ]; then
     trap - EXIT
 fi
 if [ -n "$node_missing" ]; then install_node; fi
-if [ "$purpose" = console ]; then install_axe; fi
+if [[ $purpose =~ ^(smoke|console)$ ]]; then install_axe; fi
 # Wrappers put the unpacked programs on the tests' PATH and set their library paths.
 for program in "${wrapped[@]}"; do
     if [ ! -x "$unpack_root/usr/$program" ]; then continue; fi
