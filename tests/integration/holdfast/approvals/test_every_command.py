@@ -21,6 +21,8 @@ EFFECT_ACTIONS |= {name: checker for name, (_, checker) in audit.TWO_CALLS.items
 # They name no existing record, so their dry run is all there is to check.
 SELF_EXPLANATORY = {"actions accept", "bound set", "keys rotate", "operator production", "provider add"}
 SELF_EXPLANATORY |= {"shop add"}
+# Proposals lapse in the same way for all commands, except those that are approved by a second command.
+LAPSING_IN_CI = {"claim add", "shop add", *audit.TWO_CALLS}
 
 
 @pytest.fixture(scope="module")
@@ -47,13 +49,47 @@ def approves_in_the_console(staff, who, number):
     return "is approved and executed" in page.text
 
 
+def propose_again(staff, who, command):
+    me = staff.operator(who)
+    proposal = me.wait(me.submit(command))
+    assert proposal.state == "proposed", proposal.complained
+    return proposal.proposal_id
+
+
+def lapsed_proposals(staff, first, command):
+    """Yield a rejected, a withdrawn and an expired proposal, and one of a removed operator."""
+    ada = staff.ada
+    assert staff.run(staff.ben, "proposal", "reject", first).exit_code == 0
+    yield first
+
+    withdrawn = propose_again(staff, ada, command)
+    assert "is rejected" in staff.browser(ada).submit(f"/proposal/reject?id={withdrawn}").text
+    yield withdrawn
+
+    staff.expire(expired := propose_again(staff, ada, command))
+    yield expired
+
+    void = propose_again(staff, eve := staff.hire(), command)
+    staff.operator(ada).submit(RemoveOperator(name=eve.name))
+    yield void
+
+
 def test_every_two_operator_command_has_a_row():
     missing = sorted(two_operator_commands().keys() ^ CASES.keys())
     assert not missing, f"add a row to tests/integration/holdfast/approvals/cases.py, or remove it: {missing}"
 
 
-@pytest.mark.parametrize("name", sorted(CASES))
-def test_only_a_standing_proposal_and_a_second_operator_execute_it(staff, name, monkeypatch):
+@pytest.mark.parametrize(
+    ("name", "proposal"),
+    [
+        *((name, "after lapses" if name in LAPSING_IN_CI else "first") for name in sorted(CASES)),
+        *(
+            pytest.param(name, "after lapses", marks=pytest.mark.release)
+            for name in sorted(CASES.keys() - LAPSING_IN_CI)
+        ),
+    ],
+)
+def test_only_a_standing_proposal_and_a_second_operator_execute_it(staff, name, proposal, monkeypatch):
     harness, ada, ben, bank = staff.harness, staff.ada, staff.ben, ListingBank()
     monkeypatch.setattr(restore_reconciliation, "HttpBank", lambda *_given, **_named: bank)
 
@@ -67,12 +103,6 @@ def test_only_a_standing_proposal_and_a_second_operator_execute_it(staff, name, 
         )
         return harness.execute(counts, action=EFFECT_ACTIONS[name])
 
-    def propose_again(who):
-        me = staff.operator(who)
-        proposal = me.wait(me.submit(command))
-        assert proposal.state == "proposed", proposal.complained
-        return proposal.proposal_id
-
     def assert_lapsed(number):
         assert not approves_in_a_shell(staff, ben, case, f"holdfast proposal approve {number}")
         assert not approves_in_the_console(staff, ben, number)
@@ -80,30 +110,20 @@ def test_only_a_standing_proposal_and_a_second_operator_execute_it(staff, name, 
 
     case = a_case()
     before = effects()
-    rejected, printed = staff.propose(ada, *case.maker, *WHY, stdin=case.stdin)
-    stored = staff.operator(ada).preview(rejected).proposal
+    first, printed = staff.propose(ada, *case.maker, *WHY, stdin=case.stdin)
+    stored = staff.operator(ada).preview(first).proposal
     command = all_commands()[stored["command"]].decode(
         stored["content"], why="x", source=Source({"-": case.stdin})
     )
     assert not approves_in_a_shell(staff, ada, case, printed), "nobody approves their own proposal"
-    assert staff.run(ben, "proposal", "reject", rejected).exit_code == 0
-    assert_lapsed(rejected)
+    assert effects() == before
 
-    withdrawn = propose_again(ada)
-    assert "is rejected" in staff.browser(ada).submit(f"/proposal/reject?id={withdrawn}").text
-    assert_lapsed(withdrawn)
-
-    staff.expire(expired := propose_again(ada))
-    assert_lapsed(expired)
-
-    void = propose_again(eve := staff.hire())
-    staff.operator(ada).submit(RemoveOperator(name=eve.name))
-    assert_lapsed(void)
-
-    in_a_shell = propose_again(ada)
-    assert approves_in_a_shell(
-        staff, ben, case, printed.replace(str(rejected), str(in_a_shell)), audited=True
-    )
+    in_a_shell = first
+    if proposal == "after lapses":
+        for number in lapsed_proposals(staff, first, command):
+            assert_lapsed(number)
+        in_a_shell = propose_again(staff, ada, command)
+    assert approves_in_a_shell(staff, ben, case, printed.replace(str(first), str(in_a_shell)), audited=True)
 
     case = a_case()
     in_the_console, _ = staff.propose(ada, *case.maker, *WHY, stdin=case.stdin)
