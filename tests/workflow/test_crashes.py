@@ -74,6 +74,7 @@ def test_a_worker_killed_in_the_middle_loses_and_doubles_nothing(system: System,
     assert system.broken_promises() == []
 
 
+@pytest.mark.release
 def test_every_worker_killed_while_holds_wait_changes_nothing(system: System) -> None:
     """The release waits in the broker's lane, not in a worker."""
     shop = system.a_shop("--funding", "announced")

@@ -15,6 +15,7 @@ def held_and_released(shop: Shop, order: dict[str, object]) -> tuple[Received, R
     return held, released
 
 
+@pytest.mark.matrix(keep=1)
 @pytest.mark.parametrize("scheme", ["v1a", "v1"])
 def test_an_order_is_held_released_in_time_and_paid_out(system: System, scheme: str) -> None:
     shop = system.a_shop("--fee-bps", "250", scheme=scheme, days=7)
@@ -51,6 +52,7 @@ def test_an_order_is_held_released_in_time_and_paid_out(system: System, scheme: 
     assert system.accepted_by_bank(settled.data["end_to_end_id"]) == 1
 
 
+@pytest.mark.release
 def test_a_batch_of_orders_under_one_signature_is_held_and_released(system: System) -> None:
     shop = system.a_shop("--funding", "announced")
     orders = [order_data(splits={"s-1": 700, "s-2": 300}) for _ in range(256)]
@@ -80,6 +82,7 @@ def test_a_bad_event_in_a_batch_harms_no_other(system: System) -> None:
     )
 
 
+@pytest.mark.release
 def test_each_order_keeps_its_own_protection_period(system: System) -> None:
     shop = system.a_shop("--funding", "announced", days=3)
     longer, shorter = order_data(protection_days=5), order_data()
@@ -93,6 +96,7 @@ def test_each_order_keeps_its_own_protection_period(system: System) -> None:
     assert datetime.fromisoformat(released_longer.data["released_at"]) >= second
 
 
+@pytest.mark.release
 def test_unconfirmed_order_is_not_released_until_the_bank_confirms(system: System) -> None:
     shop = system.a_shop()
     unpaid, paid = order_data(), order_data()

@@ -92,6 +92,7 @@ def test_events_are_answered_and_money_arrives_late_but_once(system):
     wait_until(lambda: not sql(system, "SELECT FROM pending_messages"), what="no message is kept any longer")
 
 
+@pytest.mark.release
 def test_a_transfer_that_arrives_after_the_first_date_can_still_be_disputed(system):
     shop = system.a_shop("--period-starts", "funding", days=7)
     order = order_data(splits={"s": 1_000})

@@ -175,6 +175,7 @@ def test_client_reconnects_after_cuts_and_an_outage(system, shop, cable):
     assert client.wait(client.publish("order.paid", shop.order("o-3"))).data["order_id"] == "o-3"
 
 
+@pytest.mark.release
 def test_outage_and_silence_name_the_event_and_are_no_rejection(system, shop, cable):
     client = shop.client(cable.url(system.broker_url), timeout_seconds=0.2)
     with pytest.raises(NoAnswer) as silence:
@@ -231,6 +232,7 @@ pay("last")
 """
 
 
+@pytest.mark.release
 def test_forked_workers_use_a_client_that_their_parent_is_using(shop):
     shop.run_program(_FIRST_ORDER + _FORKING_SERVER)
 
@@ -249,6 +251,7 @@ def test_ordinary_spellings_are_normalized_before_sealing_and_hashing(shop):
     assert enrolled.data["seller_id"] == "7"
 
 
+@pytest.mark.release
 def test_after_a_change_of_prefix_a_repeat_keeps_its_reference_and_a_rejected_order_does_not(system, shop):
     prefix = f"N{shop.id[1:]}"
     old, new = shop.client(reference_prefix=shop.id), shop.client(reference_prefix=prefix)

@@ -46,6 +46,7 @@ def test_a_suspended_shops_dispute_freezes_the_hold(system):
     assert shop.count_received("hold.released", order_id=disputed["order_id"]) == 0
 
 
+@pytest.mark.matrix(keep=1)
 @pytest.mark.parametrize("missing", ["queue", "binding"])
 def test_an_unrouted_dispute_blocks_its_order_and_is_published_again(system, missing):
     shop, disputed, kept, release_at = two_held_orders(system)

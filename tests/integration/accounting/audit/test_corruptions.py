@@ -42,7 +42,7 @@ def corrupt(connection, corruption):
         connection.execute(text(statement))
 
 
-@pytest.mark.matrix(keep=8)
+@pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("corruption", CORRUPTIONS, ids=lambda one: one.name)
 def test_a_corruption_is_found_and_named(
     history: Engine, full_audits: Engine, corruption: Corruption

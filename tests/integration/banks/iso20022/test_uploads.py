@@ -89,6 +89,7 @@ def unknown_file(connector):
     return file
 
 
+@pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize(
     ("kind", "submit"),
     # A direct upload uses neither a temporary name nor a rename, so two kinds of server cover it.

@@ -9,6 +9,8 @@ from psycopg import errors
 from holdfast.sandbox.ports import LOOPBACK
 from tests.workflow_support.postgres_pair import Member, PostgresPair
 
+pytestmark = pytest.mark.release
+
 
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PostgresPair]:

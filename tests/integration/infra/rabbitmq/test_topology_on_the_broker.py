@@ -57,6 +57,7 @@ def test_verify_finds_a_queue_with_other_arguments(fresh_url: str) -> None:
     assert found == {"escrow.hold", "delay.rung.1000"}
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize(
     "argument",
     ["x-delivery-limit", "x-dead-letter-routing-key", "x-dead-letter-strategy", "x-overflow"],
