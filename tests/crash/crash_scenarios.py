@@ -168,3 +168,20 @@ def crash_cases_of(scenario: Scenario, places_of_a_step: Sequence[str]) -> Itera
         points.update(scenario.others[number :: len(places_of_a_step)])
         if points:
             yield CrashCase(", ".join(sorted(points)), scenario, frozenset(points))
+
+
+def paired_cases_of(scenario: Scenario, places_of_a_step: Sequence[str]) -> Iterator[CrashCase]:
+    """
+    Yield the same deaths in half as many runs of the scenario, if it has at most one step.
+
+    A death before the commit leaves the step's work undone, so the next process can die after committing it.
+    With several steps, one wait of the scenario would span too many restarts.
+    """
+    cases = list(crash_cases_of(scenario, places_of_a_step))
+    if len(cases) < len(places_of_a_step) or len(scenario.transactions) > 1:
+        yield from cases
+        return
+    case_of = dict(zip(places_of_a_step, cases, strict=True))
+    for first, second in (("before begin", "committed"), ("before commit", "followed up")):
+        points = case_of[first].points | case_of[second].points
+        yield CrashCase(", ".join(sorted(points)), scenario, points)

@@ -3,7 +3,8 @@ Kill and restart the process at every failpoint: nothing is lost or done twice.
 
 The places are read from the code: a new step has its deaths at once, and a test fails until a scenario visits
 it. Each scenario is told for each of the places that every step has, and the process dies there in every
-step on the way. Several sites work side by side, because much of the time is waiting for protection periods.
+step on the way. In CI, a scenario of one step dies at two of those places in a run; `make test-long` runs
+them separately. Several sites work side by side, because much of the time is waiting for protection periods.
 """
 
 import threading
@@ -18,7 +19,7 @@ from typing import Any
 import pytest
 
 from tests.crash.bank_at_edge import BankAtEdge
-from tests.crash.crash_scenarios import SCENARIOS, CrashCase, Scenario, crash_cases_of
+from tests.crash.crash_scenarios import SCENARIOS, CrashCase, Scenario, crash_cases_of, paired_cases_of
 from tests.crash.crash_sites import Site, open_site
 from tests.crash.named_points import read_named_points
 
@@ -26,11 +27,9 @@ SITES = 4
 # After so long a place that is left gets another telling.
 BY_ITSELF_SECONDS = 10
 POINTS = read_named_points()
-CRASH_CASES = {
-    crash_case.name: crash_case
-    for scenario in SCENARIOS
-    for crash_case in crash_cases_of(scenario, POINTS.places_of_a_step)
-}
+PAIRED = [case for one in SCENARIOS for case in paired_cases_of(one, POINTS.places_of_a_step)]
+SEPARATE = [case for one in SCENARIOS for case in crash_cases_of(one, POINTS.places_of_a_step)]
+CRASH_CASES = {case.name: case for case in (*PAIRED, *SEPARATE)}
 
 
 def test_every_step_and_every_point_has_a_name_of_its_own() -> None:
@@ -40,10 +39,9 @@ def test_every_step_and_every_point_has_a_name_of_its_own() -> None:
     assert set(POINTS.places_of_a_step) == {"before begin", "before commit", "committed", "followed up"}
 
 
-def test_every_point_of_the_code_is_visited_once_and_no_point_is_imagined() -> None:
-    assert Counter(point for crash_case in CRASH_CASES.values() for point in crash_case.points) == Counter(
-        POINTS.all
-    )
+@pytest.mark.parametrize("cases", [PAIRED, SEPARATE], ids=["paired", "separate"])
+def test_every_point_of_the_code_is_visited_once_and_no_point_is_imagined(cases) -> None:
+    assert Counter(point for case in cases for point in case.points) == Counter(POINTS.all)
 
 
 class Sites:
@@ -109,7 +107,7 @@ def runs(
     asked = [
         item.callspec.params["name"]
         for item in request.session.items
-        if isinstance(item, pytest.Function) and item.path == request.path and hasattr(item, "callspec")
+        if isinstance(item, pytest.Function) and item.path == request.path and "runs" in item.fixturenames
     ]
     with ExitStack() as leaving:
         bank = BankAtEdge(folder, make_vhost())
@@ -142,7 +140,14 @@ def runs(
         yield emitted
 
 
-@pytest.mark.parametrize("name", CRASH_CASES, ids=str)
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param(name, marks=() if case in PAIRED else pytest.mark.release)
+        for name, case in CRASH_CASES.items()
+    ],
+    ids=str,
+)
 @pytest.mark.timeout(1800)
 def test_a_crash_loses_nothing_and_repeats_nothing(runs: Mapping[str, Future[None]], name: str) -> None:
     runs[name].result()
