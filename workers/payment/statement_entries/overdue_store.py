@@ -177,20 +177,29 @@ def find_credits_of_open_debits(connection: Connection, *, grace_seconds: float,
 
 
 def find_unreconciled_lines(connection: Connection, *, grace_seconds: float, limit: int) -> list[UUID]:
-    """Return statement entries that are not yet reconciled with the bank instructions that they report."""
+    """
+    Return statement entries that are not yet reconciled with the bank instructions that they report.
+
+    An entry that matched none is compared again once its instruction has ended: after a restore, a payout's
+    debit can be booked before the payout.
+    """
     return [
         row.line_id
         for row in connection.execute(
             text(f"""
                 SELECT line_id FROM (
-                    SELECT debit_id AS line_id, received_at, kind FROM bank_debits
-                    WHERE {is_unmatched_debit_sql("bank_debits")} AND judged_at IS NULL
+                    SELECT debit_id AS line_id, received_at, kind, end_to_end_id, judged_at FROM bank_debits
+                    WHERE {is_unmatched_debit_sql("bank_debits")}
                     UNION ALL
-                    SELECT credit_id, received_at, kind FROM bank_credits
+                    SELECT credit_id, received_at, kind, end_to_end_id, judged_at FROM bank_credits
                     WHERE {_IN_SUSPENSE}
-                      AND judged_at IS NULL
-                ) AS entries
+                ) AS e
                 WHERE kind IN ('transfer', 'transfer_return')
+                  AND (judged_at IS NULL OR judged_at < greatest(
+                      (SELECT greatest(settled_at, ended_at) FROM transfers
+                       WHERE end_to_end_id = e.end_to_end_id),
+                      (SELECT ended_at FROM refunds WHERE end_to_end_id = e.end_to_end_id),
+                      (SELECT ended_at FROM credit_returns WHERE end_to_end_id = e.end_to_end_id)))
                   AND received_at < statement_timestamp() - make_interval(secs => :grace)
                 ORDER BY received_at LIMIT :limit
             """),
