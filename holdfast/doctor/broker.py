@@ -1,14 +1,17 @@
 """Check the broker: reachability, version, topology, and queues without a consumer."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from typing import Final, TypeVar
 
 import pika
+from sqlalchemy import Connection
 from sqlalchemy.exc import SQLAlchemyError
 
 from accounting.actions.policy import Resource
 from holdfast.broker_failures import diagnose_broker_error
 from holdfast.doctor.diagnosis import Diagnosis, broker_connection, engine_of, settings_of
+from infra.postgres.deployment import find_day_length
 from infra.rabbitmq.amqp import CONNECTION_ERRORS
 from infra.rabbitmq.drift import PRUNE
 from infra.rabbitmq.kept_inbound import kept_inbound
@@ -20,6 +23,14 @@ from infra.rabbitmq.verification import Verdict, verify_broker
 from infra.settings import Settings
 from ledger.ids import ShopId
 from workers.shops.store import find_shop_ids
+
+_T = TypeVar("_T")
+
+# Definitions without passwords would remove those of all processes.
+RESTORE_PERMISSIONS: Final = (
+    "restore the broker users' permissions: run `holdfast init` again, or import the output of"
+    " `holdfast topology definitions --passwords-file FILE` with every user's present password"
+)
 
 
 def check_broker() -> Iterator[Diagnosis]:
@@ -70,12 +81,21 @@ def check_topology() -> Iterator[Diagnosis]:
 
 def registered_shops() -> list[ShopId] | None:
     """Return the shops that need an event queue; None if the database is not configured or not readable."""
+    return _read_database(find_shop_ids)
+
+
+def stored_day_length() -> int | None:
+    """Return the installation's day in seconds; None if the database is not configured or not readable."""
+    return _read_database(find_day_length)
+
+
+def _read_database(read: Callable[[Connection], _T]) -> _T | None:
     settings = settings_of(Resource.DATABASE)
     if settings is None:
         return None
     try:
         with engine_of(settings) as engine, engine.connect() as connection:
-            return find_shop_ids(connection)
+            return read(connection)
     except SQLAlchemyError:
         return None
 
@@ -155,8 +175,7 @@ def access_refused(name: str, refused: Sequence[NotAllowed]) -> Diagnosis:
         name,
         False,
         f"the broker denies access to {refused[0].queue}{more} ({refused[0].said})",
-        "connect as holdfast-operator; if you do, import its permissions again (`holdfast"
-        " topology definitions`)",
+        f"connect as the user in operators.env or set-up.env; if you do, {RESTORE_PERMISSIONS}",
     )
 
 

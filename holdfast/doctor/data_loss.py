@@ -7,6 +7,7 @@ from sqlalchemy import Connection
 
 from holdfast.doctor.diagnosis import Diagnosis
 from infra.postgres.states import LossState
+from workers.payout.pauses.decisions import AFTER_REPLAY
 from workers.query.monitoring import health
 from workers.recovery.data_loss_store import find_losses
 from workers.recovery.stream_gaps import REPUBLISH
@@ -23,10 +24,10 @@ def check_data_loss(connection: Connection) -> Iterator[Diagnosis]:
         yield Diagnosis(
             "memory",
             False,
-            f"the database lost data {loss}; payouts are stopped",
-            "run `holdfast recover replay`, then `holdfast recover resume`"
+            f"the database has lost {loss}; payouts are stopped",
+            f"run `holdfast recover replay`; {AFTER_REPLAY}"
             if loss.state == LossState.OPEN
-            else "the replay is done: run `holdfast recover report`, then `holdfast recover resume`",
+            else f"the replay is done: {AFTER_REPLAY}",
         )
         if loss.gap is not None:
             yield Diagnosis("memory", False, loss.gap.warning, f"before resuming, {REPUBLISH}")

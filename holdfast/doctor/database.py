@@ -30,7 +30,7 @@ from infra.postgres.revisions import current_revision, pending_contraction, sche
 from infra.postgres.rights_check import find_foreign_logins, find_missing_rights, may_everybody_create
 from infra.settings import PUBLIC_SCHEMA, Environment, Settings
 from workers.escrow.interruptions.store import find_interruptions, find_outage_delay
-from workers.payout.pauses.store import find_pauses
+from workers.payout.pauses.store import find_data_loss_stops, find_pauses
 from workers.payout.withdrawals.store import count_in_review
 from workers.quarantine.store import count_open
 from workers.query.monitoring import health
@@ -283,18 +283,22 @@ def _own_keys(connection: Connection) -> Diagnosis:
     return Diagnosis("own keys", True, "a signing key and an encryption key are present")
 
 
-def _payouts(connection: Connection) -> Diagnosis:
-    """Report active payout pauses as a warning, not an error, because they are deliberate."""
-    pauses = [
-        f"{one['shop'] or 'all shops'} since {one['paused_at']:%Y-%m-%d %H:%M} UTC by {one['paused_by']}"
-        f" ({one['reason']})"
-        for one in find_pauses(connection)
-    ]
-    if not pauses:
-        return Diagnosis("payouts", True, "not paused")
-    return Diagnosis(
-        "payouts", True, f"paused: {'; '.join(pauses)}", "to resume, run `holdfast payouts resume`"
-    )
+def _payouts(connection: Connection, _settings: Settings) -> Iterator[Diagnosis]:
+    """Warn of each stop. A pause is deliberate, and the check for data loss reports a loss as an error."""
+    stops, pauses = find_data_loss_stops(connection), find_pauses(connection)
+    for stop in stops:
+        yield Diagnosis("payouts", True, f"stopped: {stop.cause}", stop.remedy)
+    for one in pauses:
+        option = f" with --shop {one['shop']}" if one["shop"] else ""
+        yield Diagnosis(
+            "payouts",
+            True,
+            f"paused: {one['shop'] or 'all shops'} since {one['paused_at']:%Y-%m-%d %H:%M} UTC by"
+            f" {one['paused_by']} ({one['reason']})",
+            f"once its cause is resolved, run `holdfast payouts resume`{option}",
+        )
+    if not (stops or pauses):
+        yield Diagnosis("payouts", True, "not paused")
 
 
 def _releases(connection: Connection) -> Diagnosis:
@@ -359,7 +363,7 @@ _CHECKS: tuple[tuple[str, _Query], ...] = (
     ("whose money", _one(_credit_routing)),
     ("forgetting", _data_loss),
     ("sweep", _reconciler),
-    ("payouts", _one(_payouts)),
+    ("payouts", _payouts),
     ("releases", _one(_releases)),
     ("reviews", _one(_reviews)),
     ("encryption", _encryption),

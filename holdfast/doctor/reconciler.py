@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from sqlalchemy import Connection
 
+from holdfast.doctor.broker import RESTORE_PERMISSIONS
 from holdfast.doctor.diagnosis import Diagnosis
 from infra.postgres.sweep_marks import find_refused
 
@@ -19,5 +20,5 @@ def check_reconciler(connection: Connection, *, sweep_seconds: float) -> Iterato
             False,
             f"the broker denies the relay access to {', '.join(refused)}: messages lost there are"
             " not detected",
-            "import the broker's users again (`holdfast topology definitions`), and check again in a minute",
+            f"{RESTORE_PERMISSIONS}; check again in a minute",
         )

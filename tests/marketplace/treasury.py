@@ -50,7 +50,7 @@ class Treasury:
         """End Holdfast's own pause; the top-up is booked by then."""
         operators = self._world.operators
         for pause in await operators.read("payouts", "status"):
-            if pause["paused_by"] == "holdfast":
+            if (pause["stop"], pause["paused_by"]) == ("paused", "holdfast"):
                 stop = operators.rely_on_stop("pause for a shortfall", self._world.company.owner, bool)
                 await days(2)
                 stop.end = time.time()

@@ -22,7 +22,7 @@ from workers.escrow.disputes import commands as refunds
 from workers.escrow.disputes.refunds import refund_key_of
 from workers.payment.orders.store import find_order_currency
 from workers.payout.instructions import BankStatus, ListedTransfer
-from workers.payout.pauses.commands import submit_waiting
+from workers.payout.pauses.commands import describe_remaining_stops, submit_waiting
 from workers.payout.withdrawals import commands as payouts
 from workers.payout.withdrawals.ids import end_to_end_id_of, payout_id_of
 from workers.recovery import store
@@ -103,7 +103,10 @@ class ResumeAfterDataLoss(Command):
         submitted = sum(counts.values())
         return Result(
             {"losses": ended, "submitted": submitted},
-            f"{ended} data losses are resolved: {submitted} payouts and refunds go to the bank now",
+            [
+                f"{ended} data losses are resolved: {submitted} payouts and refunds go to the bank now",
+                *describe_remaining_stops(context.connection),
+            ],
         )
 
 
@@ -248,8 +251,7 @@ class ImportRefund(_ImportTransfer):
     Book a refund that the bank made but a database restore lost.
 
     Use it for a refund that `recover report` lists and whose request the shop will not resend. It is deducted
-    from the order's money in escrow, so run it before starting the workers, which could release that money.
-    Nothing is sent to the bank.
+    from the order's money in escrow, so run it before that money is released. Nothing is sent to the bank.
     """
 
     policy = Policy("recover adopt refund", Approval.TWO_ABOVE_LIMIT, "an import")

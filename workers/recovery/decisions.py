@@ -5,9 +5,9 @@ The bank and the shops still have the data lost in the restore. Re-publishing re
 listed here, one decision per line.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 
 from accounting.amounts import money
@@ -64,11 +64,14 @@ class KnownTransfer:
 
 @dataclass(frozen=True, slots=True)
 class OpenCredit:
-    """Money in suspense: the bank has it, and no order is known to which it belongs."""
+    """Money in suspense: the bank has it, and no order or booking is known to which it belongs."""
 
+    bank_id: str
+    statement_line: str
     bank_reference: str
     amount_minor: int
     currency: str
+    received_at: datetime
 
 
 # States in which the bank may not know the transfer: unsent, or uncertain and to be queried and resent.
@@ -89,14 +92,34 @@ _CONSISTENT_STATUSES: Mapping[str, frozenset[BankStatus]] = {
 # Discrepancies that a change between querying the bank and reading the database can explain.
 _MAY_BE_OLD = frozenset({DiscrepancyKind.OTHER_END, DiscrepancyKind.UNKNOWN_TO_BANK})
 _REPUBLISH = (
-    "ask the shop that received this id to publish the withdrawal or refund again; it will not be paid"
-    " twice. If no shop does, run `holdfast recover import`"
+    "have the shop publish the withdrawal or refund again, once its money is there; it will not be paid"
+    " twice. If no shop does, run `holdfast recover import`. If operators made it, repeat their return,"
+    " retry or approval, or their shop payout with the same reference; a newly proposed seller payout would"
+    " be paid twice"
+)
+_BOOK_REJECTED = (
+    "it was republished too early or too late, and its rejection is final. For a payout, run"
+    " `holdfast recover import payout`. For a refund, move the sellers' shares to the shop with"
+    " `holdfast clawback add`, book the bank's debit with `holdfast book write-off`, and have the shop"
+    " repay you"
+)
+_FIND_OWNER = (
+    "have shops republish lost orders, and repeat any lost action that booked it, such as a carry-over,"
+    " deposit or assignment: its money may already be paid out. Return it only once you have ruled out both"
 )
 _AWAIT_RELEASES = "its withdrawal waits for the seller's releases: keep all workers running, and look again"
 
 
-def compare_transfers(known: Sequence[KnownTransfer], listed: Sequence[ListedTransfer]) -> Iterator[Decision]:
-    """Compare the database's transfers with every transfer that the bank has received."""
+def compare_transfers(
+    known: Sequence[KnownTransfer],
+    listed: Sequence[ListedTransfer],
+    written_off: Collection[tuple[str, int, str]] = (),
+) -> Iterator[Decision]:
+    """
+    Compare the database's transfers with every transfer that the bank has received.
+
+    `written_off` has the end-to-end id, amount and currency of refunds whose debit operators wrote off.
+    """
     ours = {transfer.end_to_end_id: transfer for transfer in known}
     theirs = {transfer.end_to_end_id: transfer for transfer in listed}
     for transfer in listed:
@@ -112,15 +135,14 @@ def compare_transfers(known: Sequence[KnownTransfer], listed: Sequence[ListedTra
                 )
         elif mine.state in {"rejected", "cancelled"}:
             # A refusal need not know the currency.
-            if transfer.status not in _NOTHING_LEFT:
+            debit = (transfer.end_to_end_id, transfer.amount_minor, transfer.currency)
+            if transfer.status not in _NOTHING_LEFT and debit not in written_off:
                 yield Decision(
                     DiscrepancyKind.PAID_THOUGH_REFUSED,
                     transfer.end_to_end_id,
                     f"{money(transfer.amount_minor, transfer.currency)}, refused here,"
                     f" {transfer.status} at the bank",
-                    "it was re-published too early and rejected, which is final. For a payout, run"
-                    " `holdfast recover import payout`; for a refund whose money is no longer held, run"
-                    " `holdfast clawback add`",
+                    _BOOK_REJECTED,
                 )
         elif _differs_in_amount(mine, transfer):
             yield Decision(
@@ -168,20 +190,20 @@ def concerns_payouts(decision: Decision) -> bool:
     """
     Return whether this discrepancy blocks payouts.
 
-    Once all orders are replayed, a credit that is still unmatched was in suspense before the restore too.
+    A credit that is still unmatched stays in suspense, where it pays nobody.
     """
     return decision.what is not DiscrepancyKind.CREDIT_WITHOUT_ORDER
 
 
 def credits_without_orders(credits_: Sequence[OpenCredit]) -> Iterator[Decision]:
-    """Yield a decision for each credit whose order was lost in the restore or never arrived."""
+    """Yield a decision for each credit, however old: the restore may have lost its order or booking."""
     for credit in credits_:
         yield Decision(
             DiscrepancyKind.CREDIT_WITHOUT_ORDER,
             credit.bank_reference,
-            f"{money(credit.amount_minor, credit.currency)} in suspense",
-            "ask the shop that owns this reference to publish the order again; if there is no such order,"
-            " repeat the lost action that booked this credit, or else return the money",
+            f"{money(credit.amount_minor, credit.currency)} in suspense: entry {credit.statement_line} of"
+            f" {credit.bank_id}, received on {credit.received_at.astimezone(UTC):%Y-%m-%d}",
+            _FIND_OWNER,
         )
 
 

@@ -103,8 +103,9 @@ def find_decisions(engine: Engine, listing: Callable[[], list[ListedTransfer]]) 
     listed = listing()
     with _snapshot(engine) as connection:
         known = store.find_known_transfers(connection)
+        written_off = store.find_written_off(connection)
         others = list(_other_decisions(connection))
-    decisions = [*others, *compare_transfers(known, listed)]
+    decisions = [*others, *compare_transfers(known, listed, written_off)]
     if any(map(may_be_old, decisions)):
         # Workers keep running; any transfer that is final here is final at the bank by now.
         now = {decision.subject for decision in compare_transfers(known, listing())}

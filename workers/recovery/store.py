@@ -9,8 +9,8 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, select, text
 
-from accounting.facts import left_of_refund_sql
-from accounting.reconciliation.suspense import is_booked_credit_sql, is_unmatched_credit_sql
+from accounting.facts import left_of_credit_sql, left_of_refund_sql
+from accounting.reconciliation.suspense import is_unmatched_credit_sql
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import lookup_sql
 from infra.postgres.tables import refunds, withdrawals
@@ -126,17 +126,25 @@ def _sum_postings(connection: Connection, kind: PostingKind, rows: Sequence[Row[
 
 
 def find_open_credits(connection: Connection) -> list[OpenCredit]:
-    return [
-        OpenCredit(row.bank_reference, row.amount_minor, row.currency)
-        for row in connection.execute(
-            text(f"""
-                SELECT bank_reference, amount_minor, currency FROM bank_credits
-                WHERE ({is_unmatched_credit_sql("bank_credits")} OR {is_booked_credit_sql("bank_credits")})
-                  AND coalesce(booked_as, '') NOT IN ('split', 'repayment', 'carry_over')
-                ORDER BY received_at, credit_id
-            """)
-        )
-    ]
+    """Return the credits that fund no order and are not booked as anything else, oldest first."""
+    rows = connection.execute(
+        text(f"""
+            SELECT bank_id, statement_line, bank_reference, {left_of_credit_sql("c")} AS amount_minor,
+                   currency, received_at
+            FROM bank_credits AS c WHERE {is_unmatched_credit_sql("c")} ORDER BY received_at, credit_id
+        """)
+    )
+    return [OpenCredit(**row._asdict()) for row in rows]
+
+
+def find_written_off(connection: Connection) -> set[tuple[str, int, str]]:
+    """Return the end-to-end id, amount and currency of each refund whose debit operators wrote off."""
+    query = text("""
+        SELECT end_to_end_id, amount_minor, currency FROM bank_debits
+        WHERE booked_as = 'write_off' AND end_to_end_id IN (
+            SELECT replace(refund_key::text, '-', '') FROM refunds WHERE state = 'rejected')
+    """)
+    return {(row.end_to_end_id, row.amount_minor, row.currency) for row in connection.execute(query)}
 
 
 def find_last_received(connection: Connection, until: datetime | None) -> dict[str, datetime]:

@@ -12,10 +12,11 @@ from holdfast.cli.options import JsonOption, OptionalShopOption, SellerOption
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.cli.running import add_command
 from holdfast.environment import Environment
+from workers.payout.gate.decisions import GateReason
 from workers.payout.gate.reports import is_unsent
 from workers.payout.gate.store import find_open_transfers
 from workers.payout.pauses.commands import EVERY_SHOP, PausePayouts, ResumePayouts
-from workers.payout.pauses.store import find_pauses
+from workers.payout.pauses.store import find_data_loss_stops, find_pauses
 
 app = typer.Typer(
     help="Pause and resume the submission of payouts and refunds to the bank.", no_args_is_help=True
@@ -54,9 +55,19 @@ def list_unsent(
 
 @app.command("status")
 def status(*, json: JsonOption = False) -> None:
-    """Show whether payouts are paused, and if so, for which shops, since when, by whom and why."""
+    """Show whether a pause or a data loss stops payouts: for which shops, since when, by whom and why."""
     with Environment(Resource.DATABASE).reading() as connection:
-        pauses = find_pauses(connection)
+        pauses = [one | {"stop": GateReason.PAUSED} for one in find_pauses(connection)]
+        pauses += [
+            {
+                "shop": None,
+                "paused_at": stop.since,
+                "paused_by": "holdfast",
+                "reason": str(stop),
+                "stop": GateReason.DATA_LOSS,
+            }
+            for stop in find_data_loss_stops(connection)
+        ]
     if json:
         print_json(pauses)
     elif not pauses:

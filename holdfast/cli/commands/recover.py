@@ -94,25 +94,35 @@ def _print_text(
             print_line(f"{loss.gap.warning}: {REPUBLISH}")
     if losses:
         print_table(("sender", "last message before the loss (UTC)"), list(last_heard.items()))
-        print_line(
-            "their messages from that period are lost: run `holdfast recover replay`, or ask each"
-            " sender to resend"
-        )
+        if any(loss.state is LossState.OPEN for loss in losses):
+            print_line(
+                "their messages from that period are lost: run `holdfast recover replay`, or ask each"
+                " sender to resend"
+            )
         _print_actions(losses)
-        print_line("then resume payouts with `holdfast recover resume`")
     else:
         print_table(("sender", "last message (UTC)"), list(last_heard.items()))
         print_line(
-            "no data loss was detected; if you know of one, ask each sender to resend its events"
-            " from these times on"
+            "no data loss is open; if you know of one that was not detected, ask each sender to resend its"
+            " events from these times on"
         )
     if decisions:
-        print_table(
-            ("problem", "subject", "found", "what to do"),
-            [(one.what, one.subject, one.detail, one.remedy) for one in decisions],
-        )
+        _print_decisions(decisions)
     else:
         print_line(f"nothing to decide: all {listed} of the bank's transfers are recorded with their outcome")
+    if losses:
+        print_line("then resume payouts with `holdfast recover resume`")
+
+
+def _print_decisions(decisions: Sequence[Decision]) -> None:
+    """Print each remedy once, below the table, whose cells would cut it short."""
+    remedies = list(dict.fromkeys(one.remedy for one in decisions))
+    print_table(
+        ("problem", "subject", "found", "what to do"),
+        [(one.what, one.subject, one.detail, f"see ({remedies.index(one.remedy) + 1})") for one in decisions],
+    )
+    for number, remedy in enumerate(remedies, start=1):
+        print_line(f"({number}) {remedy}")
 
 
 def _print_erasures(erasures: Sequence[LostErasure]) -> None:
@@ -135,6 +145,7 @@ def _print_actions(losses: Sequence[Loss]) -> None:
         print_line("repeat those actions that still apply")
     if any(loss.actions is None for loss in losses):
         print_line(
-            "operator actions in that period are unknown: check shops, keys, limits, clawbacks and approvals,"
-            " and ask shops for the `seller.erased` events since the last run of retention"
+            "operator actions in that period are unknown: check shops, keys, limits, pauses, freezes,"
+            " clawbacks, approvals, carry-overs and deposits, and ask shops for the `seller.erased` events"
+            " since the last run of retention"
         )

@@ -11,7 +11,7 @@ from holdfast.cli.broker_passwords import DEFAULT_VHOST, PasswordsOption, VhostO
 from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_error, print_json, print_line, print_table
-from holdfast.doctor.broker import registered_shops
+from holdfast.doctor.broker import registered_shops, stored_day_length
 from holdfast.environment import Environment
 from infra.rabbitmq import access
 from infra.rabbitmq.declaring import apply, check_version, restore_shop_queues
@@ -68,7 +68,13 @@ def prune_topology(*, json: JsonOption = False) -> None:
     environment = Environment(Resource.BROKER)
     if environment.management_url is None:
         raise BadUsage("set HOLDFAST_BROKER_MANAGEMENT_URL: only the management API can list queues")
-    wanted = topology(environment.settings.protection_day_seconds, kept_inbound(environment.settings))
+    day_seconds = environment.settings.protection_day_seconds
+    if (stored := stored_day_length()) not in {None, day_seconds}:
+        raise BadUsage(
+            f"this would delete the timer queues in use: the database has a day of {stored} seconds, but"
+            f" HOLDFAST_PROTECTION_DAY_SECONDS is {day_seconds}; set it to {stored}"
+        )
+    wanted = topology(day_seconds, kept_inbound(environment.settings))
     with broker_failures(environment.settings):
         try:
             with ManagementApi(environment.management_url, environment.broker_url) as api:

@@ -12,7 +12,7 @@ from accounting.day_close.store import DayRecord, Kind, find_day_records, find_n
 from accounting.reconciliation.store import find_operating_accounts
 from banks.iso20022.payments.file_store import find_bank_file, find_bank_files
 from holdfast.console.web import PageError, Visit, page
-from workers.payout.pauses.store import find_pauses
+from workers.payout.pauses.store import find_data_loss_stops, find_pauses
 from workers.query.listing.paging import Page
 from workers.query.receipts.settlements import find_open_lines, find_settlements
 from workers.query.shops.deposits import find_missing_deposits
@@ -36,6 +36,7 @@ def show_bank(visit: Visit) -> Response:
         return visit.render(
             "bank",
             pauses=find_pauses(connection),
+            data_loss_stops=find_data_loss_stops(connection),
             safeguarding=safeguarding,
             openings=_find_openings(connection, safeguarding),
             days=Page(days, str(before) if has_earlier else None),

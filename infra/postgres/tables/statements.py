@@ -128,7 +128,7 @@ bank_credits = Table(
         "booked_at",
         postgresql_where=text("booked_as IS NOT NULL"),
     ),
-    # Credits booked as something other than an order's payment, for search and recovery.
+    # Credits booked as something other than an order's payment, for search.
     Index(
         "bank_credits_booked_idx",
         "received_at",

@@ -74,5 +74,5 @@ def test_a_text_quotes_unpaid_orders_with_and_without_punctuation(connection, qu
     assert find_orders(connection, quoted_orders_sql("c", "p"), quoting=quoting) == orders
 
 
-def test_recovery_finds_unmatched_and_booked_credits(connection):
-    assert len(with_few_rows_read(connection, find_open_credits)) == 2
+def test_recovery_finds_unmatched_credits_but_no_booked_one(connection):
+    assert [one.statement_line for one in with_few_rows_read(connection, find_open_credits)] == ["7"]

@@ -2,6 +2,8 @@
 
 from typing import Final
 
+from sqlalchemy import Connection
+
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
@@ -59,7 +61,8 @@ class ResumePayouts(Command):
     """
     Resume submitting payouts and refunds to the bank, starting with those that waited.
 
-    Without --shop, this lifts the global pause; shops that were paused individually stay paused.
+    Without --shop, this lifts the global pause; shops that were paused individually stay paused. A stop after
+    a data loss ends only with `recover resume`.
     """
 
     policy = Policy("payouts resume", Approval.TWO_IN_PRODUCTION)
@@ -74,10 +77,12 @@ class ResumePayouts(Command):
         work, whose = context.work, self.shop or EVERY_SHOP
         if self.shop is not None:
             context.require_shop(self.shop)
-        if not store.delete_pause(work.connection, self.shop):
+        was_paused = store.delete_pause(work.connection, self.shop)
+        remaining = describe_remaining_stops(work.connection)
+        if not was_paused:
             return Result(
                 {"shop": self.shop, "was_paused": False, "submitted": 0},
-                f"payouts of {whose} were not paused; nothing is changed",
+                [f"payouts of {whose} were not paused; nothing is changed", *remaining],
             )
         counts = submit_waiting(work, self.shop)
         leaving = describe_leaving(find_open_transfers(work.connection, self.shop))
@@ -90,8 +95,20 @@ class ResumePayouts(Command):
             [
                 f"payouts of {whose} are resumed: {submitted} go to the bank now",
                 *(f"leaving: {line}" for line in leaving),
+                *remaining,
             ],
         )
+
+
+def describe_remaining_stops(connection: Connection) -> list[str]:
+    """Return a line for each stop that still holds all payouts, for a command that has lifted another."""
+    stops = [str(stop) for stop in store.find_data_loss_stops(connection)]
+    stops += [
+        f"{pause['paused_by']} paused them: run `holdfast payouts resume`"
+        for pause in store.find_pauses(connection)
+        if pause["shop"] is None
+    ]
+    return [f"all payouts are still stopped, because {stop}" for stop in stops]
 
 
 def submit_waiting(work: UnitOfWork, shop_id: ShopId | None) -> dict[str, int]:

@@ -19,6 +19,7 @@ from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.tables import payout_pauses
 from ledger.ids import ShopId
 from ledger.states import Freeze
+from workers.payout.pauses.decisions import DataLossStop
 
 # Stands for every shop in `payout_pauses`; no shop can be called that.
 ALL_SHOPS: Final = "*"
@@ -92,6 +93,19 @@ def find_pauses(connection: Connection) -> list[dict[str, Any]]:
     p = payout_pauses.c
     query = select(func.nullif(p.shop_id, ALL_SHOPS).label("shop"), p.paused_at, p.paused_by, p.reason)
     return [row._asdict() for row in connection.execute(query.order_by(p.shop_id))]
+
+
+def find_data_loss_stops(connection: Connection) -> list[DataLossStop]:
+    """Return what holds all payouts besides a pause: a data loss, or a check for one that is still due."""
+    rows = connection.execute(
+        text("""
+            SELECT state = 'unresolved' AS is_detected, CASE state
+                WHEN 'unresolved' THEN (SELECT min(found_at) FROM forgotten WHERE forgotten.state <> 'ended')
+                ELSE pg_postmaster_start_time() END AS since
+            FROM open_data_losses ORDER BY since
+        """)
+    )
+    return [DataLossStop(**row._asdict()) for row in rows]
 
 
 def delete_pause(connection: Connection, shop_id: ShopId | None) -> bool:

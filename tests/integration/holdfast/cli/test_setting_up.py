@@ -148,6 +148,10 @@ def _check_pruning(registered: Holdfast, broker_url: str) -> None:
         open_channel.basic_publish("", lanes[0], b"{}")
     checks = {check["name"]: check for check in registered("doctor", "--json").json["checks"]}
     assert "topology prune" in checks["topology"]["remedy"]
+    with pytest.MonkeyPatch.context() as shell:
+        shell.setenv("HOLDFAST_PROTECTION_DAY_SECONDS", "70000")
+        refused = registered("topology", "prune")
+    assert (refused.exit_code, f"set it to {DAY_SECONDS}" in refused.err) == (2, True)
     pruned = registered("topology", "prune", "--json").json
     assert (pruned["waiting"], pruned["deleted"]) == (lanes[:1], lanes[1:])
     with channel(broker_url) as open_channel:

@@ -328,7 +328,8 @@ def test_a_queue_that_may_not_be_looked_at_is_neither_missing_nor_fine(
     checks = examine(set_up)
     for line, queue in (("workers", "escrow.hold"), ("shops", f"events.{shop}")):
         assert checks[line]["detail"] == f"the broker denies access to {queue} (ACCESS_REFUSED - {queue})"
-        assert "holdfast-operator" in checks[line]["remedy"]
+        assert "operators.env" in checks[line]["remedy"]
+        assert "definitions --passwords-file" in checks[line]["remedy"], "or the import removes all passwords"
 
 
 def test_outbox_rows_that_nobody_tries_are_the_relays(

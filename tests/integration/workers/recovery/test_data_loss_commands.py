@@ -106,6 +106,27 @@ def test_data_loss_window_is_reported_to_everybody(
     assert f"nothing_is_forgotten: from {loss.since:%Y-%m-%d}" in ran.out
 
 
+def test_every_stop_of_all_payouts_is_named_until_it_ends(set_up, harness, forget, listing):
+    def stops():
+        return [(one["shop"], one["stop"]) for one in set_up("payouts", "status", "--json").json]
+
+    forget()
+    assert "the database has lost data" in set_up("payouts", "status").out
+    checks = {check["name"]: check for check in set_up("doctor", "--json").json["checks"]}
+    assert checks["payouts"]["detail"] == "stopped: the database has lost data"
+    assert "recover report" in checks["memory"]["remedy"]
+    assert "still stopped, because the database has lost data" in set_up("payouts", "resume", *WHY).out
+    set_up("payouts", "pause", *WHY, "--operator", "ada")
+    assert stops() == [(None, "paused"), (None, "data_loss")]
+    assert "still stopped, because ada paused them" in set_up("recover", "resume", *WHY, *TWO).out
+    assert "still stopped" not in set_up("payouts", "resume", *WHY).out
+    assert stops() == []
+
+    harness.execute("UPDATE high_water_marks SET server_started_at = server_started_at - interval '1 hour'")
+    assert stops() == [(None, "data_loss")]
+    assert "no relay has checked" in set_up("payouts", "status").out
+
+
 def test_report_shows_each_senders_last_message_before_the_data_loss(
     set_up: Holdfast, harness: Harness, forget: Callable[..., UUID], listing: NoBank
 ) -> None:
