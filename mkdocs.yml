@@ -128,6 +128,9 @@ nav:
           - operate/retention.md
       - Recover and upgrade:
           - operate/backup.md
+          - operate/without-stream.md
+          - operate/lost-broker.md
+          - operate/data-loss.md
           - operate/replay.md
           - operate/upgrade.md
           - operate/upgrade-notes.md

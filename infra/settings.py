@@ -310,7 +310,7 @@ class Settings(BaseSettings):
 
     mark_seconds: PositiveFloat = 1.0
     """
-    How often a relay [checks for data loss](../operate/backup.md#how-data-loss-is-detected) and writes a
+    How often a relay [checks for data loss](../operate/data-loss.md) and writes a
     checkpoint. A shorter [outage](../start/protection-period.md#interruptions) can go unnoticed.
     """
 
