@@ -67,12 +67,18 @@ def follows_lost_backlog(request: str) -> str:
     """
     Return the SQL condition that the replay may yet repeat an event that arrived before this request.
 
-    A refund that was still queued at the restore point comes before a withdrawal that was undecided then. A
+    A refund that was still queued at the restore point comes before a withdrawal that was undecided then. So
+    does a password change that was undecided too, and that the replay holds until it reaches its message. A
     later withdrawal of the seller that is being replayed shows that all such events have been repeated.
     """
+    has_held_change = f"""EXISTS (
+        SELECT FROM password_attempts AS c
+        WHERE (c.shop_id, c.seller_id) = ({request}.shop_id, {request}.seller_id) AND c.state = 'waiting'
+          AND c.requested_at <= since AND c.purpose NOT IN ('withdrawal', 'repeat') AND NOT c.is_replayed)"""
     return f"""(NOT {request}.is_replayed
         AND EXISTS (SELECT FROM replays WHERE state IN ('asked', 'in_order')
-                    AND reached_at < {request}.requested_at AND {request}.requested_at <= since)
+                    AND {request}.requested_at <= since
+                    AND (reached_at < {request}.requested_at OR {has_held_change}))
         AND NOT {precedes_replayed(request)})"""
 
 
@@ -87,6 +93,11 @@ def is_held_sql(attempt: str) -> str:
     return f"""({attempt}.state = 'waiting' AND NOT {attempt}.is_replayed AND EXISTS (
         SELECT FROM replays WHERE state <> 'finished'
           AND (since < {attempt}.requested_at OR {attempt}.purpose <> 'withdrawal')))"""
+
+
+def awaits_message_sql(attempt: str) -> str:
+    """Return the SQL condition that the replay holds an attempt, and has not republished its id yet."""
+    return f"({is_held_sql(attempt)} AND {attempt}.first_signed_at IS NULL AND {attempt}.purpose <> 'repeat')"
 
 
 def waits_for_replay(attempt: str) -> str:

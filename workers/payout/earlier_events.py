@@ -21,6 +21,7 @@ from workers.messages import (
 )
 from workers.ordering.decisions import Prerequisite, balance_subject, order_subject, seller_subject
 from workers.ordering.handlers import CommandDeferrer, defer_commands
+from workers.ordering.replay_store import is_replay_open
 from workers.ordering.store import find_charged_back_sellers
 from workers.payout import earlier_events_store as store
 from workers.payout.pauses.store import may_have_lost_data
@@ -126,7 +127,13 @@ def defer_attempts(work: UnitOfWork, attempt_ids: Collection[UUID]) -> set[UUID]
     preceding = {attempt.attempt_id for attempt in attempts if attempt.precedes_replayed}
     deferred = defer_new_attempts(work, attempts, preceding_replayed=preceding)
     ready = [attempt for attempt in attempts if attempt.attempt_id not in deferred]
-    in_order = {attempt.attempt_id for attempt in ready if attempt.is_catching_up}
+    in_order = {
+        one.attempt_id: store.OpenAttempt(
+            one.shop_id, one.seller_id, one.purpose, one.requested_at, one.arrived_after
+        )
+        for one in ready
+        if one.is_catching_up
+    }
     withdrawals = {
         attempt.attempt_id: (attempt.shop_id, attempt.seller_id)
         for attempt in ready
@@ -138,8 +145,9 @@ def defer_attempts(work: UnitOfWork, attempt_ids: Collection[UUID]) -> set[UUID]
         if attempt.needs_enrolment and attempt.attempt_id not in in_order
     }
     later = sorted(
-        {one.attempt_id for one in ready if one.waits_for_replay or one.follows_attempt or one.follows_run}
+        {one.attempt_id for one in ready if one.waits_for_replay or one.follows_run}
         | _find_unsettled(work, withdrawals, in_order=in_order)
+        | _find_not_in_turn(work, in_order)
         | _find_behind_refunds(work, {id_: withdrawals[id_] for id_ in preceding & withdrawals.keys()})
         | store.find_open_attempts(work.connection, unknown, [Purpose.ENROLMENT])
     )
@@ -154,6 +162,15 @@ def defer_resumptions(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]
         withdrawal.payout_id: _Payout(withdrawal.shop_id, withdrawal.seller_id, withdrawal.since)
         for withdrawal in due
     }
+    # The replay may yet bring a password change that sends one to review. No payout leaves meanwhile.
+    if payouts and is_replay_open(work.connection) and may_have_lost_data(work.connection):
+        work.command_for_each(
+            PAYOUT_BANK,
+            sorted(payouts),
+            lambda ids: ResumeWithdrawal(payout_ids=ids),
+            delay_ms=_LOOK_AGAIN_MS,
+        )
+        return set(payouts)
     return _await_sellers(work, payouts, ResumeWithdrawal)
 
 
@@ -173,13 +190,17 @@ def defer_runs(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]:
     ready = [run for run in runs if run.payout_id not in deferred]
     sellers = {run.payout_id: (run.shop_id, run.seller_id) for run in ready}
     preceding = {run.payout_id: sellers[run.payout_id] for run in ready if run.precedes_replayed}
+    in_order = {
+        run.payout_id: store.OpenAttempt(
+            run.shop_id, run.seller_id, Purpose.WITHDRAWAL, run.requested_at, None
+        )
+        for run in ready
+        if run.is_catching_up
+    }
     later = sorted(
-        {
-            run.payout_id
-            for run in ready
-            if run.follows_withdrawal or run.waits_for_replay or run.follows_attempt
-        }
-        | _find_unsettled(work, sellers, in_order={run.payout_id for run in ready if run.is_catching_up})
+        {run.payout_id for run in ready if run.follows_withdrawal or run.waits_for_replay}
+        | _find_unsettled(work, sellers, in_order=in_order)
+        | _find_not_in_turn(work, in_order)
         | _find_behind_refunds(work, preceding)
     )
     retry_runs(work, later)
@@ -321,6 +342,40 @@ def _find_behind_refunds(work: UnitOfWork, sellers: Mapping[UUID, tuple[str, str
     return {id_ for id_, balance in balances.items() if balance in blocked}
 
 
+def _place(attempt: store.OpenAttempt) -> tuple[datetime, datetime]:
+    """
+    Return a key that sorts a seller's attempts by their arrival at the broker.
+
+    Withdrawals have their own queue, so one that was booked first may have arrived second. It comes before a
+    change only if it certainly arrived before it.
+    """
+    is_withdrawal = attempt.purpose == Purpose.WITHDRAWAL
+    return attempt.requested_at if is_withdrawal else attempt.arrived_after or NEVER, attempt.requested_at
+
+
+def _find_not_in_turn(work: UnitOfWork, requests: Mapping[UUID, store.OpenAttempt]) -> set[UUID]:
+    """
+    Return the requests whose seller has an undecided attempt that arrived earlier.
+
+    Withdrawals keep their order among themselves without waiting; see `find_open_attempts_in_turn`.
+    """
+    if not requests:
+        return set()
+    sellers = {(one.shop_id, one.seller_id) for one in requests.values()}
+    # By seller, and by whether the request that looks it up is a withdrawal.
+    first: dict[tuple[str, str, bool], tuple[datetime, datetime]] = {}
+    for one in sorted(store.find_attempts_of_sellers(work.connection, sellers), key=_place):
+        first.setdefault((one.shop_id, one.seller_id, False), _place(one))
+        if one.purpose != Purpose.WITHDRAWAL:
+            first.setdefault((one.shop_id, one.seller_id, True), _place(one))
+    return {
+        id_
+        for id_, one in requests.items()
+        if first.get((one.shop_id, one.seller_id, one.purpose == Purpose.WITHDRAWAL), _place(one))
+        < _place(one)
+    }
+
+
 def _find_unsettled(
     work: UnitOfWork,
     sellers: Mapping[UUID, tuple[str, str]],
@@ -332,7 +387,7 @@ def _find_unsettled(
     Return the ids whose seller has a request awaiting its password check, or an outstanding clawback.
 
     The sellers of the ids `in_order` are catching up after a replay. Minutes may lie between their requests,
-    so each waits only for those that arrived before it, which the caller checks.
+    so each waits only for those that arrived before it, which `_find_not_in_turn` checks.
     """
     if not sellers:
         return set()

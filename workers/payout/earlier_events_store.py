@@ -50,29 +50,29 @@ def find_refunded_balances(connection: Connection, subjects: Collection[str]) ->
     return set(connection.scalars(blocked, {"subjects": list(subjects), "of_orders": PAYMENT_INTAKE}))
 
 
-def _place_sql(attempt: str) -> str:
-    """
-    SQL that sorts a seller's attempts by their arrival at the broker.
-
-    Withdrawals have their own queue, so one that was booked first may have arrived second. It comes before a
-    change only if it certainly arrived before it.
-    """
-    return f"""(CASE WHEN {attempt}.purpose = 'withdrawal' THEN {attempt}.requested_at
-                     ELSE coalesce({attempt}.arrived_after, '-infinity') END, {attempt}.requested_at)"""
+class OpenAttempt(NamedTuple):
+    shop_id: ShopId
+    seller_id: SellerId
+    purpose: str
+    requested_at: datetime
+    arrived_after: datetime | None
 
 
-def _follows_attempt_sql(request: str, *, place: str, is_withdrawal: str) -> str:
-    """
-    SQL for whether a request's seller is catching up after a replay, and an earlier attempt is undecided.
-
-    Withdrawals keep their order among themselves without waiting; see `find_open_attempts_in_turn`.
-    """
-    return f"""{is_catching_up_sql(request)} AND EXISTS (
-        SELECT FROM password_attempts AS e
-        WHERE (e.shop_id, e.seller_id) = ({request}.shop_id, {request}.seller_id)
-          AND e.state IN ('waiting', 'counted') AND {_place_sql("e")} < {place}
-          AND e.purpose <> 'repeat' AND NOT (e.purpose = 'withdrawal' AND {is_withdrawal})
-          AND NOT {is_set_aside_sql("e.payout_id")})"""
+def find_attempts_of_sellers(
+    connection: Connection, sellers: Collection[tuple[str, str]]
+) -> list[OpenAttempt]:
+    """Return these sellers' undecided attempts, except repeats and those that are set aside."""
+    rows = connection.execute(
+        text(f"""
+            SELECT shop_id, seller_id, purpose, requested_at, arrived_after
+            FROM unnest(CAST(:shops AS text[]), CAST(:sellers AS text[])) AS given(shop_id, seller_id)
+            JOIN password_attempts AS a USING (shop_id, seller_id)
+            WHERE state IN ('waiting', 'counted') AND purpose <> 'repeat'
+              AND NOT {is_set_aside_sql("a.payout_id")}
+        """),
+        {"shops": [shop for shop, _ in sellers], "sellers": [seller for _, seller in sellers]},
+    )
+    return [OpenAttempt(*row) for row in rows]
 
 
 class WaitingAttempt(NamedTuple):
@@ -87,16 +87,13 @@ class WaitingAttempt(NamedTuple):
     needs_enrolment: bool
     follows_run: bool
     is_catching_up: bool
-    follows_attempt: bool
+    arrived_after: datetime | None
 
 
 def find_waiting_attempts(connection: Connection, attempt_ids: Collection[UUID]) -> list[WaitingAttempt]:
-    follows_attempt = _follows_attempt_sql(
-        "a", place=_place_sql("a"), is_withdrawal="a.purpose = 'withdrawal'"
-    )
     rows = connection.execute(
         text(f"""
-            SELECT attempt_id, shop_id, seller_id, purpose, requested_at, is_replayed,
+            SELECT attempt_id, shop_id, seller_id, purpose, requested_at, is_replayed, arrived_after,
                    {waits_for_replay("a")} OR {is_set_aside_sql("a.payout_id")} AS waits_for_replay,
                    {precedes_replayed("a")} AS precedes_replayed,
                    purpose <> 'enrolment' AND NOT EXISTS (
@@ -108,7 +105,7 @@ def find_waiting_attempts(connection: Connection, attempt_ids: Collection[UUID])
                          AND w.schedule_id IS NOT NULL AND w.requested_at <= a.requested_at
                          AND NOT {is_set_aside_sql("w.payout_id")}
                    ) AS follows_run,
-                   {is_catching_up_sql("a")} AS is_catching_up, {follows_attempt} AS follows_attempt
+                   {is_catching_up_sql("a")} AS is_catching_up
             FROM password_attempts AS a WHERE attempt_id = ANY(CAST(:ids AS uuid[])) AND state = 'waiting'
         """),
         {"ids": uuid_array(attempt_ids)},
@@ -149,13 +146,9 @@ class UndecidedRun(NamedTuple):
     waits_for_replay: bool
     precedes_replayed: bool
     is_catching_up: bool
-    follows_attempt: bool
 
 
 def find_undecided_runs(connection: Connection, payout_ids: Iterable[UUID]) -> list[UndecidedRun]:
-    follows_attempt = _follows_attempt_sql(
-        "w", place="(w.requested_at, w.requested_at)", is_withdrawal="true"
-    )
     rows = connection.execute(
         text(f"""
             SELECT payout_id, shop_id, seller_id, requested_at, is_replayed, EXISTS (
@@ -166,7 +159,7 @@ def find_undecided_runs(connection: Connection, payout_ids: Iterable[UUID]) -> l
                    ) AS follows_withdrawal,
                    {follows_lost_backlog("w")} OR {is_set_aside_sql("w.payout_id")} AS waits_for_replay,
                    {precedes_replayed("w")} AS precedes_replayed,
-                   {is_catching_up_sql("w")} AS is_catching_up, {follows_attempt} AS follows_attempt
+                   {is_catching_up_sql("w")} AS is_catching_up
             FROM unnest(CAST(:ids AS uuid[])) AS given(id)
             CROSS JOIN LATERAL (SELECT * FROM withdrawals WHERE payout_id = given.id LIMIT 1) AS w
             WHERE state = 'checking'

@@ -247,9 +247,10 @@ password_attempts = Table(
     Column("sealed_id", Uuid, nullable=True),
     Column("fingerprint", Text, nullable=True),
     Column("mismatches", SmallInteger, nullable=False, server_default="0"),
-    # Except for a withdrawal: its queue's watermark when it was booked. It reached the broker after that.
+    # Except for a withdrawal: the earliest time at which the request can have reached the broker.
     moment("arrived_after", nullable=True),
-    # For a replayed request: the time of its signature, by which lockouts begin and end as they first did.
+    # Set once a replay has reached the request's id. For a replayed request it is the time of its signature,
+    # by which lockouts begin and end as they first did.
     moment("first_signed_at", nullable=True),
     CheckConstraint(
         "purpose IN ('enrolment', 'password_change', 'withdrawal', 'destination_removal', 'schedule',"
@@ -265,6 +266,12 @@ password_attempts = Table(
         "shop_id",
         "seller_id",
         "requested_at",
+        postgresql_where=text("state IN ('waiting', 'counted')"),
+    ),
+    # For a replay, which knows an event's answer from the inbox.
+    Index(
+        "password_attempts_open_answers_idx",
+        "answer_id",
         postgresql_where=text("state IN ('waiting', 'counted')"),
     ),
     Index(

@@ -7,6 +7,7 @@ shop has sent it again. The replay republishes the first message with its id, an
 
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
+from uuid import UUID
 
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.crypto.sealed import Opener
@@ -37,27 +38,33 @@ def admit_held(work: UnitOfWork, events: Sequence[InboundEvent], opener: Callabl
         for event in reversed(replayed)
         if event.key in seen and (answer_id := seen[event.key].answer_id)
     }
-    held = store.lock_held_attempts(work.connection, firsts)
-    for attempt in held:
-        event = firsts[attempt.answer_id]
-        store.mark_replayed(work.connection, attempt.attempt_id, signed_at=first_signed_at(event))
-        if seen[event.key].content_hash == event.content_hash:
-            _restore_content(work, attempt, event, opener)
-    work.command_for_each(
-        PAYOUT_PASSWORD, [attempt.attempt_id for attempt in held], lambda ids: CheckPassword(attempt_ids=ids)
-    )
+    admitted: list[UUID] = []
+    for attempt in store.lock_held_attempts(work.connection, firsts):
+        first = firsts[attempt.answer_id]
+        sealed = _find_sealed(first, opener) if seen[first.key].content_hash == first.content_hash else None
+        if sealed is None:
+            # Another request has reused the id, and must not gain an earlier place by that.
+            store.mark_passed_over(work.connection, attempt.attempt_id)
+            continue
+        store.mark_replayed(work.connection, attempt.attempt_id, signed_at=first_signed_at(first))
+        if sealed != attempt.sealed:
+            _restore_content(work, attempt, first, sealed)
+        admitted.append(attempt.attempt_id)
+    work.command_for_each(PAYOUT_PASSWORD, admitted, lambda ids: CheckPassword(attempt_ids=ids))
 
 
-def _restore_content(
-    work: UnitOfWork, attempt: store.Attempt, first: InboundEvent, opener: Callable[[], Opener]
-) -> None:
-    """Check the first message's ciphertext: a later one may hold another password or account."""
-    request = first.data
-    if not isinstance(request, SealedRequest) or request.sealed is None or request.sealed == attempt.sealed:
-        return
-    if check_sealed(opener, request, shop_id=first.shop_id, event_id=first.envelope.id) is not None:
-        return
+def _find_sealed(event: InboundEvent, opener: Callable[[], Opener]) -> str | None:
+    """Return a password request's ciphertext; None if it is invalid, or the event is of another kind."""
+    request = event.data
+    if not isinstance(request, SealedRequest):
+        return None
+    problem = check_sealed(opener, request, shop_id=event.shop_id, event_id=event.envelope.id)
+    return None if problem else request.sealed
+
+
+def _restore_content(work: UnitOfWork, attempt: store.Attempt, first: InboundEvent, sealed: str) -> None:
+    """Check the first message's ciphertext, and treat the later one as its repeat: it may differ."""
     sealed_id = attempt.sealed_id and repeats.sealed_id(first)
-    store.replace_sealed(work.connection, attempt.attempt_id, request.sealed, sealed_id=sealed_id)
+    store.replace_sealed(work.connection, attempt.attempt_id, sealed, sealed_id=sealed_id)
     if attempt.sealed_id is not None:
         repeats.queue_comparison(work, first, attempt.answer_id, attempt.sealed_id, attempt.sealed)

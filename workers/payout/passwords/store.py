@@ -14,7 +14,7 @@ from infra.postgres.tables import password_attempts, sellers
 from ledger.ids import SellerId, ShopId
 from ledger.states import AttemptState, Purpose
 from workers.ordering.recovery_store import is_set_aside_sql
-from workers.ordering.replay_store import is_held_sql, waits_for_replay
+from workers.ordering.replay_store import awaits_message_sql, is_held_sql, waits_for_replay
 from workers.payout.passwords.decisions import Count, may_enrol_again
 
 SellerKey = tuple[ShopId, SellerId]  # shop id, seller id
@@ -171,9 +171,9 @@ def lock_open_attempts(connection: Connection, attempt_ids: Iterable[UUID]) -> l
 
 
 def lock_held_attempts(connection: Connection, answer_ids: Iterable[UUID]) -> list[Attempt]:
-    """Lock the first attempts that will get these answers, if a replay holds them."""
-    is_wanted = "answer_id IN (SELECT unnest(CAST(:ids AS uuid[]))) AND purpose <> 'repeat'"
-    return _lock_attempts(connection, f"{is_wanted} AND {is_held_sql('a')}", answer_ids)
+    """Lock the attempts that will get these answers, if they wait for a replay to reach their messages."""
+    is_wanted = "answer_id IN (SELECT unnest(CAST(:ids AS uuid[])))"
+    return _lock_attempts(connection, f"{is_wanted} AND {awaits_message_sql('a')}", answer_ids)
 
 
 def _lock_attempts(connection: Connection, condition: str, ids: Iterable[UUID]) -> list[Attempt]:
@@ -200,6 +200,15 @@ def mark_replayed(connection: Connection, attempt_id: UUID, *, signed_at: dateti
             WHERE attempt_id = :id
         """),
         {"id": attempt_id, "at": signed_at},
+    )
+
+
+def mark_passed_over(connection: Connection, attempt_id: UUID) -> None:
+    """Record that a replay has met another request under a locked attempt's id; it stays held to the end."""
+    connection.execute(
+        update(password_attempts)
+        .filter_by(attempt_id=attempt_id)
+        .values(first_signed_at=password_attempts.c.requested_at)
     )
 
 

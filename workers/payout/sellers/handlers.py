@@ -23,7 +23,7 @@ from schemas.seller_reset_requested import SellerResetRequested
 from schemas.seller_schedules import SellerScheduleCancelled, SellerScheduleSet
 from schemas.seller_verification_changed import SellerVerificationChanged
 from schemas.told import OutgoingData
-from workers.ordering.handlers import Deferral
+from workers.ordering.handlers import Deferral, find_earliest_arrivals
 from workers.payout.links.handlers import create_links, require_links
 from workers.payout.passwords import repeats
 from workers.payout.passwords import store as password_store
@@ -136,7 +136,7 @@ def _book_seller_requests(
     locked = find_locked(work, sellers)
     # An older worker would answer a repeat without the comparison that its sender waits for.
     compares_repeats = Gate.PROMISES.is_open(work.connection)
-    watermark = work.processed_until([PAYOUT_SELLER])
+    arrivals = find_earliest_arrivals(work, events)
     attempts: list[password_store.NewAttempt] = []
     for event in events:
         request = _seller_request(event)
@@ -176,7 +176,7 @@ def _book_seller_requests(
                 is_replayed=event.is_replayed,
                 signed_on=schedules.signing_day(work, event) if is_schedule else None,
                 sealed_id=repeats.sealed_id(event) if compares_repeats else None,
-                arrived_after=None if watermark == NEVER else min(watermark, work.now),
+                arrived_after=None if arrivals[event.key] == NEVER else arrivals[event.key],
                 first_signed_at=first_signed_at(event),
             )
         )

@@ -92,11 +92,11 @@ def leave_out_known(engine: Engine, messages: Sequence[RetainedMessage]) -> list
     """
     Drop the messages whose events are all in the inbox, so that their answers are not re-published.
 
-    A password request that the replay holds is kept: its first message gives it its place.
+    An undecided password request is kept, so that the replay has it decided in its place.
     """
     with engine.connect() as connection:
-        is_held = store.find_arrivals(connection, [key for one in messages for key in one.events])
-    known = {key for key in is_held if not is_held[key]}
+        is_open = store.find_arrivals(connection, [key for one in messages for key in one.events])
+    known = {key for key in is_open if not is_open[key]}
     return [one for one in messages if not one.events or not known.issuperset(one.events)]
 
 

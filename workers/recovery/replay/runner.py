@@ -319,6 +319,9 @@ class _Replaying:
             missing = [withdrawal for withdrawal in withdrawals if withdrawal not in covered]
             return not store.have_money_soon(connection, missing, within=WAIT_FOR_MONEY)
 
+        with self._process.engine.connect() as connection:
+            waiting = store.find_set_aside_sellers(connection).keys() - self._stalled
+        self._decide_set_aside(waiting & set(_named(window, "seller_id")), before=window)
         withdrawals = _withdrawals(window)
         self._release_for(withdrawals)
         # One deadline for the whole pass, so that a withdrawal that is never covered cannot delay every later
@@ -432,6 +435,9 @@ class _Replaying:
             store.finish_replay(connection, self._replay.replay_id)
             done = store.find_replay(connection, self._replay.replay_id)
             end_loss(connection, done)
+            # Data may have been lost again meanwhile, and held requests must not slip between two replays.
+            if self._process.settings.replay_by_itself:
+                request_automatically(connection)
             return done
 
         done = self._lease.write(finish)

@@ -16,7 +16,7 @@ from ledger.states import ReplayState
 from workers.escrow.holds.overdue_store import RELEASABLE
 from workers.escrow.interruptions.store import due_at_sql
 from workers.ordering.recovery_store import is_in_recovery_sql, is_refund_set_aside_sql, is_set_aside_sql
-from workers.ordering.replay_store import QUEUES_BEFORE_RELEASES, is_held_sql, waits_for_replay
+from workers.ordering.replay_store import QUEUES_BEFORE_RELEASES, awaits_message_sql, waits_for_replay
 from workers.payment.statement_entries.overdue_store import find_matchable_credits
 from workers.payout.withdrawals.terms_store import find_conditions
 from workers.recovery.replay.windows import RequestedWithdrawal
@@ -274,8 +274,12 @@ _INBOX_ROW: Final = f"""(
     WHERE source IN (g.source, split_part(g.source, '#', 1)) AND event_id = g.id {FENCE})"""
 
 
-# For a password attempt `a`: it waits for the replay to republish its message.
-_AWAITS_MESSAGE: Final = f"({is_held_sql('a')} AND a.purpose <> 'repeat')"
+def _has_attempt_sql(condition: str) -> str:
+    """SQL for whether the inbox row `i` has an undecided attempt `a` with a condition, not set aside."""
+    return f"""EXISTS (
+        SELECT FROM password_attempts AS a
+        WHERE a.answer_id = i.answer_id AND a.state IN ('waiting', 'counted') AND a.purpose <> 'repeat'
+          AND ({condition}) AND NOT {is_set_aside_sql("a.payout_id")} {FENCE})"""
 
 
 def find_not_taken_in(
@@ -287,6 +291,7 @@ def find_not_taken_in(
     A request that is set aside is not awaited. One that was booked before the replay reached it is held until
     a worker has seen the republished message, and is awaited meanwhile only `with_held`.
     """
+    is_awaited = f"NOT {waits_for_replay('a')} OR :with_held AND {awaits_message_sql('a')}"
     return {
         (row.source, row.id)
         for row in connection.execute(
@@ -295,10 +300,7 @@ def find_not_taken_in(
                 WHERE NOT EXISTS {_INBOX_ROW} AND NOT EXISTS (
                        SELECT FROM pending_events AS e
                        WHERE (e.source, e.event_id) = (g.source, g.id) AND {is_refund_set_aside_sql("e")})
-                   OR EXISTS (SELECT FROM {_INBOX_ROW} AS i WHERE i.answer_id IN (
-                       SELECT answer_id FROM password_attempts AS a
-                       WHERE a.state IN ('waiting', 'counted') AND NOT {is_set_aside_sql("a.payout_id")}
-                         AND (NOT {waits_for_replay("a")} OR :with_held AND {_AWAITS_MESSAGE})))
+                   OR EXISTS (SELECT FROM {_INBOX_ROW} AS i WHERE {_has_attempt_sql(is_awaited)})
                    OR (g.source, g.id) IN (
                        SELECT '/shops/' || shop_id || '#sellers', event_id FROM withdrawals AS w
                        WHERE state = 'checking' AND schedule_id IS NOT NULL AND is_replayed
@@ -310,17 +312,21 @@ def find_not_taken_in(
 
 
 def find_arrivals(connection: Connection, keys: Sequence[tuple[str, str]]) -> dict[tuple[str, str], bool]:
-    """Return the events, by source and id, that have arrived, and whether the replay holds each."""
+    """
+    Return the events, by source and id, that have arrived, and whether the replay must still await each.
+
+    It must if it holds the event's password attempt, or if a relay has stopped before that was decided.
+    """
+    is_open = _has_attempt_sql(f"a.is_replayed OR {awaits_message_sql('a')}")
     rows = connection.execute(
         text(f"""
-            SELECT g.source, g.id AS event_id, i.answer_id IN (
-                       SELECT answer_id FROM password_attempts AS a WHERE {_AWAITS_MESSAGE}) AS is_held
+            SELECT g.source, g.id AS event_id, {is_open} AS is_open
             FROM unnest(CAST(:sources AS text[]), CAST(:ids AS text[])) AS g (source, id)
             CROSS JOIN LATERAL {_INBOX_ROW} AS i
         """),
         _keys(keys),
     )
-    return {(row.source, row.event_id): bool(row.is_held) for row in rows}
+    return {(row.source, row.event_id): row.is_open for row in rows}
 
 
 def _keys(keys: Sequence[tuple[str, str]]) -> dict[str, list[str]]:

@@ -37,16 +37,12 @@ from workers.ordering.handlers import leave_out_answered
 from workers.payout.instructions import BankStatus
 from workers.payout.withdrawals.ids import end_to_end_id_of
 from workers.recovery.replay.store import ask_for_replay, find_arrivals, find_not_taken_in, give_up_replay
+from workers.recovery.undecided_withdrawals import review_undecided
 from workers.relay.reconciler import sweep
 
 OLD, NEW, THIRD = PASSWORD, "an entirely new one", "the thief's own choice"
 REPLAY_PAGE = Path(__file__).parents[5] / "docs/operate/replay.md"
 OTHER_ACCOUNT = DESTINATION | {"holder_name": "Somebody Else"}
-# With it, no relay has checked this server yet.
-MARK_OF_ANOTHER_SERVER = """
-    INSERT INTO high_water_marks (mark_id, at, server_started_at, database_oid, outbox_id, link_id)
-    VALUES (gen_random_uuid(), clock_timestamp(), 'epoch', 0, 0, 0)
-"""
 
 
 @pytest.fixture
@@ -111,6 +107,19 @@ def replaying(harness):
     finally:
         with harness.engine.begin() as connection:
             give_up_replay(connection)
+
+
+@contextmanager
+def in_doubt(harness):
+    """Stop payouts as after a failover: the latest checkpoint is another server's."""
+    harness.execute("""
+        INSERT INTO high_water_marks (mark_id, at, server_started_at, database_oid, outbox_id, link_id)
+        VALUES (gen_random_uuid(), clock_timestamp(), 'epoch', 0, 0, 0)
+    """)
+    try:
+        yield
+    finally:
+        harness.execute("DELETE FROM high_water_marks")
 
 
 def answers(harness, *events):
@@ -198,6 +207,8 @@ def test_a_newer_request_does_not_overtake_a_lost_one(harness, platform, lost_ki
         assert None not in expected
         with replaying(harness):
             restore(harness, *again)
+        # A replayed withdrawal that lacks its money is rejected only once the bank has been asked.
+        review_undecided(harness.engine, harness.bank)
         poll(harness)
         assert answers(harness, *again) == expected
         assert state(harness, platform, restored) == state(harness, platform, undisturbed)
@@ -296,6 +307,59 @@ def test_a_lost_enrolment_is_not_replaced_by_another_one_with_its_id(harness, pl
     }
 
 
+@pytest.mark.parametrize("reused", ["another request", "an invalid request"])
+def test_reusing_a_lost_id_gains_no_earlier_place(harness, platform, reused):
+    seller = harness.a_seller(platform)
+    theft = platform.enrols(seller, destination_id="d-2", destination=OTHER_ACCOUNT, event_id="e-1")
+    earlier = {
+        "another request": platform.requests_reset(fresh("s"), event_id="e-1"),
+        "an invalid request": platform.enrols(
+            seller, destination_id="d-2", sealed={"seller_id": "x"}, event_id="e-1"
+        ),
+    }[reused]
+    with replaying(harness):
+        send(harness, theft)
+        replay(harness, earlier, platform.changes_password(seller, old=OLD, new=NEW), theft)
+    poll(harness)
+    assert [account for account, _ in state(harness, platform, seller)["accounts"]] == ["d-1"]
+
+
+def test_a_relay_that_takes_over_awaits_a_replayed_change_that_is_undecided(harness, platform):
+    seller = harness.a_seller(platform)
+    change = platform.changes_password(seller, old=OLD, new=NEW)
+    with replaying(harness):
+        harness.book_seller_requests(replace(change, is_replayed=True))
+        with harness.engine.connect() as connection:
+            assert find_arrivals(connection, [change.key]) == {change.key: True}
+        harness.run()
+        with harness.engine.connect() as connection:
+            assert find_arrivals(connection, [change.key]) == {change.key: False}
+
+
+def test_a_withdrawal_does_not_overtake_a_change_if_both_were_undecided_at_the_restore_point(
+    harness, platform
+):
+    seller = harness.a_seller(platform, available=10_000)
+    change, theft = platform.changes_password(seller, old=OLD, new=NEW), platform.withdraws(seller, 5_000)
+    harness.book_seller_requests(change)
+    harness.book_withdrawals(theft)
+    with replaying(harness):
+        harness.execute("UPDATE replays SET reached_at = since")
+        harness.run()
+        replay(harness, change)
+    assert answers(harness, theft) == [("withdrawal.rejected", "wrong_password")]
+
+
+def test_a_lost_change_stops_a_withdrawal_whose_cooling_off_ended_in_the_outage(harness, platform):
+    seller, _ = a_cooling_withdrawal(harness, platform)
+    let_time_pass(harness, seller)
+    with in_doubt(harness), replaying(harness):
+        harness.fire_timers("resume_withdrawal")
+        replay(harness, platform.changes_password(seller, old=NEW, new=THIRD))
+    harness.fire_timers("resume_withdrawal")
+    assert withdrawal_answers(harness.emitted) == [COOLING_OFF, ("withdrawal.pending", "under_review")]
+
+
 def test_the_replay_ends_although_an_id_was_reused_for_another_request(harness, platform):
     seller = harness.a_seller(platform, available=10_000)
     with replaying(harness):
@@ -304,6 +368,7 @@ def test_the_replay_ends_although_an_id_was_reused_for_another_request(harness, 
     assert ("seller.rejected", "conflicting_duplicate") in {
         (e.type, e.data.get("reason")) for e in harness.emitted
     }
+    poll(harness)
 
 
 def test_a_replayed_withdrawal_does_not_wait_for_a_held_enrolment_of_its_account(harness, platform):
@@ -351,15 +416,11 @@ def test_a_replayed_lockout_ends_when_it_first_did(harness, platform, minutes, v
 def test_an_enrolment_waits_while_a_data_loss_is_in_doubt(harness, platform):
     seller = fresh("s")
     lost, newer = platform.enrols(seller, password=NEW), platform.enrols(seller, password=THIRD)
-    harness.execute(MARK_OF_ANOTHER_SERVER)
-    try:
-        with harness.backlog(PAYOUT_SELLER):
-            send(harness, newer)
-            assert answers(harness, newer) == [None]
-            with replaying(harness):
-                replay(harness, lost)
-    finally:
-        harness.execute("DELETE FROM high_water_marks")
+    with in_doubt(harness), harness.backlog(PAYOUT_SELLER):
+        send(harness, newer)
+        assert answers(harness, newer) == [None]
+        with replaying(harness):
+            replay(harness, lost)
     poll(harness)
     assert answers(harness, newer) == [("seller.rejected", "wrong_password")]
 
