@@ -437,6 +437,7 @@ def test_user_who_may_not_create_roles_gets_an_error(
         with engine.begin() as connection:
             connection.exec_driver_sql(
                 "CREATE ROLE hf_test_plain; ALTER TABLE postings OWNER TO hf_test_plain;"
+                " ALTER TABLE alembic_version OWNER TO hf_test_plain;"
                 f" GRANT USAGE ON SCHEMA {read_schema()} TO hf_test_plain; SET LOCAL ROLE hf_test_plain"
             )
             with pytest.raises(RolesMissing, match="may not create roles"):
