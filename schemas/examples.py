@@ -1,10 +1,14 @@
 """One example of the `data` of every event, as the documentation and the AsyncAPI document show it."""
 
 from typing import Any, Final
+from uuid import NAMESPACE_URL, uuid5
 
 from schemas.envelope import OUR_SOURCE
 from schemas.inbound import INBOUND
+from schemas.outgoing import OUTGOING
 
+# The examples' `time` in microseconds, as the database's clock gives it.
+_FIRST_SEQUENCE: Final = 1_795_420_801_000_000
 _LINK_ID = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"
 _VERDICT: Final = {
     "seller_id": "s-1",
@@ -167,6 +171,7 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
         "event_id": "e-1",
         "reason": "invalid_data",
         "detail": "splits: they add up to 1249, not to the amount 1250",
+        "reply_only": True,
     },
     "hold.released": {
         **_OF_HOLD,
@@ -468,18 +473,25 @@ SEALED_EXAMPLES: Final[dict[str, dict[str, Any]]] = {
 def example_event(type_: str) -> dict[str, Any]:
     """Return an example of a whole event, envelope and data.
 
+    Each outbound type has its own id, and `sequence` rises in the order of `EXAMPLES`.
+
     Raises:
         KeyError: the type is unknown or has no example.
     """
-    source = OUR_SOURCE
+    data = EXAMPLES[type_]
     if type_ in INBOUND:
+        event_id = "e-1"
         source = "/shops/acme" if INBOUND[type_].SCOPE is not None else "/banks/first"
+    else:
+        event_id, source = str(uuid5(NAMESPACE_URL, f"{OUR_SOURCE}/{type_}")), OUR_SOURCE
+        if "sequence" in OUTGOING[type_].model_fields:
+            data = data | {"sequence": _FIRST_SEQUENCE + list(EXAMPLES).index(type_)}
     return {
         "specversion": "1.0",
-        "id": "e-1" if type_ in INBOUND else "8e724016-4431-8d91-a745-c4ec5d34414f",
+        "id": event_id,
         "source": source,
         "type": type_,
         "time": "2026-11-23T08:00:01Z",
         "datacontenttype": "application/json",
-        "data": EXAMPLES[type_],
+        "data": data,
     }

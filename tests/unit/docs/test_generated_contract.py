@@ -69,6 +69,23 @@ def test_every_event_has_an_example_and_every_inbound_one_its_rules() -> None:
     assert set(RULES_IN_WORDS) == set(INBOUND), "say in schemas/json_schemas.py what no schema can"
 
 
+def test_outbound_samples_can_be_deduplicated_and_ordered() -> None:
+    samples = {
+        type_: json.loads(json.loads((DOCS / f"examples/{type_}.json").read_bytes())["body"])
+        for type_ in OUTGOING
+    }
+    assert len({event["id"] for event in samples.values()}) == len(OUTGOING)
+    for type_, event in samples.items():
+        assert ("sequence" in event["data"]) == ("sequence" in OUTGOING[type_].model_fields), type_
+    for history in (
+        ("withdrawal.accepted", "payout.submitted", "payout.settled", "payout.returned"),
+        ("order.funded", "order.unfunded"),
+        ("seller.frozen", "seller.unfrozen"),
+    ):
+        numbers = [samples[type_]["data"]["sequence"] for type_ in history]
+        assert numbers == sorted(set(numbers))
+
+
 def test_every_example_detail_is_a_text_that_the_product_sends() -> None:
     sent = {
         text
