@@ -68,9 +68,10 @@ class Shop(CardShop):
         super().__init__(market.harness, currency="EUR", refund_days=120, **terms)
 
     def entry(self, amount, reference="", *, account=CLIENTS, day=None, **more):
-        day = day or self.market.now.date()
-        self.market.entries.setdefault((account, day.month), []).append(amount)
-        dated = {"account": account, "statement_id": f"{day:%Y-%m}", "booked_at": f"{day}T08:00:00Z"}
+        day = day or self.market.now.date() - self.market.delay
+        statement_id = format(day, self.market.statement_format)
+        self.market.entries.setdefault((account, statement_id), []).append(amount)
+        dated = {"account": account, "statement_id": statement_id, "booked_at": f"{day}T08:00:00Z"}
         return super().entry(amount, reference, **dated, **more)
 
     def unpaid(self, **splits):
@@ -109,6 +110,10 @@ class Shop(CardShop):
 
 
 class Market:
+    """Its bank reports each entry at once, and closes a statement each month."""
+
+    delay, statement_format = timedelta(0), "%Y-%m"
+
     def __init__(self, engine, clock):
         self.bank, self.clock, self.entries = Bank(), clock, {}
         self.harness = Harness(engine, bank=self.bank)
@@ -407,7 +412,7 @@ def statements(market):
     for first, following in pairwise(MONTHS):
         yield datetime(following.year, following.month, 1, 7, tzinfo=UTC)
         for account, opening in balances.items():
-            amounts = market.entries.get((account, first.month), [])
+            amounts = market.entries.get((account, f"{first:%Y-%m}"), [])
             named = {"statement_id": f"{first:%Y-%m}", "currency": "EUR", "from": str(first)}
             data = statement_data(account, str(following - timedelta(days=1)), opening, *amounts, **named)
             market.harness.send_bank_events(statement_closed(data))
@@ -419,15 +424,17 @@ def statements(market):
 STORIES = (
     *(sales_and_payouts, refunds, recalls, short_payments, suspense, company_money, debts),
     *(payouts_without_an_answer, shop_payouts, moving_in, card_settlements, card_refunds, chargebacks),
-    statements,
 )
 
 
 def trade(engine, clock):
     """Run all stories side by side, on a new database with a stepped clock."""
-    market = Market(engine, clock)
+    run_stories(Market(engine, clock), (*STORIES, statements))
+
+
+def run_stories(market, stories):
     with closing(market.harness):
-        waiting = {story(market): START for story in STORIES}
+        waiting = {story(market): START for story in stories}
         while waiting:
             story = min(waiting, key=waiting.get)
             if waiting[story] > market.now:

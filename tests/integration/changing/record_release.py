@@ -34,7 +34,7 @@ from infra.postgres.revisions import current_revision
 from infra.rabbitmq.messages import Delivery
 from schemas.inbound import INBOUND, InvalidData
 from schemas.outgoing import OUTGOING
-from tests.integration.changing.record_filed_reports import record_filed_reports
+from tests.integration.changing.record_filed_reports import record_daily_checks, record_filed_reports
 from tests.integration.changing.transcripts import Transcript, save, written_down
 from tests.unit.schemas.schema_examples import an_event, parse_and_validate, valid_data
 from tests.workflow_support.banks import PENDING, REJECTED, SETTLED, ScriptedBank
@@ -224,6 +224,7 @@ def main(folder: Path) -> None:
     save(transcript, folder / "transcript.jsonl")
     (folder / "messages.json").write_text(json.dumps(_messages(revision), indent=1) + "\n")
     record_filed_reports(url, folder)
+    record_daily_checks(url, folder)
     uses = sum(map(len, transcript.transactions))
     sys.stdout.write(f"revision {revision}: {uses} uses of {len(transcript.statements)} statements\n")
 

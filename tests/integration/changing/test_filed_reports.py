@@ -5,16 +5,18 @@ A failure here means that a change alters a filed figure. Change the code, and n
 """
 
 from collections import Counter
+from contextlib import contextmanager
 from datetime import datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
 
 import pytest
 
-from tests.integration.changing import filed_reports
+from tests.integration.changing import daily_checks, filed_reports
 from tests.workflow_support.harness import database_engine
 
 RELEASES = sorted(path.parent for path in Path(__file__).parent.glob(f"release_*/{filed_reports.REPORTS}"))
+WITH_DAILY_CHECKS = [folder for folder in RELEASES if folder.name != "release_0_7_1"]
 # Figures that releases have added. A period that was closed without one has none of it.
 ADDED_FIGURES = {"carried_over"}
 
@@ -31,12 +33,18 @@ def filed(release):
 
 @pytest.fixture
 def upgraded(release, databases, monkeypatch):
-    """The release's database, moved to this server and upgraded as the manual says."""
+    with upgrading(release / filed_reports.DATABASE, databases, monkeypatch) as engine:
+        yield engine
+
+
+@contextmanager
+def upgrading(dump, databases, monkeypatch):
+    """A release's database, moved to this server and upgraded as the manual says."""
     name = databases.create()
     url = databases.url(name)
     for variable, value in filed_reports.variables(url).items():
         monkeypatch.setenv(variable, value)
-    filed_reports.restore_database(url, filed_reports.load(release / filed_reports.DATABASE))
+    filed_reports.restore_database(url, filed_reports.load(dump))
     filed_reports.holdfast("migrate", "--finalize", "--one-operator")
     filed_reports.holdfast("recover", "rebuild-rollup", "--why", "moved")
     with database_engine(url) as engine:
@@ -108,3 +116,13 @@ def test_adjusted_journals_add_up_to_the_filed_trial_balances(filed, upgraded):
         last_day = datetime.fromisoformat(end) - timedelta(days=1)
         by_bank = reports[f"holdfast report trial-balance --bank-day {last_day:%Y-%m-%d} --net-chargebacks"]
         assert imported == add(Counter(), *by_bank), name
+
+
+@pytest.mark.parametrize("folder", WITH_DAILY_CHECKS, ids=lambda folder: folder.name)
+def test_safeguarding_and_reconciliation_give_each_day_the_same_figures(folder, databases, monkeypatch):
+    printed, changed = filed_reports.load(folder / daily_checks.CHECKS), []
+    assert {one["exit_code"] for one in printed.values()} == {0, 1}
+    with upgrading(folder / daily_checks.DATABASE, databases, monkeypatch):
+        for command, then in printed.items():
+            changed += differences(then, daily_checks.run_check(command), command)
+    assert not changed, "\n".join(changed[:40])
