@@ -363,7 +363,7 @@ _LATER_CLAWBACKS: Final = f"""
                    to_claw_back - coalesce(sum(gross_minor) OVER (
                        PARTITION BY payment_id ORDER BY made_at RANGE UNBOUNDED PRECEDING EXCLUDE GROUP
                    ), 0) AS left_minor
-            FROM later_clawbacks AS c JOIN uncovered_orders USING (payment_id)
+            FROM later_clawbacks AS c JOIN uncovered_orders USING (shop_id, payment_id)
             WHERE payment_id NOT IN (SELECT payment_id FROM deductions)
         ) AS of_reversals
         WHERE left_minor > 0

@@ -7,6 +7,7 @@ import pytest
 
 from accounting.day_close.checks import check_day
 from accounting.day_close.store import find_due_days
+from holdfast.approvals.catalogue import all_commands
 from infra.settings import DAY_SECONDS
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.days import today, yesterday
@@ -144,6 +145,30 @@ def test_one_clawback_for_two_days_is_divided_between_them(new_shop):
     parts = [a_debit(shop, sale, 5_000, yesterday()), a_debit(shop, sale, 15_000, today())]
     shop.harness.send_bank_events(*parts)
     assert shop.figures() == (0, {"available": 13_500, "shops": 1_500})
+
+
+def test_a_seller_bears_a_reversal_that_operators_have_matched(new_shop):
+    shop = new_shop()
+    sale = shop.sold()
+    shop.morning()
+    debit = shop.entry(-20_000, "no reference")
+    shop.command(
+        all_commands()["suspense debit"](bank="sim", line=debit, takes_back=sale["entry"], why="recall")
+    )
+    assert (shop.has("s-1"), shop.figures()) == (0, (0, {}))
+
+
+def test_a_seller_bears_the_reversal_of_an_overpayment(new_shop):
+    shop = new_shop()
+    order = shop.transfer_order(20_000)
+    credit = shop.entry(21_000, order["bank_reference"])
+    named = {"bank": "sim", "line": credit, "shop": shop.id, "order": order["order_id"]}
+    shop.command(all_commands()["suspense accept"](**named, why="overpaid"))
+    shop.release(order)
+    assert shop.figures() == (0, {"available": 18_000, "shops": 2_000, "suspense": 1_000})
+    shop.morning()
+    shop.reverse(order | {"entry": credit}, 21_000)
+    assert (shop.has("s-1"), shop.figures()) == (0, (0, {}))
 
 
 def test_each_seller_of_a_cart_bears_only_their_own_part(new_shop):
