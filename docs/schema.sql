@@ -3906,6 +3906,8 @@ CREATE INDEX outbox_waiting_idx ON public.outbox USING btree (shop_id, next_atte
 
 CREATE INDEX password_attempts_changes_idx ON public.password_attempts USING btree (shop_id, seller_id, decided_at) WHERE ((state = 'accepted'::text) AND (purpose <> 'withdrawal'::text));
 
+CREATE INDEX password_attempts_of_seller_idx ON public.password_attempts USING btree (shop_id, seller_id, requested_at) WHERE (purpose <> 'withdrawal'::text);
+
 CREATE INDEX password_attempts_open_answers_idx ON public.password_attempts USING btree (answer_id) WHERE (state = ANY (ARRAY['waiting'::text, 'counted'::text]));
 
 CREATE INDEX password_attempts_open_idx ON public.password_attempts USING btree (shop_id, seller_id, requested_at) WHERE (state = ANY (ARRAY['waiting'::text, 'counted'::text]));

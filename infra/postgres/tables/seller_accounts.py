@@ -281,4 +281,12 @@ password_attempts = Table(
         "decided_at",
         postgresql_where=text("state = 'accepted' AND purpose <> 'withdrawal'"),
     ),
+    # A seller's latest requests, for the console. Withdrawals, the frequent kind, have their own list.
+    Index(
+        "password_attempts_of_seller_idx",
+        "shop_id",
+        "seller_id",
+        "requested_at",
+        postgresql_where=text("purpose <> 'withdrawal'"),
+    ),
 )
