@@ -633,9 +633,11 @@ def grant_statements(
 
 def _until_proven(role: str) -> str:
     """Return SQL that lets operators write directly while their names are still self-declared."""
+    # They can already read its other columns, and the whole table would add `sealed` and `fingerprint`.
+    written = {**_WRITTEN_FOR_OPERATORS, "password_attempts": "u"}
     grants = "; ".join(
         f"GRANT {', '.join(LETTERS[letter] for letter in letters)} ON {table} TO {role}"
-        for table, letters in _WRITTEN_FOR_OPERATORS.items()
+        for table, letters in written.items()
     )
     grants += "".join(f"; {statement.format(role=role)}" for statement in DECIDED_ABOUT_FILES)
     return (

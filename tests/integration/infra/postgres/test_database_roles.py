@@ -374,6 +374,24 @@ def test_until_the_switch_the_release_before_keeps_its_rights(databases: Any, mi
     databases.drop(name)
 
 
+def test_staff_cannot_read_password_requests_before_their_logins_are_enforced(databases, migrated_template):
+    name = databases.create(template=migrated_template)
+    with psycopg.connect(databases.url(name), autocommit=True) as connection:
+        connection.execute(
+            "INSERT INTO deployment (deployment_id, protection_day_seconds, oldest_code) VALUES (1, 1, %s)",
+            [head_revision()],
+        )
+        _grant(databases.url(name))
+        for process in ("viewer", "approvals", "operator"):
+            connection.execute(f"SET ROLE {role_name(process)}".encode())
+            for column in ("sealed", "fingerprint"):
+                with pytest.raises(errors.InsufficientPrivilege):
+                    connection.execute(f"SELECT {column} FROM password_attempts".encode())
+        # As `seller erase` does.
+        connection.execute("UPDATE password_attempts SET fingerprint = NULL WHERE sealed_id IS NOT NULL")
+    databases.drop(name)
+
+
 def test_new_write_rights_are_granted_by_column_while_the_previous_release_may_restart(
     databases: Any, migrated_template: str
 ) -> None:
