@@ -2,6 +2,7 @@
 
 import csv
 import json
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, is_dataclass
 from datetime import datetime
@@ -11,13 +12,15 @@ from typing import Any, Final, Protocol
 from schemas.fields import format_rfc3339
 
 # Spreadsheets evaluate a cell that begins with one of these; East Asian locales also the full-width forms.
-_FORMULA_STARTS: Final = (*"=+-@", *"\uff1d\uff0b\uff0d\uff20")
+_FORMULA_STARTS: Final = "=+-@\uff1d\uff0b\uff0d\uff20"
 _CHUNK_CHARACTERS: Final = 64 * 1024
 # Spaces of other widths are part of ordinary text: Japanese uses U+3000, and French U+202F.
 _SPACES: Final = frozenset(map(chr, (0xA0, 0x1680, *range(0x2000, 0x200B), 0x202F, 0x205F, 0x3000)))
 # Joiners shape Persian and Indic words and emoji; the marks set the direction of adjacent punctuation only.
 _SHAPING: Final = frozenset("\u200c\u200d\u200e\u200f\u061c")
 _BLANKS: Final = "".join({" ", *_SPACES, *_SHAPING})
+# A spreadsheet may also begin a cell after a comma or semicolon within quotes. `printable` leaves no tab.
+_BEFORE_FORMULA: Final = re.compile(f'[,;](?=["{_BLANKS}]*[{re.escape(_FORMULA_STARTS)}])')
 
 
 def as_json_text(value: Any) -> str:  # noqa: ANN401 - any JSON value
@@ -88,8 +91,8 @@ def _is_text(text: str, at: int) -> bool:
 def _csv_cell(value: object) -> object:
     if not isinstance(value, str):
         return value
-    text = printable(value)
-    return f"'{text}" if text.lstrip(_BLANKS).startswith(_FORMULA_STARTS) else text
+    # The added comma stands for the one before the cell.
+    return _BEFORE_FORMULA.sub(lambda separator: f"{separator[0]}'", f",{printable(value)}")[1:]
 
 
 def _encode(value: object) -> object:

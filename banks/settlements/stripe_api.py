@@ -1,7 +1,5 @@
 """Writes Stripe's automatic payouts as its itemised payout reconciliation report would show them."""
 
-import csv
-import io
 import re
 from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, date, datetime, time, timedelta
@@ -13,6 +11,7 @@ from typing import Any, Final
 import stripe
 
 from banks.settlements.fetching import TIMEOUT_SECONDS, Fetch, FetchFailed, ProviderBusy, with_retries
+from infra.documents import csv_chunks
 from schemas.currencies import CURRENCY_DIGITS
 
 # Payouts complete out of order, so this much before the last success is listed again.
@@ -74,7 +73,7 @@ def _fetch_payout(fetch: Fetch, client: stripe.StripeClient, payout: _Object) ->
         return
     if state == "completed":
         listed = _list(client.v1.balance_transactions.list, {"payout": id_, "expand": ["data.source"]})
-        fetch.deliver(id_, map(_as_csv, _rows(payout, listed)))
+        fetch.deliver(id_, map(str.encode, csv_chunks(_COLUMNS, _rows(payout, listed))))
     elif state == "in_progress" and payout["created"] > (datetime.now(UTC) - _PATIENCE).timestamp():
         fetch.notes.append(f"payout {id_} is not itemised yet: a later run fetches it")
     else:
@@ -110,23 +109,16 @@ def _request(method: Callable[..., Any], parameters: _Object) -> _Object:
         raise (ProviderBusy if is_busy else FetchFailed)(f"Stripe answers with status {status}") from None
 
 
-def _as_csv(row: Sequence[object]) -> bytes:
-    line = io.StringIO()
-    csv.writer(line).writerow(row)
-    return line.getvalue().encode()
-
-
 def _rows(payout: _Object, transactions: Iterator[_Object]) -> Iterator[Sequence[object]]:
-    """Yield a report's header and rows; raise FetchFailed at the end if they do not add up."""
+    """Yield a report's rows; raise FetchFailed at the end if they do not add up."""
     currency = payout["currency"]
     if not re.fullmatch(r"\w+", payout["id"]) or currency.upper() not in _DIGITS:
         raise FetchFailed("its id or currency is invalid")
 
-    def major(minor: int) -> str:
-        return f"{Decimal(minor).scaleb(-_DIGITS[currency.upper()]):f}"
+    def major(minor: int) -> Decimal:
+        return Decimal(minor).scaleb(-_DIGITS[currency.upper()])
 
     net_minor = 0
-    yield _COLUMNS
     for one in transactions:
         if one["currency"] != currency:
             raise FetchFailed(f"not all of its transactions are in {currency.upper()}")

@@ -33,7 +33,7 @@ def download_journal(visit: Visit) -> Response:
             raise PageError("Adjustments need the end of the period. Go back and choose its last day.")
         return books.report_adjusted_journal(connection, shop, period.start, period.end)
 
-    return Download(visit, read, "journal", shop or _ALL, is_adjusted and "adjusted", period)
+    return Download(visit, read, "journal", shop or _ALL, is_adjusted and "adjusted", period, has_prose=True)
 
 
 def download_trial_balance(visit: Visit) -> Response:

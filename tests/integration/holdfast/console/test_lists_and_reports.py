@@ -16,6 +16,7 @@ from tests.integration.holdfast.console.books import SHOP, an_order
 from tests.integration.holdfast.console.office import download, text_of
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.events import dispute_opened, order_paid
+from tests.workflow_support.hledger import Hledger, as_in_hledger
 from workers.query.listing.exports import Export
 from workers.query.records.orders import ORDER_STATES
 from workers.query.records.status import ShownWithdrawal
@@ -149,6 +150,15 @@ def test_the_journal_names_orders_and_withdrawals_and_adds_up_to_the_trial_balan
     assert {row["status"] for row in download(ada, adjusted)} == {"provisional"}
     assert balances(download(ada, adjusted)) == balances(download(ada, f"{by_bank}&to={today}"))
     assert file_name(ada, adjusted) == f"journal-all-shops-adjusted-to-{today}.csv"
+
+
+@pytest.mark.system
+def test_the_journal_has_a_byte_order_mark_and_hledger_reads_it(ada, tmp_path):
+    journal = ada.get("/reports/journal.csv").content.decode()
+    assert journal.startswith("\ufeffbooked_at,")
+    books = Hledger(tmp_path)
+    books.import_file("journal.csv", journal)
+    assert books.balances() == as_in_hledger(ada.get("/reports/trial-balance.csv").text)
 
 
 def test_the_sellers_report_and_the_evidence_cover_their_period(office, ada):

@@ -2,14 +2,16 @@
 
 import csv
 import json
+import re
 from datetime import UTC, datetime
+from itertools import product
 from uuid import UUID
 
 import pytest
 
 from accounting.amounts import money
 from holdfast.cli.output import print_json, print_table
-from infra.documents import as_csv_text, printable
+from infra.documents import as_csv_text, csv_chunks, printable
 
 
 @pytest.mark.parametrize(
@@ -75,3 +77,23 @@ def test_the_spaces_and_joiners_of_ordinary_text_are_kept(text):
 def test_an_invisible_character_cannot_disguise_an_id_or_a_formula():
     assert printable("s\u200d-1\u200b") == r"s\u200d-1\u200b"
     assert as_csv_text(["a"], [["\u3000=1"], ["\u200c\uff1d1"]]).split()[1:] == ["'", "=1", "'\u200c\uff1d1"]
+
+
+@pytest.mark.parametrize(
+    ("text", "written"),
+    [
+        ("broken;=6*7;please refund", "broken;'=6*7;please refund"),
+        ('a, "+1;;@b', "a,' \"+1;;'@b"),
+        ("a;\u3000\uff1d1", "a;'\u3000\uff1d1"),
+        ("1+1=2, a-b; c@d", "1+1=2, a-b; c@d"),
+    ],
+)
+def test_a_formula_after_a_separator_is_guarded(text, written):
+    assert [*csv.reader(as_csv_text(["a"], [[text]]).splitlines())] == [["a"], [written]]
+
+
+def test_no_part_of_a_text_is_a_formula_wherever_a_spreadsheet_splits_it():
+    rows = [["".join(text)] for text in product('a=,;\t\n "', repeat=4)]
+    written = as_csv_text(["a"], rows)
+    assert "".join(csv_chunks(["a"], rows)) == written
+    assert [part for part in re.split("[,;\t\n]", written) if part.lstrip(' "').startswith("=")] == []
