@@ -10,10 +10,12 @@ from dataclasses import dataclass
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 
+import h11
 import uvicorn
 from starlette.types import ASGIApp
+from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from infra.production import is_loopback
 from infra.runner import Runner
@@ -37,6 +39,34 @@ class Listener:
     port: int
     tls_certificate: Path | None
     tls_key: Path | None
+
+
+class ReceiveTimeoutProtocol(H11Protocol):
+    """HTTP/1.1 that disconnects a client who is slow to send a request. uvicorn has no such limit."""
+
+    TRANSFER_SECONDS: ClassVar[float] = 15.0
+
+    _receiving: asyncio.TimerHandle | None = None
+
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+        super().connection_made(transport)
+        self._receiving = self.loop.call_later(self.TRANSFER_SECONDS, transport.abort)
+
+    def handle_events(self) -> None:
+        super().handle_events()
+        state = self.conn.their_state
+        is_partial = state is h11.SEND_BODY or (state is h11.IDLE and bool(self.conn.trailing_data[0]))
+        if is_partial and self._receiving is None:
+            self._receiving = self.loop.call_later(self.TRANSFER_SECONDS, self.transport.abort)
+        elif not is_partial and self._receiving is not None:
+            self._receiving.cancel()
+            self._receiving = None
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        for timer in (self._receiving, self.timeout_keep_alive_task):
+            if timer is not None:
+                timer.cancel()
+        super().connection_lost(exc)
 
 
 class _Server(uvicorn.Server):
@@ -133,6 +163,7 @@ def listening(
     *,
     drain_seconds: float,
     share_port: bool = False,
+    http: type[ReceiveTimeoutProtocol] = ReceiveTimeoutProtocol,
     **options: Any,  # noqa: ANN401 - those of `uvicorn.Config`
 ) -> Iterator[tuple[str, threading.Thread]]:
     """
@@ -154,6 +185,7 @@ def listening(
         access_log=False,
         log_config=None,
         lifespan="off",
+        http=http,
         ws="none",
         timeout_keep_alive=_KEEP_ALIVE_SECONDS,
         timeout_graceful_shutdown=int(drain_seconds),

@@ -14,7 +14,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 from sqlalchemy import Connection
 from sqlalchemy.exc import DataError, SQLAlchemyError
 from starlette.concurrency import run_in_threadpool
-from starlette.requests import Request
+from starlette.requests import ClientDisconnect, Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 from starlette.routing import Route
 
@@ -213,6 +213,8 @@ def public_page(path: str, handle: Callable[[Call], Response], method: str = "GE
             call = Call(console, request, _parse(request.scope["query_string"]), form)
         except PageError as error:
             return show_error(Call(console, request, {}, {}), error)
+        except ClientDisconnect:
+            return Response(status_code=HTTPStatus.REQUEST_TIMEOUT)
         return await run_in_threadpool(_showing_errors, handle, call)
 
     return Route(path, endpoint, methods=[method])

@@ -1,26 +1,24 @@
-"""Limits on slow and idle clients. uvicorn has no time limit for receiving a request or sending a reply."""
+"""Limits on slow readers and idle clients. uvicorn has no time limit for sending a reply."""
 
 import asyncio
 from typing import ClassVar
 
 import h11
-from uvicorn.protocols.http.h11_impl import H11Protocol
+
+from holdfast.web_server import ReceiveTimeoutProtocol
 
 
-class BoundedProtocol(H11Protocol):
+class BoundedProtocol(ReceiveTimeoutProtocol):
     """HTTP/1.1 that disconnects slow clients, and at its limit makes room by closing an idle connection."""
 
-    TRANSFER_SECONDS: ClassVar[float] = 15.0
     MAX_CONNECTIONS: ClassVar[int] = 4_000
 
-    _receiving: asyncio.TimerHandle | None = None
     _sending: asyncio.TimerHandle | None = None
     _idle_since = 0.0
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
         self._idle_since = self.loop.time()
-        self._receiving = self.loop.call_later(self.TRANSFER_SECONDS, transport.abort)
         if len(self.connections) > self.MAX_CONNECTIONS:
             idle = (one for one in self.connections if isinstance(one, BoundedProtocol) and one.is_idle)
             oldest = min(idle, key=lambda one: one._idle_since, default=self)  # noqa: SLF001 - its own class
@@ -31,16 +29,6 @@ class BoundedProtocol(H11Protocol):
     def is_idle(self) -> bool:
         """Whether no request of this connection is being handled."""
         return self.conn.our_state in {h11.IDLE, h11.DONE}
-
-    def handle_events(self) -> None:
-        super().handle_events()
-        state = self.conn.their_state
-        is_partial = state is h11.SEND_BODY or (state is h11.IDLE and bool(self.conn.trailing_data[0]))
-        if is_partial and self._receiving is None:
-            self._receiving = self.loop.call_later(self.TRANSFER_SECONDS, self.transport.abort)
-        elif not is_partial and self._receiving is not None:
-            self._receiving.cancel()
-            self._receiving = None
 
     def on_response_complete(self) -> None:
         self._idle_since = self.loop.time()
@@ -56,7 +44,6 @@ class BoundedProtocol(H11Protocol):
             self._sending.cancel()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        for timer in (self._receiving, self._sending, self.timeout_keep_alive_task):
-            if timer is not None:
-                timer.cancel()
+        if self._sending is not None:
+            self._sending.cancel()
         super().connection_lost(exc)
