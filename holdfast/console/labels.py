@@ -24,6 +24,16 @@ LABELS: Final[Mapping[str, Mapping[str, str]]] = {
         "settled": "refunded",
         "charged_back": "ended by a chargeback",
     },
+    "request": {
+        "enrolled": "set password and add destination",
+        "enrolment": "add destination",
+        "destination_removal": "remove destination",
+        "password_change": "change password",
+        "password_reset": "reset password",
+        "schedule": "set schedule",
+        "repeat": "repeat of a request",
+        "checking": "being checked",
+    },
     "action": {
         "claim_undone": "clawback reversed",
         "credit_assigned": "credit matched",
@@ -93,7 +103,6 @@ LABELS: Final[Mapping[str, Mapping[str, str]]] = {
         "incoming": "awaited from buyers",
         "received": "orders",
         "bank_cash": "cash at the bank",
-        "available": "withdrawable",
         "refundable": "owed to the buyer",
         "receivable": "seller's debt",
         "recovered": "clawed back",
@@ -113,7 +122,8 @@ TONES: Final[Mapping[str, str]] = {
     for tone, states in {
         "good": "ok released settled done read answered replayed resolved booked active enrolled verified",
         "bad": "rejected failed returned refused shortfall unexplained no_account unknown unknown_provider"
-        " wrong_format wrong_total refund_failed charged_back overdue locked suspended revoked",
+        " wrong_format wrong_total refund_failed charged_back overdue locked suspended revoked erased"
+        " declined",
         "warn": "pending proposed frozen open unpaid disputed refunding waiting in_review cooling_off"
         " seller_frozen in_debt closing with_provider partly_refunded unverified",
     }.items()

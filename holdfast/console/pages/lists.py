@@ -81,6 +81,7 @@ _SELLERS: Final[_List[ListedSeller]] = _List(
         "in_payout": lambda one: one.in_payout,
         "paid_out": lambda one: one.paid_out,
         "owed": lambda one: one.owed,
+        "erased_at": lambda one: one.erased_at,
     },
     amounts={"held", "available", "in_payout", "paid_out", "owed"},
 )
@@ -178,7 +179,7 @@ def _show(listed: _List[Any], visit: Visit) -> Response:
     with visit.reading() as connection:
         found = listed.page(connection, only, visit.query.get("after"), PAGE_SIZE)
         shops = find_shop_ids(connection)
-    rows = replace(found, items=[*map(listed.row, found.items)])
+    rows = replace(found, items=[listed.row(one) | {"record": one} for one in found.items])
     return visit.render("list", listed=listed, records=rows, shops=shops, share_states=HoldState)
 
 

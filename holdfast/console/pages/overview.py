@@ -212,7 +212,7 @@ def _charts(reading: Reading, currency: str) -> tuple[Chart, Chart]:
     series = {"Orders received": flows.received, "Paid out": flows.paid_out}
     due = {
         name: [reading.due[is_funded][currency][day] for day in (date.min, *coming)]
-        for name, is_funded in (("Due, funded", True), ("Due, unpaid", False))
+        for name, is_funded in (("Due, funded", True), ("Due, not funded", False))
     }
     return (
         bar_chart(

@@ -9,7 +9,6 @@ from sqlalchemy import Connection
 from starlette.responses import Response
 
 from accounting.journal.balances import read_seller_balances
-from accounting.journal.postings import SellerCurrency
 from holdfast.console.downloads import Download
 from holdfast.console.web import PageError, Visit, page
 from infra.postgres.engine import read_now
@@ -20,13 +19,13 @@ from workers.payout.schedules.store import list_schedules
 from workers.payout.sellers.freeze_store import find_frozen_sellers
 from workers.payout.sellers.store import find_seller
 from workers.payout.verification.store import find_verdict
-from workers.payout.withdrawals.terms_store import find_conditions
 from workers.query.listing.exports import Export
 from workers.query.listing.lists import Selection
 from workers.query.listing.paging import PAGE_SIZE, Page
 from workers.query.operators.activity import find_actions
 from workers.query.records.status import find_withdrawal_statuses
 from workers.query.records.withdrawals import WITHDRAWALS
+from workers.query.sellers.seller_figures import read_seller_figures
 from workers.query.sellers.seller_profile import (
     Span,
     StatementPage,
@@ -34,18 +33,19 @@ from workers.query.sellers.seller_profile import (
     find_open_holds,
     read_statement_page,
 )
+from workers.query.sellers.seller_requests import find_latest_requests
 from workers.query.sellers.seller_status import read_seller_status
-from workers.query.sellers.unpaid_holds import sum_unpaid
-from workers.query.trace.timeline import WAITS
+from workers.query.trace.timeline import WAITS, explain_delay
 
 _SHOWN: Final = 10
+_REQUESTS_SHOWN: Final = 50
 
 
 def show_seller(visit: Visit) -> Response:
     shop, seller = ShopId(visit.need("shop")), SellerId(visit.need("id"))
     with visit.reading() as connection:
         profile = _require_seller(connection, shop, seller)
-        balances = read_seller_balances(connection, shop, {seller})
+        balances = read_seller_figures(connection, shop, seller)
         only = Selection(shop, seller, for_operators=True)
         withdrawals = latest = WITHDRAWALS.latest(connection, only, None, _SHOWN)
         if after := visit.query.get("withdrawals"):
@@ -54,17 +54,13 @@ def show_seller(visit: Visit) -> Response:
         now = read_now(connection)
         # A cooling-off is shown with the withdrawal that it delays.
         status = read_seller_status(connection, shop, seller, now=now, cooling_off=timedelta(0))
-        keys = [SellerCurrency(shop, seller, one.currency) for one in balances]
-        conditions = find_conditions(connection, keys, now=now)
-        has_holds = any(one.held for one in balances)
+        has_holds = any(one.held or one.unpaid for one in balances)
         return visit.render(
             "seller",
             shop=shop,
             seller=seller,
             profile=profile,
             balances=balances,
-            unpaid={one.currency: sum_unpaid(connection, shop, seller, one.currency) for one in balances},
-            conditions={key.currency: one for key, one in conditions.items()},
             freeze=freeze,
             verification=status.verification,
             verdict=find_verdict(connection, shop, seller),
@@ -72,10 +68,12 @@ def show_seller(visit: Visit) -> Response:
             blocked_by=status.blocked_by,
             latest=latest.items,
             waits=WAITS,
+            explain_delay=explain_delay,
             holds=find_open_holds(connection, shop, seller, visit.query.get("holds"))
             if has_holds
             else Page([]),
             withdrawals=withdrawals,
+            requests=find_latest_requests(connection, shop, seller, limit=_REQUESTS_SHOWN),
             clawbacks=find_clawbacks(connection, shop, seller, standing_only=True, limit=_SHOWN),
             actions=find_actions(connection, subject=f"{shop}/{seller}", after=None).items[:_SHOWN],
         )

@@ -9,11 +9,13 @@ from typing import Any, Final
 from sqlalchemy import Connection, Row, text
 
 from accounting.journal.balances import SellerBalance, read_seller_balances
+from accounting.journal.postings import SellerCurrency
 from ledger.ids import ShopId
 from workers.payout.sellers.freeze_store import is_frozen_sql
 from workers.query.listing.exports import read_batches
 from workers.query.listing.lists import BATCH, Selection
 from workers.query.listing.paging import Page, page_of, read_key
+from workers.query.sellers.seller_figures import SellerFigures, split_balances
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,9 +25,12 @@ class ListedSeller(SellerBalance):
     shop_id: ShopId
     shown: str
     enrolled_at: datetime | None
+    erased_at: datetime | None
+    # Only on a page: an export of all sellers would have to read every open hold.
+    figures: SellerFigures | None = None
 
-    def key(self) -> tuple[str, str, str]:
-        return self.shop_id, self.seller_id, self.currency
+    def key(self) -> SellerCurrency:
+        return SellerCurrency(self.shop_id, self.seller_id, self.currency)
 
 
 def _enrolment(condition: str) -> str:
@@ -41,6 +46,8 @@ SELLER_STATES: Final[Mapping[str, str]] = {
                           WHERE (r.shop_id, r.seller_id) = (k.shop_id, k.seller_id) AND r.owed_minor > 0)""",
     "not_enrolled": f"NOT {_enrolment('true')}",
     "enrolled": _enrolment("true"),
+    # Only a filter, so that the CSV's `state` keeps its released values. The page shows `erased_at`.
+    "erased": _enrolment("s.erased_at IS NOT NULL"),
 }
 # A seller exists from their enrolment, or from their first order.
 _SELLER_SOURCES: Final = (
@@ -54,7 +61,9 @@ def read_seller_page(
     connection: Connection, only: Selection, cursor: str | None, size: int
 ) -> Page[ListedSeller]:
     found = read_sellers(connection, replace(only, limit=size + 1), cursor)
-    return page_of([*islice(found, size + 1)], ListedSeller.key, size)
+    page = page_of([*islice(found, size + 1)], ListedSeller.key, size)
+    figures = split_balances(connection, {one.key(): one for one in page.items})
+    return replace(page, items=[replace(one, figures=figures[one.key()]) for one in page.items])
 
 
 def read_sellers(
@@ -79,7 +88,8 @@ def read_sellers(
     states = " ".join(f"WHEN {sql} THEN '{state}'" for state, sql in SELLER_STATES.items())
     query = f"""
         SELECT k.shop_id AS shop, k.seller_id AS seller, CASE {states} END AS state,
-               (SELECT enrolled_at FROM sellers WHERE (shop_id, seller_id) = (k.shop_id, k.seller_id))
+               (SELECT enrolled_at FROM sellers WHERE (shop_id, seller_id) = (k.shop_id, k.seller_id)),
+               (SELECT erased_at FROM sellers WHERE (shop_id, seller_id) = (k.shop_id, k.seller_id))
         FROM ({keys}) AS k ORDER BY 1, 2 LIMIT :limit
     """
     # The cursor's own seller is read again, and may have no further currency.
@@ -98,4 +108,10 @@ def _with_balances(
     balances = {seller: [*own] for seller, own in groupby(found, lambda one: one.seller_id)}
     for row in sellers:
         for one in balances.get(row.seller) or [SellerBalance(row.seller, "", 0, 0, 0, 0, 0)]:
-            yield ListedSeller(**asdict(one), shop_id=shop_id, shown=row.state, enrolled_at=row.enrolled_at)
+            yield ListedSeller(
+                **asdict(one),
+                shop_id=shop_id,
+                shown=row.state,
+                enrolled_at=row.enrolled_at,
+                erased_at=row.erased_at,
+            )

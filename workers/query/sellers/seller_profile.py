@@ -17,7 +17,7 @@ from ledger.states import HoldState
 from ledger.waiting import Why
 from workers.query.listing.exports import Export, Record
 from workers.query.listing.paging import BadCursor, Page, read_key, read_page, write_key
-from workers.query.records.status import find_order_statuses
+from workers.query.records.status import Delay, find_order_statuses
 from workers.query.sellers.balances import Period, SellerMovement, read_movements, read_periods
 
 _HOLDS_A_PAGE: Final = 15
@@ -39,6 +39,8 @@ class OpenHold:
     amount_minor: int
     currency: str
     why: Why | None
+    # The pause or outage, if that is all that it waits for.
+    delay: Delay | None
 
 
 def find_open_holds(
@@ -63,10 +65,14 @@ def find_open_holds(
     page = read_page(connection, select(of_seller), ("release_at", "hold_id"), after, size=_HOLDS_A_PAGE)
     orders = [(shop_id, row["order_id"]) for row in page.items]
     statuses = find_order_statuses(connection, orders, for_operators=True).values()
-    whys = {hold.hold_id: hold.why for status in statuses for hold in status.holds}
+    waits = {
+        hold.hold_id: (hold.why, hold.delay if hold.why is Why.PERIOD else None)
+        for status in statuses
+        for hold in status.holds
+    }
     return Page(
         [
-            OpenHold(row["order_id"], row["release_at"], row["left"], row["currency"], whys[row["hold_id"]])
+            OpenHold(row["order_id"], row["release_at"], row["left"], row["currency"], *waits[row["hold_id"]])
             for row in page.items
         ],
         page.next,

@@ -14,6 +14,7 @@ from banks.settlements.store import insert_parts
 from holdfast.console.app import ROUTES
 from holdfast.console.formats import money
 from holdfast.console.pages import quarantine, seller
+from infra.settings import PausePayoutsOn
 from tests.integration.holdfast.console.books import ACCOUNT, SHOP, a_message, an_order
 from tests.integration.holdfast.console.office import pages_of, text_of
 from tests.workflow_support import canaries
@@ -27,9 +28,12 @@ from tests.workflow_support.events import (
     statement_closed,
     statement_data,
 )
+from tests.workflow_support.shops import HandlerShop
+from workers.payment.statement_entries.store import close_statements
 from workers.query.monitoring.overview import FlowReader, read_incoming_parts, read_totals
 from workers.query.operators.tasks import Overdue, TaskKind, find_cases
 from workers.query.sellers import seller_profile
+from workers.relay.days import Days
 
 HOSTILE = "<script>\"'&x=/../{{7*7}}"
 
@@ -68,7 +72,7 @@ def test_the_overview_says_what_is_owed_whether_it_is_at_the_bank_and_what_to_do
     held = """SELECT sum(h.amount_minor - refunded_minor) FROM holds AS h JOIN payments USING (payment_id)
               WHERE h.state IN ('held', 'frozen') AND funded_at IS"""
     owed = f"SELECT ({held} NOT NULL) + (SELECT sum(available_minor) FROM available_balances) + 150000"
-    assert f"Not included: {euros(office, f'{held} NULL')} of unpaid orders" in text
+    assert f"Not included: {euros(office, f'{held} NULL')} of orders whose" in text
     assert f"Owed to sellers {euros(office, owed)}" in text
     assert "In payout 1,500.00" in text
     missing = "EUR: no. 12.50 EUR is missing now, by the ledger."
@@ -77,8 +81,8 @@ def test_the_overview_says_what_is_owed_whether_it_is_at_the_bank_and_what_to_do
     assert re.findall(r"Held\D{,9} ([\d,.]+)", text) == [euros(office, f"{held} NOT NULL").split()[0]]
     due = held.replace(", 'frozen'", "")
     assert f"Due, funded {euros(office, f'{due} NOT NULL')}" in text
-    assert f"Due, unpaid {euros(office, f'{due} NULL')}" in text
-    unpaid = ada.read(re.search(r'href="([^"]*)">unpaid orders', ada.get("/").text)[1])
+    assert f"Due, not funded {euros(office, f'{due} NULL')}" in text
+    unpaid = ada.read(re.search(r'href="([^"]*)">orders</a> whose', ada.get("/").text)[1])
     assert sorted(re.findall(r"\bo-\d+", unpaid)) == ["o-2000", "o-2001"]
     for task in ("1 Review withdrawals", "3 Match bank entries", "1 Check bank files", "1 Replay or discard"):
         assert task in text
@@ -385,3 +389,29 @@ def test_chargebacks_that_sellers_have_borne_are_not_awaited(office):
         text = browser.read("/")
     assert "PLN 70.00 70.00 0.00 0.00 70.00 7.00" in text
     assert re.findall(r"Orders that await their credit (\S+) PLN", text) == ["7.00"]
+
+
+def test_the_bank_page_has_the_items_in_transit_that_make_a_row_add_up(office, ada):
+    harness, day, account = office.harness, office.books.day, "CH-TRANSIT"
+    shop = HandlerShop(
+        harness,
+        currency="CHF",
+        on_entries={"account": account, "statement_id": "st-chf", "booked_at": f"{day}T12:00:00Z"},
+    )
+    # The ledger does not count these two for the account, because it is registered later.
+    shop.entry(1_000)
+    shop.entry(2_000)
+    harness.execute(
+        """INSERT INTO bank_accounts (bank_id, account_key, account, currency, purpose, is_iban, pays_out)
+           VALUES ('sim', :account, :account, 'CHF', 'clients', false, false)""",
+        account=account,
+    )
+    shop.entry(4_000)
+    closed = statement_data(account, day, 0, 1_000, 2_000, 4_000, currency="CHF", statement_id="st-chf")
+    harness.send_bank_events(statement_closed(closed))
+    with harness.engine.begin() as connection:
+        close_statements(connection)
+    Days(harness.engine, PausePayoutsOn.NEVER, settled_seconds=-3_600).record()
+    text = ada.read("/bank")
+    assert "Ledger In transit Unexplained Bank" in text
+    assert "Matches 40.00 CHF 30.00 CHF 2 items 0.00 CHF 70.00 CHF" in text

@@ -1,0 +1,79 @@
+"""A seller's figures and states are the same on every page that gives them the same label."""
+
+import re
+
+import pytest
+
+from tests.integration.holdfast.console.office import download
+from tests.workflow_support.commands import execute
+from tests.workflow_support.events import bank_credited, credit_data
+from tests.workflow_support.shops import HandlerShop
+from workers.payout.erasure.commands import EraseSeller
+from workers.payout.withdrawals.limit_commands import ChangeSellerLimits
+
+FIGURE = re.compile(r'(?:<dt>([^<]*)</dt><dd>|<td data-label="([^"]*)" class="num">)(-?[\d,]+\.\d\d)')
+
+
+def figures(browser, path):
+    """Return a page's amounts, each with its label."""
+    found = FIGURE.findall(browser.get(path).raise_for_status().text)
+    return {(term or heading, amount) for term, heading, amount in found}
+
+
+def paid_order(shop, amount):
+    order = shop.order(amount)
+    shop.harness.send_bank_events(bank_credited(credit_data(order)))
+    return order
+
+
+@pytest.fixture
+def shop(office):
+    return HandlerShop(office.harness, currency="EUR")
+
+
+def test_a_label_has_one_figure_on_all_pages(ada, shop):
+    shop.sell(**{"s-1": 9_000})
+    execute(shop.harness, ChangeSellerLimits(shop=shop.id, holdback="80.00 EUR"))
+    paid_order(shop, 500)
+    shop.order(2_500)
+    expected = {"Withdrawable": "10.00", "Held back": "80.00", "Held": "5.00", "Unpaid orders": "25.00"}
+    for path in (f"/seller?shop={shop.id}&id=s-1", f"/sellers?shop={shop.id}"):
+        assert {one for one in figures(ada, path) if one[0] in expected} == expected.items(), path
+    of_shop = figures(ada, f"/shop?id={shop.id}")
+    assert {("Available", "90.00"), ("Held and unpaid", "30.00")} <= of_shop
+    [row] = download(ada, f"/sellers.csv?shop={shop.id}")
+    assert (row["available"], row["held"]) == ("90.00", "30.00")
+
+
+def test_sums_of_ledger_accounts_do_not_take_the_labels_of_a_sellers_figures(office, ada):
+    for path in ("/", "/shop?id=lantern", f"/bank/day?day={office.books.day}"):
+        assert not re.findall(">(Withdrawable|Held|Unpaid orders)<", ada.get(path).raise_for_status().text)
+    assert "Withdrawable" not in ada.read("/withdrawal?shop=lantern&id=w-1")
+
+
+def test_each_row_of_the_list_has_its_own_unpaid_orders(ada, shop):
+    shop.order(splits={"s-1": 100, "s-2": 200})
+    shop.order(400, currency="USD")
+    HandlerShop(shop.harness, currency="EUR").order(800)
+    unpaid = re.findall(r'"Unpaid orders" class="num">([^<]*)', ada.get(f"/sellers?shop={shop.id}").text)
+    assert unpaid == ["1.00 EUR", "4.00 USD", "2.00 EUR"]
+
+
+def test_a_due_hold_says_that_it_waits_for_a_pause(ada, shop):
+    due, later, unpaid = (one["order_id"] for one in (paid_order(shop, 1), paid_order(shop, 2), shop.order()))
+    ada.run(f"/actions/releases-pause?shop={shop.id}", shop=shop.id, why="its site is down")
+    for order in (due, unpaid):
+        shop.harness.pass_protection(shop.id, order)
+    page = ada.read(f"/seller?shop={shop.id}&id=s-1")
+    assert f"{due} releases are paused" in page
+    assert f"{later} its protection period is not over" in page
+    assert f"{unpaid} the bank's credit has not arrived" in page
+
+
+def test_an_erased_seller_is_listed_as_erased(ada, shop):
+    shop.enrol("gone", "here")
+    execute(shop.harness, EraseSeller(shop=shop.id, seller="gone", why="requested"))
+    assert f"gone {shop.id} Erased here {shop.id} Enrolled" in ada.read(f"/sellers?shop={shop.id}")
+    assert "Password set" not in ada.read(f"/seller?shop={shop.id}&id=gone")
+    [row] = download(ada, f"/sellers.csv?shop={shop.id}&state=erased")
+    assert (row["seller"], row["state"], bool(row["erased_at"])) == ("gone", "enrolled", True)

@@ -1,0 +1,83 @@
+"""Support sees when a seller's accounts or password changed, and which requests were rejected."""
+
+import html
+import re
+
+import pytest
+from sqlalchemy import text
+
+from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD
+from tests.workflow_support.shops import HandlerShop
+from workers.query.sellers.seller_requests import find_latest_requests
+
+
+@pytest.fixture
+def shop(office):
+    shop = HandlerShop(office.harness)
+    shop.enrol("s-1", "s-2")
+    return shop
+
+
+def requests(browser, shop):
+    """Return the request, the destination and the outcome of each row, the oldest first."""
+    page = browser.get(f"/seller?shop={shop.id}&id=s-1").raise_for_status().text
+    table = page.partition('aria-label="Requests"')[2].partition("</table>")[0]
+    rows = re.findall(r'"Request">(.*?)<td data-label="Decided"', table, re.DOTALL)
+    return [" ".join(html.unescape(re.sub("<[^>]*>", " ", row)).split()) for row in reversed(rows)]
+
+
+def test_each_request_is_shown_with_its_answer(sam, shop):
+    platform = shop.platform
+    for event in (
+        platform.enrols("s-1", destination_id="<i>"),
+        platform.removes_destination("s-1", "<i>"),
+        # Its password is right, so its attempt is stored as accepted.
+        platform.enrols("s-1", destination_id="<i>"),
+        platform.changes_password("s-1", old=WRONG_PASSWORD, new="a thief's password"),
+        platform.requests_reset("s-1"),
+        platform.changes_password("s-1", old=PASSWORD, new="a second password", event_id="e-1"),
+        platform.changes_password("s-1", old=PASSWORD, new="a second password", event_id="e-1"),
+        platform.changes_password("s-1", old=PASSWORD, new="a third password", event_id="e-1"),
+    ):
+        shop.harness.send_seller_requests(event)
+    shop.harness.book_seller_requests(platform.removes_destination("s-1", "d-1"))
+    assert [re.sub(r"\w*…\w*", "…", row) for row in requests(sam, shop)] == [
+        "Set password and add destination d-1 … Accepted",
+        "Add destination <i> … Accepted",
+        "Remove destination <i> … Accepted",
+        "Add destination <i> Rejected Conflicting duplicate: destination_id <i> was removed; use a new id",
+        "Change password Rejected Wrong password: the withdrawal password is wrong",
+        "Reset password Closed",
+        "Change password Accepted",
+        "Repeat of a request Accepted",
+        (
+            "Repeat of a request Rejected Conflicting duplicate: id e-1 was already received with different"
+            " sealed content; use a new id"
+        ),
+        "Remove destination d-1 Being checked",
+    ]
+    page = sam.get(f"/seller?shop={shop.id}&id=s-1").text
+    stored = shop.harness.execute("SELECT sealed, fingerprint FROM password_attempts")
+    assert not [secret for row in stored for secret in row if secret and secret in page]
+    shop.harness.run()
+
+
+def test_only_the_newest_fifty_are_read(sam, shop):
+    shop.harness.execute(
+        """INSERT INTO password_attempts (attempt_id, answer_id, shop_id, seller_id, purpose, event_id,
+                                          destination_id, state, requested_at, decided_at)
+           SELECT gen_random_uuid(), gen_random_uuid(), :shop, 's-1', 'destination_removal', n, n, 'refused',
+                  now() - n * interval '1 hour', now()
+           FROM generate_series(1, 3000) AS n""",
+        shop=shop.id,
+    )
+    shop.harness.execute("ANALYZE password_attempts")
+    shop.harness.send_seller_requests(shop.platform.requests_reset("s-1"))
+    rows = requests(sam, shop)
+    assert (len(rows), rows[0], rows[-1]) == (50, "Remove destination 48 Rejected", "Reset password Open")
+    rows_read = text("""SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables
+                        WHERE relid = 'password_attempts'::regclass""")
+    with shop.harness.engine.begin() as connection:
+        before = connection.scalar(rows_read)
+        find_latest_requests(connection, shop.id, "s-1", limit=50)
+        assert connection.scalar(rows_read) - before == 50
