@@ -1,11 +1,11 @@
 """The execution context of an operator command: its operators, settings, transaction and action log."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property
-from typing import Final
+from typing import Any, Final
 
 from sqlalchemy import Connection, Engine
 
@@ -21,6 +21,9 @@ from infra.postgres.deployment import Gate, are_logins_enforced, is_production
 from infra.postgres.rollup_horizon import foreign_ledger_problem
 from infra.settings import Settings
 from ledger.ids import SellerId, ShopId
+
+# The actions of a proposal's dry run, each with its `action`, `subject` and `details`.
+Effect = Sequence[Mapping[str, Any]]
 
 _LIMITED_ACTIONS: Final = {
     BoundKind.CLAWBACKS: "a clawback",
@@ -39,6 +42,8 @@ class Request:
     proposed_at: datetime
     first_approver: str | None = None
     """For a `SecondCall` command: the operator whose open proposal is about the same subject."""
+    effect: Effect | None = None
+    """What the approver was shown; None until the request has become a proposal."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,6 +113,15 @@ class Context:
     def is_production(self) -> bool:
         """Whether the database is in production mode, in which configuration changes need two operators."""
         return is_production(self.connection)
+
+    @property
+    def approved_effect(self) -> Effect | None:
+        """
+        The preview that the approver agreed to; None in a dry run, and if there was no proposal.
+
+        A command that chooses its own subjects must not go beyond it.
+        """
+        return None if self.session.request is None else self.session.request.effect
 
     def first_approver(self, drafted_by: str) -> str | None:
         """

@@ -264,7 +264,7 @@ class Executor:
     def _session(
         self, proposal: Proposal, command: BaseCommand, actor: Actor, approver: str | None
     ) -> Session:
-        request = Request(proposal.proposal_id, actor.login, proposal.proposed_at)
+        request = Request(proposal.proposal_id, actor.login, proposal.proposed_at, effect=proposal.effect)
         return Session(
             self._engine, self._settings, command.policy, command.reason_given, actor.name, approver, request
         )

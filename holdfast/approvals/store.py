@@ -9,6 +9,7 @@ from typing import Any, Final
 from sqlalchemy import Connection, func, select, text
 
 from accounting.actions.command import Content
+from accounting.actions.context import Effect
 from accounting.actions.policy import Actor, Role, SecondCall
 from accounting.actions.store import call
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
@@ -20,7 +21,7 @@ _CHANNEL: Final = "holdfast_proposals"
 
 _COLUMNS: Final = """
     proposal_id, command, content, sealed, why, as_json, state, proposed_by, proposed_login, proposed_at,
-    expires_at, decided_by, decided_login, decided_why, topic, repeats, exit_code, printed, complained
+    expires_at, decided_by, decided_login, decided_why, topic, repeats, exit_code, printed, complained, effect
 """
 
 
@@ -65,6 +66,7 @@ class Proposal:
     exit_code: int | None
     printed: str | None
     complained: str | None
+    effect: Effect | None
 
     @property
     def proposer(self) -> Actor:
