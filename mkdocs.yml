@@ -92,6 +92,7 @@ nav:
           - finance/card-settlements.md
           - finance/personal-data.md
           - finance/move-in.md
+          - finance/approve-withdrawals.md
       - Books:
           - finance/ledger.md
           - finance/platform-balance.md

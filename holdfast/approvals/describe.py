@@ -98,8 +98,9 @@ def format_details(action: Mapping[str, Any]) -> dict[str, Any]:
         details[key] = _MEANINGS[key].get(details[key], details[key])
     if isinstance(payouts := details.get("payouts"), Mapping):
         details["payouts"] = ", ".join(map(_format_payout, payouts.values()))
-    # A carry-over's list can have 10,000 sellers; an open proposal's records summarize it.
+    # These lists can have thousands of items; an open proposal's records summarize them.
     details.pop("balances", None)
+    details.pop("batch", None)
     # A dry run has only a placeholder for the approver.
     details.pop("second_operator", None)
     return details

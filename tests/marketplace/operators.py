@@ -52,6 +52,8 @@ class Operators:
         self.repaid_from_suspense = set()
         self.held_to_limit = set()
         """The sellers whose withdrawals in review are rejected for their amount."""
+        self.in_a_rush = set()
+        """The shops whose withdrawals in review are approved in batches."""
         # What the shops would answer if operators asked them, by shop and dispute.
         self.abandoned_disputes = set()
         self.won_disputes = set()

@@ -74,6 +74,10 @@ class Runbook:
             self._world.start(work_on_it())
 
     async def _review_withdrawal(self, shop, case):
+        if shop in self._operators.in_a_rush:
+            batch = ("withdrawal", "approve-batch", shop.id, "--currency=EUR")
+            await self._operators.decide(shop, "moving in", *batch)
+            return
         withdrawal = case.target["withdrawal"]
         for event in shop.books.find("withdrawal.pending", "withdrawal.accepted", withdrawal_id=withdrawal)[
             :1

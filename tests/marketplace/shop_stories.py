@@ -309,13 +309,14 @@ async def has_a_released_transfer_recalled(shop):
 
 @in_own_shop()
 async def moves_in(shop):
-    """Its old system owes two sellers. One has enrolled and sells; the other enrols only afterwards."""
+    """Its old system owes two sellers. One sells; the other enrols later and withdraws over the limit."""
     world, early = shop.world, await _new_seller(shop)
     late = Seller(shop, f"{shop.id}-late", shop.story)
     balances = {early: 1_200_50, late: 80_00}
     rows = (f"{seller.id};{money(amount).replace('.', ',')};EUR" for seller, amount in balances.items())
     file = shop.file("balances", "\r\n".join(["seller_id;amount;currency", *rows]))
-    await world.operators.set_up("shop", "limits", shop.id, "--per-day=50000.00 EUR")
+    await world.operators.set_up("shop", "limits", shop.id, "--per-day=50.00 EUR")
+    world.operators.in_a_rush.add(shop)
     old_system = world.bank.open_account("Marketplace Ltd", shop, shop)
     transfer = world.bank.credit(old_system, sum(balances.values()), "Balances of our sellers")
     entry = (world.holdfast.bank_id, await until(lambda: transfer.line, "the transfer in suspense"))
@@ -327,6 +328,7 @@ async def moves_in(shop):
     require(
         outcome == "payout.settled", Promise.SELLER, f"the old balance's payout ends with {outcome}", late
     )
+    await world.operators.set_up("shop", "limits", shop.id, "--per-day=50000.00 EUR")
     await early.sell(100_00)
 
 

@@ -1,4 +1,4 @@
-"""The database is restored to a moment before a carry-over, from which a seller has been paid."""
+"""The database is restored to a moment before a carry-over or a batch approval, after sellers were paid."""
 
 import pytest
 
@@ -21,6 +21,18 @@ pytestmark = pytest.mark.release
 BY_TWO = ("--why", "moving in", "--operator", "ada", "--second-operator", "grace")
 
 
+def transfer(system):
+    """Pay in the sellers' 100.00, and return its entry."""
+
+    def in_suspense():
+        return [one["statement_line"] for one in system.holdfast_json("suspense", "list")]
+
+    system.buyers_pay({"bank_reference": "MOVE IN", "amount": 10_000, "currency": "CNY"})
+    eventually(in_suspense, "the transfer arrives")
+    [entry] = in_suspense()
+    return entry
+
+
 @pytest.mark.timeout(600)
 def test_a_lost_carry_over_is_repeated_and_nobody_is_paid_twice(system, postgres, tmp_path):
     shop, file = system.a_shop(), tmp_path / "balances.csv"
@@ -34,12 +46,7 @@ def test_a_lost_carry_over_is_repeated_and_nobody_is_paid_twice(system, postgres
         events = shop.wait_for_events(lambda event: event.type == "credit.accepted", 2)
         return {event.id: event.data for event in events}
 
-    def in_suspense():
-        return [one["statement_line"] for one in system.holdfast_json("suspense", "list")]
-
-    system.buyers_pay({"bank_reference": "MOVE IN", "amount": 10_000, "currency": "CNY"})
-    eventually(in_suspense, "the transfer arrives")
-    [entry] = in_suspense()
+    entry = transfer(system)
     accepted = carry_over()
     enrol(shop, ADA)
     settled(shop, withdrawal := shop.withdraws(ADA, 5_000))
@@ -60,4 +67,42 @@ def test_a_lost_carry_over_is_repeated_and_nobody_is_paid_twice(system, postgres
     settled(shop, withdrawal)
     assert [system.balances(shop, seller)["available"] for seller in (ADA, BEN)] == [1_000, 4_000]
     assert len(ids_at_bank(system)) == 1
+    assert system.broken_promises() == []
+
+
+@pytest.mark.timeout(600)
+def test_a_lost_batch_of_withdrawals_is_repeated_and_nobody_is_paid_twice(system, postgres, tmp_path):
+    shop, file = system.a_shop(), tmp_path / "balances.csv"
+    file.write_text(f"seller_id,amount,currency\n{ADA},60,CNY\n{BEN},40,CNY\n")
+    system.holdfast("shop", "limits", shop.id, "--per-day", "10.00 CNY")
+    system.holdfast("shop", "carry-over", shop.id, "sim", transfer(system), "--file", str(file), *BY_TWO)
+
+    def over_the_limit(seller):
+        enrol(shop, seller)
+        shop.wait_for_event("withdrawal.pending", withdrawal_id=(withdrawal := shop.withdraws(seller, 3_000)))
+        return withdrawal
+
+    def approve_batch():
+        printed = system.holdfast("withdrawal", "approve-batch", shop.id, "--currency", "CNY", *BY_TWO)
+        assert "approved 2 withdrawals" in printed
+
+    kept = over_the_limit(ADA)
+    postgres.back_up()
+    moment = database_time(postgres)
+    lost = over_the_limit(BEN)
+    approve_batch()
+    for withdrawal in (kept, lost):
+        settled(shop, withdrawal)
+
+    back_to(system, postgres, moment)
+    shop.received.clear()
+    replay(system, moment)
+    eventually(lambda: is_recovered(system), "the loss is found and replayed")
+    shop.wait_for_event("withdrawal.pending", withdrawal_id=lost)
+    approve_batch()
+    system.holdfast("recover", "resume", *BY_TWO)
+    for withdrawal in (kept, lost):
+        settled(shop, withdrawal)
+    assert [system.balances(shop, seller)["available"] for seller in (ADA, BEN)] == [3_000, 1_000]
+    assert list(system.made_by_bank().values()) == [1, 1]
     assert system.broken_promises() == []

@@ -61,6 +61,7 @@ ALWAYS: Final = {
     "suspense return": "credit_sent_back",
     "suspense split": "credit_split",
     "suspense undo": "match_undone",
+    "withdrawal approve-batch": "withdrawal_batch_approved",
     "withdrawal end": "withdrawal_ended",
 }
 IN_PRODUCTION: Final = {

@@ -95,7 +95,8 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     ),
     TaskKind.REVIEWS: _Wording(
         "Review withdrawals",
-        "Two operators approve or reject each.",
+        "Two operators approve or reject each. Those that wait only for their shop's limit can be approved"
+        " together, from the shop's page.",
         forms={None: {"approve-withdrawal": "Approve", "reject-withdrawal": "Reject"}},
     ),
     TaskKind.FAILED_REFUNDS: _Wording(

@@ -1,7 +1,8 @@
-"""Sellers' bank accounts that operators have refused, or that the bank has reported closed."""
+"""Sellers' bank accounts that operators have refused, that sellers share, or that the bank reports closed."""
 
 import json
-from collections.abc import Iterable
+from collections import defaultdict
+from collections.abc import Collection, Iterable
 
 from sqlalchemy import Connection
 
@@ -27,11 +28,7 @@ def find_refused(connection: Connection, vault: Vault, keys: Iterable[Destinatio
         owner = ShopId(shop), SellerId(seller)
         rows = store.find_with_refused(connection, (*owner, destination))
         numbers = {
-            row.destination_id: normalise_number(
-                json.loads(
-                    vault.decrypt(row.details_encrypted, destination_context(*owner, row.destination_id))
-                )
-            )
+            row.destination_id: _read_number(vault, (*owner, row.destination_id), row.details_encrypted)
             for row in rows
         }
         for row in rows:
@@ -40,6 +37,24 @@ def find_refused(connection: Connection, vault: Vault, keys: Iterable[Destinatio
                 refused.add((*owner, destination))
                 break
     return refused
+
+
+def find_shared_accounts(
+    connection: Connection, vault: Vault, shop_id: ShopId, given: Collection[tuple[SellerId, str]]
+) -> list[set[tuple[SellerId, str]]]:
+    """
+    Return the groups of (seller, destination) in which several sellers have one account number.
+
+    It compares the given destinations, and those of the shop's other ones that have the same mask.
+    """
+    by_number: dict[tuple[str, str], set[tuple[SellerId, str]]] = defaultdict(set)
+    for seller, destination, encrypted in store.find_with_same_masks(connection, shop_id, given):
+        by_number[_read_number(vault, (shop_id, seller, destination), encrypted)].add((seller, destination))
+    return [group for group in by_number.values() if len({seller for seller, _ in group}) > 1]
+
+
+def _read_number(vault: Vault, key: tuple[ShopId, SellerId, str], encrypted: bytes) -> tuple[str, str]:
+    return normalise_number(json.loads(vault.decrypt(encrypted, destination_context(*key))))
 
 
 def close_accounts(work: UnitOfWork, came_back: Iterable[tuple[DestinationKey, str | None]]) -> None:

@@ -1,6 +1,6 @@
 """SQL for sellers' and shops' destinations; `sellers` itself is written by passwords/."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final, NamedTuple
@@ -146,6 +146,25 @@ def find_with_refused(connection: Connection, key: DestinationKey) -> list[Encry
         _columns(key),
     )
     return [EncryptedDestination(**row._asdict()) for row in rows]
+
+
+def find_with_same_masks(
+    connection: Connection, shop_id: ShopId, given: Collection[tuple[SellerId, str]]
+) -> list[tuple[SellerId, str, bytes]]:
+    """Return seller, id and ciphertext of each destination, even a removed one, with a given one's mask."""
+    rows = connection.execute(
+        text("""
+            SELECT seller_id, destination_id, details_encrypted FROM destinations
+            WHERE shop_id = :shop AND seller_id <> '' AND details_encrypted <> '' AND (masked IN (
+                SELECT (SELECT masked FROM destinations
+                        WHERE (shop_id, seller_id, destination_id) = (:shop, given.seller, given.id))
+                FROM unnest(CAST(:sellers AS text[]), CAST(:ids AS text[])) AS given(seller, id)
+            )) IS TRUE  -- A hashed subplan: with stale statistics, a join could be quadratic.
+            ORDER BY seller_id, destination_id
+        """),
+        {"shop": shop_id, "sellers": [seller for seller, _ in given], "ids": [id_ for _, id_ in given]},
+    )
+    return [(row.seller_id, row.destination_id, row.details_encrypted) for row in rows]
 
 
 def mark_destinations_erased(

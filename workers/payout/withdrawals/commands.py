@@ -45,8 +45,6 @@ from workers.payout.withdrawals.decisions import (
     Proposal,
     ReviewStep,
     Verdict,
-    WaitUntil,
-    decide_resumption,
     decide_review,
 )
 from workers.payout.withdrawals.facts import read_withdrawal_facts
@@ -57,10 +55,9 @@ from workers.payout.withdrawals.ids import (
     withdrawal_answer_id,
 )
 from workers.payout.withdrawals.processing import (
-    accept,
     cancel,
-    emit_cooling_off,
     find_needed_for_debts,
+    resume_approved,
 )
 from workers.payout.withdrawals.refusals import Refusal, refuse_account
 from workers.recovery.restore_reconciliation import may_have_been_paid
@@ -401,18 +398,7 @@ def _lock_known(work: UnitOfWork, lost: LostPayout) -> store.StoredWithdrawal | 
 def execute_approval(work: UnitOfWork, pending: store.PendingWithdrawal) -> bool:
     """Resume a locked withdrawal approved under dual control; return False if it is still cooling off."""
     _lift_refusal(work, pending.withdrawal)
-    decision = decide_resumption(
-        reason=Reason.COOLING_OFF,
-        until=pending.until or work.certain_now,
-        in_review=False,
-        now=work.certain_now,
-    )
-    if isinstance(decision, WaitUntil):
-        store.mark_reviewed(work.connection, pending.withdrawal.payout_id)
-        emit_cooling_off(work, pending.withdrawal, decision)
-        return False
-    accept(work, [pending.withdrawal])
-    return True
+    return bool(resume_approved(work, [pending]))
 
 
 def execute_rejection(work: UnitOfWork, pending: store.PendingWithdrawal) -> None:

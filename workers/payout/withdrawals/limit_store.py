@@ -102,7 +102,7 @@ def _read_spending(
     of_shops: Mapping[ShopCurrency, Limits],
     now: datetime,
 ) -> Spending:
-    of_sellers = _find_seller_limits(connection, keys)
+    of_sellers = find_seller_limits(connection, keys)
     return Spending(
         of_sellers,
         of_shops,
@@ -114,7 +114,7 @@ def _read_spending(
 def find_limits_of(connection: Connection, key: SellerCurrency) -> tuple[Limits, Limits]:
     """Return the limits of a seller and of the whole shop, without locks."""
     return (
-        _find_seller_limits(connection, [key]).get(key, Limits()),
+        find_seller_limits(connection, [key]).get(key, Limits()),
         _find_shop_limits(connection, [key]).get((key.shop_id, key.currency), Limits()),
     )
 
@@ -143,7 +143,7 @@ def _find_shop_limits(connection: Connection, keys: Sequence[SellerCurrency]) ->
     }
 
 
-def _find_seller_limits(
+def find_seller_limits(
     connection: Connection, keys: Sequence[SellerCurrency]
 ) -> dict[SellerCurrency, Limits]:
     """Return each seller's limits: its own where it has any in this currency, else those of all sellers."""
@@ -169,13 +169,21 @@ _TODAY: Final = "date_trunc('day', CAST(:now AS timestamptz), 'UTC')"
 _AN_HOUR_AGO: Final = "CAST(:now AS timestamptz) - interval '1 hour'"
 
 
-def _usage_sql(key_columns: str, given_arrays: str) -> str:
+def counts_towards_limits_sql(withdrawal: str) -> str:
     """
-    The query for today's amount and the last hour's count, grouped by `key_columns`.
+    SQL for whether a withdrawal counts towards limits.
 
     It counts withdrawals that were reserved and not cancelled; failed and returned payouts are not
     subtracted. One that waits for a freeze to end was within the limits, and resumes without a new check.
     """
+    return (
+        f"({withdrawal}.state = 'accepted' OR ({withdrawal}.state = 'pending'"
+        f" AND ({withdrawal}.pending_reason = 'cooling_off' OR {withdrawal}.over_limit IS NULL)))"
+    )
+
+
+def _usage_sql(key_columns: str, given_arrays: str) -> str:
+    """The query for today's amount and the last hour's count, grouped by `key_columns`."""
     return f"""
         SELECT {key_columns},
                coalesce(sum(amount_minor) FILTER (
@@ -185,8 +193,7 @@ def _usage_sql(key_columns: str, given_arrays: str) -> str:
         FROM withdrawals
         WHERE ({key_columns}) IN (SELECT * FROM unnest({given_arrays}))
           AND reserved_at >= least({_TODAY}, {_AN_HOUR_AGO})
-          AND (state = 'accepted'
-               OR (state = 'pending' AND (pending_reason = 'cooling_off' OR over_limit IS NULL)))
+          AND {counts_towards_limits_sql("withdrawals")}
         GROUP BY {key_columns}
     """
 

@@ -298,6 +298,19 @@ def accept(work: UnitOfWork, accepted: Sequence[store.Withdrawal]) -> None:
     work.command_for_each(PAYOUT_BANK, payout_ids, lambda ids: SubmitTransfer(payout_ids=ids))
 
 
+def resume_approved(work: UnitOfWork, approved: Iterable[store.PendingWithdrawal]) -> list[store.Withdrawal]:
+    """Resume locked withdrawals after their approval; return the accepted ones. The others still cool off."""
+    ready: list[store.Withdrawal] = []
+    for pending in approved:
+        if pending.until is not None and work.certain_now < pending.until:
+            store.mark_reviewed(work.connection, pending.withdrawal.payout_id)
+            emit_cooling_off(work, pending.withdrawal, WaitUntil(pending.until))
+        else:
+            ready.append(pending.withdrawal)
+    accept(work, ready)
+    return ready
+
+
 def find_needed_for_debts(
     connection: Connection, pending: Sequence[store.Withdrawal]
 ) -> list[store.Withdrawal]:

@@ -481,8 +481,27 @@ def _carried_balances(about: _Proposal) -> Iterator[Record]:
     )
 
 
+def _withdrawal_batch(about: _Proposal) -> Iterator[Record]:
+    """These are as of the proposal, since only `approvals` can decrypt accounts and names."""
+    if about.command != "withdrawal approve-batch":
+        return
+    details = about.effect[0]["details"]
+    batch = details["batch"]
+
+    def describe(one: Mapping[str, Any]) -> tuple[str, str]:
+        text = f"{money(one['amount'], details['currency'])} to seller {one['seller']}"
+        return one["withdrawal"], "; ".join([text, *map(_words, one.get("reasons", ()))])
+
+    largest = sorted(batch["approved"], key=lambda one: -one["amount"])[:_LARGEST_SHOWN]
+    yield _record("Largest withdrawals", *map(describe, largest))
+    shared = [(f"{len(sellers):,} sellers", ", ".join(sellers)) for sellers in batch["shared_accounts"]]
+    yield _record("Account numbers that several sellers share", *shared or [("Found", "none")])
+    if batch["left_out"]:
+        yield _record("Left out, and still in review", *map(describe, batch["left_out"]))
+
+
 # In the order in which they are shown: where the money comes from, then where it goes.
 _READERS: Final[tuple[Callable[[_Proposal], Iterator[Record]], ...]] = (
     *(_entries, _settlements, _refunds, _losses, _clawbacks, _orders, _payouts, _payment_files, _accounts),
-    *(_keys, _sellers, _pauses, _shops, _messages, _operators, _carried_balances),
+    *(_keys, _sellers, _pauses, _shops, _messages, _operators, _carried_balances, _withdrawal_batch),
 )

@@ -15,6 +15,7 @@ from ledger.ids import key_id
 from tests.integration.command_support.command_runs import a_public_key
 from tests.integration.command_support.forgotten_transfers import forgotten_payout
 from tests.integration.command_support.recorded_messages import a_message, record
+from tests.integration.workers.payout.withdrawals.withdrawal_support import set_limits
 from tests.workflow_support.banks import NO_ANSWER, REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.commands import execute
@@ -630,6 +631,13 @@ def a_withdrawal_over_the_limit(world):
     )
     world.harness.seller_withdraws(world.platform.withdraws(seller, 4_000, withdrawal_id="w-1"))
     return world.shop, "w-1"
+
+
+@case("withdrawal approve-batch")
+def a_withdrawal_over_the_shops_limit(world):
+    set_limits(world.harness, world.shop, scope="shop", per_day=1_000)
+    world.harness.seller_withdraws(world.platform.withdraws(world.seller(), 4_000, withdrawal_id="w-1"))
+    return world.shop, "--currency", "CNY"
 
 
 @case("withdrawal end")

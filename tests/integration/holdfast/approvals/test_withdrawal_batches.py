@@ -1,0 +1,76 @@
+"""The proposal of a batch of withdrawals fixes its list, and shows its approver what to check."""
+
+from tests.integration.holdfast.approvals.cases import World
+from tests.integration.holdfast.console.office import value_of
+from tests.integration.workers.payout.withdrawals.withdrawal_support import set_limits
+
+WHY = ("--why", "ticket 1")
+
+
+def a_rush(staff, **amounts):
+    """Return a world and the sellers of these withdrawals, which are all over the shop's limit."""
+    world = World(staff, "")
+    set_limits(staff.harness, world.shop, scope="shop", per_day=1_000)
+    return world, {name: withdraw(world, name, amount) for name, amount in amounts.items()}
+
+
+def withdraw(world, name, amount):
+    world.harness.seller_withdraws(
+        world.platform.withdraws(seller := world.seller(), amount, withdrawal_id=name)
+    )
+    return seller
+
+
+def accepted(world):
+    query = "SELECT withdrawal_id FROM withdrawals JOIN transfers USING (payout_id) WHERE shop_id = :shop"
+    return {name for (name,) in world.harness.execute(query, shop=world.shop)}
+
+
+def freeze(world, seller):
+    ran = world.staff.run(world.staff.sam, "seller", "freeze", world.shop, seller, "--reason", "review", *WHY)
+    assert ran.exit_code == 0, ran.err
+
+
+def test_the_list_shrinks_and_never_grows(staff):
+    world, sellers = a_rush(staff, stays=6_000, freezes=5_000, thaws=4_000, ends=3_000)
+    freeze(world, sellers["thaws"])
+    number, _ = staff.propose(staff.ada, "withdrawal", "approve-batch", world.shop, "--currency", "CNY", *WHY)
+    assert accepted(world) == set()
+
+    withdraw(world, "late", 2_000)
+    freeze(world, sellers["freezes"])
+    _, unfreeze = staff.propose(staff.ada, "seller", "unfreeze", world.shop, sellers["thaws"], *WHY)
+    assert staff.run_printed(staff.ben, unfreeze).exit_code == 0
+    staff.harness.send_seller_requests(world.platform.removes_destination(sellers["ends"], "d-1"))
+
+    outcome = staff.run(staff.ben, "proposal", "approve", number, "--json").json
+    assert (accepted(world), outcome["amount"], staff.unapproved()) == ({"stays"}, 6_000, set())
+    assert {one["withdrawal"]: one["reasons"] for one in outcome["left_out"]} == {
+        "freezes": ["frozen"],
+        "ends": ["no_longer_in_review"],
+    }
+
+
+def test_the_console_proposes_it_and_the_approver_sees_what_to_check(staff):
+    world, sellers = a_rush(staff, small=2_000, large=6_000, out=4_000)
+    freeze(world, sellers["out"])
+    ada, ben = staff.browser(staff.ada), staff.browser(staff.ben)
+    form = f"/actions/withdrawal-approve-batch?shop={world.shop}"
+    assert form in ada.get(f"/shop?id={world.shop}").text
+    token = value_of(ada.submit(form, currency="CNY", why="moving in"), "token")
+    number = ada.submit("/confirm", token=token, password=staff.ada.password).url.params["id"]
+
+    page, printed = ben.read(f"/proposal?id={number}"), staff.run(staff.ben, "proposal", "show", number).out
+    assert all(fact in page for fact in ("Withdrawals 2", "Amount 80.00 CNY"))
+    assert all(fact in printed for fact in ("withdrawals=2", "amount=80.00 CNY"))
+    for shown in (page, " ".join(printed.replace(":", "").split())):
+        assert f"Largest withdrawals large 60.00 CNY to seller {sellers['large']} small 20.00" in shown
+        assert f"share 3 sellers {', '.join(sorted(sellers.values()))}" in shown
+        assert f"out 40.00 CNY to seller {sellers['out']}; frozen" in shown
+        assert "guards against false enrolments" in shown
+
+    freeze(world, sellers["small"])
+    digest = value_of(ben.get(f"/proposal?id={number}"), "digest")
+    ben.submit(f"/proposal/approve?id={number}", password=staff.ben.password, digest=digest)
+    assert accepted(world) == {"large"}
+    assert "left out since the proposal: small (frozen)" in ben.read(f"/proposal?id={number}")

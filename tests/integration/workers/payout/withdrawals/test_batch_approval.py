@@ -1,0 +1,269 @@
+"""A batch pays the withdrawals that wait only for the shop's limit. That limit hides no other cause."""
+
+import pytest
+
+from accounting.actions.errors import NotYet
+from tests.integration.command_support.data_losses import record_a_loss
+from tests.integration.workers.payout.verification.verification_support import ago, paid, require, run
+from tests.integration.workers.payout.withdrawals.withdrawal_support import (
+    NEW_PASSWORD,
+    OVER_LIMIT,
+    let_time_pass,
+    set_limits,
+    withdrawal_answers,
+)
+from tests.workflow_support.events import PASSWORD, fresh
+from tests.workflow_support.races import met_at_a_lock, while_paused
+from workers.escrow.clawbacks.commands import AddClawback
+from workers.payout.passwords.commands import ResetPassword
+from workers.payout.sellers.commands import FreezeSeller
+from workers.payout.withdrawals.batches import commands
+from workers.payout.withdrawals.commands import ApproveWithdrawal, RejectWithdrawal
+from workers.recovery.data_loss_store import mark_replayed
+
+pytestmark = pytest.mark.usefixtures("audit_at_the_end")
+
+STRANGERS = {"type": "iban", "iban": "GB82WEST12345698765432", "holder_name": "Eve Stranger"}
+NATIONAL = {"type": "bank_account", "country": "GB", "bank_code": "123456", "account_number": "98765432"}
+NATIONAL |= {"holder_name": "Ada Seller"}
+
+
+class Shop:
+    """Its daily limit is 10.00, and each seller has 100.00."""
+
+    def __init__(self, harness, platform):
+        self.harness, self.platform, self.id = harness, platform, platform.shop
+        self.sellers = []
+        set_limits(harness, self.id, scope="shop", per_day=1_000)
+
+    def seller(self):
+        self.sellers.append(self.harness.a_seller(self.platform, available=10_000))
+        return self.sellers[-1]
+
+    def send(self, event):
+        assert self.harness.send_seller_requests(event)[-1].type != "seller.rejected"
+
+    def withdraw(self, seller, amount=6_000, **more):
+        request = self.platform.withdraws(seller, amount, withdrawal_id=(name := fresh("w")), **more)
+        assert withdrawal_answers(self.harness.seller_withdraws(request)) == [OVER_LIMIT]
+        return name
+
+    def review(self, verdict, name, *operators):
+        for operator in operators:
+            run(self.harness, verdict(shop=self.id, withdrawal=name, why="x"), operator=operator)
+
+    def reset(self, seller):
+        self.send(request := self.platform.requests_reset(seller))
+        reset = ResetPassword(
+            shop=self.id, seller=seller, event=request.envelope.id, identity_check="a call", why="x"
+        )
+        for operator in ("ada", "ben"):
+            run(self.harness, reset, operator=operator)
+
+    def verify_all(self):
+        require(self.harness, self.platform)
+        for seller in self.sellers:
+            self.send(self.platform.verdict(seller, decided_at=ago(60)))
+
+    def batch(self):
+        return run(self.harness, commands.ApproveWithdrawalBatch(shop=self.id, currency="CNY", why="x"))
+
+    def left_out(self):
+        return {one["withdrawal"]: one["reasons"] for one in self.batch().data["left_out"]}
+
+    def paid(self):
+        """Let every cooling-off end; return the amounts that the bank was asked to pay."""
+        for seller in self.sellers:
+            let_time_pass(self.harness, seller)
+        self.harness.fire_timers("resume_withdrawal")
+        return sorted(paid(self.harness))
+
+
+@pytest.fixture
+def shop(harness, platform):
+    return Shop(harness, platform)
+
+
+# Each of these is named after the reason that it gives a batch to leave the seller out.
+def seller_limit(shop, seller):
+    set_limits(shop.harness, shop.id, seller, per_day=5_000)
+
+
+def name_mismatch(shop, seller):
+    shop.verify_all()
+    shop.send(shop.platform.verdict(seller, name="Eve Stranger", decided_at=ago(30)))
+
+
+def not_verified(shop, seller):
+    shop.verify_all()
+    shop.send(shop.platform.verdict(seller, "unverified", decided_at=ago(30)))
+
+
+def account_refused(shop, seller):
+    shop.review(RejectWithdrawal, shop.withdraw(seller, 2_000), "ada", "ben")
+
+
+def rejection_proposed(shop, seller):
+    shop.review(RejectWithdrawal, shop.withdraw(seller, 2_000), "ada")
+
+
+def frozen(shop, seller):
+    run(shop.harness, FreezeSeller(shop=shop.id, seller=seller, reason="legal", silent=True, why="x"))
+
+
+def debt(shop, seller):
+    run(shop.harness, AddClawback(shop=shop.id, seller=seller, amount=4_001, currency="CNY", why="x"))
+
+
+def password_changed(shop, seller):
+    shop.send(shop.platform.changes_password(seller, old=PASSWORD, new=NEW_PASSWORD))
+
+
+AT_ANY_TIME = (seller_limit, name_mismatch, account_refused, rejection_proposed, frozen)
+
+
+@pytest.mark.parametrize(
+    ("cause", "when"),
+    [
+        *((cause, "before") for cause in AT_ANY_TIME),
+        *((cause, "after") for cause in (*AT_ANY_TIME, not_verified, debt, password_changed)),
+    ],
+)
+def test_a_withdrawal_with_another_cause_is_named_and_not_paid(shop, cause, when):
+    shop.withdraw(shop.seller(), 3_000)
+    seller = shop.seller()
+    if when == "before":
+        cause(shop, seller)
+    name = shop.withdraw(seller)
+    if when == "after":
+        cause(shop, seller)
+    assert shop.left_out()[name] == [cause.__name__]
+    assert shop.paid() == [3_000]
+
+
+def test_a_thief_who_has_used_a_reset_is_not_paid_nor_is_the_account_vouched_for(shop):
+    shop.reset(seller := shop.seller())
+    shop.send(shop.platform.sets_password(seller, NEW_PASSWORD))
+    theirs = {"password": NEW_PASSWORD, "destination_id": "thief"}
+    shop.send(shop.platform.enrols(seller, destination=STRANGERS, **theirs))
+    name = shop.withdraw(seller, **theirs)
+    assert shop.left_out() == {name: ["new_after_reset"]}
+    shop.harness.seller_withdraws(shop.platform.withdraws(seller, 500, **theirs))
+    assert (len(shop.left_out()), shop.paid()) == (2, [])
+
+
+def test_a_password_change_that_is_still_being_checked_counts(shop):
+    name = shop.withdraw(seller := shop.seller())
+    shop.harness.book_seller_requests(shop.platform.changes_password(seller, old=PASSWORD, new=NEW_PASSWORD))
+    assert (shop.left_out(), shop.paid()) == ({name: ["password_changed"]}, [])
+
+
+def test_a_refusal_covers_the_number_in_another_form_and_outlasts_the_batch(shop):
+    seller = shop.seller()
+    for name, destination in (("iban", STRANGERS), ("national", NATIONAL)):
+        shop.send(shop.platform.enrols(seller, destination_id=name, destination=destination))
+    shop.withdraw(seller, 3_000)
+    hidden = shop.withdraw(seller, 2_000, destination_id="national")
+    shop.review(RejectWithdrawal, shop.withdraw(seller, 4_000, destination_id="iban"), "ada", "ben")
+    assert shop.left_out() == shop.left_out() == {hidden: ["account_refused"]}
+    assert shop.paid() == [3_000]
+
+
+def test_one_operator_cannot_clear_a_proposed_rejection_for_the_batch(shop):
+    name = shop.withdraw(shop.seller())
+    shop.review(RejectWithdrawal, name, "cy")
+    shop.review(ApproveWithdrawal, name, "ada")
+    assert (shop.left_out(), shop.paid()) == ({name: ["review_begun"]}, [])
+
+
+@pytest.mark.parametrize("limit", [{"per_day": 5_000}, {"per_hour": 1}])
+def test_neither_midnight_nor_a_second_batch_gets_past_a_sellers_limit(shop, limit):
+    set_limits(shop.harness, shop.id, seller := shop.seller(), **limit)
+    _, second = shop.withdraw(seller, 3_000), shop.withdraw(seller, 2_500)
+    to_yesterday_noon = (
+        "+ (date_trunc('day', now(), 'UTC') - interval '12 hours' - now()) WHERE seller_id = :s"
+    )
+    for table, column in (("withdrawals", "reserved_at"), ("sellers", "password_changed_at")):
+        shop.harness.execute(f"UPDATE {table} SET {column} = {column} {to_yesterday_noon}", s=seller)
+    assert shop.left_out() == shop.left_out() == {second: ["seller_limit"]}
+    assert shop.paid() == [3_000]
+
+
+def test_a_raised_limit_releases_nothing_and_the_cooling_off_stays(shop):
+    password_changed(shop, seller := shop.seller())
+    shop.withdraw(seller, password=NEW_PASSWORD)
+    shop.withdraw(shop.seller(), 3_000)
+    shop.harness.execute("DELETE FROM withdrawal_limits WHERE shop_id = :shop", shop=shop.id)
+    shop.harness.fire_timers()
+    assert paid(shop.harness) == []
+    assert shop.batch().text == [
+        f"approved 2 withdrawals of shop {shop.id} for 90.00 CNY; 1 still cooling off"
+    ]
+    shop.harness.fire_timers()
+    assert (paid(shop.harness), shop.batch().data["withdrawals"]) == ([3_000], 0)
+    assert shop.paid() == [3_000, 6_000]
+
+
+def test_shared_account_numbers_are_found_in_any_form_and_beyond_the_batch(shop):
+    lookalike = NATIONAL | {"account_number": "11115432"}
+    for destination in (STRANGERS, NATIONAL, lookalike, STRANGERS):
+        shop.send(shop.platform.enrols(shop.seller(), destination_id="d-2", destination=destination))
+    first, second, third, idle = shop.sellers
+    for seller in (first, second, third):
+        shop.withdraw(seller, destination_id="d-2")
+    assert shop.batch().data["shared_accounts"] == [sorted([first, second, idle])]
+
+
+def test_one_sellers_withdrawals_cannot_fill_the_batch(shop, monkeypatch):
+    monkeypatch.setattr(commands, "MAX_WITHDRAWALS", 2)
+    frozen(shop, seller := shop.seller())
+    for owner, amount in ((seller, 2_000), (seller, 2_000), (shop.seller(), 3_000)):
+        shop.withdraw(owner, amount)
+    assert "only 2 withdrawals were examined" in shop.batch().warning
+    assert shop.paid() == [3_000]
+
+
+def test_two_batches_at_once_pay_once(shop):
+    shop.withdraw(seller := shop.seller())
+    lock = "SELECT FROM sellers WHERE seller_id = :seller FOR UPDATE"
+    results = met_at_a_lock(shop.harness.engine, lock, shop.batch, shop.batch, seller=seller)
+    assert (sorted(one.data["withdrawals"] for one in results), shop.paid()) == ([0, 1], [6_000])
+
+
+def test_a_rejection_that_is_being_written_is_awaited(shop):
+    name = shop.withdraw(shop.seller())
+    while_paused(
+        shop.harness.engine,
+        "workers.payout.withdrawals.store.write_proposal",
+        lambda: shop.review(RejectWithdrawal, name, "ada"),
+        shop.batch,
+    )
+    assert shop.paid() == []
+
+
+def test_it_waits_while_the_shop_is_suspended(shop):
+    shop.withdraw(shop.seller())
+    shop.harness.execute("UPDATE shops SET state = 'suspended' WHERE shop_id = :shop", shop=shop.id)
+    with pytest.raises(NotYet, match="suspended"):
+        shop.batch()
+
+
+def test_after_a_restore_it_waits_for_the_replay_but_not_for_payouts_to_resume(shop):
+    harness = shop.harness
+    shop.withdraw(shop.seller())
+    with harness.engine.begin() as connection:
+        loss = record_a_loss(connection)
+    try:
+        with pytest.raises(NotYet, match="not replayed yet"):
+            shop.batch()
+        with harness.engine.begin() as connection:
+            mark_replayed(connection, loss, by="ada")
+        harness.execute(
+            "INSERT INTO replays (since, reached_at, asked_by, why) VALUES (now(), now(), '', '')"
+        )
+        with pytest.raises(NotYet, match="not replayed yet"):
+            shop.batch()
+        harness.execute("DELETE FROM replays")
+        assert (shop.batch().data["withdrawals"], paid(harness)) == (1, [])
+    finally:
+        harness.execute("DELETE FROM high_water_marks; DELETE FROM forgotten; DELETE FROM replays")

@@ -1,0 +1,36 @@
+"""A batch pays no seller more than that seller's limits allow."""
+
+import pytest
+
+from workers.payout.withdrawals.batches.decisions import Candidate, Exclusion, find_exclusions
+from workers.payout.withdrawals.decisions import Limits, Usage
+
+DAILY = Limits(per_day_minor=100)
+
+
+@pytest.mark.parametrize(
+    ("limits", "usage", "amounts", "left_out"),
+    [
+        (Limits(), Usage(900, 9), [60, 50], []),
+        (DAILY, Usage(), [60, 50, 40, 1], [50, 1]),
+        (DAILY, Usage(30, 1), [60, 11, 10], [11]),
+        (Limits(per_withdrawal_minor=50), Usage(), [51, 50, 49], [51]),
+        (Limits(per_hour_count=3), Usage(0, 1), [1, 2, 3], [3]),
+    ],
+)
+def test_a_sellers_limits_count_the_batch_so_far(limits, usage, amounts, left_out):
+    candidates = [Candidate(f"w-{amount}", "ann", amount, limits, usage, ()) for amount in amounts]
+    assert find_exclusions(candidates) == {f"w-{amount}": ["seller_limit"] for amount in left_out}
+
+
+def test_another_seller_and_a_withdrawal_that_is_left_out_use_up_nothing():
+    candidates = [
+        Candidate("w-1", "bob", 100, DAILY, Usage(), ()),
+        Candidate("w-2", "ann", 100, DAILY, Usage(), [Exclusion.ACCOUNT_REFUSED]),
+        Candidate("w-3", "ann", 100, DAILY, Usage(), ()),
+        Candidate("w-4", "ann", 1, DAILY, Usage(), [Exclusion.NAME_MISMATCH]),
+    ]
+    assert find_exclusions(candidates) == {
+        "w-2": ["account_refused"],
+        "w-4": ["name_mismatch", "seller_limit"],
+    }

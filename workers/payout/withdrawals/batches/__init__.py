@@ -1,0 +1,1 @@
+"""One approval for many withdrawals that wait only for their shop's limit."""

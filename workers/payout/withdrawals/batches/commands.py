@@ -1,0 +1,151 @@
+"""The operator command that approves a batch of withdrawals."""
+
+from collections.abc import Mapping, Sequence
+from typing import Annotated, Any, Final
+
+from accounting.actions import fields
+from accounting.actions.command import Command
+from accounting.actions.context import Context
+from accounting.actions.errors import NotYet
+from accounting.actions.fields import Option
+from accounting.actions.form import Form
+from accounting.actions.policy import Approval, Policy, Resource
+from accounting.actions.result import Result, Table
+from accounting.amounts import money
+from workers.payout.sellers.accounts import find_shared_accounts
+from workers.payout.sellers.store import find_active_shops
+from workers.payout.withdrawals.batches import store
+from workers.payout.withdrawals.batches.selection import lock_and_select
+from workers.payout.withdrawals.processing import resume_approved
+from workers.payout.withdrawals.store import PendingWithdrawal
+
+# A freeze or a pause waits for the batch's transaction, so that must stay short.
+MAX_WITHDRAWALS: Final = 2_000
+_FALSE_ENROLMENTS: Final = (
+    "the shop's limit guards against false enrolments: whoever has the shop's key can enrol as any seller"
+    " who has not enrolled yet. The shop should confirm that these sellers enrolled themselves"
+)
+
+
+class ApproveWithdrawalBatch(Command):
+    """
+    Approve a shop's withdrawals that wait only for the shop's limit. Needs two operators.
+
+    Any that has another cause for review, or whose seller is frozen or in debt, is left out and named. The
+    proposal fixes the list, of at most 2,000 withdrawals. The approval checks each one again, and adds none.
+    Cooling-off periods still apply.
+    """
+
+    policy = Policy(
+        "withdrawal approve-batch",
+        Approval.TWO,
+        "approving a batch of withdrawals",
+        uses=Resource.DATABASE | Resource.VAULT,
+    )
+    example = "acme --currency EUR --why 'ticket 4711'"
+    button = "pay these withdrawals"
+    form = Form("Approve withdrawals over the shop's limit")
+
+    shop: fields.ShopArgument
+    currency: Annotated[fields.Currency, Option(help="The currency of the withdrawals (ISO 4217).")]
+    why: fields.RequiredWhyOption
+
+    def execute(self, context: Context) -> Result:
+        self._require_no_stop(context)
+        connection, vault, proposed = context.connection, context.session.vault, context.approved_effect
+        if proposed is None:
+            found = store.find_in_review(connection, self.shop, self.currency, limit=MAX_WITHDRAWALS + 1)
+        else:
+            found = [store.Listed(**one) for one in proposed[0]["details"]["batch"]["approved"]]
+        listed = found[:MAX_WITHDRAWALS]
+        # Before any lock, because it searches all of the shop's accounts.
+        shared = find_shared_accounts(
+            connection, vault, self.shop, {(one.seller, one.destination) for one in listed}
+        )
+        approvable, left_out = lock_and_select(connection, vault, self.shop, listed)
+        approved = [one for one in listed if one.withdrawal not in left_out]
+        paid_accounts = {(one.seller, one.destination) for one in approved}
+        batch: dict[str, list[Any]] = {
+            "approved": [one._asdict() for one in approved],
+            "left_out": [
+                one._asdict() | {"reasons": left_out[one.withdrawal]}
+                for one in listed
+                if one.withdrawal in left_out
+            ],
+            "shared_accounts": [
+                sorted({seller for seller, _ in group}) for group in shared if group & paid_accounts
+            ],
+        }
+        totals = {
+            "withdrawals": len(approved),
+            "amount": sum(one.amount for one in approved),
+            "currency": self.currency,
+            "cooling_off": self._approve(context, approvable),
+        }
+        if approved:
+            # The approval takes its list from `batch`, and the approver's page shows it.
+            details = totals | {"left_out": len(left_out), "batch": batch}
+            context.record("withdrawal_batch_approved", self.shop, details)
+        warnings = _advise_approver(context, batch) if proposed is None else _report_shrinkage(left_out)
+        if len(found) > len(listed):
+            warnings.append(f"only {len(listed):,} withdrawals were examined: propose the rest afterwards")
+        data = {"shop": self.shop, **totals, **batch}
+        return Result(data, self._describe(data), warning="; ".join(warnings) or None)
+
+    def _require_no_stop(self, context: Context) -> None:
+        context.require_shop(self.shop)
+        if not find_active_shops(context.connection, [self.shop]):
+            raise NotYet(
+                f"shop {self.shop} is suspended, so its key may be stolen: review each withdrawal, or run"
+                " `holdfast shop resume` first"
+            )
+        if store.awaits_replay(context.connection):
+            raise NotYet(
+                "the database may have lost a password change that is not replayed yet: try again once"
+                " `holdfast doctor` shows no data loss, or its replay has finished"
+            )
+
+    def _approve(self, context: Context, approvable: Sequence[PendingWithdrawal]) -> int:
+        """Approve and resume the withdrawals, and lift no refusal; return how many still cool off."""
+        request = context.session.request
+        store.insert_approvals(
+            context.connection,
+            (one.withdrawal.payout_id for one in approvable),
+            proposed_by=context.operator,
+            proposed_at=context.now if request is None else request.proposed_at,
+            approved_by=context.approver,
+            why=self.why,
+            now=context.now,
+        )
+        return len(approvable) - len(resume_approved(context.work, approvable))
+
+    def _describe(self, data: Mapping[str, Any]) -> list[str | Table]:
+        summary = f"approved nothing: no withdrawal in {self.currency} waits only for the shop's limit"
+        if count := data["withdrawals"]:
+            amount = money(data["amount"], self.currency)
+            summary = f"approved {count:,} withdrawal{'s' * (count > 1)} of shop {self.shop} for {amount}"
+        if data["cooling_off"]:
+            summary += f"; {data['cooling_off']:,} still cooling off"
+        rows = [
+            (one["withdrawal"], one["seller"], money(one["amount"], self.currency), ", ".join(one["reasons"]))
+            for one in data["left_out"]
+        ]
+        left_out = Table(("withdrawal", "seller", "amount#", "reason"), rows, "left out")
+        return [summary, left_out] if rows else [summary]
+
+
+def _report_shrinkage(left_out: Mapping[str, Sequence[str]]) -> list[str]:
+    """The console shows an executed proposal's preview and its warning, but not its output."""
+    named = ", ".join(f"{name} ({', '.join(reasons)})" for name, reasons in sorted(left_out.items()))
+    return [f"left out since the proposal: {named}"] if left_out else []
+
+
+def _advise_approver(context: Context, batch: Mapping[str, Sequence[object]]) -> list[str]:
+    if not batch["approved"]:
+        return []
+    warnings = [_FALSE_ENROLMENTS]
+    if shared := len(batch["shared_accounts"]):
+        warnings.append(f"several sellers share {shared:,} of the accounts")
+    if request := context.session.request:
+        warnings.append(f"`holdfast proposal show {request.proposal_id}` has the details")
+    return warnings
