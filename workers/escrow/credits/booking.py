@@ -82,7 +82,12 @@ class CreditBooking:
         if platform not in self._balances:
             self._balances[platform] = find_platform_balance(work.connection, *platform)
         balance = self._balances[platform]
-        parts = decide_credit(credit.amount_minor, balance, owed_minor=self._debts.get(credit.seller, 0))
+        parts = decide_credit(
+            credit.amount_minor,
+            balance,
+            owed_minor=self._debts.get(credit.seller, 0),
+            by_operators=credit.event_id is None,
+        )
         if parts is None:
             return Refused(Reason.INSUFFICIENT_FUNDS, "amount: the platform balance does not cover it")
         if credit.counted_on is not None and (refused := self._refuse_over_limit(credit)):

@@ -19,6 +19,7 @@ from schemas.reasons import Reason
 from workers.escrow.clawbacks.store import find_owed
 from workers.escrow.credits import store
 from workers.escrow.credits.booking import CreditBooking
+from workers.escrow.credits.decisions import decide_credit
 from workers.escrow.credits.store import Credit
 
 
@@ -27,6 +28,7 @@ class CreditSeller(Command):
     Give a seller money from the shop's platform balance. Needs two operators.
 
     It repays the seller's debt first, and the rest is withdrawable at once. Only that rest must be payable.
+    It comes from clawed-back money first, and then from the shop's fees and deposits.
     The shop's --credit-limit does not apply. Repeating a credit with the same --id moves no money.
     """
 
@@ -82,7 +84,22 @@ class CreditSeller(Command):
         if refused := booking.book(credit):
             cause = refused.detail.partition(": ")[2]
             if refused.reason is Reason.INSUFFICIENT_FUNDS:
-                cause += f"; see `holdfast shop payout list {self.shop}`"
+                cause += f": {self._describe_shortage(context.connection, currency)}"
             raise CommandFailed(f"cannot credit {what}: {cause}")
         context.record("seller_credited", f"{self.shop}/{self.seller}", details)
         return Result(data, f"credited {what}")
+
+    def _describe_shortage(self, connection: Connection, currency: str) -> str:
+        """Say how the largest possible credit would be paid, and which deposit would cover this one."""
+        balance = find_platform_balance(connection, self.shop, currency)
+        owed_minor = find_owed(connection, self.shop, self.seller).get(currency, 0)
+        most_minor = owed_minor + max(0, balance.left_minor)
+        most = decide_credit(most_minor, balance, owed_minor=owed_minor, by_operators=True)
+        if most is None:
+            raise RuntimeError("the payable platform balance does not cover itself")
+        missing_minor = self.amount.minor - owed_minor - balance.left_minor
+        return (
+            f"`recovered` can pay {money(most.recovered_minor, currency)} and `fees`"
+            f" {money(most.fees_minor, currency)}, so `fees` needs {money(missing_minor, currency)} more:"
+            f" book a deposit with `holdfast shop deposit`, or see `holdfast shop payout list {self.shop}`"
+        )

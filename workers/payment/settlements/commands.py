@@ -237,7 +237,7 @@ def _pay_from_shop(context: Context, settlement: Settlement) -> Result:
     if line is None:
         raise CommandFailed(
             f"the settlement is {amount}, but the platform balance of {shop_id} has"
-            f" {money(payable_minor, currency)}: book the rest with `holdfast shop deposit`"
+            f" {money(payable_minor, currency)} in `fees`: book the rest with `holdfast shop deposit`"
         )
     context.require_finalized(Gate.RELEASE_0_8, "do not pay a repeated payout from its own line")
     # Only the worker may apply a line, so it books both halves together.

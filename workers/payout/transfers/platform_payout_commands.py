@@ -301,10 +301,14 @@ def execute_shop_payout(work: UnitOfWork, payout: ShopPayout, *, by: str, why: s
 
 
 def _refuse_too_much(connection: Connection, payout: ShopPayout) -> None:
-    payable = find_platform_balance(connection, payout.shop_id, payout.currency).payable_minor(payout.source)
+    balance = find_platform_balance(connection, payout.shop_id, payout.currency)
+    payable = balance.payable_minor(payout.source)
     if payout.amount_minor > payable:
+        other = Source.RECOVERED if payout.source == Source.FEES else Source.FEES
+        more_minor = min(balance.payable_minor(other), balance.left_minor - payable)
+        more = f"; {other} can pay {money(more_minor, payout.currency)} more" if more_minor > 0 else ""
         raise CommandFailed(
             f"{money(payout.amount_minor, payout.currency)} is more than the"
-            f" {money(payable, payout.currency)} of {payout.source} that can be paid out: see"
+            f" {money(payable, payout.currency)} of {payout.source} that can be paid out{more}: see"
             f" `holdfast shop payout list {payout.shop_id}`"
         )

@@ -305,7 +305,7 @@ def test_a_clawback_whose_money_went_to_another_seller_is_repaid_by_a_credit(sho
     shop.sell(a=10_000)
     named = {"shop": shop.id, "currency": shop.currency, "why": "x"}
     shop.command(AddClawback(**named, seller="a", amount=700, name="k-1"))
-    # The commission pays 1,000 of it, and the clawback's money the rest.
+    # The clawback's money pays 700 of it, and the commission the rest.
     shop.command(CreditSeller(**named, seller="b", amount=1_100, credit="c-1"))
     shop.deposit(100)
     with pytest.raises(CommandFailed, match="`holdfast seller credit`"):

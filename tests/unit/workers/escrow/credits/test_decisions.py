@@ -1,6 +1,7 @@
 """Which of a shop's accounts pay for a credit to a seller; see docs/shops/credit-a-seller.md."""
 
 import itertools
+from functools import partial
 
 import pytest
 
@@ -57,10 +58,39 @@ def test_a_credit_reduces_both_accounts_and_the_debt():
     assert CreditParts(20_00, 30_00, debt_minor=30_00).deduct_from(before) == after
 
 
-def after_credits(shop, *amounts):
+@pytest.mark.parametrize(
+    ("shop", "seller_owes", "from_fees", "from_recovered"),
+    [
+        (balance(fees=10_00, recovered=20_00), 0, 0, 20_00),
+        (balance(fees=10_00, recovered=70_00), 0, 0, 20_00),
+        (balance(fees=10_00, recovered=12_00), 0, 8_00, 12_00),
+        (balance(fees=10_00, recovered=50_00, charged_back=30_00, owed=5_00), 0, 5_00, 15_00),
+        (balance(fees=30_00, recovered=20_00, owed=20_00), 0, 20_00, 0),
+        (balance(fees=30_00, recovered=18_00, owed=9_00), 4_00, 7_00, 13_00),
+        (balance(fees=-10_00, recovered=30_00), 0, 0, 20_00),
+    ],
+)
+def test_operators_first_spend_recovered_money_beyond_chargebacks_and_debts(
+    shop, seller_owes, from_fees, from_recovered
+):
+    parts = decide_credit(20_00, shop, owed_minor=seller_owes, by_operators=True)
+    assert parts == CreditParts(from_fees, from_recovered, seller_owes)
+
+
+def test_moving_money_between_sellers_leaves_the_payable_fees_as_they_were():
+    for fees, recovered, owed, charged_back, moved in itertools.product(range(5), repeat=5):
+        terms = {"fees": fees, "owed": owed, "charged_back": charged_back}
+        before = balance(recovered=charged_back + recovered, **terms)
+        clawed = balance(recovered=charged_back + recovered + moved, **terms)
+        if before.left_minor >= 0:
+            after = decide_credit(moved, clawed, owed_minor=0, by_operators=True).deduct_from(clawed)
+            assert after.payable_minor("fees") == before.payable_minor("fees")
+
+
+def credit_in_turn(shop, *amounts, by_operators):
     """Return the balance after crediting the shop's only debtor, or None if a credit is refused."""
     for amount in amounts:
-        parts = decide_credit(amount, shop, owed_minor=shop.owed_minor)
+        parts = decide_credit(amount, shop, owed_minor=shop.owed_minor, by_operators=by_operators)
         if parts is None:
             return None
         assert parts.fees_minor + parts.recovered_minor == amount
@@ -68,7 +98,9 @@ def after_credits(shop, *amounts):
     return shop
 
 
-def test_a_credit_in_two_parts_has_the_same_effect_as_the_whole():
+@pytest.mark.parametrize("by_operators", [False, True])
+def test_a_credit_in_two_parts_has_the_same_effect_as_the_whole(by_operators):
+    after_credits = partial(credit_in_turn, by_operators=by_operators)
     for fees, recovered, owed in itertools.product(range(-2, 5), range(5), range(4)):
         shop = balance(fees=fees, recovered=recovered, owed=owed)
         for first, second in itertools.product(range(1, 4), repeat=2):
