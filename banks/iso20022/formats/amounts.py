@@ -31,7 +31,7 @@ def minor_units(text: str, currency: str) -> int:
         raise WrongAmount(f"{text!r} is not an amount")
     if fraction[digits:].strip("0"):
         raise WrongAmount(f"{text} {currency} has a fraction of a minor unit")
-    amount = int(whole + fraction[:digits].ljust(digits, "0"))
+    amount = int((whole or "0") + fraction[:digits].ljust(digits, "0"))
     if amount > MAX_AMOUNT_MINOR:
         raise WrongAmount(f"{text} {currency} exceeds the largest amount that can be booked")
     return amount
