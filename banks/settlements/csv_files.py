@@ -2,7 +2,7 @@
 
 import csv
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import islice
 from typing import IO, Final, Literal, Protocol
@@ -10,6 +10,7 @@ from typing import IO, Final, Literal, Protocol
 from banks.iso20022.formats.amounts import WrongAmount, minor_units
 from banks.iso20022.formats.detection import read_text
 from banks.iso20022.formats.messages import Unreadable
+from schemas.currencies import CURRENCY_DIGITS
 
 _MAX_TITLE_ROWS: Final = 30
 _MAX_ROW_CHARACTERS: Final = 1 << 20
@@ -17,6 +18,7 @@ _DELIMITERS: Final = ",;\t|"
 _LINE: Final = re.compile(r"[^\r\n]*(?:\r\n|\r|\n)")
 # Spaces and apostrophes only ever separate thousands.
 _GROUPING: Final = " '\u00a0\u202f\u2019"
+_GROUP_DIGITS: Final = 3
 _NUMBER: Final = {
     mark: re.compile(
         rf"([0-9]*|[1-9][0-9]{{0,2}}(?:[{other}{_GROUPING}][0-9]{{3}})+)(?:[{mark}]([0-9]+))?", re.ASCII
@@ -70,9 +72,35 @@ def find_header(path: BinaryFile, names: Collection[str]) -> Header | None:
     return None
 
 
-def read_rows(path: BinaryFile, header: Header, columns: Iterable[str]) -> Iterator[Row]:
+def guess_header(path: BinaryFile) -> Header | None:
+    """Return the row near the top with the most names, to say what a file has instead of the wanted ones."""
+    try:
+        rows = [
+            Header(
+                number, delimiter, tuple(normalize(cell.strip().strip('"')) for cell in line.split(delimiter))
+            )
+            for number, line in enumerate(islice(_lines(path), _MAX_TITLE_ROWS + 1), start=1)
+            for delimiter in _DELIMITERS
+        ]
+    except Unreadable:
+        return None
+    if not all(name.isprintable() for row in rows for name in row.columns):
+        return None
+    tabular = (row for row in rows if len(row.columns) > 1)
+    return max(tabular, key=lambda row: sum(name[:1].isalpha() for name in row.columns), default=None)
+
+
+def read_rows(
+    path: BinaryFile,
+    header: Header,
+    columns: Iterable[str],
+    *,
+    on_long_row: Callable[[int, str], None] | None = None,
+) -> Iterator[Row]:
     """
     Yield the rows below the header, without empty rows and repetitions of the header.
+
+    With `on_long_row`, a row with too many cells is skipped, and reported to it by line and message.
 
     Raises:
         Unreadable: a wanted column appears twice, or a row is malformed.
@@ -88,10 +116,14 @@ def read_rows(path: BinaryFile, header: Header, columns: Iterable[str]) -> Itera
         for cells in reader:
             line = header.line + reader.line_num
             if "".join(cells[width:]).strip():
-                raise Unreadable(
+                message = (
                     f"line {line} has {len(cells)} cells and the header {width}:"
                     f" put quotes around values that contain {header.delimiter!r}"
                 )
+                if on_long_row is None:
+                    raise Unreadable(message)
+                on_long_row(line, message)
+                continue
             wanted = {name: cells[at].strip() if at < len(cells) else "" for name, at in places.items()}
             is_header = all(normalize(cell) == name for name, cell in wanted.items())
             if "".join(cells).strip() and not is_header:
@@ -148,9 +180,13 @@ def parse_amount(text: str, currency: str, decimal_mark: str | None) -> int:
     if found is None or not digits:
         raise WrongAmount(f"{text[:40]!r} is not a plain number")
     if decimal_mark is None and ("." in digits or "," in digits):
-        raise WrongAmount(
-            f"{text} may have decimals or a thousands separator: save it without thousands separators"
-        )
+        remedy = "save it without thousands separators"
+        if CURRENCY_DIGITS.get(currency, 0) >= _GROUP_DIGITS:
+            remedy = (
+                f"{currency} allows both, and no other amount shows which; write {digits}0 for decimals, or"
+                f" {''.join(filter(str.isdigit, digits))} for thousands"
+            )
+        raise WrongAmount(f"{text} may have decimals or a thousands separator: {remedy}")
     whole = "".join(filter(str.isdigit, found[1]))
     return sign * minor_units(f"{whole}.{found[2] or ''}", currency)
 

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 from sqlalchemy import Connection
 
-from accounting.actions.errors import BadUsage, unknown
+from accounting.actions.errors import BAD_USAGE, BadUsage, unknown
 from accounting.actions.policy import Resource
 from accounting.actions.result import Result
 from accounting.amounts import money
@@ -23,9 +23,10 @@ from holdfast.cli.options import (
     JsonOption,
     LimitOption,
     ShopArgument,
+    read_raw_file,
     read_text_file,
 )
-from holdfast.cli.output import print_json, print_line, print_table
+from holdfast.cli.output import print_error, print_json, print_line, print_table
 from holdfast.cli.running import add_command, print_result
 from holdfast.environment import Environment
 from infra.crypto.bearer_keys import parse_bearer_key
@@ -33,7 +34,9 @@ from infra.keys.senders import key_fingerprint
 from infra.rabbitmq.access import shop_user, user_definitions
 from infra.settings import read_schema
 from ledger.ids import ShopId
+from workers.escrow.carry_over.balance_files import BadBalanceFile, read_balances
 from workers.escrow.carry_over.commands import CarryOverBalances
+from workers.escrow.carry_over.review import check_list
 from workers.escrow.holds.exposure_store import ShopCurrency, find_exposed
 from workers.onboarding.commands import CreateShop, OnboardShop
 from workers.payment.settlements.commands import BookDeposit
@@ -99,6 +102,33 @@ add_command(page_app, "enable", EnablePage)
 add_command(page_app, "disable", DisablePage)
 add_command(collection_app, "add", AddCollection)
 add_command(collection_app, "end", EndCollection)
+
+
+@app.command("check-carry-over")
+@example("acme --file balances.csv")
+def check_carry_over(
+    shop: ShopArgument,
+    *,
+    file: Annotated[str, typer.Option("--file", metavar="FILE", help="The list; - reads standard input.")],
+    json: JsonOption = False,
+) -> int:
+    """
+    Check a list for `shop carry-over` and show its sum, before you make the transfer. Changes nothing.
+
+    Exits 1 if an id looks damaged or a seller is erased, and 2 if the list has bad lines.
+    """
+    listed = read_raw_file(file)
+    try:
+        balances = read_balances(listed.content)
+    except BadBalanceFile as error:
+        for problem in error.args:
+            print_error(f"{file}: {problem}")
+        return BAD_USAGE
+    with Environment(Resource.DATABASE).reading() as connection:
+        if not is_shop(connection, shop):
+            raise unknown("shop", shop)
+        result = check_list(connection, shop, listed, balances)
+    return print_result(result, as_json=json)
 
 
 @app.command("broker-user")

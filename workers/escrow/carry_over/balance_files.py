@@ -9,23 +9,52 @@ from typing import IO, Final
 from accounting.actions.fields import check_external_id
 from banks.iso20022.formats.amounts import WrongAmount
 from banks.iso20022.formats.messages import Unreadable
-from banks.settlements.csv_files import Row, find_decimal_mark, find_header, parse_amount, read_rows
+from banks.settlements.csv_files import (
+    Header,
+    Row,
+    find_decimal_mark,
+    find_header,
+    guess_header,
+    parse_amount,
+    read_rows,
+)
 from ledger.ids import SellerId
 from schemas.currencies import CURRENCY_DIGITS
+from workers.escrow.carry_over.decisions import is_total_label
 
 MAX_SELLERS: Final = 10_000
 
+# Including balances of 0.
+_MAX_ROWS: Final = 100_000
+_IN_WAVES: Final = "move in waves, each with its own transfer and file"
+_PROBLEMS_SHOWN: Final = 20
+# Messages by line number.
+_Problems = dict[int, str]
+_WHOLE_FILE: Final = 0
 _COLUMNS: Final = ("seller_id", "amount", "currency")
 # How spreadsheets save a long number, without its last digits: 1.23E+11, or 1,23E+11.
 _ROUNDED_ID: Final = re.compile(r"[0-9]+(?:[.,][0-9]+)?E\+[0-9]+", re.IGNORECASE)
 # How exports keep a spreadsheet from changing an id: ="00123".
 _TEXT_FORMULA: Final = re.compile(r'="(.*)"')
-# A cell that is formatted as money is saved with its symbol.
-_SYMBOLS: Final = {"EUR": "€", "GBP": "£", "USD": "$", "JPY": "¥￥", "CNY": "¥￥"}
+# A cell that is formatted as money is saved with its symbol. Longer spellings come first.
+_SYMBOLS: Final[dict[str, tuple[str, ...]]] = {
+    "EUR": ("€",),
+    "GBP": ("£",),
+    "BRL": ("R$",),
+    "USD": ("US$", "$"),
+    # The second is the first in Windows-1250, which is read as Windows-1252.
+    "PLN": ("zł", "z³"),
+    **dict.fromkeys(("JPY", "CNY"), ("¥", "￥")),
+    **dict.fromkeys(("DKK", "ISK", "NOK", "SEK"), ("kr.", "kr")),
+    **dict.fromkeys(("ARS", "AUD", "CAD", "CLP", "COP", "HKD", "MXN", "NZD", "SGD", "TWD", "UYU"), ("$",)),
+}
 
 
 class BadBalanceFile(ValueError):
-    """The file cannot be used. The message names the line and the cause."""
+    """The file cannot be used. Each argument is one problem, with its line and cause."""
+
+    def __str__(self) -> str:
+        return "; ".join(self.args)
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +64,8 @@ class BalanceList:
     currency: str
     amounts_minor: dict[SellerId, int]
     lines: dict[SellerId, int]
+    # The number of balances of 0.
+    skipped: int = 0
 
     @property
     def total_minor(self) -> int:
@@ -53,50 +84,108 @@ class _InMemory:
 
 def read_balances(content: bytes) -> BalanceList:
     """
-    Read a file that names each seller once, with a positive amount in major units, all in one currency.
+    Read a file that names each seller once, with an amount in major units, all in one currency.
+
+    Balances of 0 are skipped. Never refuse a file that an earlier release has read: it may be in a pending
+    proposal, or be repeated after a restore. Warn of it in `find_doubts` instead.
 
     Raises:
         BadBalanceFile: it does not, or a number or an id may not be what its author meant.
     """
-    try:
-        rows = [_without_symbol(row) for row in _read_rows(content)]
-        decimal_mark = find_decimal_mark(rows, ["amount"])
-    except Unreadable as error:
-        raise BadBalanceFile(str(error)) from None
-    balances = BalanceList(rows[0]["currency"].upper(), {}, {})
+    problems: _Problems = {}
+    rows = _read_rows(content, problems)
+    currency = next((row["currency"] for row in rows if row["currency"] in CURRENCY_DIGITS), "")
+    amounts_minor, bad_amounts = _read_amounts(rows, currency, problems)
+    total_minor = sum(amounts_minor.values())
+    lines: dict[SellerId, int] = {}
     for row in rows:
         try:
-            seller_id = _read_seller(row["seller_id"], balances.lines)
-            balances.amounts_minor[seller_id] = _read_amount(row, balances.currency, decimal_mark)
+            lines[_read_seller(row["seller_id"], lines)] = row.line
+            _check_currency(row["currency"], currency)
+            problem = bad_amounts.get(row.line)
         except BadBalanceFile as error:
-            raise BadBalanceFile(f"line {row.line}: {error}") from None
-        balances.lines[seller_id] = row.line
-    return balances
+            is_sum = row is rows[-1] and 0 < total_minor == 2 * amounts_minor.get(row.line, 0)
+            is_total = is_total_label(row["seller_id"]) or (is_sum and not all(row.cells.values()))
+            problem = "this looks like a total row: remove it" if is_total else str(error)
+        if problem:
+            problems[row.line] = f"line {row.line}: {problem}"
+    if problems:
+        first = [problems[line] for line in sorted(problems)[:_PROBLEMS_SHOWN]]
+        more = len(problems) - len(first)
+        raise BadBalanceFile(*first, *([f"and {more:,} more"] if more else []))
+    owed = {seller_id: line for seller_id, line in lines.items() if amounts_minor[line]}
+    if not owed:
+        raise BadBalanceFile("lists no seller with a balance above 0")
+    if len(owed) > MAX_SELLERS:
+        raise BadBalanceFile(f"lists more than {MAX_SELLERS:,} sellers: {_IN_WAVES}")
+    by_seller = {seller_id: amounts_minor[line] for seller_id, line in owed.items()}
+    return BalanceList(currency, by_seller, owed, skipped=len(lines) - len(owed))
 
 
-def _read_rows(content: bytes) -> list[Row]:
+def _read_rows(content: bytes, problems: _Problems) -> list[Row]:
     file = _InMemory(content)
-    header = find_header(file, _COLUMNS)
+    header = _read_header(file)
+    try:
+        rows = [*islice(read_rows(file, header, _COLUMNS, on_long_row=problems.__setitem__), _MAX_ROWS + 1)]
+    except Unreadable as error:
+        raise BadBalanceFile(str(error)) from None
+    if len(rows) > _MAX_ROWS:
+        raise BadBalanceFile(f"has more than {_MAX_ROWS:,} rows: {_IN_WAVES}")
+    return [Row(row.line, row.cells | {"currency": row["currency"].upper()}) for row in rows]
+
+
+def _read_header(file: _InMemory) -> Header:
+    header = find_header(file, _COLUMNS) or guess_header(file)
     if header is None:
         raise BadBalanceFile("has no header with the columns seller_id, amount and currency: save it as CSV")
     if missing := [name for name in _COLUMNS if name not in header.columns]:
-        raise BadBalanceFile(f"line {header.line}: the header lacks the column {missing[0]}")
-    rows = [*islice(read_rows(file, header, _COLUMNS), MAX_SELLERS + 1)]
-    if not rows:
-        raise BadBalanceFile("lists no seller")
-    if len(rows) > MAX_SELLERS:
         raise BadBalanceFile(
-            f"lists more than {MAX_SELLERS:,} sellers: move in waves, each with its own transfer and file"
+            f"line {header.line}: the header lacks the column{'s' * (len(missing) > 1)} {', '.join(missing)},"
+            f" and has {', '.join(filter(None, header.columns))[:200]!r}: rename or add columns"
         )
-    return rows
+    return header
 
 
-def _without_symbol(row: Row) -> Row:
-    """Remove the row's own currency from its amount; another currency's symbol is left to be refused."""
-    currency, amount = row["currency"].upper(), row["amount"]
-    for symbol in (currency, *_SYMBOLS.get(currency, "")):
+def _read_amounts(rows: list[Row], currency: str, problems: _Problems) -> tuple[dict[int, int], _Problems]:
+    """Return the minor units of each line with a usable amount, and what is wrong with the others."""
+    rows = [Row(row.line, {"amount": _without_symbol(row["amount"], currency)}) for row in rows]
+    try:
+        marks = [find_decimal_mark(rows, ["amount"])] * len(rows)
+    except Unreadable as error:
+        problems[_WHOLE_FILE] = str(error)
+        marks = [find_decimal_mark([row], ["amount"]) for row in rows]
+    amounts_minor, bad_amounts = {}, {}
+    for row, decimal_mark in zip(rows, marks, strict=True):
+        try:
+            amounts_minor[row.line] = _read_amount(row["amount"], currency, decimal_mark)
+        except WrongAmount as error:
+            bad_amounts[row.line] = f"amount {error}"
+    return amounts_minor, bad_amounts
+
+
+def _without_symbol(amount: str, currency: str) -> str:
+    """Remove the list's own currency from an amount; another currency's symbol is left to be refused."""
+    sign = ""
+    if amount.startswith("(") and amount.endswith(")"):
+        sign, amount = "-", amount[1:-1]
+    elif amount.startswith(("-", "\u2212")):
+        sign, amount = "-", amount[1:]
+    for symbol in (currency, *_SYMBOLS.get(currency, ())):
         amount = amount.removeprefix(symbol).removesuffix(symbol).strip()
-    return Row(row.line, row.cells | {"amount": amount})
+    return sign + amount
+
+
+def _read_amount(text: str, currency: str, decimal_mark: str | None) -> int:
+    if not text:
+        raise WrongAmount("is empty: write 0 for a seller who is owed nothing")
+    # Spreadsheets' accounting format writes 0 as a dash.
+    amount_minor = 0 if text == "-" else parse_amount(text, currency, decimal_mark)
+    if amount_minor < 0:
+        raise WrongAmount(
+            f"{text} is negative, and a debt cannot be carried over: remove the row, and collect the debt in"
+            " the previous system"
+        )
+    return amount_minor
 
 
 def _read_seller(cell: str, earlier_lines: dict[SellerId, int]) -> SellerId:
@@ -115,16 +204,8 @@ def _read_seller(cell: str, earlier_lines: dict[SellerId, int]) -> SellerId:
         raise BadBalanceFile(f"seller_id {error}") from None
 
 
-def _read_amount(row: Row, currency: str, decimal_mark: str | None) -> int:
-    named = row["currency"].upper()
+def _check_currency(named: str, currency: str) -> None:
     if named not in CURRENCY_DIGITS:
         raise BadBalanceFile("currency must be an ISO 4217 code such as EUR")
     if named != currency:
         raise BadBalanceFile(f"currency is {named}, but {currency} above: use one file for each currency")
-    try:
-        amount_minor = parse_amount(row["amount"], currency, decimal_mark)
-    except WrongAmount as error:
-        raise BadBalanceFile(f"amount {error}") from None
-    if amount_minor <= 0:
-        raise BadBalanceFile("amount must be above 0: leave out sellers who are owed nothing")
-    return amount_minor

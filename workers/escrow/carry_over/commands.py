@@ -1,7 +1,6 @@
 """The operator command that gives one bank credit to the sellers of a marketplace that moves in."""
 
-from hashlib import sha256
-from typing import Annotated, Final
+from typing import Annotated
 
 from accounting.actions import fields
 from accounting.actions.command import Command
@@ -15,6 +14,8 @@ from infra.postgres.deployment import Gate
 from ledger.ids import SellerId, key_id
 from workers.escrow.carry_over import store
 from workers.escrow.carry_over.balance_files import BadBalanceFile, BalanceList, read_balances
+from workers.escrow.carry_over.decisions import is_total_label
+from workers.escrow.carry_over.review import describe_doubts, describe_erased, review_sellers, summarize
 from workers.escrow.credits.booking import book_carried_balances
 from workers.escrow.credits.store import Credit, lock_credit_ids
 from workers.payment.statement_entries.splitting import claim_for_sellers, lock_credit, require_in_suspense
@@ -22,8 +23,6 @@ from workers.payment.statement_entries.store import CARRY_OVER
 from workers.payment.statement_entries.suspense_store import StoredCredit
 from workers.payout.passwords.store import mark_money_waited
 from workers.payout.withdrawals.limit_store import LimitKey, find_limits
-
-_ERASED_SHOWN: Final = 10
 
 
 class CarryOverBalances(Command):
@@ -34,7 +33,8 @@ class CarryOverBalances(Command):
     sellers. Its sum must equal the transfer. Each amount repays the seller's debt first, and the rest is
     withdrawable. Sellers need not be enrolled yet. Repeating the command moves no money.
 
-    In production the shop needs a daily withdrawal limit: see `shop limits`.
+    Run `shop check-carry-over` before you make the transfer. In production the shop needs a daily withdrawal
+    limit: see `shop limits`.
     """
 
     policy = Policy("shop carry-over", Approval.TWO, "carrying over balances")
@@ -62,35 +62,30 @@ class CarryOverBalances(Command):
         balances = self._read_file()
         entry = lock_credit(context.work, self.bank, self.line, self.shop)
         lock_credit_ids(context.connection, [self.shop])
-        carried = store.find_carried_balances(context.connection, self.shop)
-        enrolments = store.find_enrolments(context.connection, self.shop, balances.lines)
-        before = {one.seller_id for one in carried if one.entry_id != entry.credit_id}
-        details = {
-            "shop": self.shop,
-            "sellers": len(balances.lines),
-            "amount": balances.total_minor,
-            "currency": balances.currency,
-            "sha256": sha256(self.file.content).hexdigest(),
-            "enrolled": sum(not one.is_erased for one in enrolments),
-            "carried_over_before": len(before & balances.lines.keys()),
-        }
+        listed = review_sellers(context.connection, self.shop, balances.amounts_minor)
+        details = {"shop": self.shop, **summarize(self.file, balances, listed, entry_id=entry.credit_id)}
         sellers = f"{len(balances.lines):,} seller{'s' * (len(balances.lines) > 1)} of {self.shop}"
         amount = f"{money(balances.total_minor, balances.currency)} of {self.line}"
         if entry.booked_as == CARRY_OVER:
+            carried = store.find_carried_balances(context.connection, self.shop)
             self._require_same(balances, [one for one in carried if one.entry_id == entry.credit_id])
             text = f"{amount} is already carried over to {sellers}; no money was moved"
             return Result(details | {"repaid": 0, "again": True}, text)
         self._require_fitting_entry(context, entry, balances)
-        self._refuse_erased([one.seller_id for one in enrolments if one.is_erased], balances)
+        if erased := describe_erased(self.file, balances, listed):
+            raise CommandFailed(erased)
         self._require_daily_limit(context, balances.currency)
         repaid_minor = self._book(context, entry, balances)
         # The approver's page and the audit read `balances`.
         approved = {"credit_id": entry.credit_id, "balances": balances.amounts_minor}
         context.record("balances_carried_over", f"{self.bank}/{self.line}", details | approved)
         repays = f"; {money(repaid_minor, balances.currency)} of it repays debts" if repaid_minor else ""
+        skipped = f"; balances of 0, skipped: {balances.skipped:,}" if balances.skipped else ""
         return Result(
             details | {"repaid": repaid_minor, "again": False},
-            f"{amount} is carried over to {sellers}{repays}",
+            f"{amount} is carried over to {sellers}{repays}; {len(listed.known):,} had an order or enrolled"
+            f" before{skipped}",
+            warning=describe_doubts(self.file, balances, listed),
         )
 
     def _book(self, context: Context, entry: StoredCredit, balances: BalanceList) -> int:
@@ -139,20 +134,16 @@ class CarryOverBalances(Command):
                 f"credit {self.line} is in {entry.currency}, but {self.file.name} is in {balances.currency}"
             )
         if excess_minor := balances.total_minor - entry.amount_minor:
+            totals = (
+                f": line {balances.lines[seller_id]} looks like a total row"
+                for seller_id, minor in reversed(balances.amounts_minor.items())
+                if is_total_label(seller_id) or minor == excess_minor == entry.amount_minor
+            )
             raise CommandFailed(
                 f"{self.file.name} adds up to {money(balances.total_minor, entry.currency)}, which is"
                 f" {money(abs(excess_minor), entry.currency)} {'more' if excess_minor > 0 else 'less'}"
                 f" than the {money(entry.amount_minor, entry.currency)} of credit {self.line}"
-            )
-
-    def _refuse_erased(self, erased: list[SellerId], balances: BalanceList) -> None:
-        if erased:
-            first = sorted(erased, key=balances.lines.__getitem__)[:_ERASED_SHOWN]
-            named = ", ".join(f"{seller_id} in line {balances.lines[seller_id]}" for seller_id in first)
-            more = f", and {len(erased) - len(first)} more" if len(erased) > len(first) else ""
-            raise CommandFailed(
-                f"{self.file.name} names erased sellers ({named}{more}): list them under new ids, or pay them"
-                " from the previous system"
+                + next(totals, "")
             )
 
     def _require_daily_limit(self, context: Context, currency: str) -> None:

@@ -53,6 +53,37 @@ def find_enrolments(
     return [Enrolment(*row) for row in rows]
 
 
+def find_known_sellers(
+    connection: Connection, shop_id: ShopId, seller_ids: Collection[SellerId]
+) -> set[SellerId]:
+    """Return those of these sellers who have ever had an order or enrolled."""
+    query = text("""
+        SELECT id FROM unnest(CAST(:sellers AS text[])) AS id, LATERAL (
+            SELECT FROM sellers WHERE (shop_id, seller_id) = (:shop, id)
+            UNION ALL
+            -- The order selects `holds_by_seller_idx`; a scan would read all holds for an unknown seller.
+            (SELECT FROM holds WHERE (shop_id, seller_id) = (:shop, id) ORDER BY held_at LIMIT 1)
+            LIMIT 1
+        ) AS found
+    """)
+    return {*connection.scalars(query, {"shop": shop_id, "sellers": text_array([*seller_ids])})}
+
+
+def find_sellers_with_leading_zero(connection: Connection, shop_id: ShopId) -> set[SellerId]:
+    """Return the known sellers whose id begins with 0. It reads one hold for each."""
+    query = text("""
+        WITH RECURSIVE with_orders (id) AS (
+            SELECT min(seller_id) FROM holds WHERE shop_id = :shop AND seller_id >= '0'
+            UNION ALL
+            SELECT (SELECT min(seller_id) FROM holds WHERE shop_id = :shop AND seller_id > id)
+            FROM with_orders WHERE id < '1'
+        )
+        SELECT id FROM with_orders WHERE id < '1'
+        UNION SELECT seller_id FROM sellers WHERE shop_id = :shop AND seller_id >= '0' AND seller_id < '1'
+    """)
+    return {*connection.scalars(query, {"shop": shop_id})}
+
+
 class CarriedBalance(NamedTuple):
     """A balance that was carried over from the bank credit `entry_id`; minor units."""
 

@@ -24,7 +24,7 @@ from infra.postgres import tables
 from ledger.accounts import NO_SELLER
 from ledger.ids import SellerId, ShopId
 from ledger.references import comparable
-from workers.escrow.carry_over.store import find_carried_balances, find_enrolments
+from workers.escrow.carry_over.review import DOUBTS_SHOWN, review_sellers
 from workers.escrow.clawbacks.store import find_named_clawback
 from workers.escrow.interruptions.decisions import ALL_SHOPS
 from workers.payout.pauses.store import find_pauses
@@ -460,8 +460,16 @@ def _carried_balances(about: _Proposal) -> Iterator[Record]:
     amounts: dict[SellerId, int] = details["balances"]
     listed = {seller: money(minor, details["currency"]) for seller, minor in amounts.items()}
     largest = sorted(amounts, key=lambda seller: (-amounts[seller], seller))[:_LARGEST_SHOWN]
+    sellers = review_sellers(about.connection, about.shop, amounts)
+    if sellers.doubts:
+        yield _record(
+            "Warning: doubtful ids",
+            ("Sellers", f"{len(sellers.doubts):,} of {len(listed):,}"),
+            *sorted(sellers.doubts.items())[:DOUBTS_SHOWN],
+        )
+    yield _record("Have had an order or enrolled", ("Sellers", f"{len(sellers.known):,} of {len(listed):,}"))
     yield _record("Largest balances", *((seller, listed[seller]) for seller in largest))
-    earlier = [one for one in find_carried_balances(about.connection, about.shop) if one.seller_id in listed]
+    earlier, enrolments = sellers.carried, sellers.enrolments
     yield _record(
         "Carried over before",
         ("Sellers", f"{len({one.seller_id for one in earlier}):,} of {len(listed):,}"),
@@ -470,7 +478,6 @@ def _carried_balances(about: _Proposal) -> Iterator[Record]:
             for one in earlier
         ),
     )
-    enrolments = find_enrolments(about.connection, about.shop, listed)
     yield _record(
         "Enrolled already",
         ("Sellers", f"{len(enrolments):,} of {len(listed):,}"),

@@ -90,6 +90,29 @@ def test_a_carry_over_shows_its_file_and_who_is_enrolled_or_was_paid_by_now(staf
     }
 
 
+def test_both_operators_are_warned_of_damaged_ids_even_in_a_proposal_of_0_8(staff):
+    world = World(staff, "shop carry-over")
+    maker, listed = world.case().maker, "seller_id,amount,currency\n123,70,CNY\n01-Mar,30,CNY\n"
+    checked = staff.run(staff.ada, "shop", "check-carry-over", world.shop, "--file", "-", stdin=listed)
+    assert (checked.exit_code, "line 3: 01-Mar looks like a date" in checked.out) == (1, True)
+    made = staff.run(staff.ada, *maker, *WHY, stdin=listed)
+    assert ("01-Mar in line 3 looks like a date" in made.err, "known=0" in made.out) == (True, True)
+
+    number = made.json["proposal"]
+    staff.harness.execute(
+        "UPDATE proposals SET effect = effect #- '{0,details,known}' #- '{0,details,skipped}',"
+        " complained = NULL WHERE proposal_id = :id",
+        id=number,
+    )
+    staff.harness.send_seller_requests(world.platform.enrols("0123"))
+    assert_shown(
+        staff, number, ("01-Mar", "looks like a date"), ("123", "differs from the known seller 0123")
+    )
+    approved = staff.run(staff.ben, "proposal", "approve", number)
+    assert (approved.exit_code, "123 in line 2 differs" in approved.err) == (0, True)
+    assert "carried over to 2 sellers" in approved.out
+
+
 def test_a_raised_fee_is_not_called_a_new_shop():
     terms = {"before": {"fee_bps": 250, "funding": "a"}, "after": {"fee_bps": 2_500, "funding": "a"}}
     effect = [{"action": "shop_terms_changed", "subject": "acme", "details": terms}]

@@ -184,6 +184,50 @@ def test_an_erased_seller_is_refused_with_their_line(shop):
     assert shop.has("ann") == 0
 
 
+def test_a_list_is_checked_before_the_transfer(set_up, shop, tmp_path):
+    shop.order(splits={"0123": 100, "00124": 100, "1000": 100})
+    shop.enrol("0007", "gone")
+    shop.command(EraseSeller(shop=shop.id, seller="gone", why="x"))
+    shop.carry_over(shop.entry(100), **{"0500": "1"})
+    HandlerShop(shop.harness).order(splits={"0009": 100, "9": 100})
+
+    def check(*sellers, options=(), **amounts):
+        file = tmp_path / "balances.csv"
+        file.write_text(shop.list_of(**dict.fromkeys(sellers, "1,50"), **amounts))
+        return set_up("shop", "check-carry-over", shop.id, "--file", str(file), *options)
+
+    damaged = check("123", "124", "7", "500", "9", "1000", options=["--json"])
+    assert (damaged.exit_code, damaged.json["known"], damaged.json["amount"]) == (1, 1, 900)
+    assert {one["seller"]: one["line"] for one in damaged.json["doubtful"]} == {
+        "123": 2,
+        "124": 3,
+        "7": 4,
+        "500": 5,
+    }
+    assert "line 2: 123 differs from the known seller 0123 only by leading zeros" in check("123").out
+
+    intact = check("0123", "00124", "0007", "0500", "0009", "1000", gone="0")
+    assert (intact.exit_code, intact.err) == (0, "")
+    assert intact.out.splitlines()[:5] == [
+        "sum: 9.00 CNY",
+        "sellers: 6",
+        "  have had an order or enrolled: 4",
+        "  carried over before: 1",
+        "balances of 0, skipped: 1",
+    ]
+    erased, bad = check("gone"), check(ann="-1", bob="x")
+    assert (erased.exit_code, "erased sellers (gone in line 2)" in erased.err) == (1, True)
+    assert (bad.exit_code, len(bad.err.splitlines()), bad.out) == (2, 2, "")
+
+
+def test_a_total_row_is_named_and_a_balance_of_zero_is_not_booked(shop):
+    entry = shop.entry(300)
+    with pytest.raises(CommandFailed, match="line 4 looks like a total row"):
+        shop.carry_over(entry, ann="1", bob="2", everyone="3")
+    assert shop.carry_over(entry, ann="1", bob="2", cy="0")["skipped"] == 1
+    assert shop.events("credit.accepted").keys() == {"ann", "bob"}
+
+
 def test_it_waits_until_the_database_is_finalized(shop):
     entry = shop.entry(100)
     with unfinalized(shop.harness.engine, "0125"), pytest.raises(CommandFailed, match="migrate --finalize"):

@@ -26,7 +26,21 @@ def test_a_list_is_read_as_spreadsheets_save_it(content):
     assert (balances.amounts_minor, balances.currency) == ({"007": 123_450, "s 2": 300}, "EUR")
 
 
-@pytest.mark.parametrize(("currency", "cell", "minor"), [("JPY", "1500", 1_500), ("KWD", "0,125", 125)])
+@pytest.mark.parametrize(
+    ("currency", "cell", "minor"),
+    [
+        ("JPY", "1500", 1_500),
+        ("KWD", "0,125", 125),
+        ("KWD", "1.2500", 1_250),
+        ("KWD", "1250", 1_250_000),
+        ("BRL", "R$ 1.234,50", 123_450),
+        ("CAD", "1 234,50 $", 123_450),
+        ("MXN", "$1,234.50", 123_450),
+        ("PLN", "12,50 zł", 1_250),
+        ("SEK", "12,50 kr", 1_250),
+        ("DKK", "kr.50", 5_000),
+    ],
+)
 def test_amounts_are_in_the_major_units_of_their_currency(currency, cell, minor):
     assert read_balances(f"{HEADER}a;{cell};{currency}".encode()).amounts_minor == {"a": minor}
 
@@ -39,7 +53,21 @@ def test_amounts_are_in_the_major_units_of_their_currency(currency, cell, minor)
         ("a;5,50;EUR\nb;0,125;EUR", "line 3: amount .* has a fraction of a minor unit"),
         ("a;1E+05;EUR", "line 2: amount .* is not a plain number"),
         ("a;$5;EUR", "line 2: amount .* is not a plain number"),
-        *((f"a;{cell};EUR", "line 2: amount must be above 0") for cell in ("0", "", "-5", "(5)")),
+        ("a;R$ 5;USD", "line 2: amount .* is not a plain number"),
+        ("a;5 kr;PLN", "line 2: amount .* is not a plain number"),
+        ("a;;EUR", "line 2: amount is empty"),
+        ("a;0;EUR", "lists no seller with a balance above 0"),
+        ("a;.0;JPY", "lists no seller with a balance above 0"),
+        ("a;0;EUR\na;5;EUR", "line 3: seller a is already in line 2"),
+        *(
+            (f"a;{cell};EUR", "line 2: amount .* is negative, and a debt cannot be carried over")
+            for cell in ("-5", "(5)", "5-", "-€5", "€ -5", "(€5)", "€ (5)", "\u22125 €")
+        ),
+        *(
+            (f"a;5;EUR\nb;7;EUR\n{total}", "^line 4: this looks like a total row: remove it$")
+            for total in (";12;", ";12 €;EUR", "Total;12;", "All sellers;12", "Summe:;99;", "合计;12;EUR")
+        ),
+        ("a;1.250;KWD", "KWD allows both.* write 1.2500 for decimals, or 1250 for thousands"),
         *(
             (f"a;5;EUR\n\n{id_};5;EUR", "line 4: .* a spreadsheet has rounded")
             for id_ in ("1.23E+11", "1,23E+11", "1E+11")
@@ -63,6 +91,10 @@ def test_a_doubtful_row_is_refused_with_its_line(rows, problem):
         (b"", "no header"),
         (b"PK\x03\x04\x00\xff", "save it as CSV"),
         (b"seller_id,amount\na,1", "lacks the column currency"),
+        (
+            b"Balances, May;;\nVendor;Balance;Currency\na;1,50;EUR",
+            "line 2: the header lacks the columns seller_id, amount, and has 'vendor, balance, currency'",
+        ),
     ],
 )
 def test_a_file_without_the_three_columns_is_refused(content, problem):
@@ -70,8 +102,28 @@ def test_a_file_without_the_three_columns_is_refused(content, problem):
         read_balances(content)
 
 
+def test_balances_of_zero_are_skipped_and_counted():
+    rows = "a;0;PLN\nb;5,00 zł;PLN\nc;-0,00;PLN\nd; -   zł ;PLN"
+    balances = read_balances(f"{HEADER}{rows}".encode("cp1250"))
+    assert (balances.amounts_minor, balances.lines, balances.skipped) == ({"b": 500}, {"b": 3}, 3)
+
+
+def test_the_first_twenty_bad_lines_are_reported_together():
+    rows = "a;5;\nb;5;50;EUR\ngood;5;EUR\n" + "".join(f"s-{number};x;EUR\n" for number in range(21))
+    with pytest.raises(BadBalanceFile) as refusal:
+        read_balances(f"{HEADER}{rows}".encode())
+    *first, rest = refusal.value.args
+    assert [int(one.split()[1].rstrip(":")) for one in first] == [2, 3, *range(5, 23)]
+    assert rest == "and 3 more"
+
+
+def test_doubtful_ids_that_0_8_accepted_are_still_read():
+    balances = read_balances(f"{HEADER}1001.0;1;EUR\n#N/A;2;EUR\nTotal;3;EUR".encode())
+    assert balances.amounts_minor == {"1001.0": 100, "#N/A": 200, "Total": 300}
+
+
 def test_a_file_has_at_most_ten_thousand_sellers():
     full = HEADER + "".join(f"{number}e5;1;EUR\n" for number in range(MAX_SELLERS))
-    assert read_balances(full.encode()).total_minor == 1_000_000
+    assert read_balances(f"{full}none;0;EUR".encode()).total_minor == 1_000_000
     with pytest.raises(BadBalanceFile, match="more than 10,000 sellers: move in waves"):
         read_balances(f"{full}last;1;EUR".encode())
