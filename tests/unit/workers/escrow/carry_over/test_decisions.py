@@ -48,3 +48,7 @@ def test_an_id_is_doubtful_if_holdfast_knows_it_only_with_other_leading_zeros(li
 def test_the_sum_of_five_or_more_other_rows_is_doubtful_under_any_name(others, doubtful):
     amounts = dict.fromkeys(others, 100) | {"everyone": 100 * len(others)}
     assert [*find_doubts(amounts, known=set(), similar=set())] == doubtful
+
+
+def test_an_earlier_wave_shows_lost_zeros_but_not_in_its_own_ids():
+    assert [*find_doubts({"123": 1, "0124": 2}, known=set(), similar={"0123", "0124"})] == ["123"]
