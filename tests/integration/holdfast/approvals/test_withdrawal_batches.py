@@ -47,6 +47,7 @@ def test_the_list_shrinks_and_never_grows(staff):
     assert (accepted(world), outcome["amount"], staff.unapproved()) == ({"stays"}, 6_000, set())
     assert {one["withdrawal"]: one["reasons"] for one in outcome["left_out"]} == {
         "freezes": ["frozen"],
+        "thaws": ["frozen"],
         "ends": ["no_longer_in_review"],
     }
 

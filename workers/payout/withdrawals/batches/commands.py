@@ -1,7 +1,7 @@
 """The operator command that approves a batch of withdrawals."""
 
 from collections.abc import Mapping, Sequence
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, TypedDict
 
 from accounting.actions import fields
 from accounting.actions.command import Command
@@ -25,6 +25,16 @@ _FALSE_ENROLMENTS: Final = (
     "the shop's limit guards against false enrolments: whoever has the shop's key can enrol as any seller"
     " who has not enrolled yet. The shop should confirm that these sellers enrolled themselves"
 )
+
+
+class Batch(TypedDict):
+    """The lists that a proposal stores and the JSON output has. A withdrawal has the fields of `Listed`."""
+
+    approved: list[dict[str, Any]]
+    left_out: list[dict[str, Any]]
+    """These also have `reasons`."""
+    shared_accounts: list[list[str]]
+    """For each shared account number, its sellers. The number itself must stay out of the action log."""
 
 
 class ApproveWithdrawalBatch(Command):
@@ -52,12 +62,36 @@ class ApproveWithdrawalBatch(Command):
 
     def execute(self, context: Context) -> Result:
         self._require_no_stop(context)
-        connection, vault, proposed = context.connection, context.session.vault, context.approved_effect
-        if proposed is None:
-            found = store.find_in_review(connection, self.shop, self.currency, limit=MAX_WITHDRAWALS + 1)
+        if context.approved_effect is None:
+            found = store.find_in_review(
+                context.connection, self.shop, self.currency, limit=MAX_WITHDRAWALS + 1
+            )
+            approvable, batch = self._select(context, found[:MAX_WITHDRAWALS])
+            warnings = _advise_approver(context, batch)
+            if len(found) > MAX_WITHDRAWALS:
+                warnings.append(f"only {MAX_WITHDRAWALS:,} withdrawals were examined: propose the rest later")
         else:
-            found = [store.Listed(**one) for one in proposed[0]["details"]["batch"]["approved"]]
-        listed = found[:MAX_WITHDRAWALS]
+            proposed = context.approved_effect[0]["details"]["batch"]
+            approvable, batch = self._select(context, [store.Listed(**one) for one in proposed["approved"]])
+            warnings = _report_shrinkage(batch)
+            batch["left_out"] += proposed["left_out"]
+        totals = {
+            "withdrawals": len(approvable),
+            "amount": sum(one.withdrawal.amount_minor for one in approvable),
+            "currency": self.currency,
+            "cooling_off": self._approve(context, approvable),
+        }
+        if approvable:
+            # The approval takes its list from `batch`, and the approver's page shows it.
+            details = totals | {"left_out": len(batch["left_out"]), "batch": batch}
+            context.record("withdrawal_batch_approved", self.shop, details)
+        data = {"shop": self.shop, **totals, **batch}
+        return Result(data, self._describe(data), warning="; ".join(warnings) or None)
+
+    def _select(
+        self, context: Context, listed: Sequence[store.Listed]
+    ) -> tuple[list[PendingWithdrawal], Batch]:
+        connection, vault = context.connection, context.session.vault
         # Before any lock, because it searches all of the shop's accounts.
         shared = find_shared_accounts(
             connection, vault, self.shop, {(one.seller, one.destination) for one in listed}
@@ -65,32 +99,17 @@ class ApproveWithdrawalBatch(Command):
         approvable, left_out = lock_and_select(connection, vault, self.shop, listed)
         approved = [one for one in listed if one.withdrawal not in left_out]
         paid_accounts = {(one.seller, one.destination) for one in approved}
-        batch: dict[str, list[Any]] = {
-            "approved": [one._asdict() for one in approved],
-            "left_out": [
+        return approvable, Batch(
+            approved=[one._asdict() for one in approved],
+            left_out=[
                 one._asdict() | {"reasons": left_out[one.withdrawal]}
                 for one in listed
                 if one.withdrawal in left_out
             ],
-            "shared_accounts": [
+            shared_accounts=[
                 sorted({seller for seller, _ in group}) for group in shared if group & paid_accounts
             ],
-        }
-        totals = {
-            "withdrawals": len(approved),
-            "amount": sum(one.amount for one in approved),
-            "currency": self.currency,
-            "cooling_off": self._approve(context, approvable),
-        }
-        if approved:
-            # The approval takes its list from `batch`, and the approver's page shows it.
-            details = totals | {"left_out": len(left_out), "batch": batch}
-            context.record("withdrawal_batch_approved", self.shop, details)
-        warnings = _advise_approver(context, batch) if proposed is None else _report_shrinkage(left_out)
-        if len(found) > len(listed):
-            warnings.append(f"only {len(listed):,} withdrawals were examined: propose the rest afterwards")
-        data = {"shop": self.shop, **totals, **batch}
-        return Result(data, self._describe(data), warning="; ".join(warnings) or None)
+        )
 
     def _require_no_stop(self, context: Context) -> None:
         context.require_shop(self.shop)
@@ -134,13 +153,13 @@ class ApproveWithdrawalBatch(Command):
         return [summary, left_out] if rows else [summary]
 
 
-def _report_shrinkage(left_out: Mapping[str, Sequence[str]]) -> list[str]:
+def _report_shrinkage(batch: Batch) -> list[str]:
     """The console shows an executed proposal's preview and its warning, but not its output."""
-    named = ", ".join(f"{name} ({', '.join(reasons)})" for name, reasons in sorted(left_out.items()))
-    return [f"left out since the proposal: {named}"] if left_out else []
+    named = ", ".join(f"{one['withdrawal']} ({', '.join(one['reasons'])})" for one in batch["left_out"])
+    return [f"left out since the proposal: {named}"] if named else []
 
 
-def _advise_approver(context: Context, batch: Mapping[str, Sequence[object]]) -> list[str]:
+def _advise_approver(context: Context, batch: Batch) -> list[str]:
     if not batch["approved"]:
         return []
     warnings = [_FALSE_ENROLMENTS]
