@@ -36,9 +36,13 @@ def render() -> str:
         _add_class(_class_name(type_), data, definitions, classes)
     members = "\n    | ".join(f'TypedEvent[Literal["{one}"], {_class_name(one)}]' for one in sorted(OUTGOING))
     queries = "".join(f'    "{one}",\n' for one in sorted(INBOUND) if issubclass(INBOUND[one], Question))
+    subjects = "".join(
+        f'    "{one}": "{INBOUND[one].SUBJECT}",\n' for one in sorted(INBOUND) if INBOUND[one].SCOPE
+    )
     last_lines = (
         f"AnyEvent: TypeAlias = (\n    {members}\n)\n\n"
-        f"# The events that need a `request_id`.\nQUERIES = frozenset({{\n{queries}}})\n"
+        f"# The events that need a `request_id`.\nQUERIES = frozenset({{\n{queries}}})\n\n"
+        f"# The id without which an event cannot be answered.\nSUBJECTS = {{\n{subjects}}}\n"
     )
     return "\n\n".join([_FIRST_LINES, *classes.values(), last_lines])
 

@@ -14,6 +14,7 @@ from holdfast_client.events import Event
 from holdfast_client.outages import OutageLog, pauses
 from holdfast_client.outgoing import CONTENT_TYPE, Outgoing
 from holdfast_client.per_process import PerProcess
+from holdfast_client.urls import check_login, malformed
 
 # The API answers 202 after ten seconds, so a longer silence is a lost connection.
 _LONGEST_ATTEMPT_SECONDS = 30
@@ -30,10 +31,11 @@ class Api:
     """Holdfast's HTTP API, with one pool of connections for each process."""
 
     def __init__(self, url: str, *, timeout_seconds: float) -> None:
+        check_login("api_url", url)
         try:
             self._url = httpx.URL(url.rstrip("/").removesuffix("/v1") + "/v1/events")
-        except httpx.InvalidURL as error:
-            raise ValueError(f"api_url: {error}") from None
+        except httpx.InvalidURL:
+            raise malformed("api_url") from None
         if self._url.scheme not in {"http", "https"} or not self._url.host:
             raise ValueError("api_url must have the form https://HOST:PORT")
         self._place = f"the API at {self._url.netloc.decode()}"

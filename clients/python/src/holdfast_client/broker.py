@@ -5,7 +5,7 @@ import ssl
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from typing import Any, TypeVar
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
@@ -15,8 +15,9 @@ from pika.adapters.utils.connection_workflow import AMQPConnectorException
 from pika.exceptions import AMQPError, ChannelClosedByBroker, UnroutableError
 
 from holdfast_client.errors import Refused, Unavailable
-from holdfast_client.outages import OutageLog, pauses
+from holdfast_client.outages import OutageLog, expecting_disconnect, pauses
 from holdfast_client.per_process import PerProcess
+from holdfast_client.urls import check_login, malformed
 
 Result = TypeVar("Result")
 
@@ -60,7 +61,8 @@ class Broker:
         back_off = pauses()
         while True:
             try:
-                result = connection.run(action)
+                with expecting_disconnect() if may_be_stale else nullcontext():
+                    result = connection.run(action)
             except CONNECTION_ERRORS as error:
                 self.raise_if_refused(error)
                 if may_be_stale and not isinstance(error, TimeoutError):
@@ -145,7 +147,11 @@ class _Connection:
 
 def close_quietly(connection: pika.BlockingConnection) -> None:
     if connection.is_open:
-        with suppress(AMQPError, OSError), time_limit(connection, _SHORTEST_ATTEMPT_SECONDS):
+        with (
+            suppress(AMQPError, OSError),
+            expecting_disconnect(),
+            time_limit(connection, _SHORTEST_ATTEMPT_SECONDS),
+        ):
             connection.close()
 
 
@@ -170,12 +176,19 @@ def time_limit(connection: pika.BlockingConnection, seconds: float) -> Iterator[
 def _parse_url(url: str) -> pika.URLParameters:
     if not url.startswith(("amqp://", "amqps://")):
         raise ValueError("the broker's URL must begin with amqp:// or amqps://")
-    parts = urlsplit(url)
+    check_login("the broker's URL", url)
+    try:
+        parts = urlsplit(url)
+    except ValueError:
+        raise malformed("the broker's URL") from None
     if parts.username is not None and parts.password is None:
         raise ValueError("the broker's URL names a user but no password")
     query = dict(parse_qsl(parts.query, keep_blank_values=True))
     ca_file = query.pop("cacertfile", None)
-    parameters = pika.URLParameters(f"{url.partition('?')[0]}?{urlencode(query)}")
+    try:
+        parameters = pika.URLParameters(f"{url.partition('?')[0]}?{urlencode(query)}")
+    except (ValueError, SyntaxError):  # pika reads `ssl_options`, which can hold a password, as Python
+        raise malformed("the broker's URL") from None
     if ca_file is not None:
         if parts.scheme != "amqps" or "ssl_options" in query:
             raise ValueError("the broker's URL may have cacertfile only with amqps:// and no ssl_options")

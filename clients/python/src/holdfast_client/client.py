@@ -178,7 +178,7 @@ class Client:
             event_id: by default a new one; give an earlier id only to repeat that event.
 
         Raises:
-            ValueError: the event is too large, has a malformed id or a secret in `data`, or lacks a
+            ValueError: the event is too large, has a malformed `event_id` or a secret in `data`, or lacks a
                 `bank_reference` that cannot be derived.
             Refused: the broker does not let this user publish it.
             Unavailable: there was no confirmation in time.

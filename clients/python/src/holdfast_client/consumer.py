@@ -22,6 +22,7 @@ from holdfast_client.keys import HoldfastKeys, StrPath, check_shop_id
 from holdfast_client.outages import log
 from holdfast_client.shop_file import ShopFile
 from holdfast_client.subscription import Message, Subscription
+from holdfast_client.watchdog import Watchdog
 
 _PREFETCH = 100
 _MAX_PREFETCH = 2000  # the most that a quorum queue delivers at once
@@ -73,6 +74,7 @@ class Consumer:
 
         A message is acknowledged once `handle` has returned for each of its events. If it raises, that event
         is logged and tried again after 1 to 60 seconds, while the others go on. Outages are waited out.
+        A call that takes long is logged, but never interrupted.
 
         Raises:
             Refused: the broker rejects the login, or the shop has no queue.
@@ -147,11 +149,12 @@ class _Dispatcher:
     ) -> None:
         self._subscription, self._queue_name = subscription, queue_name
         self._keys, self._handle = keys, handle
+        self._watchdog = Watchdog()
         # By the body's hash, so that a message which comes back after a requeue continues where it was.
         self._unfinished: dict[bytes, _Progress] = {}
 
     def run(self) -> None:
-        with self._subscription:
+        with self._subscription, self._watchdog:
             while (message := self._subscription.take()) is not None:
                 self._process(message)
 
@@ -194,7 +197,8 @@ class _Dispatcher:
 
     def _handle_event(self, event: Event, progress: _Progress) -> None:
         try:
-            result = self._handle(cast("AnyEvent", event))
+            with self._watchdog.watching(event):
+                result = self._handle(cast("AnyEvent", event))
         except Exception:  # noqa: BLE001 - no failure of one event may stop the others
             log.exception(
                 "handling %s %s failed; trying again in %g s", event.type, event.id, progress.retry_seconds

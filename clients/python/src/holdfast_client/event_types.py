@@ -689,3 +689,30 @@ QUERIES = frozenset({
     "statement.requested",
     "withdrawal.status_requested",
 })
+
+# The id without which an event cannot be answered.
+SUBJECTS = {
+    "balance.requested": "request_id",
+    "credit.requested": "credit_id",
+    "dispute.opened": "dispute_id",
+    "dispute.resolved": "dispute_id",
+    "events.requested": "request_id",
+    "loss.assigned": "loss_id",
+    "loss.withdrawn": "loss_id",
+    "order.cancelled": "order_id",
+    "order.delivered": "order_id",
+    "order.paid": "order_id",
+    "order.status_requested": "request_id",
+    "refund.requested": "refund_id",
+    "seller.destination_removed": "seller_id",
+    "seller.enrolled": "seller_id",
+    "seller.link_requested": "seller_id",
+    "seller.password_changed": "seller_id",
+    "seller.reset_requested": "seller_id",
+    "seller.schedule_cancelled": "seller_id",
+    "seller.schedule_set": "seller_id",
+    "seller.verification_changed": "seller_id",
+    "statement.requested": "request_id",
+    "withdrawal.requested": "withdrawal_id",
+    "withdrawal.status_requested": "request_id",
+}

@@ -24,6 +24,10 @@ _HMAC_PREFIX = "whsec_"
 _HMAC_BYTES = range(24, 65)
 _SEED_BYTES = 32
 _SHOP_ID = re.compile(r"[a-z0-9-]{1,64}")
+# No encoding of a key has a dot, and JSON or a URL with a login has one of the excluded characters.
+_PATH_WITH_SUFFIX = re.compile(r'[^{"@=\n]*\.[a-z]{2,8}(-key)?')
+_SHORT_NAME = re.compile(r"[\w.-]{1,24}")
+_NOT_SHOWN = "the given path, which is not shown because it may be a secret"
 
 
 class SigningKey:
@@ -49,7 +53,12 @@ class SigningKey:
     @classmethod
     def from_file(cls, path: StrPath) -> Self:
         """Read a key from a file."""
-        content = _read(path, f"create it with `python -m holdfast_client keygen {path}`")
+        content = _read(
+            path,
+            "pass a file's path, or the key itself as `SigningKey(text)`"
+            if _may_be_secret(path)
+            else f"create it with `python -m holdfast_client keygen {path}`",
+        )
         try:
             return cls(content.decode("utf-8-sig", errors="replace"))
         except BadKey as error:
@@ -107,7 +116,7 @@ def _create(path: StrPath, line: bytes) -> None:
             with os.fdopen(descriptor, "wb") as file:
                 file.write(line + b"\n")
     except OSError as error:
-        raise BadKey(f"cannot create {path}: {error.strerror}") from None
+        raise BadKey(f"cannot create {_describe(path)}: {error.strerror}") from None
 
 
 class HoldfastKeys:
@@ -147,7 +156,9 @@ class HoldfastKeys:
             return reloaded
         raise BadSignature(
             f"a message in {queue} is not signed by a key in {self._path}: if Holdfast's keys were rotated,"
-            " replace that file"
+            " replace only that file's `keys`, and keep its other fields. If they are current, ask an"
+            " operator to send the events again (runbook: Events fail verification after a key rotation)."
+            " Never put an old key back"
         )
 
     def has_signed(self, headers: Mapping[str, object], body: bytes) -> bool:
@@ -188,4 +199,16 @@ def _read(path: StrPath, advice: str) -> bytes:
     try:
         return Path(path).read_bytes()
     except OSError as error:
-        raise BadKey(f"cannot read {path} ({error.strerror}): {advice}") from None
+        raise BadKey(f"cannot read {_describe(path)} ({error.strerror}): {advice}") from None
+
+
+def _describe(path: StrPath) -> str:
+    return _NOT_SHOWN if _may_be_secret(path) else str(path)
+
+
+def _may_be_secret(path: StrPath) -> bool:
+    """Return whether this could be a file's content, given in place of its path."""
+    file = Path(path)
+    if os.path.lexists(file) or _PATH_WITH_SUFFIX.fullmatch(str(file)):
+        return False
+    return not (file.parent.name and os.path.lexists(file.parent) and _SHORT_NAME.fullmatch(file.name))

@@ -12,9 +12,10 @@ import pika
 
 from holdfast_client.broker import Broker
 from holdfast_client.errors import Unavailable
-from holdfast_client.event_types import QUERIES
+from holdfast_client.event_types import QUERIES, SUBJECTS
 from holdfast_client.keys import HoldfastKeys, SigningKey, StrPath, check_shop_id
 from holdfast_client.lenient import Id, normalize, normalize_id
+from holdfast_client.outages import log
 
 CONTENT_TYPE = "application/cloudevents+json"
 
@@ -102,6 +103,7 @@ class Sender:
 
     def publish(self, event: Outgoing, broker: Broker, deadline: float) -> str:
         """Return the event's id once the broker has confirmed it; raises as `Broker.run` does."""
+        _log_if_unanswerable(event)
         properties = pika.BasicProperties(
             content_type=CONTENT_TYPE,
             delivery_mode=_PERSISTENT,
@@ -121,7 +123,22 @@ class Sender:
         return event.id
 
 
-def check_id(name: str, given: Id) -> str:
+def _log_if_unanswerable(event: Outgoing) -> None:
+    # Raising would block a shop's outbox at this event, and with it all later ones.
+    if (field := SUBJECTS.get(event.type)) is None:
+        return
+    try:
+        check_id(field, event.data.get(field))
+    except ValueError as error:
+        log.error(
+            "%s %s will be quarantined and never answered: %s. Send a corrected event",
+            event.type,
+            event.id,
+            error,
+        )
+
+
+def check_id(name: str, given: object) -> str:
     """Return an id as text; raises `ValueError` if Holdfast would not accept it."""
     text = normalize_id(given)
     if not isinstance(text, str) or not _ID.fullmatch(text):

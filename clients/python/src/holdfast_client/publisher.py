@@ -52,7 +52,7 @@ class Publisher:
             broker_url: `amqp://` or `amqps://`, with the shop's broker user; `?cacertfile=FILE` names the
                 certificate authorities to trust instead of the system's.
             shop: the shop's id.
-            key: the shop's signing key, or its file.
+            key: a `SigningKey`, or the path of its file, which is read only once.
             holdfast_keys: the file from `holdfast keys public --json`; it may be replaced while running.
             api_url: the HTTP API's address, for `request` and `create_seller_link`.
             page_url: the seller page's address, for `create_seller_link`.
@@ -87,7 +87,8 @@ class Publisher:
 
         Args:
             path: the shop's file, such as `acme.holdfast.json`.
-            key: by default the file's own key or, as in production, `SHOP.key` in the file's folder.
+            key: a `SigningKey` or a path; by default the file's own key or, as in production, `SHOP.key` in
+                the file's folder.
             api_url: by default the file's.
             page_url: by default the file's.
             timeout_seconds: how long each call keeps trying.
@@ -145,6 +146,9 @@ class Publisher:
         """
         Publish an event; return its id once the broker has confirmed it. The answer goes to the `Consumer`.
 
+        No answer comes if Holdfast does not accept the key, which the broker cannot know. Nor does one come
+        if the id that it would name, such as `order_id`, is missing or malformed; that is logged as an error.
+
         Args:
             type_: an inbound event type, such as `order.paid`.
             data: its fields; times may be `datetime` objects with a time zone, and ids integers or UUIDs.
@@ -152,7 +156,7 @@ class Publisher:
             event_id: by default a new one; give an earlier id only to repeat that event.
 
         Raises:
-            ValueError: the event is too large, has a malformed id or a secret in `data`, or lacks a
+            ValueError: the event is too large, has a malformed `event_id` or a secret in `data`, or lacks a
                 `bank_reference` that cannot be derived.
             Refused: the broker does not let this user publish it.
             Unavailable: there was no confirmation in time.

@@ -5,14 +5,17 @@ import base64
 import json
 import logging
 import random
+import select
 import signal
 import subprocess
 import sys
 import threading
 import time
+import uuid
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
+from itertools import product
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -22,6 +25,7 @@ import pytest
 from holdfast_client import Client, Consumer, Publisher, Refused, SigningKey
 from infra.rabbitmq.access import shop_user
 from infra.rabbitmq.topology import shop_queue
+from schemas.inbound import INBOUND, validate_data
 from tests.chaos.cables import Cable
 from tests.workflow_support.broker_gate import Gate
 from tests.workflow_support.child_processes import wait_until
@@ -221,6 +225,7 @@ def test_unverified_message_is_neither_handled_nor_acknowledged_until_the_keys_a
     with queue.consuming(handler):
         handler.wait_for("a")
     assert "not signed by a key in" in caplog.text
+    assert "replace only that file's `keys`" in caplog.text
     with queue.consuming(handler):
         queue.file.write_text('{"half": ')
         wait_until(lambda: "not valid JSON" in caplog.text, what="the file is read again")
@@ -244,6 +249,53 @@ def test_slow_handler_keeps_its_connection_and_its_message(queue, monkeypatch, c
         handler.wait_for("slow")
     assert (handler.handled, queue.left()) == (["slow"], [])
     assert "unavailable" not in caplog.text
+
+
+def test_hanging_handler_is_logged_while_it_hangs(queue, monkeypatch, caplog):
+    monkeypatch.setattr("holdfast_client.watchdog._CHECK_SECONDS", 0.02)
+    monkeypatch.setattr("holdfast_client.watchdog._WARNING_SECONDS", 0.05)
+
+    def levels():
+        return {one.levelname for one in caplog.records if "order.funded e-1 has taken" in one.getMessage()}
+
+    released = threading.Event()
+    queue.put("e-1")
+    with queue.consuming(lambda _: released.wait(PATIENCE_SECONDS)):
+        assert wait_until(levels, what="a warning") == {"WARNING"}
+        monkeypatch.setattr("holdfast_client.watchdog._ERROR_SECONDS", 0.1)
+        wait_until(lambda: "ERROR" in levels(), what="an error")
+        released.set()
+    assert queue.left() == []
+
+
+def test_publisher_that_the_broker_dropped_as_idle_reconnects_and_closes_quietly(queue, caplog):
+    caplog.set_level(logging.WARNING, "pika")
+    queue.write_file(f"{queue.url}?heartbeat=1")
+    with Publisher.from_file(queue.file) as sending, Publisher.from_file(queue.file) as closing_only:
+        hang_ups = select.poll()
+        for publisher in sending, closing_only:
+            publisher.publish("order.cancelled", {"order_id": "o-1"})
+            socket = publisher._broker._connection.get()._pika._impl._transport._sock
+            hang_ups.register(socket, select.POLLRDHUP)
+        wait_until(lambda: len(hang_ups.poll(0)) == 2, what="the broker drops both")
+        sending.publish("order.cancelled", {"order_id": "o-2"})
+    logging.getLogger("pika.adapters.blocking_connection").error("the shop's own")
+    assert [one.getMessage() for one in caplog.records if one.levelno > logging.INFO] == ["the shop's own"]
+    with queue.channel() as channel:
+        assert channel.queue_declare("orders", passive=True).method.message_count == 3
+
+
+def test_publisher_logs_exactly_the_ids_that_holdfast_cannot_answer_and_still_sends(queue, caplog):
+    ids = ("Köln-1", None, "x" * 65, "", "o-1\n", True, 1.0, "x" * 64, 17, uuid.uuid4())
+    with Publisher.from_file(queue.file) as publisher, queue.channel() as channel:
+        for model, id_ in product([model for model in INBOUND.values() if model.SCOPE], ids):
+            caplog.clear()
+            publisher.publish(model.TYPE, {model.SUBJECT: id_, "bank_reference": "R"}, event_id="e-1")
+            *_, body = channel.basic_get("orders", auto_ack=True)
+            is_quarantined = validate_data(model.TYPE, json.loads(body)["data"]).subject_id is None
+            errors = [one.getMessage() for one in caplog.records if one.levelno == logging.ERROR]
+            assert len(errors) == is_quarantined, (model.TYPE, id_)
+            assert all("e-1" in one and f"{model.SUBJECT} must have 1 to 64" in one for one in errors)
 
 
 def test_outage_is_logged_and_an_interrupted_batch_continues(queue, cable, caplog):

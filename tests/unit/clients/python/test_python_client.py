@@ -3,6 +3,7 @@
 import base64
 import json
 import pickle
+import traceback
 from datetime import datetime
 from decimal import Decimal
 from pathlib import Path
@@ -134,3 +135,44 @@ def test_a_creditor_reference_has_the_check_digits_of_iso_11649():
 def test_a_creditor_reference_takes_only_21_letters_and_digits(parts):
     with pytest.raises(ValueError, match=r"prefix|order_number"):
         creditor_reference(*parts)
+
+
+_MARK = "Zq7Zq7Zq7"
+
+
+def _printed(raised):
+    return "".join(traceback.format_exception(raised.value))
+
+
+@pytest.mark.parametrize(
+    "secret",
+    [
+        f"{_MARK}{'A' * 34}=",
+        f"/{_MARK}{'A' * 33}",
+        f"{'A' * 33}/{_MARK}",
+        f"whsec_{_MARK * 4}",
+        f"hf_acme_{_MARK}{'A' * 34}\n",
+        f"amqp://shop:{_MARK}@mq.invalid",
+        json.dumps({"signing_key": _MARK, "keys": "x" * 5000}),
+    ],
+    ids=range(7),
+)
+def test_secret_in_place_of_a_path_is_not_quoted(secret, options):
+    for given in secret, Path(secret):
+        for option, advice in ("key", r"SigningKey\(text\)"), ("holdfast_keys", "keys public"):
+            with pytest.raises(BadKey, match=advice) as raised:
+                Client("amqp://unused.invalid", **options | {option: given})
+            assert _MARK not in _printed(raised)
+        with pytest.raises(BadKey, match="shop create") as raised:
+            Publisher.from_file(given)
+        assert _MARK not in _printed(raised)
+
+
+@pytest.mark.parametrize("password", ["{}/x", "{}#x", "1?{}", "x@{}/x", "[{}]", "{}\u2100/"])
+def test_password_that_breaks_a_url_is_not_quoted(password, options):
+    del options["store"]
+    address = f"shop:{password.format(_MARK)}@unused.invalid:port/"
+    for broker, api in (f"amqp://{address}", None), ("amqp://unused.invalid", f"https://{address}"):
+        with pytest.raises(ValueError, match="percent-encode") as raised:
+            Publisher(broker, api_url=api, **options)
+        assert _MARK not in _printed(raised)
