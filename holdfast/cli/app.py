@@ -20,6 +20,7 @@ from accounting.actions.errors import BAD_USAGE, FAILED, CommandFailed, one_line
 from holdfast.cli.aliases import add_aliases
 from holdfast.cli.command_line import HoldfastGroup, use_shared_classes
 from holdfast.cli.output import READER_GONE, OutputLost, finish_output, print_error, print_line, silence_logs
+from holdfast.cli.redaction import redact
 from holdfast.command_names import current_name
 
 # What a shell reports for a process that was interrupted: 128 + SIGINT.
@@ -242,7 +243,7 @@ def run_command(arguments: list[str] | None) -> CommandExit:
         raise
     except Exception as error:  # noqa: BLE001 - see `main`
         message, exit_code = _explain(error)
-        return CommandExit(exit_code, message)
+        return CommandExit(exit_code, redact(message, sys.argv[1:] if arguments is None else arguments))
     return CommandExit(exit_code if isinstance(exit_code, int) else 0)
 
 

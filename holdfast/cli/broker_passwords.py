@@ -42,7 +42,7 @@ def read_passwords(path: str | None, users: Collection[str]) -> dict[str, str]:
     if path is None:
         return {}
     passwords: dict[str, str] = {}
-    for number, line in enumerate(read_text_file(path).splitlines(), start=1):
+    for number, line in enumerate(read_text_file(path, "--passwords-file").splitlines(), start=1):
         if not line.strip():
             continue
         user, separator, password = line.partition(":")
@@ -62,7 +62,7 @@ def read_password(path: str) -> str:
     Raises:
         BadUsage: an unreadable file, or a short password.
     """
-    return _checked(read_text_file(path).strip(), "the password")
+    return _checked(read_text_file(path, "--password-file").strip(), "the password")
 
 
 def _checked(password: str, what: str) -> str:

@@ -1,5 +1,6 @@
 """Options and arguments that several commands share, with their validation."""
 
+import os
 from collections.abc import Callable
 from datetime import date, datetime
 from functools import partial
@@ -153,18 +154,26 @@ SecondOperatorOption = Annotated[
 LimitOption = Annotated[int, typer.Option("--limit", min=1, max=10_000, help="Maximum number of rows.")]
 
 
-def read_text_file(path: str) -> str:
+def read_text_file(path: str, option: str = "the option") -> str:
     """
     Read a small file, or standard input where the path is `-`.
+
+    These files hold secrets or accounts. A path that does not exist may be such a content, so the error names
+    `option` instead.
 
     Raises:
         BadUsage: it can't be read, or is no text.
     """
+    if path != STANDARD_INPUT and not os.path.lexists(path):
+        raise BadUsage(
+            f"cannot read the file of {option}: it is missing or inaccessible. Give its path, not its"
+            " content, or - for standard input"
+        )
     return _read_file(path, _MAX_FILE_BYTES, decode_text)
 
 
 def read_raw_file(path: str) -> fields.RawFile:
-    """Read a file unchanged; otherwise like `read_text_file`."""
+    """Read a file or standard input unchanged; raises `BadUsage` if that fails."""
     return _read_file(path, _MAX_RAW_FILE_BYTES, partial(fields.RawFile.of, path))
 
 

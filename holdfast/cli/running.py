@@ -72,7 +72,7 @@ def add_command(
         for name, value in values.items():
             plain, _ = _unwrap(kind.model_fields[name].annotation)
             if plain is InputFile:
-                values[name] = InputFile(value, read_text_file(value))
+                values[name] = InputFile(value, read_text_file(value, f"--{name.replace('_', '-')}"))
             elif plain is RawFile:
                 values[name] = read_raw_file(value)
         command = kind(**values)

@@ -304,7 +304,7 @@ def _read_operator(given: str) -> tuple[str, str | None]:
     login, has_file, path = given.partition("=")
     if not person(login) or not login.isprintable():
         raise BadUsage("--operator must begin with a person's login")
-    verifier = read_text_file(path).strip() if has_file else None
+    verifier = read_text_file(path, f"--operator {login}").strip() if has_file else None
     if verifier is not None and not is_verifier(verifier):
         raise BadUsage(
             f"{path} does not hold a SCRAM-SHA-256 verifier: make one with `holdfast deploy verifier`"

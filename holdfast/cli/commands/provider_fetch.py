@@ -105,7 +105,10 @@ def _check_url(url: str) -> str:
 def _read_key(path: Path) -> str:
     try:
         key = read_text(path, max_bytes=_MAX_KEY_BYTES).strip()
-    except (OSError, BadText) as error:
+    except OSError as error:
+        # The path may be the key itself.
+        raise FetchFailed(f"--key-file: cannot read the file: {error.strerror}") from None
+    except BadText as error:
         raise FetchFailed(f"--key-file: {error}") from None
     if not re.fullmatch(r"[!-~]+", key):
         raise FetchFailed("--key-file: must contain only the key")

@@ -176,7 +176,7 @@ def list_keys(
 
 
 def _read_fingerprint(shop: ShopId, path: str) -> str:
-    given = read_text_file(path).strip()
+    given = read_text_file(path, "--matching").strip()
     # A key file holds the same seed as an API key, without the prefix.
     key = parse_bearer_key(given) or parse_bearer_key(f"hf_{shop}_{given}")
     if key is None:

@@ -1,0 +1,51 @@
+"""An error never quotes a secret that was typed in the wrong place."""
+
+import os
+import shlex
+
+import pytest
+
+from holdfast.cli.app import run_command
+
+_MARK = "Zq7Zq7Zq7"
+_KEY = f"{_MARK}//{_MARK}+{'A' * 22}="
+
+
+@pytest.fixture(autouse=True)
+def _no_installation(monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    for name in [name for name in os.environ if name.startswith("HOLDFAST_")]:
+        monkeypatch.delenv(name)
+
+
+@pytest.mark.parametrize(
+    ("line", "named"),
+    [
+        (f"shop key add acme --scope orders --hmac-file {_MARK}", "--hmac-file"),
+        (f"shop key list acme --matching {_MARK}", "--matching"),
+        (f"bank broker-user first --password-file {_MARK}.txt", "--password-file"),
+        (f"topology definitions --passwords-file user:{_MARK}", "--passwords-file"),
+        (f"deploy verifier {_MARK}", "extra argument"),
+        (
+            f"provider fetch p --format adyen --merchant-account m --first-batch 1 --into ."
+            f" --key-file {_MARK}",
+            "--key-file",
+        ),
+        (f"deploy write out --env-dir {_KEY}", "[hidden]"),
+        (f"keys rotate --why w --use={_KEY}", "--use"),
+        (f"keys whsec_{_MARK}", "[hidden]"),
+        (f"keys hf_acme_{_KEY[:-1]}", "[hidden]"),
+        (f"keys amqp://user:{_MARK}@mq.invalid/", "amqp://user:[hidden]@mq.invalid/"),
+    ],
+)
+def test_the_error_names_the_place_but_not_the_value(line, named):
+    # The provider's address is never used, because its key cannot be read.
+    address = ["--url", "https://unused.invalid"] if line.startswith("provider") else []
+    ended = run_command([*shlex.split(line), *address])
+    assert ended.exit_code != 0
+    assert _MARK not in ended.message
+    assert named in ended.message
+
+
+def test_an_ordinary_value_is_still_quoted():
+    assert "'signing'" in run_command(["keys", "rotate", "--why", "w", "--use", "signing"]).message
