@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 import pika
@@ -12,8 +12,10 @@ from accounting.actions.policy import Resource
 from holdfast.doctor.broker import access_refused, not_checked
 from holdfast.doctor.diagnosis import Diagnosis, broker_connection, engine_of, settings_of
 from infra.rabbitmq.amqp import CONNECTION_ERRORS
+from infra.rabbitmq.management import ManagementApi, ManagementUnavailable
 from infra.rabbitmq.queue_depth import Missing, NotAllowed, Seen, look_at_queues
 from infra.rabbitmq.topology import shop_queue
+from infra.settings import Settings
 from ledger.ids import ShopId
 from workers.query.monitoring import health
 from workers.query.shops.balances import find_closing_shops
@@ -39,13 +41,17 @@ class _Waiting:
     consumers: int
 
     @property
+    def queue(self) -> str:
+        return shop_queue(self.shop_id)[0].name
+
+    @property
     def reads(self) -> bool:
         return self.messages < MANY_EVENTS and not (self.refused and self.messages)
 
     def __str__(self) -> str:
         reader = "" if self.consumers else ", which has no consumer"
         more = f", {self.refused} more are refused and wait in the outbox" if self.refused else ""
-        return f"{self.messages} wait in events.{self.shop_id}{reader}{more}"
+        return f"{self.messages} wait in {self.queue}{reader}{more}"
 
 
 def check_closing_shops() -> Iterator[Diagnosis]:
@@ -89,14 +95,31 @@ def check_shops() -> Iterator[Diagnosis]:
         more = f" and {len(missing) - _NAMED_AT_MOST} more" if len(missing) > _NAMED_AT_MOST else ""
         detail = f"missing event queues: {', '.join(missing[:_NAMED_AT_MOST])}{more}"
         yield Diagnosis(_NAME, False, detail, "run `holdfast topology apply`")
-    behind = sorted((one for one in waiting if not one.reads), key=lambda one: -one.messages)
+    behind = [one for one in waiting if not one.reads]
     if not (behind or refused or missing):
-        yield Diagnosis(_NAME, True, f"{len(waiting)} registered, none has an event backlog")
-    if not behind:
-        return
-    named = "; ".join(map(str, behind[:_NAMED_AT_MOST]))
-    more = f"; and {len(behind) - _NAMED_AT_MOST} more shops" if len(behind) > _NAMED_AT_MOST else ""
-    yield Diagnosis(_NAME, False, f"event backlog: {named}{more}", _REMEDY)
+        yield Diagnosis(_NAME, True, f"{len(waiting)} registered, {_describe_queues(waiting, broker)}")
+    if behind:
+        yield Diagnosis(_NAME, False, f"event backlog: {_name_longest(behind)}", _REMEDY)
+
+
+def _describe_queues(queues: Sequence[_Waiting], settings: Settings) -> str:
+    """Give the waiting counts. Only the management API sees the messages that a stuck consumer holds."""
+    totals: dict[str, int] = {}
+    if (url := settings.broker_management_url) is not None:
+        # The topology check reports an API that fails.
+        with suppress(ManagementUnavailable), ManagementApi(str(url), str(settings.broker_url)) as api:
+            totals = api.message_counts()
+    counted = [replace(one, messages=max(one.messages, totals.get(one.queue, 0))) for one in queues]
+    detail = _name_longest([one for one in counted if one.messages]) or "no messages wait"
+    if any(one.consumers and one.queue not in totals for one in queues):
+        detail += " (unacknowledged messages are not counted: that needs HOLDFAST_BROKER_MANAGEMENT_URL)"
+    return detail
+
+
+def _name_longest(queues: Sequence[_Waiting]) -> str:
+    longest = sorted(queues, key=lambda one: -one.messages)[:_NAMED_AT_MOST]
+    more = f"; and {len(queues) - _NAMED_AT_MOST} more shops" if len(queues) > _NAMED_AT_MOST else ""
+    return "; ".join(map(str, longest)) + more
 
 
 def check_webhooks() -> Iterator[Diagnosis]:
@@ -116,7 +139,7 @@ def check_webhooks() -> Iterator[Diagnosis]:
         # The check of shops reports a broker that fails.
         with suppress(*CONNECTION_ERRORS), broker_connection(broker) as amqp:
             waiting, _, _ = _ask(amqp, [(shop_id, 0) for shop_id in shops])
-            shared = [f"events.{one.shop_id}" for one in waiting if one.consumers > processes]
+            shared = [one.queue for one in waiting if one.consumers > processes]
     if shops and not processes:
         yield Diagnosis(
             "webhooks", False, "no `webhooks` process is running", "run `holdfast worker webhooks`"

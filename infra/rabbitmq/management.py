@@ -112,6 +112,16 @@ class ManagementApi:
             return found
         return [] if answer.status_code == HTTPStatus.OK else None
 
+    def message_counts(self) -> dict[str, int]:
+        """
+        Return each queue's ready and unacknowledged messages together, as of a few seconds ago.
+
+        Raises:
+            ManagementUnavailable: as for `read`.
+        """
+        queues = self._get(f"/api/queues/{self._vhost}?disable_stats=true&enable_queue_totals=true")
+        return {one["name"]: one["messages"] for one in queues if isinstance(one.get("messages"), int)}
+
     def _listed(self, what: str) -> list[dict[str, Any]]:
         found: list[dict[str, Any]] = self._get(f"/api/{what}/{self._vhost}")
         return found

@@ -9,8 +9,7 @@ from infra.settings import read_schema
 from tests.workflow_support.system import System
 
 
-@pytest.fixture(scope="package")
-def system(
+def run_system(
     test_servers: Any,
     databases: Any,
     template_in: Any,
@@ -31,3 +30,6 @@ def system(
         running.close()
         databases.drop(name)
         test_servers.delete_vhost(running.broker_url)
+
+
+system = pytest.fixture(run_system, scope="package", name="system")

@@ -67,6 +67,11 @@ class RotateKeys(Command):
                 f"{use.value}: new key {rotated.new_kid}; old keys valid until"
                 f" {rotated.old_good_until:%Y-%m-%d %H:%M} UTC: {', '.join(rotated.old_kids) or 'none'}"
             )
+        if hours == 0 and KeyUse.SIGN.value in data:
+            lines.append(
+                "events that wait in shops' queues must be sent again (runbook: Events fail verification"
+                " after a key rotation)"
+            )
         return Result(data, [*lines, "give shops the new public keys: `holdfast keys public --json`"])
 
 

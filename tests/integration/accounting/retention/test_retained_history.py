@@ -2,7 +2,9 @@
 
 import gzip
 import json
+import re
 import shutil
+import subprocess
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
@@ -41,6 +43,7 @@ from tests.workflow_support.schedules import allow_schedules
 from tests.workflow_support.shop_costs import allow_costs
 from tests.workflow_support.shops import HandlerShop
 from tests.workflow_support.stepped_clock import stepped_clock
+from tests.workflow_support.system import CHECKOUT
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.payment.settlements.commands import AddProvider
 from workers.query.service.handlers import QueryTools, answer_questions
@@ -295,6 +298,17 @@ def test_trace_and_events_requested_say_where_history_ends(old, holdfast):
     assert ("order.held", old.orders.released["order_id"]) in of_orders
     assert ("hold.released", old.orders.released["order_id"]) not in of_orders
     assert ("hold.released", old.orders.recent["order_id"]) in of_orders
+
+
+def test_before_a_purge_the_runbook_finds_the_events_that_a_replay_would_lack(old, holdfast, monkeypatch):
+    monkeypatch.setenv("HOLDFAST_BROKER_URL", "amqp://unused.invalid")
+    check = ("events", "replay", "--shop", old.shop.id, "--dry-run", "--since")
+    assert "are archived" in holdfast(*check, "2020-01-01").err
+    assert holdfast(*check, str(datetime.now(UTC).date() - timedelta(days=28))).err == ""
+    [command] = re.findall(r"zcat .*", (CHECKOUT / "docs/runbook.md").read_text(encoding="utf-8"))
+    lines = subprocess.check_output(["sh", "-c", command.replace("acme", old.shop.id)]).splitlines()
+    assert len(lines) == old.runs[1]["events"]["deleted"]
+    assert all({"event_id", "type", "data"} <= json.loads(line).keys() for line in lines)
 
 
 def test_no_event_of_any_type_has_a_second_effect(old, holdfast):

@@ -16,6 +16,7 @@ from sqlalchemy import Engine, text
 
 from holdfast.doctor.bank import check_bank
 from holdfast.doctor.environment import check_settings
+from holdfast.doctor.shops import check_shops
 from holdfast.sandbox.rabbitmq import PrivateRabbitMQ
 from infra.messaging.queue_progress import store_lease
 from infra.postgres.engine import read_now
@@ -31,6 +32,7 @@ from tests.workflow_support.broken_servers import (
     read_only_database,
     stopped_broker,
 )
+from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.events import fresh
 from tests.workflow_support.frozen_link import FrozenLink
 from tests.workflow_support.harness import Harness
@@ -309,6 +311,29 @@ def test_a_shop_that_does_not_read_is_named_and_the_relay_is_not_blamed(
     assert "consume their queues" in found["remedy"]
     assert f"events.{shop}" in checks["progress"]["detail"]
     assert "no relay has tried it" not in checks["progress"]["detail"]
+
+
+def test_a_few_waiting_messages_are_shown_even_if_a_consumer_holds_them(
+    set_up: Holdfast, broker_url: str, test_servers: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def detail() -> str:
+        [found] = check_shops()
+        assert (found.ok, found.remedy) == (True, "")
+        return found.detail
+
+    shop = fresh("hung")
+    assert set_up("shop", "add", shop, "--reference-prefix", shop.replace("-", "")[-12:]).exit_code == 0
+    monkeypatch.delenv("HOLDFAST_BROKER_MANAGEMENT_URL", raising=False)
+    with channel(broker_url) as open_channel:
+        for _ in range(3):
+            open_channel.basic_publish("holdfast.events", f"{shop}.order.held", b"{}")
+        wait_until(lambda: f"3 wait in events.{shop}, which has no consumer" in detail(), log=detail)
+        open_channel.basic_consume(f"events.{shop}", lambda *_: None)
+        wait_until(lambda: shop not in detail(), log=detail)
+        assert "unacknowledged messages are not counted" in detail()
+        monkeypatch.setenv("HOLDFAST_BROKER_MANAGEMENT_URL", test_servers.rabbitmq.management_url)
+        wait_until(lambda: f"3 wait in events.{shop}" in detail(), log=detail)
+        assert "not counted" not in detail()
 
 
 def test_a_queue_that_may_not_be_looked_at_is_neither_missing_nor_fine(

@@ -61,6 +61,18 @@ groups:
           summary: '{{ $value | humanize }} expired messages are stuck in {{ $labels.queue }}'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-delay-queue-has-stalled'
 
+      # Unacknowledged messages count, because a stuck consumer holds them. A shop that only polls has no
+      # consumer. The ten minutes bridge a restart of the broker.
+      - alert: HoldfastShopConsumerStuck
+        expr: |-
+          max by (queue) (min_over_time(rabbitmq_detailed_queue_messages{queue=~"events[.].+", installation=""}[10m])) > 0
+          and max by (queue) (max_over_time(rabbitmq_detailed_queue_consumers{queue=~"events[.].+", installation=""}[7d])) > 0
+        for: 2h
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.queue }} has not been empty for 2 hours; waiting messages: {{ $value | humanize }}'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-shops-consumer-is-stuck'
+
       # The queue is full at one million events; further events then wait in the outbox.
       - alert: HoldfastShopDoesNotRead
         expr: 'sum by (queue) (rabbitmq_detailed_queue_messages_ready{queue=~"events[.].+", installation=""}) > 100000'

@@ -185,6 +185,64 @@ tests:
         alertname: HoldfastDelayQueueStalled
         exp_alerts: []
 
+  - name: HoldfastShopConsumerStuck fires
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'rabbitmq_detailed_queue_messages{queue="events.one-fails",vhost="/",instance="a"}'
+        values: '1x150'
+      - series: 'rabbitmq_detailed_queue_consumers{queue="events.one-fails",vhost="/",instance="a"}'
+        values: '1x150'
+      - series: 'rabbitmq_detailed_queue_messages{queue="events.dead",vhost="/",instance="a"}'
+        values: '0x10 4x140'
+      - series: 'rabbitmq_detailed_queue_consumers{queue="events.dead",vhost="/",instance="a"}'
+        values: '1 0x150'
+      - series: 'rabbitmq_detailed_queue_messages{queue="events.new-leader",vhost="/",instance="a"}'
+        values: '2x60 stale'
+      - series: 'rabbitmq_detailed_queue_consumers{queue="events.new-leader",vhost="/",instance="a"}'
+        values: '1 0x59 stale'
+      - series: 'rabbitmq_detailed_queue_messages{queue="events.new-leader",vhost="/",instance="b"}'
+        values: '_x67 2x90'
+      - series: 'rabbitmq_detailed_queue_consumers{queue="events.new-leader",vhost="/",instance="b"}'
+        values: '_x67 0x90'
+    alert_rule_test:
+      - eval_time: 150m
+        alertname: HoldfastShopConsumerStuck
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: 'events.one-fails'}
+            exp_annotations:
+              summary: 'events.one-fails has not been empty for 2 hours; waiting messages: 1'
+              runbook_url: 'https://docs.example.com/runbook.html#a-shops-consumer-is-stuck'
+          - exp_labels: {severity: warning, queue: 'events.dead'}
+            exp_annotations:
+              summary: 'events.dead has not been empty for 2 hours; waiting messages: 4'
+              runbook_url: 'https://docs.example.com/runbook.html#a-shops-consumer-is-stuck'
+          - exp_labels: {severity: warning, queue: 'events.new-leader'}
+            exp_annotations:
+              summary: 'events.new-leader has not been empty for 2 hours; waiting messages: 2'
+              runbook_url: 'https://docs.example.com/runbook.html#a-shops-consumer-is-stuck'
+
+  - name: HoldfastShopConsumerStuck stays quiet
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'rabbitmq_detailed_queue_messages{queue="events.polls",vhost="/",instance="a"}'
+        values: '500x150'
+      - series: 'rabbitmq_detailed_queue_consumers{queue="events.polls",vhost="/",instance="a"}'
+        values: '0x150'
+      - series: 'rabbitmq_detailed_queue_messages{queue="events.catches-up",vhost="/",instance="a"}'
+        values: '9x70 0 9x80'
+      - series: 'rabbitmq_detailed_queue_consumers{queue="events.catches-up",vhost="/",instance="a"}'
+        values: '1x150'
+      - series: 'rabbitmq_detailed_queue_messages{queue="payment.intake",vhost="/",instance="a"}'
+        values: '9x150'
+      - series: 'rabbitmq_detailed_queue_consumers{queue="payment.intake",vhost="/",instance="a"}'
+        values: '1x150'
+    alert_rule_test:
+      - eval_time: 150m
+        alertname: HoldfastShopConsumerStuck
+        exp_alerts: []
+
   - name: HoldfastShopDoesNotRead fires
     interval: 1m
     external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
