@@ -6,10 +6,11 @@ from contextlib import ExitStack
 
 import pytest
 
-from holdfast_client import InvalidData, Refused, Rejected, generate_key
+from holdfast_client import InvalidData, Refused, Rejected, SigningKey, generate_key
 from tests.workflow.python_shop import ACCOUNT, Shop, python_blocks
+from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.http_api import running_api
-from tests.workflow_support.system import CHECKOUT
+from tests.workflow_support.system import CHECKOUT, sql
 
 README = CHECKOUT / "clients" / "python" / "README.md"
 _FORKING_SERVER = """
@@ -78,6 +79,24 @@ def test_request_reports_each_outcome(shop, api):
     generate_key(shop.folder / "unregistered.key")
     with pytest.raises(Refused, match="401"):
         shop.publisher(api_url=api.url, key=shop.folder / "unregistered.key").request(*query)
+
+
+@pytest.mark.parametrize(("scope", "reason"), [("orders", "bad_signature"), ("sellers", "wrong_scope")])
+def test_only_request_reports_an_unusable_key_and_a_new_key_gets_the_answer(system, shop, api, scope, reason):
+    file, order = shop.folder / "old.key", shop.order()
+    key = system.holdfast_json(
+        "shop", "key", "add", shop.id, "--scope", scope, "--ed25519", generate_key(file)
+    )
+    if scope == "orders":
+        system.holdfast("shop", "key", "revoke", shop.id, key["key_id"], "--why", "ended")
+    old = shop.publisher(api_url=api.url, key=file)
+    old.publish("order.paid", order, event_id="e-1")
+    recorded = "SELECT reason FROM recorded_messages WHERE position(%s IN body) > 0"
+    assert wait_until(lambda: sql(system, recorded, shop.id.encode())) == [(reason,)]
+    with pytest.raises(Refused):
+        old.request("order.paid", order, event_id="e-1")
+    new = shop.publisher(api_url=api.url, key=SigningKey((shop.folder / f"{shop.id}.key").read_text()))
+    assert new.request("order.paid", order, event_id="e-1").type == "order.held"
 
 
 def test_publisher_seals_and_makes_links_from_asyncio(system, shop, api):

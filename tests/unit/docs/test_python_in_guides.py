@@ -1,0 +1,37 @@
+"""The Python that shops copy passes mypy, and the handler's test passes on the samples."""
+
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.workflow.python_shop import python_blocks
+from tests.workflow_support.system import CHECKOUT
+
+_GUIDES = CHECKOUT / "docs/shops"
+
+
+def test_the_handlers_test_passes(tmp_path, monkeypatch):
+    (tmp_path / "samples").symlink_to(CHECKOUT / "docs/examples")
+    monkeypatch.chdir(tmp_path)
+    [block], names = python_blocks(_GUIDES / "test.md"), {}
+    exec(block, names)  # noqa: S102
+    names["test_a_repeated_release_counts_once"]()
+
+
+@pytest.mark.system
+def test_snippets_pass_mypy(tmp_path):
+    first = _GUIDES / "integrate.md"
+    readme = CHECKOUT / "clients/python/README.md"
+    # A page continues the program of the guide's first page, unless it is listed here.
+    continues = {"integrate": [], "test": [], "webhooks": [], "scheduled-payouts": [readme]}
+    for page in filter(python_blocks, _GUIDES.glob("*.md")):
+        blocks = [block for one in (*continues.get(page.stem, [first]), page) for block in python_blocks(one)]
+        (tmp_path / f"page_{page.stem.replace('-', '_')}.py").write_text("".join(blocks))
+    # Without the client's dependencies, which take many times as long to check.
+    shutil.copytree(CHECKOUT / "clients/python/src/holdfast_client", tmp_path / "holdfast_client")
+    options = ["--strict", "--no-site-packages", "--ignore-missing-imports", "--follow-imports=silent"]
+    command = [sys.executable, "-m", "mypy", *options, *tmp_path.glob("page_*.py")]
+    checked = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert checked.returncode == 0, checked.stdout + checked.stderr
