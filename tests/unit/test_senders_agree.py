@@ -5,6 +5,8 @@ import pytest
 from holdfast.gateway import lenient as api_spellings
 from holdfast_client import lenient as client_spellings
 from holdfast_client import references as client_references
+from holdfast_client import urls as client_urls
+from infra import urls
 from ledger import references
 from schemas.inbound import INBOUND
 from schemas.json_schemas import schema_of
@@ -24,6 +26,10 @@ VECTORS = [
 def test_derived_references_never_change(derive):
     assert [(*given, derive(*given)) for *given, _ in VECTORS] == VECTORS
     assert {derive(prefix, "acme", "o-1") for prefix in ("", "NINECHARS", "AC-ME")} == {None}
+
+
+def test_both_refuse_the_same_unencoded_passwords():
+    assert client_urls._HOST_AFTER_AUTHORITY == urls._HOST_AFTER_AUTHORITY
 
 
 def filled(schema, definitions, value):

@@ -27,8 +27,10 @@ def _no_installation(monkeypatch, tmp_path):
         (f"topology definitions --passwords-file user:{_MARK}", "--passwords-file"),
         (f"deploy verifier {_MARK}", "extra argument"),
         (
-            f"provider fetch p --format adyen --merchant-account m --first-batch 1 --into ."
-            f" --key-file {_MARK}",
+            (
+                f"provider fetch p --format adyen --merchant-account m --first-batch 1 --into ."
+                f" --key-file {_MARK}"
+            ),
             "--key-file",
         ),
         (f"deploy write out --env-dir {_KEY}", "[hidden]"),
