@@ -32,6 +32,7 @@ from hypothesis import Phase, settings
 REQUIRED_PERCENT = 90
 RULES = (
     "ledger/**/*.py",
+    "accounting/safeguarding/decisions.py",
     "workers/payout/withdrawals/terms.py",
     *(
         f"workers/{pool}/**/{name}"

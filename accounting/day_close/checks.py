@@ -22,7 +22,8 @@ from accounting.reconciliation.store import (
     find_statements,
     read_cash,
 )
-from accounting.safeguarding.store import Requirement, find_operator_funds_booked, read_requirement
+from accounting.safeguarding.decisions import Requirement
+from accounting.safeguarding.store import find_operator_funds_booked, read_requirement, require_snapshot
 
 OPENING_BALANCE_NOTE: Final = (
     "An opening balance counts as your company's money and covers shortfalls, so sellers' money must come by"
@@ -221,8 +222,10 @@ def check_day(
     """
     Reconcile each account of a currency that has a statement ending on a day, and check safeguarding.
 
-    The safeguarding result is None if no client account is registered in that currency.
+    The safeguarding result is None if no client account is registered in that currency. The transaction must
+    be new, or REPEATABLE READ.
     """
+    require_snapshot(connection)
     accounts = [one for one in find_operating_accounts(connection, None) if one.currency == currency]
     reconciled = (
         reconcile_day(connection, account, in_order(find_statements(connection, account)), day)

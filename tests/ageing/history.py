@@ -17,6 +17,7 @@ from accounting.day_close.checks import check_day
 from accounting.day_close.store import as_records, write_record
 from accounting.journal.chain import chain_postings, chain_records, chain_safeguards
 from accounting.journal.postings import roll_up_postings
+from accounting.safeguarding.store import require_snapshot
 from workers.relay.sealed_messages import SealedBodies
 
 # Their keys could be copied, but they hold logins, or rows that are deleted within days.
@@ -150,6 +151,7 @@ class History:
         for catch_up in (roll_up_postings, chain_postings, chain_records, chain_safeguards):
             catch_up(connection)
             connection.commit()
+        require_snapshot(connection)
         self.orders = connection.scalar(text("SELECT count(*) FROM payments"))
         self._tables = [*self._find_tables(schemas)]
         for table in self._tables:

@@ -16,12 +16,12 @@ from accounting.facts import (
     left_of_refund_sql,
 )
 from accounting.journal.postings import SellerCurrency
+from accounting.reconciliation.bank_day_store import lines_sql
 from accounting.reconciliation.open_transfers import is_open_refund_sql
 from accounting.reconciliation.other_reference_store import paid_orders_sql
 from accounting.reconciliation.settlement_store import is_from_provider_sql
 from accounting.reconciliation.standing_rule_store import lacks_timely_credit_sql
 from accounting.reconciliation.statement_store import HAS_ALL_LINES
-from accounting.reconciliation.store import lines_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.bulk import insert_rows

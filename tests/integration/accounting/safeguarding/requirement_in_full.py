@@ -6,12 +6,13 @@ from typing import Final
 from sqlalchemy import Connection, text
 
 from accounting.audit.invariants.check import derived_id
-from accounting.reconciliation.store import BOOKED_CASH, CASH_CAUSES, REFUND_PART, RETURN_PART, lines_sql
-from accounting.safeguarding.store import find_currencies, read_requirement
+from accounting.reconciliation.bank_day_store import REFUND_PART, RETURN_PART, with_bank_days_sql
+from accounting.safeguarding.store import find_currencies, read_requirement, require_snapshot
 
 
 def assert_equal_on_each_day(connection: Connection, days: range = range(-2, 2)) -> None:
     """Compare both in each currency, on these days counted from today."""
+    require_snapshot(connection)
     today = datetime.now(UTC).date()
     for currency in find_currencies(connection):
         for day in (today + timedelta(days=number) for number in days):
@@ -93,7 +94,7 @@ _LINE_CAUSES: Final = """
 # Sums of all postings up to the end of the day, grouped by order or line where that matters.
 _SUMS: Final = """
     moved AS (
-        SELECT kind, cause_id, shop_id, debit, credit, amount_minor FROM booked WHERE day <= :day
+        SELECT kind, cause_id, shop_id, debit, credit, amount_minor FROM cash WHERE day <= :day
         UNION ALL
         SELECT kind, cause_id, shop_id, debit, credit, amount_minor FROM postings
         WHERE currency = :currency AND 'bank_cash' NOT IN (debit, credit)
@@ -140,14 +141,10 @@ _UNCOVERED: Final = """
         GROUP BY shop_id
     )
 """
+_CASH: Final = "SELECT * FROM postings WHERE currency = :currency AND 'bank_cash' IN (debit, credit)"
 _REQUIREMENT: Final = f"""
-    WITH posted AS MATERIALIZED (
-        SELECT kind, cause_id, shop_id, account, debit, credit, amount_minor,
-               CASE debit WHEN 'bank_cash' THEN amount_minor ELSE -amount_minor END AS minor,
-               CAST(booked_at AT TIME ZONE 'UTC' AS date) AS booked_on
-        FROM postings WHERE currency = :currency AND 'bank_cash' IN (debit, credit)
-    ),
-    {lines_sql("currency = :currency")}, {CASH_CAUSES}, {BOOKED_CASH},
+    {with_bank_days_sql(_CASH, "currency = :currency")},
+    cash AS (SELECT postings.*, minor, day FROM booked JOIN postings USING (posting_id)),
     {_ORDERS}, {_ORDER_CAUSES}, {_LINE_CAUSES}, {_SUMS}, {_UNCOVERED},
     balances AS (SELECT account, sum(minor) AS minor FROM sums GROUP BY account),
     -- Each shop by itself: what one lacks is not another's to give.
@@ -170,6 +167,6 @@ _REQUIREMENT: Final = f"""
                - (SELECT coalesce(sum(refundable), 0) FROM uncovered) AS refundable,
            (SELECT coalesce(sum(minor), 0) FROM own) AS shops,
            coalesce(sum(minor) FILTER (WHERE account = 'clearing'), 0) AS clearing,
-           (SELECT coalesce(sum(minor), 0) FROM booked WHERE account IS NULL AND day <= :day) AS unnamed
+           (SELECT coalesce(sum(minor), 0) FROM cash WHERE account IS NULL AND day <= :day) AS unnamed
     FROM balances
 """

@@ -8,7 +8,7 @@ from sqlalchemy import Engine, text
 
 from accounting.journal.platform_balance import find_platform_balance
 from accounting.journal.postings import roll_up_postings
-from accounting.safeguarding.store import read_requirement
+from accounting.safeguarding.store import read_requirement, require_snapshot
 from tests.integration.accounting.safeguarding.requirement_in_full import assert_equal_on_each_day
 from tests.integration.command_support.rich_history import history
 from workers.query.finance.books import report_journal
@@ -50,6 +50,7 @@ def test_the_requirement_equals_the_sum_of_all_postings_wherever_a_day_ends(
     """Postings and lines are scattered over days, so that a day ends between any two steps of an order."""
     ids = {"postings": "posting_id", "bank_credits": "credit_id", "bank_debits": "debit_id"}
     with history.connect() as connection:
+        require_snapshot(connection)
         connection.execute(text("SET LOCAL session_replication_role = replica"))
         for table, id_ in ids.items():
             connection.execute(
@@ -67,6 +68,7 @@ def test_a_changed_rollup_does_not_change_the_requirement(history: Engine) -> No
     """The relay's login may write the rollup; it must not be able to hide a shortfall that way."""
     today = datetime.now(UTC).date()
     with history.connect() as connection:
+        require_snapshot(connection)
         roll_up_postings(connection)
         before = read_requirement(connection, "CNY", today)
         assert connection.execute(text("DELETE FROM subtotals")).rowcount

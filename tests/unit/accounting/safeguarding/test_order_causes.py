@@ -1,0 +1,16 @@
+"""A posting that changes an order's money must be found for that order."""
+
+from accounting.safeguarding.order_store import CAUSES_OF_ORDERS
+from ledger.posting_causes import PURPOSE_OF
+from ledger.postings import ACCOUNTS_OF, PostingKind
+
+
+def test_safeguarding_follows_every_cause_of_order_money():
+    not_followed = {
+        kind
+        for kind, accounts in ACCOUNTS_OF.items()
+        if {*accounts} & {"incoming", "received", "held", "refundable"}
+        and not CAUSES_OF_ORDERS.keys() >= {*PURPOSE_OF[kind].causes}
+    }
+    # It passes through `received`, but belongs to no order.
+    assert not_followed == {PostingKind.CARRIED_OVER}
