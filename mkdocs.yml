@@ -175,4 +175,5 @@ nav:
       - internals/performance.md
       - internals/benchmarks.md
       - internals/seller-totals.md
+      - internals/safeguarding.md
       - internals/bank.md
