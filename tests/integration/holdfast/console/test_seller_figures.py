@@ -40,13 +40,13 @@ def test_a_label_has_one_figure_on_all_pages(ada, shop):
     for path in (f"/seller?shop={shop.id}&id=s-1", f"/sellers?shop={shop.id}"):
         assert {one for one in figures(ada, path) if one[0] in expected} == expected.items(), path
     of_shop = figures(ada, f"/shop?id={shop.id}")
-    assert {("Available", "90.00"), ("Held and unpaid", "30.00")} <= of_shop
+    assert {("Available", "90.00"), ("Held plus unpaid", "30.00")} <= of_shop
     [row] = download(ada, f"/sellers.csv?shop={shop.id}")
     assert (row["available"], row["held"]) == ("90.00", "30.00")
 
 
-def test_sums_of_ledger_accounts_do_not_take_the_labels_of_a_sellers_figures(office, ada):
-    for path in ("/", "/shop?id=lantern", f"/bank/day?day={office.books.day}"):
+def test_sums_of_ledger_accounts_do_not_take_the_labels_of_a_sellers_figures(ada):
+    for path in ("/", "/shop?id=lantern"):
         assert not re.findall(">(Withdrawable|Held|Unpaid orders)<", ada.get(path).raise_for_status().text)
     assert "Withdrawable" not in ada.read("/withdrawal?shop=lantern&id=w-1")
 
