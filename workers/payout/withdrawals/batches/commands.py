@@ -3,8 +3,10 @@
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Any, Final, TypedDict
 
+from sqlalchemy import Connection
+
 from accounting.actions import fields
-from accounting.actions.command import Command
+from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.errors import NotYet
 from accounting.actions.fields import Option
@@ -60,6 +62,10 @@ class ApproveWithdrawalBatch(Command):
     currency: Annotated[fields.Currency, Option(help="The currency of the withdrawals (ISO 4217).")]
     why: fields.RequiredWhyOption
 
+    def facts(self, connection: Connection) -> Facts:  # noqa: ARG002 - the base class's signature
+        # A refusal that leaves the proposal open replaces its warning, but not this.
+        return [("To rule out first", "false enrolments, which the shop's limit guards against")]
+
     def execute(self, context: Context) -> Result:
         self._require_no_stop(context)
         if context.approved_effect is None:
@@ -67,7 +73,7 @@ class ApproveWithdrawalBatch(Command):
                 context.connection, self.shop, self.currency, limit=MAX_WITHDRAWALS + 1
             )
             approvable, batch = self._select(context, found[:MAX_WITHDRAWALS])
-            warnings = _advise_approver(context, batch)
+            warnings = [_FALSE_ENROLMENTS] if approvable else []
             if len(found) > MAX_WITHDRAWALS:
                 warnings.append(f"only {MAX_WITHDRAWALS:,} withdrawals were examined: propose the rest later")
         else:
@@ -150,21 +156,13 @@ class ApproveWithdrawalBatch(Command):
             for one in data["left_out"]
         ]
         left_out = Table(("withdrawal", "seller", "amount#", "reason"), rows, "left out")
-        return [summary, left_out] if rows else [summary]
+        shared = [
+            f"these sellers share an account number: {', '.join(one)}" for one in data["shared_accounts"]
+        ]
+        return [summary, *shared, *([left_out] if rows else [])]
 
 
 def _report_shrinkage(batch: Batch) -> list[str]:
     """The console shows an executed proposal's preview and its warning, but not its output."""
     named = ", ".join(f"{one['withdrawal']} ({', '.join(one['reasons'])})" for one in batch["left_out"])
     return [f"left out since the proposal: {named}"] if named else []
-
-
-def _advise_approver(context: Context, batch: Batch) -> list[str]:
-    if not batch["approved"]:
-        return []
-    warnings = [_FALSE_ENROLMENTS]
-    if shared := len(batch["shared_accounts"]):
-        warnings.append(f"several sellers share {shared:,} of the accounts")
-    if request := context.session.request:
-        warnings.append(f"`holdfast proposal show {request.proposal_id}` has the details")
-    return warnings

@@ -21,7 +21,7 @@ class Exclusion(StrEnum):
     REJECTION_PROPOSED = "rejection_proposed"
     """An operator has proposed to reject this or another withdrawal of the seller."""
     REVIEW_BEGUN = "review_begun"
-    """It has a review of its own, in which an approval may have replaced a proposed rejection."""
+    """The same for an approval, since one operator can replace a proposed rejection with it."""
     FROZEN = "frozen"
     DEBT = "debt"
     NO_LONGER_IN_REVIEW = "no_longer_in_review"

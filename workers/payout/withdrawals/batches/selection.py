@@ -23,7 +23,7 @@ from workers.payout.verification.names import find_mismatches
 from workers.payout.verification.store import find_unverified
 from workers.payout.withdrawals.batches.decisions import Candidate, Exclusion, find_exclusions
 from workers.payout.withdrawals.batches.store import History, Listed, read_histories
-from workers.payout.withdrawals.decisions import Limit, Limits, Usage, Verdict
+from workers.payout.withdrawals.decisions import Limit, Limits, Usage
 from workers.payout.withdrawals.ids import payout_id_of
 from workers.payout.withdrawals.limit_store import find_seller_limits
 from workers.payout.withdrawals.processing import balance_key
@@ -75,8 +75,8 @@ def _read_candidates(
             Exclusion.ACCOUNT_REMOVED: account is None,
             Exclusion.PASSWORD_CHANGED: history.is_password_replaced or one.payout_id in changing_password,
             Exclusion.NEW_AFTER_RESET: account is not None and account.is_new_after_reset,
-            Exclusion.REJECTION_PROPOSED: history.seller_has_proposed_rejection,
-            Exclusion.REVIEW_BEGUN: history.own_verdict == Verdict.APPROVE,
+            Exclusion.REJECTION_PROPOSED: history.is_rejection_proposed,
+            Exclusion.REVIEW_BEGUN: history.has_review and not history.is_rejection_proposed,
             Exclusion.FROZEN: one.seller in frozen,
             Exclusion.DEBT: debts.get(balance_key(one), 0) > 0,
         }

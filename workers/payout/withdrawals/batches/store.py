@@ -58,8 +58,9 @@ class History(NamedTuple):
     stored_cause: str
     had_name_mismatch: bool
     is_password_replaced: bool
-    own_verdict: str | None
-    seller_has_proposed_rejection: bool
+    has_review: bool
+    """It has a review of its own, or another withdrawal of its seller has an undecided one."""
+    is_rejection_proposed: bool
     day_minor: int
     """The seller's other withdrawals on its UTC day, where limits will count it however late it is paid."""
     hour_count: int
@@ -70,21 +71,25 @@ def read_histories(connection: Connection, payout_ids: Iterable[UUID]) -> dict[U
     """Return the histories of those locked withdrawals that are in review, the oldest first."""
     rows = connection.execute(
         text(f"""
+            WITH open_reviews AS (
+                SELECT shop_id, seller_id, r.verdict FROM withdrawals
+                JOIN withdrawal_reviews AS r USING (payout_id)
+                WHERE state = 'pending' AND r.decided_at IS NULL
+                UNION
+                SELECT shop_id, seller_id, r.verdict FROM withdrawals
+                JOIN transfer_reviews AS r USING (payout_id) JOIN transfers AS t USING (payout_id)
+                WHERE t.ended_at IS NULL AND r.decided_at IS NULL
+            )
             SELECT w.payout_id, w.over_limit, w.mismatched_verdict IS NOT NULL,
                    (SELECT password_changed_at > w.reserved_at FROM sellers
                     WHERE (shop_id, seller_id) = (w.shop_id, w.seller_id))
                    OR EXISTS (SELECT FROM password_resets
                               WHERE (shop_id, seller_id) = (w.shop_id, w.seller_id)
                                 AND decided_at > w.requested_at),
-                   (SELECT verdict FROM withdrawal_reviews WHERE payout_id = w.payout_id),
+                   EXISTS (SELECT FROM withdrawal_reviews WHERE payout_id = w.payout_id)
+                   OR (w.shop_id, w.seller_id) IN (SELECT shop_id, seller_id FROM open_reviews),
                    (w.shop_id, w.seller_id) IN (
-                       SELECT shop_id, seller_id FROM withdrawals
-                       JOIN withdrawal_reviews AS r USING (payout_id)
-                       WHERE state = 'pending' AND r.verdict = 'reject' AND r.decided_at IS NULL
-                       UNION
-                       SELECT shop_id, seller_id FROM withdrawals
-                       JOIN transfer_reviews AS r USING (payout_id) JOIN transfers AS t USING (payout_id)
-                       WHERE t.ended_at IS NULL AND r.verdict = 'reject' AND r.decided_at IS NULL),
+                       SELECT shop_id, seller_id FROM open_reviews WHERE verdict = 'reject'),
                    used.day_minor, used.hour_count
             FROM unnest(CAST(:ids AS uuid[])) AS given(id)
             CROSS JOIN LATERAL (SELECT * FROM withdrawals WHERE payout_id = given.id LIMIT 1) AS w

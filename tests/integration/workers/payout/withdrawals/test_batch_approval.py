@@ -170,10 +170,10 @@ def test_a_refusal_covers_the_number_in_another_form_and_outlasts_the_batch(shop
 
 
 def test_one_operator_cannot_clear_a_proposed_rejection_for_the_batch(shop):
-    name = shop.withdraw(shop.seller())
+    name, other = shop.withdraw(seller := shop.seller()), shop.withdraw(seller, 2_000)
     shop.review(RejectWithdrawal, name, "cy")
     shop.review(ApproveWithdrawal, name, "ada")
-    assert (shop.left_out(), shop.paid()) == ({name: ["review_begun"]}, [])
+    assert (shop.left_out(), shop.paid()) == ({name: ["review_begun"], other: ["review_begun"]}, [])
 
 
 @pytest.mark.parametrize("limit", [{"per_day": 5_000}, {"per_hour": 1}])
@@ -197,7 +197,8 @@ def test_a_raised_limit_releases_nothing_and_the_cooling_off_stays(shop):
     shop.harness.fire_timers()
     assert paid(shop.harness) == []
     assert shop.batch().text == [
-        f"approved 2 withdrawals of shop {shop.id} for 90.00 CNY; 1 still cooling off"
+        f"approved 2 withdrawals of shop {shop.id} for 90.00 CNY; 1 still cooling off",
+        f"these sellers share an account number: {', '.join(sorted(shop.sellers))}",
     ]
     shop.harness.fire_timers()
     assert (paid(shop.harness), shop.batch().data["withdrawals"]) == ([3_000], 0)
