@@ -2833,7 +2833,14 @@ CREATE VIEW public.transfer_gate AS
                           WHERE (withdrawal_reviews.payout_id = t.payout_id)), ( SELECT transfer_reviews.decided_at
                            FROM public.transfer_reviews
                           WHERE (transfer_reviews.payout_id = t.payout_id)))))
-                 OFFSET 0))) AS in_review,
+                 OFFSET 0)) OR ((t.state = 'ready'::text) AND (w.pending_reason IS NOT NULL) AND (EXISTS ( SELECT
+                   FROM public.withdrawal_reviews review
+                  WHERE ((review.payout_id = t.payout_id) AND (( SELECT sellers.password_changed_at
+                           FROM public.sellers
+                          WHERE ((sellers.shop_id = w.shop_id) AND (sellers.seller_id = w.seller_id))) > GREATEST(review.decided_at, ( SELECT transfer_reviews.decided_at
+                           FROM public.transfer_reviews
+                          WHERE (transfer_reviews.payout_id = t.payout_id)))))
+                 OFFSET 0)))) AS in_review,
                 CASE
                     WHEN place.data_loss THEN 'data_loss'::text
                     WHEN (t.cancel_reason IS NOT NULL) THEN t.cancel_reason
@@ -2854,7 +2861,14 @@ CREATE VIEW public.transfer_gate AS
                               WHERE (withdrawal_reviews.payout_id = t.payout_id)), ( SELECT transfer_reviews.decided_at
                                FROM public.transfer_reviews
                               WHERE (transfer_reviews.payout_id = t.payout_id)))))
-                     OFFSET 0))) THEN 'under_review'::text
+                     OFFSET 0)) OR ((t.state = 'ready'::text) AND (w.pending_reason IS NOT NULL) AND (EXISTS ( SELECT
+                       FROM public.withdrawal_reviews review
+                      WHERE ((review.payout_id = t.payout_id) AND (( SELECT sellers.password_changed_at
+                               FROM public.sellers
+                              WHERE ((sellers.shop_id = w.shop_id) AND (sellers.seller_id = w.seller_id))) > GREATEST(review.decided_at, ( SELECT transfer_reviews.decided_at
+                               FROM public.transfer_reviews
+                              WHERE (transfer_reviews.payout_id = t.payout_id)))))
+                     OFFSET 0)))) THEN 'under_review'::text
                     WHEN (EXISTS ( SELECT
                        FROM public.seller_freezes
                       WHERE (((seller_freezes.shop_id = w.shop_id) AND (seller_freezes.seller_id = w.seller_id)) AND (seller_freezes.ended_at IS NULL))

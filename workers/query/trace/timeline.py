@@ -33,7 +33,7 @@ WAITS: Final[Mapping[str, str]] = {
     "under_review": "the seller is frozen",
     "name_mismatch": "its account is not in the seller's verified name, which needs review",
     "account_refused": "operators rejected another payout to its account, so it needs review",
-    "payout_review": "it needs review before it is sent, after a password reset or a rejection",
+    "payout_review": "it needs review before it is sent, after a password reset or change, or a rejection",
     "not_verified": "the seller is not verified",
     "cooling_off": "the password or destination changed recently; it continues after the cooling-off period",
     "paused": "payouts are paused, or the seller is frozen",

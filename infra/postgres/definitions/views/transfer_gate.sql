@@ -41,7 +41,8 @@ CROSS JOIN LATERAL (
 {%- endmacro %}
 
 -- Operators have refused the destination `d` or begun a review of the transfer `t`, or have not approved its
--- withdrawal `w` since a password reset.
+-- withdrawal `w` since a password reset. A password change voids an approval until the submission: it may have
+-- been in its queue when operators approved, and would have sent the pending withdrawal to review.
 {% macro in_review() -%}
 (d.refused_payout_id IS NOT NULL
  OR EXISTS (SELECT FROM transfer_reviews WHERE payout_id = t.payout_id AND decided_at IS NULL)
@@ -51,6 +52,13 @@ CROSS JOIN LATERAL (
          w.requested_at,
          (SELECT decided_at FROM withdrawal_reviews WHERE payout_id = t.payout_id),
          (SELECT decided_at FROM transfer_reviews WHERE payout_id = t.payout_id))
+     OFFSET 0)
+ OR t.state = 'ready' AND w.pending_reason IS NOT NULL AND EXISTS (
+     SELECT FROM withdrawal_reviews AS review
+     WHERE review.payout_id = t.payout_id
+       AND (SELECT password_changed_at FROM sellers WHERE (shop_id, seller_id) = (w.shop_id, w.seller_id))
+           > greatest(review.decided_at,
+                      (SELECT decided_at FROM transfer_reviews WHERE payout_id = t.payout_id))
      OFFSET 0))
 {%- endmacro %}
 

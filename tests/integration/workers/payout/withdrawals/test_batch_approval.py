@@ -3,12 +3,14 @@
 import pytest
 
 from accounting.actions.errors import NotYet
+from infra.rabbitmq.topology import PAYOUT_SELLER
 from tests.integration.command_support.data_losses import record_a_loss
 from tests.integration.workers.payout.verification.verification_support import ago, paid, require, run
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     NEW_PASSWORD,
     OVER_LIMIT,
     let_time_pass,
+    money,
     set_limits,
     withdrawal_answers,
 )
@@ -41,7 +43,7 @@ class Shop:
         return self.sellers[-1]
 
     def send(self, event):
-        assert self.harness.send_seller_requests(event)[-1].type != "seller.rejected"
+        assert "seller.rejected" not in {one.type for one in self.harness.send_seller_requests(event)}
 
     def withdraw(self, seller, amount=6_000, **more):
         request = self.platform.withdraws(seller, amount, withdrawal_id=(name := fresh("w")), **more)
@@ -156,6 +158,22 @@ def test_a_password_change_that_is_still_being_checked_counts(shop):
     name = shop.withdraw(seller := shop.seller())
     shop.harness.book_seller_requests(shop.platform.changes_password(seller, old=PASSWORD, new=NEW_PASSWORD))
     assert (shop.left_out(), shop.paid()) == ({name: ["password_changed"]}, [])
+
+
+@pytest.mark.parametrize(
+    ("is_batch", "verdict", "payouts"), [(True, RejectWithdrawal, []), (False, ApproveWithdrawal, [6_000])]
+)
+def test_a_password_change_that_is_queued_at_the_approval_needs_a_new_review(
+    shop, is_batch, verdict, payouts
+):
+    name = shop.withdraw(seller := shop.seller())
+    with shop.harness.backlog(PAYOUT_SELLER):
+        shop.batch() if is_batch else shop.review(ApproveWithdrawal, name, "ada", "ben")
+        password_changed(shop, seller)
+    shop.harness.fire_timers()
+    assert shop.paid() == []
+    shop.review(verdict, name, "ada", "ben")
+    assert (shop.paid(), money(shop.harness, shop.platform, seller)[0]) == (payouts, 10_000 - sum(payouts))
 
 
 def test_a_refusal_covers_the_number_in_another_form_and_outlasts_the_batch(shop):
