@@ -6,7 +6,6 @@ from typing import Final
 
 from sqlalchemy import Connection
 
-from accounting.journal.balances import read_seller_balances
 from accounting.journal.platform_balance import find_platform_balance
 from holdfast.approvals.describe import format_rates
 from holdfast.console.changes import Pairs, as_pairs
@@ -23,6 +22,7 @@ from workers.query.operators import form_figures
 from workers.query.receipts.settlements import find_open_lines, find_settlements
 from workers.query.receipts.suspense import SuspenseFilter, sum_suspense
 from workers.query.records.status import find_withdrawal_statuses
+from workers.query.sellers.seller_figures import read_seller_figures
 from workers.query.shops.balances import read_shop_balances
 
 # Each entry takes a query.
@@ -93,8 +93,10 @@ def _amounts(connection: Connection, shop: ShopId, values: Values) -> Iterator[t
     if orders := form_figures.sum_orders(connection, shop, _items(values.get("order", ""))):
         yield "Ordered", ", ".join(money(minor, currency) for currency, minor in orders.items())
     if seller := values.get("seller"):
-        for one in read_seller_balances(connection, shop, {seller}):
-            yield "Withdrawable", money(one.available, one.currency)
+        for one in read_seller_figures(connection, shop, SellerId(seller)):
+            yield "Withdrawable", money(one.withdrawable, one.currency)
+            if one.held_back:
+                yield "Held back", money(one.held_back, one.currency)
             if one.owed:
                 yield "Debt", money(one.owed, one.currency)
     if withdrawal := values.get("withdrawal"):

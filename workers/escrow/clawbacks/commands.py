@@ -85,9 +85,9 @@ class AddClawback(Command):
         )
         taken = min(available, self.amount.minor)
         return [
-            ("Withdrawable now", money(available, currency)),
+            ("Available now", money(available, currency)),
             ("Debt now", money(owed, currency)),
-            ("Withdrawable afterwards", money(available - taken, currency)),
+            ("Available afterwards", money(available - taken, currency)),
             ("Debt afterwards", money(owed + self.amount.minor - taken, currency)),
         ]
 

@@ -60,7 +60,7 @@ class CreditSeller(Command):
         payable_minor = max(0, find_platform_balance(connection, self.shop, currency).left_minor)
         return [
             ("Debt now", money(owed_minor, currency)),
-            ("Becomes withdrawable", money(max(0, self.amount.minor - owed_minor), currency)),
+            ("Becomes available", money(max(0, self.amount.minor - owed_minor), currency)),
             ("Payable platform balance", money(payable_minor, currency)),
         ]
 

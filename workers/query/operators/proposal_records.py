@@ -16,7 +16,6 @@ from sqlalchemy import Connection, Row, Table, func, select
 from accounting.actions.command import Facts
 from accounting.actions.store import find_actions
 from accounting.amounts import money
-from accounting.journal.balances import read_seller_balances
 from banks.iso20022.payments.file_store import find_bank_file, find_missing_files, find_origin
 from infra.crypto.signatures import parse_ed25519_public
 from infra.keys.senders import SenderKind, key_fingerprint, list_sender_keys
@@ -32,6 +31,7 @@ from workers.payout.sellers.freeze_store import find_freeze
 from workers.payout.sellers.store import list_destinations
 from workers.payout.withdrawals.facts import read_seller_facts, utc
 from workers.query.receipts.settlements import find_open_lines, find_settlements
+from workers.query.sellers.seller_figures import read_seller_figures
 from workers.query.shops.balances import find_open_disputes, read_shop_balances
 from workers.query.shops.shop_list import find_shops
 
@@ -39,8 +39,8 @@ from workers.query.shops.shop_list import find_shops
 _SHOWN: Final = 20
 _LARGEST_SHOWN: Final = 10
 _SHOP_BALANCES: Final = {
-    "held": "Held",
-    "available": "Withdrawable",
+    "held": "Held plus unpaid",
+    "available": "Available",
     "in_payout": "In payout",
     "refundable": "Owed to buyers",
     "fees": "Fees",
@@ -345,9 +345,14 @@ def _sellers(about: _Proposal) -> Iterator[Record]:
         facts: list[tuple[str, object]] = []
         if about.command in {"seller unlock", "seller verify", "recover adopt payout"}:
             facts += read_seller_facts(connection, about.shop, seller, about.options.get("destination"))
-        for one in read_seller_balances(connection, about.shop, {seller}):
-            facts += [("Withdrawable", money(one.available, one.currency))]
-            facts += [("Held", _nonzero(one.held, one.currency)), ("Debt", _nonzero(one.owed, one.currency))]
+        for one in read_seller_figures(connection, about.shop, seller):
+            facts += [
+                ("Withdrawable", money(one.withdrawable, one.currency)),
+                ("Held back", _nonzero(one.held_back, one.currency)),
+                ("Held", _nonzero(one.held, one.currency)),
+                ("Unpaid orders", _nonzero(one.unpaid, one.currency)),
+                ("Debt", _nonzero(one.owed, one.currency)),
+            ]
         if freeze := find_freeze(connection, about.shop, seller):
             facts += [
                 ("Frozen", f"{utc(freeze.frozen_at)}, {freeze.reason}" + ", silently" * freeze.is_silent)

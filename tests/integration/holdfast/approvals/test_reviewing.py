@@ -117,7 +117,7 @@ def test_an_approver_sees_the_debt_that_a_clawback_causes(staff):
     world, maker, number, _ = proposed(staff, "claim add")
     seller, ben = maker[maker.index("--seller") + 1], staff.browser(staff.ben)
     shown = ben.get(f"/proposal?id={number}")
-    assert "Withdrawable now 90.00 CNY" in text_of(shown)
+    assert "Available now 90.00 CNY" in text_of(shown)
     assert "Debt afterwards 10.00 CNY" in text_of(shown)
     staff.harness.seller_withdraws(world.platform.withdraws(seller, 5_000))
     again = ben.approve(number, staff.ben.password, digest=value_of(shown, "digest"))

@@ -31,13 +31,17 @@ def shop(office):
     return HandlerShop(office.harness, currency="EUR")
 
 
-def test_a_label_has_one_figure_on_all_pages(ada, shop):
+def test_a_label_has_one_figure_on_all_pages(office, ada, shop):
     shop.sell(**{"s-1": 9_000})
     execute(shop.harness, ChangeSellerLimits(shop=shop.id, holdback="80.00 EUR"))
     paid_order(shop, 500)
     shop.order(2_500)
     expected = {"Withdrawable": "10.00", "Held back": "80.00", "Held": "5.00", "Unpaid orders": "25.00"}
-    for path in (f"/seller?shop={shop.id}&id=s-1", f"/sellers?shop={shop.id}"):
+    form = f"/actions/clawback?shop={shop.id}&seller=s-1"
+    assert figures(ada, form) == {("Withdrawable", "10.00"), ("Held back", "80.00")}
+    proposal = ada.run(form, office.ada.password, amount="5000.00", currency="EUR", why="fraud").url
+    assert ("Available now", "90.00") in figures(ada, proposal)
+    for path in (f"/seller?shop={shop.id}&id=s-1", f"/sellers?shop={shop.id}", proposal):
         assert {one for one in figures(ada, path) if one[0] in expected} == expected.items(), path
     of_shop = figures(ada, f"/shop?id={shop.id}")
     assert {("Available", "90.00"), ("Held plus unpaid", "30.00")} <= of_shop
