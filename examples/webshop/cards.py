@@ -6,13 +6,15 @@ derives what to send from the case and from Holdfast's answers so far.
 """
 
 import logging
-from collections import Counter
+from dataclasses import asdict
 
 from sqlalchemy import Connection, Row
 
-from examples.webshop.database import cases, lock_order
+from examples.webshop.database import cases, find_cases, lock_order, lock_payment, orders, payments
 from examples.webshop.outbox import ACCEPTED, find_event, send_once
 from examples.webshop.providers import Notice
+from examples.webshop.shares import choose_limits, share_out
+from examples.webshop.shipping import update_shipments
 
 CURRENCY = "EUR"
 # Decides between two outcomes of the same second.
@@ -21,20 +23,34 @@ PRECEDENCE = ("open", "ended", "lost", "won")
 log = logging.getLogger(__name__)
 
 
-class UnknownPayment(Exception):
-    """No order has this payment, or not yet."""
-
-
 def receive(db: Connection, notice: Notice) -> None:
-    order = lock_order(db, provider_reference=notice.provider_reference)
-    if order is None or notice.currency != CURRENCY:
-        raise UnknownPayment(f"no order in {notice.currency} has the payment {notice.provider_reference!r}")
-    if notice.kind == "cancellation":
-        send_once(db, order.order_id, "order.cancelled", order.order_id, {"order_id": order.order_id})
+    """Apply a webhook, or keep it for its order. A provider would retry one that is refused."""
+    key = {"provider_reference": notice.provider_reference}
+    early = lock_payment(db, **key).early_notices
+    order = lock_order(db, **key)
+    if order is None:
+        log.warning("No order has the payment %r yet; keeping its webhook", notice.provider_reference)
+        if asdict(notice) not in early:
+            db.execute(payments.update().filter_by(**key).values(early_notices=[*early, asdict(notice)]))
         return
+    if notice.kind == "cancellation":
+        db.execute(orders.update().filter_by(**key).values(is_cancelled=True))
+    elif notice.currency == CURRENCY:
+        _update_case(db, order, notice)
+    else:
+        log.error("A webhook of order %s is not in %s: pass on %s by hand", order.order_id, CURRENCY, notice)
+    send_next_events(db, order.order_id)
+    update_shipments(db, order.order_id)
+
+
+def _update_case(db: Connection, order: Row, notice: Notice) -> None:
     known = db.execute(cases.select().filter_by(case_id=notice.case_id)).first()
     case = known or _add_case(db, order, notice)
-    change = {"is_made": case.is_made or notice.kind == "dispute" or notice.outcome == "lost"}
+    if (case.kind, notice.kind) == ("dispute", "inquiry"):
+        return
+    if (case.kind, notice.kind) == ("inquiry", "dispute"):
+        case = _escalate(db, order, case, notice.amount)
+    change = {"is_made": case.is_made or notice.kind != "refund" or notice.outcome == "lost"}
     if _is_news(notice, case):
         change |= {"outcome": notice.outcome, "outcome_at": notice.at, "amount": notice.amount}
         if notice.amount != case.amount or (case.outcome == "won" and notice.outcome != "won"):
@@ -42,7 +58,16 @@ def receive(db: Connection, notice: Notice) -> None:
     elif notice.amount not in {case.amount, *(amount for _, amount in case.superseded)}:
         change["superseded"] = [*case.superseded, [0, notice.amount]]
     db.execute(cases.update().filter_by(case_id=case.case_id).values(change))
-    send_next_events(db, order.order_id)
+
+
+def _escalate(db: Connection, order: Row, inquiry: Row, amount: int) -> Row:
+    """Turn an inquiry into an open dispute. If its amount differs, choose again among the same sellers."""
+    chosen = choose_limits(order, find_cases(db, order.order_id), "dispute", amount)
+    limits = {seller: chosen.get(seller, 0) for seller in inquiry.limits}
+    change = {"kind": "dispute", "outcome": "open", "outcome_at": 0, "amount": amount, "superseded": []}
+    if amount != inquiry.amount and amount <= sum(limits.values()):
+        change["limits"] = limits
+    return db.execute(cases.update().filter_by(case_id=inquiry.case_id).values(change).returning(cases)).one()
 
 
 def _is_news(notice: Notice, case: Row) -> bool:
@@ -52,14 +77,10 @@ def _is_news(notice: Notice, case: Row) -> bool:
 
 
 def _add_case(db: Connection, order: Row, notice: Notice) -> Row:
-    refunds = db.execute(cases.select().filter_by(order_id=order.order_id, kind="refund")).all()
-    standing = {one.request_id: one for one in refunds if one.outcome != "won"}
-    left = Counter(order.splits)
-    for refund in standing.values():
-        left -= Counter(_share_out(refund.amount, refund.limits))
-    # A webhook names no seller. Use the buyer's complaint if its items explain the amount.
-    named = {seller: order.splits[seller] for seller in order.complaint}
-    row = {"request_id": notice.case_id, "limits": named if sum(named.values()) >= notice.amount else left}
+    earlier = find_cases(db, order.order_id)
+    row = {"request_id": notice.case_id, "limits": choose_limits(order, earlier, notice.kind, notice.amount)}
+    refunds = [case for case in earlier if case.kind == "refund"]
+    standing = {case.request_id for case in refunds if case.outcome != "won"}
     for failed in refunds if notice.kind == "refund" else ():
         if failed.request_id not in standing and failed.amount == notice.amount:
             # The failed refund is made again. Its money is still reserved, so it needs no second request.
@@ -73,29 +94,26 @@ def _add_case(db: Connection, order: Row, notice: Notice) -> Row:
     return db.execute(cases.insert().returning(cases), row).one()
 
 
-def _share_out(amount: int, limits: dict[str, int]) -> dict[str, int]:
-    """Divide cents in proportion to each seller's limit, and up to their sum."""
-    shares, total = {}, sum(limits.values())
-    amount = min(amount, total)
-    for seller, limit in sorted(limits.items()):
-        shares[seller] = amount * limit // total
-        amount, total = amount - shares[seller], total - limit
-    return shares
-
-
 def send_next_events(db: Connection, order_id: str) -> None:
-    """Store the events that a locked order's cases need now. Calling this again changes nothing."""
+    """Store the events that an order's webhooks need now. Calling this again changes nothing."""
+    order = lock_order(db, order_id=order_id)
     if find_event(db, "order.paid", order_id).answer != ACCEPTED:
+        return
+    cancellation = "order.cancelled", order_id, {"order_id": order_id}
+    if order.is_cancelled and send_once(db, order_id, *cancellation) in {None, ACCEPTED}:
         return
     for case in db.execute(cases.select().filter_by(order_id=order_id, is_made=True)).all():
         pass_on = _pass_on_refund if case.kind == "refund" else _pass_on_dispute
         # Each seller has events of their own, because one's money may be released while another's is held.
-        for number, (seller, amount) in enumerate(_share_out(case.amount, case.limits).items(), 1):
+        for number, (seller, amount) in enumerate(share_out(case.amount, case.limits).items(), 1):
+            needs_loss = pass_on(db, case, f"{case.request_id}-{number}", seller, amount)
+            if case.kind == "inquiry":
+                continue  # it takes no money, so its share would attract another case's deduction
             loss_id = f"{case.case_id}-{number}"
             for round_, earlier in case.superseded:
-                share = seller, _share_out(earlier, case.limits)[seller]
+                share = seller, share_out(earlier, case.limits)[seller]
                 _assign(db, order_id, f"{loss_id}-{round_}", *share, withdraw=True)
-            if pass_on(db, case, f"{case.request_id}-{number}", seller, amount):
+            if needs_loss:
                 _assign(
                     db, order_id, f"{loss_id}-{case.round}", seller, amount, withdraw=case.outcome == "won"
                 )
@@ -123,7 +141,8 @@ def _pass_on_dispute(db: Connection, case: Row, dispute_id: str, seller: str, am
     if opened != ACCEPTED:
         return opened is not None
     if case.outcome == "open":
-        return False
+        # It is resolved already if it was a closed inquiry.
+        return find_event(db, "dispute.resolved", dispute_id) is not None
     refunds = [{"seller_id": seller, "amount": amount}] if case.outcome == "lost" and amount else []
     resolved = send_once(
         db, order_id, "dispute.resolved", dispute_id, {"dispute_id": dispute_id, "refunds": refunds}

@@ -1,17 +1,22 @@
 """Takes an order."""
 
+import logging
 from datetime import UTC, datetime
 from typing import Annotated
 
 from pydantic import BaseModel, Field
-from sqlalchemy import Connection
+from sqlalchemy import Connection, Row
 
-from examples.webshop.cards import CURRENCY
-from examples.webshop.database import insert_new, orders
+from examples.webshop.cards import CURRENCY, receive
+from examples.webshop.database import insert_new, lock_payment, orders
 from examples.webshop.outbox import send_once
+from examples.webshop.providers import Notice
+from holdfast_client import HoldfastError, Publisher
 
 Id = Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9_.-]{0,39}$")]
 Cents = Annotated[int, Field(strict=True, gt=0, le=10**9)]
+
+log = logging.getLogger(__name__)
 
 
 class Card(BaseModel):
@@ -35,7 +40,8 @@ class OrderExists(Exception):
 
 
 def place_order(db: Connection, cart: Cart, bank_reference: str) -> None:
-    """Store an order together with its `order.paid`."""
+    """Store an order together with its `order.paid`, and apply the webhooks that came before it."""
+    early = lock_payment(db, cart.card.provider_reference).early_notices if cart.card else []
     row = cart.model_dump(exclude={"card"}) | {
         "provider_reference": cart.card and cart.card.provider_reference
     }
@@ -56,3 +62,16 @@ def place_order(db: Connection, cart: Cart, bank_reference: str) -> None:
     send_once(
         db, cart.order_id, "order.paid", cart.order_id, data | (cart.card.model_dump() if cart.card else {})
     )
+    for notice in early:
+        receive(db, Notice(**notice))
+
+
+def ask_where_to_pay(publisher: Publisher, paid: Row) -> object:
+    """Return the account and amount for a stored `order.paid`; None if nothing is due or no answer comes."""
+    try:
+        publisher.request(paid.type, paid.data, event_id=paid.event_id)
+        status = publisher.request("order.status_requested", {"order_id": paid.order_id})
+    except (HoldfastError, ValueError) as error:
+        log.warning("No payment instructions for order %s: %s", paid.order_id, error)
+        return None
+    return status.data.get("payment_instructions")

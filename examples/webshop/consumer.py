@@ -1,4 +1,4 @@
-"""Handles Holdfast's events: ships funded orders, keeps the books and records answers. Run any number."""
+"""Handles Holdfast's events: keeps the books, records answers and lists shipments. Run any number."""
 
 import logging
 import os
@@ -7,7 +7,7 @@ from functools import partial
 from sqlalchemy import Connection, Engine
 
 from examples.books import Books
-from examples.webshop import cards, outbox
+from examples.webshop import cards, outbox, shipping
 from examples.webshop.database import (
     ACCOUNTS,
     connect,
@@ -15,7 +15,7 @@ from examples.webshop.database import (
     handled_events,
     insert,
     insert_new,
-    shipments,
+    lock_order,
 )
 from holdfast_client import Consumer, Event
 
@@ -25,18 +25,16 @@ def handle(engine: Engine, event: Event) -> None:
     with engine.begin() as db:
         if not insert_new(db, handled_events, event_id=event.id):
             return
+        order = "order_id" in event.data and lock_order(db, order_id=event.data["order_id"])
         keep_books(db, event)
-        if event.type == "order.funded":
-            ship(db, event.data["order_id"])
+        if event.type in {"order.funded", "order.unfunded"}:
+            shipping.record_funding(db, event)
         elif event.answer_to:
             rejection = event.data["reason"] if event.type.endswith(".rejected") else None
             if order_id := outbox.record_answer(db, event.answer_to, rejection):
                 cards.send_next_events(db, order_id)
-
-
-def ship(db: Connection, order_id: str) -> None:
-    """Add an order to the warehouse's list, once: after a won chargeback, it is funded again."""
-    insert_new(db, shipments, order_id=order_id)
+        if order:
+            shipping.update_shipments(db, order.order_id)
 
 
 def keep_books(db: Connection, event: Event) -> None:
@@ -48,6 +46,7 @@ def keep_books(db: Connection, event: Event) -> None:
         if not (seller_id and currency):  # a rejection may name neither
             continue
         row = {"sequence": event.data.get("sequence", 0)} | {account: adds[account] for account in ACCOUNTS}
+        row["order_id"] = None if event.type == "credit.accepted" else event.data.get("order_id")
         new = insert(db, entries).values(seller_id=seller_id, currency=currency, source=source, **row)
         is_later = entries.c.sequence < row["sequence"]
         db.execute(new.on_conflict_do_update(index_elements=entries.primary_key, set_=row, where=is_later))

@@ -1,6 +1,7 @@
 """The shop's own database: SQLite for a first try, PostgreSQL for several hosts. Run this module once."""
 
 import os
+from collections.abc import Sequence
 
 from sqlalchemy import (
     JSON,
@@ -34,8 +35,20 @@ orders = Table(
     Column("provider_reference", Text, unique=True),
     # The sellers of the items that the buyer last complained about.
     Column("complaint", JSON, nullable=False, default=[]),
+    # The provider has cancelled the card payment.
+    Column("is_cancelled", Boolean, nullable=False, default=False),
+    # Both from the latest `order.funded` or `order.unfunded`.
+    Column("is_funded", Boolean, nullable=False, default=False),
+    Column("sequence", BigInteger, nullable=False, default=0),
 )
-shipments = Table("shipments", metadata, Column("order_id", Text, primary_key=True))
+shipments = Table(
+    "shipments",
+    metadata,
+    Column("order_id", Text, primary_key=True),
+    Column("seller_id", Text, primary_key=True),
+    # The warehouse sets this before it sends the parcel. Until then, a refund can remove the row.
+    Column("is_sent", Boolean, nullable=False, default=False),
+)
 outbox = Table(
     "outbox",
     metadata,
@@ -59,10 +72,19 @@ entries = Table(
     Column("seller_id", Text, primary_key=True),
     Column("currency", Text, primary_key=True),
     Column("source", Text, primary_key=True),
+    # The order whose price it concerns.
+    Column("order_id", Text, index=True),
     Column("sequence", BigInteger, nullable=False),
     *(Column(account, BigInteger, nullable=False) for account in ACCOUNTS),
 )
-# A refund or dispute at the card provider, under the provider's id.
+payments = Table(
+    "payments",
+    metadata,
+    Column("provider_reference", Text, primary_key=True),
+    # The webhooks that came while no order had this card payment.
+    Column("early_notices", JSON, nullable=False, default=[]),
+)
+# A refund, dispute or inquiry at the card provider, under the provider's id.
 cases = Table(
     "cases",
     metadata,
@@ -71,7 +93,7 @@ cases = Table(
     Column("kind", Text, nullable=False),
     # Its own id, or that of the failed refund which it repeats.
     Column("request_id", Text, nullable=False),
-    # The sellers who bear it, each with the most that they can bear. This never changes.
+    # The sellers who bear it, each with the most that they can bear. The sellers never change.
     Column("limits", JSON, nullable=False),
     # False while a refund is known only from its failure.
     Column("is_made", Boolean, nullable=False, default=False),
@@ -106,6 +128,17 @@ def lock_order(db: Connection, **key: str) -> Row | None:
     # SQLite has no SELECT FOR UPDATE.
     statement = orders.update().filter_by(**key).values(buyer_id=orders.c.buyer_id).returning(orders)
     return db.execute(statement).first()
+
+
+def lock_payment(db: Connection, provider_reference: str) -> Row:
+    """Lock and return a card payment, so that its checkout and a webhook cannot miss each other."""
+    key = {"provider_reference": provider_reference}
+    statement = insert(db, payments).values(key).on_conflict_do_update(index_elements=list(key), set_=key)
+    return db.execute(statement.returning(payments)).one()
+
+
+def find_cases(db: Connection, order_id: str) -> Sequence[Row]:
+    return db.execute(cases.select().filter_by(order_id=order_id)).all()
 
 
 if __name__ == "__main__":

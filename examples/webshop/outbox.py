@@ -5,6 +5,7 @@ So a checkout needs no broker, and a crash loses nothing. Holdfast ignores a rep
 """
 
 import logging
+import re
 import threading
 import time
 import uuid
@@ -21,15 +22,26 @@ POLL_SECONDS = 0.2
 LEASE_SECONDS = 10
 RESEND_SECONDS = 600
 RETRY_SECONDS = 60
+SECRETS = {"password", "old_password", "new_password", "destination", "holder_name"}
 
 log = logging.getLogger(__name__)
 
 
 def send_once(db: Connection, order_id: str, type_: str, id_: str, data: dict[str, Any]) -> str | None:
     """Store an event, unless one has this type and business id. Return its final answer, if it has one."""
+    _check(data)
     row = {"order_id": order_id, "type": type_, "data": data, "event_id": str(uuid.uuid4())}
     insert_new(db, outbox, key=f"{type_} {id_}", send_at=time.time(), **row)
     return find_event(db, type_, id_).answer
+
+
+def _check(data: dict[str, Any]) -> None:
+    """Raise for a secret, and for an id with which Holdfast would quarantine the event and never answer."""
+    for name, value in data.items():
+        if name in SECRETS:
+            raise ValueError(f"{name} must never be stored: pass it to Publisher.request in `secrets`")
+        if name.endswith("_id") and not (isinstance(value, str) and re.fullmatch(r"[ -~]{1,64}", value)):
+            raise ValueError(f"{name} must be 1 to 64 printable ASCII characters, not {value!r}")
 
 
 def find_event(db: Connection, type_: str, id_: str) -> Row | None:
@@ -61,7 +73,7 @@ def _may_succeed_later(type_: str, reason: str) -> bool:
 
 
 def publish_due(engine: Engine, publisher: Publisher) -> int:
-    """Publish some of the events that are due; return how many."""
+    """Try to publish some of the events that are due; return how many."""
     now = time.time()
     is_due = outbox.c.send_at <= now
     oldest = select(outbox.c.key).where(is_due).order_by(outbox.c.send_at).limit(50)
@@ -69,7 +81,12 @@ def publish_due(engine: Engine, publisher: Publisher) -> int:
     with engine.begin() as db:
         due = db.execute(lease.values(send_at=now + LEASE_SECONDS).returning(outbox)).all()
     for event in due:
-        publisher.publish(event.type, event.data, event_id=event.event_id)
+        try:
+            publisher.publish(event.type, event.data, event_id=event.event_id)
+        except Exception:
+            # The others must still go. This one is due again when its lease ends.
+            log.exception("Cannot publish %s; it stays in the outbox", event.key)
+            continue
         with engine.begin() as db:
             unanswered = outbox.update().filter_by(event_id=event.event_id, answer=None)
             db.execute(unanswered.values(send_at=time.time() + RESEND_SECONDS))

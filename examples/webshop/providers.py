@@ -1,10 +1,14 @@
 """Verifies Stripe's and Adyen's webhooks, and reduces each to a `Notice`."""
 
 import base64
+import hashlib
 import hmac
+import re
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Literal
+
+import stripe
 
 # "lost": the buyer has the money. "won": the shop keeps it, as when a refund fails.
 # "ended": the dispute is over, and only the provider's report will show whether money was taken.
@@ -43,7 +47,7 @@ ADYEN_REFUND_EVENTS: dict[str, Outcome] = {
 class Notice:
     """What a webhook says about a payment. `amount` is in cents, and `at` is the provider's Unix time."""
 
-    kind: Literal["dispute", "refund", "cancellation"]
+    kind: Literal["inquiry", "dispute", "refund", "cancellation"]
     case_id: str
     provider_reference: str
     amount: int
@@ -52,9 +56,12 @@ class Notice:
     at: float
 
 
-def is_from_stripe(body: bytes, signature: str | None, secret: str) -> bool:
-    import stripe  # noqa: PLC0415 - a shop that uses Adyen need not install it
+def _case_id(id_: str) -> str:
+    """Return the provider's id, or a hash if it would not fit into Holdfast's ids with a suffix."""
+    return id_ if re.fullmatch(r"[ -~]{1,40}", id_) else hashlib.sha256(id_.encode()).hexdigest()[:40]
 
+
+def is_from_stripe(body: bytes, signature: str | None, secret: str) -> bool:
     try:
         stripe.Webhook.construct_event(body, signature, secret)
     except (stripe.SignatureVerificationError, ValueError):
@@ -65,14 +72,20 @@ def is_from_stripe(body: bytes, signature: str | None, secret: str) -> bool:
 def read_stripe(event: dict[str, Any]) -> Notice | None:
     """Go by the object's status, so that it does not matter which event carries it."""
     subject = event["data"]["object"]
-    if event["type"].startswith("charge.dispute."):
-        kind, outcome = "dispute", STRIPE_OUTCOMES.get(subject["status"], "open")
+    payment = subject.get("payment_intent")
+    if event["type"] == "payment_intent.canceled":
+        kind, outcome, payment = "cancellation", "lost", subject["id"]
+    elif not payment:
+        return None
+    elif event["type"].startswith("charge.dispute."):
+        kind = "inquiry" if subject["status"].startswith("warning_") else "dispute"
+        outcome = STRIPE_OUTCOMES.get(subject["status"], "open")
     elif event["type"].startswith("refund."):
         kind, outcome = "refund", "won" if subject["status"] in {"failed", "canceled"} else "lost"
     else:
         return None
     money = subject["amount"], subject["currency"].upper()
-    return Notice(kind, subject["id"], subject["payment_intent"] or "", *money, outcome, event["created"])
+    return Notice(kind, _case_id(subject["id"]), payment, *money, outcome, event["created"])
 
 
 def is_from_adyen(item: dict[str, Any], hex_key: str) -> bool:
@@ -90,7 +103,8 @@ def read_adyen(item: dict[str, Any]) -> Notice | None:
     code, more = item["eventCode"], item.get("additionalData", {})
     if item["success"] != "true":
         return None
-    if code == "CANCELLATION" or (code == "CANCEL_OR_REFUND" and more.get("modification.action") == "cancel"):
+    is_uncaptured = code == "CANCEL_OR_REFUND" and more.get("modification.action") == "cancel"
+    if code in {"CANCELLATION", "TECHNICAL_CANCEL"} or is_uncaptured:
         kind, outcome = "cancellation", "lost"
     elif code in ADYEN_REFUND_EVENTS:
         kind, outcome = "refund", ADYEN_REFUND_EVENTS[code]
@@ -100,4 +114,6 @@ def read_adyen(item: dict[str, Any]) -> Notice | None:
         return None
     money = item["amount"]["value"], item["amount"]["currency"]
     at = datetime.fromisoformat(item["eventDate"]).timestamp()
-    return Notice(kind, item["pspReference"], item.get("originalReference", ""), *money, outcome, at)
+    return Notice(
+        kind, _case_id(item["pspReference"]), item.get("originalReference", ""), *money, outcome, at
+    )

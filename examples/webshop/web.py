@@ -18,26 +18,33 @@ from starlette.responses import JSONResponse
 from starlette.routing import Route
 
 from examples.webshop import cards, outbox, providers
-from examples.webshop.checkout import Cart, OrderExists, place_order
+from examples.webshop.checkout import Cart, OrderExists, ask_where_to_pay, place_order
 from examples.webshop.database import ACCOUNTS, connect, entries, lock_order, orders, shipments
-from holdfast_client import Publisher
+from holdfast_client import HoldfastError, Publisher
 
-ERRORS = {ValidationError: 400, json.JSONDecodeError: 400, cards.UnknownPayment: 404, OrderExists: 409}
+ERRORS = {ValidationError: 400, json.JSONDecodeError: 400, OrderExists: 409}
 
 
 def check_out(db: Connection, request: Request, body: bytes) -> object:
     cart = Cart.model_validate_json(body)
-    reference = request.app.state.publisher.payment_reference(cart.order_id)
+    publisher = request.app.state.publisher
+    reference = publisher.payment_reference(cart.order_id)
     place_order(db, cart, reference)
-    return {"order_id": cart.order_id} | ({} if cart.card else {"payment_reference": reference})
+    if cart.card:
+        return {"order_id": cart.order_id}
+    paid = outbox.find_event(db, "order.paid", cart.order_id)
+    db.commit()  # Holdfast must not learn of an order that could still be rolled back
+    db.close()  # other requests need the connection while this one waits
+    pay_to = ask_where_to_pay(publisher, paid)
+    return {"order_id": cart.order_id, "payment_reference": reference, "pay_to": pay_to}
 
 
 def show_order(db: Connection, request: Request, _body: bytes) -> object:
     paid = outbox.find_event(db, "order.paid", request.path_params["id"])
     if paid is None:
         raise HTTPException(404, "no such order")
-    is_shipped = db.execute(shipments.select().filter_by(order_id=paid.order_id)).first() is not None
-    return {"order_id": paid.order_id, "holdfast": paid.answer or "pending", "shipped": is_shipped}
+    sellers = sorted(db.scalars(select(shipments.c.seller_id).filter_by(order_id=paid.order_id)))
+    return {"order_id": paid.order_id, "holdfast": paid.answer or "pending", "ships": sellers}
 
 
 def complain(db: Connection, request: Request, body: bytes) -> object:
@@ -54,6 +61,18 @@ def show_balances(db: Connection, request: Request, _body: bytes) -> object:
     sums = select(entries.c.currency, *(func.sum(entries.c[account]) for account in ACCOUNTS))
     rows = db.execute(sums.filter_by(seller_id=request.path_params["id"]).group_by(entries.c.currency))
     return {currency: dict(zip(ACCOUNTS, map(int, cents), strict=True)) for currency, *cents in rows}
+
+
+def link_to_payouts(db: Connection, request: Request, _body: bytes) -> object:
+    """Link to the page where a seller enrols and withdraws, so that the shop never sees their password."""
+    seller_id, back = request.path_params["id"], str(request.url).removesuffix("/link")
+    if not db.execute(entries.select().filter_by(seller_id=seller_id).limit(1)).first():
+        raise HTTPException(404, "no such seller")
+    db.close()
+    try:
+        return {"url": request.app.state.publisher.create_seller_link(seller_id, return_url=back).url}
+    except HoldfastError as error:
+        raise HTTPException(502, str(error)) from None
 
 
 def receive_stripe(db: Connection, request: Request, body: bytes) -> object:
@@ -108,6 +127,7 @@ def create_app(engine: Engine, publisher: Publisher) -> Starlette:
         route("GET", "/orders/{id}", show_order),
         route("PUT", "/orders/{id}/complaint", complain),
         route("GET", "/sellers/{id}", show_balances),
+        route("POST", "/sellers/{id}/link", link_to_payouts),
         route("POST", "/webhooks/stripe", receive_stripe),
         route("POST", "/webhooks/adyen", receive_adyen),
     ]
@@ -119,5 +139,5 @@ def create_app(engine: Engine, publisher: Publisher) -> Starlette:
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO)
     logging.getLogger("pika").setLevel(logging.CRITICAL)
-    app = create_app(connect(), Publisher.from_file(os.environ["SHOP_FILE"]))
+    app = create_app(connect(), Publisher.from_file(os.environ["SHOP_FILE"], timeout_seconds=5))
     uvicorn.run(app, host="127.0.0.1", port=int(os.environ.get("PORT", "8100")))

@@ -122,7 +122,7 @@ class Webshop:
         wait_until(met, what, log=self.logs, patience=300)
 
     def wait_for_shipments(self, orders):
-        shipped = "SELECT order_id FROM shipments"
+        shipped = "SELECT order_id FROM shipments GROUP BY 1 HAVING count(*) = 2"
         self.wait_until(lambda: sorted(self.column(shipped)) == sorted(orders), "the paid orders ship")
 
 

@@ -6,7 +6,7 @@ advance together, so that the engine handles them in batches.
 """
 
 import time
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import permutations, product
 
 import pytest
@@ -23,6 +23,7 @@ from workers.escrow.card_orders.commands import CancelRefund
 
 CREATED = Stripe("charge.dispute.created", "needs_response")
 LOST, WON = Stripe("charge.dispute.closed", "lost"), Stripe("charge.dispute.closed", "won")
+INQUIRY, CLOSED = Stripe(CREATED.type, "warning_needs_response"), Stripe(WON.type, "warning_closed")
 PREVENTED = Stripe("charge.dispute.updated", "prevented")
 REFUNDED, FAILED = Stripe("refund.created", "succeeded"), Stripe("refund.failed", "failed")
 NOTIFIED, CHARGED_BACK = Adyen("NOTIFICATION_OF_CHARGEBACK", "Undefended"), Adyen("CHARGEBACK", "Undefended")
@@ -45,9 +46,8 @@ class Story:
 STORIES = {
     "stripe lost": Story([CREATED, LOST], [TAKEN], 0),
     "stripe won": Story([CREATED, WON], [TAKEN, RETURNED], 5_400),
-    "stripe inquiry": Story(
-        [Stripe(CREATED.type, "warning_needs_response"), Stripe(WON.type, "warning_closed")], [], 5_400
-    ),
+    "stripe inquiry": Story([INQUIRY, CLOSED], [], 5_400),
+    "stripe inquiry becomes a dispute": Story([INQUIRY, CREATED, LOST], [TAKEN], 0),
     "stripe prevented with a deduction": Story([CREATED, PREVENTED], [TAKEN], 0),
     "stripe prevented without one": Story([CREATED, PREVENTED], [], 5_400),
     "stripe won on appeal": Story([LOST, WON], [TAKEN, RETURNED], 5_400, needs_operators=True),
@@ -134,8 +134,16 @@ class Webshop:
                     card={"provider": self.holdfast.provider, "provider_reference": order.id},
                 )
                 place_order(db, cart, order.id)
-                sellers = [order.seller(name) for name in complaint]
-                db.execute(database.orders.update().filter_by(order_id=order.id).values(complaint=sellers))
+        for order in orders:
+            self.complain(order, complaint)
+
+    def complain(self, order, names):
+        sellers = [order.seller(name) for name in names]
+        with self.engine.begin() as db:
+            db.execute(database.orders.update().filter_by(order_id=order.id).values(complaint=sellers))
+
+    def ships(self, order):
+        return "".join(row.seller_id[-1] for row in self.rows(database.shipments) if row.order_id == order.id)
 
     def sell(self, *orders, **more):
         self.check_out(*orders, **more)
@@ -262,6 +270,199 @@ def test_only_the_seller_of_the_item_bears_what_its_buyer_gets_back(shop, story)
     assert {row.order_id for row in shop.rows(database.shipments)} == {run.id for run in runs}
 
 
+@dataclass(frozen=True)
+class TwoCases:
+    """Each webhook has the complaint that the shop knows when it comes. `keep` is A's, B's and the shop's."""
+
+    webhooks: list
+    deducted: dict
+    keep: tuple
+
+
+def first(webhook, complaint="A", amount=6_000):
+    return replace(webhook, amount=amount), complaint
+
+
+def second(webhook, complaint, amount):
+    return replace(webhook, amount=amount, case="2"), complaint
+
+
+TWO_CASES = {
+    "the rest is refunded without a new complaint": TwoCases(
+        [first(REFUNDED), second(REFUNDED, "A", 4_000)], {"refund": 10_000}, (0, 0, 0)
+    ),
+    "two refunds exceed the item": TwoCases(
+        [first(REFUNDED, "A", 5_000), second(REFUNDED, "A", 3_000)], {"refund": 8_000}, (0, 1_800, 200)
+    ),
+    "two refunds without a complaint": TwoCases(
+        [first(REFUNDED, "", 2_000), second(REFUNDED, "", 3_000)], {"refund": 5_000}, (2_700, 1_800, 500)
+    ),
+    "two lost disputes": TwoCases([first(LOST), second(LOST, "A", 4_000)], {"chargeback": 10_000}, (0, 0, 0)),
+    "a refund, and a lost dispute of the other item": TwoCases(
+        [first(REFUNDED, "A", 2_000), second(CREATED, "B", 4_000), second(LOST, "B", 4_000)],
+        {"refund": 2_000, "chargeback": 4_000},
+        (3_600, 0, 400),
+    ),
+    "a refund, and a won dispute of the other item": TwoCases(
+        [first(REFUNDED), second(CREATED, "B", 4_000), second(WON, "B", 4_000)],
+        {"refund": 6_000, "chargeback": 4_000, "chargeback_reversal": -4_000},
+        (0, 3_600, 400),
+    ),
+    "the refunded item is charged back too": TwoCases(
+        [first(REFUNDED), second(LOST, "A", 6_000)],
+        {"refund": 6_000, "chargeback": 6_000},
+        (0, 3_600, -5_600),
+    ),
+    "the partly refunded item is charged back": TwoCases(
+        [first(REFUNDED, "A", 3_000), second(LOST, "A", 6_000)],
+        {"refund": 3_000, "chargeback": 6_000},
+        (0, 3_600, -2_600),
+    ),
+    "a refund, and a chargeback of the whole cart": TwoCases(
+        [first(REFUNDED), second(LOST, "", 10_000)], {"refund": 6_000, "chargeback": 10_000}, (0, 0, -6_000)
+    ),
+    "a refund, and an inquiry that is closed": TwoCases(
+        [first(REFUNDED), second(INQUIRY, "", 10_000), second(CLOSED, "", 10_000)],
+        {"refund": 6_000},
+        (0, 3_600, 400),
+    ),
+    "a refund, and an inquiry that is lost for the other item": TwoCases(
+        [first(REFUNDED), second(INQUIRY, "", 10_000), second(LOST, "B", 4_000)],
+        {"refund": 6_000, "chargeback": 4_000},
+        (0, 0, 0),
+    ),
+    "a lost dispute, and a won one": TwoCases(
+        [first(LOST), second(WON, "B", 4_000)],
+        {"chargeback": 10_000, "chargeback_reversal": -4_000},
+        (0, 3_600, 400),
+    ),
+}
+
+
+@pytest.mark.matrix(keep=2)
+@pytest.mark.parametrize("story", TWO_CASES.values(), ids=TWO_CASES)
+def test_two_cases_on_one_payment_end_alike_in_every_order(shop, story):
+    steps = [*range(len(story.webhooks)), "release", "report"]
+    runs = [Run(delivery=one) for one in permutations(steps)]
+    shop.holdfast.deposit(deposit := 10_000 * len(runs))
+    shop.sell(*runs)
+    for turn in range(len(steps)):
+        due = {step: [run for run in runs if run.delivery[turn] == step] for step in steps}
+        for number, (webhook, complaint) in enumerate(story.webhooks):
+            for run in due[number]:
+                shop.complain(run, complaint)
+                shop.deliver(run, webhook, day=number + 1)
+        shop.release(*due["release"])
+        for kind, minor in story.deducted.items():
+            shop.report(due["report"], kind, -minor)
+    shop.release(*runs)
+
+    a, b, own = story.keep
+    balances, ships = shop.balances(), "A" * bool(a) + "B" * bool(b)
+    ends = {run.delivery: (*(balances[run.seller(name)] for name in "AB"), shop.ships(run)) for run in runs}
+    assert {steps: end for steps, end in ends.items() if end != ((0, a), (0, b), ships)} == {}
+    money = shop.holdfast.balances()
+    assert -money["bank_cash"] - money.get("available", 0) - deposit == own * len(runs)
+    assert shop.reserved_refunds() == []
+    assert [row for row in shop.rows(database.outbox) if row.answer is None] == []
+
+
+def test_an_inquiry_assigns_no_loss_until_it_becomes_a_dispute(shop):
+    shop.sell(order := Order())
+    shop.release(order)
+    shop.deliver(order, replace(INQUIRY, amount=10_000, case="2"))
+    shop.deliver(order, REFUNDED)
+    shop.report([order], *REFUND)
+    assert shop.of(order) == ((0, 0), (0, 3_600))
+    shop.deliver(order, replace(CREATED, amount=4_000, case="2"), day=2)
+    shop.exchange()
+    shop.report([order], "chargeback", -4_000)
+    assert shop.of(order) == ((0, 0), (0, 0))
+
+
+def test_a_closed_inquiry_that_becomes_a_dispute_costs_only_its_seller(shop):
+    shop.sell(order := Order())
+    for day, webhook in enumerate([CLOSED, CREATED], 1):
+        shop.deliver(order, webhook, day)
+        shop.exchange()
+    shop.report([order], *TAKEN)
+    assert shop.of(order) == ((0, 0), (4_000, 0))
+
+
+def test_a_dispute_of_the_rest_needs_no_new_complaint(shop):
+    shop.sell(order := Order())
+    shop.deliver(order, REFUNDED)
+    shop.deliver(order, replace(LOST, amount=4_000, case="2"))
+    shop.exchange()
+    assert shop.of(order) == ((0, 0), (0, 0))
+
+
+@pytest.mark.parametrize("is_funded_first", [False, True])
+def test_only_the_parts_that_the_buyer_still_pays_for_ship(shop, is_funded_first):
+    due = {
+        (replace(REFUNDED, amount=10_000),): "",
+        (REFUNDED,): "B",
+        (replace(REFUNDED, amount=5_999),): "AB",
+        (LOST,): "B",
+        (CREATED,): "B",
+        (CREATED, WON): "AB",
+        (INQUIRY,): "AB",
+        (Adyen("CANCELLATION"),): "",
+    }
+    runs = [Run(delivery=webhooks) for webhooks in due]
+    (shop.sell if is_funded_first else shop.check_out)(*runs)
+    for run in runs:
+        for day, webhook in enumerate(run.delivery, 1):
+            shop.deliver(run, webhook, day)
+    if not is_funded_first:
+        shop.exchange()
+        assert shop.rows(database.shipments) == []
+        shop.report(runs, "payment", 10_000)
+    assert {run.delivery: shop.ships(run) for run in runs} == due
+    shop.release(*runs)
+    assert {run.delivery: shop.ships(run) for run in runs} == due
+
+
+def test_a_refund_without_a_webhook_stops_its_part(shop):
+    shop.check_out(order := Order())
+    shop.exchange()
+    refunds = [{"seller_id": order.seller("A"), "amount": 6_000}]
+    shop.publish(
+        "refund.requested", {"refund_id": "r", "order_id": order.id, "refunds": refunds}, event_id="r"
+    )
+    shop.report([order], "payment", 10_000)
+    assert shop.ships(order) == "B"
+
+
+def test_a_transfer_that_the_bank_recalls_does_not_ship(shop):
+    order = Order()
+    with shop.engine.begin() as db:
+        place_order(db, Cart(order_id=order.id, buyer_id="b-1", splits={"A": 6_000}), order.id)
+    shop.exchange()
+    shop.holdfast.entry(6_000, order.id)
+    shop.holdfast.entry(-6_000, order.id)
+    shop.exchange()
+    assert shop.ships(order) == ""
+    shop.holdfast.entry(6_000, order.id)
+    shop.exchange()
+    assert shop.ships(order) == "A"
+
+
+def test_a_webhook_that_comes_before_its_order_is_applied_once(shop):
+    order = Order()
+    for _ in range(2):
+        shop.deliver(order, replace(REFUNDED, amount=5_000))
+    shop.sell(order)
+    assert shop.of(order) == ((3_000, 0), (2_000, 0))
+
+
+def test_a_providers_long_id_still_reaches_holdfast(shop):
+    shop.sell(order := Order())
+    shop.deliver(order, replace(REFUNDED, case="x" * 200))
+    shop.exchange()
+    assert shop.of(order) == ((0, 0), (4_000, 0))
+
+
 def test_an_open_dispute_and_a_lost_one_keep_the_money_from_the_seller_until_the_report(shop):
     shop.sell(order := Order())
     shop.deliver(order, CREATED)
@@ -327,12 +528,21 @@ def test_a_webhook_waits_for_its_order_to_be_held(shop):
     assert shop.of(order) == ((0, 0), (4_000, 0))
 
 
-def test_a_reversal_before_the_capture_cancels_the_order(shop):
-    shop.check_out(order := Order())
+@pytest.mark.parametrize(
+    "webhook",
+    [
+        Adyen("CANCEL_OR_REFUND", amount=10_000, action="cancel"),
+        Adyen("TECHNICAL_CANCEL", amount=10_000),
+        Stripe("payment_intent.canceled", "canceled", 10_000),
+    ],
+)
+def test_a_reversal_before_the_capture_cancels_the_order(shop, webhook):
+    shop.deliver(early := Order(), webhook)
+    shop.check_out(early, order := Order())
     shop.exchange()
-    shop.deliver(order, Adyen("CANCEL_OR_REFUND", amount=10_000, action="cancel"))
+    shop.deliver(order, webhook)
     shop.exchange()
-    assert shop.of(order) == ((0, 0), (0, 0))
+    assert shop.of(order) == shop.of(early) == ((0, 0), (0, 0))
     assert shop.holdfast.balances() == {}
 
 
@@ -353,10 +563,13 @@ def test_a_resolution_that_a_suspension_rejected_is_sent_again(shop):
 
 def test_an_order_that_is_funded_again_ships_once(shop):
     shop.sell(order := Order())
+    with shop.engine.begin() as db:
+        db.execute(database.shipments.update().filter_by(seller_id=order.seller("A")).values(is_sent=True))
     shop.report([order], "chargeback", -10_000)
+    assert shop.ships(order) == "A"
     shop.report([order], "chargeback_reversal", 10_000)
     assert len({one.event_id for one in shop.harness.emitted if one.type == "order.funded"}) == 2
-    assert shop.rows(database.shipments) == [(order.id,)]
+    assert [row.is_sent for row in shop.rows(database.shipments)] == [True, False]
 
 
 def test_the_books_count_a_withdrawal_once_whatever_the_order_of_its_events(shop):

@@ -1,10 +1,7 @@
 """The routes of examples/webshop, on SQLite and without a broker."""
 
 import asyncio
-import base64
-import hmac
 import json
-import time
 
 import httpx
 import pytest
@@ -13,7 +10,7 @@ from sqlalchemy import create_engine
 from examples.webshop import database
 from examples.webshop.web import create_app
 from holdfast_client import Publisher, generate_key
-from tests.integration.webshop.webhooks import Adyen, Stripe
+from tests.integration.webshop.webhooks import post_adyen, post_stripe
 from tests.workflow_support.system import CHECKOUT
 
 CART = {"order_id": "o-1", "buyer_id": "b-1", "splits": {"A": 6_000, "B": 4_000}}
@@ -57,39 +54,29 @@ def rows(http, table):
 def test_a_repeated_checkout_orders_once_and_a_changed_one_is_refused(http):
     first, again = (http.post("/orders", json=CART).json() for _ in range(2))
     [event] = rows(http, database.outbox)
-    assert first == again == {"order_id": "o-1", "payment_reference": event.data["bank_reference"]}
-    assert http.get("/orders/o-1").json() == {"order_id": "o-1", "holdfast": "pending", "shipped": False}
+    reference = event.data["bank_reference"]
+    assert first == again == {"order_id": "o-1", "payment_reference": reference, "pay_to": None}
+    assert http.get("/orders/o-1").json() == {"order_id": "o-1", "holdfast": "pending", "ships": []}
     assert http.post("/orders", json=CART | {"splits": {"A": 1}}).status_code == 409
     bad = http.post("/orders", json=CART | {"splits": {"A": 60.0}})
     assert (bad.status_code, "splits.A" in bad.text) == (400, True)
     assert http.put("/orders/o-1/complaint", json=["C"]).status_code == 404
 
 
-def post_stripe(http, payment, secret):
-    body, now = json.dumps(Stripe("charge.dispute.closed", "lost").body(payment, 1)), int(time.time())
-    mac = hmac.digest(secret.encode(), f"{now}.{body}".encode(), "sha256").hex()
-    return http.post("/webhooks/stripe", content=body, headers={"Stripe-Signature": f"t={now},v1={mac}"})
-
-
-def post_adyen(http, payment, secret):
-    item = Adyen("CHARGEBACK", "Lost").body(payment, 1)
-    signed = f"{payment}-1:{payment}:Acme:order:6000:EUR:CHARGEBACK:true"
-    mac = hmac.digest(bytes.fromhex(secret), signed.encode(), "sha256")
-    item["additionalData"]["hmacSignature"] = base64.b64encode(mac).decode()
-    return http.post("/webhooks/adyen", json={"notificationItems": [{"NotificationRequestItem": item}]})
-
-
 @pytest.mark.parametrize(
     ("post", "variable"), [(post_stripe, "STRIPE_WEBHOOK_SECRET"), (post_adyen, "ADYEN_HMAC_KEY")]
 )
-def test_only_a_signed_webhook_of_a_known_payment_is_accepted(http, monkeypatch, post, variable):
+def test_only_a_signed_webhook_is_accepted(http, monkeypatch, post, variable):
     http.post("/orders", json=CART | CARD).raise_for_status()
     http.put("/orders/o-1/complaint", json=["A"]).raise_for_status()
     monkeypatch.setenv(variable, "")
     assert post(http, "pay1", "").status_code == 401
     monkeypatch.setenv(variable, "c0ffee")
     assert post(http, "pay1", "decaf0").status_code == 401
-    assert post(http, "pay2", "c0ffee").status_code == 404
+    assert post(http, "pay2", "c0ffee").status_code == 200
     assert rows(http, database.cases) == []
     assert post(http, "pay1", "c0ffee").status_code == 200
     assert [(one.outcome, one.limits) for one in rows(http, database.cases)] == [("lost", {"A": 6_000})]
+    late = {"order_id": "o-2", "card": CARD["card"] | {"provider_reference": "pay2"}}
+    http.post("/orders", json=CART | late).raise_for_status()
+    assert [one.order_id for one in rows(http, database.cases)] == ["o-1", "o-2"]

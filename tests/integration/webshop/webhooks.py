@@ -1,5 +1,9 @@
 """Webhooks of Stripe and Adyen, with only the fields that the example reads."""
 
+import base64
+import hmac
+import json
+import time
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
@@ -18,6 +22,8 @@ class Stripe:
     def body(self, payment, day):
         subject = {"id": f"{payment}-{self.case}", "payment_intent": payment, "status": self.status}
         subject |= {"amount": self.amount, "currency": "eur"}
+        if self.type.startswith("payment_intent."):
+            subject["id"] = subject.pop("payment_intent")
         return {
             "object": "event",
             "type": self.type,
@@ -53,3 +59,17 @@ class Adyen:
 
     def notice(self, payment, day):
         return providers.read_adyen(self.body(payment, day))
+
+
+def post_stripe(http, payment, secret):
+    body, now = json.dumps(Stripe("charge.dispute.closed", "lost").body(payment, 1)), int(time.time())
+    mac = hmac.digest(secret.encode(), f"{now}.{body}".encode(), "sha256").hex()
+    return http.post("/webhooks/stripe", content=body, headers={"Stripe-Signature": f"t={now},v1={mac}"})
+
+
+def post_adyen(http, payment, secret):
+    item = Adyen("CHARGEBACK", "Lost").body(payment, 1)
+    signed = f"{payment}-1:{payment}:Acme:order:6000:EUR:CHARGEBACK:true"
+    mac = hmac.digest(bytes.fromhex(secret), signed.encode(), "sha256")
+    item["additionalData"]["hmacSignature"] = base64.b64encode(mac).decode()
+    return http.post("/webhooks/adyen", json={"notificationItems": [{"NotificationRequestItem": item}]})
