@@ -243,6 +243,8 @@ class OrderDetails(Resource):
     provider: str | None = None
     provider_reference: str | None = None
     provider_fee: int | None = None
+    provider_refunded: int
+    charged_back: int
     unapplied_payments: tuple[UnappliedPayment, ...]
 
 

@@ -12,7 +12,7 @@ from accounting.journal.debts import fee_to_return_sql
 from accounting.reconciliation.settlement_store import is_from_provider_sql
 from accounting.reconciliation.standing_rule_store import credits_like_sql, named_payment_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql
-from infra.postgres.lookups import filter_sql
+from infra.postgres.lookups import FENCE, filter_sql
 from ledger.ids import SellerId, ShopId
 from ledger.money import fee_minor, hold_rate_bps
 from ledger.states import HoldState
@@ -33,6 +33,23 @@ _HOLDS: Final = text(f"""
     SELECT seller_id, state, amount_minor, refunded_minor, fee_minor, fee_bps, split_fee_minor,
            {fee_to_return_sql("h")} AS net_fee_minor
     FROM holds AS h WHERE payment_id = :payment ORDER BY seller_id
+""")
+# The provider's refunds and the chargebacks that the sellers bear, before commission.
+_DEDUCTED: Final = text(f"""
+    SELECT refunded AS provider_refunded,
+           CASE WHEN p.charged_back_at IS NULL THEN total ELSE p.amount_minor END - refunded AS charged_back
+    FROM payments AS p, LATERAL (
+        SELECT CAST(coalesce(sum(minor), 0) AS bigint) AS total,
+               CAST(coalesce(sum(minor) FILTER (WHERE is_provider_refund), 0) AS bigint) AS refunded
+        FROM (SELECT hold_id FROM holds WHERE payment_id = p.payment_id {FENCE}) AS h, LATERAL (
+            SELECT amount_minor AS minor, is_provider_refund, returned_at, refund_key IS NULL AS counts
+            FROM taken_parts WHERE hold_id = h.hold_id
+            UNION ALL
+            SELECT amount_minor + fee_minor, is_provider_refund, returned_at, cause = 'chargeback'
+            FROM claims WHERE hold_id = h.hold_id {FENCE}
+        ) AS deduction WHERE counts AND returned_at IS NULL
+    ) AS sums
+    WHERE p.payment_id = :payment
 """)
 # An earlier credit of another amount is left out, or a shop could read suspense by guessing references.
 _UNAPPLIED: Final = text(f"""
@@ -78,6 +95,7 @@ class OrderDetails:
     Amounts are minor units. `fees` is each seller's commission at the release, or on what is still held.
 
     `net_fees` is what was charged and kept: at 10 %, 3.00 once 30.00 of a released 60.00 is refunded.
+    `provider_refunded` and `charged_back` are what the buyer got back beyond the shop's declared refunds.
     """
 
     buyer_id: str
@@ -86,6 +104,8 @@ class OrderDetails:
     provider: str | None
     provider_reference: str | None
     provider_fee: int | None
+    provider_refunded: int
+    charged_back: int
     fees: Mapping[SellerId, int]
     net_fees: Mapping[SellerId, int]
     disputes: Sequence[Dispute]
@@ -100,6 +120,7 @@ def read_order_details(connection: Connection, shop_id: ShopId, order_id: str) -
     holds = connection.execute(_HOLDS, payment).all()
     return OrderDetails(
         **order,
+        **connection.execute(_DEDUCTED, payment).one()._asdict(),
         fees={hold.seller_id: _commission_minor(hold) for hold in holds},
         net_fees={hold.seller_id: int(hold.net_fee_minor) for hold in holds},
         unapplied_payments=[UnappliedPayment(*row) for row in connection.execute(_UNAPPLIED, payment)],

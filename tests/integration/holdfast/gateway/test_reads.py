@@ -16,6 +16,7 @@ from ledger.states import DisputeState, HoldState
 from ledger.waiting import OrderState
 from tests.workflow_support import events
 from tests.workflow_support.banks import REJECTED, ScriptedBank
+from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.days import today
 from tests.workflow_support.shops import HandlerShop
@@ -139,6 +140,38 @@ def test_the_net_commission_is_what_the_shop_has_kept(harness, shop):
     assert (fees(held), fees(sold)) == ((600, 0, 600), (600, 600, 600))
     shop.refunds(sold, {"a": 3_000}, "r-1")
     assert fees(sold) == (600, 300, 300)
+
+
+class ShopWithCards(Shop, CardShop):
+    pass
+
+
+@pytest.mark.parametrize("is_released", [False, True])
+def test_an_order_has_what_its_provider_refunded_and_what_was_charged_back(harness, is_released):
+    shop = ShopWithCards(harness, fee_bps=1_000)
+    order = shop.order(10_000)
+
+    def after(kind, gross):
+        shop.settle(line(kind, order, gross))
+        details = shop.details(order)
+        return details.provider_refunded, details.charged_back
+
+    assert after("payment", 10_000) == (0, 0)
+    if is_released:
+        shop.release(order)
+    assert after("refund", -3_000) == (3_000, 0)
+    assert after("chargeback", -4_000) == (3_000, 4_000)
+    assert after("chargeback", -3_000) == (3_000, 7_000)
+    assert after("chargeback_reversal", 7_000) == (3_000, 0)
+
+
+def test_a_recalled_transfer_is_charged_back_and_a_declared_refund_is_not(harness, shop):
+    execute(harness, AddShop(shop=shop.id, fee_bps=1_000, refund_days=14))
+    recalled, refunded = shop.sell(a=6_000), shop.sell(b=6_000)
+    shop.refunds(refunded, {"b": 3_000}, "r-1")
+    harness.send_bank_events(events.bank_debited(events.debit_data(recalled)))
+    both = map(shop.details, (recalled, refunded))
+    assert [(one.provider_refunded, one.charged_back) for one in both] == [(0, 6_000), (0, 0)]
 
 
 def test_a_shop_cannot_read_suspense_by_guessing_a_reference(harness, shop):
