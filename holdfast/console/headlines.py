@@ -8,6 +8,7 @@ from ledger.accounts import AccountKind
 from ledger.postings import PostingKind
 from ledger.states import HoldState, RefundState
 from ledger.waiting import OrderState, Why
+from workers.query.records.order_details import OrderDetails
 from workers.query.records.status import OrderStatus, ShownOrder, WithdrawalStatus
 from workers.query.trace.reasons import explain
 from workers.query.trace.timeline import WAITS, History, explain_delay
@@ -53,7 +54,7 @@ def payout_state(history: History) -> str | None:
     return rows[0]["state"] if rows else None
 
 
-def headline(history: History, state: str | None) -> str:
+def headline(history: History, state: str | None, details: OrderDetails | None) -> str:
     """Summarise a history; `state` is the one on its badge."""
     status = history.status
     if status is None:
@@ -63,7 +64,8 @@ def headline(history: History, state: str | None) -> str:
             return f"The payout of {amount} to the shop {_PAID_OUT[state or '']}{_because(reason)}."
         return "No money was booked: the message was rejected."
     if isinstance(status, OrderStatus):
-        where = _where_order(status, history, is_unpaid=state in {ShownOrder.UNPAID, ShownOrder.CHARGED_BACK})
+        is_unpaid = state in {ShownOrder.UNPAID, ShownOrder.CHARGED_BACK}
+        where = _where_order(status, history, details, is_unpaid=is_unpaid)
     else:
         where = _where_withdrawal(status)
     return f"{where}{_waits(status, history.deferred, state)}."
@@ -90,7 +92,9 @@ def _because(reason: str | None) -> str:
     return f" ({explain(reason)})" if reason else ""
 
 
-def _where_order(status: OrderStatus, history: History, *, is_unpaid: bool) -> str:
+def _where_order(
+    status: OrderStatus, history: History, details: OrderDetails | None, *, is_unpaid: bool
+) -> str:
     total = money(status.amount_minor, status.currency)
     if status.state is OrderState.REJECTED:
         reason = history.states["payments"][0]["reason"]
@@ -100,7 +104,7 @@ def _where_order(status: OrderStatus, history: History, *, is_unpaid: bool) -> s
         return f"Nothing is held: the order of {total} {cause}, and is cancelled"
     if status.state is OrderState.RECEIVED:
         return f"{total} is announced but not held yet"
-    parts = [*_refunded(history), *_taken_back(history), *_for_sellers(history, is_unpaid=is_unpaid)]
+    parts = [*_refunded(history), *_taken_back(history, details), *_for_sellers(history, is_unpaid=is_unpaid)]
     sentence = " and ".join(f"{money(minor, status.currency)} {what}" for minor, what in parts if minor > 0)
     return sentence or f"Nothing of {total} is held any longer"
 
@@ -117,19 +121,11 @@ def _refunded(history: History) -> Iterator[tuple[int, str]]:
     yield open_ - failed, "is to be refunded to the buyer"
 
 
-def _taken_back(history: History) -> Iterator[tuple[int, str]]:
-    [payment] = history.states["payments"]
-    parts, clawbacks = (
-        [one for one in history.states[table] if not one["returned_at"]]
-        for table in ("taken_parts", "claims")
-    )
-    while_held = sum(one["amount_minor"] for one in parts if one.get("is_provider_refund"))
-    later = sum(one["amount_minor"] + one["fee_minor"] for one in clawbacks if one.get("is_provider_refund"))
-    yield while_held + later, "was refunded by the provider"
-    if payment["charged_back_at"]:
-        yield payment["amount_minor"] - while_held - later, "was charged back"
-    else:
-        yield sum(one["taken_back_minor"] for one in history.states["holds"]) - while_held, "was charged back"
+def _taken_back(history: History, details: OrderDetails | None) -> Iterator[tuple[int, str]]:
+    if details:
+        yield details.provider_refunded, "was refunded by the provider"
+        yield details.charged_back, "was charged back"
+    clawbacks = [one for one in history.states["claims"] if not one["returned_at"]]
     others = [one for one in clawbacks if one["cause"] != "refund" and not one.get("is_provider_refund")]
     yield sum(one["amount_minor"] for one in others), "was clawed back after release"
 

@@ -11,7 +11,7 @@ from holdfast.console.web import PageError, Visit, page
 from ledger.ids import OrderId, ShopId
 from workers.query.listing.lists import Selection
 from workers.query.receipts.suspense import SuspenseFilter, sum_suspense
-from workers.query.records.order_details import read_order_details
+from workers.query.records.order_details import OrderDetails, read_order_details
 from workers.query.records.refunds import REFUNDS
 from workers.query.trace.bank_trail import trace_entry, trace_transfer
 from workers.query.trace.order_history import trace_order
@@ -23,7 +23,7 @@ def show_order(visit: Visit) -> Response:
     shop, order = ShopId(visit.need("shop")), OrderId(visit.need("id"))
     with visit.reading() as connection:
         history = trace_order(connection, shop, order, outbox=False)
-        details = history.status and read_order_details(connection, shop, order)
+        details = read_order_details(connection, shop, order) if history.status else None
         keys = [one["refund_key"] for one in history.states["refunds"]]
         refunds = REFUNDS.find(connection, keys, Selection())
     return _show_history(visit, "order", history, details=details, refunds=refunds)
@@ -43,7 +43,12 @@ def show_shop_payout(visit: Visit) -> Response:
 
 
 def _show_history(
-    visit: Visit, what: str, history: History, state: str | None = None, **more: object
+    visit: Visit,
+    what: str,
+    history: History,
+    state: str | None = None,
+    details: OrderDetails | None = None,
+    **more: object,
 ) -> Response:
     state = history.status.shown if history.status else state
     shop, id_ = visit.need("shop"), visit.need("id")
@@ -57,7 +62,8 @@ def _show_history(
         state=state,
         history=history,
         timeline=_timeline(history),
-        headline=headline(history, state),
+        headline=headline(history, state, details),
+        details=details,
         now=datetime.now(UTC),
         **more,
     )

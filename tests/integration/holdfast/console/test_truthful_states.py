@@ -169,6 +169,15 @@ def test_a_return_that_only_the_provider_reports_is_no_chargeback(ada, paying, i
     assert "chargeback" not in text_of(ada.get("/seller", params={"shop": shop.id, "id": "s-1"}))
 
 
+def test_a_partial_chargeback_after_the_release_is_shown_with_its_commission(ada, paying):
+    shop = CardShop(paying, currency="EUR", fee_bps=1_000)
+    shop.settle(line("payment", order := shop.order(100_00)))
+    shop.release(order)
+    shop.settle(line("chargeback", order, -40_00))
+    _, headline, _ = read(ada, "order", shop.id, order["order_id"])
+    assert headline.startswith("40.00 EUR was charged back and 36.00 EUR was clawed back after release")
+
+
 def test_a_card_refund_awaits_the_provider_and_the_journal_names_its_order(ada, paying):
     shop = CardShop(paying, currency="EUR")
     order = shop.order(10_000)
