@@ -2096,8 +2096,9 @@ CREATE TABLE public.password_attempts (
     mismatches smallint DEFAULT 0 NOT NULL,
     arrived_after timestamp with time zone,
     first_signed_at timestamp with time zone,
+    passkey_signature text,
     CONSTRAINT password_attempts_payout_check CHECK (((purpose = 'withdrawal'::text) = (payout_id IS NOT NULL))),
-    CONSTRAINT password_attempts_purpose_check CHECK ((purpose = ANY (ARRAY['enrolment'::text, 'password_change'::text, 'withdrawal'::text, 'destination_removal'::text, 'schedule'::text, 'repeat'::text]))),
+    CONSTRAINT password_attempts_purpose_check CHECK ((purpose = ANY (ARRAY['enrolment'::text, 'password_change'::text, 'withdrawal'::text, 'destination_removal'::text, 'schedule'::text, 'repeat'::text, 'passkey'::text]))),
     CONSTRAINT password_attempts_sealed_check CHECK (((state = ANY (ARRAY['waiting'::text, 'counted'::text])) = (sealed IS NOT NULL))),
     CONSTRAINT password_attempts_state_check CHECK ((state = ANY (ARRAY['waiting'::text, 'counted'::text, 'accepted'::text, 'refused'::text])))
 );
@@ -2559,7 +2560,12 @@ CREATE TABLE public.sellers (
     money_waited boolean DEFAULT false NOT NULL,
     password_witness bytea,
     erased_at timestamp with time zone,
-    CONSTRAINT sellers_failed_attempts_check CHECK ((failed_attempts >= 0))
+    passkey_set_at timestamp with time zone,
+    passkey_id text,
+    passkey_host text,
+    passkey_encrypted bytea,
+    CONSTRAINT sellers_failed_attempts_check CHECK ((failed_attempts >= 0)),
+    CONSTRAINT sellers_passkey_check CHECK ((num_nulls(passkey_set_at, passkey_id, passkey_host, passkey_encrypted) = ANY (ARRAY[0, 4])))
 );
 
 CREATE TABLE public.sender_keys (
@@ -2665,6 +2671,7 @@ CREATE TABLE public.shops (
     accept_overpayments boolean DEFAULT false NOT NULL,
     return_after_days smallint DEFAULT 0 NOT NULL,
     unpaid_days smallint DEFAULT 0 NOT NULL,
+    require_passkey boolean DEFAULT false NOT NULL,
     CONSTRAINT shops_delivery_days_check CHECK (((delivery_days >= 1) AND (delivery_days <= 90))),
     CONSTRAINT shops_fee_bps_check CHECK (((fee_bps >= 0) AND (fee_bps <= 10000))),
     CONSTRAINT shops_funding_check CHECK ((funding = ANY (ARRAY['confirmed'::text, 'announced'::text]))),
@@ -4144,7 +4151,7 @@ CREATE TRIGGER seller_payouts_logged AFTER INSERT OR DELETE OR UPDATE ON public.
 
 CREATE TRIGGER seller_verdicts_logged AFTER INSERT OR DELETE OR UPDATE ON public.seller_verdicts FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id,seller_id,verdict_id}', '{}');
 
-CREATE TRIGGER sellers_logged AFTER INSERT OR DELETE OR UPDATE ON public.sellers FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id,seller_id}', '{password_hash,password_witness,failed_attempts,locked_until,locked_by_failures}');
+CREATE TRIGGER sellers_logged AFTER INSERT OR DELETE OR UPDATE ON public.sellers FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id,seller_id}', '{password_hash,password_witness,failed_attempts,locked_until,locked_by_failures,passkey_id,passkey_host,passkey_encrypted}');
 
 CREATE TRIGGER sellers_witness BEFORE UPDATE OF password_hash ON public.sellers FOR EACH ROW WHEN (((new.password_hash <> old.password_hash) AND (new.password_witness = old.password_witness))) EXECUTE FUNCTION public.forget_witness();
 

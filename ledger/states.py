@@ -149,7 +149,8 @@ class Purpose(StrEnum):
     WITHDRAWAL = "withdrawal"
     DESTINATION_REMOVAL = "destination_removal"
     SCHEDULE = "schedule"
-    # An enrolment or password change under a known event id; it is only compared with the first.
+    PASSKEY = "passkey"
+    # An enrolment, password change or passkey under a known event id; it is only compared with the first.
     REPEAT = "repeat"
 
 

@@ -36,7 +36,7 @@ class EventData(Strict):
     SUBJECT: ClassVar[str]
     REJECTED: ClassVar[str | None]
     HANDLING: ClassVar[Handling]
-    NO_CONTENT: ClassVar[frozenset[str]] = frozenset({"sealed"})
+    NO_CONTENT: ClassVar[frozenset[str]] = frozenset({"sealed", "passkey_signature"})
     AGENT: ClassVar[bool] = False
 
     @classmethod
@@ -61,9 +61,9 @@ class EventData(Strict):
     def content_hash(self) -> bytes:
         """Return SHA-256 of the values after validation.
 
-        Field order, white space and time zones make no difference. `sealed` is excluded, so a re-encrypted
-        request has the same hash, and so are fields that a bank may report later. Absent fields are excluded
-        too, so adding a field to the schema does not change the hash of older messages.
+        Field order, white space and time zones make no difference. `sealed` and its signature are excluded,
+        so a re-encrypted request has the same hash, and so are fields that a bank may report later. Absent
+        fields are excluded too, so adding a field to the schema does not change the hash of older messages.
         """
         canonical = self.__pydantic_serializer__.to_json(
             self, exclude=set(self.NO_CONTENT), exclude_none=True

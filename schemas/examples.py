@@ -90,6 +90,7 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
     "seller.schedule_set": {**_SCHEDULE, "sealed": _SEALED},
     "seller.schedule_cancelled": _OF_SCHEDULE,
     "seller.reset_requested": {"seller_id": "s-1"},
+    "seller.passkey_set": {"seller_id": "s-1", "sealed": _SEALED},
     "withdrawal.requested": {
         "withdrawal_id": "w-1",
         "seller_id": "s-1",
@@ -437,6 +438,14 @@ SEALED_EXAMPLES: Final[dict[str, dict[str, Any]]] = {
         "seller_id": "s-1",
         "old_password": "correct horse battery",
         "new_password": "staple pause lamp",
+    },
+    "seller.passkey_set": {
+        "shop_id": "acme",
+        "event_id": "e-7",
+        "seller_id": "s-1",
+        "password": "correct horse battery",
+        # Not a real registration: both parts are truncated.
+        "new_passkey": "eyJ0eXBlIjoid2ViYXV0aG4uY3JlYXRlIn0.o2NmbXRkbm9uZQ",
     },
     "seller.destination_removed": {
         "shop_id": "acme",

@@ -34,6 +34,8 @@ MAX_PASSWORD_LENGTH: Final = 128
 # NFC shrinks text by a small factor at most, so longer input can be rejected without normalising it.
 _MAX_PASSWORD_INPUT: Final = 8 * MAX_PASSWORD_LENGTH
 MAX_SEALED_LENGTH: Final = 16_384
+# Room for a credential id of 1,023 bytes with an RSA key of 4,096 bits.
+MAX_PASSKEY_LENGTH: Final = 4_096
 
 EXTERNAL_ID_PATTERN: Final = r"^[ -~]{1,64}$"
 OWNER_ID_PATTERN: Final = r"^[a-z0-9-]{1,64}$"
@@ -201,6 +203,12 @@ Moment = Annotated[
     WithJsonSchema(INSTANT_SCHEMA | {"pattern": _OUTGOING_TIME_PATTERN}),
 ]
 SealedToken = Annotated[str, Field(strict=True, pattern=r"^[A-Za-z0-9_.-]+$", max_length=MAX_SEALED_LENGTH)]
+# WebAuthn's `clientDataJSON.attestationObject` and `authenticatorData.clientDataJSON.signature`.
+_WebAuthnToken = Annotated[
+    str, Field(strict=True, pattern=r"^[A-Za-z0-9_.-]+$", max_length=MAX_PASSKEY_LENGTH)
+]
+NewPasskey = _WebAuthnToken
+PasskeySignature = Annotated[_WebAuthnToken | None, BeforeValidator(given)]
 OneLine = Annotated[str, Field(strict=True), AfterValidator(_one_line)]
 Password = Annotated[
     SecretStr,

@@ -23,7 +23,7 @@ class Asset(Enum):
     REFUND = auto()
     """An accepted refund that has not been sent to the bank."""
     CREDENTIALS = auto()
-    """A seller's password, destinations and verification."""
+    """A seller's password, passkey, destinations and verification."""
 
 
 class Blocks(Enum):

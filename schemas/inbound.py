@@ -35,6 +35,7 @@ from schemas.questions import (
 from schemas.seller_destination_removed import SellerDestinationRemoved
 from schemas.seller_enrolled import SellerEnrolled
 from schemas.seller_link_requested import SellerLinkRequested
+from schemas.seller_passkey_set import SellerPasskeySet
 from schemas.seller_password_changed import SellerPasswordChanged
 from schemas.seller_reset_requested import SellerResetRequested
 from schemas.seller_schedules import SellerScheduleCancelled, SellerScheduleSet
@@ -71,6 +72,7 @@ INBOUND = by_type(
     SellerScheduleSet,
     SellerScheduleCancelled,
     SellerResetRequested,
+    SellerPasskeySet,
     WithdrawalRequested,
     DisputeOpened,
     DisputeResolved,

@@ -14,6 +14,7 @@ from schemas.outgoing import OUTGOING
 from schemas.questions import MAX_STATEMENT_DAYS
 from schemas.seller_destination_removed import SealedDestinationRemoval
 from schemas.seller_enrolled import SealedEnrolment
+from schemas.seller_passkey_set import SealedPasskey
 from schemas.seller_password_changed import SealedPasswordChange
 from schemas.seller_schedules import SealedSchedule
 from schemas.seller_verification_changed import SealedVerification
@@ -30,12 +31,15 @@ SEALED: Final[dict[str, type[BaseModel]]] = {
     "seller.destination_removed": SealedDestinationRemoval,
     "seller.verification_changed": SealedVerification,
     "seller.schedule_set": SealedSchedule,
+    "seller.passkey_set": SealedPasskey,
     "withdrawal.requested": SealedWithdrawal,
 }
 
 _CURRENCY = "`currency` is an ISO 4217 code of a currency that has a minor unit; `amount` is in that unit."
 _ONE_LINE = "contains no control characters or line breaks"
 _SEALED = "`sealed` decrypts with Holdfast's key; fields that appear both inside and outside it are equal."
+_SIGNED = "If the seller has a passkey, `passkey_signature` is its signature of `sealed`."
+_AFRESH = "With the first password or a reset, no signature is needed, and `sealed` may have `new_passkey`."
 _PAGED = "To request the next page, send the same fields with the reply's `next` as `cursor`."
 RULES_IN_WORDS: Final[dict[str, tuple[str, ...]]] = {
     "order.paid": (
@@ -68,9 +72,10 @@ RULES_IN_WORDS: Final[dict[str, tuple[str, ...]]] = {
         "`gross` is below 0 for a refund or chargeback, and above 0 for a payment or chargeback reversal.",
         _CURRENCY,
     ),
-    "seller.enrolled": (_SEALED,),
-    "seller.password_changed": (_SEALED,),
-    "seller.destination_removed": (_SEALED,),
+    "seller.enrolled": (_SEALED, _SIGNED, _AFRESH),
+    "seller.password_changed": (_SEALED, _SIGNED, _AFRESH),
+    "seller.destination_removed": (_SEALED, _SIGNED),
+    "seller.passkey_set": (_SEALED, _SIGNED, "The shop requires passkeys, or the seller has one already."),
     "seller.link_requested": (
         "`link_id` is the SHA-256, in hexadecimal, of a new random token: 32 bytes in unpadded base64url.",
     ),
@@ -81,6 +86,7 @@ RULES_IN_WORDS: Final[dict[str, tuple[str, ...]]] = {
     ),
     "seller.schedule_set": (
         _SEALED,
+        _SIGNED,
         "`day` is absent for `daily`, 1 (Monday) to 7 for `weekly`, and 1 to 31 for `monthly`.",
         "`currency` is an ISO 4217 code of a currency that has a minor unit.",
     ),

@@ -136,6 +136,7 @@ SellerChange = Literal[
     "destination_added",
     "destination_removed",
     "password_changed",
+    "passkey_set",
     "schedule_set",
     "schedule_cancelled",
     "verification_changed",
@@ -146,6 +147,7 @@ class SellerAccepted(_Answer):
     """`change` is what took effect, with the `destination_id` or `schedule_id` that it concerns.
 
     `enrolled` sets the password, for the first time or after a reset, and adds the destination.
+    `has_new_passkey` is present if the request registered a passkey: notify the seller of that.
     """
 
     TYPE: ClassVar[str] = "seller.accepted"
@@ -153,6 +155,7 @@ class SellerAccepted(_Answer):
     change: SellerChange | None = None
     destination_id: str | None = None
     schedule_id: str | None = None
+    has_new_passkey: bool | None = None
 
 
 class SellerDebited(OutgoingData):

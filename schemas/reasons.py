@@ -61,6 +61,12 @@ class Reason(StrEnum):
     Ask the seller again, or offer a password reset. Never retry automatically: five wrong passwords in a row
     lock the seller.
     """
+    PASSKEY_REQUIRED = "passkey_required"
+    """
+    The seller's passkey has not signed this change, or the shop requires one for a new account.
+
+    Send the seller to the seller page. The password was not checked, and this counts towards no lockout.
+    """
     LOCKED = "locked"
     """
     The seller has sent too many wrong passwords. This one was not checked.

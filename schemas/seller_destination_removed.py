@@ -3,7 +3,7 @@
 from typing import ClassVar
 
 from schemas.event_data import EventData, Strict
-from schemas.fields import ExternalId, OwnerId, Password, SealedToken
+from schemas.fields import ExternalId, OwnerId, PasskeySignature, Password, SealedToken
 from schemas.handling import Asset, Blocks, Handling, ReplayKind
 
 
@@ -24,6 +24,7 @@ class SellerDestinationRemoved(EventData):
     seller_id: ExternalId
     destination_id: ExternalId
     sealed: SealedToken
+    passkey_signature: PasskeySignature = None
 
 
 class SealedDestinationRemoval(Strict):

@@ -12,7 +12,16 @@ from schwifty.exceptions import SchwiftyException
 from schemas.bank_numbers import STRICT_BIC
 from schemas.countries import COUNTRIES
 from schemas.event_data import EventData, Strict
-from schemas.fields import ExternalId, OneLine, OwnerId, Password, SealedToken
+from schemas.fields import (
+    ExternalId,
+    NewPasskey,
+    OneLine,
+    OwnerId,
+    PasskeySignature,
+    Password,
+    SealedToken,
+    given,
+)
 from schemas.handling import Asset, Blocks, Handling, ReplayKind
 from schemas.postal_address import Country, PostalAddress
 from schemas.unicode_text import is_nameable
@@ -104,6 +113,7 @@ class SellerEnrolled(EventData):
     seller_id: ExternalId
     destination_id: ExternalId
     sealed: SealedToken
+    passkey_signature: PasskeySignature = None
 
 
 class SealedEnrolment(Strict):
@@ -115,3 +125,4 @@ class SealedEnrolment(Strict):
     destination_id: ExternalId
     password: Password
     destination: Destination
+    new_passkey: Annotated[NewPasskey | None, BeforeValidator(given)] = None

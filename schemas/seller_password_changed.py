@@ -5,7 +5,7 @@ from typing import Annotated, ClassVar
 from pydantic import BeforeValidator
 
 from schemas.event_data import EventData, Strict
-from schemas.fields import ExternalId, OwnerId, Password, SealedToken, given
+from schemas.fields import ExternalId, NewPasskey, OwnerId, PasskeySignature, Password, SealedToken, given
 from schemas.handling import Asset, Blocks, Handling, ReplayKind
 
 
@@ -25,6 +25,7 @@ class SellerPasswordChanged(EventData):
 
     seller_id: ExternalId
     sealed: SealedToken
+    passkey_signature: PasskeySignature = None
 
 
 class SealedPasswordChange(Strict):
@@ -35,3 +36,4 @@ class SealedPasswordChange(Strict):
     seller_id: ExternalId
     old_password: Annotated[Password | None, BeforeValidator(given)] = None
     new_password: Password
+    new_passkey: Annotated[NewPasskey | None, BeforeValidator(given)] = None

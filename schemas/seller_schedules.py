@@ -6,7 +6,7 @@ from pydantic import BeforeValidator, Field, model_validator
 from pydantic_core import PydanticCustomError
 
 from schemas.event_data import EventData, Strict
-from schemas.fields import CurrencyCode, ExternalId, OwnerId, Password, SealedToken, given
+from schemas.fields import CurrencyCode, ExternalId, OwnerId, PasskeySignature, Password, SealedToken, given
 from schemas.handling import Asset, Blocks, Handling, ReplayKind
 
 Interval = Literal["daily", "weekly", "monthly"]
@@ -40,6 +40,7 @@ class SellerScheduleSet(EventData):
     interval: Interval
     day: _Day = None
     sealed: SealedToken
+    passkey_signature: PasskeySignature = None
 
     @model_validator(mode="after")
     def _day_fits_the_interval(self) -> Self:

@@ -83,16 +83,23 @@ SAFEGUARDS: Final[Mapping[str, Safeguard]] = {
     "sender_keys": Safeguard(ignored=("secret_encrypted",)),
     "holdfast_keys": Safeguard(ignored=("private_encrypted",)),
     # Sellers enrol and change their passwords, which ends a reset. Only a reset ends an erasure.
+    # They replace a passkey with a newer one, and remove it only by using a reset.
     "sellers": Safeguard(
         ignored=(
             *("password_hash", "password_witness"),
             *("failed_attempts", "locked_until", "locked_by_failures"),
+            *("passkey_id", "passkey_host", "passkey_encrypted"),
         ),
         routine=f"""
             before IS NULL
-            OR {_only_changed("password_changed_at", "password_reset_until", "erased_at")}
+            OR {_only_changed("password_changed_at", "password_reset_until", "erased_at", "passkey_set_at")}
                AND after ->> 'password_reset_until' IS NULL AND after ->> 'erased_at' IS NULL
-               AND (before ->> 'erased_at' IS NULL OR before ->> 'password_reset_until' IS NOT NULL)""",
+               AND (before ->> 'erased_at' IS NULL OR before ->> 'password_reset_until' IS NOT NULL)
+               AND (before ->> 'passkey_set_at' IS NULL
+                    OR CAST(after ->> 'passkey_set_at' AS timestamptz)
+                       >= CAST(before ->> 'passkey_set_at' AS timestamptz)
+                    OR after ->> 'passkey_set_at' IS NULL AND before ->> 'password_reset_until' IS NOT NULL
+                       AND after -> 'password_changed_at' <> before -> 'password_changed_at')""",
     ),
     # Sellers add destinations and fill empty columns; a value once set stays. Operators manage shops'
     # destinations, and those that they register for sellers.

@@ -13,6 +13,7 @@ from typing import Any, Final
 from sqlalchemy import Connection, text
 
 from infra.crypto.encryption import DecryptionFailed, Vault
+from infra.crypto.passkeys import StoredPasskey, decrypt_passkey
 from infra.crypto.witnesses import is_cursor_witnessed, is_witnessed
 from infra.keys.reencryption import ENCRYPTED, OWN_KEYS, EncryptedColumn
 from infra.postgres.deployment import Gate
@@ -44,7 +45,7 @@ def prove_encrypted(connection: Connection, vault: Vault, *, since: datetime | N
     broken: list[str] = []
     for column in ENCRYPTED:
         # Own keys and webhook secrets are decrypted on signing, and operators may not read them all.
-        # Passwords are checked below.
+        # Passwords and passkeys are checked below.
         if column is OWN_KEYS or column.table in {"webhook_secrets", "sellers"}:
             continue
         last: Sequence[Any] | None = None
@@ -58,7 +59,8 @@ def prove_encrypted(connection: Connection, vault: Vault, *, since: datetime | N
             last = rows[-1][:-1]
     passwords, exchanged = _verify_passwords(connection, vault, since)
     places, moved = _verify_cursors(connection, vault)
-    return Opened(tried + passwords + places, (*broken, *exchanged, *moved))
+    passkeys, swapped = _verify_passkeys(connection, vault, since)
+    return Opened(tried + passwords + places + passkeys, (*broken, *exchanged, *moved, *swapped))
 
 
 def _verify_cursors(connection: Connection, vault: Vault) -> tuple[int, Sequence[str]]:
@@ -101,6 +103,23 @@ def _verify_passwords(
                 broken.append(f"the password hash of {row.shop_id}/{row.seller_id} was replaced")
         count += len(rows)
         last = rows[-1].shop_id, rows[-1].seller_id
+    return count, broken
+
+
+def _verify_passkeys(
+    connection: Connection, vault: Vault, since: datetime | None
+) -> tuple[int, Sequence[str]]:
+    """Check that each passkey is the one that was stored for its seller at its time."""
+    query = text("""
+        SELECT shop_id, seller_id, passkey_id, passkey_host, passkey_set_at, coalesce(passkey_encrypted, '')
+        FROM sellers WHERE passkey_set_at >= coalesce(CAST(:since AS timestamptz), '-infinity')
+    """).execution_options(yield_per=_ROWS_AT_ONCE)
+    count = 0
+    broken: list[str] = []
+    for shop_id, seller_id, *stored in connection.execute(query, {"since": since}):
+        count += 1
+        if decrypt_passkey(vault, shop_id, seller_id, StoredPasskey(*stored)) is None:
+            broken.append(f"the passkey of {shop_id}/{seller_id} was replaced")
     return count, broken
 
 

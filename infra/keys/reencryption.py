@@ -9,6 +9,7 @@ from sqlalchemy import Connection, Engine, text
 
 from infra.crypto.destinations import destination_context, verified_name_context
 from infra.crypto.encryption import DecryptionFailed, Vault
+from infra.crypto.passkeys import passkey_context
 from infra.crypto.witnesses import password_context
 from infra.keys.own import own_context
 from infra.keys.senders import secret_context
@@ -55,6 +56,8 @@ ENCRYPTED: Final = (
                     verified_name_context),
     EncryptedColumn("password witnesses", "sellers", "password_witness",
                     (("shop_id", "text"), ("seller_id", "text")), password_context),
+    EncryptedColumn("passkeys", "sellers", "passkey_encrypted",
+                    (("shop_id", "text"), ("seller_id", "text")), passkey_context),
     EncryptedColumn("HMAC secrets", "sender_keys", "secret_encrypted", (("key_id", "uuid"),), secret_context),
     EncryptedColumn("webhook secrets", "webhook_secrets", "secret_encrypted",
                     (("shop_id", "text"), ("secret_id", "uuid")), webhook_context,

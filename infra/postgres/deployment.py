@@ -65,7 +65,7 @@ class Gate(Enum):
     # They know none of the features that release 0.8 adds.
     RELEASE_0_8 = "0126"
     # They know none of the features that release 0.9 adds.
-    RELEASE_0_9 = "0132"
+    RELEASE_0_9 = "0137"
 
     @property
     def sql(self) -> str:

@@ -161,6 +161,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "password_attempts": {
             "u": (
                 *("state", "counted_at", "decided_at", "sealed", "fingerprint", "mismatches"),
+                "passkey_signature",
                 # For a request that a replay puts in its first place.
                 *("is_replayed", "first_signed_at", "signed_on", "sealed_id"),
             )

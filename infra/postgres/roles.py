@@ -464,7 +464,7 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     "api": {
         "sellers": (
             *("shop_id", "seller_id", "enrolled_at", "password_changed_at", "password_reset_until"),
-            *("locked_until", "locked_by_failures", "money_waited", "erased_at"),
+            *("locked_until", "locked_by_failures", "money_waited", "erased_at", "passkey_set_at"),
         ),
         "destinations": (
             *("shop_id", "seller_id", "destination_id", "masked", "added_at", "removed_at", "closed_at"),
@@ -478,6 +478,7 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         "sellers": (
             *("shop_id", "seller_id", "enrolled_at", "password_changed_at", "password_reset_until"),
             *("failed_attempts", "locked_until", "locked_by_failures", "money_waited", "erased_at"),
+            *("passkey_set_at", "passkey_id", "passkey_host"),
         ),
         "destinations": (
             *("shop_id", "seller_id", "destination_id", "masked", "added_at", "removed_at", "closed_at"),

@@ -269,6 +269,10 @@ class SellersPlatform:
     def sets_password(self, seller, new, **event):
         return self._asks("seller.password_changed", {"seller_id": seller}, {"new_password": new}, **event)
 
+    def sets_passkey(self, seller, device, *, password=PASSWORD, **event):
+        outside, secret = {"seller_id": seller}, {"password": password}
+        return self._asks("seller.passkey_set", outside, secret, registers=device, **event)
+
     def withdraws(
         self,
         seller: str,
@@ -318,11 +322,15 @@ class SellersPlatform:
         *,
         event_id: str | None = None,
         sealed: dict[str, Any] | str | None = None,
+        registers=None,
+        signed_by=None,
         **event: Any,
     ) -> InboundEvent:
         """Seal the outer fields with the secret; `sealed` changes the content or replaces the token."""
         event_id = event_id or fresh("e")
         inside = {"shop_id": self.shop, "event_id": event_id, **outside, **secret}
+        inside |= {"new_passkey": registers.register(event_id)} if registers else {}
         token = sealed if isinstance(sealed, str) else seal(inside | (sealed or {}), self._public_jwk)
         data = {**outside, "sealed": token}
+        data |= {"passkey_signature": signed_by.sign(token)} if signed_by else {}
         return an_event(f"/shops/{self.shop}", type_, data, event_id=event_id, **event)

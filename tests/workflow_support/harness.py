@@ -23,6 +23,7 @@ from sqlalchemy import Engine, text
 from accounting.journal.unit_of_work import Transactions
 from infra.crypto.encryption import Vault
 from infra.crypto.passwords import Passwords
+from infra.crypto.webauthn import RelyingParty
 from infra.keys.own import ensure_own_keys, find_own_public_keys
 from infra.keys.senders import KeyStore
 from infra.messaging.commands import Command
@@ -45,6 +46,7 @@ from tests.workflow_support.events import (
     order_data,
 )
 from tests.workflow_support.events import order_paid as order_paid_event
+from tests.workflow_support.passkeys import ORIGIN
 from tests.workflow_support.worker_roles import begin_as_worker
 from workers.escrow.clawbacks import handlers as clawback_handlers
 from workers.escrow.disputes import handlers as dispute_handlers
@@ -124,6 +126,7 @@ class Harness:
             ThreadPoolExecutor(4),
             requests_by_purpose(self.vault, cooling_off_seconds=DAY_SECONDS),
             self.vault,
+            RelyingParty(ORIGIN),
         )
         self.transfer_tools = TransferTools(self.bank, self.vault, ThreadPoolExecutor(4))
         self._handlers = self._command_handlers()

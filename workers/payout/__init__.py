@@ -4,7 +4,7 @@ The payout pool: enrols sellers, decides their withdrawals, and sends every outg
     queue              actor                     does
     payout.seller      receive_seller_events     books enrolments, account changes, links, schedules, verdicts
     payout.withdrawal  receive_withdrawals       books `withdrawal.requested`
-    payout.password    check_passwords           checks a request's password, and then decides the request
+    payout.password    check_passwords           checks a request's passkey and password, and then decides it
     payout.bank        decide_scheduled_payouts  decides scheduled withdrawals, which have no password
     payout.bank        resume_withdrawals        continues a withdrawal after its cooling-off or a freeze
     payout.bank        submit_transfers          submits payouts to the bank

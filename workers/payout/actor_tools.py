@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 
 from infra.crypto.passwords import Passwords
+from infra.crypto.webauthn import RelyingParty
 from infra.settings import Environment
 from infra.startup import WrongDeployment
 from ledger.states import Purpose
@@ -50,4 +51,5 @@ def build_password_tools(process: WorkerProcess, requests: Mapping[Purpose, Requ
         ThreadPoolExecutor(settings.password_threads, "password"),
         requests,
         process.vault,
+        None if settings.sellers_url is None else RelyingParty(str(settings.sellers_url)),
     )

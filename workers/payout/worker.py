@@ -62,6 +62,7 @@ def requests_by_purpose(vault: Vault, *, cooling_off_seconds: int) -> dict[Purpo
         Purpose.PASSWORD_CHANGE: of_sellers,
         Purpose.DESTINATION_REMOVAL: of_sellers,
         Purpose.SCHEDULE: of_sellers,
+        Purpose.PASSKEY: of_sellers,
         Purpose.REPEAT: Repeats(),
     }
 

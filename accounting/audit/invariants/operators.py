@@ -103,7 +103,10 @@ CONDITIONAL: Final = {
     "suspense assign": "credit_assigned",
 }
 # These always need an approver, whatever the rest of their command does.
-_WITH_OPTION: Final = {"shop add --verification off": "verification_ended"}
+_WITH_OPTION: Final = {
+    "shop add --verification off": "verification_ended",
+    "shop add --no-require-passkey": "passkey_requirement_ended",
+}
 # The maker's action and the checker's.
 TWO_CALLS: Final = {
     "seller payout approve": ("seller_payout_proposed", "seller_payout_approved"),

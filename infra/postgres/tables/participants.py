@@ -79,6 +79,8 @@ shops = Table(
     Column("accept_overpayments", Boolean, nullable=False, server_default=text("false")),
     Column("return_after_days", SmallInteger, nullable=False, server_default="0"),
     Column("unpaid_days", SmallInteger, nullable=False, server_default="0"),
+    # Whether its sellers need a passkey to add an account.
+    Column("require_passkey", Boolean, nullable=False, server_default=text("false")),
     CheckConstraint("period_starts IN ('payment', 'funding', 'delivery')", name="period_starts"),
     CheckConstraint("period_starts <> 'funding' OR funding = 'confirmed'", name="period_from_funding"),
     CheckConstraint("delivery_days BETWEEN 1 AND 90", name="delivery_days"),

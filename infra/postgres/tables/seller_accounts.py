@@ -19,7 +19,7 @@ from sqlalchemy import (
 from infra.postgres.tables.columns import DUAL_CONTROL, dual_control_columns, is_one_of, metadata, moment
 from ledger.states import AttemptState
 
-# Enrolled sellers, with their password hashes and lockouts.
+# Enrolled sellers, with their password hashes, passkeys and lockouts.
 sellers = Table(
     "sellers",
     metadata,
@@ -39,7 +39,15 @@ sellers = Table(
     Column("money_waited", Boolean, nullable=False, server_default=text("false")),
     # The seller is erased and the hash is empty. The row stays, so that nobody can enrol under this id.
     moment("erased_at", nullable=True),
+    # The passkey's time, credential id, host name and public key: see infra/crypto/passkeys.py.
+    moment("passkey_set_at", nullable=True),
+    Column("passkey_id", Text, nullable=True),
+    Column("passkey_host", Text, nullable=True),
+    Column("passkey_encrypted", LargeBinary, nullable=True),
     CheckConstraint("failed_attempts >= 0", name="failed_attempts"),
+    CheckConstraint(
+        "num_nulls(passkey_set_at, passkey_id, passkey_host, passkey_encrypted) IN (0, 4)", name="passkey"
+    ),
 )
 
 # Sellers' payout schedules. A row without `set_at` is an id that was cancelled before any schedule had it.
@@ -242,8 +250,8 @@ password_attempts = Table(
     Column("is_replayed", Boolean, nullable=False, server_default=text("false")),
     # For a schedule: the UTC day of the request's signature, from which the schedule is due.
     Column("signed_on", Date, nullable=True),
-    # For an enrolment or password change: a hash of its ciphertext. Once it is accepted, an argon2id hash of
-    # its content, and the number of repeats that differed from it.
+    # For an enrolment, password change or passkey: a hash of its ciphertext. Once it is accepted, an argon2id
+    # hash of its content, and the number of repeats that differed from it.
     Column("sealed_id", Uuid, nullable=True),
     Column("fingerprint", Text, nullable=True),
     Column("mismatches", SmallInteger, nullable=False, server_default="0"),
@@ -252,9 +260,11 @@ password_attempts = Table(
     # Set once a replay has reached the request's id. For a replayed request it is the time of its signature,
     # by which lockouts begin and end as they first did.
     moment("first_signed_at", nullable=True),
+    # A passkey's signature of `sealed`, as received; cleared with it.
+    Column("passkey_signature", Text, nullable=True),
     CheckConstraint(
         "purpose IN ('enrolment', 'password_change', 'withdrawal', 'destination_removal', 'schedule',"
-        " 'repeat')",
+        " 'repeat', 'passkey')",
         name="purpose",
     ),
     CheckConstraint("(purpose = 'withdrawal') = (payout_id IS NOT NULL)", name="payout"),

@@ -7,7 +7,11 @@ from typing import Protocol
 from uuid import UUID
 
 from accounting.journal.unit_of_work import UnitOfWork
+from infra.crypto.passkeys import Passkey, StoredPasskey
 from ledger.states import Purpose
+from schemas.reasons import Reason
+from schemas.seller_password_changed import SealedPasswordChange
+from workers.payout.passkeys.decisions import Term
 from workers.payout.passwords import store
 from workers.payout.passwords.decisions import may_enrol_again
 from workers.payout.passwords.sealed_requests import SealedContent
@@ -27,16 +31,26 @@ class Turn:
     seller_known: bool
     stored_hash: str | None
     is_reset_open: bool = False
+    passkey: StoredPasskey | None = None
+    term: Term = Term.OFF
+    # For a repeat: the purpose of the first request with its id.
+    first_purpose: Purpose | None = None
 
     @property
     def sets_password(self) -> bool:
         """Whether this is the first enrolment, or one after an operator's password reset."""
         return (self.is_reset_open or not self.seller_known) and self.attempt.purpose is Purpose.ENROLMENT
 
+    def starts_afresh(self, content: SealedContent) -> bool:
+        """Return whether the request sets a password without the old one: the first, or after a reset."""
+        if isinstance(content, SealedPasswordChange):
+            return self.is_reset_open and content.old_password is None
+        return self.sets_password
+
 
 @dataclass(frozen=True, slots=True)
 class Checked:
-    """The result of a check; `content` is None if the payload was unreadable, and `problem` says why."""
+    """The result of a check; `content` is None if no password was checked, and `problem` says why."""
 
     turn: Turn
     ok: bool
@@ -45,6 +59,8 @@ class Checked:
     problem: str = ""
     # A slow hash of the whole content, with which repeats of the request are compared.
     fingerprint: str | None = None
+    reason: Reason = Reason.INVALID_DATA
+    new_passkey: Passkey | None = None
 
 
 class Requests(Protocol):
@@ -59,12 +75,14 @@ class Requests(Protocol):
         """Act on the check results; return the attempts that are decided."""
 
 
-def take_turn(attempt: store.Attempt, seller: store.Seller | None, *, now: datetime) -> Turn:
+def take_turn(attempt: store.Attempt, seller: store.Seller | None, term: Term, *, now: datetime) -> Turn:
     if seller is None:
-        return Turn(attempt, seller_known=False, stored_hash=None)
+        return Turn(attempt, seller_known=False, stored_hash=None, term=term)
     return Turn(
         attempt,
         seller_known=True,
         stored_hash=seller.password_hash if seller.password_reset_until is None else None,
         is_reset_open=may_enrol_again(password_reset_until=seller.password_reset_until, now=now),
+        passkey=seller.passkey,
+        term=term,
     )

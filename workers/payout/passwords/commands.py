@@ -27,9 +27,11 @@ from schemas.seller_password_changed import SellerPasswordChanged
 from schemas.seller_reset_requested import SellerResetRequested
 from workers.payout.gate.reports import with_stop_report
 from workers.payout.gate.store import find_open_transfers
+from workers.payout.passkeys.store import requires_passkey
 from workers.payout.passwords import reset_store as store
 from workers.payout.passwords.decisions import REQUEST_MAX_AGE
 from workers.payout.passwords.reset_request_store import find_latest
+from workers.payout.passwords.store import find_sellers
 from workers.payout.schedules.ending import end_schedules
 from workers.payout.sellers.store import find_seller
 from workers.payout.transfers.handlers import lock_payouts_of_seller
@@ -37,7 +39,12 @@ from workers.payout.withdrawals.facts import read_seller_facts, utc
 from workers.payout.withdrawals.processing import send_to_review
 
 _REQUEST_TYPES: Final = {SellerEnrolled.TYPE, SellerPasswordChanged.TYPE}
-_REQUEST_REASONS: Final = {Reason.WRONG_PASSWORD, Reason.LOCKED, Reason.SELLER_ERASED}
+_REQUEST_REASONS: Final = {
+    Reason.WRONG_PASSWORD,
+    Reason.LOCKED,
+    Reason.SELLER_ERASED,
+    Reason.PASSKEY_REQUIRED,
+}
 _ASK_AGAIN: Final = "ask the shop for a new request"
 
 
@@ -81,7 +88,7 @@ class ResetPassword(Command):
     After the second operator's approval the old password is invalid, payout schedules end, and all unsent
     withdrawals go to manual review. The seller then sets a new password, which starts a cooling-off period
     for withdrawals. If that does not happen within 72 hours, no password works until a new reset. An erased
-    seller comes back the same way.
+    seller comes back the same way, and so does one who has lost a passkey: the new password removes it.
 
     After a reset with --identity-check, payouts to an account that was not paid before it go to manual
     review, until operators approve one.
@@ -114,7 +121,8 @@ class ResetPassword(Command):
         Option(
             metavar="TEXT",
             help="How the shop confirmed the seller's identity, without personal data. The first operator"
-            " must give it for seller.reset_requested and for any event from the seller page.",
+            " must give it for seller.reset_requested, for any event from the seller page, and if the seller"
+            " has a passkey or the shop requires one.",
         ),
     ] = None
     cancel: Annotated[
@@ -158,6 +166,8 @@ class ResetPassword(Command):
                 "proposed", f"{by} has already proposed the reset; it needs a second operator"
             )
         check = self.identity_check or reset.identity_check
+        # The seller may have registered a passkey since the proposal.
+        self._require_check_for_passkey(connection, check)
         until = store.open_reset(
             *(connection, self.shop, self.seller, reset.reset_id),
             by=by,
@@ -191,11 +201,23 @@ class ResetPassword(Command):
                 f"event {event}: anybody with the seller's login at the shop can send it. Ask the shop to"
                 " confirm the seller's identity in another way, and record how with --identity-check"
             )
+        self._require_check_for_passkey(connection, check)
         store.propose_reset(
             connection, self.shop, self.seller, event, by=by, why=self.why, identity_check=check, now=now
         )
         context.record("password_reset_proposed", self._subject, {"event_id": event, **_as_details(check)})
         return self._result("proposed", f"{by} proposed to reset the password; it needs a second operator")
+
+    def _require_check_for_passkey(self, connection: Connection, check: str | None) -> None:
+        """Without an identity check, the accounts of whoever uses the reset would be paid unreviewed."""
+        key = (self.shop, self.seller)
+        if check is None and (
+            find_sellers(connection, [key])[key].passkey or requires_passkey(connection, self.shop)
+        ):
+            raise CommandFailed(
+                f"seller {self.seller} of {self.shop} has or needs a passkey, and whoever uses the reset can"
+                " set it. Ask the shop to confirm the seller's identity, and record how with --identity-check"
+            )
 
     def _stop_payouts(self, context: Context, until: datetime) -> Result:
         """Stop what the old password has started, and report the reset."""

@@ -18,18 +18,24 @@ from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.crypto.encryption import Vault
 from infra.crypto.passwords import Passwords, StoredHashUnusable
 from infra.crypto.sealed import Opener
+from infra.crypto.webauthn import RelyingParty
 from infra.crypto.witnesses import witness_password
 from infra.failpoints import failpoint
 from infra.observability.metrics import PASSWORD_CHECKS, PASSWORD_LOCKS, begin_at_zero
 from infra.rabbitmq.topology import PAYOUT_PASSWORD
 from ledger.states import Purpose
+from schemas.reasons import Reason
 from schemas.seller_destination_removed import SealedDestinationRemoval
 from schemas.seller_enrolled import SealedEnrolment
+from schemas.seller_passkey_set import SealedPasskey
 from schemas.seller_password_changed import SealedPasswordChange
 from schemas.seller_schedules import SealedSchedule
 from schemas.withdrawal_requested import SealedWithdrawal
 from workers.messages import CheckPassword
 from workers.payout.earlier_events import defer_attempts
+from workers.payout.passkeys.checking import check_passkey
+from workers.payout.passkeys.decisions import Term
+from workers.payout.passkeys.store import find_term
 from workers.payout.passwords import repeats, store
 from workers.payout.passwords.checked import Checked, Requests, Turn, take_turn
 from workers.payout.passwords.decisions import LOCK_NAMES, Count, decide_count, name_lock
@@ -56,6 +62,7 @@ _CONTENT: dict[Purpose, type[SealedContent]] = {
     Purpose.WITHDRAWAL: SealedWithdrawal,
     Purpose.DESTINATION_REMOVAL: SealedDestinationRemoval,
     Purpose.SCHEDULE: SealedSchedule,
+    Purpose.PASSKEY: SealedPasskey,
 }
 
 
@@ -64,7 +71,7 @@ class PasswordTools:
     """
     Dependencies of the password check, and the handlers that act on its results.
 
-    `opener` is called on each use, so that a rotated key takes effect.
+    `opener` is called on each use, so that a rotated key takes effect. `page` is the seller page, if any.
     """
 
     passwords: Passwords
@@ -72,6 +79,7 @@ class PasswordTools:
     pool: ThreadPoolExecutor
     requests: Mapping[Purpose, Requests]
     vault: Vault
+    page: RelyingParty | None = None
 
 
 @batch_actor(queue=PAYOUT_PASSWORD, message=CheckPassword)
@@ -172,7 +180,10 @@ def _begin_turn(
         if isinstance(decision, Refused):
             return decision
         counts.append((attempt, decision))
-    return take_turn(attempt, seller, now=work.now)
+    term = Term.OFF
+    if attempt.purpose is not Purpose.WITHDRAWAL:
+        term = find_term(work.connection, attempt.shop_id, is_replayed=attempt.is_replayed)
+    return take_turn(attempt, seller, term, now=work.now)
 
 
 def _requeue(work: UnitOfWork, ids: Sequence[UUID], received: Sequence[UUID], *, delay_ms: int = 0) -> None:
@@ -188,30 +199,39 @@ def _requeue(work: UnitOfWork, ids: Sequence[UUID], received: Sequence[UUID], *,
 
 def _check(turn: Turn, tools: PasswordTools) -> Checked | None:
     """
-    Decrypt the payload and verify the password; this is slow and runs outside any transaction.
+    Decrypt the payload, and verify the passkey and then the password, outside any transaction.
 
     Return None if the stored hash is unusable: that is not a failed guess, and the attempt waits for its
     pepper.
     """
     attempt = turn.attempt
-    is_repeat = attempt.purpose is Purpose.REPEAT
-    kind = _CONTENT[repeats.first_purpose(attempt) if is_repeat else attempt.purpose]
+    kind = _CONTENT[turn.first_purpose or attempt.purpose]
     try:
         content = open_sealed(tools.opener(), attempt.sealed, kind)
     except SealedProblem as problem:
         return Checked(turn, ok=False, content=None, problem=str(problem))
-    if is_repeat:
+    if attempt.purpose is Purpose.REPEAT:
         return repeats.compare(turn, content, tools.passwords)
+    passkey = check_passkey(turn, content, page=tools.page, vault=tools.vault)
+    if isinstance(passkey, Refused):
+        return Checked(turn, ok=False, content=None, problem=passkey.detail, reason=passkey.reason)
     checked = _verify(turn, content, tools)
-    if checked is not None and checked.ok and attempt.sealed_id is not None:
-        return replace(checked, fingerprint=repeats.fingerprint(content, tools.passwords))
-    return checked
+    if checked is None or not checked.ok:
+        return checked
+    fingerprint = None if attempt.sealed_id is None else repeats.fingerprint(content, tools.passwords)
+    return replace(checked, fingerprint=fingerprint, new_passkey=passkey)
 
 
 def _verify(turn: Turn, content: SealedContent, tools: PasswordTools) -> Checked | None:
     attempt = turn.attempt
     match content:
-        case SealedEnrolment() | SealedWithdrawal() | SealedDestinationRemoval() | SealedSchedule():
+        case (
+            SealedEnrolment()
+            | SealedWithdrawal()
+            | SealedDestinationRemoval()
+            | SealedSchedule()
+            | SealedPasskey()
+        ):
             password = content.password.get_secret_value()
         case SealedPasswordChange():
             if content.old_password is None:
@@ -262,7 +282,7 @@ def _decide(transactions: Transactions, checked: Sequence[Checked], tools: Passw
         if right:
             store.clear_failures(work.connection, [result.turn.attempt.seller_key for result in right])
             _rehash(work, right, tools.vault)
-        # Our key has expired since the intake, or the payload has no password. This was not a guess.
+        # Our key has expired since the intake, or a password or passkey is missing. This was not a guess.
         unread = [r.turn.attempt.seller_key for r in results if r.content is None and r.turn.seller_known]
         if unread:
             store.undo_count(work.connection, unread)
@@ -270,7 +290,11 @@ def _decide(transactions: Transactions, checked: Sequence[Checked], tools: Passw
             decided |= requests.decide(
                 work, [r for r in results if tools.requests[r.turn.attempt.purpose] is requests], sellers
             )
-    results = [result for result in results if result.turn.attempt.purpose is not Purpose.REPEAT]
+    results = [
+        result
+        for result in results
+        if result.turn.attempt.purpose is not Purpose.REPEAT and result.reason is not Reason.PASSKEY_REQUIRED
+    ]
     for result in results:
         PASSWORD_CHECKS.labels(result="right" if result.ok else "wrong").inc()
         _report_lock(result, sellers.get(result.turn.attempt.seller_key))
@@ -284,7 +308,7 @@ def _apply_reset(
     """Treat a password as wrong if operators reset or erased it, or its reset ended, during the check."""
     turn = result.turn
     if result.ok and turn.seller_known:
-        today = take_turn(turn.attempt, sellers.get(turn.attempt.seller_key), now=now)
+        today = take_turn(turn.attempt, sellers.get(turn.attempt.seller_key), turn.term, now=now)
         return replace(result, ok=today == turn)
     return result
 

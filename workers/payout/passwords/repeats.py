@@ -1,5 +1,5 @@
 """
-Compare an enrolment or password change with the earlier one that has its event id.
+Compare an enrolment, password change or passkey with the earlier one that has its event id.
 
 The inbox ignores `sealed`, so a corrected account or another new password would get the first one's success.
 The same ciphertext needs no comparison. Another is compared with a slow hash of the first one's content.
@@ -27,6 +27,7 @@ from ledger.states import AttemptState, Purpose
 from schemas.outgoing import SellerRejected
 from schemas.reasons import Reason
 from schemas.seller_enrolled import SellerEnrolled
+from schemas.seller_passkey_set import SellerPasskeySet
 from schemas.seller_password_changed import SellerPasswordChanged
 from schemas.unicode_text import nfc
 from workers.messages import CheckPassword
@@ -36,7 +37,7 @@ from workers.payout.passwords.sealed_requests import SealedContent
 from workers.refusals import Refused
 
 MAX_MISMATCHES: Final = 5
-_COMPARED: Final = (SellerEnrolled, SellerPasswordChanged)
+_COMPARED: Final = (SellerEnrolled, SellerPasswordChanged, SellerPasskeySet)
 
 
 def sealed_id(event: InboundEvent) -> UUID | None:
@@ -84,7 +85,7 @@ def queue_comparison(
     *,
     is_replayed: bool = False,
 ) -> None:
-    """Book a repeat of an enrolment or password change that has the ciphertext `sealed`."""
+    """Book a repeat that has the ciphertext `sealed`."""
     request = event.data
     if not isinstance(request, _COMPARED):
         raise TypeError(f"repeats of {event.envelope.type} are not compared")
@@ -114,14 +115,13 @@ def awaits_first(work: UnitOfWork, attempt: store.Attempt) -> bool:
     return any(first.is_open for first in found.values())
 
 
-def first_purpose(repeat: store.Attempt) -> Purpose:
-    return Purpose.PASSWORD_CHANGE if repeat.destination_id is None else Purpose.ENROLMENT
-
-
 def take_turn(work: UnitOfWork, repeat: store.Attempt) -> Turn:
     """Return a turn without its seller, so that its result leaves the seller's lockout alone."""
-    stored_hash = store.find_fingerprint(work.connection, first_attempt_id(repeat.answer_id))
-    return Turn(repeat, seller_known=False, stored_hash=stored_hash)
+    first_id = first_attempt_id(repeat.answer_id)
+    stored_hash = store.find_fingerprint(work.connection, first_id)
+    # Retention removes only refused attempts, whose repeats are refused whatever their content is.
+    purpose = store.find_purpose(work.connection, first_id) or Purpose.ENROLMENT
+    return Turn(repeat, seller_known=False, stored_hash=stored_hash, first_purpose=purpose)
 
 
 def fingerprint(content: SealedContent, passwords: Passwords) -> str:

@@ -16,7 +16,7 @@ from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.topology import PAYOUT_PASSWORD
 from workers.messages import CheckPassword
 from workers.payout.passwords import repeats, store
-from workers.payout.passwords.sealed_requests import SealedRequest, check_sealed
+from workers.payout.passwords.sealed_requests import GuardedRequest, SealedRequest, check_sealed
 
 
 def first_signed_at(event: InboundEvent) -> datetime | None:
@@ -47,8 +47,7 @@ def admit_held(work: UnitOfWork, events: Sequence[InboundEvent], opener: Callabl
             store.mark_passed_over(work.connection, attempt.attempt_id)
             continue
         store.mark_replayed(work.connection, attempt.attempt_id, signed_at=first_signed_at(first))
-        if sealed != attempt.sealed:
-            _restore_content(work, attempt, first, sealed)
+        _restore_content(work, attempt, first, sealed)
         admitted.append(attempt.attempt_id)
     work.command_for_each(PAYOUT_PASSWORD, admitted, lambda ids: CheckPassword(attempt_ids=ids))
 
@@ -63,8 +62,13 @@ def _find_sealed(event: InboundEvent, opener: Callable[[], Opener]) -> str | Non
 
 
 def _restore_content(work: UnitOfWork, attempt: store.Attempt, first: InboundEvent, sealed: str) -> None:
-    """Check the first message's ciphertext, and treat the later one as its repeat: it may differ."""
+    """Check the first message's ciphertext and signature, and treat another ciphertext as its repeat."""
+    signature = first.data.passkey_signature if isinstance(first.data, GuardedRequest) else None
+    if (sealed, signature) == (attempt.sealed, attempt.passkey_signature):
+        return
     sealed_id = attempt.sealed_id and repeats.sealed_id(first)
-    store.replace_sealed(work.connection, attempt.attempt_id, sealed, sealed_id=sealed_id)
-    if attempt.sealed_id is not None:
+    store.replace_sealed(
+        work.connection, attempt.attempt_id, sealed, sealed_id=sealed_id, signature=signature
+    )
+    if attempt.sealed_id is not None and sealed != attempt.sealed:
         repeats.queue_comparison(work, first, attempt.answer_id, attempt.sealed_id, attempt.sealed)

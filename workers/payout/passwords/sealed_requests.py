@@ -16,19 +16,23 @@ from schemas.seller_enrolled import (
     SealedEnrolment,
     SellerEnrolled,
 )
+from schemas.seller_passkey_set import SealedPasskey, SellerPasskeySet
 from schemas.seller_password_changed import SealedPasswordChange, SellerPasswordChanged
 from schemas.seller_schedules import SealedSchedule, SellerScheduleSet
 from schemas.withdrawal_requested import SealedWithdrawal, WithdrawalRequested
 
-SealedRequest = (
-    SellerEnrolled
-    | SellerPasswordChanged
-    | SellerDestinationRemoved
-    | SellerScheduleSet
-    | WithdrawalRequested
+# The requests that a seller's passkey must sign.
+GuardedRequest = (
+    SellerEnrolled | SellerPasswordChanged | SellerDestinationRemoved | SellerScheduleSet | SellerPasskeySet
 )
+SealedRequest = GuardedRequest | WithdrawalRequested
 SealedContent = (
-    SealedEnrolment | SealedPasswordChange | SealedDestinationRemoval | SealedSchedule | SealedWithdrawal
+    SealedEnrolment
+    | SealedPasswordChange
+    | SealedDestinationRemoval
+    | SealedSchedule
+    | SealedPasskey
+    | SealedWithdrawal
 )
 
 _CONTENT: dict[type[SealedRequest], type[SealedContent]] = {
@@ -36,6 +40,7 @@ _CONTENT: dict[type[SealedRequest], type[SealedContent]] = {
     SellerPasswordChanged: SealedPasswordChange,
     SellerDestinationRemoved: SealedDestinationRemoval,
     SellerScheduleSet: SealedSchedule,
+    SellerPasskeySet: SealedPasskey,
     WithdrawalRequested: SealedWithdrawal,
 }
 
@@ -54,7 +59,11 @@ def check_sealed(
         content = open_sealed(opener(), request.sealed or "", _CONTENT[type(request)])
     except SealedProblem as problem:
         return str(problem)
-    outside = {"shop_id": shop_id, "event_id": event_id, **request.model_dump(exclude={"sealed"})}
+    outside = {
+        "shop_id": shop_id,
+        "event_id": event_id,
+        **request.model_dump(exclude=set(request.NO_CONTENT)),
+    }
     inside = content.model_dump(include=set(outside))
     for name, value in outside.items():
         if inside.get(name) != value:

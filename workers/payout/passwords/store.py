@@ -1,13 +1,14 @@
-"""SQL for password attempts and for sellers' password hashes, failure counts and lockouts."""
+"""SQL for password attempts and for sellers' password hashes, passkeys, failure counts and lockouts."""
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from datetime import date, datetime
-from typing import NamedTuple
+from typing import Any, Final, NamedTuple
 from uuid import UUID
 
 from sqlalchemy import Connection, select, text, update
 
+from infra.crypto.passkeys import StoredPasskey
 from infra.postgres.arrays import uuid_array
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import password_attempts, sellers
@@ -18,6 +19,8 @@ from workers.ordering.replay_store import awaits_message_sql, is_held_sql, waits
 from workers.payout.passwords.decisions import Count, may_enrol_again
 
 SellerKey = tuple[ShopId, SellerId]  # shop id, seller id
+# In the order of `StoredPasskey`.
+_PASSKEY_COLUMNS: Final = ("passkey_id", "passkey_host", "passkey_set_at", "passkey_encrypted")
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +33,7 @@ class Seller:
     locked_by_failures: bool
     password_reset_until: datetime | None
     is_erased: bool = False
+    passkey: StoredPasskey | None = None
 
     def is_barred(self, purpose: Purpose, now: datetime) -> bool:
         """Return whether erasure bars a request. It bars all but the enrolment after a password reset."""
@@ -49,11 +53,12 @@ def lock_sellers(connection: Connection, keys: Iterable[SellerKey]) -> dict[Sell
 def _read_sellers(connection: Connection, keys: Iterable[SellerKey], locking: str) -> dict[SellerKey, Seller]:
     ordered = sorted(set(keys))
     return {
-        (row.shop_id, row.seller_id): Seller(**row._asdict())
+        (row.shop_id, row.seller_id): _as_seller(row._asdict())
         for row in connection.execute(
             text(f"""
                 SELECT shop_id, seller_id, password_hash, failed_attempts, locked_until, locked_by_failures,
-                       password_reset_until, erased_at IS NOT NULL AS is_erased
+                       password_reset_until, erased_at IS NOT NULL AS is_erased,
+                       passkey_id, passkey_host, passkey_set_at, passkey_encrypted
                 FROM sellers
                 WHERE (shop_id, seller_id) IN (
                     SELECT * FROM unnest(CAST(:shops AS text[]), CAST(:sellers AS text[]))
@@ -63,6 +68,11 @@ def _read_sellers(connection: Connection, keys: Iterable[SellerKey], locking: st
             {"shops": [shop for shop, _ in ordered], "sellers": [seller for _, seller in ordered]},
         )
     }
+
+
+def _as_seller(row: dict[str, Any]) -> Seller:
+    id_, host, set_at, encrypted = map(row.pop, _PASSKEY_COLUMNS)
+    return Seller(**row, passkey=set_at and StoredPasskey(id_, host, set_at, encrypted))
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +93,7 @@ class NewAttempt:
     sealed_id: UUID | None = None
     arrived_after: datetime | None = None
     first_signed_at: datetime | None = None
+    passkey_signature: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +113,8 @@ class Attempt:
     # Set if its repeats are compared.
     sealed_id: UUID | None = None
     first_signed_at: datetime | None = None
+    passkey_signature: str | None = None
+    is_replayed: bool = False
 
     @property
     def seller_key(self) -> SellerKey:
@@ -180,7 +193,8 @@ def _lock_attempts(connection: Connection, condition: str, ids: Iterable[UUID]) 
     rows = connection.execute(
         text(f"""
             SELECT attempt_id, shop_id, seller_id, purpose, event_id, answer_id, payout_id, destination_id,
-                   sealed, state = 'counted' AS counted, sealed_id, first_signed_at
+                   sealed, state = 'counted' AS counted, sealed_id, first_signed_at, passkey_signature,
+                   is_replayed
             FROM password_attempts AS a WHERE {condition} AND state IN ('waiting', 'counted')
             ORDER BY requested_at, attempt_id FOR UPDATE
         """),
@@ -212,9 +226,13 @@ def mark_passed_over(connection: Connection, attempt_id: UUID) -> None:
     )
 
 
-def replace_sealed(connection: Connection, attempt_id: UUID, sealed: str, *, sealed_id: UUID | None) -> None:
+def replace_sealed(
+    connection: Connection, attempt_id: UUID, sealed: str, *, sealed_id: UUID | None, signature: str | None
+) -> None:
     connection.execute(
-        update(password_attempts).filter_by(attempt_id=attempt_id).values(sealed=sealed, sealed_id=sealed_id)
+        update(password_attempts)
+        .filter_by(attempt_id=attempt_id)
+        .values(sealed=sealed, sealed_id=sealed_id, passkey_signature=signature)
     )
 
 
@@ -295,7 +313,8 @@ def mark_decided(
     """Close attempts and erase their encrypted payloads."""
     connection.execute(
         text("""
-            UPDATE password_attempts SET state = :state, decided_at = :now, sealed = NULL
+            UPDATE password_attempts
+            SET state = :state, decided_at = :now, sealed = NULL, passkey_signature = NULL
             WHERE attempt_id = ANY(CAST(:ids AS uuid[]))
         """),
         {
@@ -327,6 +346,11 @@ def find_sealed(connection: Connection, attempt_ids: Iterable[UUID]) -> dict[UUI
         {"ids": list(attempt_ids)},
     )
     return {row.attempt_id: Sealed(AttemptState(row.state), row.sealed_id) for row in rows}
+
+
+def find_purpose(connection: Connection, attempt_id: UUID) -> Purpose | None:
+    purpose = connection.scalar(select(password_attempts.c.purpose).filter_by(attempt_id=attempt_id))
+    return None if purpose is None else Purpose(purpose)
 
 
 def find_fingerprint(connection: Connection, attempt_id: UUID) -> str | None:
@@ -395,23 +419,28 @@ def change_password(
     *,
     password_hash: str,
     password_witness: bytes,
+    uses_reset: bool,
     now: datetime,
 ) -> None:
-    """Store a new password and close any open reset; an erased seller is back with that."""
+    """Store a new password. Using a reset closes it, removes the passkey, and ends an erasure."""
     connection.execute(
-        text("""
-            UPDATE sellers SET password_hash = :hash, password_witness = :witness,
-                               password_changed_at = :now, password_reset_until = NULL, erased_at = NULL
-            WHERE shop_id = :shop AND seller_id = :seller
-        """),
-        {
-            "shop": shop_id,
-            "seller": seller_id,
-            "hash": password_hash,
-            "witness": password_witness,
-            "now": now,
-        },
+        update(sellers)
+        .filter_by(shop_id=shop_id, seller_id=seller_id)
+        .values(
+            password_hash=password_hash,
+            password_witness=password_witness,
+            password_changed_at=now,
+            password_reset_until=None,
+            erased_at=None,
+            **dict.fromkeys(_PASSKEY_COLUMNS if uses_reset else ()),
+        )
     )
+
+
+def write_passkey(connection: Connection, key: SellerKey, passkey: StoredPasskey) -> None:
+    """Store a locked seller's passkey in place of any other."""
+    values = dict(zip(_PASSKEY_COLUMNS, astuple(passkey), strict=True))
+    connection.execute(update(sellers).filter_by(shop_id=key[0], seller_id=key[1]).values(values))
 
 
 def replace_hashes(connection: Connection, hashes: Sequence[tuple[SellerKey, str, str, bytes]]) -> None:
@@ -488,7 +517,7 @@ def mark_money_waited(connection: Connection, keys: Iterable[SellerKey]) -> None
 
 
 def erase_password(connection: Connection, shop_id: ShopId, seller_id: SellerId, *, now: datetime) -> None:
-    """Mark a seller as erased and remove all hashes of passwords; one who never enrolled gets a row too."""
+    """Mark a seller as erased, even one who never enrolled, and remove password hashes and the passkey."""
     connection.execute(
         text("""
             INSERT INTO sellers
@@ -496,7 +525,8 @@ def erase_password(connection: Connection, shop_id: ShopId, seller_id: SellerId,
             VALUES (:shop, :seller, '', :now, :now, :now)
             ON CONFLICT (shop_id, seller_id) DO UPDATE
             SET password_hash = '', password_witness = NULL, erased_at = :now, password_reset_until = NULL,
-                failed_attempts = 0, locked_until = NULL, locked_by_failures = false
+                failed_attempts = 0, locked_until = NULL, locked_by_failures = false,
+                passkey_set_at = NULL, passkey_id = NULL, passkey_host = NULL, passkey_encrypted = NULL
         """),
         {"shop": shop_id, "seller": seller_id, "now": now},
     )

@@ -18,6 +18,7 @@ from schemas.reasons import Reason
 from schemas.seller_destination_removed import SellerDestinationRemoved
 from schemas.seller_enrolled import SellerEnrolled
 from schemas.seller_link_requested import SellerLinkRequested
+from schemas.seller_passkey_set import SellerPasskeySet
 from schemas.seller_password_changed import SellerPasswordChanged
 from schemas.seller_reset_requested import SellerResetRequested
 from schemas.seller_schedules import SellerScheduleCancelled, SellerScheduleSet
@@ -25,13 +26,14 @@ from schemas.seller_verification_changed import SellerVerificationChanged
 from schemas.told import OutgoingData
 from workers.ordering.handlers import Deferral, find_earliest_arrivals
 from workers.payout.links.handlers import create_links, require_links
+from workers.payout.passkeys.decisions import NOT_OFFERED
 from workers.payout.passwords import repeats
 from workers.payout.passwords import store as password_store
 from workers.payout.passwords.decisions import decide_request
 from workers.payout.passwords.replayed import admit_held, first_signed_at
 from workers.payout.passwords.requests import await_password, find_locked
 from workers.payout.passwords.reset_requests import book_reset_requests
-from workers.payout.passwords.sealed_requests import check_sealed
+from workers.payout.passwords.sealed_requests import GuardedRequest, check_sealed
 from workers.payout.schedules import requests as schedules
 from workers.payout.schedules.decisions import ScheduleKey
 from workers.payout.sellers import store
@@ -41,13 +43,13 @@ from workers.runtime.actors import batch_actor
 from workers.runtime.intake import deduplicate_events
 from workers.runtime.rounds import in_rounds
 
-_SellerRequest = SellerEnrolled | SellerPasswordChanged | SellerDestinationRemoved | SellerScheduleSet
-_SellerEvent = _SellerRequest | SellerLinkRequested | SellerScheduleCancelled | SellerResetRequested
+_SellerEvent = GuardedRequest | SellerLinkRequested | SellerScheduleCancelled | SellerResetRequested
 _PURPOSES = {
     SellerEnrolled.TYPE: Purpose.ENROLMENT,
     SellerPasswordChanged.TYPE: Purpose.PASSWORD_CHANGE,
     SellerDestinationRemoved.TYPE: Purpose.DESTINATION_REMOVAL,
     SellerScheduleSet.TYPE: Purpose.SCHEDULE,
+    SellerPasskeySet.TYPE: Purpose.PASSKEY,
 }
 
 
@@ -75,7 +77,7 @@ def receive_seller_events(
             book_reset_requests(work, fresh, answer_id=_seller_answer, rejection=_seller_rejection)
             _book_cancellations(work, fresh)
             _book_seller_requests(
-                work, [event for event in fresh if isinstance(event.data, _SellerRequest)], opener
+                work, [event for event in fresh if isinstance(event.data, GuardedRequest)], opener
             )
             deferrals += deferred
         admit_held(work, events, opener)
@@ -108,8 +110,8 @@ def _book_cancellations(work: UnitOfWork, events: Sequence[InboundEvent]) -> Non
         )
 
 
-def _seller_request(event: InboundEvent) -> _SellerRequest:
-    if not isinstance(event.data, _SellerRequest):
+def _seller_request(event: InboundEvent) -> GuardedRequest:
+    if not isinstance(event.data, GuardedRequest):
         raise TypeError(f"{event.envelope.type} is not a seller request")
     return event.data
 
@@ -122,6 +124,15 @@ def _seller_rejection(event: InboundEvent, reason: Reason, detail: str) -> Outgo
     data = event.data
     seller_id = data.seller_id if isinstance(data, _SellerEvent) else event.subject_id
     return SellerRejected(seller_id=seller_id, event_id=event.envelope.id, reason=reason, detail=detail)
+
+
+def _refuse_unless_offered(work: UnitOfWork, event: InboundEvent) -> Refused | None:
+    if isinstance(event.data, SellerScheduleSet):
+        return schedules.refuse_unless_offered(work, event.shop_id)
+    # An older worker could not read its attempt. But a restore may have undone `migrate --finalize`.
+    if isinstance(event.data, SellerPasskeySet) and not event.is_replayed:
+        return None if Gate.RELEASE_0_9.is_open(work.connection) else NOT_OFFERED
+    return None
 
 
 def _book_seller_requests(
@@ -151,8 +162,8 @@ def _book_seller_requests(
             sealed_problem=check_sealed(opener, request, shop_id=event.shop_id, event_id=event.envelope.id),
         )
         is_schedule = isinstance(request, SellerScheduleSet)
-        if is_schedule and not isinstance(decision, Refused):
-            decision = schedules.refuse_unless_offered(work, event.shop_id) or decision
+        if not isinstance(decision, Refused):
+            decision = _refuse_unless_offered(work, event) or decision
         if isinstance(decision, Refused):
             work.emit(
                 _seller_answer(event),
@@ -169,7 +180,7 @@ def _book_seller_requests(
                 event_id=event.envelope.id,
                 answer_id=_seller_answer(event),
                 payout_id=None,
-                destination_id=None if isinstance(request, SellerPasswordChanged) else request.destination_id,
+                destination_id=getattr(request, "destination_id", None),
                 sealed=request.sealed,
                 state=AttemptState.WAITING.value,
                 requested_at=work.now,
@@ -178,6 +189,7 @@ def _book_seller_requests(
                 sealed_id=repeats.sealed_id(event) if compares_repeats else None,
                 arrived_after=None if arrivals[event.key] == NEVER else arrivals[event.key],
                 first_signed_at=first_signed_at(event),
+                passkey_signature=request.passkey_signature,
             )
         )
     await_password(work, attempts)

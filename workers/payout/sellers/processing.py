@@ -1,5 +1,5 @@
 """
-Apply an enrolment, a password change, a destination removal or a schedule after its password check.
+Apply an enrolment, a password change, a passkey, a destination removal or a schedule after its check.
 
 A first enrolment sets the password; every other request must present it.
 """
@@ -10,6 +10,7 @@ from uuid import UUID
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.crypto.destinations import destination_context, mask_destination
 from infra.crypto.encryption import Vault
+from infra.crypto.passkeys import encrypt_passkey
 from infra.crypto.witnesses import witness_password
 from infra.postgres.deployment import Gate
 from ledger.ids import SellerId, ShopId
@@ -18,6 +19,7 @@ from schemas.outgoing import SellerAccepted, SellerChange, SellerRejected
 from schemas.reasons import Reason
 from schemas.seller_destination_removed import SealedDestinationRemoval
 from schemas.seller_enrolled import SealedEnrolment
+from schemas.seller_passkey_set import SealedPasskey
 from schemas.seller_schedules import SealedSchedule
 from workers.payout.passwords import store as password_store
 from workers.payout.passwords.checked import Checked
@@ -66,7 +68,7 @@ class SellerRequests:
         """Apply or reject one request; return False if the seller enrolled meanwhile."""
         attempt = result.turn.attempt
         if result.content is None:
-            _refuse(work, attempt, Refused(Reason.INVALID_DATA, result.problem))
+            _refuse(work, attempt, Refused(result.reason, result.problem))
             return True
         if not result.ok:
             wrong = Refused(Reason.WRONG_PASSWORD, "the withdrawal password is wrong")
@@ -80,6 +82,9 @@ class SellerRequests:
                 _accept(work, attempt, "schedule_set", schedule_id=result.content.schedule_id)
             else:
                 _refuse(work, attempt, refused)
+            return True
+        if isinstance(result.content, SealedPasskey):
+            self._finish(work, result, "passkey_set")
             return True
         return self._decide_enrolment_or_change(work, result)
 
@@ -113,18 +118,27 @@ class SellerRequests:
                 attempt.seller_id,
                 password_hash=new_hash,
                 password_witness=witness,
+                uses_reset=result.turn.is_reset_open,
                 now=work.now,
             )
             end_requests(work.connection, *attempt.seller_key, now=work.now)
             self._on_password_change(work, attempt.seller_key)
             end_schedules(work, attempt.seller_key, ScheduleEnd.PASSWORD_CHANGED)
+        if attempt.purpose is Purpose.PASSWORD_CHANGE:
+            self._finish(work, result, "password_changed")
+        else:
+            self._finish(work, result, "enrolled" if result.turn.sets_password else "destination_added")
+        return True
+
+    def _finish(self, work: UnitOfWork, result: Checked, change: SellerChange) -> None:
+        """Store a request's new passkey and what its repeats are compared with, and accept it."""
+        attempt = result.turn.attempt
+        if result.new_passkey is not None:
+            stored = encrypt_passkey(self._vault, *attempt.seller_key, result.new_passkey, now=work.now)
+            password_store.write_passkey(work.connection, attempt.seller_key, stored)
         if result.fingerprint is not None:
             password_store.write_fingerprint(work.connection, attempt.attempt_id, result.fingerprint)
-        if attempt.purpose is Purpose.PASSWORD_CHANGE:
-            _accept(work, attempt, "password_changed")
-        else:
-            _accept(work, attempt, "enrolled" if result.turn.sets_password else "destination_added")
-        return True
+        _accept(work, attempt, change, has_new_passkey=result.new_passkey is not None)
 
     def _decide_removal(self, work: UnitOfWork, attempt: password_store.Attempt, destination_id: str) -> None:
         key = (*attempt.seller_key, destination_id)
@@ -138,7 +152,12 @@ class SellerRequests:
 
 
 def _accept(
-    work: UnitOfWork, attempt: password_store.Attempt, change: SellerChange, *, schedule_id: str | None = None
+    work: UnitOfWork,
+    attempt: password_store.Attempt,
+    change: SellerChange,
+    *,
+    schedule_id: str | None = None,
+    has_new_passkey: bool = False,
 ) -> None:
     password_store.mark_decided(work.connection, [attempt.attempt_id], accepted=True, now=work.now)
     work.emit(
@@ -150,6 +169,7 @@ def _accept(
             change=change,
             destination_id=attempt.destination_id,
             schedule_id=schedule_id,
+            has_new_passkey=has_new_passkey or None,
         ),
     )
 

@@ -44,10 +44,14 @@ class Section:
 
 
 SECTIONS: Final[Mapping[str, Section]] = {
-    "enrolment": Section("sellers", "enrolled_at", secret=("password_hash", "password_witness")),
+    "enrolment": Section(
+        "sellers", "enrolled_at", secret=("password_hash", "password_witness", "passkey_encrypted")
+    ),
     "destinations": Section("destinations", "added_at, destination_id", internal=("refused_payout_id",)),
     "password_attempts": Section(
-        "password_attempts", "requested_at, attempt_id", secret=("sealed", "sealed_id", "fingerprint")
+        "password_attempts",
+        "requested_at, attempt_id",
+        secret=("sealed", "sealed_id", "fingerprint", "passkey_signature"),
     ),
     "password_resets": Section("password_resets", "proposed_at", internal=(*_OPERATORS, "identity_check")),
     "reset_requests": Section("reset_requests", "requested_at"),

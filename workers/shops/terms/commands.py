@@ -36,6 +36,7 @@ from workers.shops.collection.commands import (
 from workers.shops.collection.store import lock_ownership
 from workers.shops.store import is_shop
 from workers.shops.terms import store
+from workers.shops.terms.passkeys import set_passkey_term
 from workers.shops.terms.store import Terms
 from workers.shops.terms.verification import Requirement, set_requirement
 
@@ -77,7 +78,7 @@ class AddShop(Command):
         uses=Resource.DATABASE | Resource.BROKER,
         remark="; one to lower `--exposure`, `--tolerance`, `--refund-advance`, `--credit-limit`,"
         " `--return-limit` or `--refund-days`, or to stop scheduled payouts; always two for"
-        " `--verification off`",
+        " `--verification off` or `--no-require-passkey`",
     )
     example = "acme --protection-days 5 --period-starts funding --fee-bps 250 --reference-prefix ACME"
     button = "set the shop's terms"
@@ -168,6 +169,14 @@ class AddShop(Command):
         Requirement | None,
         Option(help="Pay only sellers whose identity is verified (required), or all.", show_default="off"),
     ] = None
+    require_passkey: Annotated[
+        bool | None,
+        Option(
+            "--require-passkey/--no-require-passkey",
+            help="Let sellers add a bank account only with a passkey, on the seller page.",
+            show_default="no",
+        ),
+    ] = None
     scheduled_payouts: Annotated[
         bool | None,
         Option(
@@ -248,6 +257,10 @@ class AddShop(Command):
             lock_ownership(context.connection)
             if store.lock_requires_verification(context.connection, self.shop):
                 return "turning verification off"
+        if self.require_passkey is False:
+            lock_ownership(context.connection)
+            if store.lock_requires_passkey(context.connection, self.shop):
+                return "ending the passkey requirement"
         return super().required_approval(context)
 
     def only_restricts(self, context: Context) -> bool:
@@ -286,27 +299,36 @@ class AddShop(Command):
             collection.register(context, is_new_shop=before is None)
         elif before is None:
             warnings.append(self._check_unidentified(context))
-        verification, as_text = (
+        required, as_text = (
             set_requirement(context, self.shop, self.verification) if self.verification else ({}, "")
         )
-        if self.scheduled_payouts and not self._will_have_page(context):
-            enable = f"holdfast shop page enable {self.shop} --name NAME"
-            warnings.append(
-                f"schedules are rejected until `{enable}` registers the key that signs their runs"
-            )
+        requirements = [as_text] if as_text else []
+        if self.require_passkey is not None:
+            requirements.append(set_passkey_term(context, self.shop, is_required=self.require_passkey))
+            required |= {"require_passkey": self.require_passkey}
+        warnings += self._warn_without_page(context)
         if before is None and self.period_starts is None:
             warnings.append(_warn_of_early_period(self.shop, terms))
         changed = len(context.session.actions) > recorded
         what = "is registered" if before is None else "has new terms" if changed else "is unchanged"
         described = _describe(terms)
         described += [f"{name} {money(minor, self._currency)}" for name, minor in self._limits.items()]
-        described += [as_text] if as_text else []
+        described += requirements
         queue = shop_queue(self.shop)[0].name
         return Result(
-            {"shop": self.shop, **terms.reported(), **verification, "queue": queue},
+            {"shop": self.shop, **terms.reported(), **required, "queue": queue},
             f"shop {self.shop} {what}: {', '.join(described)}; its events are in {queue}",
             warning="; ".join(filter(None, warnings)) or None,
         )
+
+    def _warn_without_page(self, context: Context) -> list[str]:
+        enable = f"`holdfast shop page enable {self.shop} --name NAME`"
+        warnings = []
+        if self.scheduled_payouts:
+            warnings.append(f"schedules are rejected until {enable} registers the key that signs their runs")
+        if self.require_passkey:
+            warnings.append(f"sellers can add no account until {enable} lets them register passkeys")
+        return [] if not warnings or self._will_have_page(context) else warnings
 
     def _will_have_page(self, context: Context) -> bool:
         return bool(find_shops_with_page(context.connection, [self.shop]))

@@ -101,6 +101,16 @@ def write_verification_since(connection: Connection, shop_id: ShopId, since: dat
     connection.execute(update(shops).filter_by(shop_id=shop_id).values(verification_since=since))
 
 
+def lock_requires_passkey(connection: Connection, shop_id: ShopId) -> bool:
+    return bool(
+        connection.scalar(select(shops.c.require_passkey).filter_by(shop_id=shop_id).with_for_update())
+    )
+
+
+def write_requires_passkey(connection: Connection, shop_id: ShopId, *, is_required: bool) -> None:
+    connection.execute(update(shops).filter_by(shop_id=shop_id).values(require_passkey=is_required))
+
+
 def write_cost_limits(connection: Connection, shop_id: ShopId, currency: str, limits: CostLimits) -> None:
     """Store the cost limits of a shop whose terms are locked."""
     new = insert(shop_cost_limits).values(shop_id=shop_id, currency=currency, **asdict(limits))

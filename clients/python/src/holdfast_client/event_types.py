@@ -408,9 +408,10 @@ class SellerAccepted(TypedDict):
     reply_only: NotRequired[bool]
     sequence: NotRequired[int]
     seller_id: str
-    change: NotRequired[Literal["enrolled", "destination_added", "destination_removed", "password_changed", "schedule_set", "schedule_cancelled", "verification_changed"]]
+    change: NotRequired[Literal["enrolled", "destination_added", "destination_removed", "password_changed", "passkey_set", "schedule_set", "schedule_cancelled", "verification_changed"]]
     destination_id: NotRequired[str]
     schedule_id: NotRequired[str]
+    has_new_passkey: NotRequired[bool]
 
 
 class SellerCredited(TypedDict):
@@ -707,6 +708,7 @@ SUBJECTS = {
     "seller.destination_removed": "seller_id",
     "seller.enrolled": "seller_id",
     "seller.link_requested": "seller_id",
+    "seller.passkey_set": "seller_id",
     "seller.password_changed": "seller_id",
     "seller.reset_requested": "seller_id",
     "seller.schedule_cancelled": "seller_id",

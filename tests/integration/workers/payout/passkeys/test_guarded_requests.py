@@ -1,0 +1,99 @@
+"""Once a seller has a passkey, the password alone can only withdraw to the seller's own account."""
+
+from dataclasses import replace
+
+import pytest
+
+from schemas.json_schemas import SEALED
+from tests.integration.workers.payout.passkeys.guarded_seller import NEW, REQUIRED, Shop, copied_from
+from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD
+from tests.workflow_support.passkeys import Device
+
+
+@pytest.fixture
+def shop(make_harness):
+    return Shop(make_harness)
+
+
+def test_a_thief_with_the_password_changes_nothing_and_pays_only_the_seller(shop):
+    genuine = shop.protect().changes(signed_by=shop.phone)
+    with_password = {name for name, model in SEALED.items() if "password" in " ".join(model.model_fields)}
+    assert {one.envelope.type for one in genuine} == with_password - {"withdrawal.requested"}
+    for signer in (None, Device(), copied_from(genuine[0])):
+        assert shop.try_changes(signed_by=signer) == {REQUIRED}
+    assert shop.send(shop.adds(registers=Device())) == REQUIRED
+    assert shop.send(shop.platform.sets_password("ada", NEW, registers=Device())) == REQUIRED
+    assert (shop.try_withdrawal("d-2"), shop.try_withdrawal("d-1")) == ("unknown_destination", None)
+    assert [shop.send(one) for one in genuine] == [
+        *("destination_added", "schedule_set", "destination_removed", "password_changed", "passkey_set")
+    ]
+    assert [shop.answer(one).get("has_new_passkey") for one in genuine] == [None] * 4 + [True]
+    assert shop.try_changes(signed_by=shop.phone) == {REQUIRED}
+    assert shop.harness.value("SELECT count(passkey_signature) FROM password_attempts") == 0
+
+
+def test_a_refusal_is_no_guess_and_says_nothing_about_the_password(shop):
+    shop.protect()
+    for _ in range(4):
+        assert shop.send(shop.adds(password=WRONG_PASSWORD, signed_by=shop.phone)) == "wrong_password"
+    right, wrong = shop.adds(), shop.adds(password=WRONG_PASSWORD)
+    for request in (wrong, right):
+        assert shop.send(request) == REQUIRED
+        assert (shop.stored("failed_attempts"), shop.stored("locked_until")) == (4, None)
+    assert shop.answer(right)["detail"] == shop.answer(wrong)["detail"]
+
+
+def test_under_the_term_no_account_is_added_without_a_passkey(shop):
+    shop.set_term()
+    assert [shop.send(shop.adds(password=one)) for one in (PASSWORD, WRONG_PASSWORD)] == [REQUIRED] * 2
+    assert shop.send(shop.adds(registers=Device())) == "invalid_data"
+    assert shop.send(shop.platform.sets_passkey("ada", Device(), password=WRONG_PASSWORD)) == "wrong_password"
+    assert (shop.stored("passkey_id"), shop.try_withdrawal()) == (None, None)
+    assert shop.send(shop.platform.changes_password("ada", old=PASSWORD, new=NEW)) == "password_changed"
+
+    assert shop.send(shop.platform.enrols("bo")) == REQUIRED
+    assert shop.send(shop.platform.enrols("bo", registers=Device("https://example.org"))) == "invalid_data"
+    assert shop.stored("enrolled_at", "bo") is None
+    first = shop.platform.enrols("bo", registers=Device())
+    assert (shop.send(first), shop.answer(first)["has_new_passkey"]) == ("enrolled", True)
+
+
+def test_of_two_first_enrolments_in_one_batch_the_second_needs_the_first_passkey(shop):
+    shop.set_term()
+    both = [shop.platform.enrols("bo", destination_id=id_, registers=Device()) for id_ in ("d-1", "d-2")]
+    shop.harness.send_seller_requests(*both)
+    assert [shop.outcome(one) for one in both] == ["enrolled", REQUIRED]
+
+
+def test_without_the_term_nobody_registers_but_a_stored_passkey_stays_and_can_be_replaced(shop):
+    assert shop.send(shop.platform.sets_passkey("ada", Device())) == "invalid_data"
+    assert shop.send(shop.platform.enrols("bo", registers=Device())) == "invalid_data"
+    shop.protect().set_term(on=False)
+    assert shop.send(shop.platform.enrols("bo")) == "enrolled"
+    assert shop.try_changes() == {REQUIRED}
+    laptop = Device()
+    assert shop.send(shop.platform.sets_passkey("ada", laptop, signed_by=shop.phone)) == "passkey_set"
+    assert shop.send(shop.adds(signed_by=laptop)) == "destination_added"
+
+
+def test_a_repeated_registration_brings_back_no_old_passkey_and_confirms_no_other(shop):
+    shop.set_term()
+    laptop, first = Device(), shop.platform.sets_passkey("ada", shop.phone)
+    shop.send(first)
+    shop.send(shop.platform.sets_passkey("ada", laptop, signed_by=shop.phone))
+    same, other = (
+        shop.platform.sets_passkey("ada", one, event_id=first.envelope.id) for one in (shop.phone, Device())
+    )
+    assert [shop.send(one) for one in (first, same, other)] == ["passkey_set"] * 2 + ["conflicting_duplicate"]
+    assert [shop.send(shop.adds(signed_by=one)) for one in (shop.phone, laptop)] == [
+        REQUIRED,
+        "destination_added",
+    ]
+
+
+def test_a_worker_without_the_pages_address_accepts_nothing_but_withdrawals(shop):
+    shop.protect()
+    shop.harness.password_tools = replace(shop.harness.password_tools, page=None)
+    assert (shop.try_changes(signed_by=shop.phone), shop.try_withdrawal()) == ({REQUIRED}, None)
+    shop.send(request := shop.platform.enrols("bo", registers=Device()))
+    assert "HOLDFAST_SELLERS_URL" in shop.answer(request)["detail"]
