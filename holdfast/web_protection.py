@@ -45,6 +45,8 @@ class Exposure:
     proxies: tuple[Network, ...]
     # The `Origin` that forms must have, as browsers write it; None accepts that of the request's `Host`.
     origin: str | None = None
+    # A second `Host` header that is served, as an origin of its own.
+    alias: str | None = None
 
 
 def check_exposure(listener: Listener, listed_proxies: str | None, url: HttpUrl | None) -> Exposure:
@@ -64,9 +66,13 @@ def check_exposure(listener: Listener, listed_proxies: str | None, url: HttpUrl 
         raise SettingsError(f"{variable}: must have only a scheme, a host and a port")
     if url.scheme != "https" and (has_tls or proxies or not is_loopback(url.host or "")):
         raise SettingsError(f"{variable}: must be https, except on loopback without TLS")
+    return Exposure((url.host or "").strip("[]"), url.scheme == "https", proxies, origin_of(url))
+
+
+def origin_of(url: HttpUrl) -> str:
+    """Return an address's origin as browsers write it."""
     port = "" if url.port == _DEFAULT_PORTS[url.scheme] else f":{url.port}"
-    origin = f"{url.scheme}://{url.host}{port}"
-    return Exposure((url.host or "").strip("[]"), url.scheme == "https", proxies, origin)
+    return f"{url.scheme}://{url.host}{port}"
 
 
 class Protection:
@@ -112,11 +118,13 @@ class Protection:
         exposure, site, host = self._exposure, self._site, headers.get("host", "")
         if exposure.proxies and not is_proxy(scope["client"][0], exposure.proxies):
             return PlainTextResponse(f"Open {site.title} through its proxy.\n", HTTPStatus.FORBIDDEN)
-        if not self._is_own(host):
+        is_alias = host == exposure.alias
+        if not (is_alias or self._is_own(host)):
             message = f"Unknown host. Open the address in {variable_of(site.name)}_URL.\n"
             return PlainTextResponse(message, HTTPStatus.MISDIRECTED_REQUEST)
         # A proxy may drop the port from `Host`, so the configured address decides.
-        own_origin = exposure.origin or f"{'https' if exposure.is_https else 'http'}://{host}"
+        configured = None if is_alias else exposure.origin
+        own_origin = configured or f"{'https' if exposure.is_https else 'http'}://{host}"
         if scope["method"] == "POST" and headers.get("origin", own_origin) != own_origin:
             message = f"The form was sent from another site. Open {site.title} at {own_origin}.\n"
             return PlainTextResponse(message, HTTPStatus.FORBIDDEN)

@@ -277,7 +277,8 @@ class Installation:
             SIMULATED_BANK_VARIABLE: self.bank_url if is_simulated else "",
             SHOPS_VARIABLE: self.shops_broker_url,
             SHOPS_API_VARIABLE: f"http://{LOOPBACK}:{self._api_port}",
-            SELLERS_URL_VARIABLE: f"http://{LOOPBACK}:{self._sellers_port}",
+            # Browsers refuse passkeys at an IP address.
+            SELLERS_URL_VARIABLE: f"http://localhost:{self._sellers_port}",
             PUBLIC_PAGE_KEY_VARIABLE: public_page_key(self._page_key),
             **self._bank.environment(),
             "PATH": f"{programs()}{os.pathsep}{self._caller.get('PATH', os.defpath)}",

@@ -1,6 +1,7 @@
 """The `sellers` process: the seller page, and the scheduler of payouts."""
 
 import threading
+from dataclasses import replace
 from typing import Final
 
 import structlog
@@ -29,6 +30,9 @@ def _configure(settings: Settings) -> Service:
     tls = settings.sellers_tls_certificate, settings.sellers_tls_key
     listener = Listener(_NAME, settings.sellers_address, settings.sellers_port, *tls)
     exposure = check_exposure(listener, settings.sellers_proxies, settings.sellers_url)
+    if exposure.origin == f"http://localhost:{listener.port}":
+        # Passkeys need the name, but shops' files from an earlier sandbox have the address.
+        exposure = replace(exposure, alias=f"127.0.0.1:{listener.port}")
     if settings.sellers_signing_key is None:
         raise SettingsError("HOLDFAST_SELLERS_SIGNING_KEY: is not set (`holdfast init` generates one)")
     key = read_page_key(settings.sellers_signing_key.get_secret_value())

@@ -187,7 +187,11 @@ def test_only_the_seller_page_has_its_key_and_a_link_leads_to_it(installation):
     key = installation.run_command("shop", "api-key", "add", "with-page", "--scope", "sellers").strip()
     request = {"seller_id": "s-1", "return_url": "https://acme.example.com"}
     link = HttpShop(installation.api_url, key).http.post("/v1/seller-links", json=request).json()
-    assert httpx.get(link["url"], trust_env=False).status_code == 200
+    page_url = _variables(installation, "payout")["HOLDFAST_SELLERS_URL"]
+    assert urlsplit(page_url).hostname == "localhost"
+    assert link["url"].startswith(f"{page_url}/#")
+    for url in (link["url"], link["url"].replace("localhost", "127.0.0.1")):
+        assert httpx.get(url, trust_env=False).status_code == 200
     assert f"SHOP_API_URL={installation.api_url}" in installation.env_file.read_text()
 
 
