@@ -22,6 +22,7 @@ from holdfast.gateway.routes import JSON_TYPE
 from holdfast.gateway.sending import DATABASE_SECONDS, Sender
 from holdfast.sellers import requests, store
 from holdfast.sellers.views import Visit
+from holdfast.web_protection import origin_of
 from infra.crypto.bearer_keys import BearerKey
 from infra.postgres.polling import poll
 from infra.rabbitmq.publisher import Publisher
@@ -33,7 +34,8 @@ Result = TypeVar("Result")
 READS_PER_MINUTE: Final = 600
 SENDS_PER_MINUTE: Final = 60
 _AUTHORIZATION: Final = re.compile(r"Bearer ([!-~]{1,256})")
-_MAX_BODY_BYTES: Final = 8 * 1024
+# The longest `new_passkey`, once sealed, and the longest `passkey_signature` take 10 KiB together.
+_MAX_BODY_BYTES: Final = 16 * 1024
 _READING_THREADS: Final = 3
 _LIMIT_MEMORY_SECONDS: Final = 600
 
@@ -64,6 +66,7 @@ class SellerPage:
         key: Ed25519PrivateKey,
     ) -> None:
         self._cooling_off = timedelta(seconds=settings.cooling_off)
+        self._origin = None if settings.sellers_url is None else origin_of(settings.sellers_url)
         self._engine = engine
         self._key = key
         self._sender = Sender(settings, lookups, publisher, requests.FIELDS)
@@ -81,7 +84,9 @@ class SellerPage:
 
         def read() -> Response:
             with store.snapshot(self._engine) as connection:
-                return view(Visit(connection, link, request.query_params, now, self._cooling_off))
+                return view(
+                    Visit(connection, link, request.query_params, now, self._cooling_off, self._origin)
+                )
 
         with self._in_progress.one(link.shop_id):
             return await _in_thread(self._reading_threads, read)

@@ -34,11 +34,14 @@ def _fields(given: str, from_id: str | None = None) -> Fields:
 
 
 FIELDS: Final[Mapping[str, Fields]] = {
-    "seller.enrolled": _fields("sealed", "destination_id"),
-    "seller.password_changed": _fields("sealed"),
-    "seller.destination_removed": _fields("destination_id sealed"),
+    "seller.enrolled": _fields("sealed passkey_signature", "destination_id"),
+    "seller.password_changed": _fields("sealed passkey_signature"),
+    "seller.passkey_set": _fields("sealed passkey_signature"),
+    "seller.destination_removed": _fields("destination_id sealed passkey_signature"),
     "withdrawal.requested": _fields("amount currency destination_id sealed", "withdrawal_id"),
-    "seller.schedule_set": _fields("destination_id currency interval day sealed", "schedule_id"),
+    "seller.schedule_set": _fields(
+        "destination_id currency interval day sealed passkey_signature", "schedule_id"
+    ),
     "seller.schedule_cancelled": _fields("schedule_id"),
     "seller.reset_requested": _fields(""),
 }

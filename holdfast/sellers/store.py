@@ -18,7 +18,15 @@ from sqlalchemy import (
     text,
 )
 
-from infra.postgres.tables import destinations, holds, password_attempts, sellers, transfers, withdrawals
+from infra.postgres.tables import (
+    destinations,
+    holds,
+    password_attempts,
+    sellers,
+    shops,
+    transfers,
+    withdrawals,
+)
 from ledger.postings import RELEASES
 from ledger.states import Purpose, TransferState, WithdrawalState
 from workers.payout.links.store import LiveLink
@@ -67,8 +75,27 @@ def find_enrolment(connection: Connection, link: LiveLink) -> Enrolment | None:
     return None if row is None else Enrolment(*row)
 
 
+class PasskeyState(NamedTuple):
+    """Whether the shop requires a passkey, and the seller's credential id, its host name and its date."""
+
+    is_required: bool
+    id: str | None
+    host: str | None
+    set_at: datetime | None
+
+
+def read_passkey_state(connection: Connection, link: LiveLink) -> PasskeyState:
+    s = sellers.c
+    query = (
+        select(shops.c.require_passkey, s.passkey_id, s.passkey_host, s.passkey_set_at)
+        .outerjoin_from(shops, sellers, and_(s.shop_id == shops.c.shop_id, s.seller_id == link.seller_id))
+        .where(shops.c.shop_id == link.shop_id)
+    )
+    return PasskeyState(*connection.execute(query).one())
+
+
 def has_waiting_change(connection: Connection, link: LiveLink) -> bool:
-    """Return whether a request about the seller's password, accounts or schedules is undecided."""
+    """Return whether a request about the seller's password, passkey, accounts or schedules is undecided."""
     a = password_attempts.c
     waiting = select(a.attempt_id).where(
         a.shop_id == link.shop_id,

@@ -105,6 +105,8 @@ class Visit:
     query: Mapping[str, str]
     now: datetime
     cooling_off: timedelta
+    # That of HOLDFAST_SELLERS_URL, the only one at which payout workers accept passkeys.
+    origin: str | None
 
     def currency(self) -> str:
         currency = self.query.get("currency", "")
@@ -134,6 +136,7 @@ def show_overview(visit: Visit) -> Response:
             "seconds_left": (link.expires_at - visit.now).total_seconds(),
             "sealing_key": next(key for key in keys if key["use"] == KeyUse.SEAL),
             "password": None if enrolment is None else _describe_password(visit, enrolment),
+            "passkey": _describe_passkey(visit),
             "accounts": [] if enrolment is None else list(_describe_accounts(visit, enrolment)),
             "verification": find_verification(visit.connection, link.shop_id, link.seller_id),
             "balances": [
@@ -162,6 +165,12 @@ def _describe_password(visit: Visit, enrolment: store.Enrolment) -> Document:
         "is_reset_requested": request is not None and request.is_open(now),
         "may_request_reset": Gate.PROMISES.is_open(visit.connection),
     }
+
+
+def _describe_passkey(visit: Visit) -> Document | None:
+    """Return None unless the shop requires a passkey or the seller has one; the page then mentions none."""
+    state = store.read_passkey_state(visit.connection, visit.link)
+    return state._asdict() | {"origin": visit.origin} if state.is_required or state.id else None
 
 
 def _describe_accounts(visit: Visit, enrolment: store.Enrolment) -> Iterator[Document]:

@@ -31,13 +31,14 @@ def chromium():
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=program, args=[*OFFLINE, "--disable-gpu"])
 
-        def open_tab(url, path="/", viewport=SIZES["desktop"], **options):
+        def open_tab(url, path="/", viewport=SIZES["desktop"], also_at=(), **options):
+            own = (url, *also_at, "blob:")
             tab = browser.new_context(base_url=url, viewport=viewport, **options).new_page()
             tab.on(
                 "console",
                 lambda line: "Content Security Policy" in line.text and complaints.append(line.text),
             )
-            tab.on("request", lambda one: one.url.startswith((url, "blob:")) or complaints.append(one.url))
+            tab.on("request", lambda one: one.url.startswith(own) or complaints.append(one.url))
             if path is not None:
                 tab.goto(path)
             return tab

@@ -2,6 +2,8 @@
 
 import os
 import re
+from contextlib import contextmanager
+from functools import cached_property
 from pathlib import Path
 
 from playwright.sync_api import expect
@@ -27,6 +29,36 @@ WITHOUT_X25519 = """
 """
 
 
+class Authenticator:
+    """Chromium's virtual authenticator: a phone's own, or with `transport` "usb" another device."""
+
+    def __init__(self, phone, transport="internal", passkeys=()):
+        self._session = phone.devtools
+        self._session.send("WebAuthn.enable")
+        abilities = dict.fromkeys(("hasResidentKey", "hasUserVerification", "isUserVerified"), True)
+        options = {"protocol": "ctap2", "transport": transport, **abilities}
+        self._id = self._session.send("WebAuthn.addVirtualAuthenticator", {"options": options})
+        for passkey in passkeys:
+            self._send("addCredential", credential=passkey)
+
+    def _send(self, method, **parameters):
+        return self._session.send(f"WebAuthn.{method}", self._id | parameters)
+
+    @property
+    def passkeys(self):
+        return self._send("getCredentials")["credentials"]
+
+    @contextmanager
+    def refusing(self):
+        """Fail prompts with the error that a cancelled one gives."""
+        self._send("setUserVerified", isUserVerified=False)
+        yield
+        self._send("setUserVerified", isUserVerified=True)
+
+    def remove(self):
+        self._send("removeVirtualAuthenticator")
+
+
 class Phone:
     """A tab on the seller page, driven by the words of one catalogue."""
 
@@ -41,6 +73,14 @@ class Phone:
         if not has_x25519:
             self.tab.add_init_script(WITHOUT_X25519)
         self.tab.goto(f"/#{token}")
+
+    @cached_property
+    def devtools(self):
+        return self.tab.context.new_cdp_session(self.tab)
+
+    @property
+    def sent(self):
+        return [one.post_data_json for one in self.requests if one.method == "POST"]
 
     def words(self, key):
         """Return a pattern for a catalogue's text, whatever is filled in."""
@@ -64,6 +104,14 @@ class Phone:
         self.field("account.holder").fill(holder)
         self.tab.get_by_role("textbox", name="IBAN").fill(iban)
         self.control("common.continue").click()
+
+    def submit(self, key, password):
+        self.field("password.label").fill(password)
+        self.control(key).click()
+
+    def choose_password(self, password):
+        self.field("password.new").fill(password)
+        self.field("password.again").fill(password)
 
     def open(self, path, title):
         """Go to a screen by its address, and wait until it has replaced the one before."""

@@ -11,10 +11,10 @@ from playwright.sync_api import expect
 
 from infra.crypto.own_keys import KeyUse, generate_own_key
 from tests.console.browser import AXE
-from tests.console.seller_browser import CATALOGUES, Phone
+from tests.console.seller_browser import CATALOGUES, Authenticator, Phone
 from tests.workflow_support import canaries
 from tests.workflow_support.outsider import PASSWORD, fresh, order_data
-from tests.workflow_support.seller_page import RETURN_URL, running_page, visitor
+from tests.workflow_support.seller_page import RETURN_URL, visitor
 from tests.workflow_support.system import sql
 
 # Typed with a combining accent, and later precomposed, as different keyboards do.
@@ -23,12 +23,6 @@ SECRET_COMPOSED = canaries.plant("caf\u00e9 au lait 提现")
 WRONG = "incorrect horse"
 CLOSED = "d-closed"
 IBAN = "DE89370400440532013000"
-
-
-@pytest.fixture(scope="module")
-def page(system, tmp_path_factory):
-    with running_page(system, tmp_path_factory.mktemp("sellers")) as page:
-        yield page
 
 
 @pytest.fixture(scope="module")
@@ -150,6 +144,37 @@ def assert_no_secret_left_the_browser(phone, token, system, page):
     logs = list(page.log_file.parents[1].glob("s[ey]*/*.log"))
     assert {"sellers.log", "payout.log"} <= {file.name for file in logs}
     assert canaries.search_files(logs) == []
+
+
+def test_a_seller_enrols_with_a_passkey_adds_an_account_replaces_it_and_is_paid(open_tab, system, page):
+    shop, seller = page.a_shop("--require-passkey"), fresh("s")
+    system.buyers_pay(sell(shop, seller, 10_000))
+    phone = Phone(open_tab, page.url, page.a_link(shop, seller))
+    device = Authenticator(phone)
+    enrol(phone)
+    shop.wait_for_event("seller.accepted", seller_id=seller, has_new_passkey=True)
+
+    phone.open("/accounts/add", "accounts.add")
+    phone.enter_iban("Ada Seller", "NL91 ABNA 0417 1643 00")
+    phone.submit("accounts.add", SECRET)
+    phone.sees("accounts.was_added")
+
+    phone.open("/passkey/replace", "passkey.replace")
+    phone.submit("passkey.create_new", SECRET)
+    phone.control("passkey.approve").click()
+    phone.sees("passkey.replaced")
+    shop.wait_for_event("seller.accepted", seller_id=seller, change="passkey_set")
+    assert len({one["userHandle"] for one in device.passkeys}) == 2
+
+    device.remove()
+    shop.wait_for_event("hold.released", seller_id=seller)
+    phone.open("/withdraw", "withdraw.title")
+    phone.tab.get_by_role("radio", name="NL91").check()
+    review(phone, "100")
+    confirm(phone, SECRET)
+    phone.sees("withdraw.done")
+    paid = shop.wait_for_event("payout.settled", seller_id=seller, amount=10_000)
+    assert system.accepted_by_bank(paid.data["end_to_end_id"]) == 1
 
 
 def test_a_withdrawal_that_is_reloaded_and_confirmed_again_pays_once(open_tab, system, page, shop, rich):

@@ -76,15 +76,24 @@ class PageProcess(Process):
 
     def __init__(self, system, folder, database_url):
         port = choose_ports(folder / "sellers.json", ["http"])["http"]
-        self.url, self.log_file = f"http://127.0.0.1:{port}", folder / "sellers.log"
+        self.url, self.log_file = f"http://localhost:{port}", folder / "sellers.log"
         self._system, self._seed = system, _new_seed()
         secret = ("HOLDFAST_ENCRYPTION_KEY", "HOLDFAST_PASSWORD_PEPPERS", "HOLDFAST_BANK_URL")
         variables = {name: value for name, value in system.environment.items() if name not in secret} | {
             "HOLDFAST_DATABASE_URL": database_url,
             "HOLDFAST_SELLERS_PORT": str(port),
+            "HOLDFAST_SELLERS_URL": self.url,
             "HOLDFAST_SELLERS_SIGNING_KEY": self._seed,
         }
         super().__init__("sellers", [sys.executable, "-m", "holdfast.sellers"], variables, folder)
+
+    def accept_passkeys(self):
+        """Restart the payout worker with this page's address."""
+        worker = self._system.processes["payout"]
+        assert worker.stop() == 0, worker.log
+        worker.use(HOLDFAST_SELLERS_URL=self.url)
+        worker.start()
+        worker.wait_until_ready()
 
     def a_shop(self, *terms):
         shop = self._system.a_shop(*terms)

@@ -15,7 +15,16 @@ export class Refusal extends Error {
 }
 
 /** A request that has no answer yet. It has not failed, and is shown as waiting. */
-export class Unanswered extends Refusal {}
+export class Unanswered extends Refusal {
+  /** With `locksForm` the next tap repeats the same request, so the fields must not change. */
+  constructor(message, { locksForm = false } = {}) {
+    super(message);
+    this.locksForm = locksForm;
+  }
+}
+
+/** A form has done one step, and needs another tap. */
+export class NextStep extends Refusal {}
 
 let fields = 0;
 
@@ -150,10 +159,11 @@ export function describeFailure(error) {
   return t(error.status === 429 ? "refusal.too_many" : "failure.text");
 }
 
-/** A form that runs `submit` once at a time, and shows the `Refusal` that it throws. */
+/** A form that runs `submit` once at a time, and shows the `Refusal` that it throws. `label` may be a function. */
 export function form(content, label, submit, kind = "primary") {
   const outcome = h("div.outcome", { role: "alert" });
-  const button = h(`button.button.${kind}`, { type: "submit" }, label);
+  const currentLabel = () => (typeof label === "function" ? label() : label);
+  const button = h(`button.button.${kind}`, { type: "submit" }, currentLabel());
   let marked = null;
   async function onsubmit(event) {
     event.preventDefault();
@@ -166,9 +176,12 @@ export function form(content, label, submit, kind = "primary") {
       await submit();
     } catch (error) {
       button.removeAttribute("aria-disabled");
+      button.textContent = currentLabel();
+      for (const control of button.form.elements) control.disabled = control !== button && error.locksForm;
       if (error.status === 401) return dispatchEvent(new Event("hashchange"));
       marked = error instanceof Refusal ? error.field : null;
       if (error instanceof Unanswered) return outcome.append(notice("wait", error.message));
+      if (error instanceof NextStep) return outcome.append(notice("info", error.message));
       if (!marked)
         return outcome.append(
           notice("bad", error instanceof Refusal ? error.message : describeFailure(error)),

@@ -9,6 +9,7 @@ import { emblem, h, hint, icon, returnLink } from "./parts.js";
 import { addAccount, enrol, removeAccount, showAccounts } from "./screens/accounts.js";
 import { showBalance, showUnpaid } from "./screens/balance.js";
 import { requestReset } from "./screens/forgot.js";
+import { replacePasskey, showPasskey } from "./screens/passkey.js";
 import { showPayout, showPayouts } from "./screens/payouts.js";
 import { editSchedule, showSchedule } from "./screens/schedule.js";
 import { changePassword, showSettings } from "./screens/settings.js";
@@ -31,6 +32,8 @@ const SCREENS = new Map([
   ["/accounts/add", addAccount],
   ["/accounts/remove", removeAccount],
   ["/password", changePassword],
+  ["/passkey", showPasskey],
+  ["/passkey/replace", replacePasskey],
   ["/forgot", requestReset],
   ["/schedule", showSchedule],
   ["/schedule/edit", editSchedule],

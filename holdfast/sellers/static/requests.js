@@ -10,19 +10,24 @@ import { hasText, moment, money, t } from "./words.js";
 const WARN_FROM_ATTEMPTS = 3;
 
 /**
- * Send a request, and return its answer.
+ * Return a request as it is sent.
  *
  * `data` travels in the clear. `secret` is sealed together with a copy of it and of the ids, so that a
  * password is good for this request alone.
  */
-export async function send({ type, id, data = {}, secret }, overview) {
+export async function sealRequest({ type, id, data = {}, secret }, overview, key) {
+  const ids = { shop_id: overview.shop.id, event_id: id, seller_id: overview.seller_id };
+  const sealed = secret && { sealed: await seal({ ...ids, ...data, ...secret }, key) };
+  return { type, id, data: { ...data, ...sealed } };
+}
+
+/** Send a request that needs no passkey, and return its answer. */
+export async function send(request, overview) {
   // Read now, because Holdfast's key may have been replaced while the form was open.
   const { sealing_key } = await read("overview");
-  const ids = { shop_id: overview.shop.id, event_id: id, seller_id: overview.seller_id };
-  const sealed = secret && { sealed: await seal({ ...ids, ...data, ...secret }, sealing_key) };
-  const answer = await post({ type, id, data: { ...data, ...sealed } });
+  const answer = await post(await sealRequest(request, overview, sealing_key));
   if (!answer)
-    throw new Unanswered(t(type === "withdrawal.requested" ? "withdraw.unanswered" : "failure.unanswered"));
+    throw new Unanswered(t(request.type === "withdrawal.requested" ? "withdraw.unanswered" : "failure.unanswered"));
   return answer;
 }
 
@@ -53,6 +58,7 @@ export function describeRefusal(reason, overview, currency) {
 /** Throw a rejection as a `Refusal`. `fields` are the form's, by their names in the sealed content. */
 export async function requireAccepted(answer, overview, { fields = {}, currency } = {}) {
   if (answer.accepted) return;
+  if (answer.field === "new_passkey") throw new Refusal(t("passkey.refused", { shop: overview.shop.name }));
   if (answer.field !== "password" && Object.hasOwn(fields, answer.field))
     throw new Refusal(t("field.refused"), fields[answer.field]);
   const latest = await read("overview").catch(() => overview);

@@ -4,15 +4,15 @@ const CURVE = { name: "X25519" };
 const ENCRYPTION = "A256GCM";
 const TAG_BYTES = 16;
 
-const utf8 = (text) => new TextEncoder().encode(text);
+export const utf8 = (text) => new TextEncoder().encode(text);
 const uint32 = (value) => [24, 16, 8, 0].map((shift) => (value >>> shift) & 255);
 
-function base64url(bytes) {
+export function base64url(bytes) {
   const encoded = btoa(String.fromCharCode(...new Uint8Array(bytes)));
   return encoded.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
 }
 
-const fromBase64url = (text) =>
+export const fromBase64url = (text) =>
   Uint8Array.from(atob(text.replaceAll("-", "+").replaceAll("_", "/")), (one) => one.charCodeAt(0));
 
 const generatePair = () => crypto.subtle.generateKey(CURVE, true, ["deriveBits"]);

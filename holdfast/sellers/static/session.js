@@ -14,7 +14,7 @@ export class CallFailed extends Error {
 
 const memory = new Map();
 
-/** Keep a value for this tab, across reloads if the browser allows it. Never a password or an account. */
+/** Keep a value for this tab, across reloads if the browser allows it. Never an unsealed password or account. */
 export function keep(name, value) {
   memory.set(name, value);
   try {

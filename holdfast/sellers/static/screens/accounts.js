@@ -2,6 +2,7 @@
 
 import { accountForm } from "../account_form.js";
 import { form, newPasswordFields, passwordField, passwordOwner } from "../forms.js";
+import { findUnansweredRegistration, guardedRequest } from "../guarded_request.js";
 import { go, href } from "../navigation.js";
 import {
   accountName,
@@ -17,34 +18,35 @@ import {
   row,
   section,
 } from "../parts.js";
-import { findMissingStep, findObstacle, mustEnrol, requireAccepted, send } from "../requests.js";
-import { newId } from "../session.js";
+import { findDeviceObstacle, findMissingGuardedStep, signingHint } from "../passkey_notices.js";
+import { findObstacle, mustEnrol, requireAccepted } from "../requests.js";
 import { day, moment, t } from "../words.js";
 
-async function sendEnrolment(overview, destination, password, fields) {
-  const id = newId();
-  const answer = await send(
-    { type: "seller.enrolled", id, secret: { destination_id: id, destination, password } },
-    overview,
-  );
-  await requireAccepted(answer, overview, { fields });
-}
+const enrolmentOf = (destination, password) => (id) => ({ secret: { destination_id: id, destination, password } });
 
 export async function enrol(overview) {
   if (!mustEnrol(overview)) return { redirect: href("/accounts") };
   const screen = { title: t("enrol.title"), back: href("/") };
-  const obstacle = await findObstacle(overview);
+  const obstacle = (await findObstacle(overview)) ?? findUnansweredRegistration(overview);
   if (obstacle) return { ...screen, body: obstacle };
+  const registers = Boolean(overview.passkey);
+  const unable = registers && findDeviceObstacle(overview);
+  if (unable) return { ...screen, body: [notice("info", t("passkey.needed", { shop: overview.shop.name })), unable] };
+  const request = await guardedRequest("seller.enrolled", overview);
   const password = newPasswordFields();
   async function submit(destination, fields) {
-    await sendEnrolment(overview, destination, password.read(), fields);
+    const answer = await request.send(enrolmentOf(destination, password.read()), { registers });
+    await requireAccepted(answer, overview, { fields });
     go(href("/"), notice("good", t("enrol.done")));
   }
-  const content = section(
-    t("password.label"),
-    hint(t("enrol.password_help")),
-    h("div.stack", {}, passwordOwner(overview), password.elements),
-  );
+  const content = [
+    section(
+      t("password.label"),
+      hint(t("enrol.password_help")),
+      h("div.stack", {}, passwordOwner(overview), password.elements),
+    ),
+    registers && section(t("passkey.title"), hint(t("passkey.explanation")), hint(t("passkey.will_create"))),
+  ];
   const steps = await accountForm(overview, { content, label: t("enrol.submit"), submit });
   const footnote = h("p.hint.footnote", {}, t("password.private", { shop: overview.shop.name }));
   return { ...screen, body: [steps, footnote] };
@@ -57,10 +59,11 @@ function describeAccount({ is_closed, is_by_operators, cooling_until, added_at }
   return t("accounts.added", { date: day(added_at) });
 }
 
-function accountRow(account) {
+/** With `from` "passkey", a removal leads back to that screen. */
+export function accountRow(account, from) {
   const name = accountName(account.masked);
   const remove = {
-    href: href("/accounts/remove", { id: account.id }),
+    href: href("/accounts/remove", { id: account.id, from }),
     "aria-label": t("accounts.remove_named", { account: name }),
   };
   return row({
@@ -74,7 +77,7 @@ function accountRow(account) {
 export async function showAccounts(overview) {
   if (mustEnrol(overview)) return { redirect: href("/enrol") };
   const accounts = overview.accounts.length
-    ? list(overview.accounts.map(accountRow))
+    ? list(overview.accounts.map((one) => accountRow(one)))
     : empty("bank", t("accounts.none"), t("accounts.needed"));
   const add = button([icon("plus"), t("accounts.add")], href("/accounts/add"), "secondary");
   return { title: t("accounts.title"), back: href("/settings"), body: [accounts, add] };
@@ -82,38 +85,38 @@ export async function showAccounts(overview) {
 
 export async function addAccount(overview) {
   const screen = { title: t("accounts.add"), back: href("/accounts") };
-  const missing = await findMissingStep(overview);
+  const missing = await findMissingGuardedStep(overview, { addsAccount: true });
   if (missing) return { ...screen, body: missing };
+  const request = await guardedRequest("seller.enrolled", overview);
   const password = passwordField(t("password.label"));
   async function submit(destination, fields) {
-    await sendEnrolment(overview, destination, password.read(), { ...fields, password });
+    const answer = await request.send(enrolmentOf(destination, password.read()));
+    await requireAccepted(answer, overview, { fields: { ...fields, password } });
     go(href("/accounts"), notice("good", t("accounts.was_added")));
   }
-  const content = [passwordOwner(overview), password.element, notice("info", t("accounts.add_effects"))];
+  const effects = notice("info", t("accounts.add_effects"));
+  const content = [passwordOwner(overview), password.element, effects, signingHint(overview)];
   return { ...screen, body: await accountForm(overview, { content, label: t("accounts.add"), submit }) };
 }
 
-export async function removeAccount(overview, { id }) {
+export async function removeAccount(overview, { id, from }) {
   const account = overview.accounts.find((one) => one.id === id);
   if (!account) return { redirect: href("/accounts") };
-  const screen = { title: t("accounts.remove_title"), back: href("/accounts") };
-  const missing = await findMissingStep(overview);
+  const screen = { title: t("accounts.remove_title"), back: href(from === "passkey" ? "/passkey" : "/accounts") };
+  const missing = await findMissingGuardedStep(overview);
   if (missing) return { ...screen, body: missing };
+  const request = await guardedRequest("seller.destination_removed", overview);
   const password = passwordField(t("password.label"));
   async function submit() {
-    const request = {
-      type: "seller.destination_removed",
-      id: newId(),
-      data: { destination_id: id },
-      secret: { password: password.read() },
-    };
-    await requireAccepted(await send(request, overview), overview, { fields: { password } });
-    go(href("/accounts"), notice("good", t("accounts.was_removed")));
+    const answer = await request.send(() => ({ data: { destination_id: id }, secret: { password: password.read() } }));
+    await requireAccepted(answer, overview, { fields: { password } });
+    go(screen.back, notice("good", t("accounts.was_removed")));
   }
+  const content = [passwordOwner(overview), password.element, signingHint(overview)];
   const body = [
     facts([t("enrol.account"), accountName(account.masked)]),
     notice("info", t("accounts.remove_effects")),
-    form([passwordOwner(overview), password.element], t("accounts.remove_title"), submit, "danger"),
+    form(content, t("accounts.remove_title"), submit, "danger"),
   ];
   return { ...screen, body };
 }

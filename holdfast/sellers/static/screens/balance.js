@@ -18,6 +18,7 @@ import {
 import { findObstacle, mustEnrol, oldBrowserNotice, verificationNotice } from "../requests.js";
 import { read } from "../session.js";
 import { day, locale, moment, money, t } from "../words.js";
+import { passkeyRow } from "./passkey.js";
 import { scheduleRow } from "./schedule.js";
 
 const SOON_MS = 60_000;
@@ -86,6 +87,7 @@ function details(overview, balance) {
       amount("lock", t("balance.held_back"), describeHoldback(balance, shop), balance.held_back),
     balance.owed > 0 && amount("alert", t("balance.owed"), t("balance.owed_help", { shop }), balance.owed),
     scheduleRow(overview, balance),
+    !overview.passkey?.id && passkeyRow(overview),
   ];
   return rows.some((one) => one) && list(rows);
 }

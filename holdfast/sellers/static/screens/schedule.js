@@ -1,6 +1,7 @@
 // Automatic payouts: one schedule for each currency.
 
 import { accountChoice, form, passwordField, passwordOwner, radios, selectField } from "../forms.js";
+import { guardedRequest } from "../guarded_request.js";
 import { go, href } from "../navigation.js";
 import {
   accountName,
@@ -14,7 +15,8 @@ import {
   notice,
   row,
 } from "../parts.js";
-import { findMissingStep, mustEnrol, requireAccepted, send, verificationNotice } from "../requests.js";
+import { findMissingGuardedStep, signingHint } from "../passkey_notices.js";
+import { mustEnrol, requireAccepted, send, verificationNotice } from "../requests.js";
 import { newId } from "../session.js";
 import { formatDate, money, t, wordLocale } from "../words.js";
 
@@ -135,24 +137,21 @@ export async function editSchedule(overview, parameters) {
   const balance = chooseBalance(overview, parameters);
   if (!balance || !overview.may_schedule) return { redirect: href("/schedule") };
   const screen = { title: t("schedule.title"), back: href("/schedule") };
-  const missing = await findMissingStep(overview, { needsAccount: true });
+  const missing = await findMissingGuardedStep(overview, { needsAccount: true });
   if (missing) return { ...screen, body: missing };
   const active = activeOf(overview, balance);
+  const request = await guardedRequest("seller.schedule_set", overview);
   const recurrence = recurrenceFields(active);
   const account = accountChoice(overview, balance, active?.destination_id);
   const password = passwordField(t("password.label"), {
     help: t("schedule.password_help", { currency: balance.currency }),
   });
   async function submit() {
-    const id = newId();
     const data = { destination_id: account.read(), currency: balance.currency, ...recurrence.read() };
-    const answer = await send(
-      { type: "seller.schedule_set", id, data, secret: { schedule_id: id, password: password.read() } },
-      overview,
-    );
+    const answer = await request.send((id) => ({ data, secret: { schedule_id: id, password: password.read() } }));
     await requireAccepted(answer, overview, { fields: { password }, currency: balance.currency });
     go(href("/schedule"), notice("good", t("schedule.saved")));
   }
   const content = [recurrence.elements, account.element, passwordOwner(overview), password.element];
-  return { ...screen, body: [form(content, t("schedule.save"), submit), rules(balance)] };
+  return { ...screen, body: [form([content, signingHint(overview)], t("schedule.save"), submit), rules(balance)] };
 }

@@ -138,7 +138,7 @@ def test_a_request_is_about_the_seller_of_the_link():
 
 def test_bad_input_gets_a_client_error(ada):
     as_json = {"Content-Type": "application/json"}
-    for body, status in ((b"{", 400), (b'{"type": "\xff"}', 400), (b"[" * 8_000, 400), (b" " * 9_000, 413)):
+    for body, status in ((b"{", 400), (b'{"type": "\xff"}', 400), (b"[" * 8_000, 400), (b" " * 17_000, 413)):
         assert ada.post("/api/requests", content=body, headers=as_json).status_code == status
     assert ada.post("/api/requests", data={"type": "x"}).status_code == 415
     for path in ("/api/holds", "/api/payouts", "/api/statement"):
