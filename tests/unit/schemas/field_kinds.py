@@ -146,6 +146,12 @@ SEALED_TEXT = Kind(
     accepted=(SEALED, "x"),
     refused=(*NOT_TEXT, *CONTROLS, "", "a b", "a=b", "a\n", "x" * 16_385, "{}"),
 )
+GUARDED = {
+    "sealed": SEALED_TEXT,
+    "passkey_signature": Kind(
+        accepted=("aa.b-b.c_c", "x" * 4_096), refused=(*SEALED_TEXT.refused, "x" * 4_097)
+    ),
+}
 NO_PARTS = (None, 7, 1.5, True, "s-1", "", {}, {"0": {}}, [None], ["s-1"], [[]], [7], [{}])
 PARTS = Kind(
     accepted=(_parts(1), _parts(64)),
@@ -272,8 +278,8 @@ TABLE: dict[str, dict[str, Kind]] = {
         "lines.0.fee": SIGNED,
         "lines.0.net": SIGNED,
     },
-    "seller.enrolled": {"seller_id": ID, "destination_id": ID, "sealed": SEALED_TEXT},
-    "seller.destination_removed": {"seller_id": ID, "destination_id": ID, "sealed": SEALED_TEXT},
+    "seller.enrolled": {"seller_id": ID, "destination_id": ID, **GUARDED},
+    "seller.destination_removed": {"seller_id": ID, "destination_id": ID, **GUARDED},
     "seller.link_requested": {
         "link_id": Kind(accepted=("f" * 64,), refused=(*NOT_TEXT, "", "f" * 63, "F" * 64)),
         "seller_id": ID,
@@ -288,7 +294,7 @@ TABLE: dict[str, dict[str, Kind]] = {
             accepted=("en", "de-CH", "zh_CN", "zh-Hans-CN"), refused=(*NOT_TEXT, "", "e", "de-", "<b>")
         ),
     },
-    "seller.password_changed": {"seller_id": ID, "sealed": SEALED_TEXT},
+    "seller.password_changed": {"seller_id": ID, **GUARDED},
     "seller.verification_changed": {
         "seller_id": ID,
         "status": Kind(accepted=("verified", "unverified"), refused=(*NOT_TEXT, "", "Verified", "expired")),
@@ -304,8 +310,9 @@ TABLE: dict[str, dict[str, Kind]] = {
         "currency": CURRENCY,
         "interval": Kind(accepted=("weekly", "monthly"), refused=(*NOT_TEXT, "", "Weekly", "yearly")),
         "day": Kind(accepted=(1, 31), refused=(*_NO_WHOLE_NUMBERS, 0, -1, 32)),
-        "sealed": SEALED_TEXT,
+        **GUARDED,
     },
+    "seller.passkey_set": {"seller_id": ID, **GUARDED},
     "seller.schedule_cancelled": {"schedule_id": ID, "seller_id": ID},
     "seller.reset_requested": {"seller_id": ID},
     "withdrawal.requested": {

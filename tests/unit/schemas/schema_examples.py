@@ -89,6 +89,7 @@ VALID_DATA: dict[str, dict[str, Any]] = {
         "locale": "de",
     },
     "seller.password_changed": {"seller_id": "s-1", "sealed": SEALED},
+    "seller.passkey_set": {"seller_id": "s-1", "sealed": SEALED},
     "seller.verification_changed": {
         "seller_id": "s-1",
         "status": "verified",

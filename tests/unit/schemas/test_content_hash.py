@@ -29,6 +29,7 @@ PINNED: dict[str, str] = {
     "seller.schedule_set": "c86e6b72467a5237bfb93f6e5c672f566c826ac7d64ad1dadd74bc0d85cfc2cb",
     "seller.schedule_cancelled": "95ec74768c8b86c3a3918981f29fda8fa44b9472fbe3660b1c730e0a16bb102e",
     "seller.reset_requested": "29c8a908a6e7d3e7a67eaa7231f4eb27ad25134adeb195b7afd0e80ec4254791",
+    "seller.passkey_set": "79f551ca0fd7512e729260e727492064846d069547c870048c28d9d62eb9e991",
     "withdrawal.requested": "a1e3f1e6f67d630f31de9d587a3fb7617928358da58ab0125a69b0f224f181be",
     "dispute.opened": "735b174dd5ea21881a2cafa4e33d7b00d1e4ddc92ac309c54164216910606d88",
     "dispute.resolved": "d9a6e8ddb7c3e47f2b7ec1601bc8e82fca099a79e7258988009d02853b816923",
@@ -135,6 +136,14 @@ def test_each_single_field_counts_except_what_is_no_content(type_: str) -> None:
             continue  # not a value of this field
         same = checked.content_hash() == hash_of(type_, VALID_DATA[type_])
         assert same == (path in checked.NO_CONTENT or data == VALID_DATA[type_]), (path, value)
+
+
+@pytest.mark.parametrize(
+    "type_", [one for one in INBOUND if "passkey_signature" in INBOUND[one].model_fields]
+)
+def test_a_passkeys_signature_is_no_content(type_):
+    signed = VALID_DATA[type_] | {"passkey_signature": "aa.bb.cc"}
+    assert hash_of(type_, signed) == hash_of(type_, VALID_DATA[type_])
 
 
 def test_the_same_request_sealed_anew_is_the_same_content() -> None:

@@ -35,6 +35,7 @@ NOT_IN_EXAMPLES = {
     *(("order.paid", field) for field in ("splits.0.fee", *CARD)),
     ("withdrawal.requested", "schedule_id"),
     ("bank.credited", "other_references"),
+    *((type_, "passkey_signature") for type_ in TABLE if "passkey_signature" in TABLE[type_]),
 }
 FIELDS = [(type_, path) for type_, rows in TABLE.items() for path in rows]
 
