@@ -115,7 +115,10 @@ def _print_outcome(done: Replay, gap: Gap | None) -> None:
             f" {done.since.isoformat()}, and banks their statements"
         )
     if done.not_taken:
-        print_line(f"{done.not_taken} events were not accepted: see `holdfast quarantine list`")
+        print_line(
+            f"{done.not_taken} events were not accepted: see `holdfast quarantine list`, and"
+            " `replay_may_lack_passkey` in the relay's log"
+        )
     if done.withheld:
         print_line(
             f"{done.withheld} withdrawals are withheld for insufficient funds: the relay's log"

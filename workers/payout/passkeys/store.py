@@ -17,6 +17,16 @@ def requires_passkey(connection: Connection, shop_id: ShopId) -> bool:
     return bool(connection.scalar(select(shops.c.require_passkey).filter_by(shop_id=shop_id)))
 
 
+def find_shops_with_passkeys(connection: Connection) -> set[ShopId]:
+    """Return the shops that require passkeys, or once did."""
+    query = text("""
+        SELECT shop_id FROM shops
+        WHERE require_passkey
+           OR EXISTS (SELECT FROM operator_actions WHERE (subject, action) = (shop_id, :ended))
+    """)
+    return set(connection.scalars(query, {"ended": ENDED}))
+
+
 def find_term(connection: Connection, shop_id: ShopId, *, is_replayed: bool) -> Term:
     """Return the term by which to decide a request."""
     if is_replayed and not _is_unchanged_since_restore(connection, shop_id):

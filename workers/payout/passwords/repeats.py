@@ -37,12 +37,12 @@ from workers.payout.passwords.sealed_requests import SealedContent
 from workers.refusals import Refused
 
 MAX_MISMATCHES: Final = 5
-_COMPARED: Final = (SellerEnrolled, SellerPasswordChanged, SellerPasskeySet)
+COMPARED: Final = (SellerEnrolled, SellerPasswordChanged, SellerPasskeySet)
 
 
 def sealed_id(event: InboundEvent) -> UUID | None:
     """Return an id for the event's ciphertext, or None if repeats of its type are not compared."""
-    if not isinstance(event.data, _COMPARED):
+    if not isinstance(event.data, COMPARED):
         return None
     return key_id("sealed", event.envelope.source, event.envelope.id, event.data.sealed)
 
@@ -64,7 +64,7 @@ def is_resealed(first: store.Sealed | None, repeat_id: UUID) -> bool:
 def receive(work: UnitOfWork, event: InboundEvent, answer_id: UUID) -> bool:
     """Queue a duplicate's comparison or repeat its rejection; return False if it gets the first answer."""
     request, repeat_id, first_id = event.data, sealed_id(event), first_attempt_id(answer_id)
-    if repeat_id is None or not isinstance(request, _COMPARED):
+    if repeat_id is None or not isinstance(request, COMPARED):
         return False
     stored = store.find_sealed(work.connection, [first_id, repeat_id])
     if not is_resealed(stored.get(first_id), repeat_id):
@@ -87,7 +87,7 @@ def queue_comparison(
 ) -> None:
     """Book a repeat that has the ciphertext `sealed`."""
     request = event.data
-    if not isinstance(request, _COMPARED):
+    if not isinstance(request, COMPARED):
         raise TypeError(f"repeats of {event.envelope.type} are not compared")
     attempt = store.NewAttempt(
         attempt_id=repeat_id,

@@ -6,7 +6,7 @@ from hashlib import sha256
 
 from sqlalchemy import Engine
 
-from infra.rabbitmq.kept_inbound import KeptReader
+from infra.rabbitmq.kept_inbound import KeptMessage, KeptReader
 from workers.recovery.replay import store
 from workers.recovery.replay.windows import RetainedMessage, parse_retained
 
@@ -75,17 +75,23 @@ class Extent:
 
         Before the margin, a message that is recorded as unprocessable counts as known.
         """
+        for messages in self.read(offset, end=end):
+            left = leave_out_known(self._engine, [parse_retained(message) for message in messages])
+            old = {one.message.offset: _digest(one) for one in left if one.message.offset < margin}
+            with self._engine.connect() as connection:
+                recorded = store.find_recorded_bodies(connection, list(old.values()))
+            unknown = [one for one in left if old.get(one.message.offset) not in recorded]
+            yield unknown, messages[-1].offset + 1
+
+    def read(self, offset: int, *, end: int) -> Iterator[Sequence[KeptMessage]]:
+        """Yield the stream's messages in chunks."""
         while offset < end:
             messages = self._reader.read(offset, end=end, most=_READ_MESSAGES, most_bytes=_READ_BYTES)
             if not messages:
                 # Only end-of-stream markers remain, or retention has deleted the messages meanwhile.
                 return
             offset = messages[-1].offset + 1
-            left = leave_out_known(self._engine, [parse_retained(message) for message in messages])
-            old = {one.message.offset: _digest(one) for one in left if one.message.offset < margin}
-            with self._engine.connect() as connection:
-                recorded = store.find_recorded_bodies(connection, list(old.values()))
-            yield [one for one in left if old.get(one.message.offset) not in recorded], offset
+            yield messages
 
 
 def leave_out_known(engine: Engine, messages: Sequence[RetainedMessage]) -> list[RetainedMessage]:

@@ -21,6 +21,7 @@ from sqlalchemy import Connection
 
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.failpoints import failpoint
+from infra.messaging.ingress import InboundEvent
 from infra.observability.metrics import REPLAYED, REPLAYING
 from infra.postgres.deployment import Gate
 from infra.postgres.polling import poll
@@ -35,8 +36,9 @@ from schemas.handling import ReplayKind
 from workers.messages import ReleaseHold
 from workers.ordering.replay_store import is_replay_open
 from workers.payout.earlier_events import wake_earlier_withdrawals
+from workers.payout.passkeys.store import find_shops_with_passkeys
 from workers.recovery.decisions import WAIT_FOR_MONEY
-from workers.recovery.replay import store
+from workers.recovery.replay import lost_passkeys, store
 from workers.recovery.replay.coverage import end_loss, find_gap, request_automatically
 from workers.recovery.replay.extent import Extent, leave_out_known
 from workers.recovery.replay.lease import LEASE_SECONDS, Lease, ReplayStopped
@@ -220,9 +222,13 @@ class _Replaying:
 
     def _is_authentic(self, message: RetainedMessage) -> bool:
         """Verify a message's signature, so that a forged timestamp cannot let releases run ahead."""
-        delivery = message.message.delivery
-        queue = QUEUE_OF_EVENT.get(delivery.routing_key)
-        return bool(queue and self._process.ingress.authenticate(structs.replace(delivery, queue_name=queue)))
+        return bool(self._authenticate(message.message))
+
+    def _authenticate(self, message: KeptMessage) -> list[InboundEvent]:
+        queue = QUEUE_OF_EVENT.get(message.delivery.routing_key)
+        if queue is None:
+            return []
+        return self._process.ingress.authenticate(structs.replace(message.delivery, queue_name=queue))
 
     def _puts_off(self, message: RetainedMessage) -> bool:
         """
@@ -430,8 +436,30 @@ class _Replaying:
             lambda connection: store.advance_replay(connection, self._replay.replay_id, progress)
         )
 
+    def _report_lost_passkeys(self) -> int:
+        """Log each seller whose lost passkey may not have been restored, and return their number."""
+        replay = self._now()
+        with self._process.engine.connect() as connection:
+            shops = find_shops_with_passkeys(connection)
+        if not shops or self._reader is None or replay.last_offset is None:
+            return 0
+        events: list[InboundEvent] = []
+        for chunk in self._extent(self._reader).read(replay.first_offset or 0, end=replay.last_offset + 1):
+            self._go_on()
+            for message in chunk:
+                if message.delivery.routing_key in lost_passkeys.TYPES:
+                    events += (one for one in self._authenticate(message) if one.shop_id in shops)
+        with self._process.engine.connect() as connection:
+            sellers = lost_passkeys.find_sellers_at_risk(connection, events, since=replay.since)
+        for shop_id, seller_id in sellers:
+            log.error("replay_may_lack_passkey", shop_id=shop_id, seller_id=seller_id)
+        return len(sellers)
+
     def _finish(self) -> None:
+        unrestored = Progress(not_taken=self._report_lost_passkeys())
+
         def finish(connection: Connection) -> Replay:
+            store.advance_replay(connection, self._replay.replay_id, unrestored)
             store.finish_replay(connection, self._replay.replay_id)
             done = store.find_replay(connection, self._replay.replay_id)
             end_loss(connection, done)

@@ -333,6 +333,21 @@ def _keys(keys: Sequence[tuple[str, str]]) -> dict[str, list[str]]:
     return {"sources": [source for source, _ in keys], "ids": [id_ for _, id_ in keys]}
 
 
+def find_answers_since(
+    connection: Connection, keys: Sequence[tuple[str, str]], since: datetime
+) -> dict[tuple[str, str], UUID | None]:
+    """Return the answer id of each of these events, by source and id, that was booked after this time."""
+    rows = connection.execute(
+        text(f"""
+            SELECT g.source, g.id AS event_id, i.answer_id
+            FROM unnest(CAST(:sources AS text[]), CAST(:ids AS text[])) AS g (source, id)
+            CROSS JOIN LATERAL {_INBOX_ROW} AS i WHERE i.received_at > :since
+        """),
+        {"since": since, **_keys(keys)},
+    )
+    return {(row.source, row.event_id): row.answer_id for row in rows}
+
+
 def has_taken_in_by(connection: Connection, keys: Sequence[tuple[str, str]], moment: datetime) -> bool:
     """Whether one of these events, by source and id, had arrived by a moment."""
     return bool(

@@ -65,12 +65,15 @@ class Shop(Market):
         return {self.send(one) for one in self.changes(password, **signed)}
 
     def try_withdrawal(self, destination_id="d-1", password=PASSWORD):
-        """Return why 1.00 is not paid; None if it is."""
+        """Return why 1.00 is not paid, even after any cooling-off; None if it is."""
         request = self.platform.withdraws(
             "ada", 100, currency="EUR", destination_id=destination_id, password=password
         )
-        events = self.harness.seller_withdraws(request)
-        return None if "payout.settled" in {one.type for one in events} else events[0].data["reason"]
+        id_ = request.data.withdrawal_id
+        self.harness.seller_withdraws(request)
+        self.harness.end_cooling_off(id_)
+        *_, last = (one for one in self.harness.emitted if one.data.get("withdrawal_id") == id_)
+        return None if last.type == "payout.settled" else last.data["reason"]
 
     def decide_reset(self, by, **options):
         command = ResetPassword(shop=self.shop, seller="ada", why="lost phone", **options)
@@ -85,3 +88,7 @@ class Shop(Market):
     def stored(self, column, seller="ada"):
         query = f"SELECT (SELECT {column} FROM sellers WHERE (shop_id, seller_id) = (:shop, :seller))"
         return self.harness.value(query, shop=self.shop, seller=seller)
+
+    def update(self, assignments, **values):
+        statement = f"UPDATE sellers SET {assignments} WHERE (shop_id, seller_id) = (:shop, 'ada')"
+        self.harness.execute(statement, shop=self.shop, **values)
