@@ -1,4 +1,4 @@
-"""What two operators agree to when they require verification, end it, or verify a seller."""
+"""What two operators agree to when they require verification or passkeys, end that, or verify a seller."""
 
 import pytest
 
@@ -18,6 +18,19 @@ def environment(environment, broker_url):
 def world(staff):
     assert staff.run(staff.ada, "topology", "apply").exit_code == 0
     return World(staff, "seller verify")
+
+
+def test_ending_the_passkey_requirement_needs_two_even_outside_production(staff, world):
+    def is_required():
+        return staff.harness.value("SELECT require_passkey FROM shops WHERE shop_id = :id", id=world.shop)
+
+    staff.harness.execute("UPDATE deployment SET production = false")
+    ran = staff.run(staff.ada, "shop", "update", world.shop, "--require-passkey")
+    assert f"`holdfast shop page enable {world.shop}" in ran.err
+    _, approve = staff.propose(staff.ada, "shop", "update", world.shop, "--no-require-passkey")
+    assert is_required()
+    staff.run_printed(staff.ben, approve)
+    assert (is_required(), staff.unapproved()) == (False, set())
 
 
 def test_the_approver_sees_how_many_sellers_stop_and_ending_it_always_needs_two(staff, world):

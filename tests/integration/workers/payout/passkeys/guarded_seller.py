@@ -72,6 +72,7 @@ class Shop(Market):
         id_ = request.data.withdrawal_id
         self.harness.seller_withdraws(request)
         self.harness.end_cooling_off(id_)
+        self.harness.fire_timers("resume_withdrawal")
         *_, last = (one for one in self.harness.emitted if one.data.get("withdrawal_id") == id_)
         return None if last.type == "payout.settled" else last.data["reason"]
 

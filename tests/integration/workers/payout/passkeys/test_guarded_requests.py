@@ -4,15 +4,12 @@ from dataclasses import replace
 
 import pytest
 
+from accounting.actions.errors import CommandFailed
 from schemas.json_schemas import SEALED
-from tests.integration.workers.payout.passkeys.guarded_seller import NEW, REQUIRED, Shop, copied_from
+from tests.integration.workers.payout.passkeys.guarded_seller import NEW, REQUIRED, copied_from
 from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD
+from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.passkeys import Device
-
-
-@pytest.fixture
-def shop(make_harness):
-    return Shop(make_harness)
 
 
 def test_a_thief_with_the_password_changes_nothing_and_pays_only_the_seller(shop):
@@ -97,3 +94,12 @@ def test_a_worker_without_the_pages_address_accepts_nothing_but_withdrawals(shop
     assert (shop.try_changes(signed_by=shop.phone), shop.try_withdrawal()) == ({REQUIRED}, None)
     shop.send(request := shop.platform.enrols("bo", registers=Device()))
     assert "HOLDFAST_SELLERS_URL" in shop.answer(request)["detail"]
+
+
+def test_nothing_begins_while_a_worker_without_passkeys_may_run(shop):
+    with unfinalized(shop.harness.engine, "0136"):
+        with pytest.raises(CommandFailed, match="--finalize"):
+            shop.set_term()
+        assert shop.send(request := shop.platform.sets_passkey("ada", Device())) == "invalid_data"
+    attempts = "SELECT count(*) FROM password_attempts WHERE event_id = :id"
+    assert shop.harness.value(attempts, id=request.envelope.id) == 0
