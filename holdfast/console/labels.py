@@ -30,6 +30,7 @@ LABELS: Final[Mapping[str, Mapping[str, str]]] = {
         "destination_removal": "remove destination",
         "password_change": "change password",
         "password_reset": "reset password",
+        "passkey": "register passkey",
         "schedule": "set schedule",
         "repeat": "repeat of a request",
         "checking": "being checked",

@@ -286,7 +286,11 @@ class SellerSchedule(Resource):
 
 
 class SellerProfile(Resource):
-    """Whether a seller can withdraw now, and if not, why. A lock without `locked_until` needs an operator."""
+    """
+    Whether a seller can withdraw now, and if not, why. A lock without `locked_until` needs an operator.
+
+    `passkey_set_at` is when the seller's current passkey was registered, if they have one.
+    """
 
     as_of: Moment
     seller_id: str
@@ -296,6 +300,7 @@ class SellerProfile(Resource):
     balances: tuple[SellerFunds, ...]
     schedules: tuple[SellerSchedule, ...]
     enrolled_at: Moment | None = None
+    passkey_set_at: Moment | None = None
     locked_until: Moment | None = None
     verification: Literal["verified", "unverified", "expired"] | None = None
 
@@ -310,6 +315,7 @@ class ShopTerms(Resource):
     funding: str
     fee_bps: int
     requires_verification: bool
+    require_passkey: bool
     scheduled_payouts: bool
     accept_overpayments: bool
     return_after_days: int

@@ -285,6 +285,8 @@ class CreateShop(OnboardShop):
             yield "A larger transfer, or several that add up, fund their order."
         if terms.unpaid_days:
             yield f"An order that no transfer has paid after {terms.unpaid_days} days is cancelled."
+        if self.require_passkey:
+            yield "Sellers add a bank account only with a passkey, on the seller page."
         if not terms.return_after_days:
             yield "Operators must return each surplus, until you set a return limit:"
             yield f"`holdfast shop update {self.shop} --return-after-days 3 --return-limit '200.00 EUR'`"

@@ -48,8 +48,7 @@ def list_shops(*, json: JsonOption = False) -> None:
     with Environment(Resource.DATABASE).reading() as connection:
         shops = find_shops(connection)
     if json:
-        verification = {True: {"verification": "required"}, False: {}}
-        print_json([_describe_shop(s) | s.reported() | verification[s.requires_verification] for s in shops])
+        print_json([_describe_shop(one) | one.reported() for one in shops])
         return
     rows = [_describe_shop(one) | {"reference_prefixes": ", ".join(one.reference_prefixes)} for one in shops]
     columns = ("shop", "state", "days#", "funding", "fee bps#", "registered", "prefixes", "accounts#")

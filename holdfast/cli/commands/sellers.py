@@ -134,7 +134,7 @@ def list_sellers(
 @app.command("show")
 @example("acme s-1")
 def show_seller(shop: ShopArgument, seller: SellerArgument, *, json: JsonOption = False) -> None:
-    """Show a seller's balances, debts, failed password attempts, lockout, masked accounts and schedules."""
+    """Show a seller's balances, debts, wrong passwords, lockout, passkey, masked accounts and schedules."""
     with Environment(Resource.DATABASE).reading() as connection:
         if not is_shop(connection, shop):
             raise unknown("shop", shop)
@@ -184,6 +184,8 @@ def _print_seller(found: dict[str, Any], balances: list[SellerBalance]) -> None:
         print_line(
             f"frozen since {found['frozen']['frozen_at']:%Y-%m-%d %H:%M:%S} UTC: {found['frozen']['reason']}"
         )
+    if found["passkey_set_at"] is not None:
+        print_line(f"passkey registered at {found['passkey_set_at']:%Y-%m-%d %H:%M:%S} UTC")
     _print_verification(found)
     _print_resets(found)
     if balances:

@@ -58,7 +58,8 @@ from workers.shops.terms.commands import AddShop, UpdateShop
 _OPTION_GROUPS = {
     "Protection period": ("protection_days", "period_starts", "delivery_days", "funding", "exposure"),
     "Commission, refunds and sellers": (
-        *("fee_bps", "refund_days", "refund_advance", "credit_limit", "verification", "scheduled_payouts"),
+        *("fee_bps", "refund_days", "refund_advance", "credit_limit"),
+        *("verification", "require_passkey", "scheduled_payouts"),
     ),
     "Incoming transfers": (
         *("prefix", "account", "bank", "grace_days", "tolerance", "accept_overpayments"),

@@ -234,7 +234,7 @@ def find_seller(connection: Connection, shop_id: ShopId, seller_id: SellerId) ->
         connection.execute(
             text("""
                 SELECT shop_id AS shop, seller_id AS seller, enrolled_at, password_changed_at, erased_at,
-                       coalesce(failed_attempts, 0) AS failed_attempts,
+                       passkey_set_at, coalesce(failed_attempts, 0) AS failed_attempts,
                        coalesce(locked_by_failures OR locked_until > clock_timestamp(), false) AS locked,
                        CASE WHEN NOT locked_by_failures THEN locked_until END AS locked_until,
                        CASE WHEN password_reset_until > clock_timestamp() THEN password_reset_until

@@ -80,7 +80,7 @@ def _describe_mismatch(shop_id: ShopId, seller_id: SellerId) -> tuple[str, str]:
 def read_seller_facts(
     connection: Connection, shop_id: ShopId, seller_id: SellerId, destination_id: str | None = None
 ) -> Facts:
-    """Return the account that is to be paid, and the seller's last changes of password and accounts."""
+    """Return the account to be paid, and the seller's last changes of password, passkey and accounts."""
     seller = find_seller(connection, shop_id, seller_id)
     if seller is None:
         return [("Seller", f"{seller_id}, not enrolled")]
@@ -109,7 +109,10 @@ def read_seller_facts(
         for account in accounts
         if account["added_at"] > enrolled_at
     ]
-    return [*facts, ("Password", password), ("Accounts", "; ".join(added) or "none added since enrolment")]
+    facts.append(("Password", password))
+    if seller["passkey_set_at"] is not None:
+        facts.append(("Passkey", f"registered {utc(seller['passkey_set_at'])}"))
+    return [*facts, ("Accounts", "; ".join(added) or "none added since enrolment")]
 
 
 def describe_account(account: Mapping[str, Any]) -> str:

@@ -1,17 +1,16 @@
 """Figures that the console shows beside a form, or uses to offer one."""
 
 from collections.abc import Collection
-from dataclasses import fields
 from typing import NamedTuple
 
 from sqlalchemy import BigInteger, Connection, func, literal_column, select, text
 
 from accounting.facts import left_of_hold_sql, left_of_refund_sql
 from accounting.reconciliation.settlement_store import awaits_bank_entry_sql
-from infra.postgres.tables import bank_accounts, dispute_holds, disputes, holds, payments, refunds, shops
+from infra.postgres.tables import bank_accounts, dispute_holds, disputes, holds, payments, refunds
 from ledger.ids import ShopId
 from ledger.references import comparable
-from workers.shops.terms.store import Terms
+from workers.query.shops.shop_list import find_shops
 
 
 def sum_orders(connection: Connection, shop_id: ShopId, order_ids: Collection[str]) -> dict[str, int]:
@@ -65,9 +64,7 @@ def find_refund(connection: Connection, shop_id: ShopId, origin: str, refund_id:
 
 def find_terms(connection: Connection, shop_id: ShopId) -> dict[str, object] | None:
     """Return a shop's terms as commands print them; None if it is not registered."""
-    query = select(*(shops.c[field.name] for field in fields(Terms))).filter_by(shop_id=shop_id)
-    row = connection.execute(query).one_or_none()
-    return None if row is None else Terms(*row).reported()
+    return next((shop.reported() for shop in find_shops(connection, shop_id)), None)
 
 
 class WaitingSettlement(NamedTuple):

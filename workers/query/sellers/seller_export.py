@@ -91,7 +91,10 @@ SECTIONS: Final[Mapping[str, Section]] = {
 ENCRYPTED_SECTIONS: Final = tuple(
     name
     for name, section in SECTIONS.items()
-    if any(column.name.endswith("_encrypted") for column in metadata.tables[section.table].columns)
+    if any(
+        column.name.endswith("_encrypted") and column.name not in section.secret
+        for column in metadata.tables[section.table].columns
+    )
 )
 
 

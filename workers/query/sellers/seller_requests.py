@@ -1,5 +1,5 @@
 """
-A seller's latest requests about their password, destinations and schedules, for support.
+A seller's latest requests about their password, passkey, destinations and schedules, for support.
 
 A request that is rejected on arrival, as during a lockout, is not stored. Withdrawals have their own list.
 """
@@ -51,6 +51,7 @@ class SellerRequest:
     # Of a rejection, as the shop received them.
     reason: str | None = None
     detail: str | None = None
+    has_new_passkey: bool = False
 
 
 def find_latest_requests(
@@ -72,7 +73,7 @@ def _answer_id(attempt: Row[Any]) -> UUID:
     return rejection_id(attempt.attempt_id) if has_own else attempt.answer_id
 
 
-def _with_answer(attempt: Row[Any], answer: Mapping[str, str]) -> SellerRequest:
+def _with_answer(attempt: Row[Any], answer: Mapping[str, Any]) -> SellerRequest:
     # An accepted attempt had the right password. Its request may still have been rejected.
     if answer.get("reason") or attempt.state == AttemptState.REFUSED:
         outcome = "rejected"
@@ -90,4 +91,6 @@ def _with_answer(attempt: Row[Any], answer: Mapping[str, str]) -> SellerRequest:
         attempt.masked if outcome == "accepted" else None,
         answer.get("reason"),
         answer.get("detail"),
+        # A repeat has the first request's answer, but has registered nothing.
+        has_new_passkey=bool(answer.get("has_new_passkey")) and attempt.purpose != Purpose.REPEAT,
     )

@@ -16,7 +16,7 @@ from workers.payout.withdrawals.decisions import cooling_off_until
 
 _SELLER: Final = text("""
     SELECT s.enrolled_at, s.password_changed_at, s.password_reset_until, s.money_waited, s.locked_until,
-           s.locked_by_failures, s.erased_at, shops.state AS shop_state,
+           s.locked_by_failures, s.erased_at, s.passkey_set_at, shops.state AS shop_state,
            EXISTS (SELECT FROM stopped_payouts WHERE shop_id IN ('*', :shop)) AS is_paused,
            EXISTS (SELECT FROM seller_freezes AS f WHERE (f.shop_id, f.seller_id) = (:shop, :seller)
                    AND f.ended_at IS NULL AND NOT f.is_silent) AS is_frozen
@@ -41,6 +41,7 @@ class SellerStatus:
     """A lock without `locked_until` needs an operator."""
 
     enrolled_at: datetime | None
+    passkey_set_at: datetime | None
     locked_until: datetime | None
     verification: Verification | None
     accounts: Sequence[Account]
@@ -82,4 +83,6 @@ def read_seller_status(
     }
     locked_until = seller.locked_until if locked and not for_good else None
     blocked_by = [obstacle for obstacle, holds in applies.items() if holds]
-    return SellerStatus(seller.enrolled_at, locked_until, verification, accounts, blocked_by)
+    return SellerStatus(
+        seller.enrolled_at, seller.passkey_set_at, locked_until, verification, accounts, blocked_by
+    )

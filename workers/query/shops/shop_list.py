@@ -14,7 +14,7 @@ from workers.shops.terms.store import Terms
 _IN_USE: Final = "shop_id = shops.shop_id AND ended_at IS NULL"
 _SHOPS: Final = text(f"""
     SELECT shop_id, {SHOP_STATE} AS state, created_at, {", ".join(term.name for term in fields(Terms))},
-           verification_since IS NOT NULL AS requires_verification,
+           verification_since IS NOT NULL AS requires_verification, require_passkey,
            EXISTS (SELECT FROM stopped_payouts WHERE shop_id IN ('*', shops.shop_id)) AS payouts_paused,
            ARRAY(SELECT prefix FROM reference_prefixes WHERE {_IN_USE} ORDER BY 1) AS reference_prefixes,
            (SELECT count(*) FROM collection_accounts WHERE {_IN_USE}) AS collection_accounts
@@ -28,9 +28,16 @@ class Shop(Terms):
     state: Literal["active", "suspended", "closing"]
     created_at: datetime
     requires_verification: bool
+    require_passkey: bool
     payouts_paused: bool
     reference_prefixes: Sequence[str]
     collection_accounts: int
+
+    def reported(self) -> dict[str, object]:
+        """Return the terms as commands print them, with what the shop requires of its sellers."""
+        verification = {"verification": "required"} if self.requires_verification else {}
+        passkey = {"require_passkey": True} if self.require_passkey else {}
+        return Terms.reported(self) | verification | passkey
 
 
 def find_shops(connection: Connection, shop_id: ShopId | None = None) -> list[Shop]:

@@ -1,7 +1,7 @@
 """What needs the encryption key reaches an operator who lacks it, and nobody else."""
 
 import json
-from datetime import date
+from datetime import UTC, date, datetime
 
 import pytest
 
@@ -9,8 +9,11 @@ from accounting.day_close.checks import Verdict
 from accounting.day_close.store import DayRecord, Kind, write_record
 from tests.integration.holdfast.approvals.cases import World
 from tests.integration.holdfast.approvals.staff import KEY, is_stored, logged
+from tests.workflow_support.commands import execute
 from tests.workflow_support.events import DESTINATION
 from tests.workflow_support.harness import ENCRYPTION_KEY
+from tests.workflow_support.passkeys import Device
+from workers.shops.terms.commands import UpdateShop
 
 WHY = ("--why", "ticket 1")
 
@@ -77,3 +80,25 @@ def test_only_the_requester_of_an_approved_export_can_read_it(staff, monkeypatch
     monkeypatch.setenv(KEY, ENCRYPTION_KEY)
     with_key = staff.run(staff.sam, "seller", "export", shop, seller).json
     assert exported | {"exported_at": None} == with_key | {"exported_at": None}
+
+
+def test_operators_and_the_export_show_since_when_there_is_a_passkey(staff):
+    world, harness = World(staff, ""), staff.harness
+    seller = (world.shop, world.seller())
+    assert "passkey" not in staff.run(staff.sam, "seller", "show", *seller).out
+    execute(harness, UpdateShop(shop=world.shop, require_passkey=True))
+    harness.send_seller_requests(world.platform.sets_passkey(seller[1], Device()))
+    set_at = harness.value("SELECT passkey_set_at FROM sellers WHERE shop_id = :shop", shop=world.shop)
+    shown = f"{set_at.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
+    assert f"passkey registered at {shown}" in staff.run(staff.sam, "seller", "show", *seller).out
+
+    harness.send_seller_requests(request := world.platform.requests_reset(seller[1]))
+    options = ("--event", request.envelope.id, "--identity-check", "a call")
+    number, _ = staff.propose(staff.ada, "seller", "reset-password", *seller, *options, *WHY)
+    assert f"registered {shown}" in staff.run(staff.ben, "proposal", "show", number).out
+
+    _, approval = staff.propose(staff.sam, "seller", "request-export", *seller, *WHY)
+    staff.run_printed(staff.ben, approval)
+    [enrolment] = staff.run(staff.sam, "seller", "export", *seller).json["enrolment"]
+    assert datetime.fromisoformat(enrolment["passkey_set_at"]) == set_at
+    assert "passkey_encrypted" not in enrolment

@@ -136,6 +136,19 @@ def test_a_shop_is_added_given_a_key_changed_suspended_and_resumed(office, ada, 
     assert terms() == [("active", 7, 0)]
 
 
+def test_the_passkey_term_is_turned_on_kept_and_turned_off(office, ada, finish):
+    shop = office.harness.a_shop()
+    form = f"shop-terms?shop={shop}"
+    finish(form, require_passkey="yes")
+    finish(form, fee_bps="30", require_passkey="")
+    assert "Require passkey: yes" in ada.read(f"/actions/{form}")
+    assert "Passkey for a new account Required" in ada.read(f"/shop?id={shop}")
+    finish(form, require_passkey="no")
+    page = ada.read(f"/shop?id={shop}")
+    for words in ("Passkey for a new account Not required", "Passkeys required", "Passkey requirement ended"):
+        assert words in page
+
+
 def test_a_password_is_reset_and_a_destination_removed(office, finish):
     harness = office.harness
     request = harness.platform("lantern").enrols("s-4", password="a password that is new")

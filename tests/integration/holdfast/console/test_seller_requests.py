@@ -6,9 +6,12 @@ import re
 import pytest
 from sqlalchemy import text
 
+from tests.workflow_support.commands import execute
 from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD
+from tests.workflow_support.passkeys import Device
 from tests.workflow_support.shops import HandlerShop
 from workers.query.sellers.seller_requests import find_latest_requests
+from workers.shops.terms.commands import UpdateShop
 
 
 @pytest.fixture
@@ -60,6 +63,28 @@ def test_each_request_is_shown_with_its_answer(sam, shop):
     stored = shop.harness.execute("SELECT sealed, fingerprint FROM password_attempts")
     assert not [secret for row in stored for secret in row if secret and secret in page]
     shop.harness.run()
+
+
+def test_each_registration_of_a_passkey_is_shown(office, sam):
+    shop, phone = HandlerShop(office.harness), Device()
+    shop.enrol("s-2")
+    execute(shop.harness, UpdateShop(shop=shop.id, require_passkey=True))
+    first = {"event_id": "e-1", "sealed": {"new_passkey": phone.register("e-1")}}
+    for event in (
+        shop.platform.enrols("s-1", **first),
+        shop.platform.enrols("s-1", **first),
+        shop.platform.sets_passkey("s-1", Device()),
+        shop.platform.sets_passkey("s-1", Device(), signed_by=phone),
+    ):
+        shop.harness.send_seller_requests(event)
+    assert [re.sub(r"\w*…\w* |:.*", "", row) for row in requests(sam, shop)] == [
+        "Set password and add destination With a new passkey d-1 Accepted",
+        "Repeat of a request d-1 Accepted",
+        "Register passkey Rejected Passkey required",
+        "Register passkey Accepted",
+    ]
+    assert re.search(r"Passkey registered \d", sam.read(f"/seller?shop={shop.id}&id=s-1"))
+    assert "Passkey" not in sam.read(f"/seller?shop={shop.id}&id=s-2")
 
 
 def test_only_the_newest_fifty_are_read(sam, shop):

@@ -2,7 +2,7 @@
 
 import json
 from contextlib import contextmanager
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import get_args
 
 import pytest
@@ -19,6 +19,7 @@ from tests.workflow_support.banks import REJECTED, ScriptedBank
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.days import today
+from tests.workflow_support.passkeys import Device
 from tests.workflow_support.shops import HandlerShop
 from workers.payout.refunds.commands import RetryRefund
 from workers.payout.sellers.commands import FreezeSeller
@@ -292,6 +293,19 @@ def test_the_shop_reads_every_term_that_operators_can_set(harness, shop):
     terms = shop.get("shop")["terms"]
     assert terms.items() >= rules.items()
     assert terms.keys() >= set(Terms.__slots__)
+
+
+def test_the_shop_reads_the_passkey_term_and_since_when_a_seller_has_one(harness, shop):
+    shop.enrol("s-1")
+    assert shop.get("shop")["terms"]["require_passkey"] is False
+    execute(harness, AddShop(shop=shop.id, require_passkey=True))
+    assert shop.get("shop")["terms"]["require_passkey"] is True
+    before = shop.get("seller", seller_id="s-1")
+    harness.send_seller_requests(shop.platform.sets_passkey("s-1", Device()))
+    after = shop.get("seller", seller_id="s-1")
+    stored = harness.value("SELECT passkey_set_at FROM sellers WHERE shop_id = :shop", shop=shop.id)
+    assert datetime.fromisoformat(after.pop("passkey_set_at")) == stored
+    assert (after, after["can_withdraw"]) == (before, True)
 
 
 def nodes_of(plan):

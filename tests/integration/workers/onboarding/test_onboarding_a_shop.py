@@ -58,6 +58,14 @@ def test_options_override_the_recommended_terms_and_an_update_keeps_them(local, 
     assert not terms.get("unpaid_days")
 
 
+def test_a_new_shop_can_require_passkeys(local, harness):
+    ran, other = local("shop", "create", "yew", "--require-passkey"), harness.a_shop()
+    assert ("only with a passkey" in ran.out, "warning" in ran.err) == (True, False), ran.err
+    listed = {one["shop"]: one for one in local("shop", "list", "--json").json}
+    assert listed["yew"]["require_passkey"] is True
+    assert "require_passkey" not in listed[other]
+
+
 def test_a_refused_shop_leaves_nothing_behind(local, harness, tmp_path, monkeypatch):
     harness.a_shop(prefix="OAK")
     shops = local("shop", "list", "--json").json
