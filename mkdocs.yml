@@ -65,6 +65,8 @@ nav:
       - Sellers:
           - shops/seller-page.md
           - shops/password-reset.md
+          - shops/passkeys.md
+          - shops/lost-device.md
           - shops/own-screens.md
           - shops/scheduled-payouts.md
           - shops/verification.md
