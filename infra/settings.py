@@ -427,8 +427,9 @@ class Settings(BaseSettings):
     """The page's port; 0 picks a free one and logs it."""
     sellers_url: HttpUrl | None = None
     """
-    The address that sellers open, such as `https://payouts.example.com`. The `api` process needs it too, to
-    create links.
+    The address that sellers open, such as `https://payouts.example.com`. `api` needs it too, to create links,
+    and `payout` to verify passkeys. A [new host name](../operate/processes.md#change-the-pages-address) makes
+    every passkey unusable.
     """
     sellers_tls_certificate: FilePath | None = None
     """Path of the page's certificate chain, in PEM."""

@@ -40,7 +40,7 @@ def add_public_addresses(
             settings |= _behind_proxy(name, proxies) if proxies else _serving_tls(files.folder, name, url)
         for suffix, value in settings.items():
             setting = f"{name}_{suffix}"
-            # `api` creates the links to the seller page.
+            # `api` creates the links to the seller page, and `payout` verifies its passkeys.
             file = SETTINGS if setting == "sellers_url" else name
             if (stored := files.add(file, setting, value)) != value:
                 raise BadUsage(

@@ -7,6 +7,7 @@ from pathlib import Path
 from zoneinfo import ZoneInfo
 
 import pytest
+import yaml
 
 from accounting.actions.errors import BadUsage
 from holdfast.cli import app as cli
@@ -15,6 +16,7 @@ from holdfast.deploy.manifests import render_files
 from holdfast.deploy.processes import JOBS
 from holdfast.deploy.public_addresses import add_public_addresses
 from holdfast.deploy.secret_files import SecretFiles
+from holdfast.launcher.env_files import read_variables
 from tests.integration.infra.tls.throwaway_ca import ThrowawayCa
 from tests.unit.holdfast.deploy.deployment_files import (
     WRITTEN,
@@ -24,6 +26,7 @@ from tests.unit.holdfast.deploy.deployment_files import (
     of_kind,
     pod_of,
     units,
+    workloads,
 )
 
 CHECKOUT = Path(__file__).parents[4]
@@ -56,6 +59,25 @@ def test_a_web_server_gets_its_key_as_a_credential(tmp_path):
     assert "HOLDFAST_SELLERS_TLS_KEY=${CREDENTIALS_DIRECTORY}/tls.key" in unit.one("Service", "ExecStart")
     with pytest.raises(BadUsage, match=r"has HOLDFAST_SELLERS_URL=https://payouts.example.com:8443, not"):
         add_public_addresses(files, {"sellers": "https://other.example.com"}, None, is_host=True)
+
+
+@pytest.mark.parametrize("process", ["sellers", "api", "payout"])
+def test_every_deployment_gives_the_pages_address_to(process, tmp_path):
+    variable, url = "HOLDFAST_SELLERS_URL", "https://payouts.example.com"
+    files = SecretFiles(tmp_path)
+    add_public_addresses(files, {"sellers": url}, None, is_host=False)
+    [name] = files.added
+    files.write(name)
+    files.path(process).touch()
+    assert read_variables(process, tmp_path)[variable] == url
+    assert str(files.path(name)) in unit_for(tmp_path, process).all("Service", "EnvironmentFile")
+    assert f"secrets/{name}.env" in compose()["services"][process]["env_file"]
+
+    files.write_kubernetes_secrets([], namespace="holdfast", more={})
+    shared = yaml.safe_load((tmp_path / "secrets.yaml").read_text())
+    [container] = pod_of(workloads()[process])["containers"]
+    assert shared["data"][variable] == url
+    assert shared["metadata"]["name"] in [one["configMapRef"]["name"] for one in container["envFrom"]]
 
 
 @pytest.mark.parametrize(("proxy", "is_public"), [("127.0.0.1", False), ("10.0.0.0/24", True)])
