@@ -13,6 +13,7 @@ from accounting.journal.restore_store import belongs_to_another_server
 from holdfast.doctor.data_loss import check_data_loss
 from holdfast.doctor.diagnosis import Diagnosis, engine_of, settings_of
 from holdfast.doctor.operators import check_operators
+from holdfast.doctor.passkeys import check_passkeys
 from holdfast.doctor.reconciler import check_reconciler
 from holdfast.doctor.replay import check_replay
 from holdfast.doctor.running import Check, run_checks
@@ -367,6 +368,7 @@ _CHECKS: tuple[tuple[str, _Query], ...] = (
     ("releases", _one(_releases)),
     ("reviews", _one(_reviews)),
     ("encryption", _encryption),
+    ("passkeys", check_passkeys),
     ("quarantine", _quarantine),
     ("refunds and suspense", _remedies),
     ("progress", _one(_progress)),

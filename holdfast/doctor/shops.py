@@ -67,7 +67,7 @@ def check_closing_shops() -> Iterator[Diagnosis]:
         # The database check reports this.
         return
     if left:
-        named = _name_some(left)
+        named = name_some(left)
         yield Diagnosis("closing shops", True, f"money remains for {named}", "see `holdfast shop remaining`")
 
 
@@ -145,18 +145,19 @@ def check_webhooks() -> Iterator[Diagnosis]:
             "webhooks", False, "no `webhooks` process is running", "run `holdfast worker webhooks`"
         )
     if shared:
-        detail = f"another consumer takes events from {_name_some(shared)}"
+        detail = f"another consumer takes events from {name_some(shared)}"
         yield Diagnosis(
             "webhooks", True, detail, "have the shop stop it, or run `holdfast shop webhook remove`"
         )
     if failing:
-        detail = f"deliveries fail for {_name_some(failing)}"
+        detail = f"deliveries fail for {name_some(failing)}"
         yield Diagnosis("webhooks", True, detail, "see `holdfast shop webhook show`")
     if shops and processes and not (shared or failing):
         yield Diagnosis("webhooks", True, f"{len(shops)} configured, none fails")
 
 
-def _name_some(names: Sequence[str]) -> str:
+def name_some(names: Sequence[str]) -> str:
+    """Join the first few names."""
     return ", ".join(names[:_NAMED_AT_MOST]) + (" and others" if len(names) > _NAMED_AT_MOST else "")
 
 

@@ -142,3 +142,15 @@ def count_unresolved(connection: Connection) -> tuple[int, int]:
         """)
     ).one()
     return int(row.refunds), int(row.lines)
+
+
+def count_passkeys(connection: Connection) -> dict[tuple[ShopId, str], int] | None:
+    """Count the stored passkeys by shop and host name; None if this login may not read them."""
+    if not connection.scalar(text("SELECT has_column_privilege('sellers', 'passkey_host', 'SELECT')")):
+        return None
+    query = "SELECT shop_id, passkey_host, count(*) FROM sellers WHERE passkey_host IS NOT NULL GROUP BY 1, 2"
+    return {(shop_id, host): count for shop_id, host, count in connection.execute(text(query))}
+
+
+def find_shops_requiring_passkeys(connection: Connection) -> set[ShopId]:
+    return set(connection.scalars(text("SELECT shop_id FROM shops WHERE require_passkey")))
