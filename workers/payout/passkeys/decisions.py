@@ -15,6 +15,10 @@ from workers.refusals import Refused
 NOT_SIGNED: Final = Refused(
     Reason.PASSKEY_REQUIRED, "the seller's passkey has not signed this request; send them to the seller page"
 )
+RESET_CANCELLED: Final = Refused(
+    Reason.PASSKEY_REQUIRED,
+    "the seller's reset was cancelled; operators must repeat that after a restore",
+)
 NOT_OFFERED: Final = Refused(Reason.INVALID_DATA, "sealed.new_passkey: the shop does not offer passkeys")
 _NOT_REGISTERED: Final = Refused(
     Reason.PASSKEY_REQUIRED, "the shop requires a passkey for a new account; register one on the seller page"

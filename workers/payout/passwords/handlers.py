@@ -34,8 +34,8 @@ from schemas.withdrawal_requested import SealedWithdrawal
 from workers.messages import CheckPassword
 from workers.payout.earlier_events import defer_attempts
 from workers.payout.passkeys.checking import check_passkey
-from workers.payout.passkeys.decisions import Term
-from workers.payout.passkeys.store import find_term
+from workers.payout.passkeys.decisions import RESET_CANCELLED, Term
+from workers.payout.passkeys.store import find_term, is_reset_cancellation_lost
 from workers.payout.passwords import repeats, store
 from workers.payout.passwords.checked import Checked, Requests, Turn, take_turn
 from workers.payout.passwords.decisions import LOCK_NAMES, Count, decide_count, name_lock
@@ -56,6 +56,7 @@ _PATIENCE_SECONDS = 0.25
 begin_at_zero(PASSWORD_CHECKS, ("right", "wrong"))
 begin_at_zero(PASSWORD_LOCKS, LOCK_NAMES)
 
+_USING_RESETS = {Purpose.ENROLMENT, Purpose.PASSWORD_CHANGE}
 _CONTENT: dict[Purpose, type[SealedContent]] = {
     Purpose.ENROLMENT: SealedEnrolment,
     Purpose.PASSWORD_CHANGE: SealedPasswordChange,
@@ -170,6 +171,9 @@ def _begin_turn(
     if seller is not None and seller.is_barred(attempt.purpose, work.now):
         return SELLER_ERASED
     if seller is not None and not attempt.counted:
+        may_lose_passkey = seller.passkey and seller.password_reset_until and attempt.purpose in _USING_RESETS
+        if may_lose_passkey and is_reset_cancellation_lost(work.connection, *attempt.seller_key):
+            return RESET_CANCELLED
         decision = decide_count(
             failed_attempts=seller.failed_attempts,
             locked_until=seller.locked_until,

@@ -130,7 +130,7 @@ def _refuse_unless_offered(work: UnitOfWork, event: InboundEvent) -> Refused | N
     if isinstance(event.data, SellerScheduleSet):
         return schedules.refuse_unless_offered(work, event.shop_id)
     # An older worker could not read its attempt. But a restore may have undone `migrate --finalize`.
-    if isinstance(event.data, SellerPasskeySet) and not event.is_replayed:
+    if isinstance(event.data, SellerPasskeySet) and not (event.is_replayed and event.is_agent):
         return None if Gate.RELEASE_0_9.is_open(work.connection) else NOT_OFFERED
     return None
 

@@ -6,6 +6,7 @@ its link, or of the password change before it. The seller is then without that p
 register one. Payouts must not resume by themselves after that.
 """
 
+import json
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Final
@@ -14,7 +15,9 @@ from uuid import UUID
 from sqlalchemy import Connection
 
 from infra.messaging.ingress import InboundEvent
+from infra.messaging.outbox import find_events
 from ledger.states import AttemptState
+from schemas.reasons import Reason
 from workers.payout.passwords import repeats
 from workers.payout.passwords.store import find_sealed
 from workers.recovery.replay.store import find_answers_since
@@ -28,8 +31,8 @@ def find_sellers_at_risk(
     """
     Take a replay's authentic events in their order of arrival, and its restore point.
 
-    Return the sellers for whom one lost request never reached its password check, and one from the seller
-    page, which may be the same, was not accepted. A mistyped password alone is not enough.
+    Return the sellers with a request from the seller page that failed without a check of its password, or
+    that failed after another of their requests was displaced. A mistyped password alone is not enough.
     """
     # Of several events with one id, the first counts.
     firsts = {event.key: event for event in reversed(events)}
@@ -45,6 +48,8 @@ def find_sellers_at_risk(
             unchecked.add(seller)
         if event.is_agent and state is not AttemptState.ACCEPTED:
             failed_on_page.add(seller)
+            if answer_id and _was_refused_unchecked(connection, answer_id):
+                unchecked.add(seller)
     return sorted(unchecked & failed_on_page)
 
 
@@ -52,3 +57,13 @@ def _find_state(connection: Connection, event: InboundEvent, answer_id: UUID | N
     """Return the state of the attempt under the event's id; None unless it has the event's ciphertext."""
     attempts = find_sealed(connection, [repeats.first_attempt_id(answer_id)] if answer_id else [])
     return next((one.state for one in attempts.values() if one.sealed_id == repeats.sealed_id(event)), None)
+
+
+def _was_refused_unchecked(connection: Connection, answer_id: UUID) -> bool:
+    """Return whether the answer names a lockout, another passkey, or a passkey that could not be read."""
+    answers = (json.loads(one.data) for one in find_events(connection, [answer_id]))
+    return any(
+        one.get("reason") in {Reason.LOCKED, Reason.PASSKEY_REQUIRED}
+        or one.get("detail", "").startswith("sealed.new_passkey")
+        for one in answers
+    )

@@ -1,6 +1,7 @@
 """A restore takes no passkey away, and a replay applies the shop's term as it was at first."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -9,6 +10,7 @@ from tests.integration.workers.payout.passwords.replay_steps import poll, replay
 from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD, fresh
 from tests.workflow_support.links import by_agent, link_requested
 from tests.workflow_support.passkeys import Device
+from workers.payout.passkeys.store import find_shops_with_passkeys
 from workers.recovery.replay.lost_passkeys import find_sellers_at_risk
 
 
@@ -19,9 +21,10 @@ def _no_recovery_is_left(shop):
     shop.harness.execute("DELETE FROM forgotten")
 
 
-def lose_actions(shop, actions):
+def lose_actions(shop, actions, subject=None):
     """Record the open replay's data loss, with operators' lost actions on this shop; None if unknown."""
-    listed = [{"action": one, "subject": shop.shop} for one in actions or ()]
+    at = shop.harness.value("SELECT clock_timestamp()").isoformat()
+    listed = [{"action": one, "subject": subject or shop.shop, "at": at} for one in actions or ()]
     listed.append({"action": "passkeys_required", "subject": "another-shop"})
     shop.harness.execute(
         """
@@ -41,6 +44,8 @@ def test_a_thief_overtakes_no_lost_registration(shop, lost_actions):
         lose_actions(shop, lost_actions)
         send(shop.harness, *(stolen := shop.changes()))
         replay(shop.harness, *lost)
+        with shop.harness.engine.connect() as connection:
+            assert (shop.shop in find_shops_with_passkeys(connection)) == (lost_actions is not None)
     shop.harness.execute("DELETE FROM forgotten")
     poll(shop.harness)
     assert [shop.outcome(one) for one in lost] == ["passkey_set", "destination_added"]
@@ -85,8 +90,8 @@ def test_an_unsigned_copy_does_not_spoil_a_lost_replacement(shop, is_resealed):
     assert shop.send(shop.adds(signed_by=laptop)) == "destination_added"
 
 
-@pytest.mark.parametrize("displaced", [None, "link", "change", "registration"])
-def test_a_registration_that_another_event_has_displaced_is_reported(shop, displaced):
+@pytest.mark.parametrize("obstacle", [None, "link", "change", "registration", "no address"])
+def test_a_registration_that_the_replay_could_not_repeat_is_reported(shop, obstacle):
     shop.set_term()
     on_page = shop.platform.sets_passkey
     lost = {
@@ -96,12 +101,26 @@ def test_a_registration_that_another_event_has_displaced_is_reported(shop, displ
         "registration": by_agent(on_page("ada", shop.phone, password=NEW, event_id=fresh("page"))),
     }
     with replaying(shop.harness):
-        if displaced:
-            send(shop.harness, shop.platform.enrols("bo", event_id=lost[displaced].envelope.id))
+        if obstacle == "no address":
+            shop.harness.password_tools = replace(shop.harness.password_tools, page=None)
+        elif obstacle:
+            send(shop.harness, shop.platform.enrols("bo", event_id=lost[obstacle].envelope.id))
         replay(shop.harness, *lost.values())
         since = shop.harness.value("SELECT since FROM replays")
         with shop.harness.engine.connect() as connection:
             at_risk = find_sellers_at_risk(connection, list(lost.values()), since=since)
     poll(shop.harness)
-    assert (shop.stored("passkey_id") is None) == bool(displaced)
-    assert at_risk == ([(shop.shop, "ada")] if displaced else [])
+    assert (shop.stored("passkey_id") is None) == bool(obstacle)
+    assert at_risk == ([(shop.shop, "ada")] if obstacle else [])
+
+
+def test_a_reset_whose_cancellation_is_lost_removes_no_passkey_but_the_next_one_does(shop):
+    shop.protect().open_reset()
+    with replaying(shop.harness):
+        lose_actions(shop, ["password_reset_cancelled"], f"{shop.shop}/ada")
+        replay(shop.harness, stolen := shop.adds(password=NEW, registers=Device()))
+    assert [shop.outcome(stolen), shop.send(shop.platform.sets_password("ada", NEW))] == [REQUIRED] * 2
+    assert shop.decide_reset("ben", cancel=True) == "cancelled"
+    assert shop.send(shop.platform.sets_passkey("ada", Device(), signed_by=shop.phone)) == "passkey_set"
+    shop.open_reset()
+    assert shop.send(shop.platform.sets_password("ada", NEW)) == "password_changed"
