@@ -42,12 +42,14 @@ def check_passkeys(connection: Connection, settings: Settings) -> Iterator[Diagn
 
 
 def _check_host(host: str, stored: Mapping[tuple[ShopId, str], int]) -> Iterator[Diagnosis]:
-    stranded = {(shop, old): count for (shop, old), count in stored.items() if old != host}
     if _is_ip_address(host):
         detail = f"HOLDFAST_SELLERS_URL has the IP address {host}, at which browsers offer no passkeys"
-        yield Diagnosis(_NAME, False, detail, f"give it a host name (locally, localhost), and {_RESTART}")
-    else:
-        yield Diagnosis(_NAME, True, f"{sum(stored.values()) - sum(stranded.values())} registered for {host}")
+        known = " or ".join(sorted({old for _, old in stored}))
+        name = f"the stored passkeys' host name {known}" if known else "a host name (locally, localhost)"
+        yield Diagnosis(_NAME, False, detail, f"give it {name}, and {_RESTART}")
+        return
+    stranded = {(shop, old): count for (shop, old), count in stored.items() if old != host}
+    yield Diagnosis(_NAME, True, f"{sum(stored.values()) - sum(stranded.values())} registered for {host}")
     if stranded:
         named = name_some([f"{n} of shop {shop} for {old}" for (shop, old), n in sorted(stranded.items())])
         # A warning, because it lasts after a planned move until the last seller has come back.

@@ -77,6 +77,7 @@ def test_the_page_needs_a_host_name(harness, shop):
     for url in ("http://127.0.0.1:8490", "http://[::1]"):
         found = examine(harness, url)
         assert (found.level, "has the IP address" in found.detail) == ("error", True)
+        assert (f"host name {HOST}," in found.remedy, "reset" in found.remedy) == (True, False)
     found = examine(harness, None)
     assert (found.level, found.detail) == ("warning", "not checked: HOLDFAST_SELLERS_URL is not set")
 
