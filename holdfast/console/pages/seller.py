@@ -15,6 +15,7 @@ from infra.postgres.engine import read_now
 from ledger.ids import SellerId, ShopId
 from schemas.currencies import CURRENCY_DIGITS
 from workers.escrow.clawbacks.store import find_clawbacks
+from workers.payout.passkeys.store import requires_passkey
 from workers.payout.schedules.store import list_schedules
 from workers.payout.sellers.freeze_store import find_frozen_sellers
 from workers.payout.sellers.store import find_seller
@@ -63,6 +64,7 @@ def show_seller(visit: Visit) -> Response:
             balances=balances,
             freeze=freeze,
             verification=status.verification,
+            needs_passkey=profile["passkey_set_at"] is not None or requires_passkey(connection, shop),
             verdict=find_verdict(connection, shop, seller),
             schedules=list_schedules(connection, shop, seller)[:_SHOWN],
             blocked_by=status.blocked_by,

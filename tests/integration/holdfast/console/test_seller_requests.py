@@ -87,6 +87,15 @@ def test_each_registration_of_a_passkey_is_shown(office, sam):
     assert "Passkey" not in sam.read(f"/seller?shop={shop.id}&id=s-2")
 
 
+def test_support_sees_that_a_seller_needs_a_passkey_to_be_paid(sam, shop):
+    shop.order(splits={"new": 100})
+    shop.harness.send_seller_requests(shop.platform.removes_destination("s-1", "d-1"))
+    for is_on in (False, True):
+        execute(shop.harness, UpdateShop(shop=shop.id, require_passkey=is_on))
+        assert ("a device that supports passkeys" in sam.read(f"/seller?shop={shop.id}&id=new")) is is_on
+        assert ("on the seller page, with a passkey" in sam.read(f"/seller?shop={shop.id}&id=s-1")) is is_on
+
+
 def test_only_the_newest_fifty_are_read(sam, shop):
     shop.harness.execute(
         """INSERT INTO password_attempts (attempt_id, answer_id, shop_id, seller_id, purpose, event_id,
