@@ -219,7 +219,7 @@ test-staging: ## manual: two installations in one Prometheus, and the deploy gui
 
 ##@ Measure
 
-bench: ## measure the default order lifecycle beside an ORM baseline (< 10 minutes; BENCH="--help")
+bench: ## measure the default order lifecycle beside an ORM baseline (about 15 minutes; BENCH="--help")
 	@$(set_up) runtime
 	@$(bin)/python bench $(BENCH)
 

@@ -20,13 +20,14 @@ from comparison import compare, resolve_commit
 from console_pages import measure_pages
 from database_work import WorkCounter
 from experiments import EXPERIMENTS, Size
+from headline import measure_rounds
 from installed import KEPT_LOGS, Holdfast, running_holdfast
 from lifecycle import BATCH_SIZES, Credits, System, measure_lifecycles
 from measuring import MeasurementFailed
 from operation import measure_idle, measure_latency, measure_withdrawals
 from over_http import measure_many_callers, measure_one_caller, measure_round_trips, open_api
 from payday import measure_paydays
-from report import Results, describe_commit, headline, render, write_docs
+from report import Results, describe_commit, render, write_docs
 from sqlalchemy import text
 from statement import measure_statement
 from storage import measure_storage
@@ -36,7 +37,7 @@ from holdfast.sandbox.errors import LocalServiceError
 from infra.rabbitmq.pika_internals import server_properties
 
 _OF_ONE_INSTALLATION = ("idle", "latency", "withdrawals", "lifecycle", "http")
-_USUAL = (*_OF_ONE_INSTALLATION, "orm", "statement")
+_USUAL = ("headline", *_OF_ONE_INSTALLATION, "orm", "statement")
 _FULL = (*_USUAL, "suspense", "scaling", "frameworks", "console", "lists", "storage", "webhooks", "payday")
 # Too long even for the full run.
 _PARTS = (*_FULL, *EXPERIMENTS, "age")
@@ -81,6 +82,8 @@ def _parse() -> argparse.Namespace:
         parser.error(f"--against: this repository has no commit {options.against}")
     if options.write_docs and not options.parts >= {"lifecycle", "orm"}:
         parser.error("--write-docs needs the parts lifecycle and orm")
+    if options.write_docs:
+        options.parts.add("headline")
     if min(options.seconds, options.entries, options.large // 10, options.payouts // 10) < 1:
         parser.error("--seconds and --entries must be at least 1, and --large and --payouts at least 10")
     if options.orders < _FEWEST_ORDERS:
@@ -129,6 +132,25 @@ def _measure_speed(
         results.lifecycles.append(replace(one, work=counter.take(per=one.orders)) if counter else one)
 
 
+def _measure_headline(seconds: float, results: Results) -> None:
+    """Give each turn a new installation: its tables start empty, and the other system uses no CPU."""
+
+    def rate_of(system: System) -> float:
+        one = measure_lifecycles(system, batch_size=1, credits_=Credits.INTERLEAVED, seconds=seconds)
+        _progress(f"{system.name}: {one.per_second:,.0f} orders/s")
+        return one.per_second
+
+    def of_holdfast() -> float:
+        with _holdfast(results) as holdfast:
+            return rate_of(holdfast.system)
+
+    def of_baseline() -> float:
+        with running_baseline(ORM_BASELINE) as system:
+            return rate_of(system)
+
+    results.rounds = measure_rounds(of_holdfast, of_baseline)
+
+
 def _measure_installation(options: argparse.Namespace, results: Results) -> None:
     with _holdfast(results) as holdfast:
         results.start_up = holdfast.start_up
@@ -166,6 +188,9 @@ def _measure_http(holdfast: Holdfast, seconds: float, results: Results) -> None:
 
 def _measure_orders(options: argparse.Namespace, results: Results) -> None:
     parts = options.parts
+    if "headline" in parts:
+        with _part("the headline's rounds", results):
+            _measure_headline(options.seconds, results)
     if parts.intersection(_OF_ONE_INSTALLATION):
         with _part("the main installation", results):
             _measure_installation(options, results)
@@ -234,10 +259,12 @@ def main() -> int:
             _measure_age(options.large, results)
     finally:
         print(f"\n{render(results)}")
-    if options.write_docs and headline(results):
+    if options.write_docs and results.is_publishable():
         write_docs(results)
     elif options.write_docs:
-        _progress("the docs are unchanged, because the order lifecycle or its baseline is missing")
+        _progress(
+            "the docs are unchanged, because the headline, the order lifecycle or its baseline is missing"
+        )
     _progress(f"{'incomplete' if results.failed else 'done'}; the results are in {_SAVED}")
     return 1 if results.failed else 0
 

@@ -71,8 +71,9 @@ def _load(module: str, **settings: str) -> ModuleType:
     """Import a framework's module, which reads its settings from the environment, and create the tables."""
     shared = {"shop_queue": SHOP_QUEUE, "protection_seconds": PROTECTION_SECONDS}
     os.environ["BENCH_BASELINE"] = json.dumps(settings | shared)
-    # Import it again: the previous baseline's copy is configured for other servers.
-    sys.modules.pop("orm_books", None)
+    # Import both again: the previous baseline's copies are configured for other servers.
+    for name in ("orm_books", module):
+        sys.modules.pop(name, None)
     import_module("orm_books").create_schema([f"s-{number}" for number in range(SELLERS)], CURRENCY)
     return import_module(module)
 

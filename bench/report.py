@@ -15,6 +15,7 @@ from pathlib import Path
 from baselines import ORM_BASELINE
 from comparison import Comparison
 from console_pages import PageTime
+from headline import Round, describe_rounds
 from installed import StartUp
 from lifecycle import BATCH_SIZES, Credits, Lifecycles
 from operation import LATENCY_ORDERS_PER_SECOND, Idle, Latency, Withdrawals
@@ -37,6 +38,7 @@ class Results:
     command: str
     commit: str
     versions: str = ""
+    rounds: list[Round] = field(default_factory=list)
     lifecycles: list[Lifecycles] = field(default_factory=list)
     scaling: list[tuple[Lifecycles, Lifecycles]] = field(default_factory=list)
     statements: list[Statement] = field(default_factory=list)
@@ -64,6 +66,10 @@ class Results:
         return next(
             (one for one in self.lifecycles if (one.system, one.batch_size, one.credits) == wanted), None
         )
+
+    def is_publishable(self) -> bool:
+        needed = [*(("Holdfast", size) for size in BATCH_SIZES), (ORM_BASELINE, 1)]
+        return bool(self.rounds) and all(self.find(*one, Credits.INTERLEAVED) for one in needed)
 
 
 def describe_commit() -> str:
@@ -93,7 +99,16 @@ def render(results: Results, *, with_warnings: bool = True) -> str:
         headline(results),
         origin,
         f"Failed, and so missing below: {'; '.join(results.failed)}." if results.failed else "",
-        _table("Ratios", ("ratio", "about"), ((name, _rough(ratio)) for name, ratio in _ratios(results))),
+        _table(
+            "Alternating rounds",
+            ("Holdfast, orders/s", f"{ORM_BASELINE}, orders/s", "ratio"),
+            ((f"{one.holdfast:,.0f}", f"{one.baseline:,.1f}", f"{one.ratio:.1f}") for one in results.rounds),
+        ),
+        _table(
+            "Ratios of single runs",
+            ("ratio", "about"),
+            ((name, _rough(ratio)) for name, ratio in _ratios(results)),
+        ),
         *map(_comparison_table, results.comparisons),
         _table(
             "Order lifecycle",
@@ -132,18 +147,14 @@ def render(results: Results, *, with_warnings: bool = True) -> str:
 
 
 def headline(results: Results) -> str:
-    """Return the summary that the README repeats; empty unless the order lifecycle was measured."""
-    single, batched = (results.find("Holdfast", size, Credits.INTERLEAVED) for size in BATCH_SIZES)
-    baseline = results.find(ORM_BASELINE, 1, Credits.INTERLEAVED)
-    if not (single and batched and baseline):
+    """Return the summary that the README repeats; empty unless its rounds were measured."""
+    if not results.rounds:
         return ""
+    batched = results.find("Holdfast", BATCH_SIZES[-1], Credits.INTERLEAVED)
     return (
-        f"With default settings Holdfast takes **{single.per_second:,.0f} orders a second** over AMQP"
-        f" from payment through bank credit to release,\nand {batched.per_second:,.0f} in batches of 100."
-        f" That is about {_rough(single.per_second / baseline.per_second)}"
-        f" and {_rough(batched.per_second / baseline.per_second)}"
-        " times Dramatiq with an ORM, a baseline that sends no batches.\n"
-        f"Workers, RabbitMQ, PostgreSQL and the clients shared {len(os.sched_getaffinity(0))} cores."
+        describe_rounds(results.rounds)
+        + (f" One run in batches of 100 reached {batched.per_second:,.0f} a second." if batched else "")
+        + f"\nWorkers, RabbitMQ, PostgreSQL and the clients shared {len(os.sched_getaffinity(0))} cores."
     )
 
 
@@ -186,7 +197,8 @@ def _ratios(results: Results) -> Iterator[tuple[str, float]]:
     for size in BATCH_SIZES:
         for credits_ in Credits:
             ours, baseline = results.find("Holdfast", size, credits_), results.find(ORM_BASELINE, 1, credits_)
-            if ours and baseline:
+            is_in_headline = results.rounds and (size, credits_) == (1, Credits.INTERLEAVED)
+            if ours and baseline and not is_in_headline:
                 events = "single events" if size == 1 else f"batches of {size}"
                 name = f"orders/s, {events}, credits {credits_} ÷ {ORM_BASELINE}"
                 yield name, ours.per_second / baseline.per_second
@@ -309,7 +321,7 @@ def _other_rows(results: Results, *, with_warnings: bool) -> Iterator[Sequence[s
     if (
         with_warnings
         and results.versions
-        and (results.lifecycles or results.scaling or latency or paid or idle)
+        and (results.rounds or results.lifecycles or results.scaling or latency or paid or idle)
     ):
         yield "warnings and errors that Holdfast logged outside the statement", _listed(results.warnings)
 

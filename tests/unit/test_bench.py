@@ -10,6 +10,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from bench.headline import Round, describe_rounds, measure_rounds
 from bench.paired import ratio_of, take_turns
 from bench.proxy import Route, running_proxy
 from holdfast.sandbox.installation import CHECKOUT
@@ -21,6 +22,23 @@ def test_the_benchmark_imports_and_refuses_to_publish_without_its_baseline():
     ran = subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True, check=False)
     assert ran.returncode == 2, ran.stderr
     assert "--write-docs needs the parts lifecycle and orm" in ran.stderr
+
+
+def test_holdfast_and_the_baseline_alternate_for_three_rounds():
+    clock = iter(range(6))
+    assert measure_rounds(lambda: 400 + next(clock), lambda: 40 + next(clock)) == [
+        Round(holdfast=400, baseline=41),
+        Round(holdfast=402, baseline=43),
+        Round(holdfast=404, baseline=45),
+    ]
+
+
+def test_the_headline_states_the_median_and_range_of_each_rounds_own_ratio():
+    # The ratios are 20, 8 and 9. Their mean is 12.3, and the ratio of the median rates is 8.
+    summary = describe_rounds([Round(1200, 60), Round(400, 50), Round(360, 40)])
+    assert "**400 orders a second**" in summary
+    assert "9.0 times as many" in summary
+    assert "360 to 1,200 orders a second and from 8.0 to 20.0 times" in summary
 
 
 def test_a_change_of_the_machines_speed_between_rounds_cancels_out():
