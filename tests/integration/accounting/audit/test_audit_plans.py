@@ -52,6 +52,13 @@ def fenced(statement):
     return "".join(parts)
 
 
+def fence_views(connection):
+    """Do the same inside views, until the rollback. PostgreSQL 18 hashes even a scan that is disabled."""
+    views = text("SELECT viewname, definition FROM pg_views WHERE schemaname = current_schema()")
+    for name, definition in connection.execute(views).all():
+        connection.connection.execute(f"CREATE OR REPLACE VIEW {name} AS {fenced(definition)}")
+
+
 def without_alternatives(condition):
     """Drop each parenthesis that has an OR of its own: no key in it is certain."""
     groups = [""]
@@ -119,6 +126,7 @@ class Plan:
 def test_no_check_scans_a_growing_table_for_each_row(engine) -> None:
     faults = []
     with engine.connect() as connection:
+        fence_views(connection)
         indexes = connection.execute(text(INDEXES)).all()
         for check in CHECKS:
             plans = [
