@@ -143,9 +143,9 @@ def test_a_bank_writes_statements_and_can_do_nothing_else(gate: Gate, act: Calla
 
 def test_an_exchange_that_was_deleted_and_declared_again_is_found_open(gate: Gate, test_servers: Any) -> None:
     """
-    RabbitMQ 4.3 deletes an exchange's topic permissions with it: a bank's user may then publish `order.paid`.
+    Khepri deletes an exchange's topic permissions with it: a bank's user may then publish `order.paid`.
 
-    Older ones keep them.
+    It is RabbitMQ's default metadata store from 4.2 on. The earlier one keeps them.
     """
     broker = test_servers.rabbitmq
     # Under its real name: rights are compared by it.
@@ -160,7 +160,7 @@ def test_an_exchange_that_was_deleted_and_declared_again_is_found_open(gate: Gat
     opened = differing()
     gate.admit(*admitted)  # The following tests need their rights, also if this one fails.
     restricted = [gate.name(user) for user in admitted if "holdfast.inbound" in user.routing_keys]
-    deletes_rights = broker_version(gate.owner_url) >= (4, 3)
+    deletes_rights = broker_version(gate.owner_url) >= (4, 2)
     assert set(opened) == ({bank.name, *restricted} if deletes_rights else set())
     open_to_all = replace(bank, routing_keys={"holdfast.inbound": ".*"})
     broker.load(access.user_definitions([open_to_all], gate.vhost, {bank.name: "x" * 20}))
