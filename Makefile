@@ -110,7 +110,7 @@ test-crashes: ## kill workers at every crash point, stop servers, restore backup
 
 test-smoke: ## use the seller page and the console in Chromium, and run the demo from the installed wheel
 	@$(set_up) smoke
-	$(bin)/pytest --suite smoke $(call in_parallel,2)
+	$(bin)/pytest --suite smoke $(call in_parallel,3)
 
 ##@ Before a release
 

@@ -100,8 +100,16 @@ def house(staff: House, database_url: str) -> Iterator[House]:
         yield staff
 
 
+@pytest.fixture(scope="module")
+def finalized() -> set[str]:
+    """The databases already finalized: granting all rights again would also discard the audit's plans."""
+    return set()
+
+
 @pytest.fixture
-def staff(set_up: Holdfast, topology: None, database_url: str, run: Callable[..., Ran]) -> Iterator[House]:
+def staff(
+    set_up: Holdfast, topology: None, database_url: str, run: Callable[..., Ran], finalized: set[str]
+) -> Iterator[House]:
     """Prove who acts."""
     team = Team(database_url, run)
     owner, ada, ben = team.owner(), team.login("ada"), team.login("ben")
@@ -110,8 +118,10 @@ def staff(set_up: Holdfast, topology: None, database_url: str, run: Callable[...
     for person in (ada, ben):
         added = owner("operator", "add", person.name, "--login", person.login, *ROLES)
         assert added.exit_code == 0, added.err
-    contracted = owner("migrate", "--contract")
-    assert contracted.exit_code == 0, contracted.err
+    if database_url not in finalized:
+        contracted = owner("migrate", "--contract")
+        assert contracted.exit_code == 0, contracted.err
+        finalized.add(database_url)
     yield House(owner, ada, ben, team)
     with psycopg.connect(database_url) as connection:
         connection.execute("UPDATE operators SET removed_at = now() WHERE removed_at IS NULL")

@@ -20,9 +20,12 @@ HMAC_SECRET = "whsec_" + base64.b64encode(b"a secret of thirty-two bytes .. ").d
 
 
 @pytest.fixture
-def registered(holdfast: Holdfast) -> Holdfast:
+def registered(holdfast: Holdfast, database_url: str, migrated: set[str]) -> Holdfast:
     """Everything is set up and the shop `acme` is registered."""
-    for arguments in (("migrate",), ("topology", "apply"), ("shop", "add", "acme")):
+    if database_url not in migrated:
+        assert holdfast("migrate").exit_code == 0
+        migrated.add(database_url)
+    for arguments in (("topology", "apply"), ("shop", "add", "acme")):
         assert holdfast(*arguments).exit_code == 0
     return holdfast
 
