@@ -42,10 +42,12 @@ def assert_grows_at_most(pairs, *, times, plus):
     assert not above, "\n".join(above)
 
 
+@pytest.mark.release
 def test_finished_history_adds_no_periodic_work(work):
     assert_grows_at_most(work["periodic"], times=2, plus=100)
 
 
+@pytest.mark.release
 def test_finished_history_adds_no_work_to_a_page_or_report(work):
     # A page that finds more may read more: the first 50 of a finished state, or a seller's latest records.
     same = {
@@ -61,5 +63,6 @@ def test_finished_history_adds_no_work_to_a_page_or_report(work):
     assert_grows_at_most(work["pages"], times=12, plus=2_500)
 
 
+@pytest.mark.release
 def test_a_full_check_is_linear(work):
     assert_grows_at_most(work["full_checks"], times=20, plus=10_000)

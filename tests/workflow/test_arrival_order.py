@@ -200,6 +200,7 @@ def test_a_withdrawal_waits_for_earlier_enrolments_and_password_changes(system):
     shop.wait_for_event("withdrawal.rejected", withdrawal_id=stolen, reason="wrong_password")
 
 
+@pytest.mark.release
 def test_a_withdrawal_waits_for_an_earlier_bank_debit_and_its_clawback(system):
     shop, order = a_shop_with_released_money(system)
     shop.wait_for_event("seller.accepted", event_id=shop.enrols("s"))
@@ -227,6 +228,7 @@ def answer_to(shop, event_id):
     return answer.type, answer.data.get("reason")
 
 
+@pytest.mark.release
 def test_a_resolution_does_not_release_what_an_earlier_refund_asks_for(system):
     shop, order = system.a_shop("--funding", "announced"), an_order()
     dispute = dispute_of(order)
@@ -252,6 +254,7 @@ def test_a_resolution_does_not_release_what_an_earlier_refund_asks_for(system):
     assert shop.count_received("hold.released") == 0
 
 
+@pytest.mark.release
 def test_the_refund_period_is_evaluated_at_arrival(system):
     shop, order = a_shop_with_released_money(system, "--refund-days", "8")
     ends_at = datetime.fromisoformat(shop.wait_for_event("hold.released").data["released_at"])

@@ -59,6 +59,7 @@ def test_only_an_exclusion_stops_a_process(change, database_url, monkeypatch, pr
             process.drain()
 
 
+@pytest.mark.release
 def test_each_kind_of_process_exits_2(change, database_url, broker_url, tmp_path):
     environment = {
         "HOLDFAST_DATABASE_URL": database_url,

@@ -239,7 +239,7 @@ def assert_b_has_lost_nothing(shop, runs):
     assert [run for run in runs if balances[run.seller("B")] not in {(4_000, 0), (0, 3_600)}] == []
 
 
-@pytest.mark.matrix(keep=4)
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("story", STORIES.values(), ids=STORIES)
 def test_only_the_seller_of_the_item_bears_what_its_buyer_gets_back(shop, story):
     runs = runs_of(story)

@@ -133,6 +133,7 @@ def test_the_history_passes(history: Engine) -> None:
         assert violations(connection) == []
 
 
+@pytest.mark.matrix(keep=len(SAFEGUARDS))
 @pytest.mark.parametrize("kind", _KINDS)
 @pytest.mark.parametrize("table", SAFEGUARDS)
 def test_a_safeguard_corrupted_with_or_without_triggers_is_named(
@@ -150,6 +151,7 @@ def test_a_safeguard_corrupted_with_or_without_triggers_is_named(
         assert all(example.startswith(f"{table}/") for example in found), found
 
 
+@pytest.mark.matrix(keep=len(_MONEY_ROWS))
 @pytest.mark.parametrize("kind", _KINDS)
 @pytest.mark.parametrize("table", _MONEY_ROWS)
 def test_a_corrupted_money_row_is_found(history: Engine, table: str, kind: str) -> None:

@@ -101,6 +101,7 @@ def _new_chain_afterwards(harness: Harness):
 
 
 @pytest.mark.usefixtures("_new_chain_afterwards")
+@pytest.mark.release
 def test_heads_beyond_one_page_are_exported_listed_and_verified(harness, holdfast, tmp_path) -> None:
     links = list(range(1, HEADS_AT_ONCE + 3))
     sign_many_links(harness, len(links))

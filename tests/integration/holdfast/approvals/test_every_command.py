@@ -21,7 +21,8 @@ EFFECT_ACTIONS |= {name: checker for name, (_, checker) in audit.TWO_CALLS.items
 # They name no existing record, so their dry run is all there is to check.
 SELF_EXPLANATORY = {"actions accept", "bound set", "keys rotate", "operator production", "provider add"}
 SELF_EXPLANATORY |= {"shop add"}
-# Proposals lapse in the same way for all commands, except those that are approved by a second command.
+# Proposals lapse, and are approved in the console, in the same way for all commands, except those that are
+# approved by a second command.
 LAPSING_IN_CI = {"claim add", "shop add", *audit.TWO_CALLS}
 
 
@@ -118,11 +119,15 @@ def test_only_a_standing_proposal_and_a_second_operator_execute_it(staff, name, 
     assert not approves_in_a_shell(staff, ada, case, printed), "nobody approves their own proposal"
     assert effects() == before
 
-    in_a_shell = first
-    if proposal == "after lapses":
-        for number in lapsed_proposals(staff, first, command):
-            assert_lapsed(number)
-        in_a_shell = propose_again(staff, ada, command)
+    if proposal == "first":
+        assert_reviewable(staff, name, first)
+        assert approves_in_a_shell(staff, ben, case, printed, audited=True)
+        assert_audited(staff, [first], EFFECT_ACTIONS[name])
+        return
+
+    for number in lapsed_proposals(staff, first, command):
+        assert_lapsed(number)
+    in_a_shell = propose_again(staff, ada, command)
     assert approves_in_a_shell(staff, ben, case, printed.replace(str(first), str(in_a_shell)), audited=True)
 
     case = a_case()
@@ -157,4 +162,5 @@ def assert_audited(staff, numbers, action):
     harness.execute("UPDATE proposals SET decided_login = NULL WHERE proposal_id = :id", id=numbers[0])
     findings = staff.unapproved()
     assert logged[0] <= findings
-    assert findings.isdisjoint({*logged[1], f"proposal {numbers[1]}"})
+    for number, actions in zip(numbers[1:], logged[1:], strict=True):
+        assert findings.isdisjoint({*actions, f"proposal {number}"})
