@@ -16,7 +16,9 @@ export const lostLink = (kind = "plain") => button(t("passkey.lost"), href("/for
 export const signingHint = ({ passkey }) => passkey?.id && hint(t("passkey.will_confirm"));
 
 function obstacleNotice(first, overview) {
-  const canWithdraw = usableAccounts(overview).length && !overview.password.is_reset;
+  // After a reset the form works without a passkey, so this must not look like an error.
+  if (overview.password?.is_reset) return notice("info", first);
+  const canWithdraw = usableAccounts(overview).length > 0;
   return notice("bad", canWithdraw ? t("common.sentences", { first, second: t("passkey.can_withdraw") }) : first);
 }
 

@@ -13,10 +13,10 @@ export async function requestReset(overview, { lost }) {
   const { passkey, password, shop } = overview;
   // The first screen says how far a reset has come.
   if (mustEnrol(overview) || password.is_reset || password.is_reset_requested) return { redirect: href("/") };
-  const screen =
-    passkey?.id && lost === "passkey"
-      ? { title: t("passkey.lost"), back: href("/passkey") }
-      : { title: t("forgot.title"), back: href("/") };
+  const isLost = passkey?.id && lost === "passkey";
+  const screen = isLost
+    ? { title: t("passkey.lost"), back: href("/passkey") }
+    : { title: t("forgot.title"), back: href("/") };
   const values = { shop: shop.name };
   if (!password.may_request_reset) return { ...screen, body: notice("info", t("forgot.ask_shop", values)) };
   async function submit() {
@@ -27,7 +27,11 @@ export async function requestReset(overview, { lost }) {
   }
   const last = passkey?.id ? "forgot.choose_both" : "forgot.choose";
   const steps = ["forgot.identity", "forgot.approval", last].map((key) => h("li", {}, t(key, values)));
-  const content = [h("ol.card.steps", {}, steps), hint(t("forgot.effects"))];
+  const content = [
+    isLost && notice("info", t("passkey.can_withdraw")),
+    h("ol.card.steps", {}, steps),
+    hint(t("forgot.effects")),
+  ];
   return { ...screen, body: form(content, t("forgot.submit"), submit) };
 }
 
@@ -39,7 +43,7 @@ function passkeyChoice(overview) {
     hint(t(overview.passkey.is_required ? "reset.passkey_required" : "reset.passkey_optional")),
   ];
   const obstacle = findDeviceObstacle(overview);
-  if (obstacle) return { elements: [obstacle, effects], read: () => false };
+  if (obstacle) return { elements: h("div.field", {}, obstacle, effects), read: () => false };
   const choices = ["with", "without"].map((one) => [one, t(`reset.${one}_passkey`)]);
   const choice = radios(t("passkey.title"), "options", choices, "with");
   const explanation = !overview.passkey.id && hint(t("passkey.explanation"));
