@@ -312,6 +312,7 @@ def test_a_key_twice_within_data_is_rejected(shop: Shop) -> None:
 SELLER_EVENTS = {
     "seller.enrolled": ("seller.rejected", {"seller_id": "s-9", "destination_id": "d-1"}),
     "seller.password_changed": ("seller.rejected", {"seller_id": "s-9"}),
+    "seller.passkey_set": ("seller.rejected", {"seller_id": "s-9"}),
     "withdrawal.requested": (
         "withdrawal.rejected",
         {"withdrawal_id": "w-9", "seller_id": "s-9", "amount": 1, "currency": "CNY", "destination_id": "d-1"},

@@ -14,6 +14,7 @@ from infra.rabbitmq.access import worker_user
 from tests.integration.infra.rabbitmq.rabbitmq_support import broker_version
 from tests.workflow_support.broker_gate import Gate
 from tests.workflow_support.outsider import Shop, order_data
+from tests.workflow_support.passkeys import Device
 from tests.workflow_support.system import DAY_SECONDS, WORKERS, System
 
 PATIENCE_SECONDS = 30.0
@@ -98,6 +99,8 @@ def test_the_whole_path_works_with_the_least_rights(confined: tuple[System, Gate
     shop.wait_for_event("refund.settled", refund_id="r-1")
     shop.enrols("s-1")
     shop.wait_for_event("seller.accepted", seller_id="s-1")
+    system.holdfast("shop", "update", shop.id, "--require-passkey")
+    shop.wait_for_event("seller.accepted", event_id=shop.sets_passkey("s-1", Device()))
     shop.wait_for_event("hold.released", order_id=order["order_id"])
     withdrawal = shop.withdraws("s-1", 500)
     shop.wait_for_event("payout.settled", withdrawal_id=withdrawal)

@@ -229,24 +229,40 @@ class Shop:
         self.publish(self.message(made))
         return str(made["id"])
 
-    def seals(self, outside: Mapping[str, Any], **secret: Any) -> tuple[str, dict[str, Any]]:
-        """Return an event id and data whose secret only Holdfast can read."""
+    def seals(
+        self, outside: Mapping[str, Any], *, signed_by=None, registers=None, **secret: Any
+    ) -> tuple[str, dict[str, Any]]:
+        """
+        Return an event id and data whose secret only Holdfast can read.
+
+        `signed_by` is the device with the seller's passkey, and `registers` one that creates a new passkey.
+        """
         event_id = fresh("e")
         inside = {"shop_id": self.id, "event_id": event_id, **outside, **secret}
+        if registers:
+            inside["new_passkey"] = registers.register(inside["event_id"])
         header = {"alg": "ECDH-ES", "enc": "A256GCM", "kid": self._sealing_jwk["kid"]}
         key = OKPKey.import_key({name: self._sealing_jwk[name] for name in ("kty", "crv", "x")})
         token = jwe.encrypt_compact(
             header, json.dumps(inside).encode(), key, algorithms=["ECDH-ES", "A256GCM"]
         )
-        return event_id, {**outside, "sealed": token}
+        signature = {"passkey_signature": signed_by.sign(token)} if signed_by else {}
+        return event_id, {**outside, "sealed": token, **signature}
 
-    def enrols(self, seller: str, *, destination_id: str = "d-1", password: str = PASSWORD) -> str:
+    def enrols(self, seller: str, *, destination_id: str = "d-1", password: str = PASSWORD, **devices) -> str:
         event_id, data = self.seals(
             {"seller_id": seller, "destination_id": destination_id},
             password=password,
             destination={"type": "iban", "iban": "DE89370400440532013000", "holder_name": "Ada Seller"},
+            **devices,
         )
         return self.send_event("seller.enrolled", data, event_id=event_id)
+
+    def sets_passkey(self, seller, device, *, signed_by=None):
+        event_id, data = self.seals(
+            {"seller_id": seller}, password=PASSWORD, registers=device, signed_by=signed_by
+        )
+        return self.send_event("seller.passkey_set", data, event_id=event_id)
 
     def withdraws(
         self,
@@ -293,6 +309,16 @@ class Shop:
             if not self.listen():
                 # Even an empty `basic_get` is a write to a quorum queue's log.
                 time.sleep(min(max(0.02, waited / 10), 0.2))
+
+    def wait_for_outcomes(self, event_ids, *, patience=PATIENCE_SECONDS):
+        """Return the outcome of each seller request by its id: the change, or the rejection's reason."""
+        outcomes = {}
+        for id_ in event_ids:
+            [answer] = self.wait_for_events(
+                lambda one, id_=id_: one.data.get("event_id") == id_, 1, patience=patience
+            )
+            outcomes[id_] = answer.data.get("reason") or answer.data["change"]
+        return outcomes
 
     def wait_for_copies(self, count: int, type_: str, **data: Any) -> None:
         """Wait until a matching event has arrived `count` times, duplicates included."""

@@ -27,6 +27,7 @@ from infra.rabbitmq.topology import ORPHANS_QUEUE, QUARANTINE_QUEUE, WORK_QUEUES
 from tests.workflow_support.canaries import must_be_nowhere, plant, seen_in
 from tests.workflow_support.child_processes import Child, start_process
 from tests.workflow_support.outsider import Ed25519Key, HmacKey, Key, Shop, fresh
+from tests.workflow_support.passkeys import ORIGIN
 from tests.workflow_support.schemas import schema_variable
 from tests.workflow_support.shortcuts import cheap_verifier
 
@@ -161,6 +162,7 @@ class System:
             )
             for name, command in commands.items()
         }
+        self.processes["payout"].use(HOLDFAST_SELLERS_URL=ORIGIN)
         self._terminal = Terminal(self.environment)
         self._folder = folder
         self._owner_url = database_url
@@ -278,8 +280,11 @@ class System:
 
     def made_by_bank(self) -> Counter[str]:
         """Return how many transfers the bank made under each id."""
+        return Counter(entry["end_to_end_id"] for entry in self.transfers_at_bank())
+
+    def transfers_at_bank(self) -> list[dict[str, Any]]:
         journal = httpx.get(f"{self.bank_url}/journal", timeout=30).raise_for_status().json()
-        return Counter(entry["end_to_end_id"] for entry in journal if entry["kind"] == "transfer_accepted")
+        return [entry for entry in journal if entry["kind"] == "transfer_accepted"]
 
     def balances(self, shop: Shop, seller: str) -> dict[str, int]:
         """Return a seller's CNY balances from `holdfast balances`."""
