@@ -52,6 +52,7 @@ from tests.workflow_support.events import (
     refund_requested,
 )
 from tests.workflow_support.harness import DAY_SECONDS, Harness, database_engine
+from tests.workflow_support.passkeys import Device
 from workers.messages import COMMANDS
 from workers.relay import recorder
 from workers.relay.reconciler import ask_for_returns, report_manual_reviews, sweep
@@ -68,6 +69,7 @@ def work(engine: Engine) -> Transcript:
         _orders(harness, shop)
         _withdrawals(harness, shop, bank)
         _recourse(harness, shop)
+        _passkeys(harness)
         _relay(harness, engine)
         harness.close()
     return transcript
@@ -137,6 +139,14 @@ def _withdrawals(harness: Harness, shop: str, bank: ScriptedBank) -> None:
     harness.seller_withdraws(platform.withdraws("nobody", 1))
     bank.sends_back(str(harness.value("SELECT end_to_end_id FROM transfers WHERE state = 'settled' LIMIT 1")))
     harness.collect_returns()
+
+
+def _passkeys(harness: Harness) -> None:
+    platform, first = harness.platform(harness.a_shop()), Device()
+    harness.execute("UPDATE shops SET require_passkey = true WHERE shop_id = :shop", shop=platform.shop)
+    harness.send_seller_requests(platform.enrols("s-1", registers=first))
+    harness.send_seller_requests(platform.enrols("s-1", destination_id="d-2"))
+    harness.send_seller_requests(platform.sets_passkey("s-1", Device(), signed_by=first))
 
 
 def _recourse(harness: Harness, shop: str) -> None:

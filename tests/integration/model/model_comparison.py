@@ -21,6 +21,7 @@ from tests.workflow_support.books import find_violations
 from tests.workflow_support.cached_plans import begin_without_triggers
 from tests.workflow_support.events import bank_credited, credit_data
 from tests.workflow_support.harness import DAY_SECONDS, EmittedEvent, Harness
+from tests.workflow_support.passkeys import Device
 from tests.workflow_support.stepped_clock import SteppedClock
 from workers.payout.instructions import BankStatus
 
@@ -89,6 +90,10 @@ class ModelComparison(RuleBasedStateMachine):
         self.shop = self.harness.a_shop(funding=funding)
         self.platform = self.harness.platform(self.shop)
         sellers = [self.harness.a_seller(self.platform) for _ in range(2)]
+        # One seller has a passkey, which must change no withdrawal and no lockout.
+        self.harness.execute("UPDATE shops SET require_passkey = true")
+        [answer] = self.harness.send_seller_requests(self.platform.sets_passkey(sellers[0], Device()))
+        assert answer.type == "seller.accepted"
         self.books = ReferenceLedger(sellers, announced=funding == "announced", period_seconds=PERIOD_SECONDS)
 
     def teardown(self) -> None:

@@ -39,6 +39,7 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness, database_engine
 from tests.workflow_support.links import link_requested
+from tests.workflow_support.passkeys import Device
 from tests.workflow_support.schedules import allow_schedules
 from tests.workflow_support.shop_costs import allow_costs
 from tests.workflow_support.shops import HandlerShop
@@ -156,7 +157,19 @@ def _live_through_every_type(shop, clock):
         shop.question("events.requested", since="2020-01-01T00:00:00Z"),
     )
     shop.harness.fire_timers()
+    _register_passkeys(shop)
     return orders
+
+
+def _register_passkeys(shop):
+    shop.harness.execute("UPDATE shops SET require_passkey = true WHERE shop_id = :shop", shop=shop.id)
+    platform, first, second = shop.platform, Device(), Device()
+    enrolment = platform.enrols("s-2", registers=first)
+    replacement = platform.sets_passkey("s-2", second, signed_by=first)
+    # Refused now, and validly signed once the passkey is replaced.
+    too_early = platform.enrols("s-2", destination_id="d-2", signed_by=second)
+    shop.send(enrolment, too_early, replacement)
+    assert [answer.data.get("reason") for _, [answer] in shop.sent[-3:]] == [None, "passkey_required", None]
 
 
 @pytest.fixture(scope="module")
@@ -200,7 +213,7 @@ def _failed(ran):
 def test_the_first_run_archives_and_the_second_deletes(old, holdfast):
     first, second = old.runs
     assert (first["events"]["archived"], first["inbox"]["archived"]) == (6, 11)
-    assert (first["signed_messages"]["archived"], first["password_attempts"]["archived"]) == (41, 1)
+    assert (first["signed_messages"]["archived"], first["password_attempts"]["archived"]) == (44, 2)
     for table, counts in first.items():
         assert counts["deleted"] == 0
         assert second[table] == {"archived": 0, "deleted": counts["archived"], "waiting": 0}

@@ -8,6 +8,7 @@ comes later may take effect first. A burst therefore has none that would change 
 - A burst either trades (orders, disputes, releases) or spends (late refunds, withdrawals), so that nothing is
   spent which only a release in the same burst provides.
 - Two requests never compete for the same money.
+- No change follows the replacement of its seller's passkey, which it could overtake.
 """
 
 import random
@@ -36,6 +37,7 @@ from tests.workflow_support.events import (
     statement_data,
 )
 from tests.workflow_support.links import by_agent, link_requested
+from tests.workflow_support.passkeys import Device
 
 # Releases happen on days 0 to 12 of a burst, so each refund period ends between the next two bursts.
 REFUND_DAYS = 21
@@ -60,6 +62,8 @@ class Order:
 class History:
     def __init__(self, seed, public_jwk):
         self.random = random.Random(seed)  # noqa: S311 - repeatable
+        # Drawn separately, so that a seed has the same orders and amounts with and without passkeys.
+        self.passkey_random = random.Random(f"{seed} passkeys")  # noqa: S311 - repeatable
         self.shop = f"shop-{seed}"
         self.terms = {
             "shop": self.shop,
@@ -68,10 +72,11 @@ class History:
             "refund_days": self.random.choice([0, REFUND_DAYS, REFUND_DAYS, REFUND_DAYS]),
             "starts": self.random.choice(["payment", "payment", "delivery"]),
             "verification_since": self.random.choice([None, DECIDED]),
+            "require_passkey": self.passkey_random.random() < 0.5,
         }
         self.platform = SellersPlatform(self.shop, public_jwk)
         self.orders, self.passwords, self.bursts = [], {}, []
-        self.schedules = {}
+        self.schedules, self.devices, self.old_devices = {}, {}, {}
         # By event id: what the event is, for reports.
         self.labels = {}
 
@@ -189,6 +194,9 @@ class History:
             self.add(credit_requested(self.shop, released[0][1], 5))
         for seller in SELLERS:
             before = self.passwords.get(seller, PASSWORD)
+            if old := self.old_devices.get(seller):
+                theft = self.platform.enrols(seller, password=before, destination_id="d-2", signed_by=old)
+                self.add(theft, "use of the old passkey")
             self.change_seller(seller)
             self.send_verdict(seller)
             if available.get(seller) and self.chance(0.8):
@@ -198,24 +206,33 @@ class History:
 
     def change_seller(self, seller):
         password = self.passwords.get(seller)
+        signed = {"signed_by": self.devices.get(seller)}
         if password is None:
             if self.chance(0.9):
                 self.passwords[seller] = PASSWORD
-                self.add(self.platform.enrols(seller))
+                if self.terms["require_passkey"]:
+                    self.devices[seller] = Device()
+                self.add(self.platform.enrols(seller, registers=self.devices.get(seller)))
+                if seller in self.devices and self.passkey_random.random() < 0.7:
+                    self.replace_passkey(seller)
         elif self.chance(0.3):
             self.passwords[seller] = password + "!"
-            self.add(self.platform.changes_password(seller, old=password, new=password + "!"))
+            self.add(self.platform.changes_password(seller, old=password, new=password + "!", **signed))
             # A request waits for nothing, so only that of a seller who never enrols has one possible answer.
             self.add(self.platform.requests_reset("never-enrolled"))
         elif self.chance(0.3):
-            self.add(self.platform.removes_destination(seller, "d-1", password=password))
+            self.add(self.platform.removes_destination(seller, "d-1", password=password, **signed))
         elif seller in self.schedules:
             self.add(self.platform.cancels_schedule(seller, self.schedules.pop(seller)))
         else:
             # Few histories last long enough to cancel a real one.
             self.add(self.platform.cancels_schedule(seller, fresh("unknown")))
             self.schedules[seller] = fresh("sch")
-            self.add(self.platform.sets_schedule(seller, self.schedules[seller], password=password))
+            self.add(self.platform.sets_schedule(seller, self.schedules[seller], password=password, **signed))
+
+    def replace_passkey(self, seller):
+        self.old_devices[seller], self.devices[seller] = self.devices[seller], Device()
+        self.add(self.platform.sets_passkey(seller, self.devices[seller], signed_by=self.old_devices[seller]))
 
     def send_verdict(self, seller):
         """Add verdicts whose dates are in no order, and may be equal."""

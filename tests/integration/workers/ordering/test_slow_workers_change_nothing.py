@@ -31,7 +31,17 @@ BURSTS = 3
 LEAP = timedelta(days=4)
 LEAPS = 5
 
-_NOISE = {"sealed", "booked_at", "paid_at", "currency", "buyer_id", "statement_line", "digest", "format"}
+_NOISE = {
+    "sealed",
+    "passkey_signature",
+    "booked_at",
+    "paid_at",
+    "currency",
+    "buyer_id",
+    "statement_line",
+    "digest",
+    "format",
+}
 _OF_SELLERS = tuple(sorted(map(str, SELLER_KINDS)))
 _AUDITED = [
     check
@@ -80,8 +90,9 @@ def begin(queues, histories):
             limits AS (INSERT INTO shop_cost_limits VALUES (:shop, 'CNY', 0, 100))
             INSERT INTO shops
                 (shop_id, protection_days, funding, fee_bps, refund_days, period_starts, delivery_days,
-                 verification_since, scheduled_payouts)
-            VALUES (:shop, 3, :funding, :fee, :refund_days, :starts, 1, :verification_since, true)
+                 verification_since, scheduled_payouts, require_passkey)
+            VALUES (:shop, 3, :funding, :fee, :refund_days, :starts, 1, :verification_since, true,
+                    :require_passkey)
             """,
             **history.terms,
         )
@@ -239,4 +250,6 @@ def test_stalled_and_failing_consumers_change_no_outcome_and_no_balance(engine, 
         ("withdrawal.requested", "withdrawal.accepted", None),
         ("withdrawal.requested", "withdrawal.rejected", "insufficient_funds"),
         ("withdrawal.requested", "withdrawal.rejected", "not_verified"),
+        ("seller.passkey_set", "seller.accepted", None),
+        ("use of the old passkey", "seller.rejected", "passkey_required"),
     }
