@@ -50,7 +50,7 @@ class Plan:
     In the rough mix every behaviour is dealt once, and then each shop draws evenly from its own subset.
 
     In the ordinary mix all shops draw from all behaviours, at their assumed rates, and have the standing
-    rules and a tolerance. In the rough mix two in five have the rules.
+    rules and a tolerance. In the rough mix two in five have the rules. One shop in five requires passkeys.
     """
 
     def __init__(self, seed, orders, mix="rough"):
@@ -85,7 +85,9 @@ class Plan:
 
     def _deal_terms(self, rng):
         for number, shop in enumerate(self.shops):
-            shop.terms = replace(shop.terms, has_rf_references=number % 2 == 0)
+            shop.terms = replace(
+                shop.terms, has_rf_references=number % 2 == 0, require_passkey=number % 5 == 3
+            )
             if not self.is_rough:
                 shop.terms = replace(shop.terms, tolerance=2_00)
             if not self.is_rough or number % 5 < 2:

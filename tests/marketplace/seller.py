@@ -14,6 +14,7 @@ from tests.marketplace.bank import Account
 from tests.marketplace.clock import days, until
 from tests.marketplace.order import Item, Order
 from tests.marketplace.promises import Promise, Subject, money, require
+from tests.workflow_support.passkeys import Device
 
 # The field of each request that the seller page fills with the event's id. The shop does the same.
 _ID_FIELDS = {
@@ -35,6 +36,9 @@ class Seller(Subject):
         super().__init__(id_, story or id_, shop.world.rng(id_))
         self.shop, self.name = shop, f"Seller {id_}"
         self.password = "first pass phrase"
+        self.device = None
+        """The device that has their passkey."""
+        self.last_signature = None
         self.uses_page = self.rng.random() < 0.3
         self.items = []
         self.accounts = []
@@ -50,22 +54,32 @@ class Seller(Subject):
         self._numbers = itertools.count(1)
         shop.sellers[id_] = self
 
-    async def request(self, type_, fields, secrets_=None, *, may=()):
-        """Send a request, and return its answer."""
+    async def request(self, type_, fields, secrets_=None, *, may=(), registers=False):
+        """Send a request, and return its answer. With `registers`, it has a new device's passkey."""
         event_id = f"page-{secrets.token_hex(16)}" if self.uses_page else self.shop.new_id("e")
         data = {"seller_id": self.id, **fields}
         if type_ in _ID_FIELDS:
             data[_ID_FIELDS[type_]] = event_id
         if type_ != "seller.enrolled" and type_ in _ID_FIELDS:
             self.destinations[event_id] = self.destinations[fields["destination_id"]]
+        if registers:
+            new_device = Device(origin=self.shop.world.holdfast.sellers_url)
+            secrets_ = secrets_ | {"new_passkey": new_device.register(event_id)}
         sealed = {} if secrets_ is None else {"sealed": self.shop.seal(event_id, data, secrets_)}
-        if not self.uses_page:
-            return await self.shop.send(self, type_, data | sealed, may=may, event_id=event_id)
-        token = await self._follow_link()
-        async with self.shop.sending(self, type_, data):
-            await self._post(token, {"type": type_, "id": event_id, "data": fields | sealed})
-        answer = await until(lambda: self.shop.books.answer_to(event_id), f"the answer to {type_}")
-        return self.shop.expect(self, answer, may)
+        if sealed and self.device and type_ != "withdrawal.requested":
+            sealed["passkey_signature"] = self.last_signature = self.device.sign(sealed["sealed"])
+        if self.uses_page:
+            token = await self._follow_link()
+            async with self.shop.sending(self, type_, data):
+                await self._post(token, {"type": type_, "id": event_id, "data": fields | sealed})
+            answer = await until(lambda: self.shop.books.answer_to(event_id), f"the answer to {type_}")
+            self.shop.expect(self, answer, may)
+        else:
+            answer = await self.shop.send(self, type_, data | sealed, may=may, event_id=event_id)
+        if registers and not answer.rejection:
+            require(answer.data.get("has_new_passkey"), Promise.SHOP, f"`{answer}` omits the new passkey")
+            self.device = new_device
+        return answer
 
     async def _follow_link(self):
         token = secrets.token_urlsafe(32)
@@ -107,11 +121,11 @@ class Seller(Subject):
         if self.shop.terms.verification == "required":
             await self.verify()
 
-    async def add_account(self, account, *, holder=None, is_own=True, may=()):
+    async def add_account(self, account, *, holder=None, is_own=True, **options):
         """Enrol an account; return its destination, or the rejection."""
         number = {"type": "iban", "iban": account.iban, "holder_name": holder or account.holder}
         content = {"password": self.password, "destination": number}
-        answer = await self.request("seller.enrolled", {}, content, may=may)
+        answer = await self.request("seller.enrolled", {}, content, **options)
         if answer.rejection:
             return answer
         destination = self.destinations[answer["event_id"]] = Destination(answer["event_id"], account, is_own)
@@ -119,7 +133,13 @@ class Seller(Subject):
 
     async def enrol(self):
         """Enrol a new account, and use it from now on."""
-        self.destination = await self.add_account(self.open_account())
+        registers = self.shop.terms.require_passkey and self.device is None
+        self.destination = await self.add_account(self.open_account(), registers=registers)
+
+    async def set_passkey(self, *, may=()):
+        return await self.request(
+            "seller.passkey_set", {}, {"password": self.password}, may=may, registers=True
+        )
 
     async def remove_account(self, destination):
         fields = {"destination_id": destination.id}

@@ -59,6 +59,7 @@ async def forgets_the_password(seller):
     pending = await seller.request("seller.reset_requested", {})
     seller.password = "pass phrase after the reset"
     await seller.shop.world.operators.reset_password(seller, pending["event_id"])
+    seller.device = None
     await seller.request("seller.password_changed", {}, {"new_password": seller.password})
     await seller.outcome(withdrawal)
 
@@ -293,6 +294,7 @@ async def _reset_password(seller):
     seller.password = "pass phrase after the reset"
     refused = await seller.add_account(seller.destination.account, may=["wrong_password"])
     await seller.shop.world.operators.reset_password(seller, refused["event_id"])
+    seller.device = None
 
 
 async def _limit_withdrawals(seller):

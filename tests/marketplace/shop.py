@@ -120,7 +120,8 @@ class Shop(Subject):
         """Wait out a suspension, because its rejections are final. A buyer's dispute cannot wait."""
         if type_ != "dispute.opened":
             await until(lambda: not self._is_suspended, "the end of the suspension")
-        subject.note(f"{type_} { {name: value for name, value in data.items() if name != 'sealed'} }")
+        shown = {name: value for name, value in data.items() if name not in {"sealed", "passkey_signature"}}
+        subject.note(f"{type_} {shown}")
         self.world.sent.add(type_)
         self._in_flight += 1
         try:

@@ -8,6 +8,7 @@ from tests.marketplace import after_sale
 from tests.marketplace.behaviours import Behaviours
 from tests.marketplace.clock import DAY_SECONDS, days, until
 from tests.marketplace.order import Item, Order
+from tests.marketplace.passkey_stories import PASSKEY_STORIES
 from tests.marketplace.promises import Promise, money, require
 from tests.marketplace.seller import Seller
 from tests.marketplace.seller_stories import credit, race_the_payment_file
@@ -330,6 +331,22 @@ async def moves_in(shop):
     )
     await world.operators.set_up("shop", "limits", shop.id, "--per-day=50000.00 EUR")
     await early.sell(100_00)
+
+
+@in_own_shop(require_passkey=True, scheduled_payouts=True, channel="amqp")
+async def has_its_key_and_passwords_stolen(shop):
+    async def play(seller, story):
+        seller.note(f"story: {story.__name__}")
+        await seller.join()
+        await seller.sell()
+        await story(seller)
+
+    stories = []
+    for number, story in enumerate(PASSKEY_STORIES):
+        seller = Seller(shop, f"{shop.id}-s{number}", shop.story)
+        seller.uses_page = True
+        stories.append(shop.world.play(seller, play(seller, story)))
+    await asyncio.gather(*stories)
 
 
 # These would delay every shop, so they run after the trading, one at a time.

@@ -5,7 +5,14 @@ from dataclasses import dataclass, fields, replace
 from tests.marketplace.promises import money
 
 # The plan deals these in turn, after the draw.
-_DEALT = {"accept_overpayments", "return_after_days", "return_limit", "unpaid_days", "has_rf_references"}
+_DEALT = {
+    "accept_overpayments",
+    "return_after_days",
+    "return_limit",
+    "unpaid_days",
+    "has_rf_references",
+    "require_passkey",
+}
 
 
 @dataclass(frozen=True)
@@ -29,6 +36,7 @@ class Terms:
     return_after_days: int = 0
     return_limit: int = 0
     unpaid_days: int = 0
+    require_passkey: bool = False
     # `holdfast seller limits`
     per_withdrawal: int = 0
     minimum: int = 0
@@ -95,6 +103,7 @@ class Terms:
             return_after_days=self.return_after_days,
             return_limit=euros(self.return_limit),
             unpaid_days=self.unpaid_days,
+            require_passkey=self.require_passkey,
         )
 
     def seller_options(self):
