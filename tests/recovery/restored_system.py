@@ -10,7 +10,8 @@ import psycopg
 
 from tests.recovery.archived_postgres import ArchivedPostgres
 from tests.workflow_support.outsider import Shop, fresh, order_data
-from tests.workflow_support.system import WORKERS, System
+from tests.workflow_support.postgres_pair import eventually
+from tests.workflow_support.system import WORKERS, System, sql
 
 ADA, BEN = "s-ada", "s-ben"
 REFUND = 4_000
@@ -64,6 +65,11 @@ def a_refund(system: System, shop: Shop, order: dict[str, Any], seller: str) -> 
 def settled(shop: Shop, *withdrawals: str) -> None:
     for withdrawal in withdrawals:
         shop.wait_for_event("payout.settled", withdrawal_id=withdrawal)
+
+
+def wait_until_booked(system, event_ids):
+    query = "SELECT count(*) FROM password_attempts WHERE event_id = ANY(%s)"
+    eventually(lambda: sql(system, query, list(event_ids)) == [(len(event_ids),)], "the requests are booked")
 
 
 def report(system: System) -> tuple[bool, dict[str, list[dict[str, str]]]]:

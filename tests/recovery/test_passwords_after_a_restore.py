@@ -4,7 +4,15 @@ from collections import Counter
 
 import pytest
 
-from tests.recovery.restored_system import an_order, database_time, enrol, ids_at_bank, report, settled
+from tests.recovery.restored_system import (
+    an_order,
+    database_time,
+    enrol,
+    ids_at_bank,
+    report,
+    settled,
+    wait_until_booked,
+)
 from tests.workflow_support.events import PASSWORD
 from tests.workflow_support.outsider import order_data
 from tests.workflow_support.postgres_pair import eventually
@@ -20,11 +28,6 @@ def changes(shop, seller, old, new):
     return shop.send_event("seller.password_changed", data, event_id=event_id)
 
 
-def answer(shop, event_id):
-    [event] = shop.wait_for_events(lambda one: one.data.get("event_id") == event_id, 1, patience=300)
-    return event.data.get("reason") or event.data["change"]
-
-
 def send_newer_requests(shop, moment):
     """Return each request's id, with the answer that it would get without a restore."""
     return {
@@ -34,11 +37,6 @@ def send_newer_requests(shop, moment):
         shop.enrols(f"new-{moment}", destination_id="d-2", password=THIRD): WRONG,
         changes(shop, f"paid-{moment}", OLD, NEW): "password_changed",
     }
-
-
-def wait_until_booked(system, event_ids):
-    query = "SELECT count(*) FROM password_attempts WHERE event_id = ANY(%s)"
-    eventually(lambda: sql(system, query, list(event_ids)) == [(len(event_ids),)], "the requests are booked")
 
 
 @pytest.mark.release
@@ -62,7 +60,7 @@ def test_a_restore_changes_nobodys_password(system, postgres):
         for moment in MOMENTS
     }
     lost |= {shop.enrols(f"new-{moment}", password=NEW): "enrolled" for moment in MOMENTS}
-    assert {id_: answer(shop, id_) for id_ in lost} == lost
+    assert shop.wait_for_outcomes(lost, patience=300) == lost
 
     postgres.archive_all()
     for name in WORKERS:
@@ -85,7 +83,7 @@ def test_a_restore_changes_nobodys_password(system, postgres):
     assert sql(system, "SELECT state FROM replays") == [("in_order",)]
     processes["payment"].start()
 
-    assert {id_: answer(shop, id_) for id_ in lost | newer} == lost | newer
+    assert shop.wait_for_outcomes(lost | newer, patience=300) == lost | newer
     for withdrawal in withdrawals:
         shop.wait_for_event("payout.settled", withdrawal_id=withdrawal, patience=300)
     assert Counter(Counter(ids_at_bank(system)).values()) == {1: len(withdrawals)}
@@ -94,6 +92,6 @@ def test_a_restore_changes_nobodys_password(system, postgres):
         for who in ("robbed", "eager", "new", "paid")
         for moment in MOMENTS
     }
-    assert {id_: answer(shop, id_) for id_ in afterwards} == afterwards
+    assert shop.wait_for_outcomes(afterwards, patience=300) == afterwards
     assert report(system) == (True, {})
     assert system.broken_promises() == []
