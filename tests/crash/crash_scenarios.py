@@ -35,6 +35,7 @@ from tests.crash.order_scenarios import (
 )
 from tests.crash.webhook_scenarios import a_shop_gets_webhooks
 from tests.crash.withdrawal_scenarios import (
+    a_passkey_is_replaced,
     a_payout_comes_back,
     a_schedule_runs,
     a_seller_is_verified,
@@ -148,6 +149,14 @@ SCENARIOS = (
             "retry: before publish",
             "retry: confirmed",
         ),
+    ),
+)
+# These take other branches through steps that a scenario above already visits.
+VARIANTS = (
+    Scenario(
+        a_passkey_is_replaced,
+        ("receive_seller_events", "count_password", "decide_password"),
+        ("password: before check", "password: checked"),
     ),
 )
 

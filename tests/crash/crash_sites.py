@@ -29,6 +29,7 @@ from tests.workflow_support.books import balance, find_violations
 from tests.workflow_support.child_processes import PATIENCE_SECONDS, Child, start_process, wait_until
 from tests.workflow_support.harness import ENCRYPTION_KEY, database_engine
 from tests.workflow_support.outsider import Amqp, Ed25519Key, Message, Shop, fresh, now, order_data, signed
+from tests.workflow_support.passkeys import ORIGIN
 from tests.workflow_support.schemas import schema_variable
 from tests.workflow_support.stepped_clock import SteppedClock, stepped_clock
 from tests.workflow_support.system import Terminal
@@ -92,6 +93,7 @@ class Site:
             "HOLDFAST_DATABASE_URL": database_url,
             **schema_variable(),
             "HOLDFAST_BANK_URL": bank.url,
+            "HOLDFAST_SELLERS_URL": ORIGIN,
             "HOLDFAST_ENCRYPTION_KEY": ENCRYPTION_KEY,
             "HOLDFAST_READY_FILE": str(folder / "ready"),
             "HOLDFAST_PROTECTION_DAY_SECONDS": str(day_seconds),

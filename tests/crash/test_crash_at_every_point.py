@@ -19,7 +19,14 @@ from typing import Any
 import pytest
 
 from tests.crash.bank_at_edge import BankAtEdge
-from tests.crash.crash_scenarios import SCENARIOS, CrashCase, Scenario, crash_cases_of, paired_cases_of
+from tests.crash.crash_scenarios import (
+    SCENARIOS,
+    VARIANTS,
+    CrashCase,
+    Scenario,
+    crash_cases_of,
+    paired_cases_of,
+)
 from tests.crash.crash_sites import Site, open_site
 from tests.crash.named_points import read_named_points
 
@@ -30,6 +37,11 @@ POINTS = read_named_points()
 PAIRED = [case for one in SCENARIOS for case in paired_cases_of(one, POINTS.places_of_a_step)]
 SEPARATE = [case for one in SCENARIOS for case in crash_cases_of(one, POINTS.places_of_a_step)]
 CRASH_CASES = {case.name: case for case in (*PAIRED, *SEPARATE)}
+CRASH_CASES |= {
+    f"{one.tell.__name__}: {case.name}": case
+    for one in VARIANTS
+    for case in crash_cases_of(one, POINTS.places_of_a_step)
+}
 
 
 def test_every_step_and_every_point_has_a_name_of_its_own() -> None:

@@ -4,6 +4,7 @@ from tests.crash.crash_sites import RICH, Begin, Site
 from tests.crash.outcomes import heard, paid_once
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import fresh, now
+from tests.workflow_support.passkeys import Device
 from tests.workflow_support.schedules import a_run, set_schedule
 
 
@@ -28,6 +29,26 @@ def a_seller_withdraws(site: Site, begin: Begin) -> None:
     site.wait_until_idle()
     assert site.balance(seller) == {"available": RICH - 4_000}
     paid_once(site, right, settled)
+
+
+def a_passkey_is_replaced(site: Site, begin: Begin) -> None:
+    """The request invalidates its own signature, so a second check must not reject it."""
+    shop, seller, old, new = site.shop, fresh("seller"), Device(), Device()
+    site.start()
+    site.run("shop", "update", shop.id, "--require-passkey")
+    shop.wait_for_event("seller.accepted", event_id=shop.enrols(seller, registers=old))
+    # Other scenarios use this shop too. The stored passkey stays in force.
+    site.run("shop", "update", shop.id, "--no-require-passkey", "--second-operator=ben", "--why=test")
+    site.wait_until_idle()
+    site.kill()
+    begin()
+    expected = {shop.sets_passkey(seller, new, signed_by=old): "passkey_set"}
+    assert shop.wait_for_outcomes(expected) == expected
+    expected[shop.enrols(seller, destination_id="d-2", signed_by=old)] = "passkey_required"
+    expected[shop.enrols(seller, destination_id="d-3", signed_by=new)] = "destination_added"
+    assert shop.wait_for_outcomes(expected) == expected
+    site.wait_until_idle()
+    assert shop.count_distinct_received("seller.rejected", seller_id=seller) == 1
 
 
 def a_schedule_runs(site: Site, begin: Begin) -> None:
