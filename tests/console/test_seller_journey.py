@@ -12,29 +12,27 @@ from playwright.sync_api import expect
 from infra.crypto.own_keys import KeyUse, generate_own_key
 from tests.console.browser import AXE
 from tests.console.seller_browser import CATALOGUES, Authenticator, Phone
+from tests.console.seller_steps import (
+    IBAN,
+    SECRET,
+    SECRET_COMPOSED,
+    WRONG,
+    confirm,
+    review,
+    sell,
+    withdraw_and_be_paid,
+)
 from tests.workflow_support import canaries
-from tests.workflow_support.outsider import PASSWORD, fresh, order_data
+from tests.workflow_support.outsider import PASSWORD, fresh
 from tests.workflow_support.seller_page import RETURN_URL, visitor
 from tests.workflow_support.system import sql
 
-# Typed with a combining accent, and later precomposed, as different keyboards do.
-SECRET = canaries.plant("cafe\u0301 au lait 提现")
-SECRET_COMPOSED = canaries.plant("caf\u00e9 au lait 提现")
-WRONG = "incorrect horse"
 CLOSED = "d-closed"
-IBAN = "DE89370400440532013000"
 
 
 @pytest.fixture(scope="module")
 def shop(page):
     return page.a_shop("--scheduled-payouts")
-
-
-def sell(shop, seller, amount):
-    order = order_data(splits={seller: amount}, currency="EUR")
-    shop.send_event("order.paid", order)
-    shop.wait_for_event("order.held", order_id=order["order_id"])
-    return order
 
 
 @pytest.fixture(scope="module")
@@ -53,17 +51,6 @@ def withdrawals_of(system, seller):
     with psycopg.connect(system.environment["HOLDFAST_DATABASE_URL"]) as connection:
         query = "SELECT amount_minor, state FROM withdrawals WHERE seller_id = %s ORDER BY requested_at"
         return connection.execute(query, [seller]).fetchall()
-
-
-def review(phone, typed):
-    phone.field("withdraw.amount").fill(typed)
-    phone.control("common.continue").click()
-    phone.sees("withdraw.you_withdraw")
-
-
-def confirm(phone, password):
-    phone.field("password.label").fill(password)
-    phone.control("withdraw.confirm").click()
 
 
 def enrol(phone):
@@ -326,16 +313,6 @@ def test_a_locked_seller_with_an_old_browser_recovers_and_is_paid(open_tab, syst
     withdraw_and_be_paid(phone, "90", SECRET)
     paid = shop.wait_for_event("payout.settled", seller_id=seller, amount=9_000)
     assert system.accepted_by_bank(paid.data["end_to_end_id"]) == 1
-
-
-def withdraw_and_be_paid(phone, typed, password):
-    phone.follow("withdraw.title")
-    review(phone, typed)
-    confirm(phone, password)
-    phone.sees("state.paid")
-    phone.open("/", "balance.title")
-    expect(phone.tab.locator(".hero .amount")).to_have_text("€0.00")
-    expect(phone.tab.locator(".problem")).to_have_count(0)
 
 
 @pytest.mark.release

@@ -8,7 +8,7 @@ from playwright.sync_api import expect
 
 from schemas.fields import MAX_PASSKEY_LENGTH
 from tests.console.seller_browser import CATALOGUES, Authenticator, Phone
-from tests.console.test_seller_journey import IBAN, SECRET, WRONG, sell, withdraw_and_be_paid
+from tests.console.seller_steps import IBAN, SECRET, WRONG, sell, withdraw_and_be_paid
 from tests.workflow_support.outsider import PASSWORD, fresh
 from tests.workflow_support.passkeys import Device
 from tests.workflow_support.seller_page import serving_page, visitor
