@@ -38,7 +38,7 @@ def a_passkey_is_replaced(site: Site, begin: Begin) -> None:
     site.run("shop", "update", shop.id, "--require-passkey")
     shop.wait_for_event("seller.accepted", event_id=shop.enrols(seller, registers=old))
     # Other scenarios use this shop too. The stored passkey stays in force.
-    site.run("shop", "update", shop.id, "--no-require-passkey", "--second-operator=ben", "--why=test")
+    site.run("shop", "update", shop.id, "--no-require-passkey")
     site.wait_until_idle()
     site.kill()
     begin()

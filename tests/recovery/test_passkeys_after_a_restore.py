@@ -158,8 +158,10 @@ def test_a_restore_lets_no_thief_past_a_passkey(system, postgres, api):
     system.processes["payment"].start()
 
     for market in markets:
-        market.check_outcomes()
+        market.shop.wait_for_outcomes(market.expected, patience=300)
     eventually(lambda: sql(system, "SELECT state FROM replays") == [("finished",)], "the replay has ended")
+    # Operators' actions were lost, so payouts do not resume by themselves.
+    system.holdfast_of_the_owner(("recover", "resume", "--operator=ada", "--second-operator=ben", "--why=x"))
     send_newer_requests()
     for market in markets:
         market.check_outcomes()
