@@ -19,11 +19,7 @@ _STATEMENTS = (
     """
     ALTER TABLE sellers ADD COLUMN IF NOT EXISTS passkey_set_at timestamptz,
     ADD COLUMN IF NOT EXISTS passkey_id text, ADD COLUMN IF NOT EXISTS passkey_host text,
-    ADD COLUMN IF NOT EXISTS passkey_encrypted bytea,
-    DROP CONSTRAINT IF EXISTS sellers_passkey_check,
-    ADD CONSTRAINT sellers_passkey_check CHECK (
-        num_nulls(passkey_set_at, passkey_id, passkey_host, passkey_encrypted) IN (0, 4)
-    ) NOT VALID
+    ADD COLUMN IF NOT EXISTS passkey_encrypted bytea
     """,
     """
     ALTER TABLE password_attempts ADD COLUMN IF NOT EXISTS passkey_signature text,
@@ -33,8 +29,6 @@ _STATEMENTS = (
                     'repeat', 'passkey')
     ) NOT VALID
     """,
-    "ALTER TABLE sellers VALIDATE CONSTRAINT sellers_passkey_check",
-    "ALTER TABLE password_attempts VALIDATE CONSTRAINT password_attempts_purpose_check",
 )
 
 
@@ -43,3 +37,8 @@ def upgrade() -> None:
     with op.get_context().autocommit_block():
         for statement in _STATEMENTS:
             op.execute(statement)
+    op.execute("""
+        ALTER TABLE sellers ADD CONSTRAINT sellers_passkey_check CHECK (
+            num_nulls(passkey_set_at, passkey_id, passkey_host, passkey_encrypted) IN (0, 4)
+        ) NOT VALID
+    """)
