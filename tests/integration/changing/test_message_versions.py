@@ -46,6 +46,7 @@ _OPT_IN_VALUES = {
     # Card orders only. Release 0.3 gave no answer at all while an order waited for one of these.
     "order.status_reported.why": {"provider_fee", "provider_deduction"},
     "seller.debited.cause": {"refund"},
+    "seller.accepted.change": {"passkey_set"},
 }
 
 

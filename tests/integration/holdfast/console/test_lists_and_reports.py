@@ -120,7 +120,7 @@ def test_a_shops_page_has_its_balances_and_terms(office, ada):
     assert f"EUR {number(int(fees), 'EUR')} 0.00" in text
     assert "1,500.00 0.00 0.00 369.00" in text
     assert "Protection period 7 days from payment Releases need The bank's credit" in text
-    assert "Sellers' verification Off Fee 2.5%" in text
+    assert "Sellers' verification Off Passkey for a new account Not required Fee 2.5%" in text
     assert ada.get("/shop?id=nobody").status_code == 404
 
 

@@ -160,6 +160,7 @@ _READERS_OF_SECRETS = {
     ("webhook_secrets", "secret_encrypted"): {"webhooks", "approvals"},
     ("webhook_secrets", "secret_id"): {"webhooks"} | _STAFF,
     ("sellers", "password_hash"): {"payout"} | _STAFF,
+    ("sellers", "passkey_encrypted"): {"payout"} | _STAFF,
     ("destinations", "details_encrypted"): {"payout"} | _STAFF,
     ("verified_names", "name_encrypted"): {"payout"} | _STAFF,
     # An operator's own input, encrypted for the `approvals` process.

@@ -15,6 +15,7 @@ from schemas.envelope import SIGNATURE_HEADER
 from tests.integration.command_support.command_runs import Holdfast, a_public_key
 from tests.workflow_support.events import SellersPlatform, fresh
 from tests.workflow_support.harness import ENCRYPTION_KEY, Harness
+from tests.workflow_support.passkeys import Device
 from workers.payout.worker import requests_by_purpose
 
 
@@ -118,10 +119,13 @@ def test_everything_moves_to_a_new_encryption_key_while_the_old_one_still_reads(
     harness.send_seller_requests(platform.verdict(seller))
     hmac = "whsec_" + base64.b64encode(secrets.token_bytes(32)).decode()
     shop = platform.shop
+    assert set_up("topology", "apply").exit_code == 0
+    assert set_up("shop", "update", shop, "--require-passkey").exit_code == 0
+    harness.send_seller_requests(platform.sets_passkey(seller, Device()))
     added = set_up("shop", "key", "add", shop, "--scope", "orders", "--hmac-file", "-", stdin=hmac)
     assert added.exit_code == 0, added.err
     webhook = ("shop", "webhook", "set", shop, "--url", "https://shop.invalid/")
-    assert set_up("topology", "apply").exit_code == set_up(*webhook).exit_code == 0
+    assert set_up(*webhook).exit_code == 0
     assert (
         set_up("shop", "key", "add", shop, "--scope", "sellers", "--ed25519", a_public_key()).exit_code == 0
     )

@@ -59,10 +59,10 @@ def test_options_override_the_recommended_terms_and_an_update_keeps_them(local, 
 
 
 def test_a_new_shop_can_require_passkeys(local, harness):
-    ran, other = local("shop", "create", "yew", "--require-passkey"), harness.a_shop()
+    ran, other = local("shop", "create", "rowan", "--require-passkey"), harness.a_shop()
     assert ("only with a passkey" in ran.out, "warning" in ran.err) == (True, False), ran.err
     listed = {one["shop"]: one for one in local("shop", "list", "--json").json}
-    assert listed["yew"]["require_passkey"] is True
+    assert listed["rowan"]["require_passkey"] is True
     assert "require_passkey" not in listed[other]
 
 
