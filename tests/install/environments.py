@@ -59,7 +59,7 @@ def assert_demo_pays_out(holdfast, tmp_path):
         printed = run(holdfast, "demo", "--keep", cwd=tmp_path)
         assert "checks passed" in printed
         assert ". .holdfast/demo/env" in printed
-        assert re.search(r"http://127\.0\.0\.1:\d+/#[\w-]{43}\n", printed), "the link to a seller's page"
+        assert re.search(r"http://localhost:\d+/#[\w-]{43}\n", printed), "the link to a seller's page"
         settled = "holdfast withdrawal list --shop lantern --state settled --json"
         assert json.loads(run("bash", "-c", f". .holdfast/demo/env && {settled}", cwd=tmp_path))
         overview = console_page("/", printed, tmp_path)
