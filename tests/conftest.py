@@ -35,7 +35,6 @@ pytest_plugins = [
 ]
 
 shortcuts.cache_setup_work()
-shortcuts.let_postgres_keep_freed_memory()
 schemas.give_private_servers_the_search_path()
 pytest.register_assert_rewrite(
     "tests.integration.command_support.fixtures", "tests.workflow_support.example_clients"

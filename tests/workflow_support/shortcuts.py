@@ -15,8 +15,6 @@ from alembic.script import ScriptDirectory
 from psycopg import sql
 from pydantic_settings import EnvSettingsSource
 
-from holdfast.sandbox import postgres
-
 # Python's default is 700.
 ALLOCATIONS_BETWEEN_COLLECTIONS = 20_000
 
@@ -56,14 +54,6 @@ def cache_setup_work() -> None:
         return ours[0]
 
     ScriptDirectory.from_config = load_once
-
-
-def let_postgres_keep_freed_memory() -> None:
-    """Stop glibc from returning a session's memory after each large plan, only to fault it in again."""
-    limits_mib = {"trim_threshold": 256, "mmap_threshold": 32, "top_pad": 4}
-    tunables = ":".join(f"glibc.malloc.{name}={mib << 20}" for name, mib in limits_mib.items())
-    environment_of = postgres._server_environment
-    postgres._server_environment = lambda programs: environment_of(programs) | {"GLIBC_TUNABLES": tunables}
 
 
 def cheap_verifier(password: str) -> str:
