@@ -12,10 +12,10 @@ from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from holdfast.web_server import Listener, Network, is_proxy, read_address, read_proxies
+from infra.origins import origin_of
 from infra.production import is_loopback
 from infra.settings import SettingsError, variable_of
 
-_DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 ISOLATING_HEADERS: Final[Mapping[str, str]] = {
     "X-Frame-Options": "DENY",
     "X-Content-Type-Options": "nosniff",
@@ -67,12 +67,6 @@ def check_exposure(listener: Listener, listed_proxies: str | None, url: HttpUrl 
     if url.scheme != "https" and (has_tls or proxies or not is_loopback(url.host or "")):
         raise SettingsError(f"{variable}: must be https, except on loopback without TLS")
     return Exposure((url.host or "").strip("[]"), url.scheme == "https", proxies, origin_of(url))
-
-
-def origin_of(url: HttpUrl) -> str:
-    """Return an address's origin as browsers write it."""
-    port = "" if url.port == _DEFAULT_PORTS[url.scheme] else f":{url.port}"
-    return f"{url.scheme}://{url.host}{port}"
 
 
 class Protection:

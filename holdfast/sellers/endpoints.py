@@ -22,8 +22,8 @@ from holdfast.gateway.routes import JSON_TYPE
 from holdfast.gateway.sending import DATABASE_SECONDS, Sender
 from holdfast.sellers import requests, store
 from holdfast.sellers.views import Visit
-from holdfast.web_protection import origin_of
 from infra.crypto.bearer_keys import BearerKey
+from infra.origins import origin_of
 from infra.postgres.polling import poll
 from infra.rabbitmq.publisher import Publisher
 from infra.settings import Settings

@@ -8,7 +8,6 @@ or replay. A response's parts are base64url, joined by dots.
 import hashlib
 import logging
 from typing import Final
-from urllib.parse import urlsplit
 
 from fido2 import cbor
 from fido2.cose import ES256, RS256, CoseKey, EdDSA
@@ -20,8 +19,10 @@ from fido2.webauthn import (
     PublicKeyCredentialRpEntity,
     PublicKeyCredentialUserEntity,
 )
+from pydantic import HttpUrl
 
 from infra.crypto.passkeys import Passkey
+from infra.origins import origin_of
 
 _ALGORITHMS: Final = (ES256.ALGORITHM, EdDSA.ALGORITHM, RS256.ALGORITHM)
 _MAX_ID_BYTES: Final = 1023
@@ -35,11 +36,9 @@ logging.getLogger("fido2").setLevel(logging.WARNING)
 class RelyingParty:
     """The web page at one URL. Another port, a subdomain, or a frame in another site is not that page."""
 
-    def __init__(self, url: str) -> None:
-        """`url` must be normalized, as `HttpUrl` does it: no default port, and a lower-case ASCII host."""
-        parts = urlsplit(url)
-        self.host = parts.hostname or ""
-        self.origin = f"{parts.scheme}://{parts.netloc}"
+    def __init__(self, url: HttpUrl) -> None:
+        self.host = url.host or ""
+        self.origin = origin_of(url)
         self._server = Fido2Server(
             PublicKeyCredentialRpEntity(id=self.host, name=self.host),
             verify_origin=lambda origin: origin == self.origin,

@@ -18,6 +18,7 @@ from typing import Any
 from uuid import UUID
 from weakref import WeakKeyDictionary
 
+from pydantic import HttpUrl
 from sqlalchemy import Engine, text
 
 from accounting.journal.unit_of_work import Transactions
@@ -126,7 +127,7 @@ class Harness:
             ThreadPoolExecutor(4),
             requests_by_purpose(self.vault, cooling_off_seconds=DAY_SECONDS),
             self.vault,
-            RelyingParty(ORIGIN),
+            RelyingParty(HttpUrl(ORIGIN)),
         )
         self.transfer_tools = TransferTools(self.bank, self.vault, ThreadPoolExecutor(4))
         self._handlers = self._command_handlers()

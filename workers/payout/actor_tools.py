@@ -51,5 +51,5 @@ def build_password_tools(process: WorkerProcess, requests: Mapping[Purpose, Requ
         ThreadPoolExecutor(settings.password_threads, "password"),
         requests,
         process.vault,
-        None if settings.sellers_url is None else RelyingParty(str(settings.sellers_url)),
+        None if settings.sellers_url is None else RelyingParty(settings.sellers_url),
     )

@@ -12,7 +12,7 @@ from infra.crypto.webauthn import RelyingParty
 from schemas.fields import MAX_PASSKEY_LENGTH
 from tests.workflow_support.passkeys import ORIGIN, Device, join_parts
 
-PAGE = RelyingParty(f"{ORIGIN}/")
+PAGE = RelyingParty(HttpUrl(ORIGIN))
 ELSEWHERE = [
     {"origin": "https://evil.payouts.example.com"},
     {"origin": "https://example.com"},
@@ -80,7 +80,7 @@ def test_a_registration_belongs_to_its_event_and_host():
     ],
 )
 def test_the_setting_gives_the_origin_that_browsers_report(setting, in_browsers):
-    assert registered(Device(in_browsers), RelyingParty(str(HttpUrl(setting))))
+    assert registered(Device(in_browsers), RelyingParty(HttpUrl(setting)))
 
 
 def test_the_longest_credential_fits_and_sha_1_is_refused():
