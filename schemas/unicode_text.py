@@ -1,6 +1,6 @@
 """Text rules that do not depend on the Python version.
 
-Each Python version has its own Unicode tables: 14 in Python 3.11, 16 in 3.14. Workers on different versions
+Each Python version has its own Unicode tables: 14 in Python 3.11, 17 in 3.15. Workers on different versions
 could normalise one password differently. So text is normalised as in Unicode 14, and control characters and
 line separators are listed here instead of looked up.
 """
@@ -9,13 +9,15 @@ import re
 import unicodedata
 from typing import Final
 
-# Code points newer than Unicode 14 that take part in composition or canonical order (Unicode 15 to 16).
+# Code points newer than Unicode 14 that take part in composition or canonical order (Unicode 15 to 17).
 # To Unicode 14 they are unassigned: they keep their place, and nothing composes across them.
 NEWER_THAN_UNICODE_14: Final = (
     "\U00000897\U000105c9\U000105d2\U000105da\U000105e4\U00010d69-\U00010d6d\U00010efd-\U00010eff"
     "\U00011382-\U00011385\U0001138b\U0001138e\U00011390-\U00011391\U000113b8\U000113bb\U000113c2"
     "\U000113c5\U000113c7-\U000113c9\U000113ce-\U000113d0\U00011f41-\U00011f42\U0001611e-\U00016129"
     "\U0001612f\U00016d63\U00016d67-\U00016d6a\U0001e08f\U0001e4ec-\U0001e4ef\U0001e5ee-\U0001e5ef"
+    "\U00001acf-\U00001add\U00001ae0-\U00001aeb\U00010efa-\U00010efb\U0001e6e3\U0001e6e6\U0001e6ee-\U0001e6ef"
+    "\U0001e6f5"
 )
 _NEWER: Final = re.compile(f"([{NEWER_THAN_UNICODE_14}])")
 # Unicode fixes these categories for ever (Cc, Cs, Zl, Zp).

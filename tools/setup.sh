@@ -64,7 +64,7 @@ can_make_venvs() { "$1" -c 'import sys, venv, ensurepip; sys.exit(sys.version_in
 
 find_python() {
     local name path
-    for name in python3.11 python3 python3.12 python3.13 python3.14; do
+    for name in python3.11 python3 python3.12 python3.13 python3.14 python3.15; do
         path=$(command -v "$name") || continue
         if can_make_venvs "$path"; then printf '%s\n' "$path"; return; fi
     done
