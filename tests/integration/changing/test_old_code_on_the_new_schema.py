@@ -17,7 +17,8 @@ from sqlalchemy import Engine, text
 from accounting.audit.run import run_audit
 from infra.messaging.outbox import CommandRow
 from infra.postgres.migrate import migrate
-from tests.integration.changing.transcripts import Transcript, Use, load
+from tests.integration.changing.record_release import work
+from tests.integration.changing.transcripts import Transcript, Use, load, save
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.harness import Harness, database_engine
@@ -137,6 +138,14 @@ def test_new_code_goes_on_with_rows_and_commands_that_a_release_left(
     harness.run()
     harness.close()
     nothing_is_wrong(engine)
+
+
+@pytest.mark.release
+def test_the_current_statements_can_be_recorded_for_the_next_release(url, engine, tmp_path):
+    migrate(url)
+    transcript = work(engine)
+    save(transcript, tmp_path / "transcript.jsonl")
+    assert load(tmp_path / "transcript.jsonl").statements == transcript.statements
 
 
 def test_the_replay_notices_a_column_that_is_gone_and_one_that_old_code_does_not_fill(

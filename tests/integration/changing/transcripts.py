@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 from uuid import UUID
 
+from psycopg import Binary
 from sqlalchemy import Connection, Engine, event
 
 from infra.postgres.arrays import ByteaArray, JsonArray, UuidArray
@@ -107,10 +108,15 @@ _WRITERS: dict[type, tuple[str, Callable[[Any], Any]]] = {
 def _plain(value: Any) -> Any:
     if value is None or isinstance(value, bool | int | float | str):
         return value
+    # SQLAlchemy wraps the value of a typed binary column.
+    if isinstance(value, Binary):
+        return _plain(value.obj)
     if isinstance(value, list | tuple):
         return [_plain(inner) for inner in value]
-    kind, write = next(writer for type_, writer in _WRITERS.items() if isinstance(value, type_))
-    return {kind: write(value)}
+    for type_, (kind, write) in _WRITERS.items():
+        if isinstance(value, type_):
+            return {kind: write(value)}
+    raise TypeError(f"cannot record {value!r}: add {type(value).__name__} to _WRITERS and _TYPES")
 
 
 _TYPES = {
