@@ -5,7 +5,7 @@ import os
 import signal
 import subprocess
 import sys
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
@@ -70,6 +70,15 @@ def report_of(plan, name):
     return json.loads(Path(plan.variables[name]["REPORT"]).read_text())
 
 
+def descriptors_of(pid):
+    """Return a process's open files, except the library that newer versions of libffi keep open."""
+    found = {}
+    for link in Path(f"/proc/{pid}/fd").iterdir():
+        with suppress(FileNotFoundError):
+            found[link.name] = link.readlink()
+    return {number: path for number, path in found.items() if not path.match("libffi.so*")}
+
+
 def test_processes_share_imports_and_only_their_own_settings(plan, supervise):
     running = supervise(plan)
     pid = pid_of(running.wait_ready("first.1", "second.1"), "second.1")
@@ -82,7 +91,7 @@ def test_processes_share_imports_and_only_their_own_settings(plan, supervise):
     assert (second["parent"], os.getsid(pid), second["collects"]) == (running.process.pid, pid, True)
     assert Path(f"/proc/{pid}/cmdline").read_text().rstrip("\0") == "\0".join(python_command("second"))
     # It may not have closed its ready file yet.
-    wait_until(lambda: sorted(os.listdir(f"/proc/{pid}/fd")) == ["0", "1", "2"])  # noqa: PTH208
+    wait_until(lambda: descriptors_of(pid).keys() == {"0", "1", "2"}, log=lambda: descriptors_of(pid))
     os.kill(pid, signal.SIGTERM)
     assert running.wait(lambda states: states["second.1"]["restarts"])["second.1"]["last_exit"] == 3
     assert running.folders.instance_log("second.1").read_text() == "ended\n"
