@@ -88,6 +88,7 @@ def test_the_closed_months_have_every_kind_of_posting_that_their_release_knew(fi
     assert filed_reports.posting_kinds(filed["reports"]) == {*filed["posting_kinds"]}
 
 
+@pytest.mark.matrix(keep=2)
 def test_closed_periods_have_the_same_values_in_the_same_columns(filed, upgraded):
     changed, columns = [], set()
     for name, then in filed["reports"].items():
@@ -99,6 +100,7 @@ def test_closed_periods_have_the_same_values_in_the_same_columns(filed, upgraded
     assert columns >= ADDED_FIGURES, "no report has this figure, so nothing has checked it"
 
 
+@pytest.mark.matrix(keep=2)
 def test_adjusted_journals_add_up_to_the_filed_trial_balances(filed, upgraded):
     def add(balances, header, *rows):
         for row in (dict(zip(header, one, strict=True)) for one in rows):
@@ -118,6 +120,7 @@ def test_adjusted_journals_add_up_to_the_filed_trial_balances(filed, upgraded):
         assert imported == add(Counter(), *by_bank), name
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("folder", WITH_DAILY_CHECKS, ids=lambda folder: folder.name)
 def test_safeguarding_and_reconciliation_give_each_day_the_same_figures(folder, databases, monkeypatch):
     printed, changed = filed_reports.load(folder / daily_checks.CHECKS), []
