@@ -100,7 +100,7 @@ audit-packages:
 
 test-system: test-servers test-crashes test-smoke ## run the other tests of CI: test-servers, test-crashes and test-smoke
 
-test-servers: ## test every subject and command, the broker, the database, bank files and a simulated marketplace
+test-servers: ## test every subject and command, the broker, the database, bank files and a simulated shop
 	@$(set_up) dev
 	$(bin)/pytest --suite system $(call in_parallel,4)
 
@@ -118,7 +118,7 @@ test-smoke: ## use the seller page and the console in Chromium, and run the demo
 test-release: test-long ## manual: run test-long, test-console, test-install, interpreters and test-guides
 	+@$(call side_by_side,test-console,test-install interpreters test-guides)
 
-test-long: ## run the full matrices, long random histories, all older releases' recordings and the drills on real clocks
+test-long: ## run the full matrices, long random histories, the simulated marketplace, all older releases' recordings and the drills on real clocks
 	@$(set_up) dev
 	$(bin)/pytest --suite long $(call in_parallel,2)
 

@@ -5,11 +5,25 @@ import pytest
 from schemas.inbound import INBOUND
 from tests.ageing.reads import measure_two_ages
 from tests.marketplace.coverage import EXCLUDED_EVENTS, FIXED_ORDERS, FIXED_SEED
-from tests.marketplace.simulation import Options, describe_failures, finished_run
+from tests.marketplace.plan import Plan
+from tests.marketplace.simulation import Options, describe_failures, finished_run, simulate
 
 OPTIONS = Options(FIXED_SEED, FIXED_ORDERS)
 # A broken promise is found by waiting for it in vain, once in the trading and once in the closing.
 pytestmark = pytest.mark.timeout(1200)
+
+
+def assert_promises_kept(world, options):
+    if world.failures:
+        pytest.fail("\n".join(describe_failures(world, options)), pytrace=False)
+
+
+# It must come before `world`, whose installation uses the same folder.
+def test_the_busiest_shop_alone_keeps_all_six_promises():
+    busiest = max(Plan(FIXED_SEED, FIXED_ORDERS).shops, key=lambda shop: len(shop.orders))
+    assert {order.method for order in busiest.orders} == {"card", "transfer"}
+    options = Options(FIXED_SEED, FIXED_ORDERS, story=busiest.id)
+    assert_promises_kept(simulate(options, print), options)
 
 
 @pytest.fixture(scope="module")
@@ -18,9 +32,9 @@ def world():
         yield finished
 
 
+@pytest.mark.release
 def test_a_rough_marketplace_keeps_all_six_promises(world):
-    if world.failures:
-        pytest.fail("\n".join(describe_failures(world, OPTIONS)), pytrace=False)
+    assert_promises_kept(world, OPTIONS)
     assert world.sent == INBOUND.keys() - EXCLUDED_EVENTS.keys(), "send it in a story, or exclude it"
     assert any(midnight.recalls for midnight in world.nights.midnights)
 
