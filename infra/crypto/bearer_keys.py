@@ -40,5 +40,5 @@ def parse_bearer_key(text: str) -> BearerKey | None:
     found = _FORMAT.fullmatch(text)
     if found is None:
         return None
-    seed = base64.urlsafe_b64decode(found[2] + "=")
+    seed = base64.b64decode(found[2].replace("-", "+").replace("_", "/") + "=")
     return BearerKey(ShopId(found[1]), Ed25519PrivateKey.from_private_bytes(seed))
