@@ -1,6 +1,7 @@
 """One run of the simulation on a new installation, and its report."""
 
 import asyncio
+import itertools
 import os
 import shutil
 import time
@@ -28,6 +29,7 @@ _INCOMING_MONEY = (
 )
 _MOST_FOR_INCOMING_MONEY = 5
 _STORIES_SHOWN, _LINES_SHOWN = 5, 120
+_run_numbers = itertools.count(1)
 
 
 @dataclass(frozen=True)
@@ -57,7 +59,7 @@ def finished_run(options, say):
         plan.keep_only(options.story)
     if not plan.shops:
         raise LookupError(f"this seed has no order, seller or shop {options.story}")
-    folder = RUNS / f"run-{os.getpid()}"
+    folder = RUNS / f"run-{os.getpid()}-{next(_run_numbers)}"
     link_into_memory(folder)
     holdfast, world = Holdfast(folder.resolve(), is_monitored=not plan.is_rough), None
     try:

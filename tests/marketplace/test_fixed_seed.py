@@ -18,7 +18,6 @@ def assert_promises_kept(world, options):
         pytest.fail("\n".join(describe_failures(world, options)), pytrace=False)
 
 
-# It must come before `world`, whose installation uses the same folder.
 def test_the_busiest_shop_alone_keeps_all_six_promises():
     busiest = max(Plan(FIXED_SEED, FIXED_ORDERS).shops, key=lambda shop: len(shop.orders))
     assert {order.method for order in busiest.orders} == {"card", "transfer"}
