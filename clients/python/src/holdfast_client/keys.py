@@ -105,8 +105,8 @@ def generate_api_key(shop: str, path: StrPath) -> str:
     stored = _read(path, "choose another file").decode("utf-8-sig", errors="replace").strip()
     if not re.fullmatch(prefix + r"[\w+/-]{43}=?", stored, re.ASCII):
         raise BadKey(f"{path} exists, and holds no API key of the shop {shop}")
-    raw = base64.b64decode(stored.removeprefix(prefix).rstrip("=").replace("-", "+").replace("_", "/") + "=")
-    return SigningKey(base64.b64encode(raw).decode()).public_key
+    standard_base64 = stored.removeprefix(prefix).rstrip("=").replace("-", "+").replace("_", "/") + "="
+    return SigningKey(standard_base64).public_key
 
 
 def _create(path: StrPath, line: bytes) -> None:
