@@ -223,7 +223,7 @@ bench: ## measure the default order lifecycle beside an ORM baseline (about 15 m
 	@$(set_up) runtime
 	@$(bin)/python bench $(BENCH)
 
-bench-full: ## the same, and scaling, a statement beside a full suspense account, storage, the console's pages, Celery and DBOS
+bench-full: ## the same, and scaling, a statement beside a full suspense account, storage, the console's pages, Celery and DBOS (45 minutes)
 	@$(set_up) bench
 	@$(bin)/python bench --full $(BENCH)
 
