@@ -4,67 +4,65 @@ Least-privilege rights of each kind of process, applied once no process of an ol
 `infra.postgres.roles` grants whole tables, which the previous release needs. After `migrate --finalize`, and
 in a new database, a role reads and writes only the columns listed here, and the database rejects kinds of
 rows that belong to another process.
+
+Each right names its columns, so a new column is closed to the role until it is added here. Never give UPDATE
+on a column that holds what a shop or the bank signed.
 """
 
 import hashlib
 from collections.abc import Mapping
 from typing import Final
 
-from infra.postgres.tables import metadata
 from ledger.postings import PostingKind
 from schemas.inbound import types_in
 
 Columns = tuple[str, ...]
 
-
-def _all_but(table: str, *others: str) -> Columns:
-    columns = [column.name for column in metadata.tables[table].columns]
-    if not set(others) <= set(columns):
-        raise ValueError(f"{table} has no column {sorted(set(others) - set(columns))}")
-    return tuple(column for column in columns if column not in others)
-
-
 # Only the server sets `xact`: the hash chain and the subtotals depend on it.
-_POSTED: Final = _all_but("postings", "xact")
-_EVENT_COLUMNS: Final = _all_but("events", "xact")
-_PUBLIC_KEYS: Final = _all_but("holdfast_keys", "private_encrypted")
-_ORDER_CONTENT: Final = ("shop_id", "order_id", "event_id", "content_hash")
-_LINE_CONTENT: Final = (
-    *("bank_id", "statement_line", "content_hash", "bank_reference", "amount_minor", "currency"),
-    *("booked_at", "received_at", "part_of", "xact"),
+_POSTED: Final = (
+    *("posting_id", "kind", "cause_id", "shop_id", "seller_id", "currency", "debit", "credit"),
+    *("amount_minor", "booked_at", "account"),
 )
+_EVENT_COLUMNS: Final = ("event_id", "shop_id", "type", "occurred_at", "data")
+_PUBLIC_KEYS: Final = ("kid", "use", "public_jwk", "created_at", "not_after")
 _PART_OF_LINE: Final = (
-    *(column for column in _LINE_CONTENT if column != "xact"),
+    *("bank_id", "statement_line", "content_hash", "bank_reference", "amount_minor", "currency"),
+    *("booked_at", "received_at", "part_of"),
     *("account", "text", "value_date", "statement_id", "counter_account", "cash_account"),
 )
-_CREDIT_STATE: Final = _all_but(
-    "bank_credits", "credit_id", "assigned_payment_id", "other_references", *_LINE_CONTENT
+_CREDIT_STATE: Final = (
+    *("payment_id", "matched_at", "taken_back_at", "taken_minor", "surplus_minor", "combined_with"),
+    *("match_id", "freed_from", "account", "text", "end_to_end_id", "entry_reference", "value_date"),
+    *("statement_id", "kind", "counter_account", "cash_account", "booked_as", "judged_at"),
+    "collection_account",
 )
-_DEBIT_STATE: Final = _all_but("bank_debits", "debit_id", "reason", *_LINE_CONTENT)
+_DEBIT_STATE: Final = (
+    *("credit_id", "payment_id", "remaining_minor", "account", "text", "end_to_end_id", "entry_reference"),
+    *("value_date", "statement_id", "kind", "counter_account", "cash_account", "booked_as", "judged_at"),
+    *("takes_back", "takes_nothing", "decided_at"),
+)
 # The agreed terms of a hold. They are immutable, even for the owner; only triggers move `release_at`.
 HOLD_TERMS: Final = (
     *("hold_id", "payment_id", "shop_id", "order_id", "seller_id", "amount_minor", "fee_bps", "currency"),
     *("protection_days", "day_seconds", "held_at", "release_at", "funding"),
     *("split_fee_minor", "delivery_days", "refund_days", "starts_at_funding"),
 )
-_PAYMENT_STATE: Final = _all_but(
-    *("payments", "payment_id", "state", "reason", "buyer_id", "amount_minor", "currency", "bank_reference"),
-    *("splits", "protection_days", "paid_at", "received_at", "reference_key", *_ORDER_CONTENT),
-    "cancelled_at",
-    *("provider", "provider_reference"),
+_PAYMENT_STATE: Final = (
+    *("funded_at", "charged_back_at", "missing_minor", "shared_minor", "short_minor", "settled_by"),
+    "card_rest_minor",
 )
-_REFUND_STATE: Final = _all_but(
-    *("refunds", "refund_key", "origin", "refund_id", "payment_id", "amount_minor", "currency"),
-    *("end_to_end_id", "requested_at", "attempt", *_ORDER_CONTENT),
+_REFUND_STATE: Final = (
+    *("state", "reason", "ended_at", "touched_at", "destination", "refused_at", "never_seen_at"),
+    *("doubted_at", "bank_said", "sent_at", "open_minor", "cash_account", "by_credits", "borne_minor"),
 )
 
 _PART_STATE: Final = ("open_minor",)
 _REQUEST_END: Final = ("ended_at", "is_declined")
 _SCHEDULE_END: Final = ("ended_at", "end_reason")
 
-_RETURN_STATE: Final = _all_but(
-    *("credit_returns", "return_id", "credit_id", "refund_key", "refund_attempt", "amount_minor", "currency"),
-    *("end_to_end_id", "created_at", "rule_shop_id"),
+_RETURN_STATE: Final = (
+    *("state", "reason", "returned_minor", "destination", "cash_account", "refused_at", "never_seen_at"),
+    *("doubted_at", "bank_said", "sent_at", "ended_at", "touched_at"),
 )
 
 _CARD_FUNDING: Final = ("funded_at", "charged_back_at", "missing_minor", "card_rest_minor")
@@ -80,7 +78,12 @@ _LINE_STATE: Final = (
 )
 _SETTLEMENT_MATCH: Final = ("counted_at", "entry_id", "booked_at")
 
-_ATTEMPT_FACTS: Final = _all_but("password_attempts", "sealed", "fingerprint")
+# Without `sealed` and `fingerprint`, which come from the password.
+_ATTEMPT_FACTS: Final = (
+    *("attempt_id", "shop_id", "seller_id", "purpose", "event_id", "answer_id", "payout_id"),
+    *("destination_id", "state", "requested_at", "counted_at", "decided_at", "is_replayed", "signed_on"),
+    *("sealed_id", "mismatches", "arrived_after", "first_signed_at", "passkey_signature"),
+)
 _MESSAGE_STATE: Final = ("due_at", "attempt", "is_replayed")
 
 _OF_WORKERS: Final[Mapping[str, Mapping[str, Columns]]] = {
@@ -95,7 +98,13 @@ _OF_WORKERS: Final[Mapping[str, Mapping[str, Columns]]] = {
 _FOR_OPERATORS: Final[Mapping[str, Mapping[str, Columns]]] = {
     "sealing_keys": {"r": ("kid", "encrypted_under")},
     "password_attempts": {"r": _ATTEMPT_FACTS, "u": ("fingerprint",)},
-    "pending_messages": {"r": _all_but("pending_messages", "body")},
+    # Without `body`.
+    "pending_messages": {
+        "r": (
+            *("digest", "queue", "type", "is_batch", "webhook_id", "webhook_timestamp", "signature"),
+            *("is_sealed", "is_replayed", "attempt", "stored_at", "due_at"),
+        )
+    },
 }
 
 # Columns by role, table and privilege letter. An empty tuple revokes the privilege; unlisted ones stay.
@@ -114,13 +123,36 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
     "bank_events": {
         **_OF_WORKERS,
         "payments": {"u": _PAYMENT_STATE},
-        "bank_credits": {"i": _all_but("bank_credits", "part_of", "xact"), "u": _CREDIT_STATE},
-        "bank_debits": {"i": _all_but("bank_debits", "xact"), "u": _DEBIT_STATE},
+        "bank_credits": {
+            "i": (
+                *("credit_id", "bank_id", "statement_line", "content_hash", "bank_reference", "amount_minor"),
+                *("currency", "booked_at", "received_at", "payment_id", "matched_at", "taken_back_at"),
+                *("assigned_payment_id", "taken_minor", "surplus_minor", "combined_with", "match_id"),
+                *("freed_from", "account", "text", "end_to_end_id", "entry_reference", "value_date"),
+                *("statement_id", "kind", "counter_account", "cash_account", "booked_as", "judged_at"),
+                *("collection_account", "other_references"),
+            ),
+            "u": _CREDIT_STATE,
+        },
+        "bank_debits": {
+            "i": (
+                *("debit_id", "bank_id", "statement_line", "content_hash", "bank_reference", "amount_minor"),
+                *("currency", "reason", "booked_at", "received_at", "credit_id", "payment_id"),
+                *("remaining_minor", "account", "text", "end_to_end_id", "entry_reference", "value_date"),
+                *("statement_id", "kind", "counter_account", "cash_account", "booked_as", "judged_at"),
+                *("part_of", "takes_back", "takes_nothing", "decided_at"),
+            ),
+            "u": _DEBIT_STATE,
+        },
         "refunds": {"u": ("state", "reason", "ended_at", "touched_at", "open_minor")},
         "refund_parts": {"u": ("open_minor",)},
         "settlements": {"u": ("lines_received", "received_minor", *_SETTLEMENT_MATCH)},
         "settlement_lines": {
-            "i": _all_but("settlement_lines", "is_for_shop", "earlier_versions", "applied_at"),
+            "i": (
+                *("line_key", "settlement_key", "provider", "line_id", "kind", "order_reference"),
+                *("gross_minor", "fee_minor", "state", "is_fee_open", "is_suspended", "settles_refund"),
+                *("cancels_out", "bookings", "changed_at"),
+            ),
             "u": _LINE_STATE,
         },
     },
@@ -129,15 +161,21 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         # A refund that takes over a card order's chargeback changes the order's funding.
         "payments": {"u": ("shared_minor", "cancelled_at", "settled_by", *_CARD_FUNDING)},
         "settlement_lines": {"u": _LINE_STATE},
-        "holds": {"u": _all_but("holds", *HOLD_TERMS)},
+        "holds": {
+            "u": (
+                *("refunded_minor", "taken_back_minor", "fee_minor", "state", "released_at", "rearmed_at"),
+                *("awaits_room", "is_unbacked", "delivered_at", "allowed_at", "was_blocked"),
+                "period_started_at",
+            )
+        },
         "refunds": {"u": _REFUND_STATE},
         "refund_parts": {"u": _PART_STATE},
-        "disputes": {
-            "u": _all_but("disputes", "dispute_key", "dispute_id", "complaint", "opened_at", *_ORDER_CONTENT)
-        },
+        "disputes": {"u": ("state", "reason", "resolved_at", "resolution_hash")},
         "claims": {
-            "u": _all_but(
-                "claims", "claim_id", "shop_id", "seller_id", "currency", "hold_id", "is_provider_refund"
+            "u": (
+                *("amount_minor", "taken_minor", "fee_minor", "cause", "reason", "order_id", "name"),
+                *("operator", "second_operator", "made_at", "returned_at", "owed_minor"),
+                *("returned_owed_minor", "arrived_after"),
             )
         },
     },
@@ -145,14 +183,14 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
     "payout": {
         **_OF_WORKERS,
         "withdrawals": {
-            "i": _all_but(
-                *("withdrawals", "decided_at", "reserved_at", "adopted_at", "pending_reason", "over_limit"),
-                *("pending_until", "mismatched_verdict", "recovery_state"),
-            ),
-            "u": _all_but(
-                *("withdrawals", "payout_id", "shop_id", "withdrawal_id", "event_id", "content_hash"),
-                *("seller_id", "amount_minor", "currency", "destination_id", "requested_at", "adopted_at"),
+            "i": (
+                *("payout_id", "shop_id", "withdrawal_id", "event_id", "content_hash", "seller_id"),
+                *("amount_minor", "currency", "destination_id", "state", "reason", "requested_at"),
                 *("schedule_id", "is_replayed"),
+            ),
+            "u": (
+                *("state", "reason", "decided_at", "reserved_at", "pending_reason", "over_limit"),
+                *("pending_until", "mismatched_verdict", "recovery_state"),
             ),
         },
         "destinations": {"u": ("removed_at", "refused_payout_id", "closed_at")},
@@ -166,8 +204,21 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
                 *("is_replayed", "first_signed_at", "signed_on", "sealed_id"),
             )
         },
-        "sellers": {"u": _all_but("sellers", "shop_id", "seller_id", "enrolled_at")},
-        "transfers": {"u": _all_but("transfers", "payout_id", "end_to_end_id", "created_at")},
+        "sellers": {
+            "u": (
+                *("password_hash", "password_witness", "failed_attempts", "locked_until"),
+                *("locked_by_failures", "password_changed_at", "password_reset_until", "money_waited"),
+                *("erased_at", "passkey_set_at", "passkey_id", "passkey_host", "passkey_encrypted"),
+            )
+        },
+        "transfers": {
+            "u": (
+                *("state", "reason", "sent_at", "submitted_at", "settled_at", "ended_at", "touched_at"),
+                *("refused_at", "never_seen_at", "doubted_at", "bank_said", "returned_minor"),
+                *("made_good_minor", "difference_borne_by", "cash_account", "cancel_reason"),
+                "names_compared_at",
+            )
+        },
         "ended_instructions": {"u": ("asked_at",)},
         "refunds": {"u": _REFUND_STATE},
         "refund_parts": {"u": _PART_STATE},
@@ -181,7 +232,12 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "holds": {"u": ("rearmed_at",)},
         "pending_messages": {"u": ("due_at",)},
         "bank_statements": {"u": ("closed_at",)},
-        "day_records": {"i": _all_but("day_records", "recorded_at", "xact")},
+        "day_records": {
+            "i": (
+                *("record_id", "kind", "subject", "currency", "day", "number", "statements", "verdict"),
+                *("difference_minor", "paused_payouts", "content", "carried"),
+            )
+        },
         "refunds": {"u": ("touched_at",)},
         "credit_returns": {"u": ("touched_at",)},
         "transfers": {"u": ("touched_at",)},
@@ -198,7 +254,12 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "bank_debits": {"i": ("debit_id", "reason", *_PART_OF_LINE)},
         "postings": {"i": _POSTED},
         "events": {"i": _EVENT_COLUMNS},
-        "operator_actions": {"i": _all_but("operator_actions", "xact")},
+        "operator_actions": {
+            "i": (
+                *("action_id", "acted_at", "operator", "action", "subject", "reason", "details"),
+                *("database_login", "proposal_id"),
+            )
+        },
         "safeguard_changes": {"i": ("table_name", "row_key", "after")},
         "settlements": {"u": _SETTLEMENT_MATCH},
         "settlement_lines": {
