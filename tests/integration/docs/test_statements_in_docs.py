@@ -2,13 +2,17 @@
 
 import re
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
+from uuid import uuid4
 
 import psycopg
 import pytest
 from sqlalchemy import create_engine
 
 from infra.postgres.roles import grant_roles, role_name
+from tests.workflow_support.child_processes import wait_until
 
 DOCS = Path(__file__).parents[3] / "docs"
 PAGES = sorted(DOCS.rglob("*.md"))
@@ -60,6 +64,62 @@ def test_a_statement_of_the_docs_can_be_run_by_an_operator(
     granted: psycopg.Connection, statement: str
 ) -> None:
     as_operator(granted, re.sub(r"\b(PID)\b", "1", statement))
+
+
+def shown_with(word: str) -> bytes:
+    [statement] = [sql for page, sql in SHOWN if page == "runbook" and word in sql]
+    return statement.encode()
+
+
+@pytest.fixture
+def operator(granted: psycopg.Connection, database_url: str) -> Iterator[psycopg.Connection]:
+    """A session with an operator's rights, from which PostgreSQL hides most columns of other sessions."""
+    with psycopg.connect(database_url, autocommit=True) as session:
+        session.execute(f"SET ROLE {role_name('operator')}".encode())
+        yield session
+
+
+def test_an_operator_finds_the_transaction_that_stalls_the_rollup(operator, database_url) -> None:
+    with psycopg.connect(database_url) as older, psycopg.connect(database_url) as newer:
+        pids = [session.info.backend_pid for session in (older, newer)]
+        for session in (older, newer):
+            session.execute("SELECT pg_current_xact_id()")
+        found = [row[0] for row in operator.execute(shown_with("backend_xid"))]
+    assert [pid for pid in found if pid in pids] == pids
+
+
+def test_an_operator_finds_the_session_that_blocks_a_worker(operator, database_url) -> None:
+    lock = "SELECT pg_advisory_xact_lock(1)"
+    with (
+        psycopg.connect(database_url) as worker,
+        ThreadPoolExecutor(1) as thread,
+        psycopg.connect(database_url) as blocker,
+    ):
+        blocker.execute(lock)
+        thread.submit(worker.execute, lock)
+
+        def blocking():
+            return [row[0] for row in operator.execute(shown_with("pg_blocking_pids"))]
+
+        wait_until(lambda: blocker.info.backend_pid in blocking(), what="the blocker is listed")
+        assert worker.info.backend_pid not in blocking()
+
+
+def test_ending_a_session_needs_the_role_that_the_runbook_names(granted, database_url) -> None:
+    login = f"idle_{uuid4().hex}"
+    with psycopg.connect(database_url, autocommit=True) as admin:
+        admin.execute(f"CREATE ROLE {login} LOGIN PASSWORD '{login}'".encode())
+        try:
+            admin.execute(f"GRANT CONNECT ON DATABASE {admin.info.dbname} TO {login}".encode())
+            with closing(psycopg.connect(database_url, user=login, password=login)) as idle:
+                end = shown_with("pg_terminate_backend").replace(b"PID", b"%d" % idle.info.backend_pid)
+                admin.execute(f"SET ROLE {role_name('operator')}".encode())
+                with pytest.raises(psycopg.errors.InsufficientPrivilege):
+                    admin.execute(end)
+                admin.execute("SET ROLE pg_signal_backend")
+                assert admin.execute(end).fetchone() == (True,)
+        finally:
+            admin.execute(f"RESET ROLE; DROP OWNED BY {login}; DROP ROLE {login}".encode())
 
 
 def test_the_role_of_a_process_is_made_as_the_page_shows(granted: psycopg.Connection) -> None:

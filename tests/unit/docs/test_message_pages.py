@@ -14,7 +14,7 @@ CHECKOUT = Path(__file__).parents[3]
 DOCS = CHECKOUT / "docs"
 PAGES = sorted([*CHECKOUT.glob("*.md"), *DOCS.rglob("*.md")])
 # Names in the runbook that belong to PostgreSQL or RabbitMQ.
-_NAMES_OF_SERVERS = {"vm_memory_high_watermark"}
+_NAMES_OF_SERVERS = {"vm_memory_high_watermark", "pg_signal_backend"}
 
 
 def section(page: str, heading: str, level: str = "##") -> str:
