@@ -8,7 +8,7 @@ import re
 from dataclasses import dataclass
 from typing import Final
 
-from accounting.actions.errors import BadUsage
+from accounting.errors import BadUsage
 from ledger.money import format_minor
 from schemas.currencies import CURRENCY_DIGITS
 from schemas.fields import MAX_AMOUNT_MINOR

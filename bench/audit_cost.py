@@ -24,8 +24,8 @@ from storage import expire_outbox
 
 from accounting.audit.signed_checkpoints import find_signing_key
 from accounting.journal.chain import find_unsigned_head, write_signed_head
-from accounting.retention.archiving import apply_retention
 from accounting.retention.horizon_store import Kind
+from accounting.retention_runs.archiving import apply_retention
 from holdfast.launcher.process_records import stop_recorded
 from infra.crypto.chain_heads import sign_head
 from infra.keys.vault import open_vault

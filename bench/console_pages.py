@@ -20,7 +20,7 @@ from installed import FOLDER, clean_environment
 from measuring import MeasurementFailed
 from sqlalchemy import create_engine
 
-from accounting.audit.invariants.check import derived_id
+from accounting.derived_ids import derived_id
 from accounting.journal.postings import roll_up_postings
 from holdfast.cli.app import main
 from holdfast.console.config import load_console_settings, read_exposure

@@ -11,9 +11,9 @@ from lifecycle import Credits, measure_lifecycles
 from measuring import MeasurementFailed
 from sqlalchemy import Engine, text
 
-from accounting.actions.errors import CommandFailed
-from accounting.retention.archiving import apply_retention
+from accounting.errors import CommandFailed
 from accounting.retention.horizon_store import Kind
+from accounting.retention_runs.archiving import apply_retention
 from infra.keys.vault import open_vault
 from infra.postgres.engine import create_database_engine, read_now
 from infra.settings import parse_settings

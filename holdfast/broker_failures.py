@@ -7,7 +7,7 @@ from typing import Final
 
 import pika.exceptions
 
-from accounting.actions.errors import CommandFailed, one_line
+from accounting.errors import CommandFailed, one_line
 from infra.rabbitmq.amqp import ACCESS_REFUSED, CONNECTION_ERRORS, NOT_FOUND
 from infra.rabbitmq.pika_internals import ConnectorTimeout
 from infra.settings import Settings

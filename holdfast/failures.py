@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Final
 from psycopg import errors as postgres_errors
 from sqlalchemy.exc import DBAPIError, InterfaceError, OperationalError, ProgrammingError, SQLAlchemyError
 
-from accounting.actions.errors import CommandFailed, one_line
 from accounting.actions.policy import Resource
+from accounting.errors import CommandFailed, one_line
 from infra import database_hosts
 from infra.postgres.refusals import configuration_error
 from infra.settings import Settings

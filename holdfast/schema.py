@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from psycopg.errors import LockNotAvailable
 from sqlalchemy import Connection
 
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.policy import Resource
+from accounting.errors import BadUsage, CommandFailed
 from accounting.operators.store import count_operators, enforce_logins, record_set_up, register_this_login
 from holdfast.approvals.carry_over_store import carry_over_first_approvals
 from holdfast.environment import Environment

@@ -20,11 +20,11 @@ from pydantic_core import ErrorDetails
 from sqlalchemy import Connection
 
 from accounting.actions.context import Context, Session
-from accounting.actions.errors import ApprovalRequired, BadUsage
 from accounting.actions.fields import InputFile, Source, WhyOption
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
+from accounting.errors import ApprovalRequired, BadUsage
 from schemas.fields import format_rfc3339
 
 # A command's options as a request stores them: text, flags, and lists of text.

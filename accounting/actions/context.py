@@ -10,10 +10,10 @@ from typing import Any, Final
 from sqlalchemy import Connection, Engine
 
 from accounting.actions.approval_limits_store import BoundKind, find_bound, use_bound
-from accounting.actions.errors import CommandFailed, unknown
 from accounting.actions.policy import Policy
 from accounting.actions.store import Action, is_registered, record_actions
 from accounting.amounts import money
+from accounting.errors import CommandFailed, unknown
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.crypto.encryption import Vault
 from infra.keys.vault import open_vault

@@ -15,9 +15,9 @@ from nacl.public import PrivateKey, PublicKey, SealedBox
 
 from accounting.actions.command import Command, Rule
 from accounting.actions.context import Context
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Option
 from accounting.actions.result import Result
+from accounting.errors import BadUsage, CommandFailed
 from infra.crypto.own_keys import decode_base64url, encode_base64url
 from infra.documents import as_json_text
 

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import KW_ONLY, dataclass
 from datetime import UTC, datetime
 
-from accounting.actions.errors import FAILED
+from accounting.errors import FAILED
 from schemas.fields import format_rfc3339
 
 

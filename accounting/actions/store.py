@@ -10,7 +10,7 @@ from psycopg import Error as PostgresError
 from sqlalchemy import Connection, Executable, exists, func, select
 from sqlalchemy.exc import DBAPIError
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import banks, operator_actions, shops
 

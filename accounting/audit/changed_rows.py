@@ -15,10 +15,10 @@ from typing import Final
 
 from sqlalchemy import Connection, text
 
-from accounting.audit.invariants.check import attempt_suffix, derived_id, has_prefix, prefix_of
 from accounting.audit.invariants.conditions import IS_OPEN_TRANSFER, IS_UNMATCHED_CREDIT, IS_UNMATCHED_DEBIT
 from accounting.audit.invariants.effects import BUSINESS_KEYS
 from accounting.audit.invariants.evidence import EVENT_TYPES
+from accounting.derived_ids import attempt_suffix, derived_id, has_prefix, prefix_of
 from infra.postgres.lookups import FENCE
 from infra.postgres.tables import metadata
 

@@ -18,7 +18,6 @@ from typing import Any, Final
 
 from sqlalchemy import Connection
 
-from accounting.actions.errors import CommandFailed
 from accounting.day_close.checks import Verdict
 from accounting.day_close.store import (
     DayRecord,
@@ -27,6 +26,7 @@ from accounting.day_close.store import (
     find_newest_records,
     find_recorded_days,
 )
+from accounting.errors import CommandFailed
 from accounting.journal.chain import find_newest_signed_head
 from accounting.safeguarding.store import find_operator_funds_booked
 from infra.crypto.chain_heads import sign, verifies, write_line

@@ -7,7 +7,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from accounting.audit.invariants.check import posting_of
+from accounting.derived_ids import posting_of
 from accounting.journal.booked_postings import BookedPosting
 from accounting.journal.causes import CauseReader
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT

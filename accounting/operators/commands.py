@@ -10,12 +10,12 @@ from accounting.actions import fields
 from accounting.actions.approval_limits_store import Bound, BoundKind
 from accounting.actions.command import Command
 from accounting.actions.context import Context
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Argument, Option, amount_option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Role
 from accounting.actions.result import Result
 from accounting.amounts import money, required_currency
+from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.safeguard_log import ACCEPTED, accept_row, find_violations
 from accounting.operators import store
 from infra.postgres.deployment import are_logins_enforced, guard_terms

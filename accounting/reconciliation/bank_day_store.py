@@ -7,7 +7,7 @@ that is booked as settled on Monday counts on Tuesday, once Tuesday's statement 
 
 from typing import Final
 
-from accounting.audit.invariants.check import attempt_suffix, derived_id, has_prefix, prefix_of
+from accounting.derived_ids import attempt_suffix, derived_id, has_prefix, prefix_of
 from accounting.facts import left_of_credit_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql, is_unmatched_debit_sql
 from infra.postgres.references import comparable_sql

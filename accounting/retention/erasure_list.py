@@ -12,7 +12,7 @@ from typing import Final
 
 from pydantic import AwareDatetime, TypeAdapter, ValidationError
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from infra.files import write_whole
 
 # Hidden, so that the audit does not take it for an archive.

@@ -13,7 +13,7 @@ from typing import Final, TypedDict
 
 from sqlalchemy import Connection, text
 
-from accounting.audit.invariants.check import has_prefix, prefix_of
+from accounting.derived_ids import has_prefix, prefix_of
 from accounting.reconciliation.bank_day_store import with_bank_days_sql
 from infra.postgres.arrays import UuidArray
 from infra.postgres.lookups import FENCE, lookup_sql

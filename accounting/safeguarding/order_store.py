@@ -11,7 +11,7 @@ from typing import Final
 
 from sqlalchemy import Connection, text
 
-from accounting.audit.invariants.check import derived_id
+from accounting.derived_ids import derived_id
 from accounting.facts import lacks_money_sql
 from accounting.reconciliation.bank_day_store import REFUND_PART, RETURN_PART
 from accounting.safeguarding.cutoff_store import (

@@ -11,8 +11,8 @@ from pydantic import ValidationError
 from sqlalchemy import Connection, Engine
 
 from banks.interface import Answer, Submitted
-from banks.iso20022.formats.ibans import is_iban
 from banks.iso20022.formats.pain001 import Payee, is_writable
+from banks.iso20022.ibans import is_iban
 from banks.iso20022.payments import store
 from banks.iso20022.payments.cancelling import recall_cancellation
 from banks.iso20022.payments.schemes import Refusal, Route, choose_route
@@ -33,11 +33,6 @@ NO_IBAN = "iban_required"
 WRONG_CURRENCY = "AM03"
 UNKNOWN_ACCOUNT = "AC02"
 _AT_ONCE = 1_000
-
-
-def payer_context(statement_line: str) -> str:
-    """Return the encryption context for a credit's payer."""
-    return f"connector payer {statement_line}"
 
 
 class JournalBook:
@@ -173,7 +168,7 @@ class JournalBook:
         if sealed is None:
             return Refusal(NO_PAYER_ACCOUNT)
         try:
-            opened = self._vault.decrypt(sealed, payer_context(statement_line))
+            opened = self._vault.decrypt(sealed, reading_store.payer_context(statement_line))
         except DecryptionFailed:
             log.exception("payer_not_readable", statement_line=statement_line)
             return Refusal(NO_PAYER_ACCOUNT)
@@ -200,7 +195,7 @@ def reencrypt_payers(connection: Connection, vault: Vault) -> int:
     old = reading_store.find_payers_under_old_keys(connection, vault.current_prefix, limit=_AT_ONCE)
     renewed = {}
     for row in old:
-        context = payer_context(row["statement_line"])
+        context = reading_store.payer_context(row["statement_line"])
         try:
             renewed[row["statement_line"]] = vault.encrypt(vault.decrypt(row["payer"], context), context)
         except DecryptionFailed:

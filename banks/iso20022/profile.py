@@ -26,7 +26,7 @@ from pydantic import (
 )
 
 from banks.iso20022.calendars import BankDays, StatementCalendar
-from banks.iso20022.formats.ibans import check_iban, iban_country
+from banks.iso20022.ibans import check_iban, iban_country
 from infra.files import BadText, read_text
 from ledger.references import comparable
 from schemas.bank_numbers import CLEARING_SYSTEMS, find_bank_code_problem

@@ -14,9 +14,9 @@ from itertools import chain
 import structlog
 from sqlalchemy import Connection, Engine
 
-from banks.iso20022 import retention_store as store
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.pain001 import has_payees, without_payees
+from banks.iso20022.payments import retention_store as store
 from banks.iso20022.payments.store import find_epoch
 from banks.iso20022.profile import Profile
 from banks.iso20022.statements import extract_store

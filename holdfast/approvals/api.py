@@ -20,10 +20,10 @@ from sqlalchemy import Connection, Engine
 from accounting.actions.command import BaseCommand, Facts, Rule
 from accounting.actions.context import Session
 from accounting.actions.disclosure import Disclosure, ReplyKey
-from accounting.actions.errors import FAILED, BadUsage, CommandFailed
 from accounting.actions.fields import Source
 from accounting.actions.policy import Approval, Resource
 from accounting.actions.result import Result
+from accounting.errors import FAILED, BadUsage, CommandFailed
 from holdfast.approvals import store
 from holdfast.approvals.catalogue import all_commands
 from holdfast.approvals.describe import describe_effect, describe_request

@@ -8,9 +8,9 @@ from pydantic import Field
 from accounting.actions.command import Facts
 from accounting.actions.context import Context
 from accounting.actions.disclosure import Disclosure
-from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Argument, InputFile
 from accounting.actions.policy import Actor, Approval, Area, Policy, Resource
+from accounting.errors import CommandFailed
 from holdfast.approvals import store
 from holdfast.approvals.request_files import decrypt_files
 from workers.payout.sellers.commands import read_account

@@ -18,11 +18,11 @@ from sqlalchemy.exc import SQLAlchemyError
 
 from accounting.actions.command import BaseCommand, Content, PagedCommand, Rule
 from accounting.actions.context import Request, Session
-from accounting.actions.errors import ApprovalRequired, CommandFailed, NotYet, one_line
 from accounting.actions.fields import Source
 from accounting.actions.policy import Actor, Approval, Policy, Role, SecondCall
 from accounting.actions.result import Result
 from accounting.actions.store import Action
+from accounting.errors import ApprovalRequired, CommandFailed, NotYet, one_line
 from holdfast.approvals import store
 from holdfast.approvals.catalogue import all_commands
 from holdfast.approvals.request_files import UnreadableFiles, decrypt_files

@@ -16,7 +16,7 @@ from nacl.signing import SigningKey, VerifyKey
 from pydantic import TypeAdapter
 from sqlalchemy import Connection, Engine
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from infra.crypto.encryption import DecryptionFailed, Vault
 from infra.crypto.own_keys import KeyUse, decode_base64url
 from infra.keys.own import find_own_keys, find_own_public_keys

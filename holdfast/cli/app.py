@@ -16,7 +16,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from accounting.actions.errors import BAD_USAGE, FAILED, CommandFailed, one_line
+from accounting.errors import BAD_USAGE, FAILED, CommandFailed, one_line
 from holdfast.cli.aliases import add_aliases
 from holdfast.cli.command_line import HoldfastGroup, use_shared_classes
 from holdfast.cli.output import READER_GONE, OutputLost, finish_output, print_error, print_line, silence_logs

@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from accounting.actions.errors import BadUsage
+from accounting.errors import BadUsage
 from holdfast.cli.options import read_text_file
 
 MIN_PASSWORD_CHARACTERS = 16

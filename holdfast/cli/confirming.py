@@ -4,9 +4,9 @@ import sys
 from collections.abc import Mapping
 
 from accounting.actions.command import BaseCommand, Command
-from accounting.actions.errors import CommandFailed
 from accounting.actions.policy import Area
 from accounting.amounts import Amount, money
+from accounting.errors import CommandFailed
 from holdfast.approvals.api import Operator
 from infra.documents import printable
 from schemas.currencies import CURRENCY_DIGITS

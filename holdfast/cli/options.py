@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 import typer
 
 from accounting.actions import fields
-from accounting.actions.errors import BadUsage
 from accounting.amounts import AMOUNT_HELP, Amount, check_currency, parse_amount
+from accounting.errors import BadUsage
 from infra.files import BadText, decode_text, read_bytes
 from ledger.ids import OrderId, SellerId, ShopId
 from ledger.names import person

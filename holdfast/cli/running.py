@@ -14,10 +14,10 @@ from pydantic import BeforeValidator, TypeAdapter, ValidationError
 from pydantic.fields import FieldInfo
 
 from accounting.actions.command import BaseCommand, describe_invalid
-from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Argument, InputFile, Option, RawFile
 from accounting.actions.policy import Approval, Resource
 from accounting.actions.result import Result
+from accounting.errors import CommandFailed
 from holdfast.approvals.api import Operator, require_distinct
 from holdfast.approvals.describe import describe_approval, describe_pending
 from holdfast.cli.command_line import example

@@ -15,7 +15,7 @@ from starlette.concurrency import run_in_threadpool
 from starlette.responses import StreamingResponse
 from starlette.types import Receive, Scope, Send
 
-from accounting.actions.errors import one_line
+from accounting.errors import one_line
 from holdfast.console.web import PageError, Visit
 from infra.documents import csv_chunks
 from ledger.ids import ShopId

@@ -18,7 +18,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 from starlette.routing import Route
 
-from accounting.actions.errors import CommandFailed, one_line
+from accounting.errors import CommandFailed, one_line
 from holdfast.approvals.api import Operator
 from holdfast.console import formats
 from holdfast.console.identities import UnknownIdentity, read_identities

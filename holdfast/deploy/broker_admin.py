@@ -9,7 +9,7 @@ from urllib.parse import quote, urlsplit
 
 import httpx
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from holdfast.deploy.trust import certificate_remedy
 from holdfast.deploy.urls import login_of, with_login
 from infra.rabbitmq.access import BrokerUser, user_definitions

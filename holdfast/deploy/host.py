@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
-from accounting.actions.errors import BadUsage
+from accounting.errors import BadUsage
 from banks.iso20022.profile import BadProfile, Folders, read_profile
 from holdfast.deploy.processes import BANK, WEB_SERVERS
 from holdfast.deploy.secret_files import SETTINGS, SecretFiles

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from accounting.actions.errors import BadUsage
+from accounting.errors import BadUsage
 from holdfast.deploy.secret_files import SecretFiles
 from holdfast.deploy.urls import vhost_of
 from infra.files import BadText, read_text

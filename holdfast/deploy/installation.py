@@ -21,9 +21,9 @@ import pika
 from sqlalchemy import Connection
 from sqlalchemy.exc import OperationalError
 
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.policy import Role
 from accounting.actions.store import Action, record_actions
+from accounting.errors import BadUsage, CommandFailed
 from accounting.operators import store as operator_store
 from banks.iso20022.profile import BadProfile, Profile, read_profile
 from banks.keys import make_signing_key

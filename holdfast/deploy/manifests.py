@@ -8,7 +8,7 @@ from typing import Final
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
-from accounting.actions.errors import BadUsage, CommandFailed
+from accounting.errors import BadUsage, CommandFailed
 from holdfast.deploy.host import Host, is_hidden
 from holdfast.deploy.identity import NAME_FILE, VHOST_FILE, Identity
 from holdfast.deploy.processes import (

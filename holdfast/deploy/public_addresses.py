@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-from accounting.actions.errors import BadUsage
+from accounting.errors import BadUsage
 from holdfast.deploy.processes import SELLERS
 from holdfast.deploy.secret_files import SETTINGS, SecretFiles
 from holdfast.web_server import Listener, read_proxies

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from holdfast.deploy.processes import optional_secrets_of, secret_key, secrets_of
 from holdfast.launcher.catalogue import LaunchError, Process
 from holdfast.launcher.env_files import read_file

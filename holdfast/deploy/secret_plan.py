@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from holdfast.deploy.processes import APPROVALS, AUDIT, BANK, SELLERS, SET_UP, secrets_of
 from holdfast.deploy.secret_files import OPERATORS, SecretFiles
 from holdfast.deploy.urls import Login, login_of, with_login

@@ -5,7 +5,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Final
 
-from accounting.actions.errors import BadUsage
+from accounting.errors import BadUsage
 from infra.files import read_text
 
 SERVICES_FILE: Final = "ca-for"

@@ -6,7 +6,7 @@ import hmac
 import re
 import secrets
 
-from accounting.actions.errors import BadUsage
+from accounting.errors import BadUsage
 
 MIN_PASSWORD_CHARACTERS = 16
 # PostgreSQL's default.

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
-from accounting.actions.errors import one_line
+from accounting.errors import one_line
 from holdfast.doctor.diagnosis import Diagnosis
 
 ASK_FOR_HELP = "report this as a bug, with the full output of this command"

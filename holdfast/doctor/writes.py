@@ -7,9 +7,9 @@ from psycopg import errors as postgres_errors
 from sqlalchemy import Connection
 from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 
-from accounting.actions.errors import one_line
 from accounting.actions.policy import Resource
 from accounting.actions.store import REFUSED
+from accounting.errors import one_line
 from holdfast.doctor.diagnosis import Diagnosis, engine_of, settings_of
 from holdfast.failures import diagnose_database_error
 from infra.postgres.write_probe import COMMIT_SECONDS, commit_hangs, read_write_state, write_and_roll_back

@@ -14,8 +14,8 @@ from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
-from accounting.actions.errors import CommandFailed
 from accounting.amounts import Amount
+from accounting.errors import CommandFailed
 from holdfast.gateway import messages
 from holdfast.gateway.access import Access, read_bearer_key
 from holdfast.gateway.lenient import normalize

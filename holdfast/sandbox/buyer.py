@@ -14,8 +14,8 @@ from typing import Final
 import httpx
 from sqlalchemy import Engine
 
-from accounting.actions.errors import CommandFailed
 from accounting.amounts import Amount, money
+from accounting.errors import CommandFailed
 from banks.settlements.layouts import Entry
 from banks.settlements.reports import Settlement, as_events
 from holdfast.sandbox.buyer_store import Card, Order, find_order, is_booked

@@ -9,9 +9,9 @@ import pytest
 from sqlalchemy import Engine, text
 from sqlalchemy.exc import ProgrammingError
 
-from accounting.actions.errors import CommandFailed
 from accounting.actions.policy import Resource
 from accounting.audit.run import run_audit
+from accounting.errors import CommandFailed
 from accounting.journal.balances import read_seller_balances
 from accounting.journal.chain import chain_postings, chain_records, read_coverage
 from accounting.journal.postings import roll_up_postings

@@ -30,6 +30,7 @@ FOREIGN_WRITES = [
 ]
 MAY_HAVE_SQL = (
     *("*/store.py", "*_store.py", "accounting/audit/*", "workers/query/*", "infra/*"),
+    "accounting/derived_ids.py",  # fragments for stores and the audit; it runs none
     "accounting/journal/*",  # the ledger's store
     "banks/iso20022/*",  # the connector, with a schema of its own
     "holdfast/deploy/installation.py",  # runs the role catalogue's statements

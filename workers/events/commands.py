@@ -6,10 +6,10 @@ from typing import Annotated, Final
 from accounting.actions import fields
 from accounting.actions.command import PagedCommand
 from accounting.actions.context import Session
-from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
+from accounting.errors import CommandFailed
 from accounting.retention.horizon_store import Kind, find_archived_before
 from infra.keys.senders import KeyStore
 from infra.messaging.outbox import group_events

@@ -10,10 +10,10 @@ from pydantic import AfterValidator, Field
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
+from accounting.errors import BadUsage, CommandFailed
 from infra.settings import Environment
 from ledger.ids import ShopId
 from ledger.protection_period import PeriodStart

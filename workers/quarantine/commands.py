@@ -12,11 +12,11 @@ from sqlalchemy import Connection
 from accounting.actions import fields
 from accounting.actions.command import PagedCommand
 from accounting.actions.context import Context, Session
-from accounting.actions.errors import ApprovalRequired, BadUsage, CommandFailed
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, Table
+from accounting.errors import ApprovalRequired, BadUsage, CommandFailed
 from infra.messaging.recorded_messages import close_records
 from infra.postgres.states import RecordState
 from infra.rabbitmq.messages import Outgoing, PublishOutcome

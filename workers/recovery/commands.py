@@ -11,11 +11,11 @@ from accounting.actions import fields
 from accounting.actions.approval_limits_store import BoundKind
 from accounting.actions.command import Command
 from accounting.actions.context import Context, Session
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import AMOUNT_HELP, money
+from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.restore_store import adapt_to_this_server, belongs_to_another_server
 from ledger.ids import SellerId
 from workers.escrow.disputes import commands as refunds

@@ -16,7 +16,7 @@ import structlog
 from sqlalchemy import Connection, Engine
 from sqlalchemy.exc import SQLAlchemyError
 
-from accounting.actions.errors import BadUsage, CommandFailed
+from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.restore_store import belongs_to_another_server
 from infra.postgres.states import LossState
 from infra.settings import Settings

@@ -1,6 +1,6 @@
 """Errors shared by several worker packages."""
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 
 
 class LostRace(Exception):

@@ -5,11 +5,11 @@ from typing import Any
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
-from accounting.actions.errors import unknown
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result, Table
 from accounting.amounts import money
+from accounting.errors import unknown
 from infra.postgres.deployment import Gate
 from ledger.ids import ShopId, new_id
 from schemas.outgoing import ShopClosing

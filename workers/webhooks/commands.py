@@ -13,11 +13,11 @@ from pydantic import AfterValidator
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context, Session
-from accounting.actions.errors import BadUsage, CommandFailed, NotYet, unknown
 from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
+from accounting.errors import BadUsage, CommandFailed, NotYet, unknown
 from infra.crypto.encryption import DecryptionFailed
 from infra.crypto.signatures import InvalidKey, parse_hmac_secret
 from infra.messaging.outbox import StoredEvent, group_events, write_outbox

@@ -2,9 +2,10 @@
 
 from typing import Final
 
-from accounting.audit.invariants.check import Check, key_id
+from accounting.audit.invariants.check import Check
 from accounting.audit.invariants.signed_content import LOSSES_ARE_AUTHORIZED
 from accounting.audit.invariants.standing_rules import had_term_sql
+from accounting.derived_ids import key_id
 from accounting.retention.horizon_store import Kind, removed_before_sql
 
 # Before these times retention has deleted the signed messages, and the inbox rows of orders and credits.

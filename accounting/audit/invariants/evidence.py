@@ -8,7 +8,8 @@ events are in the hash chain and cannot be deleted with it.
 from dataclasses import dataclass
 from typing import Final
 
-from accounting.audit.invariants.check import Check, attempt_suffix, derived_id, key_id, listed
+from accounting.audit.invariants.check import Check, listed
+from accounting.derived_ids import attempt_suffix, derived_id, key_id
 from ledger.accounts import HOUSE
 from ledger.postings import PostingKind
 

@@ -2,7 +2,8 @@
 
 from typing import Final
 
-from accounting.audit.invariants.check import Check, derived_id, listed
+from accounting.audit.invariants.check import Check, listed
+from accounting.derived_ids import derived_id
 from accounting.journal.chain import (
     CHAINED_POSTINGS_ARE_UNCHANGED,
     LINKS_FOLLOW_EACH_OTHER,

@@ -2,7 +2,8 @@
 
 from typing import Final
 
-from accounting.audit.invariants.check import BOUND, Check, attempt_suffix, derived_id, key_id, listed
+from accounting.audit.invariants.check import BOUND, Check, listed
+from accounting.derived_ids import attempt_suffix, derived_id, key_id
 from accounting.retention.horizon_store import Kind, removed_before_sql
 from infra.postgres.tables import IS_ANSWER
 from schemas.answers import KEPT_DAYS

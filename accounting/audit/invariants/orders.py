@@ -2,8 +2,9 @@
 
 from typing import Final
 
-from accounting.audit.invariants.check import OVERLAP, Check, posting_of
+from accounting.audit.invariants.check import OVERLAP, Check
 from accounting.audit.invariants.conditions import IS_OPEN_TRANSFER, IS_UNMATCHED_CREDIT, IS_UNMATCHED_DEBIT
+from accounting.derived_ids import posting_of
 from accounting.reconciliation.statement_store import STATEMENT_TOTALS
 from infra.postgres.references import comparable_sql, prefixes_sql
 from ledger.accounts import AccountKind

@@ -2,7 +2,8 @@
 
 from typing import Final
 
-from accounting.audit.invariants.check import BOUND, OVERLAP, Check, derived_id, posting_of
+from accounting.audit.invariants.check import BOUND, OVERLAP, Check
+from accounting.derived_ids import derived_id, posting_of
 from ledger.postings import PostingKind
 
 _SCHEDULED: Final = derived_id("'hold_scheduled'", "h.hold_id")

@@ -2,8 +2,9 @@
 
 from typing import Final
 
-from accounting.audit.invariants.check import OVERLAP, Check, attempt_suffix, derived_id
+from accounting.audit.invariants.check import OVERLAP, Check
 from accounting.audit.invariants.shop_costs import highest_limit_sql
+from accounting.derived_ids import attempt_suffix, derived_id
 from ledger.postings import PostingKind
 
 _CAUSE: Final = derived_id("'refund_part:' || one.hold_id || " + attempt_suffix("tried"), "one.refund_key")

@@ -2,8 +2,9 @@
 
 from typing import Final
 
-from accounting.audit.invariants.check import OVERLAP, Check, key_id
+from accounting.audit.invariants.check import OVERLAP, Check
 from accounting.audit.invariants.signed_content import SCHEDULE_HASH
+from accounting.derived_ids import key_id
 
 _KEY: Final = ("s.shop_id", "s.seller_id", "s.schedule_id")
 

@@ -2,8 +2,9 @@
 
 from typing import Final
 
-from accounting.audit.invariants.check import Check, derived_id, key_id
+from accounting.audit.invariants.check import Check
 from accounting.audit.invariants.signed_content import DISPUTE_SHARES_WERE_SIGNED
+from accounting.derived_ids import derived_id, key_id
 from accounting.journal.card_refunds import open_sql, reimbursed_sql
 from infra.postgres.lookups import FENCE
 from ledger.accounts import AccountKind

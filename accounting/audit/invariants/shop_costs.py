@@ -2,8 +2,9 @@
 
 from typing import Final
 
-from accounting.audit.invariants.check import Check, key_id, posting_of
+from accounting.audit.invariants.check import Check
 from accounting.audit.invariants.signed_content import CREDIT_HASH
+from accounting.derived_ids import key_id, posting_of
 from ledger.postings import PostingKind
 
 _K: Final = PostingKind

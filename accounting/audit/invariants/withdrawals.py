@@ -2,7 +2,8 @@
 
 from typing import Final
 
-from accounting.audit.invariants.check import Check, derived_id, listed
+from accounting.audit.invariants.check import Check, listed
+from accounting.derived_ids import derived_id
 from infra.postgres.names import are_different_people, is_same_person
 from ledger.postings import PostingKind
 

@@ -6,7 +6,8 @@ Changing a hold, its order and its posting together still leaves a mismatch in i
 
 from typing import Final
 
-from accounting.audit.invariants.check import OVERLAP, Check, derived_id
+from accounting.audit.invariants.check import OVERLAP, Check
+from accounting.derived_ids import derived_id
 from accounting.journal.chain_records import CHAINED_WITHIN, IS_CHAINING, RECORDS_ARE_CHAINED_IN_TIME
 from ledger.money import BASIS_POINTS
 from ledger.postings import PostingKind

@@ -19,9 +19,9 @@ import mt940
 from banks.iso20022.formats.amounts import WrongAmount, minor_units
 from banks.iso20022.formats.detection import decode, read_text, shows_encoding
 from banks.iso20022.formats.entries import Detail, Entry, EntryFormat, Party, Statement
-from banks.iso20022.formats.ibans import find_ibans
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.references import given
+from banks.iso20022.ibans import find_ibans
 
 # The library logs the content of fields that it cannot parse, which names payers.
 logging.getLogger("mt940").setLevel(logging.CRITICAL)

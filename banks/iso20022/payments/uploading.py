@@ -14,8 +14,8 @@ from sqlalchemy import Connection, Engine
 
 from banks.iso20022.formats.pain001 import read_payment_file
 from banks.iso20022.payments import gate_store, upload_store
+from banks.iso20022.payments.retention_store import find_pending
 from banks.iso20022.profile import Profile
-from banks.iso20022.retention_store import find_pending
 from banks.iso20022.transport.folders import NothingSent, Refused, Session, unfinished_name
 from banks.iso20022.transport.kept_files import KeptFiles
 from banks.iso20022.transport.pgp import Keyring

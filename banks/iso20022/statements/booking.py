@@ -18,7 +18,6 @@ from pathlib import Path
 import structlog
 from sqlalchemy import Connection
 
-from banks.iso20022.book import payer_context
 from banks.iso20022.formats.entries import Entry, EntryFormat, Statement
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.references import ReferenceFinder
@@ -37,6 +36,7 @@ from banks.iso20022.statements.duplicates import (
 )
 from banks.iso20022.statements.lines import FIRST_LINES, MAX_ID, LineWriter, printable, version_id
 from banks.iso20022.statements.overlaps import Overlaps, Tally, with_nearby_days
+from banks.iso20022.statements.reading_store import payer_context
 from banks.iso20022.statements.releases import EarlierFiles
 from banks.iso20022.statements.surveys import Survey, balance_warning, read_statements, survey
 from infra.crypto.encryption import DecryptionFailed, Vault

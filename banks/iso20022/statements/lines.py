@@ -12,7 +12,6 @@ import msgspec
 import structlog
 from sqlalchemy import Connection
 
-from banks.iso20022.book import payer_context
 from banks.iso20022.formats.amounts import booked_at
 from banks.iso20022.formats.entries import Entry
 from banks.iso20022.formats.own_ids import as_ours, file_ids_in, searched_text, spellings, transfer_ids_in
@@ -31,6 +30,7 @@ from banks.iso20022.statements.decisions import (
     known_after,
     named_files,
 )
+from banks.iso20022.statements.reading_store import payer_context
 from banks.iso20022.statements.surveys import Survey
 from banks.settlements.store import find_provider_accounts
 from infra.crypto.destinations import mask_iban

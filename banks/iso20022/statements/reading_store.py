@@ -17,6 +17,11 @@ from infra.postgres.lookups import lookup_sql
 _TRANSFER = "end_to_end_id, amount_minor, currency, account, settled_line, returned_minor, state, hold_reason"
 
 
+def payer_context(statement_line: str) -> str:
+    """Return the encryption context for a credit's payer."""
+    return f"connector payer {statement_line}"
+
+
 def keep_alive(connection: Connection) -> None:
     """Keep PostgreSQL from ending a transaction as idle; it sends one query a second at most."""
     now = time.monotonic()

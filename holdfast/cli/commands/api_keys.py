@@ -5,8 +5,8 @@ from json import loads
 
 import typer
 
-from accounting.actions.errors import BadUsage
 from accounting.actions.result import Result
+from accounting.errors import BadUsage
 from holdfast.approvals.api import Operator
 from holdfast.cli.output import print_error, print_json, print_line
 from holdfast.cli.running import add_command, run, submitting

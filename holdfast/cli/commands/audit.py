@@ -7,7 +7,6 @@ from typing import Annotated
 import typer
 from sqlalchemy import Connection
 
-from accounting.actions.errors import FAILED, BadUsage, CommandFailed
 from accounting.actions.policy import Resource
 from accounting.audit.archives import ArchiveFolder, check_files
 from accounting.audit.checkpoints import (
@@ -26,6 +25,7 @@ from accounting.audit.signed_checkpoints import NoMark, find_fitting_mark, sign_
 from accounting.audit.verification import verify
 from accounting.day_close.checks import Verdict
 from accounting.day_close.store import DayRecord, find_newest_records
+from accounting.errors import FAILED, BadUsage, CommandFailed
 from accounting.journal.chain import Coverage, read_coverage
 from accounting.operators.store import find_weak_points
 from accounting.retention.archive import list_files

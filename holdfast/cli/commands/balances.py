@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from typing import Any
 
-from accounting.actions.errors import CommandFailed, unknown
 from accounting.actions.policy import Resource
 from accounting.amounts import money
+from accounting.errors import CommandFailed, unknown
 from accounting.journal.balances import SellerBalance, read_seller_balances
 from holdfast.cli.command_line import example
 from holdfast.cli.options import AsOfOption, JsonOption, SellerOption, ShopOption

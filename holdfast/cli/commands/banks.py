@@ -6,9 +6,9 @@ from typing import Annotated
 
 import typer
 
-from accounting.actions.errors import CommandFailed, unknown
 from accounting.actions.policy import Resource
 from accounting.amounts import money
+from accounting.errors import CommandFailed, unknown
 from banks.iso20022.payments.file_store import find_bank_file, find_bank_files
 from banks.iso20022.profile import BadProfile, read_profile
 from holdfast.cli.broker_passwords import DEFAULT_VHOST, PasswordFileOption, VhostOption, read_password

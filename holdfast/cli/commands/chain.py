@@ -11,9 +11,9 @@ from typing import IO, Annotated, Final
 import typer
 from sqlalchemy import Engine
 
-from accounting.actions.errors import FAILED, BadUsage
 from accounting.actions.policy import Resource
 from accounting.actions.result import Table
+from accounting.errors import FAILED, BadUsage
 from accounting.journal.chain import HEADS_AT_ONCE, find_links, find_signed_heads
 from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption

@@ -4,9 +4,9 @@ from typing import Annotated, Any
 
 import typer
 
-from accounting.actions.errors import unknown
 from accounting.actions.policy import Resource
 from accounting.amounts import money
+from accounting.errors import unknown
 from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption, LimitOption, SellerOption, ShopOption
 from holdfast.cli.output import print_json, print_table

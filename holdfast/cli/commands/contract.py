@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from holdfast.cli.command_line import example
 from holdfast.cli.contract_files import asyncapi, contract_files
 from holdfast.cli.options import JsonOption

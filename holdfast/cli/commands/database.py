@@ -4,8 +4,8 @@ from typing import Annotated
 
 import typer
 
-from accounting.actions.errors import CommandFailed
 from accounting.actions.policy import Resource
+from accounting.errors import CommandFailed
 from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_error, print_json, print_line

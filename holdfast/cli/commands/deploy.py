@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 import typer
 
-from accounting.actions.errors import BadUsage, CommandFailed
+from accounting.errors import BadUsage, CommandFailed
 from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption, read_text_file
 from holdfast.cli.output import print_error, print_json, print_line

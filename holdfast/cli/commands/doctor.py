@@ -7,7 +7,7 @@ from typing import Final
 
 import typer
 
-from accounting.actions.errors import FAILED
+from accounting.errors import FAILED
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_json, print_line
 from holdfast.doctor.alarms import check_alarms

@@ -12,10 +12,10 @@ from typing import Annotated
 import typer
 from sqlalchemy import Connection
 
-from accounting.actions.errors import unknown
 from accounting.actions.policy import Resource
 from accounting.actions.result import command_line
 from accounting.amounts import money
+from accounting.errors import unknown
 from holdfast.cli.command_line import example
 from holdfast.cli.options import (
     GivenShop,

@@ -15,9 +15,9 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from sqlalchemy import Connection
 
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import InputFile
 from accounting.actions.policy import Resource
+from accounting.errors import BadUsage, CommandFailed
 from holdfast.cli.commands.webhooks import generate_secret
 from holdfast.cli.output import print_error
 from holdfast.cli.running import run

@@ -5,9 +5,9 @@ from typing import Annotated
 
 import typer
 
-from accounting.actions.errors import BadUsage
 from accounting.actions.policy import Resource
 from accounting.amounts import Amount, common_currency, money
+from accounting.errors import BadUsage
 from holdfast.cli.command_line import example
 from holdfast.cli.commands.lists import OffsetOption, print_paging_hint, require_shop
 from holdfast.cli.options import (

@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from accounting.actions.errors import BadUsage
+from accounting.errors import BadUsage
 from holdfast.cli.command_line import example
 from holdfast.launcher.catalogue import BY_NAME, SCALE_VARIABLE, LaunchError
 from holdfast.launcher.foreground import become, supervise

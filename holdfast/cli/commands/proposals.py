@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from accounting.actions.command import Facts
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from holdfast.approvals.api import Preview
 from holdfast.approvals.commands import (
     DIFFERENT_ACCOUNT,

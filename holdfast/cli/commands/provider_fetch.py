@@ -11,9 +11,9 @@ from urllib.parse import urlsplit
 
 import typer
 
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import read_day
 from accounting.actions.policy import Resource
+from accounting.errors import BadUsage, CommandFailed
 from banks.settlements.fetching import FetchFailed, fetching
 from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption, owner_id

@@ -7,9 +7,9 @@ from uuid import UUID
 
 import typer
 
-from accounting.actions.errors import CommandFailed
 from accounting.actions.policy import Resource
 from accounting.actions.result import Result
+from accounting.errors import CommandFailed
 from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_json, print_line, print_table

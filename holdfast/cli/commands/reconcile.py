@@ -6,11 +6,11 @@ from typing import Annotated
 
 import typer
 
-from accounting.actions.errors import FAILED, CommandFailed
 from accounting.actions.policy import Resource
 from accounting.amounts import money
 from accounting.day_close.checks import Reconciled
 from accounting.day_close.store import DayRecord, Kind, find_day_records
+from accounting.errors import FAILED, CommandFailed
 from accounting.reconciliation.store import (
     find_operating_accounts,
 )

@@ -9,8 +9,8 @@ from typing import Final
 
 import typer
 
-from accounting.actions.errors import FAILED, CommandFailed
 from accounting.actions.policy import Resource
+from accounting.errors import FAILED, CommandFailed
 from accounting.retention.erasure_list import read_erasures
 from holdfast.cli.commands.replay import replay
 from holdfast.cli.options import JsonOption

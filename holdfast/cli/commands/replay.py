@@ -7,9 +7,9 @@ from typing import Annotated
 
 import typer
 
-from accounting.actions.errors import FAILED, CommandFailed
 from accounting.actions.policy import Resource
 from accounting.actions.result import Result
+from accounting.errors import FAILED, CommandFailed
 from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption, RequiredReasonOption, parse_instant
 from holdfast.cli.output import print_json, print_line

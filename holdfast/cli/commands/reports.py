@@ -10,9 +10,9 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 import typer
 from sqlalchemy import Connection
 
-from accounting.actions.errors import BadUsage, unknown
 from accounting.actions.fields import read_instant
 from accounting.actions.policy import Resource
+from accounting.errors import BadUsage, unknown
 from holdfast.cli.command_line import example
 from holdfast.cli.options import (
     AsOfOption,

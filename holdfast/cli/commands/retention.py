@@ -2,7 +2,7 @@
 
 import typer
 
-from accounting.retention.commands import RunRetention
+from accounting.retention_runs.commands import RunRetention
 from holdfast.cli.running import add_command
 
 app = typer.Typer(help="Archive and delete old events and messages.", no_args_is_help=True)

@@ -7,13 +7,13 @@ from typing import Annotated
 
 import typer
 
-from accounting.actions.errors import FAILED, BadUsage, CommandFailed
 from accounting.actions.policy import Resource
 from accounting.amounts import money
 from accounting.day_close.checks import OPENING_BALANCE_NOTE, Safeguarded
 from accounting.day_close.commands import SignEvidence
 from accounting.day_close.evidence import Evidence, NoEvidence, find_faults, sign_evidence
 from accounting.day_close.store import Kind, find_day_records
+from accounting.errors import FAILED, BadUsage, CommandFailed
 from holdfast.cli.command_line import example
 from holdfast.cli.commands.chain import read_keys
 from holdfast.cli.commands.reconcile import RecordsOption, print_records

@@ -9,7 +9,7 @@ from typing import Annotated
 
 import typer
 
-from accounting.actions.errors import FAILED
+from accounting.errors import FAILED
 from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption
 from holdfast.cli.output import finish_output, print_error, print_json, print_line, silence_logs

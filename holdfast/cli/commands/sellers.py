@@ -6,9 +6,9 @@ from typing import Annotated, Any
 
 import typer
 
-from accounting.actions.errors import CommandFailed, unknown
 from accounting.actions.policy import Resource
 from accounting.amounts import money
+from accounting.errors import CommandFailed, unknown
 from accounting.journal.balances import SellerBalance, read_seller_balances
 from holdfast.cli.command_line import example
 from holdfast.cli.commands.clawbacks import print_clawbacks

@@ -2,9 +2,9 @@
 
 import typer
 
-from accounting.actions.errors import unknown
 from accounting.actions.policy import Resource
 from accounting.amounts import money
+from accounting.errors import unknown
 from accounting.journal.platform_balance import find_platform_balance
 from holdfast.cli.command_line import example
 from holdfast.cli.options import (

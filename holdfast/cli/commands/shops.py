@@ -8,10 +8,10 @@ from typing import Annotated
 import typer
 from sqlalchemy import Connection
 
-from accounting.actions.errors import BAD_USAGE, BadUsage, unknown
 from accounting.actions.policy import Resource
 from accounting.actions.result import Result
 from accounting.amounts import money
+from accounting.errors import BAD_USAGE, BadUsage, unknown
 from holdfast.cli.broker_passwords import DEFAULT_VHOST, PasswordFileOption, VhostOption, read_password
 from holdfast.cli.command_line import example
 from holdfast.cli.commands import api_keys

@@ -7,10 +7,10 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from accounting.actions.errors import BadUsage, CommandFailed, unknown
 from accounting.actions.policy import Resource
 from accounting.actions.result import moment
 from accounting.amounts import money
+from accounting.errors import BadUsage, CommandFailed, unknown
 from accounting.journal.account_statements import AccountStatement, final_from, read_statement
 from holdfast.cli.command_line import example
 from holdfast.cli.options import FromOption, JsonOption, OptionalShopOption, SellerOption, ToOption

@@ -4,8 +4,8 @@ from dataclasses import asdict
 
 import typer
 
-from accounting.actions.errors import FAILED, BadUsage, CommandFailed
 from accounting.actions.policy import Resource
+from accounting.errors import FAILED, BadUsage, CommandFailed
 from holdfast.broker_failures import broker_failures
 from holdfast.cli.broker_passwords import DEFAULT_VHOST, PasswordsOption, VhostOption, read_passwords
 from holdfast.cli.command_line import example

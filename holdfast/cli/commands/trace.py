@@ -6,10 +6,10 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from accounting.actions.errors import BadUsage, CommandFailed, unknown
 from accounting.actions.policy import Resource
 from accounting.actions.result import command_line, moment
 from accounting.amounts import money
+from accounting.errors import BadUsage, CommandFailed, unknown
 from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption, OptionalShopOption, OrderOption, WithdrawalOption, external_id
 from holdfast.cli.output import print_json, print_line, print_table

@@ -11,10 +11,10 @@ from uuid import UUID
 
 import typer
 
-from accounting.actions.errors import CommandFailed, unknown
 from accounting.actions.fields import InputFile
 from accounting.actions.policy import Resource
 from accounting.actions.result import Result, Table, moment
+from accounting.errors import CommandFailed, unknown
 from holdfast.approvals.api import Operator
 from holdfast.approvals.describe import describe_pending
 from holdfast.cli.command_line import example

@@ -9,9 +9,9 @@ from typing import Any, Final, assert_never, get_args, get_origin
 from pydantic.fields import FieldInfo
 
 from accounting.actions.command import BaseCommand
-from accounting.actions.errors import BadUsage
 from accounting.actions.fields import Argument, InputFile, Option
 from accounting.amounts import AMOUNT_HELP, Amount, check_currency, parse_amount
+from accounting.errors import BadUsage
 from holdfast.console.changes import Pairs
 from holdfast.console.formats import capitalized, money, words
 

@@ -11,9 +11,9 @@ from typing import Final
 from starlette.responses import Response
 
 from accounting.actions.command import BaseCommand
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.policy import Approval
 from accounting.actions.result import Result
+from accounting.errors import BadUsage, CommandFailed
 from holdfast.console.changes import Pairs
 from holdfast.console.formats import capitalized, link_to, url
 from holdfast.console.forms.catalogue import FORMS, CommandForm

@@ -6,7 +6,7 @@ from typing import Final
 from starlette.responses import Response
 
 from accounting.actions.command import Facts
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from holdfast.approvals.api import Operator
 from holdfast.approvals.catalogue import all_commands
 from holdfast.approvals.commands import (

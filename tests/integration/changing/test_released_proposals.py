@@ -14,8 +14,8 @@ import psycopg
 import pytest
 from psycopg import sql
 
-from accounting.actions.errors import BadUsage
 from accounting.actions.fields import Source
+from accounting.errors import BadUsage
 from holdfast.approvals.catalogue import all_commands
 from infra.postgres.migrate import migrate
 from infra.postgres.roles import role_statements

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import HealthCheck, Phase, seed, settings
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance
 from tests.integration.model.model_comparison import (
     AMOUNTS,

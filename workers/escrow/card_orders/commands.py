@@ -9,12 +9,12 @@ from sqlalchemy import Connection
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
-from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import AMOUNT_HELP, money
+from accounting.errors import CommandFailed
 from accounting.journal.debts import lock_debts
 from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork

@@ -5,11 +5,11 @@ from typing import Annotated
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
+from accounting.errors import BadUsage, CommandFailed
 from infra.postgres.deployment import Gate
 from ledger.ids import SellerId, key_id
 from workers.escrow.carry_over import store

@@ -12,12 +12,12 @@ from accounting.actions import fields
 from accounting.actions.approval_limits_store import BoundKind
 from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
-from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money, required_currency
+from accounting.errors import CommandFailed
 from accounting.journal.balances import read_seller_balances
 from accounting.journal.debts import lock_debts
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance

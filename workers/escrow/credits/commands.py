@@ -7,12 +7,12 @@ from sqlalchemy import Connection
 from accounting.actions import fields
 from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
-from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money, required_currency
+from accounting.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance
 from infra.postgres.deployment import Gate
 from schemas.reasons import Reason

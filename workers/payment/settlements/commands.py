@@ -9,14 +9,14 @@ from pydantic import AfterValidator
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
+from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
-from banks.iso20022.formats.ibans import check_iban
+from banks.iso20022.ibans import check_iban
 from infra.postgres.deployment import Gate
 from ledger.accounts import NO_SELLER, AccountKind
 from ledger.ids import OrderId, ShopId

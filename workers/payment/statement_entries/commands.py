@@ -7,12 +7,12 @@ from accounting.actions import fields
 from accounting.actions.approval_limits_store import BoundKind
 from accounting.actions.command import Command
 from accounting.actions.context import Context
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
+from accounting.errors import BadUsage, CommandFailed
 from infra.postgres.deployment import Gate
 from workers.payment.statement_entries import splitting, suspense
 from workers.payment.statement_entries.part_store import Part

@@ -10,7 +10,7 @@ from datetime import date
 from typing import get_args
 from uuid import UUID
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.accounts import HOUSE, NO_SELLER

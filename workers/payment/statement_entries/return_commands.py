@@ -7,12 +7,12 @@ from sqlalchemy import Connection
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
-from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
+from accounting.errors import CommandFailed
 from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import PAYOUT_BANK
 from schemas.bank_line import CreditKind

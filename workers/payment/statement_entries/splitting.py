@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from uuid import UUID
 
-from accounting.actions.errors import CommandFailed
 from accounting.amounts import money
+from accounting.errors import CommandFailed
 from accounting.journal.debts import lock_standing_debts
 from accounting.journal.netting import book_repayment
 from accounting.journal.postings import SellerCurrency

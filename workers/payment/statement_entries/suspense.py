@@ -5,8 +5,8 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from uuid import UUID
 
-from accounting.actions.errors import CommandFailed
 from accounting.amounts import money
+from accounting.errors import CommandFailed
 from accounting.journal.netting import reverse_repayment
 from accounting.journal.platform_balance import find_platform_balance
 from accounting.journal.unit_of_work import UnitOfWork

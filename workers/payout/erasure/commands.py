@@ -5,10 +5,10 @@ from sqlalchemy import Connection
 from accounting.actions import fields
 from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
-from accounting.actions.errors import CommandFailed
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result
+from accounting.errors import CommandFailed
 from accounting.journal.balances import read_seller_balances
 from infra.postgres.deployment import Gate
 from ledger.ids import new_id

@@ -8,12 +8,12 @@ from sqlalchemy import Connection
 from accounting.actions import fields
 from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, SecondCall
 from accounting.actions.result import Result
 from accounting.amounts import money
+from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.balances import read_seller_balances
 from infra.postgres.deployment import Gate
 from infra.postgres.engine import read_now

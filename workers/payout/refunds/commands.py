@@ -18,12 +18,12 @@ from accounting.actions import fields
 from accounting.actions.approval_limits_store import BoundKind
 from accounting.actions.command import Command
 from accounting.actions.context import Context
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
+from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import ESCROW_RELEASE, PAYOUT_BANK
 from ledger.event_ids import RefundOutcome, refund_outcome_id

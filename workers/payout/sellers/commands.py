@@ -8,12 +8,12 @@ from sqlalchemy import Connection
 from accounting.actions import fields
 from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
 from accounting.amounts import money
+from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.crypto.destinations import destination_context, mask_destination
 from infra.postgres.deployment import Gate

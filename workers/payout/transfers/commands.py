@@ -11,11 +11,11 @@ from sqlalchemy import Connection
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.amounts import money
+from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.netting import emit_debt_paid, pay_debts
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
 from accounting.journal.postings import SellerCurrency

@@ -18,12 +18,12 @@ from sqlalchemy import Connection
 from accounting.actions import fields
 from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
-from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy, SecondCall
 from accounting.actions.result import Result
 from accounting.amounts import money, required_currency
+from accounting.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance, lock_platform_balance
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.postgres.deployment import Gate

@@ -7,11 +7,11 @@ from typing import Annotated
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context, Request
-from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, moment
+from accounting.errors import CommandFailed
 from infra.postgres.deployment import Gate
 from ledger.ids import new_id
 from ledger.states import Verification

@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from accounting.actions import fields
 from accounting.actions.context import Context
 from accounting.actions.disclosure import Disclosure
-from accounting.actions.errors import CommandFailed
 from accounting.actions.policy import Approval, Policy, Resource
+from accounting.errors import CommandFailed
 from workers.payout.sellers.store import list_destinations
 from workers.payout.verification.names import read_mismatches
 

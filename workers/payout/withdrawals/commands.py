@@ -9,13 +9,13 @@ from sqlalchemy import Connection
 from accounting.actions import fields
 from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context, Session
-from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy, SecondCall
 from accounting.actions.result import Result, command_line
 from accounting.actions.store import find_actions
 from accounting.amounts import money
+from accounting.errors import CommandFailed
 from accounting.journal.netting import reserve_with_advance
 from accounting.journal.postings import SellerCurrency
 from accounting.journal.unit_of_work import UnitOfWork

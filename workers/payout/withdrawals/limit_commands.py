@@ -10,12 +10,12 @@ from pydantic import AfterValidator, WrapValidator
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
-from accounting.actions.errors import BadUsage
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result, Table
 from accounting.amounts import Amount, common_currency, money
+from accounting.errors import BadUsage
 from accounting.journal.postings import SellerCurrency
 from ledger.money import BASIS_POINTS
 from workers.payout.schedules.store import find_scheduling_shops

@@ -11,11 +11,11 @@ from sqlalchemy import Connection
 from accounting.actions import fields
 from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
-from accounting.actions.errors import CommandFailed, NotYet
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Policy, Resource, SecondCall
 from accounting.actions.result import Result, command_line, moment
 from accounting.amounts import money
+from accounting.errors import CommandFailed, NotYet
 from accounting.journal.balances import read_seller_balances
 from accounting.journal.postings import SellerCurrency, lock_available
 from accounting.journal.unit_of_work import UnitOfWork

@@ -7,9 +7,9 @@ from typing import Final
 from sqlalchemy import Connection
 
 from accounting.actions.context import Context
-from accounting.actions.errors import BadUsage
 from accounting.actions.result import Table
 from accounting.amounts import money
+from accounting.errors import BadUsage
 from infra.postgres.deployment import Gate
 from ledger.ids import SellerId, ShopId
 from ledger.money import format_minor

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from sqlalchemy import Connection, text
 
-from accounting.actions.errors import CommandFailed, unknown
+from accounting.errors import CommandFailed, unknown
 from infra.crypto.destinations import destination_context, verified_name_context
 from infra.crypto.encryption import DecryptionFailed, Vault
 from infra.postgres.tables import metadata

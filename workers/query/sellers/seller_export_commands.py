@@ -10,12 +10,12 @@ from accounting.actions import fields
 from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.disclosure import Disclosure
-from accounting.actions.errors import BadUsage
 from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, command_line
 from accounting.actions.store import find_actions
+from accounting.errors import BadUsage
 from workers.payout.sellers.store import list_destinations
 from workers.query.sellers.seller_export import ENCRYPTED_SECTIONS, read_section, require_seller
 

@@ -10,13 +10,13 @@ from sqlalchemy import Connection
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result
 from accounting.amounts import Amount, money
 from accounting.day_close.checks import OPENING_BALANCE_NOTE
+from accounting.errors import BadUsage, CommandFailed
 from ledger.references import comparable
 from schemas.bank_numbers import STRICT_BIC
 from schemas.fields import MAX_AMOUNT_MINOR

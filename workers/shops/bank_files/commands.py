@@ -7,11 +7,11 @@ from pydantic import Field
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
-from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result, command_line
+from accounting.errors import CommandFailed
 from banks.iso20022.payments import file_store
 from banks.iso20022.transport.upload_stages import Resolution, Stage
 from infra.postgres.deployment import Gate

@@ -9,10 +9,10 @@ from sqlalchemy import Connection
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Area, Policy
 from accounting.actions.result import Result, Table
+from accounting.errors import BadUsage, CommandFailed
 from infra.postgres.deployment import Gate
 from ledger.ids import ShopId
 from ledger.references import MAX_PREFIX_LENGTH, comparable, is_prefix

@@ -10,11 +10,11 @@ from sqlalchemy import Connection
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result, Table
+from accounting.errors import BadUsage, CommandFailed
 from infra.crypto.signatures import InvalidKey, Scheme, parse_ed25519_public, parse_hmac_secret
 from infra.keys.senders import SenderKind, TooManyKeys, add_sender_key, list_sender_keys
 from infra.postgres.deployment import Gate

@@ -9,11 +9,11 @@ from pydantic import AfterValidator
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
+from accounting.errors import BadUsage, CommandFailed
 from infra.crypto.signatures import InvalidKey, Scheme, parse_ed25519_public
 from infra.keys.senders import TooManyKeys, add_sender_key, list_sender_keys
 from infra.postgres.deployment import Gate

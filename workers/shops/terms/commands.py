@@ -8,12 +8,12 @@ from pydantic import Field
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context, Session
-from accounting.actions.errors import BadUsage, CommandFailed, unknown
 from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
 from accounting.amounts import common_currency, money
+from accounting.errors import BadUsage, CommandFailed, unknown
 from accounting.journal.platform_balance import find_cost_limits
 from infra.postgres.deployment import Gate
 from infra.rabbitmq.declaring import declare_shop_queue

@@ -6,7 +6,7 @@ import pytest
 
 from accounting.actions.command import Rule
 from accounting.actions.context import Request, Session
-from accounting.actions.errors import ApprovalRequired, CommandFailed
+from accounting.errors import ApprovalRequired, CommandFailed
 from accounting.operators.commands import SetApprovalLimit
 from infra.settings import Settings
 from tests.integration.command_support.recorded_messages import a_message, record

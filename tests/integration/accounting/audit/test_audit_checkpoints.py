@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 from sqlalchemy import text
 
-from accounting.actions.errors import CommandFailed
 from accounting.audit import signed_checkpoints, verification
+from accounting.errors import CommandFailed
 from infra.keys.own import ensure_own_keys
 from tests.integration.accounting.audit.marks_of_audits import a_relay
 from tests.integration.command_support.command_runs import Holdfast

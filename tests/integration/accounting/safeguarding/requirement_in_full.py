@@ -5,7 +5,7 @@ from typing import Final
 
 from sqlalchemy import Connection, text
 
-from accounting.audit.invariants.check import derived_id
+from accounting.derived_ids import derived_id
 from accounting.reconciliation.bank_day_store import REFUND_PART, RETURN_PART, with_bank_days_sql
 from accounting.safeguarding.store import find_currencies, read_requirement, require_snapshot
 

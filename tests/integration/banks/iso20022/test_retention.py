@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from accounting.retention.personal_data import blank_bank_texts
-from banks.iso20022 import retention_store
+from banks.iso20022.payments import retention_store
 from banks.iso20022.statements.feed import JournalFeed
 from tests.integration.banks.iso20022.release_0_3 import FILES, credit, page
 from tests.workflow_support import iso_files as iso

@@ -6,7 +6,7 @@ from hashlib import sha256
 
 import pytest
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from holdfast.approvals.commands import ShowProposedAccount
 from holdfast.approvals.describe import describe_effect
 from holdfast.approvals.effects import title_of

@@ -7,7 +7,7 @@ from functools import partial
 import psycopg
 import pytest
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from holdfast import schema
 from holdfast.deploy.installation import Installation, Request
 from holdfast.deploy.urls import Login, with_login

@@ -3,7 +3,7 @@
 import pytest
 from sqlalchemy import text
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from holdfast.schema import upgrade_database
 from infra.postgres.citus import citus_problem
 from infra.settings import load_settings

@@ -3,7 +3,7 @@
 import pytest
 from sqlalchemy import text
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from accounting.operators.store import insert_operator
 from holdfast.schema import upgrade_database
 from infra.postgres.deployment import is_single_operator_mode

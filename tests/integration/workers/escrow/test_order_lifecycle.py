@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from sqlalchemy import text
 from sqlalchemy.exc import IntegrityError
 
-from accounting.actions.errors import CommandFailed
 from accounting.actions.store import Action, record_actions
+from accounting.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance
 from accounting.safeguarding.store import read_requirement
 from infra.rabbitmq.delay_lanes import MAX_DELAY_MS

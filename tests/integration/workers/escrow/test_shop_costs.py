@@ -10,8 +10,8 @@ import pytest
 from msgspec import structs
 from sqlalchemy import event
 
-from accounting.actions.errors import CommandFailed
 from accounting.amounts import money
+from accounting.errors import CommandFailed
 from infra.postgres.roles import grant_roles, role_name
 from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
 from tests.workflow_support.cards import CardShop, audit_findings, line

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 from lxml import etree
 
-from banks.iso20022.formats.ibans import is_iban
 from banks.iso20022.formats.pain001 import (
     Payee,
     Payment,
@@ -18,6 +17,7 @@ from banks.iso20022.formats.pain001 import (
     sepa_text,
     write_payment_file,
 )
+from banks.iso20022.ibans import is_iban
 from banks.iso20022.payments.schemes import Refusal, choose_route
 from banks.iso20022.profile import Account, BadProfile, Payments, read_profile
 from schemas.postal_address import PostalAddress

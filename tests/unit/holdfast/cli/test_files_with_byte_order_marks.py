@@ -6,7 +6,7 @@ from pathlib import Path
 import asyncssh
 import pytest
 
-from accounting.actions.errors import BadUsage
+from accounting.errors import BadUsage
 from banks.iso20022.profile import Sftp, read_profile
 from banks.iso20022.transport import sftp
 from holdfast.cli.broker_passwords import read_password, read_passwords

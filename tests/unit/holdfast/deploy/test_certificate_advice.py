@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import pytest
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from holdfast.deploy.broker_admin import BrokerAdmin, require_listener
 from tests.integration.infra.tls.throwaway_ca import ThrowawayCa
 

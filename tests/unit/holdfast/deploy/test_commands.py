@@ -6,7 +6,7 @@ import re
 import pytest
 import yaml
 
-from accounting.actions.errors import BadUsage, CommandFailed
+from accounting.errors import BadUsage, CommandFailed
 from holdfast.cli import app as cli
 from holdfast.deploy.installation import locked
 from holdfast.deploy.processes import AUDIT, SET_UP

@@ -9,7 +9,7 @@ from zoneinfo import ZoneInfo
 import pytest
 import yaml
 
-from accounting.actions.errors import BadUsage
+from accounting.errors import BadUsage
 from holdfast.cli import app as cli
 from holdfast.deploy.host import read_host
 from holdfast.deploy.manifests import render_files

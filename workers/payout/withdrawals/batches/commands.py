@@ -8,12 +8,12 @@ from sqlalchemy import Connection
 from accounting.actions import fields
 from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
-from accounting.actions.errors import NotYet
 from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy, Resource
 from accounting.actions.result import Result, Table
 from accounting.amounts import money
+from accounting.errors import NotYet
 from workers.payout.sellers.accounts import find_shared_accounts
 from workers.payout.sellers.store import find_active_shops
 from workers.payout.withdrawals.batches import store

@@ -8,8 +8,8 @@ from uuid import UUID
 import pytest
 
 from accounting.actions.context import Session
-from accounting.actions.errors import CommandFailed
 from accounting.actions.fields import RawFile
+from accounting.errors import CommandFailed
 from infra.settings import Settings
 from tests.integration.command_support.client_accounts import BY_TWO, an_account, reconciled, safeguarded
 from tests.integration.command_support.command_runs import books_are_right

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
     comes_again,

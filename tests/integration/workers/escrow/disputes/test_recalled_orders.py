@@ -4,7 +4,7 @@ from itertools import permutations
 
 import pytest
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance
 from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,

@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 from sqlalchemy.exc import IntegrityError
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
     charged_back,

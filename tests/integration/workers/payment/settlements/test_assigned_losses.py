@@ -8,8 +8,8 @@ from datetime import timedelta
 import pytest
 from sqlalchemy import text
 
-from accounting.actions.errors import CommandFailed
 from accounting.audit.run import run_audit
+from accounting.errors import CommandFailed
 from tests.integration.accounting.audit.corruptions import violations
 from tests.integration.accounting.audit.marks_of_audits import mark_of_now
 from tests.integration.accounting.retention.retention_support import catch_up

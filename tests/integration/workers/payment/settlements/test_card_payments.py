@@ -6,9 +6,9 @@ from datetime import timedelta
 import pytest
 from sqlalchemy import event, text
 
-from accounting.actions.errors import CommandFailed
 from accounting.audit.inbox_signatures import prove_inbox
 from accounting.audit.invariants import settlements as audit
+from accounting.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance
 from accounting.safeguarding.store import read_requirement
 from infra.postgres.roles import grant_roles, role_name

@@ -6,8 +6,8 @@ from uuid import uuid4
 import pytest
 from sqlalchemy import event, text
 
-from accounting.actions.errors import CommandFailed
 from accounting.audit.invariants import settlements as audit
+from accounting.errors import CommandFailed
 from infra.postgres.roles import grant_roles, role_name
 from tests.integration.workers.payment.settlements.card_support import (
     emitted,

@@ -3,9 +3,9 @@
 import pytest
 from sqlalchemy import text
 
-from accounting.actions.errors import BadUsage, CommandFailed
 from accounting.audit.inbox_signatures import prove_inbox
 from accounting.audit.invariants import settlements as audit
+from accounting.errors import BadUsage, CommandFailed
 from schemas.provider_settled import SIGN_OF_KIND
 from tests.integration.workers.payment.settlements.card_support import payable
 from tests.integration.workers.query.query_support import query_tools, send_query

@@ -4,7 +4,7 @@ from itertools import permutations
 
 import pytest
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from tests.workflow_support.cards import audit_findings, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import fresh, order_data, order_paid

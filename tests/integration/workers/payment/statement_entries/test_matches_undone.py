@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from tests.integration.command_support.command_runs import Holdfast, Ran, books_are_right
 from tests.workflow_support.books import balance, find_violations
 from tests.workflow_support.events import (

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from sqlalchemy.event import listen
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance
 from infra.postgres.namespace import lock_seed
 from infra.postgres.roles import grant_roles, role_name

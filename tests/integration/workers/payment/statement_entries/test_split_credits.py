@@ -5,8 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from accounting.actions.errors import CommandFailed
 from accounting.actions.store import Action, record_actions
+from accounting.errors import CommandFailed
 from infra.failpoints import CRASH_EXIT_CODE
 from tests.integration.command_support.client_accounts import an_account, safeguarded
 from tests.integration.command_support.command_runs import books_are_right

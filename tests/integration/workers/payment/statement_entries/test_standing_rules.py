@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from accounting.reconciliation.standing_rule_store import IS_CREDIT_FOR_OPERATORS
 from banks.iso20022.formats.amounts import decimal_text
 from banks.iso20022.transport.kept_files import write_durably

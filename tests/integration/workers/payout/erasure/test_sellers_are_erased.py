@@ -7,9 +7,9 @@ from unittest.mock import ANY
 import pytest
 from sqlalchemy import text
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from accounting.retention.personal_data import overwrite_payees
-from banks.iso20022.retention_store import erase_payers
+from banks.iso20022.payments.retention_store import erase_payers
 from infra.keys.opening import prove_encrypted
 from infra.keys.reencryption import count_under_other_keys
 from infra.postgres.roles import grant_roles, role_name

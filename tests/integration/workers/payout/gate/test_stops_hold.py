@@ -2,7 +2,7 @@
 
 import pytest
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from tests.integration.workers.payout.gate.market import (
     CREDIT_RETURN,
     EVERYTHING,

@@ -5,7 +5,7 @@ from unittest.mock import patch
 
 import pytest
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from tests.integration.workers.payout.gate.market import WITHDRAWAL
 from tests.integration.workers.payout.gate.stops import STOPS, commit_file, discard_file
 from tests.integration.workers.payout.verification.verification_support import ago

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from schemas.json_schemas import SEALED
 from tests.integration.workers.payout.passkeys.guarded_seller import NEW, REQUIRED, copied_from
 from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD

@@ -2,7 +2,7 @@
 
 import pytest
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from tests.integration.workers.payout.passkeys.guarded_seller import NEW, REQUIRED
 from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD
 from tests.workflow_support.passkeys import Device

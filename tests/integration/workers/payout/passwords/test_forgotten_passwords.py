@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from tests.integration.command_support.command_runs import Holdfast, Ran
 from tests.integration.conftest import harness, platform
 from tests.workflow_support.commands import execute

@@ -2,7 +2,7 @@
 
 import pytest
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from tests.integration.holdfast.sellers.market import SECOND_ACCOUNT, Bank, Market
 from tests.workflow_support.banks import REJECTED
 from tests.workflow_support.commands import execute

@@ -7,8 +7,8 @@ import pytest
 from msgspec.structs import replace
 from sqlalchemy import text
 
-from accounting.actions.errors import CommandFailed
 from accounting.audit.run import CHECKS
+from accounting.errors import CommandFailed
 from infra.messaging.outbox import CommandRow
 from infra.rabbitmq.topology import PAYMENT_BANK, PAYOUT_SELLER
 from schemas.outgoing import FreezeReason

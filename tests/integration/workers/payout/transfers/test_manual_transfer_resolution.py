@@ -10,8 +10,8 @@ import pytest
 from prometheus_client import REGISTRY
 from structlog.testing import capture_logs
 
-from accounting.actions.errors import CommandFailed
 from accounting.audit.run import run_audit
+from accounting.errors import CommandFailed
 from ledger.states import EndVerdict
 from tests.integration.workers.escrow.disputes.dispute_support import SELLER, held_order
 from tests.workflow_support.banks import NO_ANSWER, PENDING, REJECTED, SETTLED, ScriptedBank

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 import pytest
 from sqlalchemy.exc import IntegrityError
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from accounting.journal.platform_balance import find_platform_balance
 from tests.integration.command_support.command_runs import Holdfast, Ran, books_are_right
 from tests.workflow_support.banks import NO_ANSWER, PENDING, REJECTED, SETTLED, ScriptedBank

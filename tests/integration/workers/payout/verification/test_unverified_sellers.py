@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from msgspec import structs
 
-from accounting.actions.errors import CommandFailed, NotYet
+from accounting.errors import CommandFailed, NotYet
 from banks.iso20022.payments import store as connector
 from tests.integration.workers.payout.verification.verification_support import (
     NOT_VERIFIED,

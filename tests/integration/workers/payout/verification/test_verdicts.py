@@ -8,8 +8,8 @@ from itertools import permutations
 import pytest
 from msgspec import structs
 
-from accounting.actions.errors import CommandFailed
 from accounting.audit.invariants.verification import was_verified_sql
+from accounting.errors import CommandFailed
 from infra.crypto.encryption import Vault
 from infra.keys.opening import prove_encrypted
 from infra.keys.reencryption import ENCRYPTED, reencrypt

@@ -2,7 +2,7 @@
 
 import pytest
 
-from accounting.actions.errors import NotYet
+from accounting.errors import NotYet
 from infra.rabbitmq.topology import PAYOUT_SELLER
 from tests.integration.command_support.data_losses import record_a_loss
 from tests.integration.workers.payout.verification.verification_support import ago, paid, require, run

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from accounting.journal.postings import SellerCurrency
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     ACCEPTED,

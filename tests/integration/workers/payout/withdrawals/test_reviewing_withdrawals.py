@@ -3,7 +3,7 @@
 import pytest
 from prometheus_client import REGISTRY
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from tests.integration.command_support.command_runs import Holdfast, Ran, actions_on
 from tests.integration.conftest import harness, platform
 from tests.workflow_support.books import balance

@@ -5,7 +5,7 @@ import re
 import pytest
 import zxingcpp
 
-from accounting.actions.errors import CommandFailed
+from accounting.errors import CommandFailed
 from banks.iso20022.profile import read_profile
 from holdfast.gateway.problems import Problem
 from holdfast.gateway.reads import READS

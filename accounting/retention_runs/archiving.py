@@ -18,11 +18,11 @@ from typing import Final
 
 from sqlalchemy import Connection, Engine
 
-from accounting.actions.errors import CommandFailed
 from accounting.audit.checkpoints import record_full_audit, write_progress
 from accounting.audit.run import SchemaNotCurrent
 from accounting.audit.signed_checkpoints import NoMark, find_signing_key
 from accounting.audit.verification import verify
+from accounting.errors import CommandFailed
 from accounting.retention import store
 from accounting.retention.archive import (
     Archive,

@@ -6,15 +6,15 @@ from typing import Final
 
 from accounting.actions.command import PagedCommand
 from accounting.actions.context import Session
-from accounting.actions.errors import CommandFailed
 from accounting.actions.policy import Approval, Policy, Resource
 from accounting.actions.result import Result, Table
-from accounting.retention.archiving import RetentionResult, apply_retention
+from accounting.errors import CommandFailed
 from accounting.retention.erasure_list import add_erasures, find_lost
 from accounting.retention.horizon_store import Kind
 from accounting.retention.personal_data import blank_bank_texts, overwrite_payees
 from accounting.retention.personal_store import find_erasures
 from accounting.retention.store import may_archive
+from accounting.retention_runs.archiving import RetentionResult, apply_retention
 from infra.postgres.deployment import Gate
 
 _FILES_NAMED: Final = 5

@@ -6,14 +6,14 @@ import pytest
 from sqlalchemy import event, text
 from sqlalchemy.exc import DBAPIError
 
-from accounting.actions.errors import CommandFailed
 from accounting.actions.store import Action, record_actions
 from accounting.audit.archives import ArchiveFolder, check_files
 from accounting.audit.inbox_signatures import prove_inbox
+from accounting.errors import CommandFailed
 from accounting.retention import store
 from accounting.retention.archive import list_files
-from accounting.retention.archiving import apply_retention
 from accounting.retention.horizon_store import Kind
+from accounting.retention_runs.archiving import apply_retention
 from tests.integration.accounting.retention.retention_support import catch_up, sign_chain
 from tests.workflow_support.events import (
     bank_credited,
