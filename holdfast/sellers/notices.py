@@ -18,11 +18,11 @@ from holdfast.sellers import store
 from holdfast.sellers.views import Document, Visit, describe_balances, describe_payouts, describe_schedules
 from infra.postgres.deployment import Gate
 from ledger.states import ScheduleEnd, Verification
+from workers.payout.destinations.store import list_destinations
 from workers.payout.passwords.decisions import is_locked, may_enrol_again
 from workers.payout.passwords.reset_request_store import Request, find_latest
-from workers.payout.schedules.outlook import RunWait
-from workers.payout.sellers.store import list_destinations
 from workers.payout.verification.store import find_verification
+from workers.payout.withdrawals.scheduled.outlook import RunWait
 
 # How long the page reports something that has ended, if the seller does nothing about it.
 _REPORTED_FOR: Final = timedelta(days=30)

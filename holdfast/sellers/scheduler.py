@@ -22,7 +22,7 @@ from infra.rabbitmq.publisher import Publisher
 from schemas.envelope import SINGLE_CONTENT_TYPE, OwnEvent, encode_event
 from workers.payout.links.store import find_page_shops
 from workers.payout.schedules.decisions import utc_date
-from workers.payout.schedules.planning import Planner, Run
+from workers.payout.withdrawals.scheduled.planning import Planner, Run
 
 log = structlog.get_logger(__name__)
 

@@ -27,7 +27,7 @@ from infra.postgres.engine import create_database_engine
 from infra.rabbitmq.publisher import Publisher
 from infra.settings import parse_settings
 from tests.ageing.history import History, connected, count_rows_read
-from workers.payout.schedules.planning import Planner
+from workers.payout.withdrawals.scheduled.planning import Planner
 from workers.query.monitoring.gauges import GAUGES
 from workers.query.operators.tasks import Overdue, TaskKind, find_cases
 from workers.query.service.snapshots import Snapshots

@@ -59,16 +59,16 @@ from workers.payment.orders import handlers as payment_
 from workers.payment.settlements.handlers import apply_settlements
 from workers.payment.statement_entries import handlers as payment
 from workers.payout.bank import Bank
+from workers.payout.bank_reports import handlers as bank_reports
 from workers.payout.passwords import handlers as password_handlers
 from workers.payout.refunds import credit_returns as credit_return_handlers
 from workers.payout.refunds import handlers as refund_handlers
 from workers.payout.refunds.return_rule import return_due_credits
-from workers.payout.schedules.handlers import decide_scheduled_payouts
 from workers.payout.sellers import handlers as seller_handlers
-from workers.payout.transfers import bank_reports
 from workers.payout.transfers import handlers as transfer_handlers
 from workers.payout.transfers.life_cycle import TransferTools
 from workers.payout.withdrawals import handlers as withdrawal_handlers
+from workers.payout.withdrawals.scheduled.handlers import decide_scheduled_payouts
 from workers.payout.worker import requests_by_purpose, withdrawal_requests
 from workers.relay.deferred_work import resume_commands
 from workers.relay.reconciler import sweep

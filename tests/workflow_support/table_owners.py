@@ -27,13 +27,14 @@ OWNERS = {
     "workers/payment/orders/": "payments",
     "workers/payment/settlements/": "card_adjustments card_movements providers settlement_lines settlements",
     "workers/payment/statement_entries/": "bank_credits bank_debits bank_statements",
+    "workers/payout/bank_reports/": "bank_cursors",
+    "workers/payout/destinations/": "destinations",
     "workers/payout/links/": "seller_links",
     "workers/payout/passwords/": "password_attempts password_resets reset_requests sellers",
-    "workers/payout/pauses/": "payout_pauses",
+    "workers/payout/pauses/": "payout_pauses seller_freezes",
     "workers/payout/refunds/": "credit_returns refund_parts refunds",
     "workers/payout/schedules/": "payout_schedules",
-    "workers/payout/sellers/": "destinations seller_freezes",
-    "workers/payout/transfers/": "bank_cursors ended_instructions shop_payouts transfers",
+    "workers/payout/transfers/": "ended_instructions shop_payouts transfers",
     "workers/payout/verification/": "seller_verdicts verified_names",
     "workers/payout/withdrawals/": """
         seller_payouts transfer_reviews withdrawal_limits withdrawal_reviews withdrawal_terms withdrawals

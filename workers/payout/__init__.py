@@ -23,16 +23,17 @@ Emits: `withdrawal.accepted`, `withdrawal.pending`, `withdrawal.rejected`, `payo
 
 Tables, by the package that writes them:
 
-    sellers/       destinations seller_freezes
+    destinations/  destinations
     passwords/     password_attempts password_resets reset_requests sellers
     links/         seller_links
     verification/  seller_verdicts verified_names
     schedules/     payout_schedules
     withdrawals/   seller_payouts transfer_reviews withdrawal_limits withdrawal_reviews withdrawal_terms
     withdrawals/   withdrawals
-    transfers/     bank_cursors ended_instructions shop_payouts transfers
+    transfers/     ended_instructions shop_payouts transfers
     refunds/       credit_returns refund_parts refunds
-    pauses/        payout_pauses
+    pauses/        payout_pauses seller_freezes
+    bank_reports/  bank_cursors
 
 Start reading at `withdrawals/decisions.py`, and then `transfers/life_cycle.py`.
 """

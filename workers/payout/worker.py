@@ -9,19 +9,19 @@ from infra.crypto.encryption import Vault
 from ledger.states import Purpose
 from workers.payout.actor_tools import build_password_tools, build_transfer_tools
 from workers.payout.bank import HttpBank
+from workers.payout.bank_reports.handlers import collect_returns, reconcile_entries
 from workers.payout.passwords.checked import Requests
 from workers.payout.passwords.handlers import PasswordTools, check_passwords
 from workers.payout.passwords.repeats import Repeats
 from workers.payout.refunds.credit_returns import check_credit_returns, submit_credit_returns
 from workers.payout.refunds.handlers import check_refunds, submit_refunds
 from workers.payout.refunds.return_rule import return_due_credits
-from workers.payout.schedules.handlers import decide_scheduled_payouts
 from workers.payout.sellers.handlers import receive_seller_events
 from workers.payout.sellers.processing import SellerRequests
-from workers.payout.transfers.bank_reports import collect_returns, reconcile_entries
 from workers.payout.transfers.handlers import check_transfers, submit_transfers
 from workers.payout.withdrawals.handlers import receive_withdrawals, resume_withdrawals
 from workers.payout.withdrawals.processing import WithdrawalRequests, remove_destination, send_to_review
+from workers.payout.withdrawals.scheduled.handlers import decide_scheduled_payouts
 from workers.recovery.restore_reconciliation import keep_reviewing_withdrawals, resume_payouts_when_safe
 from workers.runtime.process import WorkerProcess, run_worker
 

@@ -21,10 +21,10 @@ from ledger.ids import SellerId
 from workers.escrow.disputes import commands as refunds
 from workers.escrow.disputes.refunds import refund_key_of
 from workers.payment.orders.store import find_order_currency
+from workers.payout.ids import end_to_end_id_of, payout_id_of
 from workers.payout.instructions import BankStatus, ListedTransfer
 from workers.payout.pauses.commands import describe_remaining_stops, submit_waiting
 from workers.payout.withdrawals import commands as payouts
-from workers.payout.withdrawals.ids import end_to_end_id_of, payout_id_of
 from workers.recovery import store
 from workers.recovery.data_loss_store import end_losses, find_losses
 from workers.recovery.decisions import concerns_payouts

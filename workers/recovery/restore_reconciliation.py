@@ -21,8 +21,8 @@ from accounting.journal.restore_store import belongs_to_another_server
 from infra.postgres.states import LossState
 from infra.settings import Settings
 from workers.payout.bank import Bank, BankUnavailable, HttpBank
+from workers.payout.ids import end_to_end_id_of
 from workers.payout.instructions import BankStatus, ListedTransfer
-from workers.payout.withdrawals.ids import end_to_end_id_of
 from workers.recovery import store
 from workers.recovery.data_loss_store import Loss, end_losses, find_losses, is_quiet
 from workers.recovery.decisions import (

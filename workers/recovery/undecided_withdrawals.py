@@ -27,9 +27,9 @@ from ledger.states import RecoveryState
 from workers.escrow.holds.overdue_store import has_due_holds
 from workers.ordering.recovery_store import Recovery, find_recovery
 from workers.payout.bank import Bank, BankUnavailable
+from workers.payout.ids import end_to_end_id_of
 from workers.payout.instructions import BankStatus
 from workers.payout.withdrawals import recovery_store as store
-from workers.payout.withdrawals.ids import end_to_end_id_of
 from workers.payout.withdrawals.recovery_store import Undecided
 from workers.payout.withdrawals.terms_store import deduct_holdbacks
 from workers.recovery.decisions import WAIT_FOR_MONEY

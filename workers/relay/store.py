@@ -32,7 +32,7 @@ from workers.escrow.holds.release_conditions_store import is_releasable_sql
 from workers.escrow.interruptions.store import due_at_sql
 from workers.ordering.replay_store import find_release_limit, waits_for_replay
 from workers.payout.gate.store import gate_sql
-from workers.payout.sellers.freeze_store import awaits_unfreezing_sql, is_frozen_sql
+from workers.payout.pauses.freeze_store import awaits_unfreezing_sql, is_frozen_sql
 from workers.payout.transfers.decisions import CHECK_DELAYS_MS
 
 # Finished rows that can become open again are checked in turn: 72,000 an hour, at a scan every five seconds.

@@ -29,10 +29,12 @@ from infra.postgres.engine import lift_time_outs, read_now
 from ledger.ids import SellerId
 from workers.escrow.clawbacks.store import find_clawbacks, find_owed
 from workers.escrow.credits.commands import CreditSeller
+from workers.payout.destinations.store import find_seller
 from workers.payout.erasure.commands import EraseSeller
 from workers.payout.passwords.commands import ResetPassword, UnlockSeller
 from workers.payout.passwords.reset_request_store import find_latest
 from workers.payout.passwords.reset_store import find_proposals
+from workers.payout.pauses.freeze_store import find_frozen_sellers
 from workers.payout.schedules.decisions import Schedule
 from workers.payout.schedules.store import list_schedules
 from workers.payout.sellers.commands import (
@@ -40,8 +42,6 @@ from workers.payout.sellers.commands import (
     RemoveDestination,
     UnfreezeSeller,
 )
-from workers.payout.sellers.freeze_store import find_frozen_sellers
-from workers.payout.sellers.store import find_seller
 from workers.payout.verification.commands import UnverifySeller, VerifySeller
 from workers.payout.verification.name_commands import CompareNames
 from workers.payout.verification.store import find_verdict, find_verification

@@ -13,7 +13,7 @@ from holdfast.console.formats import link_to, money, url
 from holdfast.console.forms.fields import Values
 from ledger.accounts import NO_SELLER
 from ledger.ids import SellerId, ShopId
-from workers.payout.sellers.store import list_destinations
+from workers.payout.destinations.store import list_destinations
 from workers.payout.transfers.decisions import Source
 from workers.payout.withdrawals.limit_store import LimitKey, find_limits
 from workers.payout.withdrawals.terms_commands import label_terms

@@ -15,10 +15,10 @@ from infra.postgres.engine import read_now
 from ledger.ids import SellerId, ShopId
 from schemas.currencies import CURRENCY_DIGITS
 from workers.escrow.clawbacks.store import find_clawbacks
+from workers.payout.destinations.store import find_seller
 from workers.payout.passkeys.store import requires_passkey
+from workers.payout.pauses.freeze_store import find_frozen_sellers
 from workers.payout.schedules.store import list_schedules
-from workers.payout.sellers.freeze_store import find_frozen_sellers
-from workers.payout.sellers.store import find_seller
 from workers.payout.verification.store import find_verdict
 from workers.query.listing.exports import Export
 from workers.query.listing.lists import Selection

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from ledger import ids
 from ledger.ids import dated_key_ids, derive_id, derive_ids, key_id, key_ids, new_id, new_ids
-from workers.payout.withdrawals.ids import payout_id_of
+from workers.payout.ids import payout_id_of
 
 # The literal ids in this file never change: databases, shops and banks have stored ids made this way.
 MOMENT = datetime(2026, 11, 23, 8, 0, 0, 123_999, tzinfo=UTC)

@@ -20,7 +20,7 @@ from workers.messages import ReconcileEntries
 from workers.payment.settlements.store import find_paying_provider
 from workers.payment.statement_entries import suspense_store
 from workers.payment.statement_entries.suspense_store import StoredCredit
-from workers.payout.transfers import bank_report_store
+from workers.payout.bank_reports import store as bank_report_store
 from workers.payout.transfers.decisions import Instruction, ReportedEntry, matches_instruction
 
 

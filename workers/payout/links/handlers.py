@@ -16,9 +16,9 @@ from schemas.seller_link_requested import SellerLinkRequested
 from workers.ordering.decisions import link_subject
 from workers.ordering.handlers import Deferral, EventDeferrer, find_earliest_arrivals, leave_out
 from workers.ordering.store import find_arrived_after
+from workers.payout.destinations.store import find_active_shops
 from workers.payout.links import store
 from workers.payout.links.decisions import LINK_ID_IN_USE, NO_LINK, decide_expiry, find_refusal
-from workers.payout.sellers.store import find_active_shops
 from workers.runtime.intake import Rejection, deduplicate_events, refuse
 
 

@@ -25,6 +25,7 @@ from schemas.reasons import Reason
 from schemas.seller_enrolled import SellerEnrolled
 from schemas.seller_password_changed import SellerPasswordChanged
 from schemas.seller_reset_requested import SellerResetRequested
+from workers.payout.destinations.store import find_seller
 from workers.payout.gate.reports import with_stop_report
 from workers.payout.gate.store import find_open_transfers
 from workers.payout.passkeys.store import requires_passkey
@@ -33,7 +34,6 @@ from workers.payout.passwords.decisions import REQUEST_MAX_AGE
 from workers.payout.passwords.reset_request_store import find_latest
 from workers.payout.passwords.store import find_sellers
 from workers.payout.schedules.ending import end_schedules
-from workers.payout.sellers.store import find_seller
 from workers.payout.transfers.handlers import lock_payouts_of_seller
 from workers.payout.withdrawals.facts import read_seller_facts, utc
 from workers.payout.withdrawals.processing import send_to_review

@@ -33,12 +33,12 @@ from schemas.seller_schedules import SealedSchedule
 from schemas.withdrawal_requested import SealedWithdrawal
 from workers.messages import CheckPassword
 from workers.payout.earlier_events import defer_attempts
-from workers.payout.passkeys.checking import check_passkey
 from workers.payout.passkeys.decisions import RESET_CANCELLED, Term
 from workers.payout.passkeys.store import find_term, is_reset_cancellation_lost
 from workers.payout.passwords import repeats, store
 from workers.payout.passwords.checked import Checked, Requests, Turn, take_turn
 from workers.payout.passwords.decisions import LOCK_NAMES, Count, decide_count, name_lock
+from workers.payout.passwords.passkey_check import check_passkey
 from workers.payout.passwords.sealed_requests import SealedContent, SealedProblem, open_sealed
 from workers.refusals import SELLER_ERASED, Refused
 from workers.runtime.actors import batch_actor

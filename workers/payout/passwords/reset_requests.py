@@ -11,10 +11,10 @@ from ledger.ids import SellerId
 from schemas.outgoing import SellerResetPending
 from schemas.reasons import Reason
 from schemas.seller_reset_requested import SellerResetRequested
+from workers.payout.destinations.store import find_active_shops
 from workers.payout.passwords import reset_request_store as store
 from workers.payout.passwords.decisions import REQUEST_MAX_AGE, refuse_reset_request
 from workers.payout.passwords.store import find_sellers
-from workers.payout.sellers.store import find_active_shops
 from workers.refusals import Refused
 from workers.runtime.intake import Rejection, refuse
 

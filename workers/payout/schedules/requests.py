@@ -10,6 +10,7 @@ from infra.messaging.ingress import InboundEvent
 from ledger.states import ScheduleEnd
 from schemas.reasons import Reason
 from schemas.seller_schedules import SealedSchedule
+from workers.payout.destinations import store as seller_store
 from workers.payout.links.store import find_shops_with_page
 from workers.payout.passwords import store as password_store
 from workers.payout.schedules import store
@@ -21,7 +22,6 @@ from workers.payout.schedules.decisions import (
     utc_date,
 )
 from workers.payout.schedules.ending import end_by_key, end_schedules
-from workers.payout.sellers import store as seller_store
 from workers.refusals import UNKNOWN_DESTINATION, Refused
 
 NOTHING_TO_CANCEL: Final = Refused(

@@ -25,6 +25,7 @@ from schemas.seller_schedules import SellerScheduleCancelled, SellerScheduleSet
 from schemas.seller_verification_changed import SellerVerificationChanged
 from schemas.told import OutgoingData
 from workers.ordering.handlers import Deferral, find_earliest_arrivals
+from workers.payout.destinations import store
 from workers.payout.links.handlers import create_links, require_links
 from workers.payout.passkeys.decisions import NOT_OFFERED
 from workers.payout.passwords import repeats
@@ -36,7 +37,6 @@ from workers.payout.passwords.reset_requests import book_reset_requests
 from workers.payout.passwords.sealed_requests import GuardedRequest, check_sealed
 from workers.payout.schedules import requests as schedules
 from workers.payout.schedules.decisions import ScheduleKey
-from workers.payout.sellers import store
 from workers.payout.verification.handlers import book_verdicts
 from workers.refusals import Refused
 from workers.runtime.actors import batch_actor

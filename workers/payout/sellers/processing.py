@@ -21,14 +21,14 @@ from schemas.seller_destination_removed import SealedDestinationRemoval
 from schemas.seller_enrolled import SealedEnrolment
 from schemas.seller_passkey_set import SealedPasskey
 from schemas.seller_schedules import SealedSchedule
+from workers.payout.destinations import store
+from workers.payout.destinations.decisions import find_destination_problem
 from workers.payout.passwords import store as password_store
 from workers.payout.passwords.checked import Checked
 from workers.payout.passwords.decisions import Proceed
 from workers.payout.passwords.reset_request_store import end_requests
 from workers.payout.schedules.ending import end_schedules
 from workers.payout.schedules.requests import set_schedule
-from workers.payout.sellers import store
-from workers.payout.sellers.decisions import find_destination_problem
 from workers.refusals import UNKNOWN_DESTINATION, UNKNOWN_SELLER, Refused
 
 

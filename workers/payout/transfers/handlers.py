@@ -23,15 +23,15 @@ from workers.payout.earlier_events import defer_delayed_transfers, defer_for_ver
 from workers.payout.gate.decisions import GateAnswer, GateReason, GateVerdict, OpenTransfer, Stage
 from workers.payout.gate.reports import is_unsent
 from workers.payout.gate.store import block_uploads, find_open_transfer, find_open_transfers, find_verdicts
+from workers.payout.ids import end_to_end_id_of
 from workers.payout.instructions import TransferInstruction
 from workers.payout.schedules.ending import end_schedules_of_payouts
-from workers.payout.sellers.accounts import close_accounts
 from workers.payout.transfers import life_cycle, store
+from workers.payout.transfers.closed_accounts import close_accounts
 from workers.payout.transfers.decisions import Source, posting_kind_for
 from workers.payout.transfers.life_cycle import RESULTS, Booked, LifeCycle, TransferTools, book_answers
 from workers.payout.transfers.platform_cover import cancel_uncovered
 from workers.payout.verification.names import find_mismatches
-from workers.payout.withdrawals.ids import end_to_end_id_of
 from workers.runtime.actors import batch_actor
 
 # States in which the money is back with the seller.

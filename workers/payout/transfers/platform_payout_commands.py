@@ -34,8 +34,9 @@ from ledger.names import is_same_person
 from ledger.postings import Posting, PostingKind
 from ledger.states import ShopPayoutState
 from workers.messages import SubmitTransfer
+from workers.payout.destinations.store import find_destinations, list_destinations
 from workers.payout.gate.decisions import GateReason
-from workers.payout.sellers.store import find_destinations, list_destinations
+from workers.payout.ids import end_to_end_id_of
 from workers.payout.transfers.commands import RESOLUTION_TEXT, ResolveInstruction, resolution_policy
 from workers.payout.transfers.decisions import Source, posting_kind_for
 from workers.payout.transfers.handlers import PAYOUT, cancel_payout, lock_unsent_payout
@@ -49,7 +50,6 @@ from workers.payout.transfers.store import (
     lock_shop_payout,
     renew_shop_payout,
 )
-from workers.payout.withdrawals.ids import end_to_end_id_of
 
 _CHECKER: Final = SecondCall(
     "shop payout", ("shop", "reference"), "shop_payout_proposed", "shop payout approve"

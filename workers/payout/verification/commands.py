@@ -15,9 +15,9 @@ from accounting.errors import CommandFailed
 from infra.postgres.deployment import Gate
 from ledger.ids import new_id
 from ledger.states import Verification
+from workers.payout.destinations.store import find_seller
 from workers.payout.gate.reports import with_stop_report
 from workers.payout.gate.store import find_open_transfers
-from workers.payout.sellers.store import find_seller
 from workers.payout.verification import store
 from workers.payout.verification.handlers import lock_verdicts, record_verdicts
 from workers.payout.verification.names import decrypt_name

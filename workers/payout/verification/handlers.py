@@ -16,9 +16,9 @@ from schemas.outgoing import SellerAccepted, SellerRejected
 from schemas.reasons import Reason
 from schemas.seller_verification_changed import SealedVerification, SellerVerificationChanged
 from workers.messages import CheckTransfer, SubmitTransfer
+from workers.payout.destinations.store import find_active_shops
 from workers.payout.passwords.sealed_requests import SealedProblem, open_sealed
 from workers.payout.pauses.store import lock_pauses
-from workers.payout.sellers.store import find_active_shops
 from workers.payout.verification import store
 from workers.payout.verification.decisions import find_time_problem
 from workers.payout.verification.names import encrypt_name

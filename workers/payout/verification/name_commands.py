@@ -7,7 +7,7 @@ from accounting.actions.context import Context
 from accounting.actions.disclosure import Disclosure
 from accounting.actions.policy import Approval, Policy, Resource
 from accounting.errors import CommandFailed
-from workers.payout.sellers.store import list_destinations
+from workers.payout.destinations.store import list_destinations
 from workers.payout.verification.names import read_mismatches
 
 

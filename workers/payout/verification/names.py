@@ -9,7 +9,7 @@ from sqlalchemy import Connection
 
 from infra.crypto.destinations import destination_context, verified_name_context
 from infra.crypto.encryption import Vault
-from workers.payout.sellers.store import DestinationKey
+from workers.payout.destinations.store import DestinationKey
 from workers.payout.verification import store
 from workers.payout.verification.name_matching import is_same_name
 

@@ -19,8 +19,8 @@ from infra.postgres.lookups import FENCE
 from infra.postgres.tables import seller_verdicts, verified_names
 from ledger.ids import SellerId, ShopId
 from ledger.states import Verification
+from workers.payout.destinations.store import DestinationKey
 from workers.payout.gate.store import gate_sql
-from workers.payout.sellers.store import DestinationKey
 
 SellerKey = tuple[str, str]  # shop id, seller id
 

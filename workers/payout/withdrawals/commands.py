@@ -26,10 +26,16 @@ from ledger.states import TransferState, WithdrawalState
 from schemas.outgoing import WithdrawalAccepted
 from schemas.reasons import Reason
 from workers.messages import CheckTransfer
+from workers.payout.destinations import store as seller_store
 from workers.payout.gate.decisions import GateVerdict
 from workers.payout.gate.store import find_open_transfer
+from workers.payout.ids import (
+    adoption_event_id,
+    end_to_end_id_of,
+    payout_id_of,
+    withdrawal_answer_id,
+)
 from workers.payout.passwords import store as password_store
-from workers.payout.sellers import store as seller_store
 from workers.payout.transfers import store as transfer_store
 from workers.payout.transfers.commands import RESOLUTION_TEXT, ResolveInstruction, resolution_policy
 from workers.payout.transfers.handlers import (
@@ -48,12 +54,6 @@ from workers.payout.withdrawals.decisions import (
     decide_review,
 )
 from workers.payout.withdrawals.facts import read_withdrawal_facts
-from workers.payout.withdrawals.ids import (
-    adoption_event_id,
-    end_to_end_id_of,
-    payout_id_of,
-    withdrawal_answer_id,
-)
 from workers.payout.withdrawals.processing import (
     cancel,
     find_needed_for_debts,

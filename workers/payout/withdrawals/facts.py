@@ -12,14 +12,14 @@ from accounting.amounts import money
 from accounting.journal.balances import read_seller_balances
 from accounting.journal.postings import SellerCurrency
 from ledger.ids import SellerId, ShopId
+from workers.payout.destinations.store import find_seller
 from workers.payout.gate.reports import is_unsent
 from workers.payout.gate.store import find_open_transfer
-from workers.payout.sellers.freeze_store import find_freeze
-from workers.payout.sellers.store import find_seller
+from workers.payout.ids import end_to_end_id_of
+from workers.payout.pauses.freeze_store import find_freeze
 from workers.payout.verification.store import find_verdict, find_verification
 from workers.payout.withdrawals import store
 from workers.payout.withdrawals.decisions import ACCOUNT_REFUSED, NAME_MISMATCH, NEW_AFTER_RESET, Limits
-from workers.payout.withdrawals.ids import end_to_end_id_of
 from workers.payout.withdrawals.limit_store import find_limits_of
 
 _NEW_AFTER_RESET = "not paid before the password reset; an approval also allows later withdrawals to it"

@@ -22,7 +22,9 @@ from workers.messages import ResumeWithdrawal
 from workers.ordering.decisions import seller_subject
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
 from workers.ordering.replay_store import is_replay_open
+from workers.payout.destinations import store as seller_store
 from workers.payout.earlier_events import defer_resumptions, wake_earlier_withdrawals
+from workers.payout.ids import other_event_ids, withdrawal_answer_id
 from workers.payout.links.handlers import require_links
 from workers.payout.passwords import store as password_store
 from workers.payout.passwords.decisions import Proceed, decide_request
@@ -30,11 +32,8 @@ from workers.payout.passwords.replayed import admit_held, first_signed_at
 from workers.payout.passwords.requests import await_password, find_locked
 from workers.payout.passwords.sealed_requests import check_sealed
 from workers.payout.pauses.store import find_frozen
-from workers.payout.schedules.handlers import is_run, receive_runs
-from workers.payout.sellers import store as seller_store
 from workers.payout.withdrawals import store
 from workers.payout.withdrawals.decisions import AwaitReview, Reserve, WaitUntil, decide_resumption
-from workers.payout.withdrawals.ids import other_event_ids, withdrawal_answer_id
 from workers.payout.withdrawals.processing import (
     accept,
     cancel,
@@ -43,6 +42,7 @@ from workers.payout.withdrawals.processing import (
     new_withdrawal,
     set_timer,
 )
+from workers.payout.withdrawals.scheduled.handlers import is_run, receive_runs
 from workers.refusals import Refused
 from workers.runtime.actors import batch_actor
 from workers.runtime.intake import Known, deduplicate_events, first_difference, refuse_conflicts

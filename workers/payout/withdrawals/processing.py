@@ -28,13 +28,19 @@ from schemas.reasons import Reason
 from schemas.withdrawal_requested import WithdrawalRequested
 from workers.messages import ResumeWithdrawal, SubmitTransfer
 from workers.ordering.replay_store import find_replay_position
+from workers.payout.destinations import store as seller_store
+from workers.payout.destinations.accounts import find_refused
 from workers.payout.earlier_events import retry_attempts, retry_runs
+from workers.payout.ids import (
+    end_to_end_id_of,
+    payout_id_of,
+    pending_event_id,
+    withdrawal_answer_id,
+)
 from workers.payout.passwords import store as password_store
 from workers.payout.passwords.checked import Checked
 from workers.payout.pauses.store import find_frozen, may_have_lost_data
 from workers.payout.schedules.ending import end_schedules
-from workers.payout.sellers import store as seller_store
-from workers.payout.sellers.accounts import find_refused
 from workers.payout.transfers import store as transfer_store
 from workers.payout.transfers.handlers import apply_gate
 from workers.payout.verification.names import find_mismatches
@@ -56,12 +62,6 @@ from workers.payout.withdrawals.decisions import (
     apply_data_loss_impact,
     decide_withdrawal,
     find_exceeded,
-)
-from workers.payout.withdrawals.ids import (
-    end_to_end_id_of,
-    payout_id_of,
-    pending_event_id,
-    withdrawal_answer_id,
 )
 from workers.payout.withdrawals.terms import Conditions
 from workers.payout.withdrawals.terms_store import find_conditions

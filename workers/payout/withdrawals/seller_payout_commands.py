@@ -26,6 +26,7 @@ from ledger.ids import SellerId, ShopId, derive_id
 from ledger.postings import MAX_AMOUNT_MINOR
 from ledger.states import SellerPayoutState
 from schemas.outgoing import SellerPayoutProposed
+from workers.payout.destinations.store import find_destinations, lift_refusal, list_destinations
 from workers.payout.passwords import store as password_store
 from workers.payout.pauses.store import find_frozen
 from workers.payout.sellers.commands import (
@@ -34,7 +35,6 @@ from workers.payout.sellers.commands import (
     read_account,
     register_account,
 )
-from workers.payout.sellers.store import find_destinations, lift_refusal, list_destinations
 from workers.payout.verification import store as verification_store
 from workers.payout.verification.name_matching import is_same_name
 from workers.payout.verification.names import find_mismatches, find_verified_name

@@ -26,7 +26,7 @@ from schemas.withdrawal_requested import WithdrawalRequested
 from workers.payout.gate.decisions import OpenTransfer
 from workers.payout.gate.store import AWAITS_REVIEW
 from workers.payout.passwords.reset_store import awaits_first_review_sql
-from workers.payout.sellers.freeze_store import awaits_unfreezing_sql
+from workers.payout.pauses.freeze_store import awaits_unfreezing_sql
 from workers.payout.withdrawals.decisions import (
     ACCOUNT_REFUSED,
     NAME_MISMATCH,

@@ -26,9 +26,9 @@ from ledger.references import comparable
 from workers.escrow.carry_over.review import DOUBTS_SHOWN, review_sellers
 from workers.escrow.clawbacks.store import find_named_clawback
 from workers.escrow.interruptions.decisions import ALL_SHOPS
+from workers.payout.destinations.store import list_destinations
+from workers.payout.pauses.freeze_store import find_freeze
 from workers.payout.pauses.store import find_pauses
-from workers.payout.sellers.freeze_store import find_freeze
-from workers.payout.sellers.store import list_destinations
 from workers.payout.withdrawals.facts import read_seller_facts, utc
 from workers.query.receipts.settlements import find_open_lines, find_settlements
 from workers.query.sellers.seller_figures import read_seller_figures

@@ -42,7 +42,7 @@ from workers.escrow.interruptions.decisions import Cause
 from workers.escrow.interruptions.store import cause_sql, due_at_sql
 from workers.payout.gate.decisions import GateReason, Stage
 from workers.payout.gate.store import AWAITS_REVIEW, gate_sql
-from workers.payout.sellers.freeze_store import awaits_unfreezing_sql
+from workers.payout.pauses.freeze_store import awaits_unfreezing_sql
 from workers.payout.withdrawals.store import reported_reason_sql
 from workers.query.listing.filters import by_ids_sql, by_names_sql
 from workers.query.listing.lists import Selection

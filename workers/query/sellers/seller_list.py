@@ -11,7 +11,7 @@ from sqlalchemy import Connection, Row, text
 from accounting.journal.balances import SellerBalance, read_seller_balances
 from accounting.journal.postings import SellerCurrency
 from ledger.ids import ShopId
-from workers.payout.sellers.freeze_store import is_frozen_sql
+from workers.payout.pauses.freeze_store import is_frozen_sql
 from workers.query.listing.exports import read_batches
 from workers.query.listing.lists import BATCH, Selection
 from workers.query.listing.paging import Page, page_of, read_key

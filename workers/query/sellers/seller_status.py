@@ -9,8 +9,8 @@ from sqlalchemy import Connection, text
 
 from ledger.ids import SellerId, ShopId
 from ledger.states import ShopState, Verification
+from workers.payout.destinations.store import list_destinations
 from workers.payout.passwords.decisions import is_locked
-from workers.payout.sellers.store import list_destinations
 from workers.payout.verification.store import find_verification
 from workers.payout.withdrawals.decisions import cooling_off_until
 

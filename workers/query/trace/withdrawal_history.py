@@ -12,8 +12,8 @@ from ledger.accounts import NO_SELLER
 from ledger.event_ids import debt_incurred_id, possible_event_ids
 from ledger.ids import ShopId, derive_id, difference_id
 from ledger.postings import PostingKind
+from workers.payout.ids import other_event_ids, withdrawal_answer_id
 from workers.payout.transfers.store import shop_payout_state_sql
-from workers.payout.withdrawals.ids import other_event_ids, withdrawal_answer_id
 from workers.query.records.status import find_withdrawal_statuses
 from workers.query.trace.bank_trail import find_files
 from workers.query.trace.history import collect_history, find_events, read_rows, values_of

@@ -16,7 +16,7 @@ from ledger.waiting import Why
 from schemas.answers import WithdrawalStatusReported
 from schemas.inbound import INBOUND
 from schemas.reasons import Reason
-from workers.payout.schedules.outlook import RunWait
+from workers.payout.withdrawals.scheduled.outlook import RunWait
 
 CATALOGUES = read_catalogues()
 ENGLISH = CATALOGUES["en"]

@@ -9,7 +9,7 @@ from prometheus_client import REGISTRY
 from holdfast.sellers import scheduler
 from infra.rabbitmq.messages import PublishOutcome
 from schemas.withdrawal_requested import WithdrawalRequested
-from workers.payout.schedules.planning import Run
+from workers.payout.withdrawals.scheduled.planning import Run
 
 NOW = datetime(2027, 1, 4, tzinfo=UTC)
 REQUEST = WithdrawalRequested(

@@ -14,8 +14,8 @@ from accounting.actions.policy import Approval, Policy, Resource
 from accounting.actions.result import Result, Table
 from accounting.amounts import money
 from accounting.errors import NotYet
-from workers.payout.sellers.accounts import find_shared_accounts
-from workers.payout.sellers.store import find_active_shops
+from workers.payout.destinations.accounts import find_shared_accounts
+from workers.payout.destinations.store import find_active_shops
 from workers.payout.withdrawals.batches import store
 from workers.payout.withdrawals.batches.selection import lock_and_select
 from workers.payout.withdrawals.processing import resume_approved

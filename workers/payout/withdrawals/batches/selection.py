@@ -15,16 +15,16 @@ from accounting.journal.debts import lock_standing_debts
 from infra.crypto.encryption import Vault
 from ledger.ids import ShopId
 from ledger.states import Purpose
+from workers.payout.destinations.accounts import find_refused
 from workers.payout.earlier_events_store import find_open_attempts
+from workers.payout.ids import payout_id_of
 from workers.payout.passwords.store import lock_sellers
 from workers.payout.pauses.store import find_frozen
-from workers.payout.sellers.accounts import find_refused
 from workers.payout.verification.names import find_mismatches
 from workers.payout.verification.store import find_unverified
 from workers.payout.withdrawals.batches.decisions import Candidate, Exclusion, find_exclusions
 from workers.payout.withdrawals.batches.store import History, Listed, read_histories
 from workers.payout.withdrawals.decisions import Limit, Limits, Usage
-from workers.payout.withdrawals.ids import payout_id_of
 from workers.payout.withdrawals.limit_store import find_seller_limits
 from workers.payout.withdrawals.processing import balance_key
 from workers.payout.withdrawals.store import PendingWithdrawal, Withdrawal, find_changes, lock_pending

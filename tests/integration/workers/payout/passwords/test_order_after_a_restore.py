@@ -42,8 +42,8 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.schedules import a_run, allow_schedules, signed_at
 from workers.ordering.handlers import leave_out_answered
+from workers.payout.ids import end_to_end_id_of
 from workers.payout.instructions import BankStatus
-from workers.payout.withdrawals.ids import end_to_end_id_of
 from workers.recovery.replay.store import find_arrivals
 from workers.recovery.undecided_withdrawals import review_undecided
 

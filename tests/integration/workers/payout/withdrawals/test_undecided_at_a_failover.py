@@ -17,8 +17,8 @@ from tests.workflow_support.harness import database_engine
 from tests.workflow_support.schedules import a_run, allow_schedules
 from workers.ordering.store import delete_processed_events
 from workers.payout.bank import BankUnavailable
+from workers.payout.ids import end_to_end_id_of, payout_id_of
 from workers.payout.instructions import BankStatus, ListedTransfer
-from workers.payout.withdrawals.ids import end_to_end_id_of, payout_id_of
 from workers.recovery.replay import store as replay_store
 from workers.recovery.restore_reconciliation import find_decisions
 from workers.recovery.undecided_withdrawals import review_undecided

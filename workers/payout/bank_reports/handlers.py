@@ -24,11 +24,11 @@ from ledger.states import TransferState
 from workers.messages import CollectReturns, ReconcileEntries
 from workers.payment.statement_entries import store as entry_store
 from workers.payout.bank import BankUnavailable
+from workers.payout.bank_reports import store
 from workers.payout.instructions import BankStatus, ReturnedTransfer, TransferAnswer
 from workers.payout.refunds.credit_returns import CREDIT_RETURN
 from workers.payout.refunds.handlers import REFUND
-from workers.payout.sellers.accounts import close_accounts
-from workers.payout.transfers import bank_report_store as store
+from workers.payout.transfers.closed_accounts import close_accounts
 from workers.payout.transfers.decisions import Instruction, matches_instruction
 from workers.payout.transfers.handlers import PAYOUT
 from workers.payout.transfers.life_cycle import (

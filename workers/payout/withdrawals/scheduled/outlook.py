@@ -8,9 +8,9 @@ from sqlalchemy import Connection
 from accounting.journal.postings import SellerCurrency
 from workers.payout.schedules import store
 from workers.payout.schedules.decisions import Schedule
-from workers.payout.schedules.planning import is_late
 from workers.payout.withdrawals.decisions import allows_minimum
 from workers.payout.withdrawals.limit_store import find_limits_of
+from workers.payout.withdrawals.scheduled.planning import is_late
 from workers.payout.withdrawals.terms import Conditions
 
 

@@ -3,7 +3,11 @@
 import pytest
 
 from schemas.seller_enrolled import BankAccountDestination, IbanDestination
-from workers.payout.sellers.decisions import find_destination_problem, is_closed_account, normalise_number
+from workers.payout.destinations.decisions import (
+    find_destination_problem,
+    is_closed_account,
+    normalise_number,
+)
 
 GERMAN_IBAN = "DE89370400440532013000"  # bank 37040044, account 532013000
 BRITISH_IBAN = "GB29NWBK60161331926819"  # sort code 60-16-13, account 31926819

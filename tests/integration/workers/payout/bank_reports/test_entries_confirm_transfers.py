@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from tests.integration.workers.payout.transfers.transfer_entries import line
+from tests.integration.workers.payout.bank_reports.transfer_entries import line
 from tests.workflow_support.banks import NO_ANSWER, PENDING, REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.books import balance
 from tests.workflow_support.events import (
@@ -17,8 +17,8 @@ from tests.workflow_support.events import (
     refund_requested,
 )
 from tests.workflow_support.harness import EmittedEvent, Harness
+from workers.payout.bank_reports.handlers import collect_returns
 from workers.payout.refunds.commands import retry_refund
-from workers.payout.transfers.bank_reports import collect_returns
 
 HOUSE = "_house"
 

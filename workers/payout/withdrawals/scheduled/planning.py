@@ -10,10 +10,10 @@ from sqlalchemy import Connection
 from accounting.journal.postings import SellerCurrency
 from schemas.withdrawal_requested import WithdrawalRequested
 from workers.ordering.replay_store import is_replay_open
+from workers.payout.destinations.store import find_active_shops
 from workers.payout.pauses.store import may_have_lost_data
 from workers.payout.schedules import store
 from workers.payout.schedules.decisions import run_id, utc_date
-from workers.payout.sellers.store import find_active_shops
 from workers.payout.withdrawals.limit_store import plan_withdrawals
 from workers.payout.withdrawals.terms_store import find_conditions
 

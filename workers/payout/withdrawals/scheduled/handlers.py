@@ -21,7 +21,9 @@ from schemas.withdrawal_requested import WithdrawalRequested
 from workers.messages import DecideScheduledPayouts
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
 from workers.ordering.replay_store import is_replay_open
+from workers.payout.destinations import store as seller_store
 from workers.payout.earlier_events import defer_runs
+from workers.payout.ids import other_event_ids, withdrawal_answer_id
 from workers.payout.passwords import store as password_store
 from workers.payout.pauses.store import may_have_lost_data
 from workers.payout.schedules import store
@@ -35,9 +37,7 @@ from workers.payout.schedules.decisions import (
     validate_run,
 )
 from workers.payout.schedules.requests import signing_day
-from workers.payout.sellers import store as seller_store
 from workers.payout.withdrawals import store as withdrawal_store
-from workers.payout.withdrawals.ids import other_event_ids, withdrawal_answer_id
 from workers.payout.withdrawals.processing import WithdrawalRequests, new_withdrawal, reject
 from workers.refusals import Refused
 from workers.runtime.actors import batch_actor

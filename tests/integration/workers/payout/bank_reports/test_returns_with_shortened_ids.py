@@ -3,7 +3,7 @@
 import pytest
 
 from tests.integration.command_support.command_runs import books_are_right
-from tests.integration.workers.payout.transfers.transfer_entries import BY_TWO, line
+from tests.integration.workers.payout.bank_reports.transfer_entries import BY_TWO, line
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.books import balance, find_violations
 from tests.workflow_support.events import bank_credited

@@ -9,7 +9,7 @@ from tests.integration.workers.payout.withdrawals.withdrawal_support import mone
 from tests.workflow_support.events import an_event
 from tests.workflow_support.harness import database_engine
 from tests.workflow_support.schedules import allow_schedules, signed_at
-from workers.payout.schedules.planning import RESEND_AFTER, Planner
+from workers.payout.withdrawals.scheduled.planning import RESEND_AFTER, Planner
 
 MONDAY = datetime(2027, 1, 4, 6, tzinfo=UTC)
 

@@ -1,4 +1,4 @@
-"""Sellers' bank accounts that operators have refused, that sellers share, or that the bank reports closed."""
+"""Sellers' bank accounts that operators have refused, or that sellers share."""
 
 import json
 from collections import defaultdict
@@ -6,15 +6,12 @@ from collections.abc import Collection, Iterable
 
 from sqlalchemy import Connection
 
-from accounting.journal.unit_of_work import UnitOfWork
 from infra.crypto.destinations import destination_context
 from infra.crypto.encryption import Vault
 from ledger.ids import SellerId, ShopId
-from ledger.states import ScheduleEnd
-from workers.payout.schedules.ending import end_schedules
-from workers.payout.sellers import store
-from workers.payout.sellers.decisions import is_closed_account, normalise_number
-from workers.payout.sellers.store import DestinationKey
+from workers.payout.destinations import store
+from workers.payout.destinations.decisions import normalise_number
+from workers.payout.destinations.store import DestinationKey
 
 
 def find_refused(connection: Connection, vault: Vault, keys: Iterable[DestinationKey]) -> set[DestinationKey]:
@@ -55,10 +52,3 @@ def find_shared_accounts(
 
 def _read_number(vault: Vault, key: tuple[ShopId, SellerId, str], encrypted: bytes) -> tuple[str, str]:
     return normalise_number(json.loads(vault.decrypt(encrypted, destination_context(*key))))
-
-
-def close_accounts(work: UnitOfWork, came_back: Iterable[tuple[DestinationKey, str | None]]) -> None:
-    """Take the bank's reasons for payouts that came back; mark each closed account and end its schedules."""
-    for key in sorted({key for key, reason in came_back if is_closed_account(reason)}):
-        store.mark_closed(work.connection, key, now=work.now)
-        end_schedules(work, key[:2], ScheduleEnd.DESTINATION_CLOSED, destination_id=key[2])
