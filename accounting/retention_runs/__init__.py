@@ -1,0 +1,1 @@
+"""Runs of retention. They use the audit, which in turn reads the archives of `accounting/retention/`."""

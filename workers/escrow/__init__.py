@@ -12,14 +12,25 @@ Emits: `order.held`, `order.closed`, `hold.*`, `seller.debited`, `seller.debit_r
 and the answers `dispute.*`, `refund.accepted`, `refund.rejected`, `delivery.rejected`,
 `cancellation.rejected`, `loss.*` and `credit.*`.
 
+Subjects, lowest first. Each imports only those listed before it; `pyproject.toml` has the exceptions.
+
+    interruptions  outages and pauses of releases
+    holds          creates and releases holds
+    clawbacks      takes money back from sellers, after a chargeback or on an operator's command
+    credits        credits to sellers
+    carry_over     sellers' opening balances, when a marketplace moves in
+    disputes       disputes, refund requests, deliveries, cancellations and expiry
+    card_orders    who bears a card order's losses
+    worker         declares the actors
+
 Tables, by the package that writes them:
 
-    holds/          holds
-    disputes/       dispute_holds disputes
-    clawbacks/      claims taken_parts
-    card_orders/    losses
-    credits/        seller_credits
     interruptions/  outages release_pauses
+    holds/          holds
+    clawbacks/      claims taken_parts
+    credits/        seller_credits
+    disputes/       dispute_holds disputes
+    card_orders/    losses
 
 Start reading at `holds/handlers.py`. `holds/release_conditions.py` lists all that a release waits for.
 """

@@ -13,11 +13,20 @@ actor, and `bank_events.py` the others.
 Emits: `order.rejected`, `order.funded`, `order.unfunded` and `order.payment_differs`; for card orders also
 `refund.settled` and `refund.failed`.
 
+Subjects, lowest first. Each imports only those listed before it; `pyproject.toml` has the exceptions.
+
+    settlements          card providers and their settlements
+    orders               books orders
+    statement_entries    books the bank's entries, and matches them to orders; suspense
+    bank_events          declares the actors of the `bank-events` process
+    bank_queue_handover  books bank events in the `payment` process during an upgrade from release 0.1
+    worker               declares the actor of the `payment` process
+
 Tables, by the package that writes them:
 
+    settlements/        card_adjustments card_movements providers settlement_lines settlements
     orders/             payments
     statement_entries/  bank_credits bank_debits bank_statements
-    settlements/        card_adjustments card_movements providers settlement_lines settlements
 
 Start reading at `orders/handlers.py`, and then `statement_entries/matching.py`.
 """

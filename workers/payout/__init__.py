@@ -21,18 +21,42 @@ Emits: `withdrawal.accepted`, `withdrawal.pending`, `withdrawal.rejected`, `payo
 `refund.failed`, `seller.accepted`, `seller.rejected`, `seller.link_created`, `seller.reset_pending` and
 `seller.schedule_ended`. Its operator commands emit more, such as `seller.frozen` and `seller.erased`.
 
+Subjects, lowest first. Apart from its operator commands, each imports only those listed before it.
+
+    ids                   deterministic ids of withdrawals' payouts and events
+    instructions          requests to the bank and its answers, as plain values
+    bank                  the bank interface and its HTTP client
+    pauses                pauses of payouts, and freezes of sellers
+    gate                  whether a transfer may go to the bank
+    earlier_events_store  the SQL of `earlier_events.py`
+    earlier_events        makes requests and refunds wait for events that arrived before them
+    destinations          sellers' and shops' bank accounts, and the look-up of a seller
+    links                 links to the seller page
+    passkeys              which requests need a passkey
+    passwords             checks a request's passkey and password; resets
+    verification          verdicts on sellers' identities, and the names on their accounts
+    schedules             sets and ends payout schedules
+    transfers             a transfer's life cycle at the bank; shops' payouts
+    refunds               buyers' refunds, and returns of credits
+    withdrawals           decides withdrawals; their limits, reviews and batches; runs the schedules
+    bank_reports          statement entries and returns that report on transfers of any kind
+    sellers               receives sellers' other requests, and passes each to its subject
+    erasure               erases a seller's password and bank accounts
+    actor_tools           builds the bank client, the password hasher and the thread pools
+    worker                declares the actors
+
 Tables, by the package that writes them:
 
+    pauses/        payout_pauses seller_freezes
     destinations/  destinations
-    passwords/     password_attempts password_resets reset_requests sellers
     links/         seller_links
+    passwords/     password_attempts password_resets reset_requests sellers
     verification/  seller_verdicts verified_names
     schedules/     payout_schedules
-    withdrawals/   seller_payouts transfer_reviews withdrawal_limits withdrawal_reviews withdrawal_terms
-    withdrawals/   withdrawals
     transfers/     ended_instructions shop_payouts transfers
     refunds/       credit_returns refund_parts refunds
-    pauses/        payout_pauses seller_freezes
+    withdrawals/   seller_payouts transfer_reviews withdrawal_limits withdrawal_reviews withdrawal_terms
+    withdrawals/   withdrawals
     bank_reports/  bank_cursors
 
 Start reading at `withdrawals/decisions.py`, and then `transfers/life_cycle.py`.

@@ -1,0 +1,1 @@
+"""Plans and decides the withdrawals that payout schedules make."""
