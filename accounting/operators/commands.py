@@ -90,7 +90,7 @@ class AddOperator(Command):
 class RemoveOperator(Command):
     """Remove an operator immediately; their actions stay in the log. One administrator is enough."""
 
-    policy = Policy("operator remove", Approval.STOP)
+    policy = Policy("operator remove", Approval.STOP, area=Area.SETTINGS)
     example = "anna --why 'ticket 4711'"
 
     name: NameArgument

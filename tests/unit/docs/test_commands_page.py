@@ -6,7 +6,7 @@ from typing import Any
 from accounting.actions.policy import Approval
 from holdfast.approvals.catalogue import all_policies
 from holdfast.command_names import current_name
-from tools.commands_page import commands, with_table
+from tools.commands_page import ROLES_PAGE, commands, with_roles, with_table
 
 PAGE = Path(__file__).parents[3] / "docs/reference/commands.md"
 
@@ -41,6 +41,12 @@ def test_the_table_of_commands_is_up_to_date() -> None:
     assert with_table(page) == page, "run `make contract` and commit what it writes"
     assert "| `holdfast doctor` |" in page
     assert BY_CURRENT_NAME.keys() <= COMMANDS.keys(), "call `add_command` in holdfast/cli/commands/"
+
+
+def test_the_table_of_roles_is_up_to_date() -> None:
+    page = ROLES_PAGE.read_text(encoding="utf-8")
+    assert with_roles(page) == page, "run `make contract` and commit what it writes"
+    assert "| any | run and approve | `seller erase`," in page
 
 
 def test_every_writing_command_declares_its_approval_policy() -> None:
