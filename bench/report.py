@@ -29,6 +29,7 @@ from webhook_backlog import WebhookBacklog
 from holdfast.sandbox.installation import CHECKOUT
 
 _WHOLE_RATIOS_FROM = 3
+_TIMED_IN_ROUNDS = {(system, 1, Credits.INTERLEAVED) for system in ("Holdfast", ORM_BASELINE)}
 
 
 @dataclass(slots=True)
@@ -117,7 +118,7 @@ def render(results: Results, *, with_warnings: bool = True) -> str:
                 *("CPU µs an order", "workers", "database", "broker", "clients", "repeated events"),
                 *("log records an order", "buffers an order"),
             ),
-            map(_lifecycle_row, results.lifecycles),
+            (_lifecycle_row(one, has_rounds=bool(results.rounds)) for one in results.lifecycles),
         ),
         _table(
             "A camt.053 statement",
@@ -220,11 +221,15 @@ def _ratios(results: Results) -> Iterator[tuple[str, float]]:
             yield "scheduled payouts/s ÷ withdrawals with a password", many.per_second / paid.per_second
 
 
-def _lifecycle_row(one: Lifecycles) -> Sequence[str]:
+def _lifecycle_row(one: Lifecycles, *, has_rounds: bool) -> Sequence[str]:
+    """Format a single run. If the rounds have timed the same workload, it adds only its costs to them."""
     cpu = [one.cpu_us(), *map(one.cpu_us, ("workers", "database", "broker", "clients"))]
-    numbers = (one.orders, one.seconds, one.per_second, *cpu, one.repeated)
+    workload = (one.system, one.batch_size, one.credits)
+    is_timed = has_rounds and workload in _TIMED_IN_ROUNDS
+    speed = ["", "see the rounds"] if is_timed else [f"{one.seconds:,.0f}", f"{one.per_second:,.0f}"]
+    costs = (f"{number:,.0f}" for number in (*cpu, one.repeated))
     work = [f"{count:,.0f}" for count in one.work] if one.work else ["", ""]
-    return one.system, str(one.batch_size), one.credits, *(f"{number:,.0f}" for number in numbers), *work
+    return *map(str, workload), f"{one.orders:,}", *speed, *costs, *work
 
 
 def _statement_row(one: Statement) -> Sequence[str]:

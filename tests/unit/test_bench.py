@@ -41,6 +41,25 @@ def test_the_headline_states_the_median_and_range_of_each_rounds_own_ratio():
     assert "360 to 1,200 orders a second and from 8.0 to 20.0 times" in summary
 
 
+_REPORT = """
+import lifecycle, report
+cpu = dict.fromkeys(("workers", "database", "broker", "clients"), 1.0)
+runs = [lifecycle.Lifecycles("Holdfast", size, lifecycle.Credits.INTERLEAVED, orders, 10, cpu, 0)
+        for size, orders in ((1, 4_680), (100, 9_750))]
+for rounds in ([report.Round(512, 50)], []):
+    print(report.render(report.Results("bench", "a commit", rounds=rounds, lifecycles=runs)), end="\\0")
+"""
+
+
+@pytest.mark.system
+def test_the_results_give_the_headlines_workload_one_rate():
+    printed = subprocess.check_output([sys.executable, "-c", _REPORT], cwd=CHECKOUT / "bench", text=True)
+    with_rounds, without_rounds, _ = printed.split("\0")
+    assert "| Holdfast | 1 | interleaved | 4,680 |  | see the rounds | 855 |" in with_rounds
+    assert "| Holdfast | 100 | interleaved | 9,750 | 10 | 975 |" in with_rounds
+    assert "| Holdfast | 1 | interleaved | 4,680 | 10 | 468 | 855 |" in without_rounds
+
+
 def test_a_change_of_the_machines_speed_between_rounds_cancels_out():
     mean, interval = ratio_of([8, 80, 24], [10, 100, 30])
     assert [mean, *interval] == pytest.approx([0.8] * 3)
