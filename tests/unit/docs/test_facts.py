@@ -13,7 +13,7 @@ from accounting.audit.run import CHECKS
 from holdfast.deploy.processes import JOBS
 from holdfast.deploy.secret_plan import login_name
 from infra.postgres.session import OLDEST_VERSION
-from infra.rabbitmq.topology import OLDEST_RABBITMQ
+from infra.rabbitmq.topology import OLDEST_RABBITMQ, REFUSED_RABBITMQ
 from workers.query.finance.reports import report_sellers
 
 CHECKOUT = Path(__file__).parents[3]
@@ -54,6 +54,21 @@ def test_readme_names_the_oldest_versions_that_the_code_takes() -> None:
         "PostgreSQL": str(OLDEST_VERSION // 10_000),
         "RabbitMQ": ".".join(map(str, OLDEST_RABBITMQ)),
     }
+
+
+def test_readme_excepts_the_versions_of_rabbitmq_that_are_refused() -> None:
+    assert f"or newer, except {' and '.join(REFUSED_RABBITMQ)};" in text_of("README.md")
+
+
+def test_another_page_links_to_each_page_of_the_manual() -> None:
+    """A reader of the checkout has no site navigation."""
+    linked = {
+        (page.parent / target).resolve()
+        for page in PAGES
+        for target in re.findall(r"\]\(([^)#]+\.md)", page.read_text(encoding="utf-8"))
+        if (page.parent / target).resolve() != page
+    }
+    assert [page for page in (CHECKOUT / "docs").rglob("*.md") if page not in linked] == []
 
 
 def test_the_licence_is_one_and_the_same_everywhere() -> None:

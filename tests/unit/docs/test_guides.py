@@ -1,18 +1,73 @@
 """The facts that shop developers copy from the manual match the code."""
 
 import base64
+import re
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from ledger.waiting import Why
+from ledger.states import HoldState
+from ledger.waiting import Backing, HoldFacts, Why, why_hold_waits
+from workers.payout.passwords.decisions import Proceed, decide_request
+from workers.payout.withdrawals.decisions import Limit, decide_withdrawal
+from workers.payout.withdrawals.terms import Conditions
 
 CHECKOUT = Path(__file__).parents[3]
 
 
-def test_each_reason_to_wait_is_explained() -> None:
-    page = (CHECKOUT / "docs/start/states.md").read_text(encoding="utf-8")
-    assert [why for why in Why if f"| `{why}` |" not in page] == []
+def test_each_reason_to_wait_is_listed_in_the_order_in_which_it_is_reported() -> None:
+    page = (CHECKOUT / "docs/start/states.md").read_text(encoding="utf-8").split("## Why money waits")[1]
+    listed = re.findall(r"^\| `(\w+)` \|", page, flags=re.MULTILINE)[1:]
+    assert sorted(listed) == sorted(Why)
+    for number, first in enumerate(listed):
+        causes = listed[number:]
+        backing = Backing(
+            is_backed="no_credit" not in causes,
+            is_charged_back="charged_back" in causes,
+            awaits_debit="bank_debit" in causes,
+            has_other_amount="other_amount" in causes,
+            awaits_cover="provider_fee" in causes or "provider_deduction" in causes,
+            is_cover_for_deduction="provider_deduction" in causes,
+        )
+        hold = HoldFacts(
+            HoldState.FROZEN if "disputed" in causes else HoldState.HELD,
+            is_due="period" not in causes,
+            awaits_room="exposure" in causes,
+            seller_frozen="seller_frozen" in causes,
+            refund_needs_people="people" in causes,
+        )
+        assert why_hold_waits(backing, hold) == first
+
+
+def test_a_withdrawals_reasons_are_listed_in_the_order_in_which_they_are_reported() -> None:
+    page = (CHECKOUT / "docs/reference/reasons.md").read_text(encoding="utf-8")
+    listed = re.findall(r"`(\w+)`", page.split("| a withdrawal |")[1].splitlines()[0])
+    assert listed
+    now = datetime(2026, 11, 23, tzinfo=UTC)
+    for number, first in enumerate(listed):
+        causes = listed[number:]
+        decision = decide_request(
+            shop_active="shop_suspended" not in causes,
+            seller_known="unknown_seller" not in causes,
+            erased="seller_erased" in causes,
+            destination_known="unknown_destination" not in causes,
+            locked="locked" in causes,
+            sealed_problem="unreadable" if "invalid_data" in causes else None,
+        )
+        if decision == Proceed():
+            decision = decide_withdrawal(
+                password_ok="wrong_password" not in causes,
+                is_unverified="not_verified" in causes,
+                amount_minor=1_000,
+                available_minor=999 if "insufficient_funds" in causes else 1_000,
+                conditions=Conditions(minimum_minor=1_001 if "below_minimum" in causes else 0),
+                over_limit=Limit.PER_DAY if "over_limit" in causes else None,
+                is_account_refused="under_review" in causes,
+                cooling_until=now + timedelta(days=1) if "cooling_off" in causes else None,
+                now=now,
+            )
+        assert decision.reason == first
 
 
 def test_signature_to_compare_with_is_right() -> None:

@@ -59,9 +59,8 @@ def test_event_reference_gives_nested_fields_with_their_limits() -> None:
 
 
 def test_contract_explains_every_rejection_reason() -> None:
-    assert cells((DOCS / "reference/reasons.md").read_text(encoding="utf-8"), 0) == [
-        [reason.value] for reason in sorted(Reason)
-    ]
+    table = (DOCS / "reference/reasons.md").read_text(encoding="utf-8").split("<!-- reasons: end")[0]
+    assert cells(table, 0) == [[reason.value] for reason in sorted(Reason)]
 
 
 def test_runbook_explains_every_reason_for_quarantine() -> None:
