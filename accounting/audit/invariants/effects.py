@@ -3,7 +3,7 @@
 from typing import Final
 
 from accounting.audit.invariants.check import Check
-from accounting.audit.invariants.signed_content import LOSSES_ARE_AUTHORIZED
+from accounting.audit.invariants.signed_content import CANCELLATION_HASH, LOSSES_ARE_AUTHORIZED
 from accounting.audit.invariants.standing_rules import had_term_sql
 from accounting.derived_ids import key_id
 from accounting.retention.horizon_store import Kind, removed_before_sql
@@ -46,9 +46,7 @@ _EFFECTS_COME_FROM_EVENTS = f"""
     UNION ALL
     -- The answer names the event. Its content is only the order's id.
     SELECT 'cancellation ' || p.shop_id || '/' || p.order_id,
-           i.content_hash IS DISTINCT FROM sha256(convert_to(
-               'order.cancelled' || chr(10) || '{{"order_id"' || chr(58) || CAST(to_json(p.order_id) AS text)
-               || '}}', 'UTF8'))
+           i.content_hash IS DISTINCT FROM {CANCELLATION_HASH}
            AND NOT (e.data ->> 'expired' IS NOT NULL AND p.provider IS NULL
                     AND {had_term_sql("p.shop_id", "unpaid_days", "p.cancelled_at")})
     FROM payments AS p

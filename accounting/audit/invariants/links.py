@@ -3,19 +3,15 @@
 from typing import Final
 
 from accounting.audit.invariants.check import Check
+from accounting.audit.invariants.signed_content import LINK_HASH
 
-# The content hash is that of schemas/event_data.py; `concat_ws` leaves out a missing locale.
-_LINKS_MATCH_THEIR_EVENTS: Final = """
+_LINKS_MATCH_THEIR_EVENTS: Final = f"""
     SELECT 'link of ' || l.shop_id || '/' || l.seller_id AS example,
            l.expires_at > l.created_at + interval '30 minutes' OR NOT EXISTS (
                SELECT FROM inbox AS i
                WHERE (i.source, i.event_id) = ('/shops/' || l.shop_id || '#sellers', l.event_id)
                  AND (i.type, i.received_at) = ('seller.link_requested', l.created_at)
-                 AND i.content_hash = sha256(convert_to(i.type || chr(10) || '{' || concat_ws(',',
-                     '"link_id":' || CAST(to_json(l.link_id) AS text),
-                     '"seller_id":' || CAST(to_json(l.seller_id) AS text),
-                     '"return_url":' || CAST(to_json(l.return_url) AS text),
-                     '"locale":' || CAST(to_json(l.locale) AS text)) || '}', 'UTF8'))
+                 AND i.content_hash = {LINK_HASH}
            ) AS broken
     FROM seller_links AS l
 """

@@ -1,4 +1,9 @@
-"""Rows match their signed events: the content hash is recomputed from each row's columns."""
+"""
+Rows match their signed events: the content hash is recomputed from each row's columns.
+
+The fields are spelled here again, so that the audit does not depend on the models in `schemas/`.
+tests/unit/accounting/audit/test_signed_content.py holds the two equal.
+"""
 
 from typing import Final
 
@@ -93,6 +98,16 @@ CREDIT_HASH: Final = _content_hash(
     "credit.requested",
     *(_text("credit_id", "credit_id"), _text("seller_id", "seller_id"), _number("amount", "amount_minor")),
     *(_text("currency", "currency"), _text("reason", "reason")),
+)
+
+# For the row `p` of `payments`.
+CANCELLATION_HASH: Final = _content_hash("order.cancelled", _text("order_id", "p.order_id"))
+
+# For the row `l` of `seller_links`.
+LINK_HASH: Final = _content_hash(
+    "seller.link_requested",
+    *(_text("link_id", "l.link_id"), _text("seller_id", "l.seller_id")),
+    _text("return_url", "l.return_url") + _if_given(_text("locale", "l.locale")),
 )
 
 # Applies only since messages have been stored: earlier releases hashed differently.
