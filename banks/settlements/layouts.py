@@ -41,9 +41,13 @@ class Entry:
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """A report format, with its columns as the provider spells them."""
+    """All that is known of a report format, with its columns as the provider spells them."""
 
     format: ReportFormat
+    # The report's name in an error that says what to export.
+    export: str
+    # How the provider's own file names begin, in lower case. Their first word is no provider's name.
+    default_names: tuple[str, ...]
     settlement: str
     currency: str
     required: tuple[str, ...]
@@ -52,6 +56,13 @@ class Layout:
     # Columns of the provider's other exports, which are recognised only to say which one to choose.
     foreign: tuple[str, ...]
     read: Callable[[Row, AmountOf], Entry]
+    # The column with the provider's name in Holdfast. Without one, the file's name begins with that name.
+    provider: str | None = None
+    # The column of the merchant account, if each account numbers its own settlements.
+    account: str | None = None
+    # The optional column without which another payout is taken for the settlement's own.
+    own_payout: str | None = None
+    is_settlement_number: bool = False
 
 
 def read_id(row: Row, column: str) -> str:
@@ -161,6 +172,8 @@ _AMOUNTS: Final = ("gross", "fee", "net")
 LAYOUTS: Final = (
     Layout(
         ReportFormat.STRIPE,
+        export="Stripe's itemised payout reconciliation report",
+        default_names=("itemised_", "itemized_", "payout_reconciliation", "frr_"),
         settlement="automatic_payout_id",
         currency="currency",
         required=("automatic_payout_id", "reporting_category", "payment_intent_id", "currency", *_AMOUNTS),
@@ -172,9 +185,12 @@ LAYOUTS: Final = (
             *("Transfer Date (UTC)", "Source Type", "Balance Transaction", "Converted Amount", "Charge ID"),
         ),
         read=_read_stripe,
+        own_payout="source_id",
     ),
     Layout(
         ReportFormat.ADYEN,
+        export="Adyen's settlement details report",
+        default_names=("settlement_detail",),
         settlement="Batch Number",
         currency="Net Currency",
         required=("Type", "Psp Reference", "Batch Number", "Gross Currency", "Net Currency", *_ADYEN_AMOUNTS),
@@ -185,9 +201,13 @@ LAYOUTS: Final = (
         amounts=(*_ADYEN_AMOUNTS, *_ADYEN_FEES, _ADYEN_TOTAL_FEE),
         foreign=("Company Account", "Record Type", "Journal Type"),
         read=_read_adyen,
+        account="Merchant Account",
+        is_settlement_number=True,
     ),
     Layout(
         ReportFormat.GENERIC,
+        export="the generic format in docs/reference/provider-reports.md",
+        default_names=(),
         settlement="settlement_id",
         currency="currency",
         required=("provider", "settlement_id", "line_id", "kind", "reference", "currency", *_AMOUNTS),
@@ -195,5 +215,6 @@ LAYOUTS: Final = (
         amounts=_AMOUNTS,
         foreign=(),
         read=_read_generic,
+        provider="provider",
     ),
 )

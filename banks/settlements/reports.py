@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from banks.iso20022.formats.amounts import WrongAmount, decimal_text
-from banks.iso20022.formats.detection import PROVIDER_EXPORTS
+from banks.iso20022.formats.detection import ASK_FOR
 from banks.iso20022.formats.messages import Unreadable
 from banks.settlements.csv_files import (
     Header,
@@ -28,6 +28,11 @@ from schemas.fields import EXTERNAL_ID_PATTERN, MAX_AMOUNT_MINOR, OWNER_ID_PATTE
 from schemas.provider_settled import MAX_LINES_PER_PART, MAX_SETTLEMENT_LINES, ReportFormat
 
 MAX_REPORT_BYTES: Final = 512 << 20
+# For a CSV file whose header is no report's.
+CSV_ADVICE: Final = (
+    f"if it is from a payment provider, export {' or '.join(layout.export for layout in LAYOUTS)};"
+    f" otherwise {ASK_FOR}"
+)
 
 # Bank statements in CSV have these columns too, so they identify no report.
 _COMMON_COLUMNS: Final = frozenset({"currency", "type", "reference", "kind", "gross", "fee", "net"})
@@ -35,8 +40,7 @@ _SIGNATURES: Final = {
     layout: frozenset(map(normalize, (*layout.required, *layout.optional, *layout.foreign))) - _COMMON_COLUMNS
     for layout in LAYOUTS
 }
-# The names under which providers deliver reports; their first word is no provider's name.
-_DEFAULT_NAME: Final = re.compile(r"(?i)settlement_detail|itemi[sz]ed_|payout_reconciliation|frr_")
+_DEFAULT_NAMES: Final = tuple(name for layout in LAYOUTS for name in layout.default_names)
 _MAX_ID_LENGTH: Final = 128
 # Spreadsheets keep 15 digits. So many longer numbers that all end in 0 are no coincidence.
 _LONG_NUMBER: Final = re.compile(r"[0-9]{16,}")
@@ -86,8 +90,8 @@ def recognise(path: Path) -> Report | None:
 
 
 def provider_in_name(report: Report, name: str) -> str:
-    """Return the provider named at the start of a report's file name; empty for the generic format."""
-    return "" if report.layout.format is ReportFormat.GENERIC else re.split(r"[_.]", name)[0]
+    """Return the provider named at the start of a report's file name; empty if its rows name it."""
+    return "" if report.layout.provider else re.split(r"[_.]", name)[0]
 
 
 def read_settlements(report: Report, name: str) -> list[Settlement]:
@@ -101,11 +105,11 @@ def read_settlements(report: Report, name: str) -> list[Settlement]:
     if missing := [one for one in layout.required if normalize(one) not in report.header.columns]:
         raise Unreadable(
             f"looks like a report in the {layout.format} format, but lacks the columns {', '.join(missing)}:"
-            f" export {PROVIDER_EXPORTS[layout.format]} with these columns"
+            f" export {layout.export} with these columns"
         )
     named = provider_in_name(report, name)
-    if layout.format is not ReportFormat.GENERIC and (
-        _DEFAULT_NAME.match(name) or not re.fullmatch(OWNER_ID_PATTERN, named)
+    if layout.provider is None and (
+        name.lower().startswith(_DEFAULT_NAMES) or not re.fullmatch(OWNER_ID_PATTERN, named)
     ):
         raise Unreadable(
             f"is a report in the {layout.format} format, but its name does not begin with a provider's:"
@@ -116,13 +120,14 @@ def read_settlements(report: Report, name: str) -> list[Settlement]:
     collected: dict[tuple[str, str], _Collected] = {}
     for row in rows:
         try:
-            key = named or _read_provider(row), _read_settlement_id(row, layout)
+            provider = _read_provider(row, layout.provider) if layout.provider else named
+            key = provider, _read_settlement_id(row, layout)
             currency = row[layout.currency].upper()
             entry = _read_entry(report, row, currency, mark)
             _add(collected.setdefault(key, _Collected(currency)), key[1], currency, entry)
         except BadRow as error:
             raise Unreadable(f"line {row.line}: {error}") from None
-    settlements = [_complete(*key, layout.format, one) for key, one in sorted(collected.items())]
+    settlements = [_complete(*key, layout, one) for key, one in sorted(collected.items())]
     _refuse_rounded_references(settlements)
     return [settlement for settlement in settlements if settlement.lines]
 
@@ -135,21 +140,20 @@ def _load_rows(report: Report) -> list[Row]:
     rows = list(islice(every, MAX_SETTLEMENT_LINES + 1))
     if len(rows) > MAX_SETTLEMENT_LINES:
         raise Unreadable(f"has more than {MAX_SETTLEMENT_LINES} rows, the limit for a provider's report")
-    # Each account numbers its own batches.
-    if len({row["Merchant Account"] for row in rows} - {""}) > 1:
+    if layout.account and len({row[layout.account] for row in rows} - {""}) > 1:
         raise Unreadable("covers several merchant accounts: export one report for each")
     return rows
 
 
-def _read_provider(row: Row) -> str:
-    if not re.fullmatch(OWNER_ID_PATTERN, row["provider"]):
-        raise BadRow(f"provider: {row['provider'][:70]!r} is not a name of lower-case letters, digits and -")
-    return row["provider"]
+def _read_provider(row: Row, column: str) -> str:
+    if not re.fullmatch(OWNER_ID_PATTERN, row[column]):
+        raise BadRow(f"{column}: {row[column][:70]!r} is not a name of lower-case letters, digits and -")
+    return row[column]
 
 
 def _read_settlement_id(row: Row, layout: Layout) -> str:
     settlement_id = read_id(row, layout.settlement)
-    if layout.format is ReportFormat.ADYEN:
+    if layout.is_settlement_number:
         # A spreadsheet may give the number decimals.
         settlement_id = re.sub(r"[.,]0+$", "", settlement_id)
     if not settlement_id:
@@ -196,15 +200,15 @@ def _add(collected: _Collected, settlement_id: str, currency: str, entry: Entry)
         raise BadRow(f"an earlier row has the same id, {entry.line_id}, and other content")
 
 
-def _complete(provider: str, settlement_id: str, format_: ReportFormat, collected: _Collected) -> Settlement:
+def _complete(provider: str, settlement_id: str, layout: Layout, collected: _Collected) -> Settlement:
     lines = tuple(collected.lines[line_id] for line_id in sorted(collected.lines))
-    settlement = Settlement(provider, format_, settlement_id, collected.currency, lines)
+    settlement = Settlement(provider, layout.format, settlement_id, collected.currency, lines)
     net_minor, currency = settlement.net_minor, settlement.currency
     if collected.payout_minor is not None and collected.payout_minor != net_minor:
         raise Unreadable(
             f"the rows of settlement {settlement_id} add up to {decimal_text(net_minor, currency)}"
             f" {currency}, but its payout is {decimal_text(collected.payout_minor, currency)}:"
-            f" export the whole report{', with source_id' if format_ is ReportFormat.STRIPE else ''}"
+            f" export the whole report{f', with {layout.own_payout}' if layout.own_payout else ''}"
         )
     if abs(net_minor) > MAX_AMOUNT_MINOR:
         raise Unreadable(f"settlement {settlement_id} exceeds the largest amount that can be booked")

@@ -11,14 +11,6 @@ from banks.iso20022.formats.messages import Unreadable
 
 MAX_FILE_BYTES = 4 << 30
 ASK_FOR = "ask the bank for statements as camt.053 (XML) or MT940, and status reports as pain.002"
-PROVIDER_EXPORTS = {
-    "stripe": "Stripe's itemised payout reconciliation report",
-    "adyen": "Adyen's settlement details report",
-    "generic": "the generic format in docs/reference/provider-reports.md",
-}
-_CSV_ADVICE = (
-    f"if it is from a payment provider, export {' or '.join(PROVIDER_EXPORTS.values())}; otherwise {ASK_FOR}"
-)
 
 _CHUNK_BYTES = 1 << 16
 _AS_WINDOWS_1252 = "holdfast_windows_1252"
@@ -127,9 +119,9 @@ def archive_format(path: Path) -> Format | None:
     return next((found for magic, found in _ARCHIVES.items() if head.startswith(magic)), None)
 
 
-def format_of(path: Path) -> Format:
+def format_of(path: Path, *, csv_advice: str = ASK_FOR) -> Format:
     """
-    Return a file's format.
+    Return a file's format. `csv_advice` says what to send instead of a CSV file.
 
     Raises:
         Unreadable: it is too large, empty, or in another format; the message says what it looks like.
@@ -153,7 +145,7 @@ def format_of(path: Path) -> Format:
         return Format.MT940
     for pattern, name in _NOT_XML if is_markup else (*_NOT_XML, *_OTHER_TEXT):
         if re.match(pattern, text, re.MULTILINE) and "\0" not in text:
-            raise Unreadable(f"looks like {name}: {_CSV_ADVICE if name == 'CSV' else ASK_FOR}")
+            raise Unreadable(f"looks like {name}: {csv_advice if name == 'CSV' else ASK_FOR}")
     if not is_markup:
         raise Unreadable(f"is {'binary data' if chr(0) in text else 'text'} in an unknown format: {ASK_FOR}")
     return Format.XML

@@ -48,7 +48,14 @@ from banks.iso20022.transport.folders import (
 from banks.iso20022.transport.kept_files import folder_version, list_in_batches, sync_file
 from banks.iso20022.transport.pgp import Keyring, is_armored, plain_name, starts_with_packet
 from banks.settlements import store as settlement_store
-from banks.settlements.reports import Report, as_events, provider_in_name, read_settlements, recognise
+from banks.settlements.reports import (
+    CSV_ADVICE,
+    Report,
+    as_events,
+    provider_in_name,
+    read_settlements,
+    recognise,
+)
 from banks.startup_errors import CannotStart
 from infra.crypto.encryption import Vault
 from infra.failpoints import failpoint
@@ -232,7 +239,7 @@ class FileReader:
             if report := _as_report(path):
                 self._read_report(report, row)
                 return []
-            form = format_of(path)
+            form = format_of(path, csv_advice=CSV_ADVICE)
             if form in (Format.ZIP, Format.GZIP) or (form is Format.XML and has_mixed_messages(path)):
                 return self._unpack(path, named, {**row, "kind": form})
             self._read(path, form, row)

@@ -48,7 +48,8 @@ def test_a_file_is_read_or_refused_under_any_name(connector, name, stored):
     assert connector.reader.recall() == 0
     connector.receive(os.fsdecode(name), b"Date;Name;Amount\n")
     [refused] = files(connector, "refused")
-    assert "looks like CSV" in (connector.profile.folders.refused / f"{refused}.reason.txt").read_text()
+    reason = (connector.profile.folders.refused / f"{refused}.reason.txt").read_text()
+    assert "looks like CSV: if it is from a payment provider, export Stripe's" in reason
 
 
 def test_an_archive_that_arrives_during_a_pass_is_unpacked(connector, monkeypatch):

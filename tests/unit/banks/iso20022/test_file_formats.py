@@ -11,6 +11,7 @@ from banks.iso20022.formats.detection import MAX_FILE_BYTES, Format, format_of
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.xml_files import read_elements
 from banks.iso20022.transport.archives import unpack
+from banks.settlements.reports import CSV_ADVICE
 
 DOCUMENT = '<?xml version="1.0" encoding="{}"?>\n<Document><Nm>Jürgen Groß</Nm></Document>\n'
 UTF8 = DOCUMENT.format("UTF-8").encode()
@@ -118,7 +119,7 @@ def test_foreign_xml_does_not_fill_the_memory(file, monkeypatch):
 )
 def test_another_format_is_named(file, content, message):
     with pytest.raises(Unreadable, match=message):
-        format_of(file(content))
+        format_of(file(content), csv_advice=CSV_ADVICE)
 
 
 @pytest.mark.parametrize("start", [b"", b"\xef\xbb\xbf\r\n", b"\x01{1:F01BANKDEFFAXXX}{2:O940}{4:\r\n"])

@@ -9,12 +9,16 @@ from pathlib import Path
 import pytest
 
 from banks.iso20022.formats.messages import Unreadable
+from banks.settlements.layouts import LAYOUTS
 from banks.settlements.reports import as_events, read_settlements, recognise
 from banks.settlements.row_types import ADYEN_TYPES, STRIPE_CATEGORIES
-from schemas.provider_settled import LineKind, ProviderSettled
+from schemas.provider_settled import LineKind, ProviderSettled, ReportFormat
 from tests.workflow_support.provider_reports import ADYEN, GENERIC, STRIPE, generic, payments
 
-EACH_FORMAT = pytest.mark.parametrize("report", [STRIPE, ADYEN, GENERIC], ids=["stripe", "adyen", "generic"])
+# The same settlement in each format.
+SAMPLES = {"stripe": STRIPE, "adyen": ADYEN, "generic": GENERIC}
+EACH_FORMAT = pytest.mark.parametrize("report", SAMPLES.values(), ids=SAMPLES)
+EACH_LAYOUT = pytest.mark.parametrize("layout", LAYOUTS, ids=lambda layout: layout.format)
 
 
 @pytest.fixture
@@ -44,6 +48,32 @@ def number(write):
 
 
 GERMAN = number(lambda value: f"{value:,.2f}".translate(str.maketrans(",.", ".,")))
+
+
+def test_each_format_has_one_layout_and_a_sample():
+    assert sorted(layout.format for layout in LAYOUTS) == sorted(ReportFormat) == sorted(SAMPLES)
+
+
+@EACH_LAYOUT
+def test_a_report_is_recognised_as_its_own_format(read, layout):
+    """Two shared column names would give it to an earlier layout."""
+    assert {data["format"] for data in read(SAMPLES[layout.format]).values()} == {layout.format}
+
+
+@EACH_LAYOUT
+def test_a_layout_loads_each_column_that_it_names(layout):
+    """Any other column reads as empty."""
+    assert {layout.settlement, layout.currency, layout.provider} - {None} <= set(layout.required)
+    named = {*layout.amounts, layout.account, layout.own_payout} - {None}
+    assert named <= {*layout.required, *layout.optional}
+
+
+@EACH_LAYOUT
+def test_a_report_without_a_required_column_is_told_what_to_export(read, layout):
+    for column in layout.required:
+        report = resaved(SAMPLES[layout.format], cell=lambda cell, gone=column: "x" if cell == gone else cell)
+        with pytest.raises(Unreadable, match=re.escape(f"the columns {column}: export {layout.export} with")):
+            read(report)
 
 
 @EACH_FORMAT
