@@ -9,7 +9,7 @@
 #   tools/setup.sh console    the same, and Chinese fonts, nginx, Prometheus and Alertmanager
 #   tools/setup.sh cluster    what `make up` needs, the tests' Python packages, and Patroni and etcd
 #   tools/setup.sh bench      the same as dev, and what the benchmarks compare with
-#   tools/setup.sh checks     what `make check` needs: no RabbitMQ, no PostgreSQL
+#   tools/setup.sh checks     what `make check` needs: no RabbitMQ or PostgreSQL, and Prometheus only unpacked
 #   tools/setup.sh pages      Python packages alone, for what is made from code and for the pages
 #
 # Servers: those that a URL names, else those that are installed, else Debian's packages, as root installed
@@ -418,7 +418,8 @@ if needs_venv || ! is_installed "$lock"; then
     trap 'kill "$python_packages" 2>/dev/null || true' EXIT
 fi
 if [ ${#packages[@]} -gt 0 ]; then
-    if can_install; then
+    # The checks need only Prometheus's programs, and its package would add a service and a user.
+    if can_install && [ "$purpose" != checks ]; then
         install_or_fail "${packages[@]}"
         # Debian would also start them at the next boot.
         for one in "${cluster_packages[@]}" $system_nginx $system_alertmanager $system_ssh; do

@@ -224,6 +224,39 @@ def test_a_full_disk_is_named_with_how_much_is_needed(tmp_path: Path) -> None:
     assert ran.stderr.endswith("has 7 MiB free, 100 MiB are needed\n")
 
 
+# Root on a Debian without Prometheus. The disk is too full for any package, so setup fetches none.
+ROOT_WITHOUT_PROMETHEUS = """
+id() { echo 0; }
+apt-get() { false; }
+dpkg() { false; }
+command() { [ "$2" != prometheus ] && builtin command "$@"; }
+df() { echo 'disk 9000000 1 204800 1% /'; }
+"""
+
+
+@pytest.mark.system
+def test_make_check_unpacks_prometheus_even_as_root(tmp_path):
+    for name, content in {
+        "tools/setup.sh": (CHECKOUT / "tools/setup.sh").read_text(),
+        "holdfast/__init__.py": "",
+        "holdfast/sandbox/programs.py": f"print({str(tmp_path / 'debian')!r})",
+        ".local/venv/bin/python": "#!/bin/sh\n",
+        ".local/venv/holdfast-installed": "requirements/dev.lock \n",
+        "machine.sh": ROOT_WITHOUT_PROMETHEUS,
+    }.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(content)
+        (tmp_path / name).chmod(0o755)
+    ran = subprocess.run(
+        [tmp_path / "tools/setup.sh", "checks"],
+        env=os.environ | {"BASH_ENV": str(tmp_path / "machine.sh")},
+        check=False,
+        capture_output=True,
+        text=True,
+    )
+    assert f"unpacking Debian packages into {tmp_path}/debian: prometheus\n" in ran.stderr
+
+
 def test_a_disk_that_fills_up_later_is_named_too(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
