@@ -25,7 +25,7 @@ from infra.crypto.own_keys import KeyUse
 from infra.documents import as_csv_text
 from infra.keys.own import find_own_public_keys
 from infra.postgres.deployment import Gate
-from ledger.money import fee_minor, hold_rate_bps
+from ledger.commission import Commission
 from ledger.waiting import Why
 from schemas.currencies import CURRENCY_DIGITS
 from schemas.fields import parse_rfc3339
@@ -279,9 +279,7 @@ def show_holds(visit: Visit) -> Response:
         {
             "order_id": one["order_id"],
             "amount": left,
-            "fee": fee_minor(
-                left, hold_rate_bps(one["fee_bps"], one["split_fee_minor"], one["amount_minor"])
-            ),
+            "fee": Commission(*one["commission"]).on(left),
             "release_at": one["release_at"],
             "is_due": one["release_at"] <= visit.now,
             "awaits_delivery": one["awaits_delivery"],

@@ -8,6 +8,7 @@ import pytest
 from sqlalchemy import Engine, text
 
 from accounting.audit.invariants import conditions as audit
+from ledger.commission import Commission
 from ledger.release_conditions import is_backed
 from ledger.states import HoldState
 from workers.escrow.holds.decisions import Funding
@@ -46,9 +47,8 @@ def test_python_and_sql_release_the_same_holds(
             releasable, backed = connection.execute(
                 _IS_RELEASABLE, row | {"state": state.value, "over_limit": over_limit}
             ).one()
-            hold = Hold(
-                uuid4(), "shop", "o", "s", "CNY", state, 100, 0, NOW - timedelta(days=1), funding, **facts
-            )
+            terms = (Commission(100, 0), NOW - timedelta(days=1), funding)
+            hold = Hold(uuid4(), "shop", "o", "s", "CNY", state, 100, *terms, **facts)
             decided = decide_release(hold, now=NOW, confirmed_until=NOW, within_limit=not over_limit)
             # Never null: NOT of it would lose the row.
             assert releasable is isinstance(decided, Release), (state, over_limit)

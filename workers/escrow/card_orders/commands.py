@@ -156,7 +156,7 @@ def _reduce_clawback(work: UnitOfWork, losses: Losses, clawback: BookedClawback,
         stays_minor,
         left_minor=max(0, hold.unrecovered_minor + clawback.amount_minor),
         fee_left_minor=hold.fee_to_return_minor + clawback.fee_minor,
-        fee_bps=hold.fee_bps,
+        commission=hold.commission,
     )
     rest = Clawback(
         claim_id=refund_clawback_id(part.refund_key, part.hold_id, part.cancelled_minor + part.open_minor),

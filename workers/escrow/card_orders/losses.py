@@ -15,7 +15,6 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.postgres.deployment import Gate
 from ledger.card_totals import divide_chargeback
 from ledger.ids import SellerId
-from ledger.money import fee_minor
 from workers.escrow.clawbacks.booking import make_clawbacks, return_clawbacks
 from workers.escrow.clawbacks.decisions import fee_in
 from workers.escrow.clawbacks.part_store import AdjustableHold, PartialChargebackOrder, find_last_reasons
@@ -67,7 +66,7 @@ class Losses:
 
     def returned_minor(self, hold: AdjustableHold) -> tuple[int, int]:
         """Return what the seller and the shop get back if a released hold's share is lifted."""
-        fee = fee_minor(hold.left_minor + hold.taken_back_minor, hold.fee_bps) - hold.fee_minor
+        fee = hold.commission.on(hold.left_minor + hold.taken_back_minor) - hold.fee_minor
         fee += sum(clawback.fee_minor for clawback in self.clawbacks[hold.hold_id])
         return self.borne_minor(hold) - fee, fee
 
@@ -100,7 +99,7 @@ class Losses:
                     share,
                     left_minor=max(0, hold.unrecovered_minor + returned),
                     fee_left_minor=hold.fee_to_return_minor + fee,
-                    fee_bps=hold.fee_bps,
+                    commission=hold.commission,
                 )
                 gain_minor += max(-available[hold.key], max(0, returned - debts[hold.key]) - retaken)
         return gain_minor

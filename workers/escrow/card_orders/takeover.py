@@ -61,7 +61,7 @@ class Takeover:
         hold = self._losses.allocation.holds[hold_id]
         seller_minor, fee = self._losses.returned_minor(hold)
         return ReleasedShare(
-            max(0, hold.unrecovered_minor + seller_minor), hold.fee_to_return_minor + fee, hold.fee_bps
+            max(0, hold.unrecovered_minor + seller_minor), hold.fee_to_return_minor + fee, hold.commission
         )
 
     @property
@@ -82,7 +82,7 @@ class Takeover:
                 retaken_minor,
                 left_minor=share.seller_minor - part.seller_minor,
                 fee_left_minor=share.fee_minor - part.fee_minor,
-                fee_bps=share.fee_bps,
+                commission=share.commission,
             )
             # Returned money pays the seller's debt first.
             kept_minor = max(retaken_minor, min(returned_minor, debts[hold.key]))

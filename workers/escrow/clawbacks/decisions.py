@@ -1,9 +1,9 @@
 """Pure rules for allocating a chargeback across an order's money."""
 
 from collections.abc import Sequence
-from fractions import Fraction
 
-from ledger.money import fee_minor, share_out
+from ledger.commission import Commission
+from ledger.money import share_out
 
 
 def spread(missing_minor: int, *groups: Sequence[int]) -> list[list[int]]:
@@ -26,12 +26,12 @@ def spread(missing_minor: int, *groups: Sequence[int]) -> list[list[int]]:
     return shares
 
 
-def fee_in(share_minor: int, *, left_minor: int, fee_left_minor: int, fee_bps: int | Fraction) -> int:
+def fee_in(share_minor: int, *, left_minor: int, fee_left_minor: int, commission: Commission) -> int:
     """
     Return how much of an amount clawed back from a released hold comes from the shop's fee.
 
     The fee that the shop keeps is the fee on the remaining amount. `left_minor` is the seller's part not yet
     clawed back; `fee_left_minor` is the fee not yet returned.
     """
-    stays_minor = fee_minor(left_minor + fee_left_minor - share_minor, fee_bps)
+    stays_minor = commission.on(left_minor + fee_left_minor - share_minor)
     return min(share_minor, fee_left_minor, max(0, fee_left_minor - stays_minor, share_minor - left_minor))

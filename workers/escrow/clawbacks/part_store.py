@@ -3,7 +3,6 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from fractions import Fraction
 from uuid import UUID
 
 from sqlalchemy import Connection, text
@@ -13,8 +12,9 @@ from accounting.journal.debts import CHARGEBACKS, fee_to_return_sql, unrecovered
 from accounting.journal.postings import SellerCurrency
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import taken_parts
+from ledger.commission import Commission
 from ledger.ids import OrderId
-from ledger.money import hold_rate_bps
+from workers.escrow.holds.commission_store import commission_sql
 from workers.payout.refunds.store import UnsentPart
 
 
@@ -49,7 +49,7 @@ class AdjustableHold:
     refunded_minor: int
     taken_back_minor: int
     fee_minor: int
-    fee_bps: int | Fraction
+    commission: Commission
     is_disputed: bool
     unrecovered_minor: int
     fee_to_return_minor: int
@@ -136,7 +136,7 @@ def find_adjustable_holds(connection: Connection, payment_ids: Sequence[UUID]) -
             refunded_minor=row.refunded_minor,
             taken_back_minor=row.taken_back_minor,
             fee_minor=row.fee_minor,
-            fee_bps=hold_rate_bps(row.fee_bps, row.split_fee_minor, row.amount_minor),
+            commission=Commission(*row.commission),
             is_disputed=row.is_disputed,
             unrecovered_minor=int(row.unrecovered),
             fee_to_return_minor=int(row.fee_to_return),
@@ -146,6 +146,7 @@ def find_adjustable_holds(connection: Connection, payment_ids: Sequence[UUID]) -
         for row in connection.execute(
             text(f"""
                 SELECT h.*, {unrecovered_sql("h")} AS unrecovered, {fee_to_return_sql("h")} AS fee_to_return,
+                       {commission_sql("h")} AS commission,
                        EXISTS (SELECT FROM dispute_holds AS f
                                JOIN disputes AS d ON d.dispute_key = f.dispute_key AND d.state = 'open'
                                WHERE f.hold_id = h.hold_id) AS is_disputed,

@@ -21,7 +21,6 @@ from infra.rabbitmq.topology import ESCROW_RELEASE
 from ledger.accounts import NO_SELLER
 from ledger.event_ids import EventKind
 from ledger.ids import derive_id
-from ledger.money import fee_minor
 from ledger.postings import Posting, PostingKind
 from schemas.outgoing import HoldReduced, HoldRestored, SellerDebitReversed
 from workers.escrow.clawbacks.decisions import fee_in, spread
@@ -228,7 +227,7 @@ def clawback_of(
         share,
         left_minor=hold.left_to_claw_back_minor,
         fee_left_minor=hold.fee_to_return_minor,
-        fee_bps=hold.fee_bps,
+        commission=hold.commission,
     )
     return Clawback(
         claim_id=derive_id(f"chargeback:{hold.clawbacks}", hold.hold_id),
@@ -291,7 +290,7 @@ def _release_late(allocation: Allocation, parts: Sequence[TakenPart]) -> dict[UU
     for part in parts:
         hold = allocation.holds[part.hold_id]
         _lift(hold, part)
-        fee = fee_minor(hold.left_minor, hold.fee_bps) - hold.fee_minor
+        fee = hold.commission.on(hold.left_minor) - hold.fee_minor
         hold.fee_minor += fee
         coming.append((hold.key, part.amount_minor - fee))
     paid = pay_debts(allocation.work, coming)

@@ -22,8 +22,9 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE, lookup_sql
 from infra.postgres.tables import claims, holds, payments, receivables, sellers
+from ledger.commission import Commission
 from ledger.ids import OrderId, SellerId, ShopId, derive_id
-from ledger.money import fee_minor, hold_rate_bps
+from workers.escrow.holds.commission_store import commission_sql
 
 
 @dataclass(frozen=True, slots=True)
@@ -305,16 +306,15 @@ def find_unrecovered_share(connection: Connection, hold_id: UUID) -> int:
     """Return the seller's share of a hold after refunds, the fee and clawbacks; minor units."""
     hold = connection.execute(
         text(f"""
-            SELECT h.state, {left_of_hold_sql("h")} AS left_minor, h.fee_bps, h.split_fee_minor,
-                   h.amount_minor, {unrecovered_sql("h")} AS unrecovered_minor
+            SELECT h.state, {left_of_hold_sql("h")} AS left_minor, {commission_sql("h")} AS commission,
+                   {unrecovered_sql("h")} AS unrecovered_minor
             FROM holds AS h WHERE h.hold_id = :id
         """),
         {"id": hold_id},
     ).one()
     if hold.state == "cancelled":
         return 0
-    rate_bps = hold_rate_bps(hold.fee_bps, hold.split_fee_minor, hold.amount_minor)
-    fee_to_come = 0 if hold.state == "released" else fee_minor(hold.left_minor, rate_bps)
+    fee_to_come = 0 if hold.state == "released" else Commission(*hold.commission).on(hold.left_minor)
     return max(0, int(hold.unrecovered_minor) - fee_to_come)
 
 

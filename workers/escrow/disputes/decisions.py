@@ -3,9 +3,9 @@
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
-from fractions import Fraction
 from uuid import UUID
 
+from ledger.commission import Commission
 from ledger.ids import SellerId
 from ledger.states import HoldState
 from schemas.reasons import Reason
@@ -65,7 +65,7 @@ class ReleasedShare:
 
     seller_minor: int
     fee_minor: int
-    fee_bps: int | Fraction
+    commission: Commission
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,7 +180,7 @@ def decide_late_refund(
         amount_minor,
         left_minor=share.seller_minor,
         fee_left_minor=share.fee_minor,
-        fee_bps=share.fee_bps,
+        commission=share.commission,
     )
     return RefundOf(hold, amount_minor, fee_minor)
 

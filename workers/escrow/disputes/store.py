@@ -17,10 +17,11 @@ from infra.postgres.bulk import insert_rows
 from infra.postgres.lookups import FENCE, filter_sql, lookup_sql
 from infra.postgres.references import comparable_sql
 from infra.postgres.tables import dispute_holds, disputes, refunds
+from ledger.commission import Commission
 from ledger.ids import OrderId, ShopId
-from ledger.money import hold_rate_bps
 from ledger.states import HoldState
 from workers.escrow.disputes.decisions import OrderMoney, ProtectedHold, ReleasedShare
+from workers.escrow.holds.commission_store import commission_sql
 
 OrderKey = tuple[str, str]  # shop id, order id
 
@@ -234,13 +235,12 @@ def find_released_share(connection: Connection, hold_id: UUID) -> ReleasedShare:
     row = connection.execute(
         text(f"""
             SELECT {left_to_claw_back_sql("h")} AS seller_left, {fee_to_return_sql("h")} AS fee_left,
-                   h.fee_bps, h.split_fee_minor, h.amount_minor
+                   {commission_sql("h")} AS commission
             FROM holds AS h WHERE h.hold_id = :id
         """),
         {"id": hold_id},
     ).one()
-    rate_bps = hold_rate_bps(row.fee_bps, row.split_fee_minor, row.amount_minor)
-    return ReleasedShare(int(row.seller_left), int(row.fee_left), rate_bps)
+    return ReleasedShare(int(row.seller_left), int(row.fee_left), Commission(*row.commission))
 
 
 def find_order_money(connection: Connection, payment_id: UUID) -> OrderMoney:

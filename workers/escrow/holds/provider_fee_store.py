@@ -7,13 +7,13 @@ from uuid import UUID
 
 from sqlalchemy import Connection, text
 
-from accounting.facts import is_unfunded_sql, left_of_hold_sql
+from accounting.facts import is_unfunded_sql
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from accounting.reconciliation.settlement_store import IS_OPEN_LINE
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE, filter_sql
 from ledger.ids import ShopId
-from ledger.money import BASIS_POINTS
+from workers.escrow.holds.commission_store import commission_ceiling_sql
 from workers.escrow.interruptions.store import due_at_sql
 from workers.ordering.replay_store import find_release_limit
 
@@ -46,10 +46,7 @@ def _awaiting_fee_sql(now: str) -> str:
               AND {filter_sql("NOT l.is_for_shop AND s.counted_at IS NOT NULL")}
         ) AS paid
         CROSS JOIN LATERAL (
-            SELECT *, sum(ceil(
-                CAST({left_of_hold_sql("holds")} AS numeric) * coalesce(split_fee_minor, fee_bps)
-                / CASE WHEN split_fee_minor IS NULL THEN {BASIS_POINTS} ELSE amount_minor END
-            )) OVER () AS commission_minor
+            SELECT *, sum({commission_ceiling_sql("holds")}) OVER () AS commission_minor
             FROM holds WHERE payment_id = p.payment_id AND {is_due}
         ) AS h
         WHERE paid.fee_minor BETWEEN 1 AND h.commission_minor AND NOT {awaits_debit_sql("p")}

@@ -20,13 +20,12 @@ A hold is released when all of these are true:
 
 from dataclasses import dataclass
 from datetime import datetime
-from fractions import Fraction
 from uuid import UUID
 
 from msgspec import Struct
 
+from ledger.commission import Commission
 from ledger.ids import OrderId, SellerId, ShopId
-from ledger.money import fee_minor
 from ledger.release_conditions import is_backed
 from ledger.states import HoldState
 from workers.escrow.holds.decisions import Funding
@@ -49,7 +48,7 @@ class Hold(Struct, frozen=True, gc=False):
     currency: str
     state: HoldState
     remaining_minor: int
-    fee_bps: int | Fraction
+    commission: Commission
     release_at: datetime
     funding: Funding
     funded: bool
@@ -160,7 +159,7 @@ def decide_release(  # noqa: PLR0911 - one return for each condition
         return missing
     if confirmed_until < hold.due_at:
         return AwaitClock(hold.hold_id)
-    return Release(hold, fee_minor(hold.remaining_minor, hold.fee_bps))
+    return Release(hold, hold.commission.on(hold.remaining_minor))
 
 
 def last_allowed_at(hold: Hold, *, now: datetime) -> datetime:

@@ -22,9 +22,10 @@ from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
 from infra.postgres.lookups import filter_sql, has_key_sql, lookup_sql
 from infra.postgres.tables import holds
 from infra.rabbitmq.delay_lanes import MAX_DELAY_MS
+from ledger.commission import Commission
 from ledger.ids import ShopId, each_once
-from ledger.money import hold_rate_bps
 from ledger.states import HoldState
+from workers.escrow.holds.commission_store import commission_sql
 from workers.escrow.holds.decisions import Funding, NewHold, Part, Payment
 from workers.escrow.holds.release_conditions import Hold, Release
 from workers.escrow.holds.release_conditions_store import funding_sql, must_start_period_sql
@@ -58,7 +59,7 @@ _LOCK_HOLDS = text("""
 """)
 _READ_LOCKED = text(f"""
     SELECT h.hold_id, h.shop_id, h.order_id, h.seller_id, h.currency, h.state, h.amount_minor,
-           h.refunded_minor, h.taken_back_minor, h.fee_bps, h.split_fee_minor, h.release_at,
+           h.refunded_minor, h.taken_back_minor, {commission_sql("h")} AS commission, h.release_at,
            {funding_sql("h", "s")} AS funding,
            {is_funded_sql("p")} AS funded,
            p.charged_back_at IS NOT NULL AS charged_back,
@@ -201,7 +202,7 @@ def lock_holds(connection: Connection, hold_ids: Sequence[UUID]) -> list[Hold]:
             currency=row.currency,
             state=_STATES[row.state],
             remaining_minor=row.amount_minor - row.refunded_minor,
-            fee_bps=hold_rate_bps(row.fee_bps, row.split_fee_minor, row.amount_minor),
+            commission=Commission(*row.commission),
             release_at=row.release_at,
             funding=_FUNDINGS[row.funding],
             funded=row.funded,

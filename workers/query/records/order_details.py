@@ -13,9 +13,10 @@ from accounting.reconciliation.settlement_store import is_from_provider_sql
 from accounting.reconciliation.standing_rule_store import credits_like_sql, named_payment_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql
 from infra.postgres.lookups import FENCE, filter_sql
+from ledger.commission import Commission
 from ledger.ids import SellerId, ShopId
-from ledger.money import fee_minor, hold_rate_bps
 from ledger.states import HoldState
+from workers.escrow.holds.commission_store import commission_sql
 from workers.query.listing.lists import Selection
 from workers.query.records.disputes import DISPUTES, Dispute
 
@@ -30,7 +31,7 @@ _ORDER: Final = text("""
     FROM payments AS p WHERE (shop_id, order_id) = (:shop, :order)
 """)
 _HOLDS: Final = text(f"""
-    SELECT seller_id, state, amount_minor, refunded_minor, fee_minor, fee_bps, split_fee_minor,
+    SELECT seller_id, state, amount_minor, refunded_minor, fee_minor, {commission_sql("h")} AS commission,
            {fee_to_return_sql("h")} AS net_fee_minor
     FROM holds AS h WHERE payment_id = :payment ORDER BY seller_id
 """)
@@ -130,5 +131,4 @@ def read_order_details(connection: Connection, shop_id: ShopId, order_id: str) -
 def _commission_minor(hold: Row[Any]) -> int:
     if hold.state not in {HoldState.HELD, HoldState.FROZEN}:
         return int(hold.fee_minor)
-    rate = hold_rate_bps(hold.fee_bps, hold.split_fee_minor, hold.amount_minor)
-    return fee_minor(hold.amount_minor - hold.refunded_minor, rate)
+    return Commission(*hold.commission).on(hold.amount_minor - hold.refunded_minor)

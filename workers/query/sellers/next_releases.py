@@ -7,7 +7,8 @@ from datetime import datetime
 from sqlalchemy import Connection, text
 
 from accounting.journal.postings import SellerCurrency, key_arrays
-from ledger.money import fee_minor, hold_rate_bps
+from ledger.commission import Commission
+from workers.escrow.holds.commission_store import commission_sql
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,12 +29,12 @@ def find_next_releases(
     """
     found: dict[SellerCurrency, NextRelease] = {}
     for row in connection.execute(
-        text("""
+        text(f"""
             SELECT given.*, due.*
             FROM unnest(CAST(:shops AS text[]), CAST(:sellers AS text[]), CAST(:currencies AS text[]))
                  AS given(shop_id, seller_id, currency)
             CROSS JOIN LATERAL (
-                SELECT h.release_at, h.amount_minor, h.refunded_minor, h.fee_bps, h.split_fee_minor
+                SELECT h.release_at, h.amount_minor, h.refunded_minor, {commission_sql("h")} AS commission
                 FROM holds AS h
                 WHERE (h.shop_id, h.seller_id, h.currency) = (given.shop_id, given.seller_id, given.currency)
                   AND h.state = 'held' AND h.release_at > :now AND h.refunded_minor < h.amount_minor
@@ -45,6 +46,6 @@ def find_next_releases(
     ):
         key = SellerCurrency(row.shop_id, row.seller_id, row.currency)
         left = row.amount_minor - row.refunded_minor
-        net = left - fee_minor(left, hold_rate_bps(row.fee_bps, row.split_fee_minor, row.amount_minor))
+        net = left - Commission(*row.commission).on(left)
         found[key] = NextRelease(row.release_at, net + (found[key].amount_minor if key in found else 0))
     return found

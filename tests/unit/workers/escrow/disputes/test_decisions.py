@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from ledger.commission import Commission
 from ledger.states import HoldState
 from schemas.reasons import Reason
 from workers.escrow.disputes.decisions import (
@@ -216,7 +217,7 @@ def test_a_resolution_cannot_name_a_seller_outside_its_dispute(other, named):
 
 def late_refund(amount=30_00, *, hold=RELEASED, is_funded=True, asked_at=IN_TIME):
     """Refund part of 100.00 that was released with a fee of 10.00, as in docs/shops/refunds.md."""
-    share = ReleasedShare(seller_minor=90_00, fee_minor=10_00, fee_bps=1_000)
+    share = ReleasedShare(seller_minor=90_00, fee_minor=10_00, commission=Commission(100_00, 1_000))
     return decide_late_refund(hold, share, amount, is_funded=is_funded, asked_at=asked_at)
 
 

@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from ledger.commission import Commission
 from ledger.states import HoldState
 from workers.escrow.holds.decisions import Funding, Part, Payment, decide_holds, group_by_period
 from workers.escrow.holds.release_conditions import (
@@ -34,7 +35,7 @@ def a_hold(**changes: Any) -> Hold:
         "currency": "CNY",
         "state": HoldState.HELD,
         "remaining_minor": 10_000,
-        "fee_bps": 250,
+        "commission": Commission(10_000, 250),
         "release_at": NOON,
         "funding": Funding.CONFIRMED,
         "funded": True,
@@ -129,7 +130,7 @@ def test_during_replay_a_hold_waits_until_its_own_time_is_reached() -> None:
 
 @given(st.integers(0, 10**15), st.integers(0, 10_000))
 def test_what_the_seller_gets_and_the_fee_make_the_whole(remaining: int, bps: int) -> None:
-    decision = decide(a_hold(remaining_minor=remaining, fee_bps=bps), NOON)
+    decision = decide(a_hold(remaining_minor=remaining, commission=Commission(10**15, bps)), NOON)
     assert isinstance(decision, Release)
     assert decision.seller_minor + decision.fee_minor == remaining
     assert decision.seller_minor >= 0

@@ -6,6 +6,7 @@ from uuid import UUID
 import pytest
 from msgspec.structs import replace
 
+from ledger.commission import Commission
 from ledger.states import HoldState
 from workers.escrow.holds.decisions import Funding
 from workers.escrow.holds.release_conditions import (
@@ -26,7 +27,19 @@ def at(hour):
 
 
 ID = UUID(int=1)
-DUE_AT_11 = Hold(ID, "acme", "o-1", "s-1", "EUR", HoldState.HELD, 80_00, 250, at(11), Funding.CONFIRMED, True)
+DUE_AT_11 = Hold(
+    ID,
+    "acme",
+    "o-1",
+    "s-1",
+    "EUR",
+    HoldState.HELD,
+    80_00,
+    Commission(80_00, 250),
+    at(11),
+    Funding.CONFIRMED,
+    True,
+)
 
 
 def decide(hold, hour, **facts):

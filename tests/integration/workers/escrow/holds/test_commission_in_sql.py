@@ -1,0 +1,37 @@
+"""The SQL forms of a hold's commission agree with `Commission`."""
+
+from msgspec.structs import asdict
+from sqlalchemy import text
+
+from ledger.commission import Commission
+from workers.escrow.holds.commission_store import commission_ceiling_sql, commission_sql
+
+# A commission, the refunded amount, and by how much rounding up exceeds the rule's rounding.
+CASES = [
+    (Commission(100_00, 250), 0, 0),
+    (Commission(100_00, 250), 40_00, 0),
+    (Commission(100_00, 250), 100_00, 0),
+    (Commission(2_49, 100), 0, 1),
+    (Commission(2_51, 100), 0, 0),
+    (Commission(90_00, 250, 9_00), 30_00, 0),
+    (Commission(90_00, 250, 0), 0, 0),
+    (Commission(3_00, 250, 1_00), 2_00, 1),
+    (Commission(10**15, 333), 0, 0),
+    (Commission(10**15, 333, 10**15), 1, 0),
+]
+
+
+def test_a_query_reads_the_commission_and_rounds_it_up(engine):
+    with engine.connect() as connection:
+        for commission, refunded, excess in CASES:
+            hold = asdict(commission) | {"refunded_minor": refunded}
+            columns = ", ".join(f"CAST(:{name} AS bigint) AS {name}" for name in hold)
+            query = f"SELECT {commission_sql('h')}, {commission_ceiling_sql('h')} FROM (SELECT {columns}) h"
+            stored, ceiling = connection.execute(text(query), hold).one()
+            assert Commission(*stored) == commission
+            assert ceiling == commission.on(commission.amount_minor - refunded) + excess, hold
+
+
+def test_the_cases_use_every_field():
+    for name in Commission.__struct_fields__:
+        assert len({getattr(commission, name) for commission, _, _ in CASES}) > 1, name
