@@ -4,7 +4,8 @@ The slow reader (`envelope.parse_message`, then `inbound.validate_data`) explain
 message. This one returns only messages that are certainly valid and leaves all others to it.
 
 The Pydantic model remains the definition and the only source of error messages, which msgspec reports less
-precisely. Add a new field to both readers; tests check that their values and content hashes agree.
+precisely. Add a new optional field to `FastOrder` as `None`: an order that has it then takes the slow
+reader. Tests check that both readers have the same fields, values and content hashes.
 """
 
 import hashlib
@@ -93,7 +94,7 @@ class FastOrder(Struct, frozen=True, omit_defaults=True, gc=False):
     bank_reference: str
     splits: tuple[FastSplit, ...]
     protection_days: int | None = None
-    # Never set: card payments go through the slow reader.
+    # Never set: an order with one of these goes through the slow reader.
     provider: None = None
     provider_reference: None = None
 

@@ -1,6 +1,5 @@
 """Handlers for the orders that shops announce, one transaction per batch."""
 
-import json
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from functools import cache
@@ -37,7 +36,6 @@ from workers.runtime.errors import LostRace
 from workers.runtime.intake import (
     Known,
     deduplicate_events,
-    first_difference,
     refuse_conflicts,
     refuse_keeping_key,
 )
@@ -90,23 +88,7 @@ def _order(event: InboundEvent) -> OrderPaid | FastOrder:
 
 
 def _find_known(connection: Connection, event: InboundEvent) -> Known | None:
-    order = _order(event)
-    known = store.find_order(connection, event.shop_id, OrderId(order.order_id))
-    if known is None:
-        return None
-    event_id, content = known
-    received = {
-        "buyer_id": order.buyer_id,
-        "amount": order.amount,
-        "currency": order.currency,
-        "paid_at": order.paid_at,
-        "bank_reference": order.bank_reference,
-        "splits": json.loads(order.splits_json()),
-        "provider": order.provider,
-        "provider_reference": order.provider_reference,
-    }
-    # Only the effective protection period is stored, not the requested one.
-    return Known(event_id, first_difference(content, received) or "protection_days")
+    return store.compare_order(connection, event.shop_id, _order(event))
 
 
 def _receive_round(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
@@ -167,13 +149,13 @@ def _find_refusals(
     return {payment_id: refusals[payment_id] for payment_id, key in keys.items() if key not in known}
 
 
-def _find_withdrawn_currencies(orders: Sequence[store.NewPayment]) -> dict[UUID, str]:
+def _find_withdrawn_currencies(rows: Sequence[store.NewPayment]) -> dict[UUID, str]:
     return {
-        order.payment_id: (
-            f"currency: {order.currency} was withdrawn from ISO 4217 and is not accepted for new orders"
+        row.payment_id: (
+            f"currency: {row.order.currency} was withdrawn from ISO 4217 and is not accepted for new orders"
         )
-        for order in orders
-        if order.currency in WITHDRAWN_CURRENCIES
+        for row in rows
+        if row.order.currency in WITHDRAWN_CURRENCIES
     }
 
 
@@ -185,16 +167,16 @@ def _find_unsupported_fees(work: UnitOfWork, orders: Sequence[store.NewPayment])
     return dict.fromkeys(with_fee, "splits: `fee` is not supported until Holdfast's upgrade is finalized")
 
 
-def _find_unknown_providers(work: UnitOfWork, orders: Sequence[store.NewPayment]) -> dict[UUID, str]:
-    names = {order.provider for order in orders if order.provider is not None}
+def _find_unknown_providers(work: UnitOfWork, rows: Sequence[store.NewPayment]) -> dict[UUID, str]:
+    names = {row.order.provider for row in rows if row.order.provider is not None}
     if not names:
         return {}
     providers = settlement_store.find_providers(work.connection, names)
     known = {(provider.shop_id, name) for name, provider in providers.items()}
     return {
-        order.payment_id: "provider: the shop has no provider of this name"
-        for order in orders
-        if order.provider is not None and (order.shop_id, order.provider) not in known
+        row.payment_id: "provider: the shop has no provider of this name"
+        for row in rows
+        if row.order.provider is not None and (row.shop_id, row.order.provider) not in known
     }
 
 
@@ -269,17 +251,11 @@ def _build_orders(
             content_hash=event.content_hash,
             state=state,
             reason=reason,
-            buyer_id=order.buyer_id,
-            amount_minor=order.amount,
-            currency=order.currency,
-            bank_reference=order.bank_reference,
             splits=order.splits_json(),
             protection_days=protection_days,
-            paid_at=order.paid_at,
             received_at=now,
             reference_key=comparable(order.bank_reference),
-            provider=order.provider,
-            provider_reference=order.provider_reference,
+            order=order,
         )
         built.append(_NewOrder(event, row))
     return built
@@ -326,7 +302,7 @@ def _rejected(row: store.NewPayment, reason: Reason) -> store.NewPayment:
 
 
 def _reject_reference(work: UnitOfWork, row: store.NewPayment) -> None:
-    unique = "bank_reference" if row.provider is None else "bank_reference or provider_reference"
+    unique = "bank_reference" if row.order.provider is None else "bank_reference or provider_reference"
     detail = f"{unique}: already used by another order of the shop"
     work.emit(
         order_answer_id(row.shop_id, row.order_id),
@@ -342,7 +318,7 @@ def _post_and_request_holds(work: UnitOfWork, booked: Sequence[store.NewPayment]
         return
     work.post(
         [
-            Posting(_RECEIVED, row.payment_id, row.shop_id, NO_SELLER, row.currency, row.amount_minor)
+            Posting(_RECEIVED, row.payment_id, row.shop_id, NO_SELLER, row.order.currency, row.order.amount)
             for row in booked
         ]
     )
@@ -353,6 +329,8 @@ def _post_and_request_holds(work: UnitOfWork, booked: Sequence[store.NewPayment]
     match_references(work, {row.reference_key for row in booked})
     # So may its line in a provider's settlement.
     if cards := [
-        (row.provider, row.provider_reference) for row in booked if row.provider and row.provider_reference
+        (row.order.provider, row.order.provider_reference)
+        for row in booked
+        if row.order.provider and row.order.provider_reference
     ]:
         request_booking(work, settlement_store.find_awaiting_orders(work.connection, cards))

@@ -1,8 +1,11 @@
 """SQL for the payments that shops announce. Every write of `payments` is here."""
 
+import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from operator import attrgetter
+from typing import Final
 from uuid import UUID
 
 from msgspec import Struct
@@ -16,14 +19,24 @@ from infra.postgres.references import comparable_sql, prefixes_sql
 from infra.postgres.tables import payments
 from ledger.ids import OrderId, ShopId
 from ledger.states import ShopState
+from schemas.one_pass import FastOrder
+from schemas.order_paid import OrderPaid
+from workers.runtime.intake import Known, first_difference
 from workers.shops.store import SHOP_STATE
 
 _IS_UNKEYED = "state = 'received' AND reference_key IS NULL"
 _REFERENCE = comparable_sql("bank_reference")
 
+# The column of each field of `order.paid`. Only the effective protection period is stored, not the order's.
+ORDER_COLUMNS: Final = {
+    field: "amount_minor" if field == "amount" else field
+    for field in OrderPaid.model_fields
+    if field != "protection_days"
+}
+
 
 class NewPayment(Struct, frozen=True, gc=False):
-    """A row of `payments`; amounts are minor units, `splits` JSON text of {seller_id, amount}."""
+    """An order, and the columns that intake adds to make it a row of `payments`; `splits` is JSON text."""
 
     payment_id: UUID
     shop_id: ShopId
@@ -32,17 +45,19 @@ class NewPayment(Struct, frozen=True, gc=False):
     content_hash: bytes
     state: str
     reason: str | None
-    buyer_id: str
-    amount_minor: int
-    currency: str
-    bank_reference: str
     splits: str
     protection_days: int
-    paid_at: datetime
     received_at: datetime
     reference_key: str
-    provider: str | None = None
-    provider_reference: str | None = None
+    order: OrderPaid | FastOrder
+
+
+# For each column that is copied from the order: its getter, and whether an order may omit it.
+_COPIED: Final = [
+    (column, attrgetter(field), not OrderPaid.model_fields[field].is_required())
+    for field, column in ORDER_COLUMNS.items()
+    if column not in NewPayment.__struct_fields__
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,8 +150,12 @@ def insert_payments(
     With `optimistic`, a duplicate fails the transaction; see `Transactions.run`.
     """
     columns = columns_of(NewPayment, sorted_by(rows, "shop_id", "order_id"))
-    if not any(columns["provider"]):
-        del columns["provider"], columns["provider_reference"]
+    orders = columns.pop("order")
+    for column, read, is_optional in _COPIED:
+        values = list(map(read, orders))
+        # A batch that does not use an optional field does not send its column.
+        if not is_optional or values.count(None) < len(values):
+            columns[column] = values
     return {
         row.payment_id
         for row in insert_unless_known(
@@ -150,30 +169,18 @@ def insert_payments(
     }
 
 
-def find_order(
-    connection: Connection, shop_id: ShopId, order_id: OrderId
-) -> tuple[str, dict[str, object]] | None:
-    """Return the id of the event that created an order, and the order's content in field order."""
-    row = connection.execute(
-        text("""
-            SELECT event_id, buyer_id, amount_minor, currency, paid_at, bank_reference, splits, provider,
-                   provider_reference
-            FROM payments WHERE (shop_id, order_id) = (:shop, :order)
-        """),
-        {"shop": shop_id, "order": order_id},
-    ).one_or_none()
+def compare_order(connection: Connection, shop_id: ShopId, order: OrderPaid | FastOrder) -> Known | None:
+    """Compare an order with the stored one of its id, in field order; None if there is none."""
+    stored = (payments.c[column].label(field) for field, column in ORDER_COLUMNS.items())
+    query = select(payments.c.event_id, *stored).filter_by(shop_id=shop_id, order_id=order.order_id)
+    row = connection.execute(query).one_or_none()
     if row is None:
         return None
-    return row.event_id, {
-        "buyer_id": row.buyer_id,
-        "amount": row.amount_minor,
-        "currency": row.currency,
-        "paid_at": row.paid_at,
-        "bank_reference": row.bank_reference,
-        "splits": row.splits,
-        "provider": row.provider,
-        "provider_reference": row.provider_reference,
-    }
+    known = {field: getattr(row, field) for field in ORDER_COLUMNS}
+    received = {field: getattr(order, field) for field in ORDER_COLUMNS}
+    received["splits"] = json.loads(order.splits_json())
+    # If all that is stored is equal, only the requested protection period can differ.
+    return Known(row.event_id, first_difference(known, received) or "protection_days")
 
 
 def find_order_currency(connection: Connection, shop_id: ShopId, order_id: OrderId) -> str | None:

@@ -132,6 +132,26 @@ def test_other_content_under_a_known_order_id_is_refused_and_changes_nothing(har
     assert balance(harness.engine, shop, "s-1") == {"held": 10_000, "received": -10_000}
 
 
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"buyer_id": "b-2"},
+        {"currency": "JPY"},
+        {"paid_at": "2026-01-01T00:00:00Z"},
+        {"bank_reference": "OTHER-1"},
+        {"splits": [{"seller_id": "s-1", "amount": 10_000, "fee": 0}]},
+        {"protection_days": 7},
+        {"provider": "acme-stripe", "provider_reference": "pi_1"},
+    ],
+    ids=lambda change: next(iter(change)),
+)
+def test_a_conflict_names_the_first_field_that_differs(harness, change):
+    shop, first = harness.a_shop(), order_data()
+    harness.send_orders(order_paid(shop, first))
+    [emitted] = harness.send_orders(order_paid(shop, first | change))
+    assert emitted.data["detail"].endswith(f"already received with different {next(iter(change))}")
+
+
 def test_an_event_id_is_unique_per_scope_of_a_shops_keys(harness: Harness) -> None:
     """Else whoever has the key for sellers could use up the ids of orders."""
     shop = harness.a_shop()
