@@ -125,7 +125,8 @@ def read_shop(snapshot: Snapshot, shop_id: ShopId) -> resources.ShopProfile:
 def read_order_details(connection: Connection, shop_id: ShopId, order_id: str) -> resources.OrderDetails:
     """Return the details of an order that exists."""
     details = order_details.read_order_details(connection, shop_id, order_id)
-    fields = asdict(details)
+    published = resources.OrderDetails.model_fields
+    fields = {name: value for name, value in asdict(details).items() if name in published}
     fields["disputes"] = [describe_dispute(one) | {"created_at": one.opened_at} for one in details.disputes]
     for name in ("fees", "net_fees"):
         fields[name] = [{"seller_id": seller, "amount": minor} for seller, minor in fields[name].items()]

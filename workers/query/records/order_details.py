@@ -19,9 +19,10 @@ from ledger.states import HoldState
 from workers.escrow.holds.commission_store import commission_sql
 from workers.query.listing.lists import Selection
 from workers.query.records.disputes import DISPUTES, Dispute
+from workers.query.records.order_content import OrderContent, content_sql
 
-_ORDER: Final = text("""
-    SELECT payment_id, buyer_id, bank_reference, paid_at, provider, provider_reference,
+_ORDER: Final = text(f"""
+    SELECT payment_id, {content_sql("p")},
            CASE WHEN p.provider IS NOT NULL AND p.state = 'received' THEN (
                SELECT CAST(sum(l.fee_minor) AS bigint) FROM settlement_lines AS l
                WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference)
@@ -91,7 +92,7 @@ class UnappliedPayment:
 
 
 @dataclass(frozen=True, slots=True)
-class OrderDetails:
+class OrderDetails(OrderContent):
     """
     Amounts are minor units. `fees` is each seller's commission at the release, or on what is still held.
 
@@ -99,11 +100,6 @@ class OrderDetails:
     `provider_refunded` and `charged_back` are what the buyer got back beyond the shop's declared refunds.
     """
 
-    buyer_id: str
-    bank_reference: str
-    paid_at: datetime
-    provider: str | None
-    provider_reference: str | None
     provider_fee: int | None
     provider_refunded: int
     charged_back: int

@@ -5,7 +5,7 @@ Serves both operators and platforms. Read-only and lock-free, with a few queries
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from datetime import datetime
 from enum import StrEnum
 from typing import Any, Final
@@ -47,6 +47,7 @@ from workers.payout.withdrawals.store import reported_reason_sql
 from workers.query.listing.filters import by_ids_sql, by_names_sql
 from workers.query.listing.lists import Selection
 from workers.query.receipts.settlements import find_waiting_for_deductions
+from workers.query.records.order_content import OrderContent, content_sql
 
 # By then the overdue scan has retried several times, so anything still stuck needs an operator.
 _OVERDUE_SECONDS: Final = 900
@@ -109,21 +110,17 @@ class HoldStatus:
 
 
 @dataclass(frozen=True, slots=True)
-class OrderStatus:
+class OrderStatus(OrderContent):
     """An order as it is now; minor units. `reason` says why it was rejected."""
 
     payment_id: UUID
     shop_id: ShopId
     order_id: OrderId
-    buyer_id: str
-    bank_reference: str
     received_at: datetime
     funded_at: datetime | None
     reason: str | None
     state: OrderState
     is_funded: bool
-    amount_minor: int
-    currency: str
     holds: tuple[HoldStatus, ...]
     why: Why | None
     # It is funded, or its shop's terms need no bank credit.
@@ -174,6 +171,9 @@ class OrderStatus:
         """The delay that is all that the order waits for, if any."""
         delays = (hold.delay for hold in self.holds if hold.delay and self.why is Why.PERIOD)
         return next(delays, None)
+
+
+_ORDER_FIELDS: Final = frozenset(one.name for one in fields(OrderStatus))
 
 
 @dataclass(frozen=True, slots=True)
@@ -241,8 +241,8 @@ def _read_orders(
 ) -> list[OrderStatus]:
     payments = connection.execute(
         text(f"""
-            SELECT p.payment_id, p.shop_id, p.order_id, p.amount_minor, p.currency, p.buyer_id,
-                   p.bank_reference, p.received_at, p.funded_at, p.reason,
+            SELECT p.payment_id, p.shop_id, p.order_id, {content_sql("p")}, p.received_at,
+                   p.funded_at, p.reason,
                    ARRAY(SELECT state FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id))
                        AS refund_states,
                    p.state = 'rejected' AS is_rejected, {is_funded_sql("p")} AS is_funded,
@@ -366,7 +366,7 @@ def _order_status(
     whys = [hold.why for hold in holds]
     if state is OrderState.RECEIVED:
         whys = [why_unbacked(backing), Why.PEOPLE if payment.is_overdue else None]
-    stored = {name: value for name, value in payment._asdict().items() if name in OrderStatus.__slots__}
+    stored = {name: value for name, value in payment._asdict().items() if name in _ORDER_FIELDS}
     return OrderStatus(**stored, state=state, holds=holds, why=first_of(whys))
 
 
@@ -456,8 +456,8 @@ def _withdrawal_status(row: Row[Any], gate: Row[Any] | None, *, for_operators: b
         is_in_review=for_operators and stop == GateReason.UNDER_REVIEW,
     )
     state = judge_withdrawal(facts)
-    fields = row._asdict() | {"state": state, "why": why_withdrawal_waits(facts)}
-    del fields["transfer"]
+    values = row._asdict() | {"state": state, "why": why_withdrawal_waits(facts)}
+    del values["transfer"]
     if for_operators:
         ranked = {
             ShownWithdrawal.UNKNOWN: state == TransferState.UNKNOWN,
@@ -465,5 +465,5 @@ def _withdrawal_status(row: Row[Any], gate: Row[Any] | None, *, for_operators: b
             ShownWithdrawal.COOLING_OFF: row.pending_reason == "cooling_off",
             ShownWithdrawal.IN_REVIEW: state == WithdrawalState.PENDING or (gate and gate.awaits_review),
         }
-        fields["shown"] = ShownWithdrawal(next((one for one, applies in ranked.items() if applies), state))
-    return WithdrawalStatus(**fields)
+        values["shown"] = ShownWithdrawal(next((one for one, applies in ranked.items() if applies), state))
+    return WithdrawalStatus(**values)

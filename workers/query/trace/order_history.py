@@ -35,6 +35,7 @@ from ledger.ids import (
 from ledger.postings import PostingKind
 from ledger.references import comparable
 from ledger.states import PaymentState
+from workers.query.records.order_content import OPTIONAL_CONTENT, REQUIRED_CONTENT
 from workers.query.records.status import find_order_statuses
 from workers.query.trace.bank_trail import find_files
 from workers.query.trace.history import collect_history, find_events, read_rows, values_of
@@ -44,13 +45,12 @@ _OF_MATCHES: Final = (EventKind.ORDER_FUNDED, EventKind.ORDER_PAYMENT_DIFFERS)
 # Columns of optional features; an order that does not use them does not show them.
 _OPTIONAL: Final = frozenset(
     {"cancelled_at", "split_fee_minor", "delivery_days", "delivered_at", "refund_days"}
-    | {"provider", "provider_reference", "starts_at_funding", "period_started_at", "is_provider_refund"}
+    | {*OPTIONAL_CONTENT, "starts_at_funding", "period_started_at", "is_provider_refund"}
 )
 
 _PAYMENTS: Final = f"""
-    SELECT payment_id, order_id, event_id, state, reason, buyer_id, amount_minor, currency,
-           bank_reference, protection_days, paid_at, received_at, funded_at, charged_back_at,
-           missing_minor, cancelled_at, provider, provider_reference,
+    SELECT payment_id, order_id, event_id, state, reason, {", ".join(REQUIRED_CONTENT)}, received_at,
+           funded_at, charged_back_at, missing_minor, cancelled_at, {", ".join(OPTIONAL_CONTENT)},
            nullif({is_refunded_by_provider_sql("payments")}, false) AS is_provider_refund
     FROM payments WHERE shop_id = :shop AND order_id = :order
 """
