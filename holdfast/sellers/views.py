@@ -354,17 +354,7 @@ def _describe_movements(visit: Visit, currency: str, *, start: datetime, end: da
     return {
         "opening": page.period.opening_minor,
         "closing": page.period.closing_minor,
-        "items": [
-            {
-                "at": one.at,
-                "kind": one.kind,
-                "amount": one.amount_minor,
-                "order_id": one.order_id,
-                "withdrawal_id": one.withdrawal_id,
-                **one.breakdown(),
-            }
-            for one, _ in page.lines
-        ],
+        "items": [one.describe() for one, _ in page.lines],
         "next": page.next,
     }
 

@@ -113,6 +113,10 @@ class Period:
     reached_minor: int
 
 
+# The figures of a statement's line, in the order of their columns, each with its field of `Figures`.
+BREAKDOWN: Final = {"price": "gross", "refunds": "refunds", "clawbacks": "clawbacks", "commission": "fees"}
+
+
 @dataclass(frozen=True, slots=True)
 class SellerMovement:
     """One line of a seller's statement; `cause_id` and `at` give its position."""
@@ -129,8 +133,18 @@ class SellerMovement:
     def breakdown(self) -> dict[str, int]:
         """Return the figures that are not 0, as statements name them."""
         of = self.figures or Figures()
-        named = {"price": of.gross, "refunds": of.refunds, "clawbacks": of.clawbacks, "commission": of.fees}
-        return {name: minor for name, minor in named.items() if minor}
+        return {name: minor for name, field in BREAKDOWN.items() if (minor := getattr(of, field))}
+
+    def describe(self) -> dict[str, Any]:
+        """Return the line as the API, the seller page and the CSV file name it."""
+        return {
+            "at": self.at,
+            "kind": self.kind.value,
+            "amount": self.amount_minor,
+            "order_id": self.order_id,
+            "withdrawal_id": self.withdrawal_id,
+            **self.breakdown(),
+        }
 
 
 # Page cursor: the timestamp and cause after which a page begins.

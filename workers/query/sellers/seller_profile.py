@@ -18,11 +18,11 @@ from ledger.waiting import Why
 from workers.query.listing.exports import Export, Record
 from workers.query.listing.paging import BadCursor, Page, read_key, read_page, write_key
 from workers.query.records.status import Delay, find_order_statuses
-from workers.query.sellers.balances import Period, SellerMovement, read_movements, read_periods
+from workers.query.sellers.balances import BREAKDOWN, Period, SellerMovement, read_movements, read_periods
 
 _HOLDS_A_PAGE: Final = 15
 _CSV_BATCH: Final = 10_000
-_OF_SALE: Final = ("gross", "fee", "price", "refunds", "clawbacks", "commission")
+_OF_SALE: Final = ("gross", "fee", *BREAKDOWN)
 _CSV_COLUMNS: Final = (
     *("booked_at", "kind", "order_id", "withdrawal_id", "amount", "balance", "currency"),
     *("shop", "seller", *_OF_SALE),
@@ -155,15 +155,11 @@ def export_statement(
         yield {"kind": "opening", "balance": part.period.opening_minor}
         while True:
             for one, balance in part.lines:
-                about: Record = {
-                    "booked_at": one.at,
-                    "order_id": one.order_id,
-                    "withdrawal_id": one.withdrawal_id,
-                    **one.breakdown(),
-                }
+                line = one.describe() | {"balance": balance}
+                line["booked_at"] = line.pop("at")
                 if one.figures and one.kind is MovementKind.RELEASED:
-                    about |= {"gross": one.figures.net + one.figures.fees, "fee": one.figures.fees}
-                yield about | {"kind": one.kind.value, "amount": one.amount_minor, "balance": balance}
+                    line |= {"gross": one.figures.net + one.figures.fees, "fee": one.figures.fees}
+                yield line
             if part.next is None:
                 break
             part = read(after=part.next, size=_CSV_BATCH)

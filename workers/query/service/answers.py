@@ -326,13 +326,12 @@ def _build_movements(
         movements.append([])
         for line in of_one_cause:
             balance += line.amount_minor
-            fields = {"at": line.at, "kind": line.kind.value, "order_id": line.order_id, **line.breakdown()}
-            change = {"amount": line.amount_minor, "balance": balance, "withdrawal_id": line.withdrawal_id}
-            movements[-1].append(
-                Movement.model_validate(fields | change)
-                if line.amount_minor
-                else NeutralMovement.model_validate(fields)
-            )
+            fields = line.describe()
+            if line.amount_minor:
+                movements[-1].append(Movement.model_validate(fields | {"balance": balance}))
+            else:
+                del fields["amount"], fields["withdrawal_id"]
+                movements[-1].append(NeutralMovement.model_validate(fields))
     return keys, movements
 
 

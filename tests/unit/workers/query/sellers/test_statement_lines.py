@@ -1,0 +1,52 @@
+"""Every form of a seller's statement has all that a line says."""
+
+import re
+from datetime import UTC, datetime
+from pathlib import Path
+from uuid import UUID
+
+import pytest
+
+from ledger.movements import MovementKind
+from schemas.answers import Movement, NeutralMovement
+from workers.query.sellers.balances import BREAKDOWN, SellerMovement
+from workers.query.sellers.sales import Figures
+from workers.query.sellers.seller_profile import _CSV_COLUMNS
+
+CHECKOUT = Path(__file__).parents[5]
+NOON = datetime(2026, 11, 23, 12, tzinfo=UTC)
+EVERY_FIGURE = Figures(*range(1, len(Figures._fields) + 1))
+NAMES = set(SellerMovement(NOON, UUID(int=1), MovementKind.RELEASED, 1, "o", "w", EVERY_FIGURE).describe())
+
+
+def test_a_line_leaves_out_the_figures_that_are_0():
+    sale = Figures(orders=1, gross=100_00, fees=6_00, refunds=40_00)
+    line = SellerMovement(NOON, UUID(int=1), MovementKind.RELEASED, 54_00, "o-1", None, sale)
+    assert line.describe() == {
+        "at": NOON,
+        "kind": "released",
+        "amount": 54_00,
+        "order_id": "o-1",
+        "withdrawal_id": None,
+        "price": 100_00,
+        "refunds": 40_00,
+        "commission": 6_00,
+    }
+
+
+def test_the_api_has_the_fields_of_a_line():
+    assert set(Movement.model_fields) == NAMES | {"balance"}
+    assert set(NeutralMovement.model_fields) == NAMES - {"amount", "withdrawal_id"}
+
+
+def test_the_csv_file_has_a_column_for_each_field():
+    assert NAMES - set(_CSV_COLUMNS) == {"at"}  # as `booked_at`
+
+
+@pytest.mark.parametrize("figure", BREAKDOWN)
+def test_the_pages_show_each_figure(figure):
+    console = (CHECKOUT / "holdfast/console/templates/statement.html").read_text()
+    assert re.search(rf'"{figure.capitalize()}#".*for name in \([^)]*"{figure}"', console, re.DOTALL)
+    assert (
+        f't("statement.{figure}"' in (CHECKOUT / "holdfast/sellers/static/screens/statement.js").read_text()
+    )
