@@ -48,6 +48,15 @@ def check_broker() -> Iterator[Diagnosis]:
         yield Diagnosis("broker", False, detail, remedy)
 
 
+def probe_broker() -> Iterator[Diagnosis]:
+    """Ask the broker about one queue, on a new connection. Any answer will do; an error is raised."""
+    settings = settings_of(Resource.BROKER)
+    if settings is not None:
+        with broker_connection(settings) as connection:
+            next(look_at_queues(connection, [PAYMENT_BANK]))
+    yield Diagnosis("broker", settings is not None, "probed")
+
+
 def check_topology() -> Iterator[Diagnosis]:
     settings = settings_of(Resource.BROKER)
     if settings is None:

@@ -12,7 +12,7 @@ from holdfast.cli.options import JsonOption
 from holdfast.cli.output import print_json, print_line
 from holdfast.doctor.alarms import check_alarms
 from holdfast.doctor.bank import check_bank, check_bank_files
-from holdfast.doctor.broker import check_broker, check_topology
+from holdfast.doctor.broker import check_broker, check_topology, probe_broker
 from holdfast.doctor.database import check_database
 from holdfast.doctor.deferred import check_deferred_work
 from holdfast.doctor.diagnosis import Diagnosis, Level, merge_by_name
@@ -24,6 +24,8 @@ from infra.documents import printable
 
 # With start-up, the command ends within 15 s even if a server hangs.
 _SECONDS = 11.0
+# The topology alone takes hundreds of round trips, so a broker that still answers gets longer.
+_SECONDS_IF_SLOW: Final = 60.0
 # Narrow enough to paste into a ticket or chat.
 _COLUMNS: Final = 100
 # The text output's labels for checks whose `name` in JSON is kept for scripts.
@@ -43,9 +45,9 @@ _CHECKS = (
     Check("settings", check_settings),
     Check("database", check_database),
     Check("writes", check_writes),
-    Check("broker", check_broker),
-    Check("broker alarms", check_alarms),
-    Check("topology", check_topology),
+    Check("broker", check_broker, probe=probe_broker),
+    Check("broker alarms", check_alarms, probe=probe_broker),
+    Check("topology", check_topology, probe=probe_broker),
     Check("deferred work", check_deferred_work),
     Check("shops", check_shops),
     Check("closing shops", check_closing_shops),
@@ -56,8 +58,13 @@ _CHECKS = (
 
 
 def doctor(*, json: JsonOption = False) -> None:
-    """Check the settings, database, broker, workers and bank. Exits 1 on errors, but not on warnings."""
-    found = merge_by_name(run_checks(_CHECKS, seconds=_SECONDS))
+    """
+    Check the settings, database, broker, workers and bank. Exits 1 on errors, but not on warnings.
+
+    It ends within 15 seconds if a server hangs. A broker that is slow but answers gets up to a minute, and a
+    warning.
+    """
+    found = merge_by_name(run_checks(_CHECKS, seconds=_SECONDS, seconds_if_slow=_SECONDS_IF_SLOW))
     ok = all(diagnosis.ok for diagnosis in found)
     if json:
         print_json({"ok": ok, "checks": [asdict(one) | {"level": one.level} for one in found]})

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 from uuid import uuid4
 
 import psycopg
@@ -14,6 +15,7 @@ from pika.adapters.blocking_connection import BlockingChannel
 from pika.exceptions import ChannelClosedByBroker
 from sqlalchemy import Engine, text
 
+from bench.proxy import Route, running_proxy
 from holdfast.doctor.bank import check_bank
 from holdfast.doctor.environment import check_settings
 from holdfast.doctor.shops import check_shops
@@ -261,6 +263,19 @@ def test_a_broker_that_accepts_and_does_not_answer_is_found(
     assert "machine" in checks["broker"]["remedy"]
     assert checks.keys() >= OF_A_WORKING_DATABASE
     assert checks["writes"]["ok"]
+
+
+@pytest.mark.release
+def test_a_slow_broker_is_checked_to_the_end(set_up: Holdfast, broker_url: str, monkeypatch) -> None:
+    """The topology takes hundreds of round trips, each of which the broker answers."""
+    port = urlsplit(broker_url).port
+    with running_proxy({"broker": Route(port, round_trip_ms=35)}) as proxy:
+        monkeypatch.setenv("HOLDFAST_BROKER_URL", broker_url.replace(f":{port}", f":{proxy.ports['broker']}"))
+        checks = {check["name"]: check for check in set_up("doctor", "--json").json["checks"]}
+    assert checks["broker"]["ok"]
+    assert checks["topology"]["level"] == "warning", checks["topology"]
+    assert checks["topology"]["detail"].startswith("up to date")
+    assert "slow" in checks["topology"]["detail"]
 
 
 def test_connection_limit_is_reported_with_the_brokers_message(

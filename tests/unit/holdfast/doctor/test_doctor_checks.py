@@ -6,12 +6,13 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
+from itertools import chain, repeat
 
 import pytest
 
 from holdfast.cli import app as cli
 from holdfast.cli.commands import doctor
-from holdfast.doctor.diagnosis import Diagnosis
+from holdfast.doctor.diagnosis import Diagnosis, merge_by_name
 from holdfast.doctor.running import Check, run_checks
 
 FINE = Diagnosis("fine", True, "all is well")
@@ -48,6 +49,61 @@ def test_looks_that_hang_take_no_longer_together_than_one() -> None:
     assert [one.name for one in found if not one.ok] == [f"hangs {n}" for n in range(5)]
     assert {one.remedy for one in found if not one.ok} == {"look there"}
     assert found[-1] == FINE
+
+
+def probe_that(*answers):
+    """Return a probe that behaves like each of these checks in turn, and then like the last."""
+    turns = chain(answers, repeat(answers[-1]))
+
+    def probe():
+        yield from next(turns)()
+
+    return probe
+
+
+@pytest.mark.system
+def test_a_check_whose_server_answers_may_pass_the_deadline_with_a_warning() -> None:
+    may_end = threading.Event()
+
+    def slow():
+        may_end.wait(60)
+        yield Diagnosis("slow", True, "up to date")
+
+    def last():
+        may_end.set()
+        yield FINE
+
+    checks = [Check("slow", slow, probe=probe_that(fine, fine, last)), Check("fine", fine)]
+    found = merge_by_name(run_checks(checks, seconds=2, seconds_if_slow=60))
+    assert [(one.level, one.detail) for one in found] == [
+        ("warning", "up to date; slow: took over 2 s"),
+        ("ok", FINE.detail),
+    ]
+
+
+@pytest.mark.system
+@pytest.mark.parametrize(
+    ("answers", "detail"),
+    [
+        ([hangs], "no answer within 3 s"),
+        ([fails], "no answer within 3 s"),
+        ([fine, hangs], "no answer within 4 s"),
+        ([fine], "unfinished after 5 s, although the server answers"),
+    ],
+)
+def test_an_unfinished_check_is_an_error_that_tells_slow_from_down(answers, detail) -> None:
+    found = run_checks([Check("broker", hangs, probe=probe_that(*answers))], seconds=3, seconds_if_slow=5)
+    assert (found[-1].ok, found[-1].detail) == (False, detail)
+
+
+@pytest.mark.system
+def test_a_server_that_answers_does_not_extend_the_wait_for_one_that_hangs() -> None:
+    checks = [Check("broker", hangs, probe=fine), Check("database", hangs)]
+    found = run_checks(checks, seconds=2, seconds_if_slow=60)
+    assert [one.detail for one in found if not one.ok] == [
+        "unfinished after 2 s, although the server answers",
+        "no answer within 2 s",
+    ]
 
 
 @pytest.mark.system
