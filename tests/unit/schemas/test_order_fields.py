@@ -47,7 +47,8 @@ def find_missing_places(name, *, is_required):
 
 @pytest.mark.parametrize(("name", "field"), OrderPaid.model_fields.items(), ids=OrderPaid.model_fields)
 def test_a_field_is_in_every_place(name, field):
-    assert find_missing_places(name, is_required=field.is_required()) == []
+    missing = find_missing_places(name, is_required=field.is_required())
+    assert not missing, "\n".join(missing)
 
 
 def test_a_new_field_lacks_every_place():
