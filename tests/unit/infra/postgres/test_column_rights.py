@@ -3,6 +3,7 @@
 from infra.postgres.least_rights import HOLD_TERMS, KINDS, LOWERED_ALONE, NARROWED
 from infra.postgres.roles import COLUMNS, GRANTS, rights_of
 from infra.postgres.tables import metadata
+from workers.payment.orders.store import ORDER_COLUMNS
 
 KNOWN_COLUMNS = {
     **{name: table.columns.keys() for name, table in metadata.tables.items()},
@@ -64,6 +65,11 @@ def test_updates_of_signed_rows_name_their_columns():
         for process in GRANTS
     }
     assert {process: tables for process, tables in whole.items() if tables} == WHOLE_TABLE_UPDATES
+
+
+def test_no_worker_is_given_update_on_a_field_of_an_order():
+    updated = {column for tables in NARROWED.values() for column in tables.get("payments", {}).get("u", ())}
+    assert updated & {*ORDER_COLUMNS.values(), "protection_days", "event_id", "content_hash"} == set()
 
 
 def test_each_column_of_a_hold_is_either_a_term_or_updated_by_escrow():
