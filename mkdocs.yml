@@ -133,6 +133,7 @@ nav:
           - operate/backup.md
           - operate/without-stream.md
           - operate/lost-broker.md
+          - operate/lost-connector.md
           - operate/data-loss.md
           - operate/replay.md
           - operate/upgrade.md

@@ -97,6 +97,15 @@ def conflicting_duplicate(end_to_end_id: str) -> RequestRefused:
     )
 
 
+def in_doubt(end_to_end_id: str) -> RequestRefused:
+    return RequestRefused(
+        HTTPStatus.SERVICE_UNAVAILABLE,
+        "in_doubt",
+        "a payment with this end_to_end_id may have been sent before a data loss",
+        end_to_end_id=end_to_end_id,
+    )
+
+
 def never_seen(end_to_end_id: str) -> RequestRefused:
     return RequestRefused(
         HTTPStatus.NOT_FOUND,

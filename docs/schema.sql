@@ -896,6 +896,25 @@ ALTER TABLE connector.lines ALTER COLUMN seq ADD GENERATED ALWAYS AS IDENTITY (
     CACHE 1
 );
 
+CREATE TABLE connector.loss_checks (
+    check_id bigint NOT NULL,
+    forgotten_id uuid NOT NULL,
+    lost_until timestamp with time zone NOT NULL,
+    proof text NOT NULL,
+    listed jsonb,
+    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    CONSTRAINT loss_checks_proof_check CHECK ((proof = ANY (ARRAY['stamp'::text, 'copy'::text, 'bank_list'::text])))
+);
+
+ALTER TABLE connector.loss_checks ALTER COLUMN check_id ADD GENERATED ALWAYS AS IDENTITY (
+    SEQUENCE NAME connector.loss_checks_check_id_seq
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1
+);
+
 CREATE TABLE connector.open_batches (
     statement_line text NOT NULL,
     account text NOT NULL,
@@ -1022,6 +1041,7 @@ CREATE TABLE connector.transfers (
     hold_reason text,
     service_level text,
     payee_location bytea,
+    payee_check text,
     CONSTRAINT transfers_amount_minor_check CHECK ((amount_minor > 0)),
     CONSTRAINT transfers_check CHECK (((returned_minor >= 0) AND (returned_minor <= amount_minor))),
     CONSTRAINT transfers_state_check CHECK ((state = ANY (ARRAY['pending'::text, 'settled'::text, 'rejected'::text, 'returned'::text])))
@@ -3199,6 +3219,70 @@ CREATE VIEW public.transfer_verdicts AS
          LIMIT 1) g ON (g.is_open))
      LEFT JOIN public.ended_instructions e ON ((e.end_to_end_id = c.end_to_end_id)));
 
+CREATE VIEW public.unproven_losses AS
+ SELECT f.forgotten_id,
+    f.forgotten_from AS since,
+    f.forgotten_until AS until,
+    (f.mark IS NULL) AS is_assumed,
+    ((f.server ->> 'is_declared'::text) IS NOT NULL) AS is_declared,
+    COALESCE(checks.is_listed, false) AS is_listed
+   FROM (public.forgotten f
+     CROSS JOIN LATERAL ( SELECT bool_and((c.listed IS NULL)) AS is_proven,
+            bool_or((c.listed IS NOT NULL)) AS is_listed
+           FROM connector.loss_checks c
+          WHERE ((c.forgotten_id = f.forgotten_id) AND (c.lost_until >= f.forgotten_until))) checks)
+  WHERE ((f.state <> 'ended'::text) AND (checks.is_proven IS NOT TRUE) AND (EXISTS ( SELECT
+           FROM connector.journal)));
+
+CREATE VIEW public.unverified_payees AS
+ SELECT c.end_to_end_id,
+    c.payee_check,
+    c.message_id,
+    c.amount_minor,
+    c.currency,
+    COALESCE(( SELECT (transfers.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text]))
+           FROM public.transfers
+          WHERE (transfers.end_to_end_id = c.end_to_end_id)), ( SELECT (refunds.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text]))
+           FROM public.refunds
+          WHERE (refunds.end_to_end_id = c.end_to_end_id)), ( SELECT (credit_returns.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text]))
+           FROM public.credit_returns
+          WHERE (credit_returns.end_to_end_id = c.end_to_end_id)), false) AS is_open
+   FROM connector.transfers c
+  WHERE ((c.payee_check = ANY (ARRAY['due'::text, 'differs'::text])) AND (NOT (EXISTS ( SELECT
+           FROM public.ended_instructions
+          WHERE ((ended_instructions.end_to_end_id = c.end_to_end_id) AND (ended_instructions.verdict = 'made'::text))
+         OFFSET 0))))
+UNION ALL
+ SELECT t.end_to_end_id,
+    'unsent'::text AS payee_check,
+    NULL::text AS message_id,
+    NULL::bigint AS amount_minor,
+    NULL::text AS currency,
+    true AS is_open
+   FROM public.transfers t
+  WHERE ((t.state = 'ready'::text) AND (EXISTS ( SELECT
+           FROM connector.journal)))
+UNION ALL
+ SELECT t.end_to_end_id,
+    'unsent'::text AS payee_check,
+    NULL::text AS message_id,
+    NULL::bigint AS amount_minor,
+    NULL::text AS currency,
+    true AS is_open
+   FROM public.refunds t
+  WHERE ((t.state = 'ready'::text) AND (EXISTS ( SELECT
+           FROM connector.journal)))
+UNION ALL
+ SELECT t.end_to_end_id,
+    'unsent'::text AS payee_check,
+    NULL::text AS message_id,
+    NULL::bigint AS amount_minor,
+    NULL::text AS currency,
+    true AS is_open
+   FROM public.credit_returns t
+  WHERE ((t.state = 'ready'::text) AND (EXISTS ( SELECT
+           FROM connector.journal)));
+
 CREATE VIEW public.unverified_transfers AS
  SELECT transfer_gate.end_to_end_id
    FROM public.transfer_gate
@@ -3306,6 +3390,9 @@ ALTER TABLE ONLY connector.lines
 
 ALTER TABLE ONLY connector.lines
     ADD CONSTRAINT lines_seq_key UNIQUE (seq);
+
+ALTER TABLE ONLY connector.loss_checks
+    ADD CONSTRAINT loss_checks_pkey PRIMARY KEY (check_id);
 
 ALTER TABLE ONLY connector.open_batches
     ADD CONSTRAINT open_batches_pkey PRIMARY KEY (statement_line);
@@ -3732,6 +3819,8 @@ CREATE INDEX statements_untold_idx ON connector.statements USING btree (read_at)
 CREATE INDEX statements_waiting_idx ON connector.statements USING btree (first_day) WHERE awaits_pages;
 
 CREATE INDEX transfers_message_id_idx ON connector.transfers USING btree (message_id);
+
+CREATE INDEX transfers_payee_check_idx ON connector.transfers USING btree (end_to_end_id) WHERE (payee_check = ANY (ARRAY['due'::text, 'differs'::text]));
 
 CREATE INDEX transfers_pending_idx ON connector.transfers USING btree (message_id) WHERE (state = 'pending'::text);
 

@@ -135,6 +135,7 @@ UNAUTHENTICATED_ACTIONS: Final[Mapping[str, tuple[str, ...]]] = {
     MIGRATED: ("bounds", "deployment", "holdfast_keys", "operators", "proposals"),
     "operator_added": ("deployment", "operators"),
     "forgetting_ended": ("forgotten",),
+    "data_loss_declared": ("forgotten",),
     "audited_in_full": (),
     "ledger_resealed": (),
     "replay_asked_for": (),

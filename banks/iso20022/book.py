@@ -4,23 +4,25 @@ import json
 import threading
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import Any
+from functools import lru_cache
+from typing import Any, cast
 
 import structlog
 from pydantic import ValidationError
 from sqlalchemy import Connection, Engine
 
 from banks.interface import Answer, Submitted
-from banks.iso20022.formats.pain001 import Payee, is_writable
+from banks.iso20022.formats.pain001 import Payee, is_writable, read_payment_file
 from banks.iso20022.ibans import is_iban
 from banks.iso20022.payments import store
 from banks.iso20022.payments.cancelling import recall_cancellation
 from banks.iso20022.payments.schemes import Refusal, Route, choose_route
-from banks.iso20022.payments.writing import debtor_account, route_columns
+from banks.iso20022.payments.store import PayeeCheck
+from banks.iso20022.payments.writing import compare_payee, debtor_account, route_columns
 from banks.iso20022.profile import Profile
 from banks.iso20022.statements import reading_store
 from banks.iso20022.transport.kept_files import KeptFiles
-from banks.wire import ReturnOfCredit, TransferRequest, conflicting_duplicate, never_seen
+from banks.wire import ReturnOfCredit, TransferRequest, conflicting_duplicate, in_doubt, never_seen
 from infra.crypto.encryption import DecryptionFailed, Vault
 from schemas.postal_address import PostalAddress
 from schemas.seller_enrolled import BankAccountDestination, IbanDestination
@@ -33,6 +35,7 @@ NO_IBAN = "iban_required"
 WRONG_CURRENCY = "AM03"
 UNKNOWN_ACCOUNT = "AC02"
 _AT_ONCE = 1_000
+_CACHED_FILES = 8
 
 
 class JournalBook:
@@ -45,12 +48,17 @@ class JournalBook:
         profile: Profile,
         kept: KeptFiles,
         recall: Callable[[Connection], int],
+        *,
+        is_in_doubt: Callable[[Connection], bool] = lambda _connection: False,
     ) -> None:
         self._engine = engine
         self._vault = vault
         self._profile = profile
         self._kept = kept
         self._recall = recall
+        self._is_in_doubt = is_in_doubt
+        # After a restore, the requests for a file's payments come one by one.
+        self._paid_accounts = lru_cache(maxsize=_CACHED_FILES)(self._read_paid_accounts)
         # Serialise submissions, so that `seq` order equals commit order.
         self._taking = threading.Lock()
 
@@ -67,9 +75,10 @@ class JournalBook:
                 if not recall_cancellation(connection, self._kept, request.end_to_end_id):
                     self._take(connection, request, content_hash)
                 known = store.find_transfer(connection, request.end_to_end_id)
-        if known is None:
-            raise AssertionError("it was just written")
-        if not _is_same(known, request, content_hash):
+            if known is None:
+                raise AssertionError("it was just written")
+            check = self._check_payee(connection, known, request)
+        if check == PayeeCheck.DIFFERS or not _is_same(known, request, content_hash):
             raise conflicting_duplicate(request.end_to_end_id)
         return Submitted(_answer(known))
 
@@ -78,17 +87,22 @@ class JournalBook:
         Return a transfer's status.
 
         Raises:
-            RequestRefused: 404; neither the journal nor a kept file has it.
+            RequestRefused: 404 if neither the journal nor a kept file has it, but 503 while `kept` may be
+                incomplete; 422 if the payment with this id went to another account than its request names.
         """
         with self._engine.begin() as connection:
             known = store.find_transfer(connection, end_to_end_id)
+            # Asked first: once the doubt has ended, `kept` has every file.
+            is_in_doubt = known is None and self._is_in_doubt(connection)
             # A restore may have lost a cancellation or a payment file from the journal.
-            if known is None and (
-                recall_cancellation(connection, self._kept, end_to_end_id) or self._recall(connection)
-            ):
+            if known is None:
+                if not recall_cancellation(connection, self._kept, end_to_end_id):
+                    self._recall(connection)
                 known = store.find_transfer(connection, end_to_end_id)
         if known is None:
-            raise never_seen(end_to_end_id)
+            raise in_doubt(end_to_end_id) if is_in_doubt else never_seen(end_to_end_id)
+        if known["payee_check"] == PayeeCheck.DIFFERS:
+            raise conflicting_duplicate(end_to_end_id)
         return _answer(known)
 
     def transfers_after(self, seq: int, limit: int) -> list[Answer]:
@@ -108,6 +122,27 @@ class JournalBook:
                 }
                 for row in store.returns_after(connection, seq, limit)
             ]
+
+    def _check_payee(
+        self, connection: Connection, known: Mapping[str, Any], request: TransferRequest
+    ) -> PayeeCheck | None:
+        """Compare a request with a recalled payment, and record the result; None for any other payment."""
+        check = known["payee_check"] and PayeeCheck(known["payee_check"])
+        # An earlier release recalled a payment without marking it.
+        is_recalled = check is not None or (known["content_hash"] is None and known["message_id"] is not None)
+        if not is_recalled or check is PayeeCheck.DIFFERS:
+            return cast(PayeeCheck | None, check)
+        payee = self._payee(connection, request)
+        # A journal that was restored may lack the payer of a refund that has long been paid.
+        check = PayeeCheck.SAME
+        if isinstance(payee, Payee) and known["message_id"] and self._kept.has(known["message_id"]):
+            check = compare_payee(payee, self._paid_accounts(known["message_id"])[request.end_to_end_id])
+        store.set_payee_check(connection, request.end_to_end_id, check)
+        return check
+
+    def _read_paid_accounts(self, message_id: str) -> dict[str, str]:
+        payments = read_payment_file(self._kept.path(message_id)).payments
+        return {payment.end_to_end_id: payment.payee_account for payment in payments}
 
     def _take(self, connection: Connection, request: TransferRequest, content_hash: str) -> None:
         destination = request.destination
@@ -129,6 +164,8 @@ class JournalBook:
         # A journal that was restored may lack the payer of a refund that has long been paid.
         if refused and self._recall(connection) and store.find_transfer(connection, request.end_to_end_id):
             return
+        if refused and self._is_in_doubt(connection):
+            raise in_doubt(request.end_to_end_id)
         store.insert_rows(
             connection,
             "transfers",
@@ -217,7 +254,7 @@ def _valid_address(parts: Mapping[str, str]) -> PostalAddress | None:
 def _is_same(known: Mapping[str, Any], request: TransferRequest, content_hash: str) -> bool:
     if known["content_hash"] is not None:
         return bool(known["content_hash"] == content_hash)
-    # The transfer was recovered from the archive, so only amount and currency can be compared.
+    # The transfer was recalled from the archive; `_check_payee` compares its account.
     return (known["amount_minor"], known["currency"]) == (request.amount, request.currency)
 
 

@@ -124,6 +124,14 @@ def _file_name(pattern: str) -> str:
     return pattern
 
 
+def _copy_command(arguments: tuple[str, ...]) -> tuple[str, ...]:
+    if not any("{path}" in one for one in arguments[1:]) or any("\0" in one for one in arguments):
+        raise ValueError(
+            'must be a program and arguments with {path}: ["rclone", "copyto", "{path}", "a:b/{name}"]'
+        )
+    return arguments
+
+
 BookBy = Literal["camt.053", "camt.052", "camt.054", "mt940"]
 Fingerprint = Annotated[str, AfterValidator(_fingerprint)]
 TimeOfDay = Annotated[time, BeforeValidator(_clock)]
@@ -284,6 +292,9 @@ class Folders(_Part):
     refused: Path = Path("refused")
     # Permanent archive of payment files: keep it on a different disk from the database, and back it up.
     kept: Path = Path("kept")
+    # A program and its arguments that copy the file {path} of `kept` to {name} on another machine, replacing
+    # any earlier version. No upload starts before it has succeeded.
+    copy_command: Annotated[tuple[str, ...], AfterValidator(_copy_command)] | None = None
     name: Annotated[str, AfterValidator(_file_name)] = "{message_id}.xml"
     # A file that was changed so recently may still be being written.
     settle_seconds: NonNegativeInt = 5

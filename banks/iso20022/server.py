@@ -5,7 +5,7 @@ import hmac
 import threading
 import time
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from datetime import UTC, datetime
 from http import HTTPStatus
 from urllib.parse import unquote, urlsplit
@@ -26,6 +26,7 @@ from banks.iso20022.book import JournalBook, reencrypt_payers
 from banks.iso20022.calendar_store import save_calendar
 from banks.iso20022.lock import ConnectorLock
 from banks.iso20022.payments import store
+from banks.iso20022.payments.completeness import Completeness
 from banks.iso20022.payments.reach import describe_reach
 from banks.iso20022.payments.writing import PaymentWriter
 from banks.iso20022.profile import BadProfile, Profile, read_profile
@@ -85,10 +86,13 @@ def run_connector(runner: Runner) -> None:
 
     def may_upload() -> bool:
         lock.hold()
-        return not runner.stopping.is_set()
+        return completeness.allows_uploads() and not runner.stopping.is_set()
 
     writer = PaymentWriter(engine, vault, profile, kept, bank_side, keyring=keyring, may_upload=may_upload)
     reader = FileReader(engine, vault, profile, bank_side, writer.recall, keyring=keyring)
+    completeness = Completeness(
+        engine, profile, kept, recall_payments=writer.recall, recall_statements=reader.start
+    )
     feed = JournalFeed(engine)
     publisher = Publisher(str(settings.broker_url), name=f"bank-{profile.bank.id}")
     events = EventPublisher(feed, publisher, key, f"/banks/{profile.bank.id}")
@@ -96,7 +100,7 @@ def run_connector(runner: Runner) -> None:
     def recover() -> None:
         lock.hold()
         writer.start()
-        reader.start()
+        completeness.check()
 
     def wake() -> None:
         feed.wake()
@@ -106,13 +110,16 @@ def run_connector(runner: Runner) -> None:
     retry_start(recover, settings.database_url)
     loops = {
         "payments": repeated("payments", lambda: writer.write_due(datetime.now(UTC)), _PASS_SECONDS),
-        "statements": _reading(reader, feed),
+        "statements": _reading(reader, feed, completeness),
+        "stamp": repeated("stamp", completeness.stamp, _PASS_SECONDS),
         "publishing": repeated("publishing", lambda: events.publish_next(runner.stopping), 0),
         "retention": _retaining(engine, profile, kept),
         "watch": repeated("watch", lambda: _watch(engine, profile, vault, lock, keyring), _WATCH_SECONDS),
     }
-    book = JournalBook(engine, vault, profile, kept, writer.recall)
+    book = JournalBook(engine, vault, profile, kept, writer.recall, is_in_doubt=completeness.is_in_doubt)
     serve(runner, address, create_app(book, credentials, lambda: _describe_link(bank_side)), loops, wake=wake)
+    with suppress(OSError):
+        completeness.stamp(is_last=True)
 
 
 def _take_over(engine: Engine, lock: ConnectorLock, profile: Profile) -> KeptFiles:
@@ -134,12 +141,14 @@ def _describe_link(bank_side: BankSide) -> dict[str, object]:
     }
 
 
-def _reading(reader: FileReader, feed: JournalFeed) -> Loop:
+def _reading(reader: FileReader, feed: JournalFeed, completeness: Completeness) -> Loop:
     """Return the loop that reads incoming files and periodically re-reads those lost in a restore."""
     recall_at = 0.0
 
     def read() -> None:
         nonlocal recall_at
+        if not completeness.check():
+            return
         if time.monotonic() >= recall_at:
             reader.recall()
             recall_at = time.monotonic() + _WATCH_SECONDS

@@ -4,6 +4,7 @@ import csv
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
+from io import BytesIO
 from itertools import islice
 from typing import IO, Final, Literal, Protocol
 
@@ -31,6 +32,16 @@ class BinaryFile(Protocol):
     """A path, or content in memory."""
 
     def open(self, mode: Literal["rb"], /) -> IO[bytes]: ...
+
+
+@dataclass(frozen=True, slots=True)
+class InMemory:
+    """Stands in for a path, so that a list is never written to disk."""
+
+    content: bytes
+
+    def open(self, _mode: str) -> IO[bytes]:
+        return BytesIO(self.content)
 
 
 @dataclass(frozen=True, slots=True)

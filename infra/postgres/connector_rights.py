@@ -7,6 +7,7 @@ DECIDED_ABOUT_FILES: Final = (
     "GRANT UPDATE (state) ON connector.received_files TO {role}",
     "GRANT UPDATE (lost_at, resolution) ON connector.payment_files TO {role}",
     "GRANT UPDATE (state, reason, changed_at) ON connector.transfers TO {role}",
+    "GRANT INSERT (forgotten_id, lost_until, proof, listed) ON connector.loss_checks TO {role}",
 )
 # What `reconcile` and the exporter's to-do list read; nothing about payers or payees.
 _FOR_VIEWERS: Final = {

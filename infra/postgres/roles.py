@@ -99,7 +99,7 @@ _PAYMENT_INSTRUCTIONS: Final = dict.fromkeys(
 _VIEWS: Final = (
     *("entries", "balance_lines", "cash_lines", "credit_owners", "payouts", "stopped_payouts"),
     *("entry_needs", "seller_verifications", "unverified_transfers", "transfer_gate", "transfer_verdicts"),
-    "open_data_losses",
+    *("open_data_losses", "unproven_losses", "unverified_payees"),
     "bank_reach",
     "interruptions",
 )
@@ -274,8 +274,8 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "withdrawal_limits": "r",
         "withdrawal_terms": "r",
         "withdrawal_reviews": "r",
-        # The previous release reads this table directly.
-        "payout_pauses": "r",
+        # It pauses payouts when a lost payment went to another account; only operators resume them.
+        "payout_pauses": "ri",
         "stopped_payouts": "r",
         "seller_freezes": "r",
         "seller_verdicts": "ri",
@@ -305,6 +305,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "receivables": "riu",
         # Data lost in a restore is reconciled with every instruction ever sent to the bank.
         "forgotten": "ru",
+        **dict.fromkeys(("unproven_losses", "unverified_payees"), "r"),
         "shop_payouts": "r",
         "operator_actions": "r",
         "chain_progress": "r",
@@ -423,7 +424,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
     # The bank connector works in its own schema and cannot read shops' or sellers' money.
     "bank": {
         **dict.fromkeys(("alembic_version", "deployment", "entry_needs"), "r"),
-        **dict.fromkeys(("transfer_verdicts", "open_data_losses"), "r"),
+        **dict.fromkeys(("transfer_verdicts", "open_data_losses", "unproven_losses"), "r"),
         # The previous release reads this view instead of the verdicts.
         "unverified_transfers": "r",
     },

@@ -319,6 +319,12 @@ def recover(site, shop, lost, commands):
     _shell, replay, report, carry_over, import_payout, resume, status, audit = commands_of("backup.md")
     wait_until(lambda: site.sql("SELECT 1 FROM forgotten"), what="the loss is detected")
     site.as_owner(doctor, exit_code=1)
+    assert [what for what, _ in site.findings() if what == "payments_in_doubt"], (
+        "the connector was stopped too"
+    )
+    received = "".join(f"{file.name},,,,\n" for file in (site.folder / "bank" / "out").glob("*.xml"))
+    (site.folder / "received.csv").write_text(f"file,end_to_end_id,amount,currency,account\n{received}")
+    site.as_ada(commands_of("lost-connector.md")[0])
     site.entry_of(4_400)
     site.as_owner(first_report, exit_code=1)
     assert "ask shops to resend" in site.as_owner(replay, exit_code=1)

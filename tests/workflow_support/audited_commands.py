@@ -27,6 +27,8 @@ from tests.workflow_support.schemas import in_schema
 SUITE = "system"
 # They write no rows.
 _NOTHING_TO_AUDIT = {"database roles", "topology apply", "topology prune"}
+# The audit must fail until a declared loss is resolved, as after a detected one.
+_INTENDED = {"recover declare": "nothing_is_forgotten"}
 _PROPERTY = "audited_command"
 _SELECTING_OPTIONS = ("keyword", "markexpr", "lf", "collectonly", "ignore", "ignore_glob", "deselect")
 _INTEGRATION = Path(__file__).parent.parent / "integration"
@@ -67,7 +69,7 @@ class Auditor:
             return False
         return True
 
-    def run(self, command: Callable[[], int]) -> tuple[int, list[str] | None]:
+    def run(self, command: Callable[[], int], intended: str | None = None) -> tuple[int, list[str] | None]:
         """Return the exit code, and the approved commands that ran with it; None if nothing changed."""
         newest = self._after.execute(_NEWEST).fetchone()
         self._before.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
@@ -86,6 +88,7 @@ class Auditor:
         finally:
             self._before.execute("ROLLBACK")
         found |= set(self._after.execute(_WITHOUT_ACTION, [newest[1]]))
+        found = {one for one in found if one[0] != intended}
         assert not found, f"the audit fails after this command: {sorted(found)}"
         return exit_code, [row[0] for row in self._after.execute(_EXECUTED, [newest[0]])]
 
@@ -116,7 +119,7 @@ def _audit_after_each_command(request: pytest.FixtureRequest, monkeypatch: pytes
         # Commands that race each other have no state of their own to audit.
         if name is None or threading.current_thread() is not threading.main_thread():
             return main(arguments)
-        exit_code, executed = connect(database_url).run(lambda: main(arguments))
+        exit_code, executed = connect(database_url).run(lambda: main(arguments), _INTENDED.get(name))
         if executed is not None and exit_code == 0:
             request.node.user_properties += [(_PROPERTY, one) for one in (name, *executed)]
         return exit_code

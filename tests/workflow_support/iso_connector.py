@@ -51,7 +51,7 @@ settle_seconds = 0
 """
 TABLES = (
     "payment_files, transfers, returns, announced_returns, received_files, lines, statements, open_batches,"
-    " breakdowns, extracts, settlement_parts"
+    " breakdowns, extracts, settlement_parts, loss_checks"
 )
 
 

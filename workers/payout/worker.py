@@ -10,6 +10,7 @@ from ledger.states import Purpose
 from workers.payout.actor_tools import build_password_tools, build_transfer_tools
 from workers.payout.bank import HttpBank
 from workers.payout.bank_reports.handlers import collect_returns, reconcile_entries
+from workers.payout.bank_reports.recalled_payments import keep_comparing_payees
 from workers.payout.passwords.checked import Requests
 from workers.payout.passwords.handlers import PasswordTools, check_passwords
 from workers.payout.passwords.repeats import Repeats
@@ -79,7 +80,9 @@ def _loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[thread
     arguments = (process.engine, bank, stopping)
     review = threading.Thread(target=keep_reviewing_withdrawals, args=arguments, name="review", daemon=True)
     resume = threading.Thread(target=resume_payouts_when_safe, args=arguments, name="resume", daemon=True)
-    return [review, resume] if settings.resume_by_itself else [review]
+    comparing = (process.engine, build_transfer_tools(process), stopping)
+    payees = threading.Thread(target=keep_comparing_payees, args=comparing, name="payees", daemon=True)
+    return [review, payees, resume] if settings.resume_by_itself else [review, payees]
 
 
 if __name__ == "__main__":

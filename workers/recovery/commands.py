@@ -26,10 +26,16 @@ from workers.payout.instructions import BankStatus, ListedTransfer
 from workers.payout.pauses.commands import describe_remaining_stops, submit_waiting
 from workers.payout.withdrawals import commands as payouts
 from workers.recovery import store
-from workers.recovery.data_loss_store import end_losses, find_losses
+from workers.recovery.data_loss_store import declare_loss, end_losses, find_losses
 from workers.recovery.decisions import concerns_payouts
+from workers.recovery.high_water_store import find_server
 from workers.recovery.replay.store import ask_for_replay, give_up_replay
-from workers.recovery.restore_reconciliation import describe_unresolved_loss, fetch_transfers, find_decisions
+from workers.recovery.restore_reconciliation import (
+    describe_unresolved_loss,
+    fetch_transfers,
+    find_decisions,
+    require_no_doubt,
+)
 
 
 class RequestReplay(Command):
@@ -60,12 +66,39 @@ class RequestReplay(Command):
         return Result({"again": False}, ())
 
 
+class DeclareDataLoss(Command):
+    """
+    Stop payouts for a data loss that Holdfast cannot detect, as after restoring a whole machine's snapshot.
+
+    Run it before any of Holdfast's processes starts, and then recover as from a detected loss.
+    """
+
+    policy = Policy("recover declare", Approval.OWNER)
+    example = "--since 2026-11-23T14:05:00Z --why 'restored the snapshot'"
+
+    since: Annotated[fields.Instant, Option(help="When the snapshot or backup was taken.")]
+    why: fields.RequiredReasonOption
+
+    def execute(self, context: Context) -> Result:
+        server = find_server(context.connection)
+        if self.since > server.now:
+            raise BadUsage("--since is in the future: give the time of the snapshot, with its time zone")
+        loss = declare_loss(context.connection, server, since=self.since)
+        context.record("data_loss_declared", "all shops", {"since": loss.since})
+        return Result(
+            {"since": loss.since, "until": loss.until},
+            f"payouts are stopped, because the database has lost {loss}; start the processes, and run"
+            " `holdfast recover report`",
+        )
+
+
 class ResumeAfterDataLoss(Command):
     """
     Resume the payouts that Holdfast stopped when it detected data loss in the database.
 
     Run `recover replay` and `recover report` first. A second operator is needed unless the replay was
-    complete and the database has every transfer that the bank made, with its outcome.
+    complete and the database has every transfer that the bank made, with its outcome. Nobody can
+    resume while payments are in doubt.
     """
 
     policy = Policy("recover resume", Approval.OWNER, "resuming payouts")
@@ -95,6 +128,7 @@ class ResumeAfterDataLoss(Command):
             return Result(
                 {"losses": 0, "submitted": 0}, "there is no unresolved data loss; nothing is changed"
             )
+        require_no_doubt(context.connection, "payouts cannot resume")
         ended = end_losses(
             context.work.connection, by=context.operator, second=context.approver, why=self.why
         )
@@ -154,6 +188,8 @@ class _ImportTransfer(Command):
         listed = fetch_transfers(session.settings)
         found = next((one for one in listed if one.end_to_end_id == end_to_end_id), None)
         if found is None:
+            with session.engine.connect() as connection:
+                require_no_doubt(connection, f"the connector does not know {what}")
             raise CommandFailed(
                 f"the bank has no transfer {end_to_end_id}, the id for {what} of shop {self.shop}:"
                 " check both against the shop's records"

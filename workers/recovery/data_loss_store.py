@@ -67,6 +67,8 @@ class Loss:
     @property
     def extent(self) -> str:
         """Describe how much was lost, as far as is known."""
+        if self.server.get("is_declared"):
+            return "extent unknown: declared by an operator"
         if self.mark is None:
             return "extent unknown: the broker has lost the high-water marks as well"
         known = [
@@ -136,6 +138,18 @@ def record_loss(
     ).one()
     if lacking:
         adopt_marks(connection, lacking, row.forgotten_id)
+    return _loss(row)
+
+
+def declare_loss(connection: Connection, server: Server, *, since: datetime) -> Loss:
+    """Record a loss from `since` until now that no high-water mark shows, or extend the open one."""
+    loss = record_loss(connection, server, Identity(), [])
+    row = connection.execute(
+        update(forgotten)
+        .where(_LOSS.forgotten_id == loss.forgotten_id)
+        .values(forgotten_from=min(since, loss.since or since), server=loss.server | {"is_declared": True})
+        .returning(forgotten)
+    ).one()
     return _loss(row)
 
 

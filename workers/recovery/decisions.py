@@ -25,6 +25,9 @@ class DiscrepancyKind(StrEnum):
     OTHER_END = "transfer_ended_otherwise"
     PAID_THOUGH_REFUSED = "transfer_paid_though_refused"
     CREDIT_WITHOUT_ORDER = "credit_without_order"
+    IN_DOUBT = "payments_in_doubt"
+    OTHER_ACCOUNT = "transfer_to_another_account"
+    NOT_COMPARED = "transfer_not_compared"
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,6 +208,37 @@ def credits_without_orders(credits_: Sequence[OpenCredit]) -> Iterator[Decision]
             f" {credit.bank_id}, received on {credit.received_at.astimezone(UTC):%Y-%m-%d}",
             _FIND_OWNER,
         )
+
+
+def payments_in_doubt(since: datetime | None, *, is_listed: bool) -> Decision:
+    """Return the decision for a loss that the connector's folder `kept` is not known to cover."""
+    period = f"since {since.astimezone(UTC):%Y-%m-%d %H:%M} UTC" if since else "so far"
+    ask = (
+        "nothing proves that the connector's folder `kept` is complete. If the connector has only just"
+        " started, look again. If it has a `copy_command`, restore `kept` from that copy. Otherwise have the"
+        f" bank revoke the old machine's access, then ask it for all payment files received {period},"
+        " including future-dated and held ones, with each payment's end-to-end id, amount and account. A"
+        " statement is not enough. Enter that list with `holdfast bank files confirm`"
+    )
+    wait = "the connector has not stored the bank's list yet: keep it running, and look again"
+    detail = f"the bank may have payment files that left {period}"
+    return Decision(DiscrepancyKind.IN_DOUBT, "kept", detail, wait if is_listed else ask)
+
+
+def unverified_payee(end_to_end_id: str, amount: str, file: str, *, differs: bool) -> Decision:
+    """Return the decision for an open transfer that has the id of a recalled payment."""
+    if not differs:
+        remedy = "its account is compared within seconds: keep the payout worker running, and look again"
+        return Decision(DiscrepancyKind.NOT_COMPARED, end_to_end_id, f"{amount} in file {file}", remedy)
+    return Decision(
+        DiscrepancyKind.OTHER_ACCOUNT,
+        end_to_end_id,
+        f"{amount} in file {file} went to another account",
+        "a newer request has taken the id of a lost one. Find the paid account in that file in `kept`, and"
+        " charge the lost payment to its seller with `holdfast clawback add`. Then fail the newer transfer"
+        " with `resolve --not-paid`, book the bank's debit with `holdfast book write-off`, and have the shop"
+        " repay you. If the same person was paid after all, use only `resolve --paid`",
+    )
 
 
 def dump_of_another_server() -> Decision:

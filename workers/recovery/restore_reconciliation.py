@@ -2,7 +2,8 @@
 Reconcile a restored database with the bank, for operators and for the payout worker.
 
 Nothing new is submitted while a data loss is unresolved. Payouts resume automatically if all input has been
-replayed, no operator acted in the lost interval, and every transfer at the bank is known.
+replayed, no operator acted in the lost interval, the connector has proved that its record of sent payments is
+complete, and every transfer at the bank is known.
 """
 
 import threading
@@ -16,13 +17,16 @@ import structlog
 from sqlalchemy import Connection, Engine
 from sqlalchemy.exc import SQLAlchemyError
 
+from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
 from accounting.journal.restore_store import belongs_to_another_server
+from banks.iso20022.payments.completeness_store import find_unproven_losses
 from infra.postgres.states import LossState
 from infra.settings import Settings
 from workers.payout.bank import Bank, BankUnavailable, HttpBank
 from workers.payout.ids import end_to_end_id_of
 from workers.payout.instructions import BankStatus, ListedTransfer
+from workers.payout.transfers.payee_store import find_recalled_payments
 from workers.recovery import store
 from workers.recovery.data_loss_store import Loss, end_losses, find_losses, is_quiet
 from workers.recovery.decisions import (
@@ -32,6 +36,8 @@ from workers.recovery.decisions import (
     credits_without_orders,
     dump_of_another_server,
     may_be_old,
+    payments_in_doubt,
+    unverified_payee,
 )
 from workers.recovery.stream_gaps import REPUBLISH
 from workers.recovery.undecided_withdrawals import review_undecided
@@ -86,10 +92,16 @@ def fetch_transfers(settings: Settings) -> list[ListedTransfer]:
 
 
 def may_have_been_paid(engine: Engine, settings: Settings, payout_id: UUID) -> bool:
-    """Return whether the bank has a transfer for a withdrawal that is pending here, as after a data loss."""
+    """
+    Return whether the bank has a transfer for a withdrawal that is pending here, as after a data loss.
+
+    Raises:
+        CommandFailed: that is not known.
+    """
     with engine.connect() as connection:
         if not store.is_pending_since_recovery(connection, payout_id):
             return False
+        require_no_doubt(connection, "the bank may have paid this withdrawal")
     return any(
         one.end_to_end_id == end_to_end_id_of(payout_id)
         and one.status not in {BankStatus.REJECTED, BankStatus.RETURNED}
@@ -97,15 +109,39 @@ def may_have_been_paid(engine: Engine, settings: Settings, payout_id: UUID) -> b
     )
 
 
+def require_no_doubt(connection: Connection, problem: str) -> None:
+    """Raise `CommandFailed` while the connector may not know every payment that the bank has."""
+    if find_unproven_losses(connection):
+        raise CommandFailed(
+            f"{problem}: payments are in doubt after a data loss; see `holdfast recover report`"
+        )
+
+
 def find_decisions(engine: Engine, listing: Callable[[], list[ListedTransfer]]) -> tuple[int, list[Decision]]:
     """Return the number of transfers at the bank, and all discrepancies that need manual review."""
+    # Before the bank's list, which is complete only once the doubt has ended.
+    with engine.connect() as connection:
+        doubts = find_unproven_losses(connection)
     # Read the bank first: transfers are recorded here before submission, so none can falsely seem missing.
     listed = listing()
     with _snapshot(engine) as connection:
         known = store.find_known_transfers(connection)
         written_off = store.find_written_off(connection)
         others = list(_other_decisions(connection))
-    decisions = [*others, *compare_transfers(known, listed, written_off)]
+        doubts = doubts or find_unproven_losses(connection)
+        recalled = find_recalled_payments(connection)
+    others += [payments_in_doubt(loss.since, is_listed=loss.is_listed) for loss in doubts[:1]]
+    others += [
+        unverified_payee(
+            one.end_to_end_id, money(one.amount_minor, one.currency), one.file, differs=one.differs
+        )
+        for one in recalled
+        if one.is_open
+    ]
+    # Such a payment says nothing about the transfer that has its id.
+    of_others = {one.end_to_end_id for one in recalled if one.differs}
+    compared = [one for one in compare_transfers(known, listed, written_off) if one.subject not in of_others]
+    decisions = [*others, *compared]
     if any(map(may_be_old, decisions)):
         # Workers keep running; any transfer that is final here is final at the bank by now.
         now = {decision.subject for decision in compare_transfers(known, listing())}
@@ -164,7 +200,8 @@ def resolve_recovered_losses(engine: Engine, bank: ListingBank) -> bool:
     """
     with engine.connect() as connection:
         losses = find_losses(connection) if is_quiet(connection, seconds=_QUIET_SECONDS) else []
-    if not losses or describe_unresolved_loss(losses) is not None:
+        is_in_doubt = bool(losses and find_unproven_losses(connection))
+    if not losses or is_in_doubt or describe_unresolved_loss(losses) is not None:
         return False
     _, decisions = find_decisions(engine, partial(list_transfers, bank))
     left = [decision for decision in decisions if concerns_payouts(decision)]

@@ -23,6 +23,7 @@ ALWAYS: Final = {
     "bank account assign": "cash_assigned",
     "bank account instructions": "bank_account_receives",
     "bank files cancel": "bank_payments_cancelled",
+    "bank files confirm": "bank_list_confirmed",
     "bank files discard": "bank_file_discarded",
     "bank files lost": "bank_files_lost",
     "bank files resolve": "bank_file_resolved",

@@ -184,7 +184,7 @@ class _Writer:
         # Beside an IBAN a BIC is optional, and may be of another country: Jersey has British IBANs.
         if STRICT_BIC.fullmatch(payee.bank_code) if has_iban else is_bic(payee.bank_code, payee.country):
             bank = self._bic(payee.bank_code.upper())
-        elif has_iban:
+        elif has_iban or not payee.bank_code:
             return ""
         else:
             bank = _clearing_member(payee.country, payee.bank_code)

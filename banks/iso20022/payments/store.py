@@ -3,6 +3,7 @@
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import date, datetime
+from enum import StrEnum
 from typing import Any
 
 from sqlalchemy import Connection, text
@@ -13,12 +14,23 @@ from infra.postgres.lookups import FENCE
 
 Row = Mapping[str, Any]
 
-_ANSWERED = "end_to_end_id, seq, state, reason, amount_minor, currency, returned_minor, content_hash"
+_ANSWERED = """
+    end_to_end_id, seq, state, reason, amount_minor, currency, returned_minor, content_hash, message_id,
+    payee_check
+"""
 # For a transfer `t`: it is in no file, and may go into the next one.
 _IS_UNFILED = "message_id IS NULL AND state = 'pending' AND payee IS NOT NULL"
 _IS_WAITING = f"{_IS_UNFILED} AND {verdict_sql('t')} = 'send'"
 # For a payment file: it was archived, or may have been by a connector with another archive than `:folder`.
 _IS_REQUIRED = "lost_at IS NULL AND (stage <> 'decided' OR folder <> :folder)"
+
+
+class PayeeCheck(StrEnum):
+    """Whether a payment that was recalled from `kept` went to the account that its request names."""
+
+    DUE = "due"
+    SAME = "same"
+    DIFFERS = "differs"
 
 
 def insert_rows(connection: Connection, table: str, rows: Sequence[Row], *, returning: str) -> list[Any]:
@@ -95,6 +107,26 @@ def returns_after(connection: Connection, seq: int, limit: int) -> list[Row]:
         {"seq": seq, "limit": limit},
     )
     return [*rows.mappings()]
+
+
+def lock_payees(connection: Connection, end_to_end_ids: Sequence[str]) -> list[Row]:
+    """Lock and return those of these transfers that still have their request's payee."""
+    rows = connection.execute(
+        text("""
+            SELECT end_to_end_id, payee, payee_location FROM connector.transfers
+            WHERE end_to_end_id IN (SELECT unnest(CAST(:ids AS text[]))) AND payee IS NOT NULL
+            ORDER BY seq FOR UPDATE
+        """),
+        {"ids": list(end_to_end_ids)},
+    )
+    return [*rows.mappings()]
+
+
+def set_payee_check(connection: Connection, end_to_end_id: str, check: PayeeCheck) -> None:
+    connection.execute(
+        text("UPDATE connector.transfers SET payee_check = :check WHERE end_to_end_id = :id"),
+        {"id": end_to_end_id, "check": check.value},
+    )
 
 
 def lock_unrouted(connection: Connection, *, limit: int) -> list[Row]:
@@ -206,12 +238,15 @@ def import_file(connection: Connection, file: Row, payments: Sequence[Row]) -> N
     insert_rows(connection, "transfers", payments, returning="end_to_end_id")
     connection.execute(
         text("""
-            UPDATE connector.transfers SET message_id = :message_id, payee = NULL, payee_location = NULL,
-                state = 'pending', reason = NULL, changed_at = clock_timestamp()
-            WHERE end_to_end_id = ANY(:ids) AND (message_id IS NULL OR message_id IN (
+            UPDATE connector.transfers AS t SET message_id = paid.message_id, payee = NULL,
+                payee_location = NULL, state = 'pending', reason = NULL, changed_at = clock_timestamp(),
+                amount_minor = paid.amount_minor, currency = paid.currency, account = paid.account,
+                payee_check = paid.payee_check
+            FROM json_populate_recordset(NULL::connector.transfers, CAST(:rows AS json)) AS paid
+            WHERE t.end_to_end_id = paid.end_to_end_id AND (t.message_id IS NULL OR t.message_id IN (
                 SELECT message_id FROM connector.payment_files WHERE stage = 'decided'))
         """),
-        {"message_id": file["message_id"], "ids": [payment["end_to_end_id"] for payment in payments]},
+        {"rows": json.dumps(payments)},
     )
 
 

@@ -17,6 +17,7 @@ from banks.iso20022.payments import gate_store, upload_store
 from banks.iso20022.payments.retention_store import find_pending
 from banks.iso20022.profile import Profile
 from banks.iso20022.transport.folders import NothingSent, Refused, Session, unfinished_name
+from banks.iso20022.transport.kept_copy import KeptCopy
 from banks.iso20022.transport.kept_files import KeptFiles
 from banks.iso20022.transport.pgp import Keyring
 from banks.iso20022.transport.upload_stages import DISCARD, Resolution, Stage, Upload
@@ -46,6 +47,8 @@ class Uploader:
         self._engine = engine
         self._profile = profile
         self._kept = kept
+        command = profile.folders.copy_command
+        self._copy = None if command is None else KeptCopy(kept, command)
         # Files that the bank has, and whose record could not be written yet.
         self._delivered: set[str] = set()
 
@@ -58,6 +61,19 @@ class Uploader:
             files = upload_store.find_open_uploads(connection, self._kept.id)
         uploads = [(file, self._reconcile(file)) for file in files]
         return [(file, upload) for file, upload in uploads if self._needs_the_bank(file, upload)]
+
+    def update_copy(self) -> bool:
+        """Bring the copy of `kept` up to date, if there is one; return whether it is.
+
+        Never call it during a data loss: the folder may be an older one, whose records must not be copied.
+
+        Raises:
+            OSError: the command has failed.
+        """
+        if self._copy is None:
+            self._kept.changed.clear()
+            return True
+        return self._copy.update(self._may_upload)
 
     def _needs_the_bank(self, file: File, upload: Upload) -> bool:
         if upload.stage is not Stage.NOT_STARTED:
@@ -149,7 +165,12 @@ class Uploader:
         if self._keyring is not None:
             content = self._keyring.encrypt(content, self._name(file))
         is_direct = self._profile.sftp is not None and self._profile.sftp.submit == "direct"
-        upload = self._start(message_id, replace(upload, is_direct=is_direct, size_bytes=len(content)))
+        upload = replace(upload, is_direct=is_direct, size_bytes=len(content))
+        if self._copy is not None:
+            if not self.update_copy():
+                return upload
+            self._copy.announce(message_id, replace(upload, stage=Stage.STARTED, step=upload.step + 1))
+        upload = self._start(message_id, upload)
         if upload.stage is not Stage.STARTED:
             return upload
         failpoint("payments: started")

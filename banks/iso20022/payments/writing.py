@@ -29,6 +29,7 @@ from banks.iso20022.formats.pain001 import (
 from banks.iso20022.payments import gate_store, store, upload_store
 from banks.iso20022.payments.cancelling import cancel_payments
 from banks.iso20022.payments.schemes import Refusal, Route, choose_route
+from banks.iso20022.payments.store import PayeeCheck
 from banks.iso20022.payments.uploading import Uploader
 from banks.iso20022.profile import Account, Profile
 from banks.iso20022.transport.folders import BankSide
@@ -39,6 +40,7 @@ from banks.startup_errors import CannotStart
 from infra.crypto.encryption import Vault
 from infra.failpoints import failpoint
 from infra.startup import LockTaken
+from ledger.references import comparable
 from schemas.postal_address import PostalAddress
 
 log = structlog.get_logger(__name__)
@@ -136,6 +138,12 @@ class PaymentWriter:
     def _import_file(self, connection: Connection, message_id: str) -> None:
         file = read_payment_file(self._kept.path(message_id))
         terms = {"account": file.account, "currency": file.currency, "instant": file.instant}
+        payments = () if self._is_discarded(message_id) else file.payments
+        # The requests that came first. One of them may have taken the id of a lost request.
+        requested = {
+            row["end_to_end_id"]: open_payee(self._vault, row)[0]
+            for row in store.lock_payees(connection, [payment.end_to_end_id for payment in payments])
+        }
         store.import_file(
             connection,
             {
@@ -152,9 +160,12 @@ class PaymentWriter:
                     "amount_minor": payment.amount_minor,
                     "message_id": message_id,
                     "state": "pending",
+                    "payee_check": compare_payee(requested[payment.end_to_end_id], payment.payee_account)
+                    if payment.end_to_end_id in requested
+                    else PayeeCheck.DUE,
                     **terms,
                 }
-                for payment in (() if self._is_discarded(message_id) else file.payments)
+                for payment in payments
             ],
         )
         log.warning("payment_file_recalled", message_id=message_id, payments=len(file.payments))
@@ -207,10 +218,10 @@ class PaymentWriter:
         uploads = self._uploader.reconcile()
         self._cancel_now_and_then(now)
         with self._engine.begin() as connection:
-            has_work = self._find_due(connection, now) or self._decided or uploads
-            if not has_work or upload_store.has_open_data_loss(connection):
+            has_work = bool(self._find_due(connection, now) or self._decided or uploads)
+            if upload_store.has_open_data_loss(connection):
                 return 0
-        if not self._may_upload():
+        if not (self._uploader.update_copy() and has_work and self._may_upload()):
             return 0
         # Log in first: while the bank is unreachable, payments stay out of files and can still be stopped.
         with self._bank_side.login() as session:
@@ -338,6 +349,12 @@ class PaymentWriter:
                 for row in payments
             ],
         )
+
+
+def compare_payee(requested: Payee, paid_account: str) -> PayeeCheck:
+    """Compare a request's account with the one in a payment file, unless retention has erased that."""
+    is_same = not paid_account or comparable(paid_account) == comparable(requested.account)
+    return PayeeCheck.SAME if is_same else PayeeCheck.DIFFERS
 
 
 def debtor_account(profile: Profile, number: str, currency: str) -> Account:

@@ -50,13 +50,18 @@ class KeptFiles:
             LockTaken: another connector has it open.
             CannotStart: it can't be written.
         """
-        self._folder = folder
+        self.folder = folder
+        # For what only this folder's connector needs. Writing there does not change `version`.
+        self.local = folder / ".local"
+        # The names of the files that were written and are not copied yet, if there is a copy.
+        self.changed: set[str] = set()
         self._added = 0
         try:
             folder.mkdir(parents=True, exist_ok=True, mode=0o700)
             self._lock = os.open(folder / ".lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, _OWNER_ONLY)
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             self.id = self._read_id()
+            self.local.mkdir(exist_ok=True, mode=0o700)
             # By end-to-end id. The lock makes this process the only one that adds any.
             self.cancellations = self._read_cancellations()
         except BlockingIOError:
@@ -71,52 +76,58 @@ class KeptFiles:
 
     def name_batches(self) -> Iterator[list[str]]:
         """Yield the same ids a batch at a time."""
-        for names in list_in_batches(self._folder):
+        for names in list_in_batches(self.folder):
             yield [name.removesuffix(_SUFFIX) for name in names if name.endswith(_SUFFIX) and name[0] != "."]
 
     def version(self) -> object:
         """Return a value that changes when a file is added or removed."""
         # The count does not depend on the resolution of the file system's clock.
-        return self._added, folder_version(self._folder)
+        return self._added, folder_version(self.folder)
 
     def path(self, message_id: str) -> Path:
         if not _MESSAGE_ID.match(message_id):
             raise ValueError("not a payment file id")
-        return self._folder / f"{message_id}{_SUFFIX}"
+        return self.folder / f"{message_id}{_SUFFIX}"
 
     def has(self, message_id: str) -> bool:
         return self.path(message_id).exists()
 
-    def keep(self, message_id: str, content: bytes) -> None:
-        """Store a file that has not been uploaded, durably and permanently; never overwrite one."""
+    def keep(self, message_id: str, content: bytes, upload: Upload | None = None) -> None:
+        """Store a file durably and permanently, by default as not uploaded; never overwrite one."""
         if not self.has(message_id):
             # The record comes first, because a file without one is never uploaded.
-            self.record_upload(message_id, Upload(Stage.NOT_STARTED))
+            self.record_upload(message_id, upload or Upload(Stage.NOT_STARTED))
             try:
-                write_durably(self.path(message_id), content)
+                self._write(self.path(message_id), content)
             finally:
                 self._added += 1
 
     def find_upload(self, message_id: str) -> Upload | None:
         """Return the record of a file's upload; None if it is missing or damaged."""
         try:
-            return msgspec.json.decode(self._upload_path(message_id).read_bytes(), type=Upload)
+            return msgspec.json.decode(self.upload_path(message_id).read_bytes(), type=Upload)
         except (FileNotFoundError, msgspec.DecodeError):
             return None
 
     def record_upload(self, message_id: str, upload: Upload) -> None:
-        write_durably(self._upload_path(message_id), msgspec.json.encode(upload) + b"\n")
+        self._write(self.upload_path(message_id), encode_upload(upload))
+
+    def _write(self, path: Path, content: bytes) -> None:
+        try:
+            write_durably(path, content)
+        finally:
+            self.changed.add(path.name)
 
     def record_cancellations(self, cancelled: Sequence[Cancellation]) -> None:
         """Store cancellations durably and permanently."""
         if cancelled:
             content = msgspec.json.encode(cancelled) + b"\n"
-            write_durably(self._folder / f"{secrets.token_hex(8)}{_CANCELLED}", content)
+            self._write(self.folder / f"{secrets.token_hex(8)}{_CANCELLED}", content)
             self.cancellations.update((one.end_to_end_id, one) for one in cancelled)
 
     def _read_cancellations(self) -> dict[str, Cancellation]:
         found: list[Cancellation] = []
-        for path in self._folder.glob(f"*{_CANCELLED}"):
+        for path in self.folder.glob(f"*{_CANCELLED}"):
             try:
                 found += msgspec.json.decode(path.read_bytes(), type=list[Cancellation])
             except msgspec.DecodeError as error:
@@ -126,7 +137,7 @@ class KeptFiles:
                 ) from None
         return {one.end_to_end_id: one for one in found}
 
-    def _upload_path(self, message_id: str) -> Path:
+    def upload_path(self, message_id: str) -> Path:
         return self.path(message_id).with_suffix(".upload")
 
     def replace(self, message_id: str, content: bytes) -> None:
@@ -143,18 +154,23 @@ class KeptFiles:
             if _as_recalled(unfinished) != _as_recalled(path):
                 raise Unreadable("would lose a payment's id or amount")
             unfinished.replace(path)
+            self.changed.add(path.name)
         finally:
             unfinished.unlink(missing_ok=True)
-        sync_path(self._folder)
+        sync_path(self.folder)
 
     def close(self) -> None:
         os.close(self._lock)
 
     def _read_id(self) -> str:
-        path = self._folder / ".id"
+        path = self.folder / ".id"
         if not path.exists():
             write_durably(path, secrets.token_hex(8).encode())
         return path.read_text(encoding="ascii").strip()
+
+
+def encode_upload(upload: Upload) -> bytes:
+    return msgspec.json.encode(upload) + b"\n"
 
 
 def _as_recalled(path: Path) -> KeptFile:

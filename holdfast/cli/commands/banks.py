@@ -34,6 +34,7 @@ from workers.shops.bank_accounts.commands import (
 from workers.shops.bank_accounts.store import find_accounts_with_cash
 from workers.shops.bank_files.commands import (
     CancelHeldPayments,
+    ConfirmBankList,
     DeclareFilesLost,
     DiscardBankFile,
     ResolveBankFile,
@@ -67,6 +68,7 @@ add_command(files_app, "retry", RetryBankFile)
 add_command(files_app, "cancel", CancelHeldPayments)
 add_command(files_app, "resolve", ResolveBankFile)
 add_command(files_app, "discard", DiscardBankFile)
+add_command(files_app, "confirm", ConfirmBankList)
 add_command(files_app, "lost", DeclareFilesLost)
 
 FileArgument = Annotated[

@@ -33,6 +33,7 @@ import_app = typer.Typer(
 app.add_typer(import_app, name="import")
 add_command(import_app, "payout", commands.ImportPayout)
 add_command(import_app, "refund", commands.ImportRefund)
+add_command(app, "declare", commands.DeclareDataLoss)
 add_command(app, "resume", commands.ResumeAfterDataLoss)
 add_command(app, "rebuild-rollup", commands.RebuildRollup)
 app.command("replay")(replay)

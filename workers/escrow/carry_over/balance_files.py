@@ -2,15 +2,15 @@
 
 import re
 from dataclasses import dataclass
-from io import BytesIO
 from itertools import islice
-from typing import IO, Final
+from typing import Final
 
 from accounting.actions.fields import check_external_id
 from banks.iso20022.formats.amounts import WrongAmount
 from banks.iso20022.formats.messages import Unreadable
 from banks.settlements.csv_files import (
     Header,
+    InMemory,
     Row,
     find_decimal_mark,
     find_header,
@@ -72,16 +72,6 @@ class BalanceList:
         return sum(self.amounts_minor.values())
 
 
-@dataclass(frozen=True, slots=True)
-class _InMemory:
-    """Stands in for a path, so that a list is never written to disk."""
-
-    content: bytes
-
-    def open(self, _mode: str) -> IO[bytes]:
-        return BytesIO(self.content)
-
-
 def read_balances(content: bytes) -> BalanceList:
     """
     Read a file that names each seller once, with an amount in major units, all in one currency.
@@ -123,7 +113,7 @@ def read_balances(content: bytes) -> BalanceList:
 
 
 def _read_rows(content: bytes, problems: _Problems) -> list[Row]:
-    file = _InMemory(content)
+    file = InMemory(content)
     header = _read_header(file)
     try:
         rows = [*islice(read_rows(file, header, _COLUMNS, on_long_row=problems.__setitem__), _MAX_ROWS + 1)]
@@ -134,7 +124,7 @@ def _read_rows(content: bytes, problems: _Problems) -> list[Row]:
     return [Row(row.line, row.cells | {"currency": row["currency"].upper()}) for row in rows]
 
 
-def _read_header(file: _InMemory) -> Header:
+def _read_header(file: InMemory) -> Header:
     header = find_header(file, _COLUMNS) or guess_header(file)
     if header is None:
         raise BadBalanceFile("has no header with the columns seller_id, amount and currency: save it as CSV")

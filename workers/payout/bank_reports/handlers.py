@@ -45,7 +45,7 @@ from workers.runtime.actors import batch_actor
 log = structlog.get_logger(__name__)
 
 # In the order in which one transaction locks them.
-_LIFE_CYCLES: Final[Sequence[LifeCycle[Any]]] = (PAYOUT, REFUND, CREDIT_RETURN)
+LIFE_CYCLES: Final[Sequence[LifeCycle[Any]]] = (PAYOUT, REFUND, CREDIT_RETURN)
 _PAGE = 500
 _DEBITED = frozenset({TransferState.SETTLED, TransferState.RETURNED})
 _CREDITED_BACK = frozenset({TransferState.RETURNED})
@@ -96,7 +96,7 @@ def _find_keys(
     work: UnitOfWork, end_to_end_ids: Sequence[str]
 ) -> list[tuple[LifeCycle[Any], dict[str, UUID]]]:
     """Look up end-to-end ids in each instruction table; return each life cycle with its row keys by id."""
-    return [(life, life.table.find_keys(work.connection, end_to_end_ids)) for life in _LIFE_CYCLES]
+    return [(life, life.table.find_keys(work.connection, end_to_end_ids)) for life in LIFE_CYCLES]
 
 
 def _find_matching(

@@ -10,6 +10,7 @@ from accounting.actions.context import Context
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
+from accounting.errors import CommandFailed
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.ids import ShopId
@@ -77,6 +78,11 @@ class ResumePayouts(Command):
         work, whose = context.work, self.shop or EVERY_SHOP
         if self.shop is not None:
             context.require_shop(self.shop)
+        if self.shop is None and store.has_payment_to_another_account(work.connection):
+            raise CommandFailed(
+                "payouts cannot resume: a lost payment went to another account than the transfer with its id;"
+                " see `holdfast recover report`"
+            )
         was_paused = store.delete_pause(work.connection, self.shop)
         remaining = describe_remaining_stops(work.connection)
         if not was_paused:

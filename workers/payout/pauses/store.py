@@ -108,6 +108,12 @@ def find_data_loss_stops(connection: Connection) -> list[DataLossStop]:
     return [DataLossStop(**row._asdict()) for row in rows]
 
 
+def has_payment_to_another_account(connection: Connection) -> bool:
+    """Return whether operators have yet to resolve a transfer that took the id of a lost payment."""
+    query = text("SELECT EXISTS (SELECT FROM unverified_payees WHERE payee_check = 'differs' AND is_open)")
+    return bool(connection.scalar(query))
+
+
 def delete_pause(connection: Connection, shop_id: ShopId | None) -> bool:
     """Lift a pause; False if there was none."""
     return connection.execute(delete(payout_pauses).filter_by(shop_id=shop_id or ALL_SHOPS)).rowcount == 1

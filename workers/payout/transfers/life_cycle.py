@@ -44,10 +44,12 @@ from workers.payout.transfers.decisions import (
     mismatches_transfer,
 )
 from workers.payout.transfers.instruction_store import BankInstruction, InstructionTable, insert_resolution
+from workers.payout.transfers.payee_store import PayeeCheck, find_payee_checks
 from workers.payout.transfers.store import Transfer
 
 log = structlog.get_logger(__name__)
 
+_PAID = frozenset({BankStatus.SETTLED, BankStatus.RETURNED})
 # The metric label of each final status, by the posting kind that a payout books for it.
 RESULTS = {
     PostingKind.PAYOUT_SETTLED: "settled",
@@ -124,7 +126,7 @@ class Discrepancy(StrEnum):
     """Anomalies that operators must raise with the bank; nothing is booked unless noted below."""
 
     FINAL_STATUS_REVERSED = "last_word"  # the bank reverses a final status
-    AMOUNT_MISMATCH = "other_money"  # the bank reports a different amount or currency than instructed
+    AMOUNT_MISMATCH = "other_money"  # the bank reports another amount, currency or account than instructed
     DENIAL = "denial"  # the bank denies knowing an instruction that it had accepted
     LINE = "line"  # a statement line matches no instruction, or contradicts one
     LATE = "late"  # the bank contradicts a manual resolution; the bank's status is booked
@@ -318,13 +320,19 @@ def book(
     """
     Book the bank's responses for these rows, matched by end-to-end id.
 
-    A response about a superseded attempt does not apply to the new attempt and changes nothing.
+    A response about a superseded attempt does not apply to the new attempt and changes nothing. Nor does one
+    that may be about a lost transfer with the same id; the bank has compared only a submission's content.
     """
     evaluations: list[_Evaluation[RowT]] = []
-    for row in life.lock(work.connection, keys):
+    rows = life.lock(work.connection, keys)
+    by_id_alone = {id_ for id_, answer in answers.items() if answer.status in _PAID and not answer.posted}
+    checks = find_payee_checks(work.connection, by_id_alone & {row.end_to_end_id for row in rows})
+    for row in rows:
         # Match again: an operator may have started another attempt before the lock was acquired.
-        answer = answers.get(row.end_to_end_id)
-        if answer is not None:
+        answer, check = answers.get(row.end_to_end_id), checks.get(row.end_to_end_id)
+        if answer is not None and check and (row.state in OPEN_STATES or check is PayeeCheck.DIFFERS):
+            evaluations.append(_Evaluation(row, answer))
+        elif answer is not None:
             evaluations.append(_evaluate(row, answer, asked_at, timedelta(seconds=arrival_seconds)))
     marks = [evaluation.mark for evaluation in evaluations if evaluation.mark is not None]
     booked = [
@@ -458,6 +466,9 @@ def resolve(
     if not rows:
         raise CannotResolve("the transfer was never submitted to the bank")
     [row] = rows
+    if find_payee_checks(work.connection, [row.end_to_end_id]).get(row.end_to_end_id) is PayeeCheck.DIFFERS:
+        # The bank will never report on it.
+        unknown_for = timedelta()
     _require_resolvable(row, now=work.now, unknown_for=unknown_for)
     status = BankStatus.SETTLED if verdict is EndVerdict.MADE else BankStatus.REJECTED
     answer = TransferAnswer(status, None if verdict is EndVerdict.MADE else verdict.value)

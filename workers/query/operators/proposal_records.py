@@ -298,6 +298,17 @@ def _settlements(about: _Proposal) -> Iterator[Record]:
 def _payment_files(about: _Proposal) -> Iterator[Record]:
     if not about.command.startswith("bank files "):
         return
+    if about.command == "bank files confirm":
+        details = about.effect[0]["details"]
+        yield _record(
+            "The bank's list",
+            ("Known files", ", ".join(details["known"]) or "none"),
+            *((f"Entered file {name}", total) for name, total in details["entered"].items()),
+            *(
+                (f"Warning: {name}", "submitted, but not listed")
+                for name in details["submitted_but_not_listed"]
+            ),
+        )
     names = about.values("file")
     if about.command == "bank files lost":
         names = find_missing_files(about.connection)

@@ -77,6 +77,13 @@ def _resume(owner, harness):
     assert owner("recover", "resume", "--why", "all sent again", *two, "--json").json["losses"] == 1
 
 
+def _declare(owner, _harness):
+    owner("recover", "declare", "--since", "2026-01-01T00:00:00Z", "--why", "a snapshot")
+    owner("recover", "declare", "--since", "2999-01-01T00:00:00Z", "--why", "a typing error", exit_code=2)
+    two = ("--operator", "ada", "--second-operator", "ben")
+    assert owner("recover", "resume", "--why", "all sent again", *two, "--json").json["losses"] == 1
+
+
 def _reseal(owner, harness):
     harness.execute("SET LOCAL session_replication_role = replica; UPDATE postings SET xact = '9000000000'")
     assert owner("recover", "reseal", "--why", "loaded from a dump", "--json").json["postings"] > 0
@@ -86,6 +93,7 @@ _USES = {
     "retention run": _retain,
     "migrate": lambda owner, _: owner("migrate", "--finalize"),
     "database roles": lambda owner, _: owner("database", "roles"),
+    "recover declare": _declare,
     "recover replay": _replay,
     "recover resume": _resume,
     "recover reseal": _reseal,

@@ -186,6 +186,17 @@ def a_held_payment(world):
     return file, "--payment", file, "--evidence", "a letter"
 
 
+@case("bank files confirm")
+def payments_in_doubt(world):
+    world.harness.execute("INSERT INTO connector.journal (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
+    world.harness.execute(
+        "INSERT INTO forgotten (forgotten_id, forgotten_until, server)"
+        " VALUES (gen_random_uuid(), now(), '{}') ON CONFLICT DO NOTHING"
+    )
+    listed = f"file,end_to_end_id,amount,currency,account\nHFNR6JLFHCQEWMJW,{'a' * 32},1.00,EUR,12345678\n"
+    return Case(("bank", "files", "confirm", "--list", "-", "--evidence", "a letter"), stdin=listed)
+
+
 @case("bank files discard")
 def a_file_that_a_stop_holds(world):
     world.harness.execute(

@@ -32,6 +32,14 @@ def environment(environment, broker_url):
     return environment | {"HOLDFAST_BROKER_URL": broker_url}
 
 
+@pytest.fixture(autouse=True)
+def _no_loss_is_left(harness):
+    """It would stop the next case's payouts."""
+    yield
+    if harness.execute("SELECT 1 FROM forgotten"):
+        harness.execute("TRUNCATE forgotten, connector.journal")
+
+
 def approves_in_a_shell(staff, who, case, printed, **options):
     if case.checker:
         ran = staff.run(who, *case.checker, *WHY, **options)

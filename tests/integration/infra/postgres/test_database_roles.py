@@ -98,7 +98,7 @@ def test_every_table_has_a_line_and_every_line_a_table() -> None:
         "cash_lines",
     }
     views |= {"seller_verifications", "unverified_transfers", "transfer_gate", "transfer_verdicts"}
-    views |= {"signing_keys", "sealing_keys"}
+    views |= {"signing_keys", "sealing_keys", "unproven_losses", "unverified_payees"}
     assert listed == {*metadata.tables, "alembic_version", *views}
     only_operators = {
         *(

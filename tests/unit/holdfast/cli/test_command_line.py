@@ -111,7 +111,9 @@ def test_bad_usage_is_exit_2_and_one_line(run: Run, arguments: tuple[str, ...]) 
     assert err.count("\n") == 1
 
 
-_FILES = {name: str(Path(__file__).with_name(name)) for name in ("account.json", "balances.csv")}
+_FILES = {
+    name: str(Path(__file__).with_name(name)) for name in ("account.json", "balances.csv", "received.csv")
+}
 _TWO_NAMES = {
     name: [_FILES.get(word, word) for word in shlex.split(command.example)]
     for name, command in commands()

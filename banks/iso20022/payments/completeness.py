@@ -1,0 +1,178 @@
+"""Decides whether the folder `kept` has every payment file that the bank may have.
+
+A process cannot know at its start whether the folder is an older backup. It trusts the folder once a relay
+has found no data loss, or once each loss has one of these proofs:
+
+- This process trusted the folder before the loss, and is still running.
+- The stamp, which a process renews every second while it trusts the folder, is from after the lost period.
+- The folder was restored from the copy that `folders.copy_command` keeps.
+- Two operators have confirmed the bank's list of received files, and the folder has been completed from it.
+
+Until then, payments are in doubt: none is sent or answered as never seen. Statements wait too, because the
+debit of an unknown payment would be published as something else, and published entries never change.
+"""
+
+import threading
+import time
+from collections.abc import Callable, Sequence
+from datetime import UTC, datetime, timedelta
+
+import structlog
+from sqlalchemy import Connection, Engine
+
+from banks.iso20022.formats.pain001 import Payee, Payment, PaymentFile, write_payment_file
+from banks.iso20022.payments import completeness_store as store
+from banks.iso20022.payments.bank_list import ListedFile
+from banks.iso20022.payments.completeness_store import Proof, UnprovenLoss
+from banks.iso20022.payments.writing import debtor_account
+from banks.iso20022.profile import Profile
+from banks.iso20022.transport.kept_copy import COPY_MARKER
+from banks.iso20022.transport.kept_files import KeptFiles
+from banks.iso20022.transport.upload_stages import Stage, Upload
+from infra.files import write_whole
+from infra.postgres.engine import read_now
+
+log = structlog.get_logger(__name__)
+
+# A process that stops stamps this far ahead, and its successor uploads nothing until then. So the stamp
+# outlasts the last checkpoint of a relay that is stopped at the same time.
+_LAST_STAMP_AHEAD = timedelta(seconds=5)
+
+
+class Completeness:
+    """Keeps the stamp, and ends the doubt. One thread at a time may call `check`."""
+
+    def __init__(
+        self,
+        engine: Engine,
+        profile: Profile,
+        kept: KeptFiles,
+        *,
+        recall_payments: Callable[..., object],
+        recall_statements: Callable[[], object],
+    ) -> None:
+        self._engine = engine
+        self._profile = profile
+        self._kept = kept
+        self._recall_payments = recall_payments
+        self._recall_statements = recall_statements
+        self._path = kept.local / "stamp"
+        self._marker = kept.folder / COPY_MARKER
+        # Only at the start: a restore into a running connector's folder may be under way.
+        self._is_copy = profile.folders.copy_command is not None and self._marker.exists()
+        self._stamping = threading.Lock()
+        self._stamp = self._read_stamp()
+        self._is_trusted = False
+        self._is_doubt_logged = False
+        # The database's time at the monotonic clock's zero, so that stamps continue while it is down.
+        self._zero = datetime.min.replace(tzinfo=UTC)
+        self._uploads_from = 0.0
+
+    def is_in_doubt(self, connection: Connection) -> bool:
+        return not self._is_trusted or bool(store.find_unproven_losses(connection))
+
+    def allows_uploads(self) -> bool:
+        return self._is_trusted and time.monotonic() >= self._uploads_from
+
+    def stamp(self, *, is_last: bool = False) -> None:
+        """Renew the stamp if the folder is trusted; needs no database."""
+        with self._stamping:
+            if (found := self._read_stamp()) != self._stamp:
+                # The folder was replaced under this process.
+                self._stamp, self._is_trusted = found, False
+            if self._is_trusted:
+                self._write_stamp(_LAST_STAMP_AHEAD if is_last else timedelta())
+
+    def check(self) -> bool:
+        """Record the proofs that there are; return whether no payment is in doubt."""
+        self.stamp()
+        with self._engine.begin() as connection:
+            # In this order: a relay records a loss together with its check.
+            is_unchecked = store.is_unchecked(connection)
+            losses, lists = store.find_unproven_losses(connection), store.find_lists(connection)
+            self._zero = read_now(connection) - timedelta(seconds=time.monotonic())
+        if is_unchecked and not self._is_trusted:
+            return False
+        if self._is_trusted and not (losses or lists):
+            return True
+        proofs = {loss: self._find_proof(loss) for loss in losses if not loss.is_listed}
+        if lists or None in proofs.values():
+            self._is_trusted = False
+        if None in proofs.values():
+            if not self._is_doubt_logged:
+                log.critical("payments_in_doubt", remedy="see `holdfast recover report`")
+            self._is_doubt_logged = True
+            return False
+        if (losses or lists) and not self._recall([file for files in lists.values() for file in files]):
+            return False
+        self._recall_statements()
+        with self._engine.begin() as connection:
+            store.finish_lists(connection, lists)
+            for loss, proof in proofs.items():
+                store.record_proof(connection, loss.forgotten_id, loss.until, proof or Proof.STAMP)
+        if losses:
+            log.warning("kept_is_complete", proofs=[proofs.get(loss, Proof.BANK_LIST) for loss in losses])
+        self._trust()
+        return True
+
+    def _find_proof(self, loss: UnprovenLoss) -> Proof | None:
+        if self._is_copy:
+            return Proof.COPY
+        # Such a loss looked like none when this process, or an earlier one, began to trust the folder.
+        if loss.is_declared or loss.since is None:
+            return None
+        # Nothing shows when an assumed loss has ended.
+        has_stamp = not loss.is_assumed and self._stamp is not None and self._stamp >= loss.until
+        return Proof.STAMP if self._is_trusted or has_stamp else None
+
+    def _recall(self, listed: Sequence[ListedFile]) -> bool:
+        """Bring `kept` and the journal up to date; return False while the uploader has yet to follow."""
+        kept = self._kept
+        with self._engine.begin() as connection:
+            known = store.find_archived(connection, [file.message_id for file in listed])
+            new = [file for file in listed if file.message_id not in known and not kept.has(file.message_id)]
+            store.free_listed_payments(connection, [*new, *(ListedFile(name) for name in known)])
+        for file in new:
+            submitted = Upload(Stage.SUBMITTED, may_resend=False)
+            kept.keep(file.message_id, self._reconstruct(file), submitted)
+        with self._engine.begin() as connection:
+            # An older folder lacked them, so they were taken for files that never left.
+            store.delete_files(connection, [*filter(kept.has, store.find_abandoned_files(connection))])
+            self._recall_payments(connection, always=True)
+        with self._engine.begin() as connection:
+            return not store.mark_received(connection, [file.message_id for file in listed])
+
+    def _reconstruct(self, file: ListedFile) -> bytes:
+        """Return a payment file with all that a journal recalls from one. It is never uploaded."""
+        now = datetime.now(UTC)
+        payments = [
+            Payment(one.end_to_end_id, one.amount_minor, Payee("", one.account)) for one in file.payments
+        ]
+        account = debtor_account(self._profile, file.from_account, file.currency)
+        account = account.model_copy(update={"currency": file.currency})
+        described = PaymentFile(file.message_id, now, now.date(), account, instant=False, payments=payments)
+        return write_payment_file(described, self._profile.payments)
+
+    def _trust(self) -> None:
+        with self._stamping:
+            if self._stamp is not None and not self._is_trusted:
+                ahead = min(self._stamp - self._now(), _LAST_STAMP_AHEAD)
+                self._uploads_from = time.monotonic() + ahead.total_seconds()
+            self._write_stamp(timedelta())
+            self._is_trusted, self._is_copy, self._is_doubt_logged = True, False, False
+
+    def _now(self) -> datetime:
+        return self._zero + timedelta(seconds=time.monotonic())
+
+    def _write_stamp(self, ahead: timedelta) -> None:
+        # A backup of this folder must not pass for the copy.
+        self._marker.unlink(missing_ok=True)
+        stamp = self._now() + max(ahead, timedelta(seconds=self._uploads_from - time.monotonic()))
+        write_whole(self._path, stamp.isoformat())
+        self._stamp = stamp
+
+    def _read_stamp(self) -> datetime | None:
+        try:
+            return datetime.fromisoformat(self._path.read_text(encoding="ascii"))
+        except (FileNotFoundError, ValueError):
+            return None

@@ -1,0 +1,163 @@
+"""SQL for the proofs that `kept` has every payment file that left before a data loss."""
+
+from collections.abc import Collection, Sequence
+from datetime import datetime
+from enum import StrEnum
+from typing import NamedTuple
+from uuid import UUID
+
+import msgspec
+from sqlalchemy import Connection, text
+
+from banks.iso20022.payments.bank_list import ListedFile
+
+# For a payment file: the bank is not known to have it, and it is not given up.
+_IS_UNFINISHED = "stage = 'kept' AND lost_at IS NULL"
+
+
+class Proof(StrEnum):
+    """What shows that `kept` is complete."""
+
+    STAMP = "stamp"
+    COPY = "copy"
+    BANK_LIST = "bank_list"
+
+
+class UnprovenLoss(NamedTuple):
+    """A row of the view `unproven_losses`. `is_listed`: the connector has yet to store a confirmed list."""
+
+    forgotten_id: UUID
+    since: datetime | None
+    until: datetime
+    is_assumed: bool
+    is_declared: bool
+    is_listed: bool
+
+
+def find_unproven_losses(connection: Connection) -> list[UnprovenLoss]:
+    """Return the data losses that leave unsent payments in doubt, oldest first."""
+    query = text(f"SELECT {', '.join(UnprovenLoss._fields)} FROM unproven_losses ORDER BY until")
+    return [UnprovenLoss(*row) for row in connection.execute(query)]
+
+
+def is_unchecked(connection: Connection) -> bool:
+    """Whether no relay has checked the database for data loss since its server started."""
+    return bool(
+        connection.scalar(text("SELECT EXISTS (SELECT FROM open_data_losses WHERE state = 'unchecked')"))
+    )
+
+
+class OpenLoss(NamedTuple):
+    forgotten_id: UUID
+    since: datetime | None
+    until: datetime
+
+
+def find_losses_to_confirm(connection: Connection) -> list[OpenLoss]:
+    """Return all unresolved losses if a connector uses this database: a second list may add to the first."""
+    query = text("""
+        SELECT forgotten_id, forgotten_from, forgotten_until FROM forgotten
+        WHERE state <> 'ended' AND EXISTS (SELECT FROM connector.journal)
+    """)
+    return [OpenLoss(*row) for row in connection.execute(query)]
+
+
+def record_proof(
+    connection: Connection,
+    forgotten_id: UUID,
+    until: datetime,
+    proof: Proof,
+    listed: Sequence[ListedFile] | None = None,
+) -> None:
+    """Record a proof for a loss that ends at `until`; a list counts only once the connector has stored it."""
+    connection.execute(
+        text("""
+            INSERT INTO connector.loss_checks (forgotten_id, lost_until, proof, listed)
+            VALUES (:id, :until, :proof, CAST(:listed AS jsonb))
+        """),
+        {
+            "id": forgotten_id,
+            "until": until,
+            "proof": proof.value,
+            "listed": None if listed is None else msgspec.json.encode(listed).decode(),
+        },
+    )
+
+
+def find_lists(connection: Connection) -> dict[int, list[ListedFile]]:
+    """Return the confirmed lists that the connector has not stored yet, by their rows' ids."""
+    query = "SELECT check_id, listed FROM connector.loss_checks WHERE listed IS NOT NULL ORDER BY check_id"
+    return {id_: msgspec.convert(listed, list[ListedFile]) for id_, listed in connection.execute(text(query))}
+
+
+def finish_lists(connection: Connection, check_ids: Collection[int]) -> None:
+    """Erase stored lists, which name payees' accounts."""
+    connection.execute(
+        text("UPDATE connector.loss_checks SET listed = NULL WHERE check_id = ANY(:ids)"),
+        {"ids": list(check_ids)},
+    )
+
+
+def find_archived(connection: Connection, message_ids: Collection[str]) -> set[str]:
+    """Return those of these files that the journal has as archived."""
+    found = connection.scalars(
+        text("""
+            SELECT message_id FROM connector.payment_files
+            WHERE message_id IN (SELECT unnest(CAST(:ids AS text[]))) AND stage <> 'decided'
+        """),
+        {"ids": list(message_ids)},
+    )
+    return {*found}
+
+
+def find_submitted_since(connection: Connection, since: datetime | None) -> list[str]:
+    """Return the files that the journal has as submitted since that time."""
+    query = text("""
+        SELECT message_id FROM connector.payment_files
+        WHERE handed_over_at >= coalesce(CAST(:since AS timestamptz), '-infinity') ORDER BY message_id
+    """)
+    return [*connection.scalars(query, {"since": since})]
+
+
+def find_abandoned_files(connection: Connection) -> list[str]:
+    """Return the files that were given up because `kept` lacked them."""
+    query = text("""
+        SELECT message_id FROM connector.payment_files AS f WHERE stage = 'decided' AND lost_at IS NOT NULL
+          AND NOT EXISTS (SELECT FROM connector.transfers WHERE message_id = f.message_id)
+    """)
+    return [*connection.scalars(query)]
+
+
+def delete_files(connection: Connection, message_ids: Sequence[str]) -> None:
+    connection.execute(
+        text("DELETE FROM connector.payment_files WHERE message_id = ANY(:ids)"), {"ids": list(message_ids)}
+    )
+
+
+def free_listed_payments(connection: Connection, files: Sequence[ListedFile]) -> None:
+    """Take the listed payments out of unsent files that the bank lacks: those were discarded since."""
+    connection.execute(
+        text(f"""
+            UPDATE connector.transfers SET message_id = NULL, changed_at = clock_timestamp()
+            WHERE end_to_end_id IN (SELECT unnest(CAST(:ids AS text[]))) AND state = 'pending'
+              AND message_id IN (SELECT message_id FROM connector.payment_files
+                                 WHERE {_IS_UNFINISHED} AND message_id <> ALL(:files))
+        """),
+        {
+            "ids": [payment.end_to_end_id for file in files for payment in file.payments],
+            "files": [file.message_id for file in files],
+        },
+    )
+
+
+def mark_received(connection: Connection, message_ids: Sequence[str]) -> int:
+    """Have the uploader record these files as submitted; return for how many it has yet to do so."""
+    return connection.execute(
+        text(f"""
+            UPDATE connector.payment_files
+            SET answered_at = coalesce(answered_at, clock_timestamp()),
+                sentence = coalesce(sentence, 'on the bank''s list of received files')
+            WHERE message_id IN (SELECT unnest(CAST(:ids AS text[]))) AND {_IS_UNFINISHED}
+        """),
+        {"ids": list(message_ids)},
+    ).rowcount

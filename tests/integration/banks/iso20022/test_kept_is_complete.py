@@ -1,0 +1,325 @@
+"""After a data loss the connector trusts `kept` only with a proof: its stamp, the copy or the bank's list."""
+
+import shutil
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from accounting.actions.fields import RawFile
+from accounting.errors import CommandFailed
+from banks.iso20022.book import JournalBook
+from banks.iso20022.payments.completeness import Completeness
+from banks.iso20022.transport import kept_copy
+from banks.iso20022.transport.upload_stages import Stage
+from banks.wire import RequestRefused
+from tests.workflow_support import iso_files as iso
+from tests.workflow_support.child_processes import wait_until
+from tests.workflow_support.commands import execute
+from tests.workflow_support.iso_connector import die, written
+from workers.shops.bank_files.commands import ConfirmBankList, DiscardBankFile
+
+A, B = "a" * 32, "b" * 32
+DETECTED, ASSUMED, DECLARED = ("'{}'", "'{}'"), ("NULL", "'{}'"), ("NULL", """'{"is_declared": true}'""")
+
+
+@pytest.fixture
+def site(connector, harness, tmp_path):
+    connector.execute("INSERT INTO connector.journal (bank_id) VALUES ('haus') ON CONFLICT DO NOTHING")
+    yield Site(connector, harness, tmp_path)
+    connector.execute("DELETE FROM forgotten; DELETE FROM high_water_marks; DELETE FROM connector.journal")
+
+
+class Site:
+    def __init__(self, connector, harness, folder):
+        self.connector, self.harness, self.folder = connector, harness, folder
+        self.kept, self.copy = connector.profile.folders.kept, folder / "copy"
+        assert self.start()
+
+    def start(self, **folders):
+        """Start a new process; return whether it trusts its folder."""
+        connector = self.connector
+        connector.restart(folders=connector.profile.folders.model_copy(update=folders))
+        parts = connector.engine, connector.vault, connector.profile, connector.kept
+        self.completeness = Completeness(
+            parts[0],
+            *parts[2:],
+            recall_payments=connector.writer.recall,
+            recall_statements=connector.reader.start,
+        )
+        connector.book = JournalBook(
+            *parts, connector.writer.recall, is_in_doubt=self.completeness.is_in_doubt
+        )
+        return self.completeness.check()
+
+    def start_copying(self, script=""):
+        self.copy.mkdir(exist_ok=True)
+        return self.start(
+            copy_command=("sh", "-c", f'{script}\ncp "$1" "{self.copy}/$2"', "-", "{path}", "{name}")
+        )
+
+    def back_up(self):
+        self.completeness.stamp()
+        return shutil.copytree(self.kept, self.folder / "backup")
+
+    def restore(self, backup):
+        shutil.rmtree(self.kept)
+        shutil.copytree(backup, self.kept)
+
+    def lose(self, kind=DETECTED, *, journal=True, until="now()"):
+        if journal:
+            self.connector.forget_everything()
+        self.connector.execute(f"""
+            INSERT INTO forgotten (forgotten_id, forgotten_from, forgotten_until, mark, server)
+            VALUES (gen_random_uuid(), now() - interval '1 hour', {until}, {kind[0]}, {kind[1]})
+        """)
+
+    def resume(self):
+        assert self.connector.query("SELECT since FROM unproven_losses") == []
+        self.connector.execute("UPDATE forgotten SET state = 'ended', ended_at = now(), ended_by = 'ada'")
+
+    def confirm(self, *rows):
+        content = "\n".join(["file,end_to_end_id,amount,currency,account", *rows]).encode()
+        result = execute(self.harness, ConfirmBankList(received=RawFile.of("l.csv", content), evidence="x"))
+        # The uploader records the listed files in between.
+        self.completeness.check()
+        self.connector.write()
+        assert self.completeness.check()
+        assert self.connector.query("SELECT listed FROM connector.loss_checks WHERE listed IS NOT NULL") == []
+        return result.data
+
+    def repeat_and_pay(self, *ids):
+        """Resume, repeat these requests, and return all that the bank has ever got."""
+        self.resume()
+        for one in ids:
+            self.connector.pay(one)
+        self.connector.write()
+        return sorted(self.connector.paid())
+
+
+def row(file, end_to_end_id):
+    return f"{file},{end_to_end_id},10.00,EUR,{iso.BUYERS}"
+
+
+@pytest.mark.parametrize(
+    ("process", "loss", "is_proven"),
+    [
+        ("survives", DETECTED, True),
+        ("survives", ASSUMED, True),
+        ("survives", DECLARED, False),
+        ("stops after the loss", DETECTED, True),
+        ("stops after the loss", ASSUMED, False),
+        ("stops after the loss", DECLARED, False),
+        ("is killed before its end", DETECTED, False),
+        ("stops just before its end", DETECTED, True),
+        ("never stamped", DETECTED, False),
+    ],
+)
+def test_a_stamp_proves_only_a_period_that_the_connector_has_outlived(site, process, loss, is_proven):
+    site.completeness.stamp(is_last=process == "stops just before its end")
+    site.lose(loss, until="now() - interval '1 minute'" if process == "stops after the loss" else "now()")
+    if process == "never stamped":
+        shutil.rmtree(site.kept / ".local")
+    assert (site.completeness.check() if process == "survives" else site.start()) == is_proven
+    with pytest.raises(RequestRefused, match="never_seen" if is_proven else "in_doubt"):
+        site.connector.book.find(A)
+
+
+def test_no_upload_starts_before_the_time_of_the_last_stamp(site):
+    site.completeness.stamp(is_last=True)
+    stamped = datetime.fromisoformat((site.kept / ".local" / "stamp").read_text())
+    assert site.start()
+    wait_until(site.completeness.allows_uploads, what="uploads are allowed")
+    assert datetime.now(UTC) > stamped - timedelta(seconds=0.1)
+
+
+def test_a_restored_folder_earns_no_stamp_by_running(site):
+    """Neither before a relay has checked the database, nor for a second loss during the recovery."""
+    backup = site.back_up()
+    written(site.connector, A)
+    site.connector.forget_everything()
+    site.restore(backup)
+    site.connector.execute("""
+        INSERT INTO high_water_marks (mark_id, at, server_started_at, database_oid, outbox_id, link_id)
+        VALUES (gen_random_uuid(), now(), '2001-01-01', 1, 0, 0)
+    """)
+    assert not site.start()
+    site.lose()
+    site.connector.execute("DELETE FROM high_water_marks")
+    site.completeness.stamp(is_last=True)
+    assert not site.start()
+    site.connector.execute("UPDATE forgotten SET forgotten_until = now()")
+    site.completeness.stamp()
+    assert not site.completeness.check()
+    assert not site.completeness.allows_uploads()
+
+
+def test_a_folder_that_is_replaced_under_a_running_connector_is_not_trusted(site):
+    backup = site.back_up()
+    written(site.connector, A)
+    site.completeness.stamp()
+    site.restore(backup)
+    site.lose()
+    assert not site.completeness.check()
+
+
+def test_a_list_does_not_cover_what_is_lost_after_it(site):
+    site.lose(DECLARED)
+    site.confirm()
+    site.connector.execute("UPDATE forgotten SET forgotten_until = now()")
+    assert not site.completeness.check()
+
+
+@pytest.mark.parametrize("place", ["before", "decided", "kept", "noted", "started", "uploaded", "submitted"])
+def test_the_banks_list_completes_a_backup_from_any_stage_of_the_file(site, place):
+    connector = site.connector
+    connector.pay(A)
+    assert place == "before" or die(connector, f"payments: {place}")
+    backup = site.back_up()
+    connector.execute("""
+        CREATE TABLE files_then AS TABLE connector.payment_files;
+        CREATE TABLE transfers_then AS TABLE connector.transfers
+    """)
+    if place == "started":
+        # Only this process knows that nothing has left.
+        [file] = connector.kept.names()
+        connector.writer._uploader._advance(file, connector.kept.find_upload(file), Stage.NOT_STARTED)
+    connector.write()
+    [file] = connector.kept.names()
+    assert connector.paid() == [A]
+    collected = connector.out()[0].rename(site.folder / "collected")
+
+    site.lose()
+    connector.execute("""
+        INSERT INTO connector.payment_files TABLE files_then;
+        INSERT INTO connector.transfers OVERRIDING SYSTEM VALUE TABLE transfers_then;
+        DROP TABLE files_then, transfers_then
+    """)
+    site.restore(backup)
+    assert not site.start()
+    site.confirm(row(file, A))
+    assert site.repeat_and_pay(A, B) == [B], f"the bank has {collected}"
+    debit = iso.Entry("10.00", "DBIT", batch=file, code="PMNT/ICDT/ESCT", servicer_reference="D")
+    connector.receive("day.xml", iso.statement([debit], "10.00", "0.00"))
+    assert connector.state(A) == ("settled", None)
+
+
+def test_a_file_that_was_replaced_in_the_lost_period_is_not_sent(site):
+    connector = site.connector
+    connector.pay(A)
+    assert die(connector, "payments: noted")
+    [discarded] = connector.kept.names()
+    site.lose(journal=False)
+    assert not site.start()
+    with pytest.raises(CommandFailed, match="in doubt"):
+        execute(site.harness, DiscardBankFile(file=discarded, why="x"))
+    site.confirm(row("HFNR6JLFHCQEWMJW", A))
+    assert site.repeat_and_pay(A) == []
+
+
+def test_a_list_needs_the_payments_of_unknown_files_and_warns_of_omitted_ones(site):
+    sent = written(site.connector, A)
+    with pytest.raises(CommandFailed, match="no data loss"):
+        site.confirm()
+    site.lose(DECLARED, journal=False)
+    with pytest.raises(CommandFailed, match="does not know HFNR6JLFHCQEWMJW"):
+        site.confirm("HFNR6JLFHCQEWMJW,,,,")
+    assert site.confirm()["submitted_but_not_listed"] == [sent]
+    assert site.confirm(f"{sent},,,,")["submitted_but_not_listed"] == []
+
+
+@pytest.mark.parametrize(
+    "place", ["kept", "noted", "started", "prepared", "uploaded", "released", "submitted"]
+)
+@pytest.mark.parametrize("loss", [ASSUMED, DECLARED], ids=["assumed", "declared"])
+def test_the_copy_has_every_payment_that_may_have_left(site, place, loss):
+    connector, older = site.connector, "c" * 32
+    written(connector, older)
+    site.start_copying()
+    connector.pay(A)
+    assert die(connector, f"payments: {place}")
+    site.lose(loss)
+    site.restore(site.copy)
+    assert site.start()
+    paid = site.repeat_and_pay(older, A, B)
+    # Nothing shows whether the first bytes left, so that file waits for operators.
+    assert paid == ([B, older] if place == "started" else [A, B, older])
+
+
+def test_a_backup_of_a_restored_copy_is_no_copy(site):
+    site.start_copying()
+    written(site.connector, A)
+    site.lose()
+    site.restore(site.copy)
+    assert site.start()
+    site.resume()
+    backup = site.back_up()
+    written(site.connector, B)
+    site.lose()
+    site.restore(backup)
+    assert not site.start()
+
+
+def test_an_older_folder_never_overwrites_the_copy(site):
+    connector = site.connector
+    site.start_copying()
+    connector.pay(A)
+    assert die(connector, "payments: noted")
+    backup = site.back_up()
+    connector.write()
+    site.lose()
+    site.restore(backup)
+    assert not site.start()
+    connector.write()
+    site.restore(site.copy)
+    assert site.start()
+    assert site.repeat_and_pay(A) == [A]
+    [file] = connector.kept.names()
+    assert connector.kept.find_upload(file).stage is Stage.SUBMITTED
+
+
+@pytest.mark.parametrize("fails_for", ["true", 'grep -q CstmrCdtTrfInitn "$1"', 'grep -q \'"started\' "$1"'])
+def test_a_failing_copy_delays_the_upload(site, fails_for):
+    connector, broken = site.connector, site.folder / "broken"
+    broken.touch()
+    site.start_copying(f'if [ -e "{broken}" ] && {fails_for}; then echo no space >&2; exit 3; fi')
+    connector.pay(A)
+    for _ in range(2):
+        with pytest.raises(OSError, match=r"copy_command did not copy .*: exit code 3: no space"):
+            connector.write()
+    assert [*connector.profile.folders.out.iterdir()] == []
+    assert {connector.kept.find_upload(one).stage for one in connector.kept.names()} <= {Stage.NOT_STARTED}
+    broken.unlink()
+    connector.write()
+    assert connector.paid() == [A]
+
+
+def test_a_copy_that_hangs_is_ended(site, monkeypatch):
+    monkeypatch.setattr(kept_copy, "_TIMEOUT_SECONDS", 0.2)
+    site.start_copying("sleep 60")
+    with pytest.raises(OSError, match="took more than"):
+        site.connector.write()
+
+
+def test_the_copy_equals_the_folder_and_a_restart_copies_no_history(site, monkeypatch):
+    connector, log = site.connector, site.folder / "copied"
+    monkeypatch.setenv("HOLDFAST_ENCRYPTION_KEY", "secret")
+    site.start_copying(f'echo "$2$HOLDFAST_ENCRYPTION_KEY" >> {log}')
+    first = written(connector, A)
+    connector.receive("1.xml", iso.statement([iso.Entry("1.00")], "0.00", "1.00"))
+    written(connector, B)
+    connector.write()
+
+    def contents(folder):
+        return {one.name: one.read_bytes() for one in folder.iterdir() if one.is_file()}
+
+    copied = contents(site.copy)
+    assert copied.pop(kept_copy.COPY_MARKER)
+    assert copied | {".lock": b""} == contents(site.kept)
+    assert "secret" not in log.read_text()
+    for restored in (False, True):
+        if restored:
+            site.restore(site.copy)
+        log.write_text("")
+        site.start()
+        connector.write()
+        assert first not in log.read_text()
