@@ -66,7 +66,8 @@ class JournalBook:
         """Accept a transfer, or return the status of the existing one with this id.
 
         Raises:
-            RequestRefused: 422; the id belongs to a transfer with different content.
+            RequestRefused: 422; the id belongs to a transfer with different content. 503 if it can be neither
+                refused nor compared while `kept` may be incomplete.
         """
         content_hash = request.content_hash()
         with self._taking, self._engine.begin() as connection:
@@ -133,10 +134,19 @@ class JournalBook:
         if not is_recalled or check is PayeeCheck.DIFFERS:
             return cast(PayeeCheck | None, check)
         payee = self._payee(connection, request)
+        if isinstance(request.destination, BankAccountDestination):
+            # Also if the profile cannot pay such an account.
+            payee = Payee("", request.destination.account_number)
+        if isinstance(payee, Refusal) and check is not PayeeCheck.SAME and self._is_in_doubt(connection):
+            # The statement that names the payer may be waiting.
+            raise in_doubt(request.end_to_end_id)
         # A journal that was restored may lack the payer of a refund that has long been paid.
         check = PayeeCheck.SAME
-        if isinstance(payee, Payee) and known["message_id"] and self._kept.has(known["message_id"]):
-            check = compare_payee(payee, self._paid_accounts(known["message_id"])[request.end_to_end_id])
+        if isinstance(payee, Payee) and (file := known["message_id"]) and self._kept.has(file):
+            if request.end_to_end_id not in self._paid_accounts(file):
+                # A second list of the bank has added it.
+                self._paid_accounts.cache_clear()
+            check = compare_payee(payee, self._paid_accounts(file)[request.end_to_end_id])
         store.set_payee_check(connection, request.end_to_end_id, check)
         return check
 

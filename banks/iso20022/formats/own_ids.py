@@ -1,5 +1,6 @@
 """Our own ids as banks quote them: in any case, wrapped anywhere, and with other text around them."""
 
+import hashlib
 import re
 import secrets
 from collections.abc import Container, Iterable
@@ -20,6 +21,12 @@ _HEXADECIMAL = re.compile(rf"[0-9A-F]{{{_TRANSFER_ID_LENGTH},}}")
 def new_file_id() -> str:
     """Return a random id for a payment file: 16 capitals and digits."""
     return "HF" + "".join(secrets.choice(_FILE_ID_CHARACTERS) for _ in range(_RANDOM_CHARACTERS))
+
+
+def supplement_id(message_id: str) -> str:
+    """Return the id of the file that has what the bank lists under a file's id, and that file lacks."""
+    digest = hashlib.sha256(message_id.encode()).digest()[:_RANDOM_CHARACTERS]
+    return "HF" + "".join(_FILE_ID_CHARACTERS[byte % len(_FILE_ID_CHARACTERS)] for byte in digest)
 
 
 def spellings(quoted: str) -> tuple[str, ...]:

@@ -5,28 +5,34 @@ has found no data loss, or once each loss has one of these proofs:
 
 - This process trusted the folder before the loss, and is still running.
 - The stamp, which a process renews every second while it trusts the folder, is from after the lost period.
+  A stamp that was itself restored does not count.
 - The folder was restored from the copy that `folders.copy_command` keeps.
 - Two operators have confirmed the bank's list of received files, and the folder has been completed from it.
+
+Only the list covers a period from before operators gave up a file that the folder lacks.
 
 Until then, payments are in doubt: none is sent or answered as never seen. Statements wait too, because the
 debit of an unknown payment would be published as something else, and published entries never change.
 """
 
+import os
 import threading
 import time
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
 
 import structlog
+from msgspec.structs import replace
 from sqlalchemy import Connection, Engine
 
-from banks.iso20022.formats.pain001 import Payee, Payment, PaymentFile, write_payment_file
+from banks.iso20022.formats.own_ids import supplement_id
+from banks.iso20022.formats.pain001 import Payee, Payment, PaymentFile, read_payment_file, write_payment_file
 from banks.iso20022.payments import completeness_store as store
-from banks.iso20022.payments.bank_list import ListedFile
+from banks.iso20022.payments.bank_list import ListedFile, ListedPayment
 from banks.iso20022.payments.completeness_store import Proof, UnprovenLoss
 from banks.iso20022.payments.writing import debtor_account
 from banks.iso20022.profile import Profile
-from banks.iso20022.transport.kept_copy import COPY_MARKER
+from banks.iso20022.transport.kept_copy import COPY_MARKER, is_whole_copy
 from banks.iso20022.transport.kept_files import KeptFiles
 from banks.iso20022.transport.upload_stages import Stage, Upload
 from infra.files import write_whole
@@ -37,6 +43,10 @@ log = structlog.get_logger(__name__)
 # A process that stops stamps this far ahead, and its successor uploads nothing until then. So the stamp
 # outlasts the last checkpoint of a relay that is stopped at the same time.
 _LAST_STAMP_AHEAD = timedelta(seconds=5)
+# A stamp whose file has changed later than this after its writing began was put there by a restore.
+_WRITE_SECONDS = 5
+# The record of a file that was made from the bank's list. Every uploaded file has a size.
+_LISTED = Upload(Stage.SUBMITTED, may_resend=False)
 
 
 class Completeness:
@@ -59,9 +69,11 @@ class Completeness:
         self._path = kept.local / "stamp"
         self._marker = kept.folder / COPY_MARKER
         # Only at the start: a restore into a running connector's folder may be under way.
-        self._is_copy = profile.folders.copy_command is not None and self._marker.exists()
+        self._is_copy = profile.folders.copy_command is not None and is_whole_copy(kept)
         self._stamping = threading.Lock()
         self._stamp = self._read_stamp()
+        self._is_own_stamp = self._was_stamped_here()
+        self._has_recorded_gaps = False
         self._is_trusted = False
         self._is_doubt_logged = False
         # The database's time at the monotonic clock's zero, so that stamps continue while it is down.
@@ -79,7 +91,7 @@ class Completeness:
         with self._stamping:
             if (found := self._read_stamp()) != self._stamp:
                 # The folder was replaced under this process.
-                self._stamp, self._is_trusted = found, False
+                self._stamp, self._is_own_stamp, self._is_trusted = found, False, False
             if self._is_trusted:
                 self._write_stamp(_LAST_STAMP_AHEAD if is_last else timedelta())
 
@@ -91,6 +103,7 @@ class Completeness:
             is_unchecked = store.is_unchecked(connection)
             losses, lists = store.find_unproven_losses(connection), store.find_lists(connection)
             self._zero = read_now(connection) - timedelta(seconds=time.monotonic())
+            self._record_gaps(connection)
         if is_unchecked and not self._is_trusted:
             return False
         if self._is_trusted and not (losses or lists):
@@ -115,14 +128,26 @@ class Completeness:
         self._trust()
         return True
 
+    def _record_gaps(self, connection: Connection) -> None:
+        """Record in the folder that it lacks files, once: they can be given up only before a start."""
+        if not self._has_recorded_gaps:
+            given_up = store.find_given_up_files(connection)
+            if times := [at for name, at in given_up.items() if not self._kept.has(name)]:
+                self._kept.record_given_up_at(max(times))
+            self._has_recorded_gaps = True
+
     def _find_proof(self, loss: UnprovenLoss) -> Proof | None:
+        given_up_at = self._kept.find_given_up_at()
+        if given_up_at is not None and (loss.since is None or loss.since <= given_up_at):
+            return None
         if self._is_copy:
             return Proof.COPY
         # Such a loss looked like none when this process, or an earlier one, began to trust the folder.
         if loss.is_declared or loss.since is None:
             return None
         # Nothing shows when an assumed loss has ended.
-        has_stamp = not loss.is_assumed and self._stamp is not None and self._stamp >= loss.until
+        stamp = self._stamp if self._is_own_stamp else None
+        has_stamp = not loss.is_assumed and stamp is not None and stamp >= loss.until
         return Proof.STAMP if self._is_trusted or has_stamp else None
 
     def _recall(self, listed: Sequence[ListedFile]) -> bool:
@@ -131,16 +156,43 @@ class Completeness:
         with self._engine.begin() as connection:
             known = store.find_archived(connection, [file.message_id for file in listed])
             new = [file for file in listed if file.message_id not in known and not kept.has(file.message_id)]
-            store.free_listed_payments(connection, [*new, *(ListedFile(name) for name in known)])
+            supplements = [ListedFile(supplement_id(file.message_id)) for file in listed]
+            store.free_listed_payments(connection, [*listed, *supplements])
         for file in new:
-            submitted = Upload(Stage.SUBMITTED, may_resend=False)
-            kept.keep(file.message_id, self._reconstruct(file), submitted)
+            kept.keep(file.message_id, self._reconstruct(file), _LISTED)
         with self._engine.begin() as connection:
             # An older folder lacked them, so they were taken for files that never left.
             store.delete_files(connection, [*filter(kept.has, store.find_abandoned_files(connection))])
             self._recall_payments(connection, always=True)
+            filed = store.find_filed_payments(connection, listed)
+        extended = {
+            self._extend(replace(file, payments=lacking))
+            for file in listed
+            if (lacking := [one for one in file.payments if one.end_to_end_id not in filed])
+        }
+        with self._engine.begin() as connection:
+            self._recall_payments(connection, extended=extended)
         with self._engine.begin() as connection:
             return not store.mark_received(connection, [file.message_id for file in listed])
+
+    def _extend(self, file: ListedFile) -> str:
+        """Store payments that an earlier list omitted, or that name the wrong file; return their file."""
+        kept, name = self._kept, file.message_id
+        upload = kept.find_upload(name)
+        if not kept.has(name) or upload is None or replace(upload, step=_LISTED.step) != _LISTED:
+            # What was really uploaded never changes.
+            name = supplement_id(name)
+        if not kept.has(name):
+            kept.keep(name, self._reconstruct(replace(file, message_id=name)), _LISTED)
+            return name
+        stored = read_payment_file(kept.path(name))
+        payments = {one.end_to_end_id: one for one in file.payments} | {
+            one.end_to_end_id: ListedPayment(one.end_to_end_id, one.amount_minor, one.payee_account)
+            for one in stored.payments
+        }
+        whole = ListedFile(name, stored.currency, stored.account, [*payments.values()])
+        kept.rewrite(name, self._reconstruct(whole))
+        return name
 
     def _reconstruct(self, file: ListedFile) -> bytes:
         """Return a payment file with all that a journal recalls from one. It is never uploaded."""
@@ -168,11 +220,20 @@ class Completeness:
         # A backup of this folder must not pass for the copy.
         self._marker.unlink(missing_ok=True)
         stamp = self._now() + max(ahead, timedelta(seconds=self._uploads_from - time.monotonic()))
-        write_whole(self._path, stamp.isoformat())
-        self._stamp = stamp
+        # By the file system's clock. No restore can set a file's time of change.
+        os.utime(self._kept.local)
+        write_whole(self._path, f"{stamp.isoformat()} {self._kept.local.stat().st_ctime_ns}")
+        self._stamp, self._is_own_stamp = stamp, True
+
+    def _was_stamped_here(self) -> bool:
+        try:
+            began_ns = int(self._path.read_text(encoding="ascii").partition(" ")[2])
+            return self._path.stat().st_ctime_ns - began_ns <= _WRITE_SECONDS * 10**9
+        except (FileNotFoundError, ValueError):
+            return False
 
     def _read_stamp(self) -> datetime | None:
         try:
-            return datetime.fromisoformat(self._path.read_text(encoding="ascii"))
+            return datetime.fromisoformat(self._path.read_text(encoding="ascii").partition(" ")[0])
         except (FileNotFoundError, ValueError):
             return None

@@ -119,6 +119,27 @@ def find_submitted_since(connection: Connection, since: datetime | None) -> list
     return [*connection.scalars(query, {"since": since})]
 
 
+def find_given_up_files(connection: Connection) -> dict[str, datetime]:
+    """Return when operators declared each missing file lost."""
+    query = text("""
+        SELECT message_id, lost_at FROM connector.payment_files
+        WHERE lost_at IS NOT NULL AND missing_since IS NOT NULL
+    """)
+    return {row.message_id: row.lost_at for row in connection.execute(query)}
+
+
+def find_filed_payments(connection: Connection, files: Sequence[ListedFile]) -> set[str]:
+    """Return the ids of the listed payments that the journal has in an archived file."""
+    found = connection.scalars(
+        text("""
+            SELECT end_to_end_id FROM connector.transfers JOIN connector.payment_files USING (message_id)
+            WHERE end_to_end_id IN (SELECT unnest(CAST(:ids AS text[]))) AND stage <> 'decided'
+        """),
+        {"ids": [payment.end_to_end_id for file in files for payment in file.payments]},
+    )
+    return {*found}
+
+
 def find_abandoned_files(connection: Connection) -> list[str]:
     """Return the files that were given up because `kept` lacked them."""
     query = text("""

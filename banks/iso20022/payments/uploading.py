@@ -17,7 +17,7 @@ from banks.iso20022.payments import gate_store, upload_store
 from banks.iso20022.payments.retention_store import find_pending
 from banks.iso20022.profile import Profile
 from banks.iso20022.transport.folders import NothingSent, Refused, Session, unfinished_name
-from banks.iso20022.transport.kept_copy import KeptCopy
+from banks.iso20022.transport.kept_copy import KeptCopy, forget_copy
 from banks.iso20022.transport.kept_files import KeptFiles
 from banks.iso20022.transport.pgp import Keyring
 from banks.iso20022.transport.upload_stages import DISCARD, Resolution, Stage, Upload
@@ -49,6 +49,8 @@ class Uploader:
         self._kept = kept
         command = profile.folders.copy_command
         self._copy = None if command is None else KeptCopy(kept, command)
+        if command is None:
+            forget_copy(kept)
         # Files that the bank has, and whose record could not be written yet.
         self._delivered: set[str] = set()
 

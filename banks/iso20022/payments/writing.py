@@ -9,7 +9,7 @@ puts their payments in a new file. So neither a copied folder nor a process pres
 
 import json
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import datetime, timedelta
 from typing import Any
@@ -91,20 +91,21 @@ class PaymentWriter:
         # The versions of the archive and the journal when they last agreed.
         self._agreed: object = None
 
-    def recall(self, connection: Connection, *, always: bool = False) -> int:
+    def recall(self, connection: Connection, *, always: bool = False, extended: Collection[str] = ()) -> int:
         """Import the archived payment files that the journal lost in a restore; return how many. Thread-safe.
 
         The comparison reads every file's name, so it runs only if either side has changed, or if `always`.
+        The `extended` files have gained payments, and are imported again.
 
         Raises:
             FilesMissing: the folder lacks what the journal has.
         """
         # Read first, so that a change during the comparison causes another.
         versions = self._kept.version(), store.find_epoch(connection), store.find_newest_file(connection)
-        if versions == self._agreed and not always:
+        if versions == self._agreed and not (always or extended):
             return 0
         self._agreed = None
-        forgotten = self._compare(connection)
+        forgotten = self._compare(connection).union(extended)
         if not forgotten:
             # Not after an import, which the caller may still roll back.
             self._agreed = versions

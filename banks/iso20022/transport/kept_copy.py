@@ -2,6 +2,7 @@
 
 The copy has a payment file and its `started` record before the upload begins, so it lacks no payment that the
 bank may have. It also has one file that `kept` never has, which shows that a folder was restored from it.
+That marker counts the copy's files, so that part of the copy does not pass for all of it.
 """
 
 import hashlib
@@ -14,15 +15,34 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
-from banks.iso20022.transport.kept_files import KeptFiles, encode_upload, folder_version, list_in_batches
+from banks.iso20022.transport.kept_files import (
+    KeptFiles,
+    count_payment_records,
+    encode_upload,
+    list_in_batches,
+)
 from banks.iso20022.transport.upload_stages import Upload
 from infra.files import read_json_object, write_whole
 
 COPY_MARKER: Final = "restored-from-copy"
 
+_PROGRESS = "copied"
 _TIMEOUT_SECONDS = 60
 _QUOTED_CHARACTERS = 200
 _TEMPORARY = (".lock", ".part", ".blanked")
+
+
+def is_whole_copy(kept: KeptFiles) -> bool:
+    """Return whether the folder was restored from the copy, with as many files as the copy should have."""
+    expected = read_json_object(kept.folder / COPY_MARKER).get("files")
+    return isinstance(expected, int) and expected <= sum(
+        map(count_payment_records, list_in_batches(kept.folder))
+    )
+
+
+def forget_copy(kept: KeptFiles) -> None:
+    """Have a later command copy everything: without one, the copy falls behind, and operators delete it."""
+    (kept.local / _PROGRESS).unlink(missing_ok=True)
 
 
 class KeptCopy:
@@ -32,8 +52,12 @@ class KeptCopy:
         self._kept = kept
         self._command = command
         self._destination = hashlib.sha256(json.dumps(command).encode()).hexdigest()
-        self._progress = kept.local / "copied"
-        self._has_marker = False
+        self._progress = kept.local / _PROGRESS
+        # Whether the destination may have the marker of an earlier copy, which must not count meanwhile.
+        self._is_new = False
+        # The number of payment records in the folder, and in the marker that this process has copied.
+        self._count = 0
+        self._marked: int | None = None
         # The hidden files, which the reader of statements writes, with the version that was copied.
         self._hidden: dict[str, object] = {}
         self._listed: object = None
@@ -42,10 +66,12 @@ class KeptCopy:
     def _find_uncopied(self) -> None:
         """Queue what has changed since the last complete copy; everything if the command is new."""
         folder, progress = self._kept.folder, read_json_object(self._progress)
-        if not progress and read_json_object(folder / COPY_MARKER).get("destination") == self._destination:
+        marker = read_json_object(folder / COPY_MARKER)
+        if not progress and marker.get("destination") == self._destination and is_whole_copy(self._kept):
             self._save_progress(folder.stat().st_ctime_ns)
             return
         since_ns = progress.get("until_ns") if progress.get("destination") == self._destination else 0
+        self._is_new = not since_ns
         for names in list_in_batches(folder):
             self._kept.changed.update(
                 name
@@ -59,9 +85,14 @@ class KeptCopy:
         folder, changed = self._kept.folder, self._kept.changed
         # By the file system's clock.
         began_ns = folder.stat().st_ctime_ns
-        self._find_changed_hidden()
-        if self._has_marker and not changed:
+        self._survey()
+        if self._marked == self._count and not changed:
             return True
+        if not may_go_on():
+            return False
+        if self._is_new:
+            self._copy_marker(None)
+            self._is_new = False
         # A record, NAME.upload, comes before its file: a file without one is never uploaded.
         for name in sorted(changed.copy()):
             if not may_go_on():
@@ -73,9 +104,8 @@ class KeptCopy:
             except BaseException:
                 changed.add(name)
                 raise
-        if not self._has_marker:
-            self._copy_content(COPY_MARKER, json.dumps({"destination": self._destination}).encode())
-            self._has_marker = True
+        if self._marked != self._count:
+            self._copy_marker(self._count)
         if not changed:
             self._save_progress(began_ns)
         return True
@@ -87,10 +117,18 @@ class KeptCopy:
         self._kept.changed.add(name)
         self._copy_content(name, encode_upload(started))
 
-    def _find_changed_hidden(self) -> None:
+    def _copy_marker(self, count: int | None) -> None:
+        marker = {"destination": self._destination, "files": count}
+        self._copy_content(COPY_MARKER, json.dumps(marker).encode())
+        self._marked = count
+
+    def _survey(self) -> None:
+        """Count the payment records, and queue the hidden files that have changed."""
         folder = self._kept.folder
-        if (version := folder_version(folder)) != self._listed:
+        if (version := self._kept.version()) != self._listed:
+            self._count = 0
             for names in list_in_batches(folder):
+                self._count += count_payment_records(names)
                 for name in names:
                     if name[0] == "." and not name.endswith(_TEMPORARY):
                         self._hidden.setdefault(name, None)

@@ -8,8 +8,9 @@ import fcntl
 import os
 import re
 import secrets
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from datetime import datetime
 from itertools import islice
 from pathlib import Path
 from typing import IO
@@ -27,6 +28,7 @@ _OWNER_ONLY = 0o600
 _LISTED_AT_ONCE = 2_000
 _SUFFIX = ".xml"
 _CANCELLED = ".cancelled"
+_GIVEN_UP = ".given-up"
 _MESSAGE_ID = re.compile(r"[A-Za-z0-9-]{1,35}\Z")
 
 
@@ -101,6 +103,23 @@ class KeptFiles:
                 self._write(self.path(message_id), content)
             finally:
                 self._added += 1
+
+    def rewrite(self, message_id: str, content: bytes) -> None:
+        """Replace a file that was made from the bank's list by one with more payments."""
+        self._write(self.path(message_id), content)
+
+    def find_given_up_at(self) -> datetime | None:
+        """Return when operators last gave up a payment file that this folder lacks."""
+        try:
+            return datetime.fromisoformat((self.folder / _GIVEN_UP).read_text(encoding="ascii").strip())
+        except FileNotFoundError:
+            return None
+        except ValueError:
+            raise CannotStart(f"{self.folder / _GIVEN_UP} is damaged: restore it from the backup") from None
+
+    def record_given_up_at(self, at: datetime) -> None:
+        if (earlier := self.find_given_up_at()) is None or at > earlier:
+            self._write(self.folder / _GIVEN_UP, at.isoformat().encode())
 
     def find_upload(self, message_id: str) -> Upload | None:
         """Return the record of a file's upload; None if it is missing or damaged."""
@@ -177,6 +196,11 @@ def _as_recalled(path: Path) -> KeptFile:
     """Return all that a restored journal takes from a kept file."""
     file = read_payment_file(path)
     return replace(file, payments=[replace(one, payee_account="") for one in file.payments])
+
+
+def count_payment_records(names: Iterable[str]) -> int:
+    """Count the payment files and the records of cancellations among these names."""
+    return sum(name[0] != "." and name.endswith((_SUFFIX, _CANCELLED)) for name in names)
 
 
 def list_in_batches(folder: Path) -> Iterator[list[str]]:

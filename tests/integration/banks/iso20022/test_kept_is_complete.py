@@ -1,6 +1,7 @@
 """After a data loss the connector trusts `kept` only with a proof: its stamp, the copy or the bank's list."""
 
 import shutil
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -8,7 +9,10 @@ import pytest
 from accounting.actions.fields import RawFile
 from accounting.errors import CommandFailed
 from banks.iso20022.book import JournalBook
+from banks.iso20022.payments import completeness
 from banks.iso20022.payments.completeness import Completeness
+from banks.iso20022.payments.file_store import give_up_bank_files
+from banks.iso20022.payments.writing import FilesMissing
 from banks.iso20022.transport import kept_copy
 from banks.iso20022.transport.upload_stages import Stage
 from banks.wire import RequestRefused
@@ -126,7 +130,7 @@ def test_a_stamp_proves_only_a_period_that_the_connector_has_outlived(site, proc
 
 def test_no_upload_starts_before_the_time_of_the_last_stamp(site):
     site.completeness.stamp(is_last=True)
-    stamped = datetime.fromisoformat((site.kept / ".local" / "stamp").read_text())
+    stamped = datetime.fromisoformat((site.kept / ".local" / "stamp").read_text().split()[0])
     assert site.start()
     wait_until(site.completeness.allows_uploads, what="uploads are allowed")
     assert datetime.now(UTC) > stamped - timedelta(seconds=0.1)
@@ -323,3 +327,139 @@ def test_the_copy_equals_the_folder_and_a_restart_copies_no_history(site, monkey
         site.start()
         connector.write()
         assert first not in log.read_text()
+
+
+def test_a_backup_proves_nothing_although_its_stamp_is_from_after_the_last_checkpoint(site, monkeypatch):
+    """The relays were down, or the backup read the stamp long after it had listed the files."""
+    monkeypatch.setattr(completeness, "_WRITE_SECONDS", 0)
+    backup = site.back_up()
+    written(site.connector, A)
+    site.lose(until="now() - interval '1 minute'")
+    site.restore(backup)
+    assert not site.start()
+
+
+def give_up_missing_files(site):
+    with pytest.raises(FilesMissing):
+        site.start()
+    with site.connector.engine.begin() as connection:
+        assert give_up_bank_files(connection)
+
+
+@pytest.mark.parametrize("then", ["survives", "restarts", "restores the copy"])
+def test_a_folder_that_lacks_files_proves_no_period_before_they_were_given_up(site, then):
+    backup = site.back_up()
+    file = written(site.connector, A)
+    site.restore(backup)
+    give_up_missing_files(site)
+    assert site.start_copying()
+    site.connector.write()
+    site.lose(until="now() - interval '1 minute'")
+    if then == "restores the copy":
+        site.restore(site.copy)
+    assert not (site.completeness.check() if then == "survives" else site.start())
+    site.confirm(row(file, A))
+    assert site.repeat_and_pay(A) == [A]
+
+
+def test_a_copy_that_lacks_a_file_of_the_journal_is_no_proof(site):
+    site.start_copying()
+    site.connector.write()
+    site.start(copy_command=None)
+    written(site.connector, A)
+    site.start_copying()
+    site.lose(journal=False)
+    site.restore(site.copy)
+    give_up_missing_files(site)
+    assert not site.start()
+
+
+def test_a_partly_restored_copy_is_no_proof(site):
+    site.start_copying()
+    written(site.connector, A)
+    file = written(site.connector, B)
+    site.lose()
+    site.restore(site.copy)
+    (site.kept / f"{file}.xml").unlink()
+    assert not site.start()
+    site.restore(site.copy)
+    assert site.start()
+    assert site.repeat_and_pay(A, B) == [A, B]
+
+
+@pytest.mark.parametrize("old_copy", ["deleted", "left"])
+def test_a_command_that_was_removed_for_a_while_copies_everything_again(site, old_copy):
+    connector, broken = site.connector, site.folder / "broken"
+    script = f'if [ -e "{broken}" ] && grep -q CstmrCdtTrfInitn "$1"; then exit 3; fi'
+    site.start_copying(script)
+    written(connector, A)
+    connector.write()
+    site.start(copy_command=None)
+    written(connector, B)
+    if old_copy == "deleted":
+        shutil.rmtree(site.copy)
+    else:
+        broken.touch()
+    site.start_copying(script)
+    with suppress(OSError):
+        connector.write()
+    site.lose()
+    site.restore(site.copy)
+    assert site.start() == (old_copy == "deleted")
+    if old_copy == "deleted":
+        assert site.repeat_and_pay(A, B) == [A, B]
+
+
+@pytest.mark.parametrize("repeated_first", [False, True])
+def test_a_second_list_adds_a_payment_that_the_first_omitted(site, repeated_first):
+    connector, backup = site.connector, site.back_up()
+    file = written(connector, A, B)
+    site.lose()
+    site.restore(backup)
+    assert not site.start()
+    site.confirm(row(file, A))
+    for one in (A, B) if repeated_first else (A,):
+        connector.pay(one)
+    site.confirm(row(file, A), row(file, B))
+    assert site.repeat_and_pay(A, B) == [A, B]
+    debit = iso.Entry("20.00", "DBIT", batch=file, code="PMNT/ICDT/ESCT", servicer_reference="D")
+    connector.receive("day.xml", iso.statement([debit], "20.00", "0.00"))
+    assert connector.state(A) == connector.state(B) == ("settled", None)
+
+
+def test_a_payment_that_is_listed_under_the_wrong_file_is_not_sent_again(site):
+    first = written(site.connector, A)
+    backup = site.back_up()
+    written(site.connector, B)
+    site.lose()
+    site.restore(backup)
+    assert not site.start()
+    site.confirm(row(first, A), row(first, B))
+    assert site.repeat_and_pay(A, B) == [A, B]
+    assert site.connector.kept.path(first).read_bytes() == (backup / f"{first}.xml").read_bytes()
+
+
+@pytest.mark.parametrize("payment", ["10.00,USD,12345678", "1000,JPY,A-1"])
+def test_the_connector_can_store_whatever_a_list_may_have(site, payment):
+    site.lose(DECLARED)
+    site.confirm(f"HFNR6JLFHCQEWMJW,{A},{payment}")
+    assert site.start()
+    assert site.connector.state(A) == ("pending", None)
+
+
+def test_an_account_that_the_profile_cannot_pay_is_compared_too(site):
+    written(site.connector, A)
+    site.lose()
+    assert site.completeness.check()
+    plain = {"account_number": "12345678", "bank_code": "200000", "country": "GB", "holder_name": "Another"}
+    with pytest.raises(RequestRefused, match="conflicting_duplicate"):
+        site.connector.pay(A, type="bank_account", **plain)
+
+
+def test_a_refund_is_not_taken_for_a_recalled_one_while_its_payers_statement_waits(site):
+    written(site.connector, A)
+    site.lose(ASSUMED)
+    assert not site.start()
+    with pytest.raises(RequestRefused, match="in_doubt"):
+        site.connector.pay(A, type="return_of_credit", bank_reference="R", statement_line="unread")
+    assert site.connector.query("SELECT payee_check FROM connector.transfers") == ["due"]
