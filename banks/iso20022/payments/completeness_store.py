@@ -10,6 +10,7 @@ import msgspec
 from sqlalchemy import Connection, text
 
 from banks.iso20022.payments.bank_list import ListedFile
+from banks.iso20022.transport.upload_stages import DISCARD
 
 # For a payment file: the bank is not known to have it, and it is not given up.
 _IS_UNFINISHED = "stage = 'kept' AND lost_at IS NULL"
@@ -156,17 +157,28 @@ def delete_files(connection: Connection, message_ids: Sequence[str]) -> None:
 
 
 def free_listed_payments(connection: Connection, files: Sequence[ListedFile]) -> None:
-    """Take the listed payments out of unsent files that the bank lacks: those were discarded since."""
+    """Take the listed payments out of unsent files that the bank lacks: those were discarded since.
+
+    The uploader discards them again, so that `kept` shows it after another restore.
+    """
     connection.execute(
         text(f"""
+            WITH replaced AS (
+                SELECT end_to_end_id, message_id FROM connector.transfers
+                WHERE end_to_end_id IN (SELECT unnest(CAST(:ids AS text[]))) AND state = 'pending'
+                  AND message_id IN (SELECT message_id FROM connector.payment_files
+                                     WHERE {_IS_UNFINISHED} AND message_id <> ALL(:files))
+            ), discarded AS (
+                UPDATE connector.payment_files SET resolution = :discard
+                WHERE message_id IN (SELECT message_id FROM replaced) AND upload_stage = 'not_started'
+            )
             UPDATE connector.transfers SET message_id = NULL, changed_at = clock_timestamp()
-            WHERE end_to_end_id IN (SELECT unnest(CAST(:ids AS text[]))) AND state = 'pending'
-              AND message_id IN (SELECT message_id FROM connector.payment_files
-                                 WHERE {_IS_UNFINISHED} AND message_id <> ALL(:files))
+            WHERE (end_to_end_id, message_id) IN (TABLE replaced)
         """),
         {
             "ids": [payment.end_to_end_id for file in files for payment in file.payments],
             "files": [file.message_id for file in files],
+            "discard": DISCARD,
         },
     )
 

@@ -463,3 +463,27 @@ def test_a_refund_is_not_taken_for_a_recalled_one_while_its_payers_statement_wai
     with pytest.raises(RequestRefused, match="in_doubt"):
         site.connector.pay(A, type="return_of_credit", bank_reference="R", statement_line="unread")
     assert site.connector.query("SELECT payee_check FROM connector.transfers") == ["due"]
+
+
+def test_a_replaced_file_is_not_sent_after_the_database_is_restored_once_more(site):
+    connector = site.connector
+    connector.pay(A)
+    connector.pay(B)
+    assert die(connector, "payments: noted")
+    connector.execute("""
+        CREATE TABLE files_then AS TABLE connector.payment_files;
+        CREATE TABLE transfers_then AS TABLE connector.transfers
+    """)
+    site.lose(journal=False)
+    assert not site.start()
+    site.confirm(row("HFNR6JLFHCQEWMJW", A))
+
+    connector.execute("DELETE FROM forgotten")
+    site.lose()
+    connector.execute("""
+        INSERT INTO connector.payment_files TABLE files_then;
+        INSERT INTO connector.transfers OVERRIDING SYSTEM VALUE TABLE transfers_then;
+        DROP TABLE files_then, transfers_then
+    """)
+    assert site.completeness.check()
+    assert site.repeat_and_pay(A, B) == [B]
