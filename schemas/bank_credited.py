@@ -26,6 +26,7 @@ class BankCredited(BankLine):
         answers=(),
         reduces=(),
         blocks=(Blocks.CREDITED_ORDERS,),
+        keys=(("statement_line",),),
         replay=ReplayKind.INFLOW,
     )
 

@@ -17,6 +17,7 @@ class BankDebited(BankLine):
         answers=(),
         reduces=(Asset.HOLD, Asset.BALANCE, Asset.REFUND),
         blocks=(Blocks.DEBITED_ORDERS,),
+        keys=(("statement_line",),),
         replay=ReplayKind.DEBIT_OR_SETTLEMENT,
     )
 

@@ -22,7 +22,12 @@ class BankStatementClosed(EventData):
     SCOPE: ClassVar[str | None] = None
     REJECTED: ClassVar[str | None] = None
     HANDLING: ClassVar[Handling] = Handling(
-        queue="payment.bank", answers=(), reduces=(), blocks=(), replay=ReplayKind.FACT
+        queue="payment.bank",
+        answers=(),
+        reduces=(),
+        blocks=(),
+        keys=(("account", "statement_id"),),
+        replay=ReplayKind.FACT,
     )
 
     account: ExternalId

@@ -23,6 +23,7 @@ class CreditRequested(EventData):
         reduces=(),
         blocks=(),
         # Its cover is the commission of the holds that were released by then.
+        keys=(("credit_id",),),
         replay=ReplayKind.DISPUTE_OR_REFUND,
     )
 

@@ -34,6 +34,7 @@ class DisputeOpened(EventData):
         answers=("dispute.accepted",),
         reduces=(Asset.HOLD,),
         blocks=(Blocks.ORDER, Blocks.DISPUTE),
+        keys=(("dispute_id",),),
         replay=ReplayKind.DISPUTE_OR_REFUND,
     )
 
@@ -61,6 +62,7 @@ class DisputeResolved(EventData):
         # It refunds only holds that stay frozen until it is processed, so nothing can overtake it.
         reduces=(),
         blocks=(),
+        keys=(("dispute_id",),),
         replay=ReplayKind.DISPUTE_OR_REFUND,
     )
 
@@ -83,6 +85,7 @@ class RefundRequested(EventData):
         answers=("refund.accepted",),
         reduces=(Asset.HOLD, Asset.BALANCE),
         blocks=(Blocks.ORDER, Blocks.REFUNDED_SELLERS),
+        keys=(("refund_id",),),
         replay=ReplayKind.DISPUTE_OR_REFUND,
     )
 

@@ -76,6 +76,7 @@ class Handling:
         answers: the events that answer it, besides the model's `REJECTED`.
         reduces: what it can take money from, or invalidate.
         blocks: what waits for it while it is pending.
+        keys: its business keys: each names the fields that two different events of one sender cannot share.
         replay: None for an event that changes nothing, and is therefore not kept for replay.
     """
 
@@ -83,6 +84,7 @@ class Handling:
     answers: tuple[str, ...]
     reduces: tuple[Asset, ...]
     blocks: tuple[Blocks, ...]
+    keys: tuple[tuple[str, ...], ...]
     replay: ReplayKind | None
 
     def __post_init__(self) -> None:

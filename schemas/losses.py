@@ -30,6 +30,7 @@ class LossAssigned(EventData):
         answers=("loss.accepted",),
         reduces=(Asset.HOLD, Asset.BALANCE),
         blocks=(Blocks.ORDER, Blocks.ORDER_SELLERS),
+        keys=(("order_id", "loss_id"),),
         replay=ReplayKind.DISPUTE_OR_REFUND,
     )
 

@@ -53,6 +53,7 @@ class OrderPaid(EventData):
         answers=("order.held",),
         reduces=(),
         blocks=(Blocks.PAYMENT,),
+        keys=(("order_id",), ("bank_reference",), ("provider", "provider_reference")),
         replay=ReplayKind.INFLOW,
     )
 

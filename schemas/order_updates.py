@@ -19,7 +19,12 @@ class OrderDelivered(EventData):
     SUBJECT: ClassVar[str] = "order_id"
     REJECTED: ClassVar[str | None] = "delivery.rejected"
     HANDLING: ClassVar[Handling] = Handling(
-        queue="escrow.dispute", answers=("hold.scheduled",), reduces=(), blocks=(), replay=ReplayKind.FACT
+        queue="escrow.dispute",
+        answers=("hold.scheduled",),
+        reduces=(),
+        blocks=(),
+        keys=(),
+        replay=ReplayKind.FACT,
     )
 
     order_id: ExternalId
@@ -45,6 +50,7 @@ class OrderCancelled(EventData):
         answers=("order.closed",),
         reduces=(Asset.HOLD,),
         blocks=(Blocks.ORDER,),
+        keys=(),
         replay=ReplayKind.DISPUTE_OR_REFUND,
     )
 

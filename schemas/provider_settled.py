@@ -97,6 +97,7 @@ class ProviderSettled(EventData):
         answers=(),
         reduces=(Asset.HOLD, Asset.BALANCE, Asset.REFUND),
         blocks=(Blocks.REPORTED_ORDERS,),
+        keys=(),
         replay=ReplayKind.DEBIT_OR_SETTLEMENT,
     )
 

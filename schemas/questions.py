@@ -38,7 +38,7 @@ class BalanceRequested(Question):
     TYPE: ClassVar[str] = "balance.requested"
     SCOPE: ClassVar[str | None] = "sellers"
     HANDLING: ClassVar[Handling] = Handling(
-        queue="query.question", answers=("balance.reported",), reduces=(), blocks=(), replay=None
+        queue="query.question", answers=("balance.reported",), reduces=(), blocks=(), keys=(), replay=None
     )
 
     seller_id: _GivenId = None
@@ -53,7 +53,7 @@ class StatementRequested(Question):
     TYPE: ClassVar[str] = "statement.requested"
     SCOPE: ClassVar[str | None] = "sellers"
     HANDLING: ClassVar[Handling] = Handling(
-        queue="query.question", answers=("statement.reported",), reduces=(), blocks=(), replay=None
+        queue="query.question", answers=("statement.reported",), reduces=(), blocks=(), keys=(), replay=None
     )
 
     seller_id: ExternalId
@@ -79,7 +79,12 @@ class OrderStatusRequested(Question):
     TYPE: ClassVar[str] = "order.status_requested"
     SCOPE: ClassVar[str | None] = "orders"
     HANDLING: ClassVar[Handling] = Handling(
-        queue="query.question", answers=("order.status_reported",), reduces=(), blocks=(), replay=None
+        queue="query.question",
+        answers=("order.status_reported",),
+        reduces=(),
+        blocks=(),
+        keys=(),
+        replay=None,
     )
 
     order_id: ExternalId
@@ -91,7 +96,12 @@ class WithdrawalStatusRequested(Question):
     TYPE: ClassVar[str] = "withdrawal.status_requested"
     SCOPE: ClassVar[str | None] = "sellers"
     HANDLING: ClassVar[Handling] = Handling(
-        queue="query.question", answers=("withdrawal.status_reported",), reduces=(), blocks=(), replay=None
+        queue="query.question",
+        answers=("withdrawal.status_reported",),
+        reduces=(),
+        blocks=(),
+        keys=(),
+        replay=None,
     )
 
     withdrawal_id: ExternalId
@@ -108,7 +118,7 @@ class EventsRequested(Question):
     TYPE: ClassVar[str] = "events.requested"
     SCOPE: ClassVar[str | None] = ANY_SCOPE
     HANDLING: ClassVar[Handling] = Handling(
-        queue="query.question", answers=("events.repeated",), reduces=(), blocks=(), replay=None
+        queue="query.question", answers=("events.repeated",), reduces=(), blocks=(), keys=(), replay=None
     )
 
     since: Instant

@@ -18,6 +18,7 @@ class SellerDestinationRemoved(EventData):
         answers=("seller.accepted",),
         reduces=(Asset.CREDENTIALS,),
         blocks=(Blocks.SELLER,),
+        keys=(),
         replay=ReplayKind.FACT,
     )
 

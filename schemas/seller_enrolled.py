@@ -107,6 +107,7 @@ class SellerEnrolled(EventData):
         # After a reset, an enrolment replaces the password.
         reduces=(Asset.CREDENTIALS,),
         blocks=(Blocks.SELLER,),
+        keys=(("seller_id",),),
         replay=ReplayKind.FACT,
     )
 

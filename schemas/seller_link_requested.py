@@ -34,6 +34,7 @@ class SellerLinkRequested(EventData):
         answers=("seller.link_created",),
         reduces=(),
         blocks=(Blocks.LINK,),
+        keys=(("link_id",),),
         replay=ReplayKind.FACT,
     )
 

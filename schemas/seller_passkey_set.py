@@ -18,6 +18,7 @@ class SellerPasskeySet(EventData):
         answers=("seller.accepted",),
         reduces=(Asset.CREDENTIALS,),
         blocks=(Blocks.SELLER,),
+        keys=(),
         replay=ReplayKind.FACT,
     )
 

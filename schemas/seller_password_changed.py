@@ -20,6 +20,7 @@ class SellerPasswordChanged(EventData):
         answers=("seller.accepted",),
         reduces=(Asset.CREDENTIALS,),
         blocks=(Blocks.SELLER,),
+        keys=(),
         replay=ReplayKind.FACT,
     )
 

@@ -20,6 +20,7 @@ class SellerResetRequested(EventData):
         answers=("seller.reset_pending",),
         reduces=(),
         blocks=(),
+        keys=(),
         replay=ReplayKind.FACT,
     )
 

@@ -19,6 +19,7 @@ _HANDLING: Final = Handling(
     answers=("seller.accepted",),
     reduces=(Asset.CREDENTIALS,),
     blocks=(Blocks.SELLER,),
+    keys=(("seller_id", "schedule_id"),),
     replay=ReplayKind.FACT,
 )
 

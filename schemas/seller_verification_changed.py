@@ -25,6 +25,7 @@ class SellerVerificationChanged(EventData):
         answers=("seller.accepted",),
         reduces=(Asset.CREDENTIALS,),
         blocks=(Blocks.SELLER,),
+        keys=(),
         replay=ReplayKind.FACT,
     )
 

@@ -26,6 +26,7 @@ class WithdrawalRequested(EventData):
         # A withdrawal is the money that leaves: it waits for other events, and none waits for it.
         reduces=(),
         blocks=(),
+        keys=(("withdrawal_id",),),
         replay=ReplayKind.WITHDRAWAL,
     )
     model_config = ConfigDict(

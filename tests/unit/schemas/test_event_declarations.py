@@ -80,6 +80,7 @@ class Dummy(EventData):
         answers=("recall.accepted",),
         reduces=(Asset.HOLD,),
         blocks=(Blocks.ORDER,),
+        keys=(),
         replay=ReplayKind.DISPUTE_OR_REFUND,
     )
 
@@ -109,6 +110,9 @@ def find_missing_places(model):
         "schemas/json_schemas.py: add it to SEALED": ("sealed" in model.model_fields) == (type_ in SEALED),
         "its model: add the fields that `blocks` names": all(
             _FIELDS[one] <= model.model_fields.keys() for one in handling.blocks
+        ),
+        "its model: add the fields that `keys` names": all(
+            set(key) <= model.model_fields.keys() for key in handling.keys
         ),
         **{
             f"{place}: handle it": _has(place, model.__name__)
