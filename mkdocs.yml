@@ -136,6 +136,7 @@ nav:
           - operate/lost-connector.md
           - operate/data-loss.md
           - operate/replay.md
+          - operate/lost-events.md
           - operate/upgrade.md
           - operate/upgrade-notes.md
           - operate/roll-back.md

@@ -1897,6 +1897,7 @@ CREATE TABLE public.forgotten (
     ended_by_second text,
     ended_why text,
     actions jsonb,
+    processed_until timestamp with time zone,
     CONSTRAINT forgotten_ended_check CHECK ((((state = 'ended'::text) = (ended_at IS NOT NULL)) AND ((ended_at IS NULL) = (ended_by IS NULL)))),
     CONSTRAINT forgotten_state_check CHECK ((state = ANY (ARRAY['open'::text, 'replayed'::text, 'ended'::text]))),
     CONSTRAINT forgotten_two_names_check CHECK ((lower(TRIM(BOTH FROM ended_by_second)) <> lower(TRIM(BOTH FROM ended_by))))
@@ -1921,7 +1922,8 @@ CREATE TABLE public.high_water_marks (
     event_id uuid,
     link_id bigint NOT NULL,
     link_hash bytea,
-    forgotten_id uuid
+    forgotten_id uuid,
+    processed_until timestamp with time zone
 );
 
 CREATE TABLE public.holdfast_keys (
@@ -2427,6 +2429,8 @@ CREATE TABLE public.replays (
     not_taken bigint DEFAULT '0'::bigint NOT NULL,
     withheld bigint DEFAULT '0'::bigint NOT NULL,
     finished_at timestamp with time zone,
+    verification jsonb,
+    taken_transfer_ids text[],
     CONSTRAINT replays_finished_check CHECK (((state = 'finished'::text) = (finished_at IS NOT NULL))),
     CONSTRAINT replays_state_check CHECK ((state = ANY (ARRAY['asked'::text, 'in_order'::text, 'deferred'::text, 'finished'::text])))
 );
@@ -3247,11 +3251,25 @@ CREATE VIEW public.unverified_payees AS
           WHERE (refunds.end_to_end_id = c.end_to_end_id)), ( SELECT (credit_returns.state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text]))
            FROM public.credit_returns
           WHERE (credit_returns.end_to_end_id = c.end_to_end_id)), false) AS is_open
-   FROM connector.transfers c
-  WHERE ((c.payee_check = ANY (ARRAY['due'::text, 'differs'::text])) AND (NOT (EXISTS ( SELECT
+   FROM ( SELECT transfers.end_to_end_id,
+            transfers.payee_check,
+            transfers.message_id,
+            transfers.amount_minor,
+            transfers.currency
+           FROM connector.transfers
+          WHERE (transfers.payee_check = ANY (ARRAY['due'::text, 'differs'::text]))
+        UNION ALL
+         SELECT taken.id,
+            'differs'::text,
+            NULL::text,
+            NULL::bigint,
+            NULL::text
+           FROM public.replays,
+            LATERAL unnest(replays.taken_transfer_ids) taken(id)) c
+  WHERE (NOT (EXISTS ( SELECT
            FROM public.ended_instructions
           WHERE ((ended_instructions.end_to_end_id = c.end_to_end_id) AND (ended_instructions.verdict = 'made'::text))
-         OFFSET 0))))
+         OFFSET 0)))
 UNION ALL
  SELECT t.end_to_end_id,
     'unsent'::text AS payee_check,
@@ -3260,8 +3278,7 @@ UNION ALL
     NULL::text AS currency,
     true AS is_open
    FROM public.transfers t
-  WHERE ((t.state = 'ready'::text) AND (EXISTS ( SELECT
-           FROM connector.journal)))
+  WHERE (t.state = 'ready'::text)
 UNION ALL
  SELECT t.end_to_end_id,
     'unsent'::text AS payee_check,
@@ -3270,8 +3287,7 @@ UNION ALL
     NULL::text AS currency,
     true AS is_open
    FROM public.refunds t
-  WHERE ((t.state = 'ready'::text) AND (EXISTS ( SELECT
-           FROM connector.journal)))
+  WHERE (t.state = 'ready'::text)
 UNION ALL
  SELECT t.end_to_end_id,
     'unsent'::text AS payee_check,
@@ -3280,8 +3296,7 @@ UNION ALL
     NULL::text AS currency,
     true AS is_open
    FROM public.credit_returns t
-  WHERE ((t.state = 'ready'::text) AND (EXISTS ( SELECT
-           FROM connector.journal)));
+  WHERE (t.state = 'ready'::text);
 
 CREATE VIEW public.unverified_transfers AS
  SELECT transfer_gate.end_to_end_id

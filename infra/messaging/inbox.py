@@ -15,7 +15,7 @@ from msgspec import Struct
 from sqlalchemy import Connection, text
 
 from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
-from infra.postgres.lookups import lookup_sql
+from infra.postgres.lookups import FENCE, lookup_sql
 from infra.postgres.tables import inbox
 from schemas.inbound import INBOUND
 
@@ -29,6 +29,17 @@ _SUFFIXES: Final = {
 def inbox_source(source: str, type_: str) -> str:
     """Return the inbox source for an event of this type."""
     return source + _SUFFIXES.get(type_, "")
+
+
+def inbox_row_sql(source: str, event_id: str) -> str:
+    """Return a subquery for an event's row, by key: a join would scan the inbox for each batch of keys."""
+    types = ", ".join(f"'{type_}'" for type_ in sorted(_OF_SELLERS))
+    return f"""(
+        SELECT * FROM inbox AS booked
+        WHERE booked.source IN ({source}, split_part({source}, '#', 1)) AND booked.event_id = {event_id}
+          AND (booked.source = {source} OR (booked.source || '{_SELLERS}' = {source}
+                                            AND booked.type IN ({types})))
+        {FENCE})"""
 
 
 class Arrival(Struct, frozen=True, gc=False):

@@ -7,6 +7,7 @@ from sqlalchemy import Connection, text
 
 from schemas.handling import Asset
 from schemas.inbound import queues_that_reduce
+from workers.ordering.decisions import AWAITED_QUEUES
 
 # A replay begins at the watermarks of these queues, if they are before the restore point.
 QUEUES_BEFORE_RELEASES: Final = queues_that_reduce(Asset.HOLD)
@@ -33,6 +34,23 @@ def find_replay_position(connection: Connection) -> ReplayPosition | None:
         text("SELECT since, reached_at FROM replays WHERE state IN ('asked', 'in_order')")
     ).one_or_none()
     return None if row is None else ReplayPosition(*row)
+
+
+def find_all_processed_until(connection: Connection) -> datetime | None:
+    """Return a time before which every event that a replay could repeat has arrived and is processed."""
+    # One statement: an event becomes pending before its queue's watermark passes it.
+    query = text("""
+        SELECT nullif(min(coalesce(at, '-infinity')), '-infinity') FROM (
+            SELECT CASE WHEN processed_until <= clock_timestamp() THEN processed_until END
+            FROM unnest(CAST(:queues AS text[])) AS awaited(queue) LEFT JOIN queue_progress USING (queue)
+            UNION ALL SELECT arrived_after FROM pending_events
+            -- A replay holds these until it has republished their messages.
+            UNION ALL SELECT arrived_after FROM password_attempts
+            WHERE state IN ('waiting', 'counted') AND purpose NOT IN ('withdrawal', 'repeat')
+        ) AS bounds (at)
+    """)
+    processed_until: datetime | None = connection.scalar(query, {"queues": list(AWAITED_QUEUES)})
+    return processed_until
 
 
 def is_replay_open(connection: Connection) -> bool:

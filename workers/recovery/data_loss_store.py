@@ -114,15 +114,17 @@ def record_loss(
         "links": None if newest is None else max(0, newest.link_id - (kept.link_id if kept else 0)),
         "lsn": newest.lsn if newest is not None and same_system else None,
         "replayed_to": identity.replayed_to,
+        "kept": kept and kept.mark_id,
     }
     # The first finding of a loss sets its start; later findings extend its end.
     row = connection.execute(
         text("""
             INSERT INTO forgotten (forgotten_id, forgotten_from, forgotten_until, mark, server, messages,
-                                   links, actions, wal_bytes)
+                                   links, actions, processed_until, wal_bytes)
             VALUES (:id, :since, greatest(CAST(:until AS timestamptz), CAST(:since AS timestamptz)),
                     CAST(:mark AS jsonb), CAST(:server AS jsonb), :messages, :links,
                     CAST(:actions AS jsonb),
+                    (SELECT processed_until FROM high_water_marks WHERE mark_id = CAST(:kept AS uuid)),
                     CASE WHEN CAST(:lsn AS pg_lsn) > CAST(:replayed_to AS pg_lsn)
                         THEN CAST(:lsn AS pg_lsn) - CAST(:replayed_to AS pg_lsn) END)
             ON CONFLICT (state) WHERE state = 'open' DO UPDATE

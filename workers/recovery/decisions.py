@@ -28,6 +28,9 @@ class DiscrepancyKind(StrEnum):
     IN_DOUBT = "payments_in_doubt"
     OTHER_ACCOUNT = "transfer_to_another_account"
     NOT_COMPARED = "transfer_not_compared"
+    EVENT_DISPLACED = "event_displaced"
+    PASSKEY_NOT_RESTORED = "passkey_not_restored"
+    NOT_VERIFIED = "replay_not_verified"
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,6 +22,7 @@ from infra.postgres.arrays import array_of
 from infra.postgres.tables import IS_ANSWER
 from workers.escrow.interruptions.decisions import ALL_SHOPS, Interruption
 from workers.escrow.interruptions.store import find_in_force
+from workers.ordering.replay_store import find_all_processed_until
 from workers.recovery.stream_gaps import Gap
 
 # The broker keeps marks for less than that; see `infra.rabbitmq.topology`.
@@ -213,7 +214,7 @@ def write_mark(
         text("DELETE FROM high_water_marks WHERE at < :now - make_interval(secs => :keep)"),
         {"now": row.at, "keep": _KEEP_SECONDS},
     )
-    _insert(connection, [mark], forgotten_id=None)
+    _insert(connection, [mark], forgotten_id=None, processed_until=find_all_processed_until(connection))
     return mark
 
 
@@ -336,13 +337,19 @@ def adopt_marks(connection: Connection, marks: Sequence[HighWaterMark], forgotte
     _insert(connection, marks, forgotten_id=forgotten_id)
 
 
-def _insert(connection: Connection, marks: Sequence[HighWaterMark], *, forgotten_id: UUID | None) -> None:
+def _insert(
+    connection: Connection,
+    marks: Sequence[HighWaterMark],
+    *,
+    forgotten_id: UUID | None,
+    processed_until: datetime | None = None,
+) -> None:
     connection.execute(
         text("""
             INSERT INTO high_water_marks (mark_id, at, server_started_at, database_oid, system_identifier,
                                           timeline, lsn, outbox_id, event_id, link_id, link_hash,
-                                          forgotten_id)
-            SELECT named.*, CAST(:forgotten AS uuid)
+                                          forgotten_id, processed_until)
+            SELECT named.*, CAST(:forgotten AS uuid), CAST(:processed AS timestamptz)
             FROM unnest(CAST(:ids AS uuid[]), CAST(:moments AS timestamptz[]),
                         CAST(:started AS timestamptz[]), CAST(:oids AS bigint[]), CAST(:systems AS text[]),
                         CAST(:timelines AS bigint[]), CAST(:lsns AS text[]), CAST(:outbox AS bigint[]),
@@ -358,6 +365,7 @@ def _insert(connection: Connection, marks: Sequence[HighWaterMark], *, forgotten
             "lsns": array_of([mark.lsn for mark in marks]),
             "outbox": array_of([mark.outbox_id for mark in marks]),
             "forgotten": forgotten_id,
+            "processed": processed_until,
         },
     )
 

@@ -26,7 +26,7 @@ from infra.settings import Settings
 from workers.payout.bank import Bank, BankUnavailable, HttpBank
 from workers.payout.ids import end_to_end_id_of
 from workers.payout.instructions import BankStatus, ListedTransfer
-from workers.payout.transfers.payee_store import find_recalled_payments
+from workers.payout.transfers.payee_store import RecalledPayment, find_recalled_payments
 from workers.recovery import store
 from workers.recovery.data_loss_store import Loss, end_losses, find_losses, is_quiet
 from workers.recovery.decisions import (
@@ -39,6 +39,9 @@ from workers.recovery.decisions import (
     payments_in_doubt,
     unverified_payee,
 )
+from workers.recovery.replay.decisions import Finding
+from workers.recovery.replay.finding_store import find_open_findings, is_unverified
+from workers.recovery.replay.remedies import NOT_VERIFIED, to_decision, transfer_with_taken_id
 from workers.recovery.stream_gaps import REPUBLISH
 from workers.recovery.undecided_withdrawals import review_undecided
 
@@ -130,14 +133,11 @@ def find_decisions(engine: Engine, listing: Callable[[], list[ListedTransfer]]) 
         others = list(_other_decisions(connection))
         doubts = doubts or find_unproven_losses(connection)
         recalled = find_recalled_payments(connection)
+        findings = find_open_findings(connection)
     others += [payments_in_doubt(loss.since, is_listed=loss.is_listed) for loss in doubts[:1]]
-    others += [
-        unverified_payee(
-            one.end_to_end_id, money(one.amount_minor, one.currency), one.file, differs=one.differs
-        )
-        for one in recalled
-        if one.is_open
-    ]
+    at_bank = {one.end_to_end_id: one for one in listed}
+    others += [to_decision(finding, at_bank) for finding in findings]
+    others += _payee_decisions(recalled, findings)
     # Such a payment says nothing about the transfer that has its id.
     of_others = {one.end_to_end_id for one in recalled if one.differs}
     compared = [one for one in compare_transfers(known, listed, written_off) if one.subject not in of_others]
@@ -149,9 +149,22 @@ def find_decisions(engine: Engine, listing: Callable[[], list[ListedTransfer]]) 
     return len(listed), decisions
 
 
+def _payee_decisions(recalled: Sequence[RecalledPayment], findings: Sequence[Finding]) -> Iterator[Decision]:
+    """Yield a decision for each open transfer that may have the id of a lost one."""
+    reported = {one.lost.transfer_id for one in findings if one.is_transfer_taken}
+    for one in recalled:
+        if one.is_open and one.file is not None:
+            amount = money(one.amount_minor, one.currency)
+            yield unverified_payee(one.end_to_end_id, amount, one.file, differs=one.differs)
+        elif one.is_open and one.end_to_end_id not in reported:
+            yield transfer_with_taken_id(one.end_to_end_id)
+
+
 def _other_decisions(connection: Connection) -> Iterator[Decision]:
     if belongs_to_another_server(connection):
         yield dump_of_another_server()
+    if is_unverified(connection):
+        yield NOT_VERIFIED
     yield from credits_without_orders(store.find_open_credits(connection))
 
 

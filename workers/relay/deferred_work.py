@@ -29,6 +29,7 @@ _PROBE_SECONDS = 0.5
 _REPLAY_ROUND_SECONDS = 0.05
 _REPLAY_HURRY_SECONDS = 5.0
 _DISCARDED_SECONDS = 5.0
+_REFRESH_SECONDS = 300.0
 _COMMANDS_AT_ONCE = 500
 
 
@@ -71,7 +72,9 @@ class DeferredWork:
         self._prober = Prober(process)
         self._find_gap = find_gap
         self._processed_until = NEVER
-        self._replays = process.settings.replay_by_itself and kept_inbound(process.settings) is not None
+        self._keeps_inbound = kept_inbound(process.settings) is not None
+        self._replays = process.settings.replay_by_itself and self._keeps_inbound
+        self._refreshed_at, self._refresh_until = time.monotonic(), NEVER
         self._probed_at = self._tidied_at = self._hurry_until = -math.inf
 
     def run_once(self) -> bool:
@@ -82,12 +85,22 @@ class DeferredWork:
             self._process.broker.stopping.wait(_REPLAY_ROUND_SECONDS)
         return has_more or in_hurry
 
+    def _find_wanted_watermark(self) -> datetime:
+        """Return the time up to which every queue should be known as processed, even if no work waits."""
+        # A replay searches the stream for lost messages from the lowest watermark on.
+        if self._keeps_inbound and time.monotonic() - self._refreshed_at >= _REFRESH_SECONDS:
+            self._refreshed_at, self._refresh_until = time.monotonic(), self._process.clock.now()
+        # A gap in the stream stops counting once the database is known to have its events.
+        gap = self._find_gap()
+        if gap and self._processed_until < gap.until <= self._process.clock.now():
+            return max(gap.until, self._refresh_until)
+        return self._refresh_until
+
     def _resume_and_probe(self, *, probe_every_seconds: float) -> bool:
         process = self._process
         awaited = poll(process.engine, store.find_awaited_queues)
-        # A gap in the stream stops counting once the database is known to have its events.
-        if (gap := self._find_gap()) and self._processed_until < gap.until <= process.clock.now():
-            awaited |= {queue: max(gap.until, awaited.get(queue, NEVER)) for queue in RETAINED_QUEUES}
+        if self._processed_until < (wanted := self._find_wanted_watermark()):
+            awaited |= {queue: max(wanted, awaited.get(queue, NEVER)) for queue in RETAINED_QUEUES}
         if not awaited:
             self._prober.note_idle()
             return False

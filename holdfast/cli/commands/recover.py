@@ -20,7 +20,7 @@ from holdfast.environment import Environment
 from infra.postgres.states import LossState
 from workers.recovery import commands
 from workers.recovery.data_loss_store import Loss, find_losses
-from workers.recovery.decisions import Decision
+from workers.recovery.decisions import Decision, DiscrepancyKind
 from workers.recovery.erasures import LostErasure, find_lost_erasures
 from workers.recovery.restore_reconciliation import fetch_transfers, find_decisions
 from workers.recovery.store import find_last_received
@@ -43,6 +43,7 @@ _STATES: Final[Mapping[LossState, str]] = {
     LossState.REPLAYED: "replayed",
     LossState.ENDED: "ended",
 }
+_OF_EVENTS: Final = frozenset({DiscrepancyKind.EVENT_DISPLACED, DiscrepancyKind.PASSKEY_NOT_RESTORED})
 
 
 @app.command("report")
@@ -89,13 +90,15 @@ def _read_erasures(archive_folder: Path | None) -> dict[str, datetime]:
 def _print_text(
     losses: Sequence[Loss], last_heard: Mapping[str, datetime], decisions: Sequence[Decision], listed: int
 ) -> None:
+    has_lost_events = any(one.what in _OF_EVENTS for one in decisions)
+    states = {**_STATES, LossState.OPEN: "not replayed completely"} if has_lost_events else _STATES
     for loss in losses:
-        print_line(f"data loss ({_STATES[loss.state]}): {loss}")
+        print_line(f"data loss ({states[loss.state]}): {loss}")
         if loss.gap is not None:
             print_line(f"{loss.gap.warning}: {REPUBLISH}")
     if losses:
         print_table(("sender", "last message before the loss (UTC)"), list(last_heard.items()))
-        if any(loss.state is LossState.OPEN for loss in losses):
+        if any(loss.state is LossState.OPEN for loss in losses) and not has_lost_events:
             print_line(
                 "their messages from that period are lost: run `holdfast recover replay`, or ask each"
                 " sender to resend"
@@ -116,12 +119,19 @@ def _print_text(
 
 
 def _print_decisions(decisions: Sequence[Decision]) -> None:
-    """Print each remedy once, below the table, whose cells would cut it short."""
+    """Print each remedy once, and each lost event, outside the table, whose cells would cut them short."""
     remedies = list(dict.fromkeys(one.remedy for one in decisions))
-    print_table(
-        ("problem", "subject", "found", "what to do"),
-        [(one.what, one.subject, one.detail, f"see ({remedies.index(one.remedy) + 1})") for one in decisions],
-    )
+    see = {remedy: f"see ({number})" for number, remedy in enumerate(remedies, start=1)}
+    if others := [one for one in decisions if one.what not in _OF_EVENTS]:
+        print_table(
+            ("problem", "subject", "found", "what to do"),
+            [(one.what, one.subject, one.detail, see[one.remedy]) for one in others],
+        )
+    for one in decisions:
+        if one.what in _OF_EVENTS:
+            print_line(f"{one.what} {one.subject}: {see[one.remedy]}")
+            for line in one.detail.splitlines():
+                print_line(f"  {line}")
     for number, remedy in enumerate(remedies, start=1):
         print_line(f"({number}) {remedy}")
 

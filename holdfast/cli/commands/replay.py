@@ -62,7 +62,7 @@ def replay(
 
     The relay process reads them from the copy that RabbitMQ keeps in a stream. Events that the database
     already has are skipped, so it is safe to repeat. Exits 1 if the stream does not reach back far enough or
-    may have a gap, or some events were not accepted.
+    may have a gap, or some events were displaced or not accepted.
     """
     command = RequestReplay(since=since, give_up=give_up, why=why)
     with submitting(command) as me:
@@ -116,8 +116,8 @@ def _print_outcome(done: Replay, gap: Gap | None) -> None:
         )
     if done.not_taken:
         print_line(
-            f"{done.not_taken} events were not accepted: see `holdfast quarantine list`, and"
-            " `replay_may_lack_passkey` in the relay's log"
+            f"{done.not_taken} events were not accepted: see `holdfast recover report` for those that a"
+            " newer event has displaced, and `holdfast quarantine list` for others"
         )
     if done.withheld:
         print_line(

@@ -15,7 +15,7 @@ from sqlalchemy import (
     func,
     text,
 )
-from sqlalchemy.dialects.postgresql import JSONB
+from sqlalchemy.dialects.postgresql import ARRAY, JSONB
 
 from infra.postgres.names import are_different_people
 from infra.postgres.states import LossState
@@ -46,6 +46,10 @@ replays = Table(
     Column("not_taken", BigInteger, nullable=False, server_default="0"),
     Column("withheld", BigInteger, nullable=False, server_default="0"),
     moment("finished_at", nullable=True),
+    # The lost events that it has not reproduced; null unless it ran to its end.
+    Column("verification", JSONB, nullable=True),
+    # The end-to-end ids of those events' transfers that newer requests have taken.
+    Column("taken_transfer_ids", ARRAY(Text), nullable=True),
     CheckConstraint(is_one_of("state", ReplayState), name="state"),
     CheckConstraint("(state = 'finished') = (finished_at IS NOT NULL)", name="finished"),
     # Only one replay is open at a time; every release of a hold checks for it.
@@ -71,6 +75,8 @@ high_water_marks = Table(
     Column("link_id", BigInteger, nullable=False),
     Column("link_hash", LargeBinary, nullable=True),
     Column("forgotten_id", Uuid, nullable=True),
+    # Every inbound event that had reached the broker by this time was processed.
+    moment("processed_until", nullable=True),
     # Finds expired marks, and the last mark before a loss.
     Index("high_water_marks_at_idx", "at"),
 )
@@ -101,6 +107,8 @@ forgotten = Table(
     Column("ended_by", Text, nullable=True),
     Column("ended_by_second", Text, nullable=True),
     Column("ended_why", Text, nullable=True),
+    # That of the last mark before the loss. A replay reads no older messages.
+    moment("processed_until", nullable=True),
     CheckConstraint(is_one_of("state", LossState), name="state"),
     CheckConstraint(
         "(state = 'ended') = (ended_at IS NOT NULL) AND (ended_at IS NULL) = (ended_by IS NULL)", name="ended"

@@ -50,6 +50,7 @@ from workers.payout.transfers.store import Transfer
 log = structlog.get_logger(__name__)
 
 _PAID = frozenset({BankStatus.SETTLED, BankStatus.RETURNED})
+_ACCEPTED = _PAID | {BankStatus.PENDING}
 # The metric label of each final status, by the posting kind that a payout books for it.
 RESULTS = {
     PostingKind.PAYOUT_SETTLED: "settled",
@@ -325,12 +326,13 @@ def book(
     """
     evaluations: list[_Evaluation[RowT]] = []
     rows = life.lock(work.connection, keys)
-    by_id_alone = {id_ for id_, answer in answers.items() if answer.status in _PAID and not answer.posted}
+    by_id_alone = {id_ for id_, answer in answers.items() if answer.status in _ACCEPTED and not answer.posted}
     checks = find_payee_checks(work.connection, by_id_alone & {row.end_to_end_id for row in rows})
     for row in rows:
         # Match again: an operator may have started another attempt before the lock was acquired.
         answer, check = answers.get(row.end_to_end_id), checks.get(row.end_to_end_id)
-        if answer is not None and check and (row.state in OPEN_STATES or check is PayeeCheck.DIFFERS):
+        is_paid = answer is not None and answer.status in _PAID and row.state in OPEN_STATES
+        if answer is not None and check and (is_paid or check is PayeeCheck.DIFFERS):
             evaluations.append(_Evaluation(row, answer))
         elif answer is not None:
             evaluations.append(_evaluate(row, answer, asked_at, timedelta(seconds=arrival_seconds)))

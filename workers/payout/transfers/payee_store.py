@@ -18,11 +18,15 @@ class PayeeCheck(StrEnum):
 
 
 class RecalledPayment(NamedTuple):
-    """A payment that the connector has recalled; `is_open` is about Holdfast's transfer with its id."""
+    """
+    A payment that the connector has recalled; `is_open` is about Holdfast's transfer with its id.
+
+    One that only a replay has found has no file, amount or currency.
+    """
 
     end_to_end_id: str
     differs: bool
-    file: str
+    file: str | None
     amount_minor: int
     currency: str
     is_open: bool
@@ -35,7 +39,8 @@ def find_payee_checks(connection: Connection, end_to_end_ids: Collection[str]) -
         text("""
             SELECT given.id, found.payee_check FROM unnest((SELECT CAST(:ids AS text[]))) AS given(id)
             CROSS JOIN LATERAL (
-                SELECT payee_check FROM unverified_payees WHERE end_to_end_id = given.id LIMIT 1) AS found
+                SELECT payee_check FROM unverified_payees WHERE end_to_end_id = given.id
+                ORDER BY payee_check = 'differs' DESC LIMIT 1) AS found
         """),
         {"ids": text_array(list(end_to_end_ids))},
     )
@@ -46,7 +51,8 @@ def find_recalled_payments(connection: Connection) -> list[RecalledPayment]:
     """Return the recalled payments that went to another account, or have an open transfer's id."""
     rows = connection.execute(
         text("""
-            SELECT end_to_end_id, payee_check = 'differs', message_id, amount_minor, currency, is_open
+            SELECT end_to_end_id, payee_check = 'differs', message_id, coalesce(amount_minor, 0),
+                   coalesce(currency, ''), is_open
             FROM unverified_payees WHERE payee_check = 'differs' OR payee_check = 'due' AND is_open
             ORDER BY end_to_end_id
         """)

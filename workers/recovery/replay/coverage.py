@@ -19,7 +19,7 @@ def request_automatically(connection: Connection) -> None:
         store.ask_for_replay(
             connection,
             since=loss.since,
-            asked_by="holdfast",
+            asked_by=store.AUTOMATIC,
             why="a high-water mark shows that the database lost data",
         )
 

@@ -39,19 +39,32 @@ class Extent:
 
     def find_left_behind(self, oldest: int, margin: int, go_on: Callable[[], None]) -> int:
         """
-        Return the offset of the oldest message before offset `margin` that the database lacks, else `margin`.
+        Return the offset of the oldest lost message before offset `margin`, else `margin`.
 
         Such a message was delayed by retries or a backlog and processed along with much later messages, so it
-        was lost with them.
+        was lost with them. Its id may have been booked since, by a repeat or by another event.
         """
         with self._engine.connect() as connection:
             # A full quarantine keeps no record, so an unreadable message may lack one without any loss.
             has_overflowed = store.find_recorded(connection).counted > 0
-        for unknown, _ in self.read_unknown(oldest, end=margin, margin=margin):
-            if lost := [one for one in unknown if one.events or not has_overflowed]:
-                return lost[0].message.offset
+            processed_until = store.find_processed_before_loss(connection)
+        start = oldest if processed_until is None else self._find_offset(processed_until - MARGIN)
+        for messages in self.read(start, end=margin):
+            retained = [parse_retained(message) for message in messages]
+            keys = [key for one in retained for key in one.events]
+            with self._engine.connect() as connection:
+                booked = store.find_booked_since(connection, keys, self._since)
+            lost = [one for one in self._find_unknown(retained, margin) if one.events or not has_overflowed]
+            lost += [one for one in retained if not booked.isdisjoint(one.events)]
+            if lost:
+                return min(one.message.offset for one in lost)
             go_on()
         return margin
+
+    def still_has(self, offset: int) -> bool:
+        """Return whether the stream's limits have not deleted the message at this offset meanwhile."""
+        oldest = self._reader.find_first()
+        return oldest is not None and oldest <= offset
 
     def reaches_back(self, oldest: int, first: int, last: int) -> bool:
         """
@@ -70,18 +83,18 @@ class Extent:
     def read_unknown(
         self, offset: int, *, end: int, margin: int
     ) -> Iterator[tuple[list[RetainedMessage], int]]:
-        """
-        Read the stream in chunks; yield the messages of each that the database lacks, and the next offset.
-
-        Before the margin, a message that is recorded as unprocessable counts as known.
-        """
+        """Read the stream in chunks; yield the messages that the database lacks, and the next offset."""
         for messages in self.read(offset, end=end):
-            left = leave_out_known(self._engine, [parse_retained(message) for message in messages])
-            old = {one.message.offset: _digest(one) for one in left if one.message.offset < margin}
-            with self._engine.connect() as connection:
-                recorded = store.find_recorded_bodies(connection, list(old.values()))
-            unknown = [one for one in left if old.get(one.message.offset) not in recorded]
-            yield unknown, messages[-1].offset + 1
+            retained = [parse_retained(message) for message in messages]
+            yield self._find_unknown(retained, margin), messages[-1].offset + 1
+
+    def _find_unknown(self, messages: Sequence[RetainedMessage], margin: int) -> list[RetainedMessage]:
+        """Before the margin, a message that is recorded as unprocessable counts as known."""
+        left = leave_out_known(self._engine, messages)
+        old = {one.message.offset: _digest(one) for one in left if one.message.offset < margin}
+        with self._engine.connect() as connection:
+            recorded = store.find_recorded_bodies(connection, list(old.values()))
+        return [one for one in left if old.get(one.message.offset) not in recorded]
 
     def read(self, offset: int, *, end: int) -> Iterator[Sequence[KeptMessage]]:
         """Yield the stream's messages in chunks."""

@@ -8,7 +8,7 @@ that it holds undecided are not skipped; see `workers.payout.passwords.replayed`
 
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from functools import partial
@@ -36,14 +36,17 @@ from schemas.handling import ReplayKind
 from workers.messages import ReleaseHold
 from workers.ordering.replay_store import is_replay_open
 from workers.payout.earlier_events import wake_earlier_withdrawals
-from workers.payout.passkeys.store import find_shops_with_passkeys
 from workers.recovery.decisions import WAIT_FOR_MONEY
-from workers.recovery.replay import lost_passkeys, store
+from workers.recovery.replay import store
 from workers.recovery.replay.coverage import end_loss, find_gap, request_automatically
+from workers.recovery.replay.decisions import Finding, Verification
 from workers.recovery.replay.extent import Extent, leave_out_known
+from workers.recovery.replay.finding_store import record_verification
 from workers.recovery.replay.lease import LEASE_SECONDS, Lease, ReplayStopped
 from workers.recovery.replay.outcomes import Awaited
 from workers.recovery.replay.store import Progress, Replay
+from workers.recovery.replay.stream_events import Period
+from workers.recovery.replay.verification import Verifier
 from workers.recovery.replay.windows import (
     RequestedWithdrawal,
     RetainedMessage,
@@ -61,6 +64,7 @@ _AGAIN_SECONDS = 1.0
 _PUBLISH_AT_ONCE = 250
 _RELEASE_SECONDS = 30.0
 _OLD_WORKERS_SECONDS = 30.0
+_COMPARISON_SECONDS = 60.0
 
 _Replay = Callable[[Sequence[RetainedMessage]], Progress]
 
@@ -358,8 +362,7 @@ class _Replaying:
         with self._process.engine.connect() as connection:
             awaited = Awaited(connection, window)
         failpoint("replay: before publish")
-        for start in range(0, len(window), _PUBLISH_AT_ONCE):
-            self._send([_again(one.message) for one in window[start : start + _PUBLISH_AT_ONCE]])
+        self._send_all([one.message for one in window])
         failpoint("replay: published")
         REPLAYED.inc(len(window))
         sent_at = time.monotonic()
@@ -367,6 +370,10 @@ class _Replaying:
             self._pause(since=sent_at)
         log.info("replay_window_done", messages=len(window), seconds=round(time.monotonic() - sent_at, 1))
         return Progress(published=len(window), not_taken=not_taken)
+
+    def _send_all(self, messages: Sequence[KeptMessage]) -> None:
+        for start in range(0, len(messages), _PUBLISH_AT_ONCE):
+            self._send([_again(one) for one in messages[start : start + _PUBLISH_AT_ONCE]])
 
     def _send(self, messages: Sequence[Outgoing]) -> None:
         while messages:
@@ -436,30 +443,43 @@ class _Replaying:
             lambda connection: store.advance_replay(connection, self._replay.replay_id, progress)
         )
 
-    def _report_lost_passkeys(self) -> int:
-        """Log each seller whose lost passkey may not have been restored, and return their number."""
-        replay = self._now()
-        with self._process.engine.connect() as connection:
-            shops = find_shops_with_passkeys(connection)
-        if not shops or self._reader is None or replay.last_offset is None:
-            return 0
-        events: list[InboundEvent] = []
-        for chunk in self._extent(self._reader).read(replay.first_offset or 0, end=replay.last_offset + 1):
+    def _verify(self) -> Verification | None:
+        """Compare the lost events with what is booked; None if the stream has deleted some of them."""
+        replay, reader = self._now(), self._reader
+        first, last = replay.first_offset or 0, -1 if replay.last_offset is None else replay.last_offset
+        if reader is None or first > last:
+            return Verification()
+        extent = self._extent(reader)
+
+        def read(offset: int, end: int) -> Iterator[Sequence[KeptMessage]]:
+            for chunk in extent.read(offset, end=end):
+                self._go_on()
+                yield chunk
+
+        def republish(messages: Sequence[KeptMessage], is_done: Callable[[], bool]) -> None:
+            self._send_all(messages)
+            self._wait(lambda _connection: is_done(), seconds=_COMPARISON_SECONDS)
+
+        def is_authentic(message: KeptMessage) -> bool:
             self._go_on()
-            for message in chunk:
-                if message.delivery.routing_key in lost_passkeys.TYPES:
-                    events += (one for one in self._authenticate(message) if one.shop_id in shops)
+            return bool(self._authenticate(message))
+
         with self._process.engine.connect() as connection:
-            sellers = lost_passkeys.find_sellers_at_risk(connection, events, since=replay.since)
-        for shop_id, seller_id in sellers:
-            log.error("replay_may_lack_passkey", shop_id=shop_id, seller_id=seller_id)
-        return len(sellers)
+            period = Period(replay.since, store.find_ordered_since(connection, replay.since))
+        verifier = Verifier(self._process.engine, period, read, is_authentic, republish)
+        verification = verifier.verify(first, last + 1, reader.find_end)
+        return verification if extent.still_has(first) else None
 
     def _finish(self) -> None:
-        unrestored = Progress(not_taken=self._report_lost_passkeys())
+        verification = self._verify()
 
         def finish(connection: Connection) -> Replay:
-            store.advance_replay(connection, self._replay.replay_id, unrestored)
+            replay_id = self._replay.replay_id
+            if verification is None:
+                store.mark_incomplete(connection, replay_id)
+            else:
+                findings = record_verification(connection, replay_id, verification)
+                store.advance_replay(connection, replay_id, Progress(not_taken=findings))
             store.finish_replay(connection, self._replay.replay_id)
             done = store.find_replay(connection, self._replay.replay_id)
             end_loss(connection, done)
@@ -469,6 +489,8 @@ class _Replaying:
             return done
 
         done = self._lease.write(finish)
+        for finding in verification.findings if verification else ():
+            _log_finding(finding)
         log.warning(
             "replay_finished",
             published=done.published,
@@ -483,6 +505,15 @@ class _Replaying:
     def _now(self) -> Replay:
         with self._process.engine.connect() as connection:
             return store.find_replay(connection, self._replay.replay_id)
+
+
+def _log_finding(finding: Finding) -> None:
+    if finding.later is None:
+        shop_id = finding.sender.rpartition("/")[2]
+        log.error("replay_may_lack_passkey", shop_id=shop_id, seller_id=finding.seller_id)
+    else:
+        lost, later = finding.lost.event_id, finding.later.event_id
+        log.error("replay_event_displaced", sender=finding.sender, event_id=lost, by_event_id=later)
 
 
 def _again(message: KeptMessage) -> Outgoing:

@@ -11,6 +11,7 @@ from sqlalchemy import Connection, Row, text
 
 from accounting.facts import left_of_hold_sql
 from accounting.journal.postings import SellerCurrency
+from infra.messaging.inbox import inbox_row_sql
 from infra.postgres.lookups import FENCE
 from ledger.states import ReplayState
 from workers.escrow.holds.overdue_store import RELEASABLE
@@ -20,6 +21,9 @@ from workers.ordering.replay_store import QUEUES_BEFORE_RELEASES, awaits_message
 from workers.payment.statement_entries.overdue_store import find_matchable_credits
 from workers.payout.withdrawals.terms_store import find_conditions
 from workers.recovery.replay.windows import RequestedWithdrawal
+
+# Who asks for a replay that no operator has requested.
+AUTOMATIC: Final = "holdfast"
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,6 +219,12 @@ def finish_replay(connection: Connection, replay_id: int) -> None:
     )
 
 
+def mark_incomplete(connection: Connection, replay_id: int) -> None:
+    connection.execute(
+        text("UPDATE replays SET is_complete = false WHERE replay_id = :id"), {"id": replay_id}
+    )
+
+
 def give_up_replay(connection: Connection) -> int | None:
     """Abort the replay that is under way; return its id, or None if there is none."""
     return connection.execute(
@@ -223,6 +233,30 @@ def give_up_replay(connection: Connection) -> int | None:
             WHERE state <> 'finished' RETURNING replay_id
         """)
     ).scalar_one_or_none()
+
+
+def find_processed_before_loss(connection: Connection) -> datetime | None:
+    """Return the time before which no message is lost; None if no detected data loss shows that."""
+    query = text("""
+        SELECT CASE WHEN bool_and(processed_until IS NOT NULL) THEN min(processed_until) END
+        FROM forgotten WHERE state <> 'ended'
+    """)
+    processed_until: datetime | None = connection.scalar(query)
+    return processed_until
+
+
+def find_ordered_since(connection: Connection, since: datetime) -> datetime:
+    """
+    Return the time from which newer events have waited for those that are lost since a restore point.
+
+    They wait for an automatic replay from the start, and for another once it is requested.
+    """
+    query = text("""
+        SELECT CASE WHEN asked_by = :automatic THEN :since ELSE asked_at END FROM replays
+        WHERE asked_at >= :since ORDER BY replay_id LIMIT 1
+    """)
+    ordered_since: datetime | None = connection.scalar(query, {"automatic": AUTOMATIC, "since": since})
+    return ordered_since or since
 
 
 def find_undecided_withdrawals(connection: Connection, *, since: datetime) -> dict[tuple[str, str], datetime]:
@@ -267,11 +301,7 @@ def find_set_aside_sellers(connection: Connection) -> dict[tuple[str, str], bool
     return {(row.shop_id, row.seller_id): bool(row.is_moving) for row in rows}
 
 
-# The inbox row of an event `g`, by key: a join would scan the inbox for each chunk of the stream. Rows
-# written by earlier releases have a source without the scope.
-_INBOX_ROW: Final = f"""(
-    SELECT received_at, answer_id FROM inbox
-    WHERE source IN (g.source, split_part(g.source, '#', 1)) AND event_id = g.id {FENCE})"""
+_INBOX_ROW: Final = inbox_row_sql("g.source", "g.id")
 
 
 def _has_attempt_sql(condition: str) -> str:
@@ -333,19 +363,19 @@ def _keys(keys: Sequence[tuple[str, str]]) -> dict[str, list[str]]:
     return {"sources": [source for source, _ in keys], "ids": [id_ for _, id_ in keys]}
 
 
-def find_answers_since(
+def find_booked_since(
     connection: Connection, keys: Sequence[tuple[str, str]], since: datetime
-) -> dict[tuple[str, str], UUID | None]:
-    """Return the answer id of each of these events, by source and id, that was booked after this time."""
+) -> set[tuple[str, str]]:
+    """Return those of these events, by source and id, whose id was booked after this time."""
     rows = connection.execute(
         text(f"""
-            SELECT g.source, g.id AS event_id, i.answer_id
+            SELECT g.source, g.id AS event_id
             FROM unnest(CAST(:sources AS text[]), CAST(:ids AS text[])) AS g (source, id)
             CROSS JOIN LATERAL {_INBOX_ROW} AS i WHERE i.received_at > :since
         """),
         {"since": since, **_keys(keys)},
     )
-    return {(row.source, row.event_id): row.answer_id for row in rows}
+    return {(row.source, row.event_id) for row in rows}
 
 
 def has_taken_in_by(connection: Connection, keys: Sequence[tuple[str, str]], moment: datetime) -> bool:

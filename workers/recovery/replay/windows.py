@@ -22,6 +22,7 @@ from schemas.handling import ReplayKind
 from schemas.inbound import INBOUND
 from schemas.losses import LossAssigned
 from schemas.withdrawal_requested import WithdrawalRequested
+from workers.recovery.replay.decisions import business_keys
 
 _EXTERNAL_ID = re.compile(unanchored(EXTERNAL_ID_PATTERN) + r"\Z")
 # The end of the year 9999, the latest representable time.
@@ -137,6 +138,8 @@ def latest(
 
 def _subjects(envelope: Envelope) -> Iterable[tuple[str, ...]]:
     yield ("event", inbox_source(envelope.source, envelope.type), envelope.id)
+    for key in business_keys(envelope.source, envelope.type, envelope.data):
+        yield ("key", key.source, key.type, *key.fields, *key.values)
     if isinstance(envelope.data, dict):
         for name in ("order_id", "dispute_id", "refund_id", "seller_id", "withdrawal_id", "statement_line"):
             value = envelope.data.get(name)

@@ -1,7 +1,7 @@
 """Data loss is detected at once when the database is behind the high-water mark kept in the broker."""
 
 import time
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any
 from uuid import UUID
 
@@ -11,19 +11,22 @@ from msgspec import structs
 from sqlalchemy import Engine, text
 
 from accounting.actions.store import Action, record_actions
-from infra.messaging.queue_progress import store_report
+from infra.messaging.queue_progress import NEVER, store_report
 from infra.postgres.engine import read_now
 from infra.rabbitmq.mark_stream import MarksInMemory
 from infra.rabbitmq.probes import Probe, ProbeReport
+from infra.rabbitmq.topology import RETAINED_QUEUES
 from tests.integration.workers.recovery.database_copies import Copies, declare_marks, losses, newest
 from tests.workflow_support.events import order_data, order_paid
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.wal_functions import refuse_wal_function
+from workers.ordering.store import PendingEvent, save_pending_events
 from workers.payout.pauses.store import may_have_lost_data
 from workers.recovery.data_loss_detection import HighWater
 from workers.recovery.data_loss_store import end_losses
 from workers.recovery.high_water_store import find_forgotten_actions, find_newest
 from workers.recovery.replay.coverage import request_automatically
+from workers.recovery.replay.store import find_processed_before_loss
 from workers.relay.deferred_work import resume_commands
 
 
@@ -103,6 +106,36 @@ def test_a_copy_of_an_earlier_moment_is_found_with_its_stretch_of_time(
         copies.relay(engine).compare_and_mark()
         assert not is_stopped(engine)
         assert losses(engine) == []
+
+
+@pytest.mark.parametrize(
+    ("pending", "expected"), [((), "2026-01-02"), (["2026-01-01"], "2026-01-01"), ([None], None)]
+)
+def test_a_loss_knows_until_when_the_restored_database_had_processed_every_event(copies, pending, expected):
+    first, progress = (
+        copies.names[0],
+        "INSERT INTO queue_progress (queue, processed_until) VALUES (:queue, :at)",
+    )
+    with copies.engine(first) as engine:
+        with engine.begin() as connection:
+            for day, queue in enumerate(RETAINED_QUEUES, start=2):
+                connection.execute(text(progress), {"queue": queue, "at": f"2026-01-0{day}T00:00Z"})
+            for day in pending:
+                after = NEVER if day is None else datetime.fromisoformat(f"{day}T00:00Z")
+                save_pending_events(connection, [PendingEvent(("/shops/a", "e"), "x", "q", "", [], after)])
+        copies.relay(engine).compare_and_mark()
+    restored = copies.copy(first)
+    with copies.engine(first) as engine:
+        copies.relay(engine).compare_and_mark()
+    with copies.engine(restored) as engine:
+        with engine.begin() as connection:
+            # What happens after the restore says nothing about the lost events.
+            connection.execute(text("UPDATE queue_progress SET processed_until = now()"))
+            connection.execute(text("DELETE FROM pending_events"))
+        copies.relay(engine).compare_and_mark()
+        with engine.connect() as connection:
+            found = find_processed_before_loss(connection)
+    assert found == (expected and datetime.fromisoformat(f"{expected}T00:00Z"))
 
 
 def test_operator_actions_are_unknown_where_checkpoints_do_not_reach_back(copies: Copies) -> None:

@@ -7,11 +7,11 @@ import pytest
 
 from tests.integration.workers.payout.passkeys.guarded_seller import NEW, REQUIRED
 from tests.integration.workers.payout.passwords.replay_steps import poll, replay, replaying, send
+from tests.integration.workers.recovery.replay.lost_stream import verify
 from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD, fresh
 from tests.workflow_support.links import by_agent, link_requested
 from tests.workflow_support.passkeys import Device
 from workers.payout.passkeys.store import find_shops_with_passkeys
-from workers.recovery.replay.lost_passkeys import find_sellers_at_risk
 
 
 @pytest.fixture(autouse=True)
@@ -100,18 +100,21 @@ def test_a_registration_that_the_replay_could_not_repeat_is_reported(shop, obsta
         "typo": by_agent(on_page("ada", Device(), password=WRONG_PASSWORD, event_id=fresh("page"))),
         "registration": by_agent(on_page("ada", shop.phone, password=NEW, event_id=fresh("page"))),
     }
+    newer = []
     with replaying(shop.harness):
         if obstacle == "no address":
             shop.harness.password_tools = replace(shop.harness.password_tools, page=None)
         elif obstacle:
-            send(shop.harness, shop.platform.enrols("bo", event_id=lost[obstacle].envelope.id))
+            newer = [shop.platform.enrols("bo", event_id=lost[obstacle].envelope.id)]
+            send(shop.harness, *newer)
         replay(shop.harness, *lost.values())
         since = shop.harness.value("SELECT since FROM replays")
-        with shop.harness.engine.connect() as connection:
-            at_risk = find_sellers_at_risk(connection, list(lost.values()), since=since)
+        findings = verify(shop.harness, [*lost.values(), *newer], since=since, lost=len(lost)).findings
     poll(shop.harness)
     assert (shop.stored("passkey_id") is None) == bool(obstacle)
-    assert at_risk == ([(shop.shop, "ada")] if obstacle else [])
+    at_risk = [(one.sender, one.seller_id) for one in findings if one.kind == "unchecked"]
+    assert at_risk == ([(f"/shops/{shop.shop}", "ada")] if obstacle else [])
+    assert len(findings) == len(at_risk) + len(newer)
 
 
 def test_a_reset_whose_cancellation_is_lost_removes_no_passkey_but_the_next_one_does(shop):

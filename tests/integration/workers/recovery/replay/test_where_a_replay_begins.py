@@ -6,7 +6,9 @@ from collections.abc import Iterator
 from contextlib import nullcontext
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
+from time import monotonic
 from typing import Any
+from uuid import UUID
 
 import pika
 import psycopg
@@ -14,21 +16,25 @@ import pytest
 from sqlalchemy import Engine, event, text
 from sqlalchemy.exc import OperationalError
 
-from infra.postgres.engine import create_database_engine
+from infra.messaging.queue_progress import store_report
+from infra.postgres.engine import create_database_engine, read_now
 from infra.rabbitmq import declaring
 from infra.rabbitmq.kept_inbound import KeptReader
+from infra.rabbitmq.probes import Probe, ProbeReport
 from infra.rabbitmq.publisher import Publisher
-from infra.rabbitmq.topology import KEPT_FOR_A_DAY
+from infra.rabbitmq.topology import KEPT_FOR_A_DAY, RETAINED_QUEUES
 from infra.settings import Settings
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.events import dispute_opened, fresh, order_data, register_signers
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, unfinalized
-from workers.ordering.replay_store import find_release_limit
+from workers.ordering.replay_store import find_all_processed_until, find_release_limit
 from workers.recovery.replay import extent as replay_extent
 from workers.recovery.replay import runner
 from workers.recovery.replay import store as replays
+from workers.recovery.replay.finding_store import find_open_findings
 from workers.recovery.replay.lease import Lease, ReplayStopped
 from workers.recovery.replay.runner import replay_next
+from workers.relay import deferred_work
 from workers.relay.loops import build_loops
 from workers.runtime.process import WorkerProcess, assemble
 
@@ -69,13 +75,14 @@ class Site:
             channel.basic_publish("holdfast.inbound", type_, body, properties, mandatory=True)
         self.bodies.append(body)
 
-    def take_in(self, event_id: str) -> None:
+    def take_in(self, event_id: str, at: str = "now") -> None:
         self.write(
             """
             INSERT INTO inbox (source, event_id, type, received_at, content_hash)
-            VALUES ('/shops/acme', :id, 'order.paid', clock_timestamp(), '\\x00')
+            VALUES ('/shops/acme', :id, 'order.paid', CAST(:at AS timestamptz), '\\x00')
             """,
             id=event_id,
+            at=at,
         )
 
     def record(self, body: bytes) -> None:
@@ -93,20 +100,23 @@ class Site:
         with self.engine.begin() as connection:
             connection.execute(text(statement), values)
 
-    def replayed(self, wanted: int) -> list[str]:
-        """Replay from now, with no margin; return the published ids, or the bodies of unreadable messages."""
+    def moment_behind_all(self) -> datetime:
+        """AMQP's times are whole seconds, and the stream finds them by its chunks."""
         came = len(self.bodies)
         reader = KeptReader(self.broker_url, KEPT_FOR_A_DAY.queue.name)
 
-        def moment_behind_them() -> datetime | None:
-            """AMQP's times are whole seconds, and the stream finds them by its chunks."""
+        def find() -> datetime | None:
             with self.engine.begin() as connection:
                 now: datetime = connection.execute(text("SELECT clock_timestamp()")).scalar_one()
-            self.take_in(self.publish())
+            self.take_in(self.publish(), at="epoch")
             first = reader.find_first(now)
             return now if first is not None and first >= came else None
 
-        now = wait_until(moment_behind_them, patience=20)
+        return wait_until(find, patience=20)
+
+    def replayed(self, wanted: int) -> list[str]:
+        """Replay from now, with no margin; return the published ids, or the bodies of unreadable messages."""
+        now = self.moment_behind_all()
         with pika.BlockingConnection(pika.URLParameters(self.broker_url)) as connection:
             connection.channel().queue_purge(_QUEUE)
         with self.engine.begin() as connection:
@@ -180,7 +190,8 @@ def site(database_url: str, make_vhost: Any, monkeypatch: pytest.MonkeyPatch) ->
     finally:
         publisher.close()
         with engine.begin() as connection:
-            connection.execute(text("DELETE FROM replays"))
+            for table in ("replays", "forgotten", "queue_progress", "probe_reports"):
+                connection.execute(text(f"DELETE FROM {table}"))
         engine.dispose()
 
 
@@ -190,6 +201,60 @@ def test_lost_message_processed_long_after_arrival_is_replayed(site: Site) -> No
     for event_id in (known, also_known):
         site.take_in(event_id)
     assert site.replayed(2) == [forgotten, late]
+
+
+def test_the_stream_is_not_read_before_the_time_until_which_everything_was_processed(site):
+    """The first message is only a marker: a replay that read it would publish it."""
+    site.publish()
+    processed_until = site.moment_behind_all()
+    lost = site.publish()
+    site.write(
+        "INSERT INTO forgotten (forgotten_id, forgotten_until, server, processed_until)"
+        " VALUES (gen_random_uuid(), now(), '{}', :at)",
+        at=processed_until,
+    )
+    assert site.replayed(1) == [lost]
+
+
+def test_every_queues_watermark_is_renewed_although_no_work_waits(site, monkeypatch):
+    """Or the watermark of a queue that nothing awaits would stay where it was when the relay started."""
+    with site.engine.begin() as connection:
+        now = read_now(connection)
+        for queue in RETAINED_QUEUES:
+            store_report(connection, ProbeReport(queue, UUID(int=1), monotonic() - 60, Probe(now, now, 1)))
+    work, found = deferred_work.DeferredWork(site.process), []
+    for seconds in (300, 0):
+        monkeypatch.setattr(deferred_work, "_REFRESH_SECONDS", seconds)
+        work.run_once()
+        with site.engine.connect() as connection:
+            found.append(find_all_processed_until(connection))
+    assert found == [None, now]
+
+
+def test_an_old_lost_message_whose_id_was_taken_since_the_restore_is_reported(site):
+    event_id = site.publish("order.cancelled", order_id="o-1")
+    since = site.moment_behind_all()
+    site.take_in(event_id)
+    with site.engine.begin() as connection:
+        assert replays.ask_for_replay(connection, since=since, asked_by="ada", why="restored")
+    assert replay_next(site.process, threading.Event())
+    with site.engine.connect() as connection:
+        assert [one.lost.event_id for one in find_open_findings(connection)] == [event_id]
+        assert replays.find_newest_replay(connection).not_taken == 1
+
+
+def test_a_replay_is_incomplete_if_the_stream_has_deleted_its_first_message_meanwhile(site):
+    """Offset 0 is never a message here: it is the marker of an earlier search."""
+    reader = KeptReader(site.broker_url, KEPT_FOR_A_DAY.queue.name)
+    reader.find_end()
+    site.take_in(site.publish())
+    ask(site)
+    with site.engine.begin() as connection:
+        replay_id = replays.find_newest_replay(connection).replay_id
+        replays.begin_replay(connection, replay_id, first_offset=0, last_offset=1, is_complete=True)
+    assert replay_next(site.process, threading.Event())
+    with site.engine.connect() as connection:
+        assert not replays.find_newest_replay(connection).is_complete
 
 
 def test_messages_recorded_as_unreadable_or_forged_are_not_replayed_forever(site: Site) -> None:

@@ -98,6 +98,14 @@ def test_the_same_event_twice_is_two_windows() -> None:
     ]
 
 
+def test_orders_with_one_reference_keep_their_order_so_that_the_same_one_is_rejected() -> None:
+    first, second = (
+        kept("order.paid", {"order_id": id_, "bank_reference": reference}, event_id=id_)
+        for id_, reference in (("o-1", "RF18 5390"), ("o-2", "rf185390"))
+    )
+    assert windows([first, second]) == [[first], [second]]
+
+
 def test_withdrawals_between_orders_add_one_window_for_all_sellers() -> None:
     orders = [order(f"o-{number}") for number in range(100)]
     withdrawals = [withdrawal(f"s-{number}") for number in range(100)]

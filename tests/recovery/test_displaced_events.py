@@ -1,0 +1,305 @@
+"""
+After a real restore, newer events take the place of lost ones. Nothing is paid until operators have followed
+docs/operate/lost-events.md, and then everybody has the right money.
+"""
+
+import pytest
+
+from tests.recovery.restored_system import a_held_order, an_order, database_time, fund, report, settled
+from tests.workflow_support.events import PASSWORD
+from tests.workflow_support.outsider import Ed25519Key, dispute_of, fresh, order_data
+from tests.workflow_support.passkeys import Device
+from tests.workflow_support.postgres_pair import eventually
+from tests.workflow_support.system import WORKERS, sql
+
+NEW = "an entirely new one"
+WHY = ("--why", "restored")
+BY_TWO = (*WHY, "--operator", "ada", "--second-operator", "ben")
+RESUME = ("recover", "resume", *BY_TWO)
+
+
+class Site:
+    """A shop whose sellers' accounts each have a holder name of their own, and a restore."""
+
+    def __init__(self, system, postgres, *terms):
+        self.system, self.postgres, self.shop = system, postgres, system.a_shop(*terms)
+
+    def ask(self, type_, outside, **secret):
+        event_id, data = self.shop.seals(outside, **secret)
+        return self.shop.send_event(type_, data, event_id=secret.get("event_id", event_id))
+
+    def accepted(self, event_id):
+        self.shop.wait_for_event("seller.accepted", event_id=event_id)
+        return event_id
+
+    def enrol(self, *sellers, destination_id="d-1"):
+        asked = [
+            self.ask(
+                "seller.enrolled",
+                {"seller_id": seller, "destination_id": destination_id},
+                password=PASSWORD,
+                destination={"type": "iban", "iban": "DE89370400440532013000", "holder_name": seller},
+            )
+            for seller in sellers
+        ]
+        for event_id in asked:
+            self.accepted(event_id)
+
+    def withdraw(self, withdrawal_id, seller, amount, destination_id="d-1", password=PASSWORD):
+        outside = {"withdrawal_id": withdrawal_id, "seller_id": seller, "amount": amount, "currency": "CNY"}
+        return self.ask(
+            "withdrawal.requested", outside | {"destination_id": destination_id}, password=password
+        )
+
+    def change_password(self, seller):
+        changed = {"old_password": PASSWORD, "new_password": NEW}
+        return self.accepted(self.ask("seller.password_changed", {"seller_id": seller}, **changed))
+
+    def junk(self, event_id, seller):
+        self.shop.send_event(
+            "seller.password_changed", {"seller_id": seller, "sealed": "x"}, event_id=event_id
+        )
+
+    def mark_restore_point(self):
+        self.restore_point = database_time(self.postgres)
+
+    def fail(self):
+        last = "SELECT max(at) FROM high_water_marks WHERE at > %s"
+        now = database_time(self.postgres)
+        eventually(lambda: sql(self.system, last, now) != [(None,)], "a checkpoint covers everything")
+        self.postgres.archive_all()
+        for name in WORKERS:
+            self.system.processes[name].kill()
+
+    def restore(self, *, without=()):
+        self.postgres.restore(self.restore_point)
+        self.shop.count_received("payout.settled")
+        self.shop.received.clear()
+        for name in set(WORKERS) - set(without):
+            self.system.processes[name].start()
+
+    def await_replay(self, state="finished"):
+        query = "SELECT state FROM replays"
+        eventually(lambda: sql(self.system, query) == [(state,)], f"the replay is {state}", patience=300)
+
+    def run(self, *commands):
+        self.system.holdfast_of_the_owner(*commands)
+
+    def by_each(self, *command):
+        self.run(*((*command, *WHY, "--operator", name) for name in ("ada", "ben")))
+
+    def reject(self, withdrawal_id):
+        self.by_each("withdrawal", "reject", self.shop.id, withdrawal_id, "--amount-only")
+
+    def repeat_password(self, seller):
+        """The remedy for a lost request of a seller, up to the new password."""
+        request = self.shop.send_event("seller.reset_requested", {"seller_id": seller})
+        self.shop.wait_for_event("seller.reset_pending", event_id=request)
+        check = ("--event", request, "--identity-check", "a video call")
+        self.by_each("seller", "reset-password", self.shop.id, seller, *check)
+        self.accepted(self.ask("seller.password_changed", {"seller_id": seller}, new_password=NEW))
+
+    def paid(self):
+        """Return the amounts that the bank has paid, in order."""
+        return [one["amount"] for one in self.system.transfers_at_bank()]
+
+    def money(self, *sellers):
+        """Return each seller's balance less debt."""
+        balances = [self.system.balances(self.shop, seller) for seller in sellers]
+        return [one["available"] + one["held"] + one["in_payout"] - one.get("owed", 0) for one in balances]
+
+    def displaced(self):
+        is_ok, decisions = report(self.system)
+        assert not is_ok
+        return {one["subject"].split()[1]: one["detail"] for one in decisions["event_displaced"]}
+
+
+def open_shop(site, device):
+    """The order whose id will be taken must not be released before operators have acted."""
+    system, shop = site.system, site.shop
+    site.enrol("a", "b", "guarded", "changed", "honest")
+    site.enrol("guarded", destination_id="d-2")
+    site.run(
+        ("shop", "page", "enable", shop.id, "--name=Market", f"--ed25519={Ed25519Key().public}"),
+        ("shop", "update", shop.id, "--require-passkey"),
+    )
+    site.accepted(shop.sets_passkey("guarded", device))
+    an_order(system, shop, {"a": 90_000, "b": 90_000, "guarded": 90_000, "changed": 9_000, "honest": 500})
+    site.run(("releases", "pause", *WHY))
+    site.postgres.back_up()
+    site.mark_restore_point()
+
+
+def give_the_credit_to_its_order(site, order):
+    """The remedy for a displaced order; return the order that replaces it."""
+    shop, again = site.shop, order | {"order_id": fresh("o"), "bank_reference": fresh("REF")}
+    [(entry,)] = sql(site.system, "SELECT statement_line FROM bank_credits WHERE amount_minor = 10000")
+    shop.send_event("order.paid", again)
+    shop.wait_for_event("order.held", order_id=again["order_id"])
+    site.run(
+        ("suspense", "undo", "sim", entry, *BY_TWO),
+        ("suspense", "assign", "sim", entry, "--shop", shop.id, "--order", again["order_id"], *BY_TWO),
+        ("order", "cancel", shop.id, order["order_id"], *BY_TWO),
+    )
+    return again
+
+
+@pytest.mark.timeout(900)
+def test_nothing_is_paid_until_operators_have_seen_each_displaced_event(system, postgres):
+    site, device = Site(system, postgres), Device()
+    shop = site.shop
+    open_shop(site, device)
+
+    lost_payout, repeated = site.withdraw("w-1", "a", 90_000), site.withdraw("w-2", "honest", 500)
+    settled(shop, "w-1", "w-2")
+    account = {"seller_id": "guarded", "destination_id": "d-2"}
+    removal = site.accepted(
+        site.ask("seller.destination_removed", account, password=PASSWORD, signed_by=device)
+    )
+    change = site.change_password("changed")
+    order = order_data(splits={"maker": 10_000})
+    lost_order = shop.send_event("order.paid", order)
+    fund(system, shop, order)
+    site.fail()
+
+    newer_payout = site.withdraw("w-1", "b", 90_000)
+    outside = {"withdrawal_id": "w-2", "seller_id": "honest", "amount": 500, "currency": "CNY"}
+    site.ask(
+        "withdrawal.requested", outside | {"destination_id": "d-1"}, password=PASSWORD, event_id=repeated
+    )
+    site.junk(removal, "guarded")
+    site.junk(change, "changed")
+    site.withdraw("w-3", "guarded", 90_000, "d-2")
+    site.withdraw("w-4", "changed", 9_000)
+    newer_order = shop.send_event(
+        "order.paid", order | {"splits": [{"seller_id": "other", "amount": 10_000}]}
+    )
+    site.restore()
+    site.await_replay()
+    for withdrawal in ("w-1", "w-3", "w-4"):
+        shop.wait_for_event("withdrawal.accepted", withdrawal_id=withdrawal)
+
+    displaced = site.displaced()
+    assert displaced.keys() == {lost_payout, removal, change, lost_order}
+    assert newer_payout in displaced[lost_payout]
+    assert newer_order in displaced[lost_order]
+    assert sql(system, "SELECT state FROM forgotten") == [("open",)]
+    assert sorted(site.paid()) == [500, 90_000]
+    assert "\n  the bank has its transfer" in system._terminal.run(["recover", "report"])[1]
+
+    # The withdrawal.
+    eventually(lambda: sql(system, "SELECT 1 FROM transfers WHERE doubted_at IS NOT NULL"), "it is held")
+    site.run(
+        ("withdrawal", "resolve", shop.id, "w-1", "--not-paid", "--evidence", "the report", *BY_TWO),
+        ("clawback", "add", "--shop", shop.id, "--seller", "a", "--amount", "900.00 CNY", *BY_TWO),
+    )
+    # The sellers' requests.
+    site.run(*(("seller", "freeze", shop.id, one, "--reason=review", *WHY) for one in ("guarded", "changed")))
+    site.run(("seller", "destination", "remove", shop.id, "guarded", "d-2", *WHY))
+    site.reject("w-4")
+    site.repeat_password("changed")
+    site.run(*(("seller", "unfreeze", shop.id, one, *BY_TWO) for one in ("guarded", "changed")))
+    again = give_the_credit_to_its_order(site, order)
+    site.run(RESUME, ("payouts", "resume", *WHY), ("releases", "resume", *WHY))
+
+    shop.wait_for_event("payout.failed", withdrawal_id="w-1")
+    # The thieves' transfers fail some minutes later, once no request for them can be in transit.
+    refused = "SELECT reason FROM transfers WHERE state IN ('sending', 'unknown') AND refused_at IS NOT NULL"
+    eventually(lambda: len(sql(system, refused)) == 2, "they are being cancelled")
+    site.withdraw("w-5", "b", 90_000)
+    settled(shop, "w-2", "w-5")
+    shop.wait_for_event("hold.released", order_id=again["order_id"])
+    assert sorted(site.paid()) == [500, 90_000, 90_000]
+    assert site.money("a", "b", "guarded", "changed", "maker", "other") == [0, 0, 90_000, 9_000, 10_000, 0]
+    assert shop.count_received("payout.settled", withdrawal_id="w-1") == 0
+    assert report(system) == (True, {})
+    assert system.broken_promises() == []
+
+
+@pytest.mark.release
+@pytest.mark.timeout(900)
+def test_requests_that_wait_for_the_second_pass_are_compared_too(system, postgres):
+    """Their money is in a lost order, which stays unheld for as long as the escrow worker is down."""
+    site = Site(system, postgres)
+    shop = site.shop
+    site.enrol("a", "b")
+    an_order(system, shop, {"b": 90_000})
+    postgres.back_up()
+    site.mark_restore_point()
+    an_order(system, shop, {"a": 99_000})
+    lost_payout = site.withdraw("w-1", "a", 90_000)
+    settled(shop, "w-1")
+    change = site.change_password("a")
+    site.fail()
+
+    site.restore(without=["escrow"])
+    site.await_replay("deferred")
+    newer_payout = site.withdraw("w-1", "b", 90_000)
+    site.junk(change, "a")
+    shop.wait_for_event("seller.rejected", event_id=change)
+    site.withdraw("w-2", "a", 9_000)
+    eventually(lambda: len(sql(system, "SELECT 1 FROM withdrawals")) == 2, "both are booked")
+    system.processes["escrow"].start()
+    site.await_replay()
+
+    displaced = site.displaced()
+    assert displaced.keys() == {lost_payout, change}
+    assert newer_payout in displaced[lost_payout]
+    shop.wait_for_event("withdrawal.accepted", withdrawal_id="w-2")
+    assert sql(system, "SELECT state FROM forgotten") == [("open",)]
+    assert site.paid() == [90_000]
+
+
+@pytest.mark.release
+@pytest.mark.timeout(900)
+def test_disputes_and_refunds_that_overtake_a_lost_release_or_payout(system, postgres):
+    """Each seller was paid 100.00, and then a buyer disputes the order or gets 30.00 back."""
+    site = Site(system, postgres, "--refund-days", "90")
+    shop, sellers = site.shop, ("disputed", "refunded", "late")
+    site.enrol(*sellers)
+    postgres.back_up()
+    orders = {"late": an_order(system, shop, {"late": 10_000})}
+    orders |= {seller: a_held_order(shop, {seller: 10_000}) for seller in sellers[:2]}
+    site.mark_restore_point()
+    for seller in sellers[:2]:
+        fund(system, shop, orders[seller])
+        shop.wait_for_event("hold.released", seller_id=seller)
+    for seller in sellers:
+        site.withdraw(f"w-{seller}", seller, 10_000)
+    settled(shop, *(f"w-{seller}" for seller in sellers))
+    site.fail()
+
+    dispute = dispute_of(orders["disputed"])
+    shop.send_event("dispute.opened", dispute)
+    for seller in sellers[1:]:
+        refund = {"refund_id": f"r-{seller}", "refunds": [{"seller_id": seller, "amount": 3_000}]}
+        shop.send_event("refund.requested", refund | {"order_id": orders[seller]["order_id"]})
+    site.restore(without=["relay"])
+    shop.wait_for_event("dispute.accepted")
+    shop.wait_for_event("refund.accepted", refund_id="r-refunded")
+    system.processes["relay"].start()
+    site.await_replay()
+    payout = system.processes["payout"]
+    eventually(lambda: "payouts_wait_for_decisions" in payout.log, "payouts stay stopped", patience=300)
+    is_ok, decisions = report(system)
+    assert (is_ok, sum(map(len, decisions.values()))) == (False, 3)
+    assert decisions.keys() <= {"transfer_unknown_to_us", "transfer_paid_though_refused"}
+    assert site.paid() == [10_000] * 3
+
+    shop.send_event("dispute.resolved", {"dispute_id": dispute["dispute_id"], "refunds": []})
+    for seller in sellers[:2]:
+        shop.wait_for_event("hold.released", seller_id=seller)
+    # If the refund came between the replay's look at the balance and the decision, the withdrawal waits.
+    undecided = "SELECT 1 FROM withdrawals WHERE state = 'checking'"
+    eventually(lambda: not sql(system, undecided), "no withdrawal waits for money", patience=300)
+    for seller in sellers:
+        payment = ("--withdrawal", f"w-{seller}", "--seller", seller, "--destination", "d-1")
+        site.run(("recover", "import", "payout", "--shop", shop.id, *payment, *BY_TWO))
+    site.run(("recover", "resume", *WHY))
+    for seller in sellers[1:]:
+        shop.wait_for_event("refund.settled", refund_id=f"r-{seller}")
+    settled(shop, *(f"w-{seller}" for seller in sellers))
+    assert site.paid() == [10_000] * 3 + [3_000] * 2
+    assert site.money(*sellers) == [0, -3_000, -3_000]
+    assert report(system) == (True, {})
+    assert system.broken_promises() == []

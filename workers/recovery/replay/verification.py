@@ -1,0 +1,132 @@
+"""
+Verify a replay before it ends: compare each lost event in the stream with what the database has booked.
+
+This reads the lost period again, and the rest of the stream only if some lost event has had no effect.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import cache
+from typing import Final
+
+from sqlalchemy import Engine
+
+from infra.rabbitmq.kept_inbound import KeptMessage
+from schemas.event_data import AGENT_ID_PREFIXES, EventData
+from schemas.reasons import Reason
+from schemas.withdrawal_requested import WithdrawalRequested
+from workers.payout.passkeys.store import find_shops_with_passkeys
+from workers.payout.passwords import repeats
+from workers.recovery.replay.decisions import (
+    FailedRequest,
+    Finding,
+    Key,
+    Rivals,
+    StreamEvent,
+    Verification,
+    Withheld,
+    find_unchecked,
+)
+from workers.recovery.replay.stream_events import Examined, Period, Unparsed, examine, split_messages
+
+# Rejections of a page's request that come before the check of its password.
+_UNCHECKED: Final = frozenset({Reason.LOCKED, Reason.PASSKEY_REQUIRED})
+
+
+@dataclass(frozen=True, slots=True)
+class Verifier:
+    """
+    Verifies one replay.
+
+    Attributes:
+        read: yields the stream's messages in chunks, from one offset to before another.
+        is_authentic: verifies a message's signature.
+        republish: publishes messages again, and waits for some time until a condition holds.
+    """
+
+    engine: Engine
+    period: Period
+    read: Callable[[int, int], Iterator[Sequence[KeptMessage]]]
+    is_authentic: Callable[[KeptMessage], bool]
+    republish: Callable[[Sequence[KeptMessage], Callable[[], bool]], None]
+
+    def verify(self, first: int, end: int, find_stream_end: Callable[[], int]) -> Verification:
+        """Verify the messages from offset `first` to before `end`."""
+        with self.engine.connect() as connection:
+            with_passkeys = find_shops_with_passkeys(connection)
+        suspects: list[StreamEvent] = []
+        failed: list[FailedRequest] = []
+        withheld: list[Withheld] = []
+        for chunk in self.read(first, end):
+            for one in self._examine_lost(list(split_messages(chunk))):
+                # The lost database has rejected invalid data too.
+                if one.in_stream.may_be_displaced and isinstance(one.event.data, EventData):
+                    suspects.append(one.in_stream)
+                    withheld += _withheld(one)
+                    failed += _failed_request(one) if one.event.sender_id in with_passkeys else ()
+        # Whatever has displaced one of them is booked by now, and so is in the stream.
+        displaced = self._find_displaced(suspects, first, find_stream_end()) if suspects else []
+        lost = {(one.sender, one.lost) for one in displaced}
+        failed = [one for one in failed if one.has_own_row or (one.seller[0], one.summary) in lost]
+        taken = {one.lost.transfer_id for one in displaced if one.is_transfer_taken}
+        return Verification(
+            (*displaced, *find_unchecked(failed)),
+            tuple(one for one in withheld if one.lost.transfer_id not in taken),
+        )
+
+    def _examine_lost(self, events: Sequence[Unparsed]) -> list[Examined]:
+        """Examine events; a payout worker, which can read `sealed`, first compares resealed requests."""
+        examined = self._examine(events)
+        resealed = {one.message.offset: one.message for one in examined if one.needs_comparison}
+        if not resealed:
+            return examined
+        waiting = [one for one in events if one.message.offset in resealed]
+        self.republish(
+            list(resealed.values()), lambda: not any(one.needs_comparison for one in self._examine(waiting))
+        )
+        return self._examine(events)
+
+    def _find_displaced(self, suspects: Sequence[StreamEvent], first: int, end: int) -> list[Finding]:
+        """Compare them with every event that shares an id or a business key with one of them."""
+        keys: set[Key] = {key for one in suspects for key in (one.id, *one.keys)}
+        others: list[StreamEvent] = []
+        messages: dict[int, KeptMessage] = {}
+        for chunk in self.read(first, end):
+            sharing = [one for one in split_messages(chunk) if not keys.isdisjoint((one.id, *one.keys))]
+            others += (one.in_stream for one in self._examine(sharing))
+            messages |= {one.message.offset: one.message for one in sharing}
+
+        @cache
+        def is_authentic(offset: int) -> bool:
+            return offset in messages and self.is_authentic(messages[offset])
+
+        rivals = Rivals(others, lambda event: is_authentic(event.position[0]))
+        return list(rivals.find_displaced(suspects))
+
+    def _examine(self, events: Sequence[Unparsed]) -> list[Examined]:
+        if not events:
+            return []
+        with self.engine.connect() as connection:
+            return examine(connection, events, self.period)
+
+
+def _withheld(one: Examined) -> list[Withheld]:
+    request = one.event.data
+    if one.in_stream.has_own_row or not isinstance(request, WithdrawalRequested):
+        return []
+    return [Withheld(one.event.shop_id, request.withdrawal_id, one.event.content_hash, one.in_stream.summary)]
+
+
+def _failed_request(one: Examined) -> list[FailedRequest]:
+    event, booking = one.event, one.in_stream.booking
+    if not isinstance(event.data, repeats.COMPARED) or booking is None:
+        return []
+    rejection = one.rejection or {}
+    is_from_page = event.envelope.id.startswith(AGENT_ID_PREFIXES)
+    is_refused_first = rejection.get("reason") in _UNCHECKED or rejection.get("detail", "").startswith(
+        "sealed.new_passkey"
+    )
+    has_own_row = one.in_stream.has_own_row
+    is_unchecked = not (has_own_row and booking.is_checked) or (is_from_page and is_refused_first)
+    seller = event.envelope.source, event.data.seller_id
+    return [FailedRequest(seller, one.in_stream.summary, is_from_page, is_unchecked, has_own_row)]
