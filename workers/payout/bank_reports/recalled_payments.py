@@ -7,6 +7,7 @@ transfer never settles, and payouts are paused until operators have resolved it.
 """
 
 import threading
+import time
 from contextlib import suppress
 from typing import Any
 
@@ -29,16 +30,21 @@ from workers.payout.transfers.payee_store import find_recalled_payments
 log = structlog.get_logger(__name__)
 
 _PAUSE_SECONDS = 1.0
+_LONGEST_PAUSE_SECONDS = 30.0
 _OTHER_ACCOUNT = "the payment with this id went to another account"
 _NOT_AT_BANK = frozenset({BankStatus.UNKNOWN, BankStatus.NEVER_SEEN, BankStatus.REFUSED})
 
 
 def keep_comparing_payees(engine: Engine, tools: TransferTools, stopping: threading.Event) -> None:
-    """Compare every second, until the process stops."""
-    while not stopping.wait(_PAUSE_SECONDS):
+    """Compare about every second, until the process stops."""
+    pause_seconds = _PAUSE_SECONDS
+    while not stopping.wait(pause_seconds):
+        began = time.monotonic()
         # Other components report the outage.
         with suppress(SQLAlchemyError):
             compare_payees(engine, tools)
+        # A round reads every recalled payment that no request has met: all of them, in a rebuilt journal.
+        pause_seconds = min(max(_PAUSE_SECONDS, 20 * (time.monotonic() - began)), _LONGEST_PAUSE_SECONDS)
 
 
 def compare_payees(engine: Engine, tools: TransferTools) -> None:
