@@ -130,6 +130,26 @@ def open_shop(site, device):
     site.mark_restore_point()
 
 
+def undo_the_withdrawal(site):
+    """The remedy for `w-1` of seller A, whose id another seller's withdrawal has taken."""
+    doubted = "SELECT 1 FROM transfers WHERE doubted_at IS NOT NULL"
+    eventually(lambda: sql(site.system, doubted), "the newer transfer can be resolved")
+    site.run(
+        ("withdrawal", "resolve", site.shop.id, "w-1", "--not-paid", "--evidence", "the report", *BY_TWO),
+        ("clawback", "add", "--shop", site.shop.id, "--seller", "a", "--amount", "900.00 CNY", *BY_TWO),
+    )
+
+
+def secure_the_sellers(site):
+    """The remedy for the lost removal and the lost password change."""
+    shop_id, sellers = site.shop.id, ("guarded", "changed")
+    site.run(*(("seller", "freeze", shop_id, one, "--reason=review", *WHY) for one in sellers))
+    site.run(("seller", "destination", "remove", shop_id, "guarded", "d-2", *WHY))
+    site.reject("w-4")
+    site.repeat_password("changed")
+    site.run(*(("seller", "unfreeze", shop_id, one, *BY_TWO) for one in sellers))
+
+
 def give_the_credit_to_its_order(site, order):
     """The remedy for a displaced order; return the order that replaces it."""
     shop, again = site.shop, order | {"order_id": fresh("o"), "bank_reference": fresh("REF")}
@@ -152,10 +172,8 @@ def test_nothing_is_paid_until_operators_have_seen_each_displaced_event(system, 
 
     lost_payout, repeated = site.withdraw("w-1", "a", 90_000), site.withdraw("w-2", "honest", 500)
     settled(shop, "w-1", "w-2")
-    account = {"seller_id": "guarded", "destination_id": "d-2"}
-    removal = site.accepted(
-        site.ask("seller.destination_removed", account, password=PASSWORD, signed_by=device)
-    )
+    account, secrets = {"seller_id": "guarded", "destination_id": "d-2"}, {"password": PASSWORD}
+    removal = site.accepted(site.ask("seller.destination_removed", account, signed_by=device, **secrets))
     change = site.change_password("changed")
     order = order_data(splits={"maker": 10_000})
     lost_order = shop.send_event("order.paid", order)
@@ -164,9 +182,7 @@ def test_nothing_is_paid_until_operators_have_seen_each_displaced_event(system, 
 
     newer_payout = site.withdraw("w-1", "b", 90_000)
     outside = {"withdrawal_id": "w-2", "seller_id": "honest", "amount": 500, "currency": "CNY"}
-    site.ask(
-        "withdrawal.requested", outside | {"destination_id": "d-1"}, password=PASSWORD, event_id=repeated
-    )
+    site.ask("withdrawal.requested", outside | {"destination_id": "d-1"}, event_id=repeated, **secrets)
     site.junk(removal, "guarded")
     site.junk(change, "changed")
     site.withdraw("w-3", "guarded", 90_000, "d-2")
@@ -187,18 +203,8 @@ def test_nothing_is_paid_until_operators_have_seen_each_displaced_event(system, 
     assert sorted(site.paid()) == [500, 90_000]
     assert "\n  the bank has its transfer" in system._terminal.run(["recover", "report"])[1]
 
-    # The withdrawal.
-    eventually(lambda: sql(system, "SELECT 1 FROM transfers WHERE doubted_at IS NOT NULL"), "it is held")
-    site.run(
-        ("withdrawal", "resolve", shop.id, "w-1", "--not-paid", "--evidence", "the report", *BY_TWO),
-        ("clawback", "add", "--shop", shop.id, "--seller", "a", "--amount", "900.00 CNY", *BY_TWO),
-    )
-    # The sellers' requests.
-    site.run(*(("seller", "freeze", shop.id, one, "--reason=review", *WHY) for one in ("guarded", "changed")))
-    site.run(("seller", "destination", "remove", shop.id, "guarded", "d-2", *WHY))
-    site.reject("w-4")
-    site.repeat_password("changed")
-    site.run(*(("seller", "unfreeze", shop.id, one, *BY_TWO) for one in ("guarded", "changed")))
+    undo_the_withdrawal(site)
+    secure_the_sellers(site)
     again = give_the_credit_to_its_order(site, order)
     site.run(RESUME, ("payouts", "resume", *WHY), ("releases", "resume", *WHY))
 

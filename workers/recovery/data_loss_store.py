@@ -80,6 +80,27 @@ class Loss:
         return ", ".join(filter(None, known)) or "extent unknown"
 
 
+# The first finding of a loss sets its start; later findings extend its end.
+_RECORD_LOSS: Final = text("""
+    INSERT INTO forgotten (forgotten_id, forgotten_from, forgotten_until, mark, server, messages,
+                           links, actions, processed_until, wal_bytes)
+    VALUES (:id, :since, greatest(CAST(:until AS timestamptz), CAST(:since AS timestamptz)),
+            CAST(:mark AS jsonb), CAST(:server AS jsonb), :messages, :links,
+            CAST(:actions AS jsonb),
+            (SELECT processed_until FROM high_water_marks WHERE mark_id = CAST(:kept AS uuid)),
+            CASE WHEN CAST(:lsn AS pg_lsn) > CAST(:replayed_to AS pg_lsn)
+                THEN CAST(:lsn AS pg_lsn) - CAST(:replayed_to AS pg_lsn) END)
+    ON CONFLICT (state) WHERE state = 'open' DO UPDATE
+    SET forgotten_until = greatest(forgotten.forgotten_until, excluded.forgotten_until),
+        mark = coalesce(excluded.mark, forgotten.mark),
+        messages = greatest(forgotten.messages, excluded.messages),
+        links = greatest(forgotten.links, excluded.links),
+        actions = forgotten.actions || excluded.actions,
+        wal_bytes = greatest(forgotten.wal_bytes, excluded.wal_bytes)
+    RETURNING *
+""")
+
+
 def record_loss(
     connection: Connection,
     server: Server,
@@ -116,28 +137,7 @@ def record_loss(
         "replayed_to": identity.replayed_to,
         "kept": kept and kept.mark_id,
     }
-    # The first finding of a loss sets its start; later findings extend its end.
-    row = connection.execute(
-        text("""
-            INSERT INTO forgotten (forgotten_id, forgotten_from, forgotten_until, mark, server, messages,
-                                   links, actions, processed_until, wal_bytes)
-            VALUES (:id, :since, greatest(CAST(:until AS timestamptz), CAST(:since AS timestamptz)),
-                    CAST(:mark AS jsonb), CAST(:server AS jsonb), :messages, :links,
-                    CAST(:actions AS jsonb),
-                    (SELECT processed_until FROM high_water_marks WHERE mark_id = CAST(:kept AS uuid)),
-                    CASE WHEN CAST(:lsn AS pg_lsn) > CAST(:replayed_to AS pg_lsn)
-                        THEN CAST(:lsn AS pg_lsn) - CAST(:replayed_to AS pg_lsn) END)
-            ON CONFLICT (state) WHERE state = 'open' DO UPDATE
-            SET forgotten_until = greatest(forgotten.forgotten_until, excluded.forgotten_until),
-                mark = coalesce(excluded.mark, forgotten.mark),
-                messages = greatest(forgotten.messages, excluded.messages),
-                links = greatest(forgotten.links, excluded.links),
-                actions = forgotten.actions || excluded.actions,
-                wal_bytes = greatest(forgotten.wal_bytes, excluded.wal_bytes)
-            RETURNING *
-        """),
-        values,
-    ).one()
+    row = connection.execute(_RECORD_LOSS, values).one()
     if lacking:
         adopt_marks(connection, lacking, row.forgotten_id)
     return _loss(row)
