@@ -150,6 +150,8 @@ def declare_loss(connection: Connection, server: Server, *, since: datetime) -> 
         update(forgotten)
         .where(_LOSS.forgotten_id == loss.forgotten_id)
         .values(forgotten_from=min(since, loss.since or since), server=loss.server | {"is_declared": True})
+        # The newest mark may be from after the restore, so the replay searches the whole stream.
+        .values(processed_until=None)
         .returning(forgotten)
     ).one()
     return _loss(row)

@@ -23,8 +23,8 @@ from tests.workflow_support.wal_functions import refuse_wal_function
 from workers.ordering.store import PendingEvent, save_pending_events
 from workers.payout.pauses.store import may_have_lost_data
 from workers.recovery.data_loss_detection import HighWater
-from workers.recovery.data_loss_store import end_losses
-from workers.recovery.high_water_store import find_forgotten_actions, find_newest
+from workers.recovery.data_loss_store import declare_loss, end_losses
+from workers.recovery.high_water_store import find_forgotten_actions, find_newest, find_server
 from workers.recovery.replay.coverage import request_automatically
 from workers.recovery.replay.store import find_processed_before_loss
 from workers.relay.deferred_work import resume_commands
@@ -135,6 +135,9 @@ def test_a_loss_knows_until_when_the_restored_database_had_processed_every_event
         copies.relay(engine).compare_and_mark()
         with engine.connect() as connection:
             found = find_processed_before_loss(connection)
+            server = find_server(connection)
+            declare_loss(connection, server, since=server.now - timedelta(days=1))
+            assert find_processed_before_loss(connection) is None
     assert found == (expected and datetime.fromisoformat(f"{expected}T00:00Z"))
 
 
