@@ -50,6 +50,7 @@ OLD_RELEASES = {
     "0.5.1": ("fd30212f", "requirements/production.lock"),
     "0.7.1": ("6b71be56", "requirements/production.lock"),
     "0.8.0": ("d92b4c76", "requirements/production.lock"),
+    "0.9.0": ("0c71d3bd", "requirements/production.lock"),
 }
 PREVIOUS = [*OLD_RELEASES][-1]
 DAY_SECONDS = 4
