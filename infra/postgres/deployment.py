@@ -66,6 +66,8 @@ class Gate(Enum):
     RELEASE_0_8 = "0126"
     # They know none of the features that release 0.9 adds.
     RELEASE_0_9 = "0137"
+    # They know none of the features that release 0.10 adds.
+    RELEASE_0_10 = "0143"
 
     @property
     def sql(self) -> str:
