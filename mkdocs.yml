@@ -60,6 +60,7 @@ nav:
           - shops/test.md
           - shops/onboarding.md
       - Orders:
+          - shops/change-an-order.md
           - shops/cancel-an-order.md
           - shops/books.md
       - Sellers:
@@ -102,6 +103,7 @@ nav:
           - finance/seller-totals.md
   - Operate:
       - Install:
+          - operate/one-machine.md
           - operate/deploying.md
           - operate/systemd.md
           - operate/image.md
@@ -131,6 +133,8 @@ nav:
           - operate/retention.md
       - Recover and upgrade:
           - operate/backup.md
+          - operate/restore.md
+          - operate/move.md
           - operate/without-stream.md
           - operate/lost-broker.md
           - operate/lost-connector.md
