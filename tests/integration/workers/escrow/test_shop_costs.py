@@ -367,7 +367,7 @@ def test_an_advance_a_credit_and_a_sale_end_the_same_in_any_order(shop, steps):
     assert shop.balances() == {"bank_cash": -11_000, "available": 1_400, "fees": 9_600}
 
 
-def test_the_voucher_of_the_guide(shop):
+def test_a_credit_adds_to_a_partly_refunded_sale(shop):
     shop.allow(credit_limit=10_000)
     shop.deposit(2_000)
     data = {"splits": [{"seller_id": "a", "amount": 7_000, "fee": 0}], "amount": 7_000}

@@ -1,0 +1,307 @@
+"""Each recipe of docs/shops/change-an-order.md, with the page's own JSON, reports and commands."""
+
+import csv
+import json
+import re
+import shlex
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from banks.iso20022.profile import read_profile
+from tests.workflow_support.banks import SETTLED, ScriptedBank
+from tests.workflow_support.cards import CardShop, audit_findings, line, provider_settled
+from tests.workflow_support.events import an_event, fresh, order_paid
+from tests.workflow_support.iso_connector import PROFILE, Connector, publish
+from tests.workflow_support.system import CHECKOUT
+from workers.payout.refunds.commands import SettleRefund
+
+PAGE = (CHECKOUT / "docs/shops/change-an-order.md").read_text(encoding="utf-8")
+METHODS = pytest.mark.parametrize("method", ["transfer", "card"])
+
+
+def section(title):
+    return PAGE.split(f"\n## {title}\n")[1].split("\n## ")[0]
+
+
+def minor(cell):
+    return 0 if cell == "none" else int(cell.replace(".", ""))
+
+
+def table(title):
+    """Return the rows of a section's table of amounts, without its head."""
+    rows = re.findall(r"^\| (.*) \|$", section(title), flags=re.MULTILINE)[2:]
+    assert rows
+    return [row.split(" | ") for row in rows]
+
+
+class Shop(CardShop):
+    """The page's shop `acme`, which knows what its buyers have paid."""
+
+    def __init__(self, harness, method):
+        super().__init__(harness, currency="EUR", fee_bps=1_000, refund_days=14)
+        self.is_card, self._paid_minor = method == "card", 0
+        self.gifts = f"{self.id}-gifts"
+
+    def blocks(self, title, language):
+        text = section(title).replace("acme-cards", self.provider).replace("acme", self.id)
+        found = re.findall(rf"```{language}\n(.*?)```", text, flags=re.DOTALL)
+        return [json.loads(block) for block in found] if language == "json" else found
+
+    def run(self, holdfast, title, *more):
+        [command] = self.blocks(title, "console")
+        ran = holdfast(*shlex.split(command)[2:], *more)
+        self.scan()
+        return ran
+
+    def report_order(self, data):
+        order = self.order_data(data["amount"])
+        if not self.is_card and "provider" not in data:
+            del order["provider"], order["provider_reference"]
+        order |= data
+        assert "order.held" in {one.type for one in self.harness.send_orders(order_paid(self.id, order))}
+        return order
+
+    def buy(self, data):
+        order = self.report_order(data)
+        if self.is_card:
+            self.settle(line("payment", order))
+        else:
+            self.entry(order["amount"], order["bank_reference"])
+        self._paid_minor += order["amount"]
+        return order
+
+    def send(self, type_, data):
+        """Send a request, and return the reason of its rejection, if any."""
+        emitted = self.harness.send_buyer_requests(an_event(f"/shops/{self.id}", type_, data))
+        self.harness.fire_timers("check_refund")
+        return next((one.data["reason"] for one in emitted if one.type.endswith(".rejected")), None)
+
+    def give_back(self, order, type_, data):
+        """Send a refund or a resolution, and refund a card payment at the provider."""
+        assert self.send(type_, data) is None
+        amount = sum(part["amount"] for part in data["refunds"])
+        if amount and order.get("provider") == self.provider:
+            self.settle(line("refund", order, -amount))
+            self._paid_minor -= amount
+
+    def refund(self, order, amount):
+        parts = [{"seller_id": "s-1", "amount": amount}]
+        data = {"refund_id": f"r-{order['order_id']}", "order_id": order["order_id"], "refunds": parts}
+        self.give_back(order, "refund.requested", data)
+
+    def outcome(self, seller="s-1"):
+        """Return what buyers have paid in the end, what the seller can withdraw, and the shop's balance."""
+        balances = self.balances()
+        assert balances.keys() <= {"bank_cash", "available", "fees"}, "some money is still on its way"
+        returned = sum(one.amount_minor for one in self.harness.bank.submitted)
+        return self._paid_minor - returned, self.has(seller), balances.get("fees", 0)
+
+
+@pytest.fixture
+def method():
+    return "card"
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _audited(engine):
+    yield
+    assert audit_findings(engine) == {}
+
+
+@pytest.fixture
+def shop(make_harness, method):
+    return Shop(make_harness(ScriptedBank(submit=[SETTLED])), method)
+
+
+@METHODS
+def test_a_tip(shop):
+    [tip] = shop.blocks("A tip or an extra payment", "json")
+    shop.release(shop.buy({"amount": 4_000}), shop.buy(tip))
+    assert shop.outcome() == (4_500, 4_100, 400)
+
+
+@METHODS
+def test_a_security_deposit(shop):
+    order, opening, resolution = shop.blocks("A deposit", "json")
+    rental, deposit = shop.buy({"amount": 10_000}), shop.buy(order)
+    assert shop.send("dispute.opened", opening) is None
+    shop.release(rental, deposit)
+    assert shop.has("s-1") == 9_000
+    shop.give_back(deposit, "dispute.resolved", resolution)
+    shop.release(deposit)
+    assert shop.outcome() == (13_000, 12_000, 1_000)
+
+
+def test_a_down_payment(shop):
+    shop.release(shop.buy({"amount": 15_000}))
+    assert shop.has("s-1") == 13_500
+    shop.release(shop.buy({"amount": 35_000}))
+    assert shop.outcome() == (50_000, 45_000, 5_000)
+
+
+@METHODS
+@pytest.mark.matrix(keep=3)
+@pytest.mark.parametrize("row", table("An exchange"), ids=lambda row: row[0])
+def test_an_exchange(shop, row):
+    price, refund, further, seller_gets = map(minor, row)
+    [opening] = shop.blocks("An exchange", "json")
+    order = shop.buy({"order_id": opening["order_id"], "amount": 6_000})
+    assert shop.send("dispute.opened", opening) is None
+    shop.release(order)
+    assert shop.has("s-1") == 0
+    parts = [{"seller_id": "s-1", "amount": refund}] if refund else []
+    shop.give_back(order, "dispute.resolved", {"dispute_id": opening["dispute_id"], "refunds": parts})
+    shop.release(order, *([shop.buy({"amount": further})] if further else []))
+    assert shop.outcome() == (price, seller_gets, price - seller_gets)
+
+
+OF_ANOTHER_SELLER = {"amount": 8_000, "splits": [{"seller_id": "s-2", "amount": 8_000}]}
+
+
+@METHODS
+def test_another_seller_for_a_funded_order(shop):
+    first = shop.buy({"amount": 8_000})
+    assert shop.send("order.cancelled", {"order_id": first["order_id"]})
+    shop.refund(first, 8_000)
+    shop.release(first, shop.buy(OF_ANOTHER_SELLER))
+    assert (shop.outcome("s-2"), shop.has("s-1")) == ((8_000, 7_200, 800), 0)
+
+
+@pytest.mark.parametrize("method", ["transfer"])
+def test_another_seller_before_the_transfer(shop):
+    first = shop.report_order({"amount": 8_000})
+    assert shop.send("order.cancelled", {"order_id": first["order_id"]}) is None
+    shop.release(first, shop.buy(OF_ANOTHER_SELLER))
+    assert (shop.outcome("s-2"), shop.has("s-1")) == ((8_000, 7_200, 800), 0)
+
+
+def test_another_seller_before_the_providers_payout_with_a_new_payment(shop):
+    first = shop.report_order({"amount": 8_000})
+    parts = [{"seller_id": "s-1", "amount": 8_000}]
+    refund = {"refund_id": "r-1", "order_id": first["order_id"], "refunds": parts}
+    assert shop.send("refund.requested", refund) is None
+    shop.settle(line("payment", first), line("refund", first, -8_000))
+    shop.release(first, shop.buy(OF_ANOTHER_SELLER))
+    assert (shop.outcome("s-2"), shop.has("s-1")) == ((8_000, 7_200, 800), 0)
+
+
+def test_another_seller_keeps_the_card_payment_only_through_two_operators(shop, holdfast):
+    [data] = shop.blocks("Another seller", "json")
+    first = shop.report_order({"order_id": "o-6", "amount": 8_000, "provider_reference": "pi_6"})
+    assert shop.send("order.cancelled", {"order_id": "o-6"}) is None
+    stolen = shop.order_data(8_000, provider_reference="pi_6", splits={"thief": 8_000})
+    assert [one.type for one in shop.harness.send_orders(order_paid(shop.id, stolen))] == ["order.rejected"]
+    second = shop.report_order(data)
+    shop.report(line("payment", first, line_id="txn_7"), settlement_id="po_1")
+    shop.entry(8_000, "PAYOUT po_1")
+    assert "needs two operators" in shop.run(holdfast, "Another seller").err
+    shop.release(first, second)
+    assert shop.has("s-2") == 0
+    assert shop.run(holdfast, "Another seller", "--second-operator", "ben").exit_code == 0
+    shop.release(second)
+    assert (shop.balances(), shop.has("s-2")) == (
+        {"bank_cash": -8_000, "available": 7_200, "fees": 800},
+        7_200,
+    )
+
+    shop.report(line("chargeback", first, -500, line_id="txn_8"), settlement_id="po_2")
+    shop.entry(-500, "PAYOUT po_2")
+    assert shop.has("s-2") == 7_200
+    resolve = ("provider", "resolve", shop.provider, "po_2", "txn_8", "--order", second["order_id"])
+    assert holdfast(*resolve, "--why", "o-6", "--second-operator", "ben").exit_code == 0
+    shop.scan()
+    assert shop.has("s-2") == 6_750
+
+
+def test_a_discount_within_the_commission(shop):
+    [split] = re.findall(r'{"seller_id".*}', (CHECKOUT / "docs/shops/credit-a-seller.md").read_text("utf-8"))
+    order = shop.buy({"amount": 9_600, "splits": [json.loads(split)]})
+    shop.release(order)
+    assert shop.outcome() == (9_600, 9_000, 600)
+    shop.refund(order, 9_600)
+    assert shop.outcome() == (0, 0, 0)
+
+
+@pytest.fixture
+def transfers(shop, holdfast, tmp_path):
+    """Register the shop as a provider; return a function that delivers a report and transfers its sum."""
+    assert shop.run(holdfast, "A gift card").exit_code == 0
+    (tmp_path / "bank.toml").write_text(PROFILE)
+    connector = Connector(shop.harness.engine, read_profile(tmp_path / "bank.toml"))
+    connector.forget_everything()
+
+    def transfer(report, amount):
+        connector.receive(f"{fresh('gifts')}.csv", report.encode())
+        [settled] = publish(connector)
+        shop.harness.send_bank_events(provider_settled(settled.data))
+        if amount:
+            shop.entry(amount, text=settled.data["settlement_id"])
+
+    yield transfer
+    connector.kept.close()
+
+
+def with_a_gift_card(shop, transfers, *, is_released=True):
+    """Sell the page's goods of 100.00, and return both orders."""
+    [data], [report, _] = shop.blocks("A gift card", "json"), shop.blocks("A gift card", "csv")
+    orders = shop.buy({"amount": 7_000}), shop.report_order(data)
+    if is_released:
+        shop.release(*orders)
+        assert shop.has("s-1") == 6_300
+    transfers(report, 3_000)
+    if is_released:
+        shop.release(*orders)
+        assert shop.outcome() == (7_000, 9_000, 1_000)
+    return orders
+
+
+def next_use(shop, amount):
+    """Report an order that a gift card pays alone."""
+    data = {"amount": amount, "splits": [{"seller_id": "s-2", "amount": amount}]}
+    return shop.report_order(data | {"provider": shop.gifts, "provider_reference": "use-8"})
+
+
+@METHODS
+@pytest.mark.matrix(keep=2)
+@pytest.mark.parametrize("is_released", [False, True])
+def test_a_full_return_with_a_gift_card_leaves_the_seller_nothing(shop, transfers, is_released):
+    for order in with_a_gift_card(shop, transfers, is_released=is_released):
+        shop.refund(order, order["amount"])
+    assert (shop.has("s-1"), shop.balances()["refundable"]) == (0, 3_000)
+    alone = next_use(shop, 5_000)
+    transfers(shop.blocks("A gift card", "csv")[1], 2_000)
+    shop.release(alone)
+    assert (shop.outcome("s-2"), shop.has("s-1")) == ((0, 4_500, 500), 0)
+
+
+def test_the_totals_count_both_orders_of_a_gift_card(shop, transfers, holdfast):
+    with_a_gift_card(shop, transfers)
+    now = datetime.now(UTC)
+    period = (
+        f"--from={(now - timedelta(days=9)).isoformat()}",
+        f"--to={(now + timedelta(days=1)).isoformat()}",
+    )
+    [row] = csv.DictReader(holdfast("report", "sellers", "--shop", shop.id, *period).out.splitlines())
+    assert (row["orders"], row["gross"], row["net"]) == ("2", "100.00", "90.00")
+
+
+def test_a_period_of_gift_cards_whose_sum_is_0_needs_no_transfer(shop, transfers):
+    shop.refund(with_a_gift_card(shop, transfers)[1], 3_000)
+    alone = next_use(shop, 3_000)
+    transfers(shop.blocks("A gift card", "csv")[1].replace("50.00", "30.00"), 0)
+    shop.release(alone)
+    assert (shop.outcome("s-2"), shop.has("s-1")) == ((7_000, 2_700, 1_000), 6_300)
+
+
+def test_operators_settle_the_last_refund_of_a_gift_card(shop, transfers):
+    shop.refund(with_a_gift_card(shop, transfers)[1], 3_000)
+    shop.command(SettleRefund(shop=shop.id, refund="r-o-7-gift", why="back on the gift card"))
+    assert shop.outcome() == (7_000, 6_300, 700 + 3_000)
+
+
+def test_an_unchecked_report_of_gift_cards_can_take_a_sellers_money(shop, transfers):
+    with_a_gift_card(shop, transfers)
+    next_use(shop, 5_000)
+    transfers(shop.blocks("A gift card", "csv")[1].replace(",refund,", ",chargeback,"), 2_000)
+    assert shop.has("s-1") == 9_000 - 2_700
