@@ -91,6 +91,15 @@ class Position(Struct, frozen=True, gc=False):
         return max(0, -self.rest_minor)
 
 
+def overpaid_minor(rest_minor: int, *, is_funded: bool) -> int:
+    """
+    Return the surplus that a shop is shown: what the buyer paid above the order, and has not got back.
+
+    If 10.00 of a capture of 40.00 is reversed, the other 30.00 is no such surplus: it awaits the rest.
+    """
+    return max(0, rest_minor) if is_funded else 0
+
+
 def decide_position(totals: Totals) -> Position:
     """Apply deductions to the buyer's surplus, then to declared refunds, to sellers and to the shop."""
     if not totals.is_paid:

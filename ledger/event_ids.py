@@ -69,6 +69,11 @@ def refund_outcome_id(outcome: RefundOutcome, refund_key: UUID, attempt: int) ->
     return derive_id(f"{outcome}{attempt_suffix(attempt)}", refund_key)
 
 
+def surplus_changed_id(cause_id: UUID, before_minor: int, after_minor: int) -> UUID:
+    """Include the amounts: a replay may group the provider's lines differently, and report another change."""
+    return derive_id(f"order_surplus_changed:{before_minor}:{after_minor}", cause_id)
+
+
 def debt_incurred_id(posting_id: UUID) -> UUID:
     return derive_id("seller_debt_incurred", posting_id)
 

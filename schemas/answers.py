@@ -198,7 +198,10 @@ class PaymentInstructions(_Part):
 
 
 class OrderStatusReported(Answer):
-    """An order's state. `why` names what the order is waiting for, and is absent if it is not waiting."""
+    """An order's state. `why` names what the order is waiting for, and is absent if it is not waiting.
+
+    `surplus` is what a card order's buyer has paid above `amount` and not got back; absent if 0.
+    """
 
     TYPE: ClassVar[str] = "order.status_reported"
     order_id: str
@@ -209,6 +212,7 @@ class OrderStatusReported(Answer):
     holds: tuple[HoldStatus, ...]
     why: Waits | None = None
     payment_instructions: PaymentInstructions | None = None
+    surplus: int | None = None
 
 
 class WithdrawalStatusReported(Answer):

@@ -420,6 +420,7 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
         "reason": "unknown_seller",
         "detail": "the seller is not enrolled and appears in no order",
     },
+    "order.surplus_changed": {"order_id": "o-1", "surplus": 350, "currency": "EUR"},
 }
 
 # What is inside `sealed`, before it is encrypted.

@@ -92,6 +92,19 @@ class OrderPaymentDiffers(OutgoingData):
     currency: str
 
 
+class OrderSurplusChanged(OutgoingData):
+    """A card order's buyer has now paid `surplus` above its amount, by the provider's reports; it can be 0.
+
+    It is a total, so the greatest `sequence` counts. Refund it at the provider, without `refund.requested`.
+    """
+
+    TYPE: ClassVar[str] = "order.surplus_changed"
+    order_id: str
+    surplus: int
+    currency: str
+    sequence: int | None = None
+
+
 class OrderRejected(OutgoingData):
     TYPE: ClassVar[str] = "order.rejected"
     order_id: str
@@ -632,6 +645,7 @@ OUTGOING: dict[str, type[OutgoingData]] = {
         OrderFunded,
         OrderUnfunded,
         OrderPaymentDiffers,
+        OrderSurplusChanged,
         OrderRejected,
         HoldReleased,
         SellerAccepted,

@@ -105,6 +105,7 @@ def _where_order(
     if status.state is OrderState.RECEIVED:
         return f"{total} is announced but not held yet"
     parts = [*_refunded(history), *_taken_back(history, details), *_for_sellers(history, is_unpaid=is_unpaid)]
+    parts.insert(0, (status.surplus_minor, "of overpayment is owed to the buyer"))
     sentence = " and ".join(f"{money(minor, status.currency)} {what}" for minor, what in parts if minor > 0)
     return sentence or f"Nothing of {total} is held any longer"
 

@@ -11,7 +11,7 @@ actor, and `bank_events.py` the others.
     payment.match   apply_settlements    applies the lines of providers' settlements to card orders
 
 Emits: `order.rejected`, `order.funded`, `order.unfunded` and `order.payment_differs`; for card orders also
-`refund.settled` and `refund.failed`.
+`order.surplus_changed`, `refund.settled` and `refund.failed`.
 
 Subjects, lowest first. Each imports only those listed before it; `pyproject.toml` has the exceptions.
 

@@ -14,14 +14,15 @@ from uuid import UUID
 from msgspec import structs
 
 from accounting.journal.unit_of_work import UnitOfWork
+from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import ESCROW_RELEASE
 from ledger.accounts import NO_SELLER
-from ledger.card_totals import Position, Totals, decide_position
-from ledger.event_ids import EventKind, RefundOutcome, refund_outcome_id
+from ledger.card_totals import Position, Totals, decide_position, overpaid_minor
+from ledger.event_ids import EventKind, RefundOutcome, refund_outcome_id, surplus_changed_id
 from ledger.ids import SellerId, derive_id, refund_part_id
 from ledger.postings import Posting, PostingKind
 from ledger.states import RefundState
-from schemas.outgoing import OrderFunded, OrderUnfunded, RefundFailed, RefundSettled
+from schemas.outgoing import OrderFunded, OrderSurplusChanged, OrderUnfunded, RefundFailed, RefundSettled
 from schemas.provider_settled import LineKind
 from workers.escrow.holds.resume import resume_orders
 from workers.messages import SettleClawbacks
@@ -84,10 +85,18 @@ class OrderBooking:
             return
         order, lines = change.order, [effect.line for effect in change.effects]
         before = order.position.credited_minor if order.is_paid else order.totals.amount_minor
-        is_loss = decide_position(change.totals).credited_minor < before
+        after = decide_position(change.totals)
+        is_loss = after.credited_minor < before
         named = next((line for line in lines[::-1] if (line.gross_minor < 0) == is_loss), lines[0])
         entry_id = next((line.entry_id for line in lines if line.kind is LineKind.PAYMENT), None)
         self.rebook(order, change.totals, Cause(named.cause_id, named.kind, named.booked_at, entry_id))
+        # A replay may book a surplus together with its refund, after the shop was notified of the surplus.
+        paid_minor = order.totals.paid_minor + sum(
+            line.gross_minor for line in lines if line.kind is LineKind.PAYMENT
+        )
+        may_have_had_surplus = paid_minor > order.totals.amount_minor and len(lines) > 1
+        if may_have_had_surplus and _overpaid_minor(order.position) == _overpaid_minor(after) == 0:
+            self._emit_surplus(order, 0, named.cause_id)
 
     def rebook(
         self, order: CardOrder, totals: Totals, cause: Cause, *, offset_to: Position | None = None
@@ -117,6 +126,8 @@ class OrderBooking:
         ):
             if minor:
                 self.adjust(order, rises if minor > 0 else falls, cause.cause_id, abs(minor))
+        if _overpaid_minor(after) != _overpaid_minor(before):
+            self._emit_surplus(order, _overpaid_minor(after), cause.cause_id)
         # A won dispute's reversal moves the loss to other sellers, even if a new chargeback cancels it out.
         is_moved = totals.shares and totals.reversed_minor != order.totals.reversed_minor
         if is_moved or (order.is_paid and not totals.is_paid):
@@ -196,6 +207,19 @@ class OrderBooking:
             reason=str(cause.reason),
         )
         work.emit(derive_id(EventKind.ORDER_UNFUNDED, cause_id), order.shop_id, unfunded)
+
+    def _emit_surplus(self, order: CardOrder, minor: int, cause_id: UUID) -> None:
+        """
+        Notify the shop that an order's surplus is now `minor`.
+
+        A shop may take `order.payment_differs` for an unpaid order, and neither it nor `credited` in
+        `order.funded` can say that a surplus is gone. So cards have an event of their own.
+        """
+        # An older worker would book the surplus's refund silently, and leave the shop with a stale figure.
+        if Gate.RELEASE_0_10.is_open(self._work.connection):
+            changed = OrderSurplusChanged(order_id=order.order_id, surplus=minor, currency=order.currency)
+            event_id = surplus_changed_id(cause_id, _overpaid_minor(order.position), minor)
+            self._work.emit(event_id, order.shop_id, changed)
 
     def _settle_refunds(self) -> None:
         if not self._settling:
@@ -285,6 +309,10 @@ class OrderBooking:
         self, order: CardOrder, kind: PostingKind, cause_id: UUID, minor: int, seller_id: SellerId = NO_SELLER
     ) -> None:
         self._work.post([Posting(kind, cause_id, order.shop_id, seller_id, order.currency, minor)])
+
+
+def _overpaid_minor(position: Position) -> int:
+    return overpaid_minor(position.rest_minor, is_funded=position.credited_minor > 0)
 
 
 def _has_refund_failed(before: Totals, after: Totals) -> bool:

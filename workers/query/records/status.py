@@ -22,6 +22,7 @@ from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
 from infra.postgres.arrays import text_array, uuid_array
 from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
+from ledger.card_totals import overpaid_minor
 from ledger.ids import OrderId, SellerId, ShopId
 from ledger.states import OPEN_STATES, HoldState, RefundState, TransferState, WithdrawalState
 from ledger.waiting import (
@@ -130,6 +131,8 @@ class OrderStatus(OrderContent):
     # What it lacks is a card refund that the shop has not declared, and no chargeback.
     is_provider_refund: bool
     refund_states: Sequence[str]
+    # What a card buyer has paid above the amount, and not got back.
+    surplus_minor: int
 
     @property
     def shown(self) -> ShownOrder:
@@ -242,7 +245,7 @@ def _read_orders(
     payments = connection.execute(
         text(f"""
             SELECT p.payment_id, p.shop_id, p.order_id, {content_sql("p")}, p.received_at,
-                   p.funded_at, p.reason,
+                   p.funded_at, p.reason, coalesce(p.card_rest_minor, 0) AS rest_minor,
                    ARRAY(SELECT state FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id))
                        AS refund_states,
                    p.state = 'rejected' AS is_rejected, {is_funded_sql("p")} AS is_funded,
@@ -367,7 +370,8 @@ def _order_status(
     if state is OrderState.RECEIVED:
         whys = [why_unbacked(backing), Why.PEOPLE if payment.is_overdue else None]
     stored = {name: value for name, value in payment._asdict().items() if name in _ORDER_FIELDS}
-    return OrderStatus(**stored, state=state, holds=holds, why=first_of(whys))
+    surplus_minor = overpaid_minor(payment.rest_minor, is_funded=payment.is_funded)
+    return OrderStatus(**stored, state=state, holds=holds, why=first_of(whys), surplus_minor=surplus_minor)
 
 
 def _delay(hold: Row[Any]) -> Delay | None:

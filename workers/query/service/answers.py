@@ -393,6 +393,7 @@ def _report_order(
             ),
             why=status.why.value if status.why is not None else None,
             payment_instructions=lookups.instructions.get((asked.shop_id, question.order_id)),
+            surplus=status.surplus_minor or None,
         )
     )
 

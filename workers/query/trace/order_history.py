@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from functools import partial
+from itertools import accumulate, pairwise, product
 from typing import Final
 from uuid import UUID
 
@@ -19,6 +20,7 @@ from ledger.event_ids import (
     dispute_event_id,
     possible_event_ids,
     refund_outcome_id,
+    surplus_changed_id,
 )
 from ledger.ids import (
     OrderId,
@@ -327,6 +329,18 @@ def _scheduled_ids(states: dict[str, list[Row]]) -> list[UUID]:
     ]
 
 
+def _surplus_ids(states: dict[str, list[Row]]) -> list[UUID]:
+    """Return the ids that `order.surplus_changed` may have, by the amounts that the surplus has had."""
+    signs = {PostingKind.CARD_SURPLUS_RECEIVED: 1, PostingKind.CARD_SURPLUS_RETURNED: -1}
+    changes = [signs.get(row["kind"], 0) * row["amount_minor"] for row in states.get("card_adjustments", ())]
+    steps = {(0, 0)}
+    for before, after in pairwise(accumulate(changes, initial=0)):
+        # An order that is not funded shows none.
+        steps.update(product((0, before), (0, after)))
+    causes = _causes(states) if "settlement_lines" in states else ()
+    return [surplus_changed_id(cause, *step) for cause, step in product(causes, steps)]
+
+
 def _other_event_ids(
     shop_id: ShopId, order_id: OrderId, states: dict[str, list[Row]], matches: _Matches
 ) -> list[UUID]:
@@ -334,6 +348,7 @@ def _other_event_ids(
     ids = [order_answer_id(shop_id, order_id), order_closed_id(shop_id, order_id), *_scheduled_ids(states)]
     ids += [derive_id(kind, cause) for cause in matches.booked for kind in _OF_MATCHES]
     ids += [derive_id(EventKind.ORDER_UNFUNDED, cause) for cause in matches.undone]
+    ids += _surplus_ids(states)
     ids += [
         loss_answer_id(type_, shop_id, order_id, row["loss_id"])
         for type_ in ("loss.assigned", "loss.withdrawn")

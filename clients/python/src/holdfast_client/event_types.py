@@ -294,6 +294,14 @@ class OrderStatusReported(TypedDict):
     holds: list[HoldStatus]
     why: NotRequired[Literal["period", "no_credit", "other_amount", "charged_back", "bank_debit", "disputed", "exposure", "seller_frozen", "people", "provider_fee", "provider_deduction"]]
     payment_instructions: NotRequired[PaymentInstructions]
+    surplus: NotRequired[int]
+
+
+class OrderSurplusChanged(TypedDict):
+    order_id: str
+    surplus: int
+    currency: str
+    sequence: NotRequired[int]
 
 
 class OrderUnfunded(TypedDict):
@@ -649,6 +657,7 @@ AnyEvent: TypeAlias = (
     | TypedEvent[Literal["order.payment_differs"], OrderPaymentDiffers]
     | TypedEvent[Literal["order.rejected"], OrderRejected]
     | TypedEvent[Literal["order.status_reported"], OrderStatusReported]
+    | TypedEvent[Literal["order.surplus_changed"], OrderSurplusChanged]
     | TypedEvent[Literal["order.unfunded"], OrderUnfunded]
     | TypedEvent[Literal["payout.failed"], PayoutFailed]
     | TypedEvent[Literal["payout.returned"], PayoutReturned]

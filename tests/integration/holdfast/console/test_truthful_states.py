@@ -236,6 +236,18 @@ def test_an_accepted_payout_is_listed_under_what_holds_it(ada, paying):
     assert download(ada, f"/withdrawals.csv?shop={shop}&state=accepted") == []
 
 
+def test_a_card_surplus_is_shown_until_it_is_refunded(ada, paying):
+    shop = CardShop(paying)
+    order = shop.order(4_000)
+    shop.settle(line("payment", order, 4_350))
+    _, headline, _ = read(ada, "order", shop.id, order["order_id"])
+    assert headline.startswith("3.50 CNY of overpayment is owed to the buyer and 40.00 CNY is held for s-1")
+    path = f"/order?shop={shop.id}&id={order['order_id']}"
+    assert "Card surplus, owed to the buyer 3.50 CNY" in ada.read(path)
+    shop.settle(line("refund", order, -350))
+    assert "owed to the buyer" not in ada.read(path)
+
+
 def test_a_cart_shows_each_share_its_net_commission_and_a_duplicate(
     ada, paying, database_url, monkeypatch, capsys
 ):

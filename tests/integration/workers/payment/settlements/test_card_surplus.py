@@ -1,0 +1,139 @@
+"""A card order of 40.00 is overpaid: its status, its events and the ledger show the same surplus."""
+
+import pytest
+
+from tests.integration.workers.payment.settlements.card_support import emitted, of, request
+from tests.integration.workers.query.query_support import query_tools, send_query
+from tests.workflow_support.cards import audit_findings, line, parts_of, provider_settled
+from tests.workflow_support.events import fresh, order_paid
+from tests.workflow_support.harness import unfinalized
+from workers.query.trace.order_history import trace_order
+
+
+def status(shop, order):
+    tools = query_tools(shop.harness)
+    answer = send_query(shop.harness, tools, shop.id, "order.status_requested", order_id=order["order_id"])
+    return answer.data
+
+
+def by_events(shop):
+    events = emitted(shop, "order.surplus_changed")
+    return [one["surplus"] for one in sorted(events, key=lambda one: one["sequence"])]
+
+
+def shown(shop, order):
+    """Return the surplus by the status, which the shop's latest event must give too."""
+    surplus = status(shop, order).get("surplus", 0)
+    assert [0, *by_events(shop)][-1] == surplus
+    return surplus
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        pytest.param(
+            [
+                ("payment", 4_350, 350, 4_000),
+                ("refund", -350, 0, 4_000),
+                ("refund_reversal", 350, 350, 4_000),
+                ("chargeback", -1_000, 0, 3_350),
+                ("chargeback_reversal", 1_000, 350, 4_000),
+            ],
+            id="the guide's table",
+        ),
+        pytest.param(
+            [("payment", 4_350, 350, 4_000), ("refund", -100, 250, 4_000), ("chargeback", -4_250, 0, 0)],
+            id="partly refunded, and charged back",
+        ),
+        pytest.param(
+            [
+                ("payment", 2_000, 0, 4_000),
+                ("payment", 2_350, 350, 4_000),
+                ("capture_reversal", -350, 0, 4_000),
+            ],
+            id="two captures",
+        ),
+        pytest.param(
+            [("payment", 4_350, 350, 4_000), ("payment", 4_000, 350, 4_000), ("refund", -4_350, 0, 4_000)],
+            id="a second charge",
+        ),
+        pytest.param(
+            [
+                ("payment", 4_350, 350, 4_000),
+                ("capture_reversal", -4_000, 0, 4_000),
+                ("payment", 3_750, 100, 4_000),
+            ],
+            id="no longer paid",
+        ),
+    ],
+)
+def test_the_surplus_follows_the_providers_lines(shop, steps):
+    order = shop.order(4_000)
+    for kind, gross, surplus, held in steps:
+        shop.settle(line(kind, order, gross))
+        assert (shown(shop, order), of(shop).get("held", 0)) == (surplus, held), (kind, gross)
+    booked = """
+        SELECT sum(net_minor) FROM balance_lines
+        WHERE shop_id = :shop AND account = 'received' AND kind LIKE 'card_surplus%'
+    """
+    assert shop.harness.value(booked, shop=shop.id) == surplus
+    # What a shop's code for transfers reacts to.
+    assert not emitted(shop, "order.payment_differs")
+    assert all(one.get("credited", 0) < 4_000 for one in emitted(shop, "order.funded"))
+    with shop.harness.engine.connect() as connection:
+        traced = trace_order(connection, shop.id, order["order_id"], outbox=False).events
+    assert sum(one["type"] == "order.surplus_changed" for one in traced) == len(by_events(shop))
+    assert audit_findings(shop.harness.engine) == {}
+
+
+def test_an_exact_payment_has_no_surplus_and_no_event(shop):
+    order = shop.order(4_000)
+    shop.settle(line("payment", order), line("refund", order, -500))
+    assert ("surplus" in status(shop, order), by_events(shop)) == (False, [])
+
+
+def test_a_declared_refund_stays_open_by_the_surplus(shop):
+    order = shop.order(4_000)
+    shop.settle(line("payment", order, 4_350))
+    request(shop, order, 1_000)
+    assert shown(shop, order) == 350
+    shop.settle(line("refund", order, -1_000))
+    assert (shown(shop, order), of(shop)) == (0, {"held": 3_000, "refundable": 350})
+
+
+def test_the_surplus_goes_and_returns_with_the_providers_payout(shop):
+    order = shop.order(4_000)
+    reference = f"PAYOUT {shop.report(line('payment', order, 4_350))}"
+    for minor, surplus in ((4_350, 350), (-4_350, 0), (4_350, 350)):
+        shop.entry(minor, reference)
+        assert shown(shop, order) == surplus
+
+
+def test_a_repeated_report_notifies_once(shop):
+    order, settlement_id = shop.order(4_000), fresh("po")
+    [part] = parts_of(shop.provider, settlement_id, [line("payment", order, 4_350)], currency=shop.currency)
+    shop.entry(4_350, f"PAYOUT {settlement_id}")
+    for _ in range(2):
+        shop.harness.send_bank_events(provider_settled(part))
+        shop.scan()
+    assert by_events(shop) == [350]
+
+
+@pytest.mark.parametrize("kind", ["refund", "capture_reversal"])
+def test_a_surplus_that_is_booked_together_with_its_end_is_reported_as_0(shop, kind):
+    """In a replay, the shop may have been notified of the 3.50 before the restore."""
+    order = shop.order_data(4_000)
+    shop.settle(line("payment", order, 4_350))
+    shop.settle(line(kind, order, -350))
+    shop.harness.send_orders(order_paid(shop.id, order))
+    shop.scan()
+    assert (shop.credited(order), by_events(shop)[-1:]) == ([4_000], [0])
+
+
+def test_beside_older_workers_only_the_status_shows_it(shop):
+    order = shop.order(4_000)
+    with unfinalized(shop.harness.engine, "0138"):
+        shop.settle(line("payment", order, 4_350))
+        assert (status(shop, order)["surplus"], by_events(shop)) == (350, [])
+    shop.settle(line("refund", order, -100))
+    assert shown(shop, order) == 250
