@@ -15,9 +15,22 @@ from infra.settings import Settings
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+# The old server of a move is closed in these two ways, and must stay so.
+_IF_MOVED: Final = "if it has moved, put the new address into HOLDFAST_DATABASE_URL"
 # Connection errors have no SQLSTATE, so they are recognised by the server's or libpq's message.
 _NO_SESSION: Final = (
-    ("password authentication failed", "refuses the user or password", "check HOLDFAST_DATABASE_URL"),
+    # PostgreSQL says the same if the user does not exist.
+    (
+        "password authentication failed",
+        "refuses the user or password",
+        "check HOLDFAST_DATABASE_URL; after a move by dump, see docs/operate/move.md for the roles",
+    ),
+    ("not currently accepting connections", "is closed", _IF_MOVED),
+    (
+        "too many connections for database",
+        "accepts no more connections",
+        f"{_IF_MOVED}, or else raise the limit",
+    ),
     ("does not exist", "refuses", "check HOLDFAST_DATABASE_URL, or create what is missing"),
     ("too many clients", "accepts no more connections", "close unused sessions, or raise max_connections"),
     ("connection slots", "accepts no more connections", "close unused sessions, or raise max_connections"),
