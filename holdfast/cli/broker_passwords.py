@@ -22,11 +22,14 @@ PasswordsOption = Annotated[
     ),
 ]
 PasswordFileOption = Annotated[
-    str,
+    str | None,
     typer.Option(
         "--password-file",
         metavar="FILE",
-        help="A file with the user's password, or - for stdin. Only its hash is printed.",
+        help=(
+            "A file with the user's password, or - for stdin. Only its hash is printed. Omit it to change"
+            " only the permissions of an existing user."
+        ),
     ),
 ]
 

@@ -12,9 +12,9 @@ import httpx
 from accounting.errors import CommandFailed
 from holdfast.deploy.trust import certificate_remedy
 from holdfast.deploy.urls import login_of, with_login
-from infra.rabbitmq.access import BrokerUser, user_definitions
+from infra.rabbitmq.access import BrokerUser, permission_definitions
 from infra.rabbitmq.amqp import SOCKET_TIMEOUT_SECONDS
-from infra.rabbitmq.user_rights import Rights, findings_of_rights
+from infra.rabbitmq.user_rights import Rights, findings_of_rights, is_sender, renewed_senders
 from infra.tls import http_target, split_ca_file, verifying_context
 
 _TIMEOUT_SECONDS = 60.0
@@ -31,6 +31,8 @@ class Broker:
     """The users that have any permission in the virtual host."""
     up_to_date: frozenset[str]
     """The users whose permissions in the virtual host are those of this release."""
+    outdated_senders: tuple[str, ...] = ()
+    """The shops' and banks' users whose permissions are those of an earlier release."""
 
 
 def require_listener(broker_url: str) -> None:
@@ -66,21 +68,35 @@ class BrokerAdmin:
         users = frozenset(user["name"] for user in self._list("users"))
         if self._vhost not in {vhost["name"] for vhost in self._list("vhosts")}:
             return Broker(has_vhost=False, users=users, permitted=frozenset(), up_to_date=frozenset())
-        path = f"vhosts/{quote(self._vhost, safe='')}"
-        rights = Rights(self._list(f"{path}/permissions"), self._list(f"{path}/topic-permissions"))
+        rights = self._read_rights()
         permitted = frozenset(row["user"] for row in rights.permissions)
-        return Broker(
-            True, users, permitted, permitted - {finding.name for finding in findings_of_rights(rights)}
-        )
+        up_to_date = permitted - {finding.name for finding in findings_of_rights(rights)}
+        outdated = sorted(user.name for user in renewed_senders(rights))
+        return Broker(True, users, permitted, up_to_date, tuple(outdated))
 
     def create_vhost(self) -> None:
         self._request("POST", "definitions", {"vhosts": [{"name": self._vhost}]})
 
     def permit(self, users: Collection[BrokerUser], new_passwords: Mapping[str, str]) -> None:
         """Set the users' permissions, and create those in `new_passwords`. Others keep their passwords."""
-        definitions = user_definitions(users, self._vhost, new_passwords)
-        definitions["users"] = [user for user in definitions["users"] if user["name"] in new_passwords]
-        self._request("POST", "definitions", definitions)
+        self._request("POST", "definitions", permission_definitions(users, self._vhost, new_passwords))
+
+    def renew_senders(self) -> None:
+        """Give shops' and banks' users this release's event types. Their scopes and passwords stay."""
+        # Read again: migrations take time, and rights that were withdrawn meanwhile must not come back.
+        if users := list(renewed_senders(self._read_rights())):
+            self.permit(users, {})
+
+    def find_sender_warnings(self) -> list[str]:
+        """Describe each shop's or bank's user whose permissions are not those of this release."""
+        findings = findings_of_rights(self._read_rights())
+        return [
+            f"{one.name} was not renewed, because {one.detail}" for one in findings if is_sender(one.name)
+        ]
+
+    def _read_rights(self) -> Rights:
+        path = f"vhosts/{quote(self._vhost, safe='')}"
+        return Rights(self._list(f"{path}/permissions"), self._list(f"{path}/topic-permissions"))
 
     def _list(self, path: str) -> list[dict[str, Any]]:
         try:

@@ -265,6 +265,14 @@ def user_definitions(
     }
 
 
+def permission_definitions(
+    users: Collection[BrokerUser], vhost: str, passwords: Mapping[str, str]
+) -> dict[str, list[dict[str, Any]]]:
+    """Like `user_definitions`, but a user without a password must exist, and keeps the one that it has."""
+    definitions = user_definitions(users, vhost, passwords)
+    return definitions | {"users": [user for user in definitions["users"] if user["name"] in passwords]}
+
+
 def installation_definitions(
     day_seconds: int,
     vhost: str,
@@ -313,6 +321,12 @@ def installation_definitions(
             for binding in wanted.bindings
         ],
     }
+
+
+def limited_to(sender: BrokerUser, types: Collection[str]) -> BrokerUser | None:
+    """Return a shop's or bank's user with only those of its event types that are in `types`, if any is."""
+    own = [name for name in types if re.match(sender.routing_keys[INBOUND_EXCHANGE], name)]
+    return replace(sender, routing_keys={INBOUND_EXCHANGE: f"^{_one_of(own)}$"}) if own else None
 
 
 def _types_of(scopes: Collection[str | None]) -> str:

@@ -2,7 +2,7 @@
 Earlier releases with unfinished work upgrade by docs/operate/upgrade.md: `make test-upgrade`.
 
 The previous release is also rolled back by docs/operate/roll-back.md, trades, and is upgraded again. The
-pages' commands run in a shell, where stand-ins record the calls of `systemctl` and `rabbitmqctl`. A process
+pages' commands run in a shell, where stand-ins record the calls of `systemctl`. A process
 then starts from the environment that its unit names.
 
 Needs the git history, the package index, and a Python outside the folders that the units' sandbox hides. The
@@ -36,6 +36,7 @@ from holdfast.launcher.catalogue import PROCESSES
 from holdfast.launcher.env_files import read_file
 from infra.crypto.bearer_keys import generate_bearer_key
 from infra.postgres.revisions import head_revision
+from schemas.inbound import INBOUND
 from tests.integration.holdfast.deploy.install_page import PROFILE, commands_under
 from tests.integration.holdfast.deploy.plain_servers import PlainServers
 from tests.workflow_support import iso_files, outsider
@@ -70,7 +71,6 @@ for name, url in zip(sys.argv[1::2], sys.argv[2::2]):
 STAND_INS = """
 set -e
 holdfast() { "$NEW/python" "$NEW/holdfast" "$@"; }
-rabbitmqctl() { echo "$@" >> calls; }
 systemctl() { if [ "$1" = daemon-reload ]; then cp units/* loaded/; else echo "$@" >> calls; fi; }
 """
 
@@ -160,8 +160,6 @@ class Site:
         print(f"--- {', '.join(headings)}\n{printed}")  # noqa: T201 - warnings are for the reader
         for call in calls.read_text().splitlines():
             match call.split():
-                case ["import_definitions", file]:
-                    self.servers.rabbitmq.load(json.loads((self.folder / file).read_text()))
                 case ["restart", *units]:
                     self._restart(units)
                 case _:
@@ -213,6 +211,14 @@ class Site:
     def import_shop_user(self):
         user = self.as_operator("ada", f"shop broker-user acme {SCOPES} --password-file ./acme.password")
         self.servers.rabbitmq.load(user)
+        # Only the shop keeps its password.
+        (self.folder / "acme.password").unlink()
+
+    def refused_types(self):
+        """Return the event types of the shop's scopes that the broker would refuse from it."""
+        [rights] = self.servers.api("GET", "topic-permissions/holdfast/shop.acme")
+        own = [name for name, model in INBOUND.items() if {"orders", "sellers"} & {*model.shop_scopes()}]
+        return [name for name in own if not re.match(rights["write"], name)]
 
     def start(self, *names):
         for name in names:
@@ -423,7 +429,9 @@ def migrate(site, shop):
     """Follow the page's first two steps, while the shop keeps publishing."""
     site.release = site.new
     site.as_owner("bank profile check ./profile.toml")
-    site.follow("1. Migrate", "2. Import the broker users")
+    print(f"--- refused before the upgrade: {site.refused_types()}")  # noqa: T201 - for the reader
+    site.follow("1. Migrate", "2. Check the broker users")
+    assert site.refused_types() == []
 
     # An old worker can restart on the new schema. It leaves commands for the new `escrow`.
     site.release = site.old
@@ -485,7 +493,7 @@ def upgrade(site, shop, *, rolls_back):
         replace_workers(site)
         trade(site, shop, between=lambda: roll_back(site))
         site.follow("Check the rollback")
-        site.follow("1. Migrate", "2. Import the broker users")
+        site.follow("1. Migrate", "2. Check the broker users")
     site.workers["forgotten"] = site.workers.pop("bank-events")
     replace_workers(site)
     if not rolls_back:

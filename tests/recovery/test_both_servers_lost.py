@@ -299,7 +299,7 @@ def lose_both_servers(site, moment):
 
 def rebuild_the_broker(site, shop):
     """The shop connects first with a new password, as without a backup of its user, then with its old one."""
-    _pause, add_user, tag, init, import_user, make_password, write_user = commands_of("lost-broker.md")
+    _, add_user, tag, init, import_user, make_password, write_user, renew = commands_of("lost-broker.md")
     site.on_broker(add_user, types=[site.servers.password])
     site.on_broker(tag)
     site.run(init)
@@ -310,6 +310,7 @@ def rebuild_the_broker(site, shop):
     site.import_user(import_user, Login(old.name, (site.folder / "acme.password").read_text().strip()))
     user_file.write_text(backed_up)
     site.import_user(import_user, old)
+    site.run(renew)
     shop.reconnect()
     shop.received.clear()
 

@@ -22,7 +22,7 @@ from holdfast.cli.options import (
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.cli.running import add_command, print_result
 from holdfast.environment import Environment
-from infra.rabbitmq.access import bank_user, user_definitions
+from infra.rabbitmq.access import bank_user, permission_definitions
 from infra.settings import read_schema
 from workers.shops.bank_accounts.commands import (
     AddBankAccount,
@@ -80,7 +80,7 @@ FileArgument = Annotated[
 @example("house --password-file bank.password")
 def print_broker_user(
     bank: BankArgument,
-    password_file: PasswordFileOption,
+    password_file: PasswordFileOption = None,
     *,
     vhost: VhostOption = DEFAULT_VHOST,
     json: JsonOption = True,  # noqa: ARG001 - the output is always JSON
@@ -92,7 +92,8 @@ def print_broker_user(
     """
     Environment(Resource.NOTHING)
     user = bank_user(bank).of_installation(read_schema())
-    print_json(user_definitions([user], vhost, {user.name: read_password(password_file)}))
+    passwords = {} if password_file is None else {user.name: read_password(password_file)}
+    print_json(permission_definitions([user], vhost, passwords))
 
 
 @key_app.command("list")

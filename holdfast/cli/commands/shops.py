@@ -31,7 +31,7 @@ from holdfast.cli.running import add_command, print_result
 from holdfast.environment import Environment
 from infra.crypto.bearer_keys import parse_bearer_key
 from infra.keys.senders import key_fingerprint
-from infra.rabbitmq.access import shop_user, user_definitions
+from infra.rabbitmq.access import permission_definitions, shop_user
 from infra.settings import read_schema
 from ledger.ids import ShopId
 from workers.escrow.carry_over.balance_files import BadBalanceFile, read_balances
@@ -136,7 +136,7 @@ def check_carry_over(
 @example("acme --scope orders --scope sellers --password-file acme.password")
 def print_broker_user(
     shop: ShopArgument,
-    password_file: PasswordFileOption,
+    password_file: PasswordFileOption = None,
     *,
     scope: Annotated[
         list[Scope],
@@ -153,7 +153,8 @@ def print_broker_user(
     """
     Environment(Resource.NOTHING)
     user = shop_user(shop, {one.value for one in scope}).of_installation(read_schema())
-    print_json(user_definitions([user], vhost, {user.name: read_password(password_file)}))
+    passwords = {} if password_file is None else {user.name: read_password(password_file)}
+    print_json(permission_definitions([user], vhost, passwords))
 
 
 @key_app.command("list")

@@ -18,7 +18,7 @@ from infra.rabbitmq.declaring import apply, check_version, restore_shop_queues
 from infra.rabbitmq.kept_inbound import kept_inbound
 from infra.rabbitmq.management import ManagementApi, ManagementUnavailable
 from infra.rabbitmq.pruning import prune
-from infra.rabbitmq.topology import topology
+from infra.rabbitmq.topology import Drift, topology
 from infra.rabbitmq.verification import verify_broker
 
 _AS_NEEDED = "the broker's topology is up to date"
@@ -173,9 +173,11 @@ def verify_topology(*, json: JsonOption = False) -> None:
             ("what", "name", "detail"),
             [(found.drift, found.name, found.detail) for found in verdict.findings],
         )
-        print_line(
-            "`holdfast topology apply` declares what is missing; first drain and delete each `different_…`"
-        )
+        if any(found.drift is not Drift.DIFFERENT_RIGHTS for found in verdict.findings):
+            print_line(
+                "`holdfast topology apply` declares what is missing; first drain and delete each"
+                " `different_queue` or `different_exchange`"
+            )
     if not json:
         for message in verdict.not_checked:
             print_line(f"not checked: {message}")
