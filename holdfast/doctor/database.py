@@ -10,6 +10,7 @@ from sqlalchemy.exc import SQLAlchemyError
 
 from accounting.actions.policy import Resource
 from accounting.journal.restore_store import belongs_to_another_server
+from holdfast.doctor.backups import check_backups
 from holdfast.doctor.data_loss import check_data_loss
 from holdfast.doctor.diagnosis import Diagnosis, engine_of, settings_of
 from holdfast.doctor.operators import check_operators
@@ -17,7 +18,7 @@ from holdfast.doctor.passkeys import check_passkeys
 from holdfast.doctor.reconciler import check_reconciler
 from holdfast.doctor.replay import check_replay
 from holdfast.doctor.running import Check, run_checks
-from holdfast.doctor.server import check_server
+from holdfast.doctor.server import check_collation, check_server
 from holdfast.doctor.versions import check_versions
 from holdfast.failures import database_place, diagnose_database_error
 from infra.keys.own import find_own_public_keys
@@ -373,5 +374,7 @@ _CHECKS: tuple[tuple[str, _Query], ...] = (
     ("refunds and suspense", _remedies),
     ("progress", _one(_progress)),
     ("server", _server),
+    ("collation", check_collation),
+    ("backups", check_backups),
     ("operators", _operators),
 )

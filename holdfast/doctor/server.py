@@ -1,10 +1,13 @@
-"""Check the server's settings that no session can change; each session sets the others itself."""
+"""Check the server's collation, and its settings that no session can change."""
 
-from sqlalchemy import Connection
+from collections.abc import Iterator
+
+from sqlalchemy import Connection, func, select
 
 from holdfast.doctor.diagnosis import Diagnosis
 from infra.postgres.fitness import find_risks
 from infra.settings import Settings
+from workers.query.monitoring.health import has_collation_changed
 
 
 def check_server(connection: Connection, settings: Settings) -> Diagnosis:
@@ -18,3 +21,20 @@ def check_server(connection: Connection, settings: Settings) -> Diagnosis:
         "; ".join(risk.detail for risk in risks),
         "; ".join(dict.fromkeys(risk.remedy for risk in risks)),
     )
+
+
+def check_collation(connection: Connection, _settings: Settings) -> Iterator[Diagnosis]:
+    """Warn if text may sort differently than when its indexes were built, as after a system upgrade."""
+    if has_collation_changed(connection):
+        name = connection.dialect.identifier_preparer.quote(
+            connection.execute(select(func.current_database())).scalar_one()
+        )
+        yield Diagnosis(
+            "collation",
+            True,
+            "the system's collation has changed since the indexes were built: lookups may miss rows, and"
+            " unique indexes may admit duplicates",
+            f"stop all processes. As the database's owner, run `REINDEX DATABASE {name}`, and only if that"
+            f" succeeds, `ALTER DATABASE {name} REFRESH COLLATION VERSION`. If it finds a duplicate, delete"
+            ' nothing: see "The collation has changed" in docs/runbook.md',
+        )

@@ -13,6 +13,7 @@ from holdfast.cli.output import print_json, print_line
 from holdfast.doctor.alarms import check_alarms
 from holdfast.doctor.bank import check_bank, check_bank_files
 from holdfast.doctor.broker import check_broker, check_topology, probe_broker
+from holdfast.doctor.certificates import check_certificates
 from holdfast.doctor.database import check_database
 from holdfast.doctor.deferred import check_deferred_work
 from holdfast.doctor.diagnosis import Diagnosis, Level, merge_by_name
@@ -48,6 +49,7 @@ _CHECKS = (
     Check("broker", check_broker, probe=probe_broker),
     Check("broker alarms", check_alarms, probe=probe_broker),
     Check("topology", check_topology, probe=probe_broker),
+    Check("certificates", check_certificates),
     Check("deferred work", check_deferred_work),
     Check("shops", check_shops),
     Check("closing shops", check_closing_shops),

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from prometheus_client.core import GaugeMetricFamily
 from sqlalchemy import Connection, text
+from sqlalchemy.exc import DBAPIError
 
 from accounting.day_close.store import NEWEST_RECORDS
 from accounting.facts import is_unsent_refund_sql, owes_money_sql
@@ -19,6 +20,7 @@ from infra.postgres.references import comparable_sql
 from workers.escrow.holds.release_conditions_store import is_backed_sql, is_releasable_sql
 from workers.escrow.interruptions.store import OUTAGE_DELAY_SQL, due_at_sql
 from workers.ordering.handlers import AWAITED_QUEUES
+from workers.query.monitoring import backups
 
 # Counts are capped here to keep the queries cheap; a larger count shows as this value.
 COUNT_AT_MOST = 1_000_000
@@ -34,8 +36,21 @@ class Gauge:
     help: str
     labels: tuple[str, ...]
     query: str
+    may_be_refused: bool = False
+    """Whether the query calls a function that a managed server may refuse. The gauge then has no value."""
 
     def read(self, connection: Connection) -> GaugeMetricFamily:
+        if not self.may_be_refused:
+            return self._read(connection)
+        try:
+            with connection.begin_nested():
+                return self._read(connection)
+        except DBAPIError as error:
+            if error.connection_invalidated:
+                raise
+            return GaugeMetricFamily(self.name, self.help, labels=self.labels)
+
+    def _read(self, connection: Connection) -> GaugeMetricFamily:
         family = GaugeMetricFamily(self.name, self.help, labels=self.labels)
         for *labels, value in connection.execute(text(self.query), {"most": COUNT_AT_MOST}):
             family.add_metric([str(label) for label in labels], float(value))
@@ -379,6 +394,41 @@ GAUGES = (
         "Time since the rollup of postings last advanced; a long transaction stops it. Normal: below 20.",
         (),
         "SELECT greatest(0, extract(epoch FROM clock_timestamp() - sealed_at)) FROM seal",
+    ),
+    Gauge(
+        "holdfast_wal_archiving_fails",
+        "1 if PostgreSQL's last attempt to archive WAL failed, or `archive_mode` is on without a command."
+        " Normal: 0.",
+        (),
+        backups.ARCHIVING_FAILS_SQL,
+    ),
+    Gauge(
+        "holdfast_wal_archive_age_seconds",
+        "Time since PostgreSQL last archived WAL, or since it started; absent if it does not archive."
+        " Normal: about `archive_timeout`, or more while idle.",
+        (),
+        backups.ARCHIVE_AGE_SQL,
+    ),
+    Gauge(
+        "holdfast_wal_unarchived_bytes",
+        "Size of the complete WAL segments that wait to be archived; absent if unknown. Normal: 0.",
+        (),
+        backups.UNARCHIVED_BYTES_SQL,
+        may_be_refused=True,
+    ),
+    Gauge(
+        "holdfast_backup_age_seconds",
+        "Time since an expected backup last succeeded; absent before the first. Label what: database, files."
+        " Normal: below its maximum.",
+        ("what",),
+        backups.BACKUP_AGE_SQL,
+    ),
+    Gauge(
+        "holdfast_backup_max_age_seconds",
+        "Age at which a backup is overdue, from PostgreSQL's configuration; absent if none is expected, and 0"
+        " if the setting is not a number. Normal: as configured.",
+        ("what",),
+        backups.BACKUP_MAX_AGE_SQL,
     ),
 )
 

@@ -19,6 +19,24 @@ def read_gauge(connection: Connection, name: str) -> float:
     return float(connection.execute(text(gauge.query)).scalar_one())
 
 
+def find_gauge(connection: Connection, name: str) -> float | None:
+    """Return the value of an unlabelled gauge that may have none."""
+    [gauge] = [gauge for gauge in GAUGES if gauge.name == name]
+    return next((sample.value for sample in gauge.read(connection).samples), None)
+
+
+def has_collation_changed(connection: Connection) -> bool:
+    """Whether the system's collation has another version than the database's indexes were built with."""
+    # PostgreSQL 14 records no version, and no release records one for the collation `C`.
+    if not connection.scalar(text("SELECT to_regproc('pg_database_collation_actual_version') IS NOT NULL")):
+        return False
+    query = """
+        SELECT datcollversion IS DISTINCT FROM pg_database_collation_actual_version(oid) FROM pg_database
+        WHERE datname = current_database() AND datcollversion IS NOT NULL
+    """
+    return bool(connection.scalar(text(query)))
+
+
 def read_deferred_seconds(connection: Connection) -> dict[str, float]:
     """Return the age of the oldest deferred work, by the queue that it waits for, or `event`."""
     [gauge] = [gauge for gauge in GAUGES if gauge.name == "holdfast_oldest_deferred_seconds"]

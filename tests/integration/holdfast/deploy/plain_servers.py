@@ -32,7 +32,7 @@ class PlainServers:
     """Servers of their own, because logins and broker users belong to a whole server."""
 
     def __init__(self, folder: Path) -> None:
-        self.ca = ThrowawayCa(folder, "ca")
+        self.ca = ThrowawayCa(folder, "ca", days=30)
         self.certificate, self.key = self.ca.issue(HOST)
         self.password = secrets.token_hex(12)
         self.ports = choose_ports(folder / "ports.json", ["amqps", "https", "bank", "api"])

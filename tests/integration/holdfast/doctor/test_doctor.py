@@ -52,6 +52,8 @@ OF_A_WORKING_DATABASE = {
     "rights",
     "quarantine",
     "progress",
+    "archiving",
+    "backups",
 }
 
 Checks = dict[str, dict[str, Any]]

@@ -15,6 +15,7 @@ import pytest
 from sqlalchemy import text
 from sqlalchemy.exc import OperationalError
 
+from holdfast.doctor.certificates import check_certificates
 from holdfast.sandbox.demo import clients
 from holdfast.sandbox.demo.errors import DemoFailed
 from holdfast.sandbox.demo.stage import Stage
@@ -234,3 +235,16 @@ def test_an_authority_file_that_is_not_there_is_not_waited_for(database: str) ->
 def test_a_database_under_another_name_is_refused(database: str, ca: ThrowawayCa) -> None:
     with pytest.raises(OperationalError, match="does not match host name"):
         connect(f"{database.replace(HOST, '127.0.0.1')}?sslmode=verify-full&sslrootcert={ca.file}")
+
+
+def test_doctor_warns_of_both_servers_certificates_and_their_authority(database, broker, ca, monkeypatch):
+    """All three expire tomorrow."""
+    monkeypatch.setenv("HOLDFAST_DATABASE_URL", f"{database}?sslmode=verify-full&sslrootcert={ca.file}")
+    monkeypatch.setenv("HOLDFAST_BROKER_URL", f"{broker}?cacertfile={ca.file}")
+    found = list(check_certificates())
+    assert {one.level for one in found} == {"warning"}
+    assert {one.detail.partition(" expires on ")[0] for one in found} == {
+        f"the certificate of the database at {HOST}:{urlsplit(database).port}",
+        f"the certificate of the broker at {HOST}:{urlsplit(broker).port}",
+        "the authority CN=ours",
+    }

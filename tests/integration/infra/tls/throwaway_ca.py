@@ -13,12 +13,13 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 class ThrowawayCa:
     """Issues certificates to servers; forgotten with the test."""
 
-    def __init__(self, folder: Path, name: str, *, has_key_usage: bool = True) -> None:
+    def __init__(self, folder: Path, name: str, *, has_key_usage: bool = True, days: int = 1) -> None:
         self._folder = folder
         self._name = name
+        self._days = days
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
-        builder = self._builder(self._subject, self._key)
+        builder = self._builder(self._subject, self._key, days)
         builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         if has_key_usage:
             builder = builder.add_extension(_usage(signs_certificates=True), critical=True)
@@ -26,7 +27,7 @@ class ThrowawayCa:
         self.file = folder / f"{name}.pem"
         self.file.write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
 
-    def issue(self, host: str) -> tuple[Path, Path]:
+    def issue(self, host: str, *, days: int | None = None) -> tuple[Path, Path]:
         """Return certificate and key files of a server that answers to this one name."""
         key = ec.generate_private_key(ec.SECP256R1())
         try:
@@ -34,7 +35,7 @@ class ThrowawayCa:
         except ValueError:
             name = x509.DNSName(host)
         certificate = (
-            self._builder(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, host)]), key)
+            self._builder(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, host)]), key, days or self._days)
             .add_extension(x509.SubjectAlternativeName([name]), critical=False)
             .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
             .add_extension(_usage(signs_certificates=False), critical=True)
@@ -53,7 +54,9 @@ class ThrowawayCa:
         key_file.chmod(0o600)
         return certificate_file, key_file
 
-    def _builder(self, subject: x509.Name, key: ec.EllipticCurvePrivateKey) -> x509.CertificateBuilder:
+    def _builder(
+        self, subject: x509.Name, key: ec.EllipticCurvePrivateKey, days: int
+    ) -> x509.CertificateBuilder:
         now = datetime.now(UTC)
         return (
             x509.CertificateBuilder()
@@ -62,7 +65,7 @@ class ThrowawayCa:
             .public_key(key.public_key())
             .serial_number(x509.random_serial_number())
             .not_valid_before(now - timedelta(minutes=5))
-            .not_valid_after(now + timedelta(days=1))
+            .not_valid_after(now + timedelta(days=days))
             .add_extension(
                 x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()), critical=False
             )
