@@ -70,7 +70,8 @@ CREATE FUNCTION public.changes_after_release(of_shop text, since timestamp with 
         SELECT seller_id, currency, at, claim_id AS cause_id, kind,
                coalesce(order_id, (SELECT order_id FROM holds WHERE hold_id = c.hold_id)) AS order_id,
                cause = 'refund' OR is_provider_refund AS is_refund,
-               sign * (amount_minor + fee_minor) AS minor, -sign * fee_minor AS fees
+               sign * (amount_minor + fee_minor) AS minor,
+               CASE sign WHEN 1 THEN -fee_minor ELSE coalesce(restored_fee_minor, fee_minor) END AS fees
         FROM claims AS c, LATERAL (VALUES (made_at, 1, 'claimed'), (returned_at, -1, 'claim_reversed')) AS step (at, sign, kind)
         WHERE shop_id = of_shop AND (made_at >= since AND made_at < until OR returned_at >= since AND returned_at < until)
         UNION ALL
@@ -1438,6 +1439,7 @@ CREATE TABLE public.claims (
     returned_owed_minor numeric(38,0),
     arrived_after timestamp with time zone,
     is_provider_refund boolean DEFAULT false NOT NULL,
+    restored_fee_minor bigint,
     CONSTRAINT claims_amount_check CHECK (((amount_minor >= 0) AND (amount_minor <= '1000000000000000'::bigint))),
     CONSTRAINT claims_cause_check CHECK ((cause = ANY (ARRAY['operator'::text, 'chargeback'::text, 'refund'::text]))),
     CONSTRAINT claims_fee_check CHECK (((fee_minor >= 0) AND ((amount_minor + fee_minor) >= 1))),
@@ -1705,6 +1707,8 @@ CREATE TABLE public.holds (
     was_blocked boolean,
     starts_at_funding boolean,
     period_started_at timestamp with time zone,
+    named_minor bigint,
+    named_fee_minor bigint,
     CONSTRAINT holds_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint))),
     CONSTRAINT holds_delivery_check CHECK ((((delivery_days >= 1) AND (delivery_days <= 90)) AND (delivered_at >= held_at))),
     CONSTRAINT holds_fee_check CHECK (((fee_minor >= 0) AND (fee_minor <= (amount_minor - refunded_minor)))),
@@ -2409,6 +2413,8 @@ CREATE TABLE public.refund_parts (
     open_minor bigint,
     reimbursed_minor bigint,
     cancelled_minor bigint DEFAULT 0 NOT NULL,
+    named_fee_minor bigint,
+    place integer,
     CONSTRAINT refund_parts_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint)))
 );
 

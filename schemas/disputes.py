@@ -4,19 +4,31 @@ from collections.abc import Sequence
 from typing import Annotated, ClassVar, Self
 
 from annotated_types import Len
-from pydantic import BeforeValidator, model_validator
+from pydantic import BeforeValidator, Field, model_validator
 from pydantic_core import PydanticCustomError
 
 from schemas.event_data import EventData, Strict
-from schemas.fields import MAX_SPLITS, AmountMinor, ExternalId, JsonArray, OneLine, given
+from schemas.fields import MAX_AMOUNT_MINOR, MAX_SPLITS, AmountMinor, ExternalId, JsonArray, OneLine, given
 from schemas.handling import Asset, Blocks, Handling, ReplayKind
 
 
 class RefundPart(Strict):
-    """The amount refunded to the buyer from one seller's share, in minor units."""
+    """The amount refunded to the buyer from one seller's share, in minor units.
+
+    `fee` is the commission that the shop returns with it. Without one, the commission falls in proportion.
+    """
 
     seller_id: ExternalId
     amount: AmountMinor
+    fee: Annotated[
+        Annotated[int, Field(strict=True, ge=0, le=MAX_AMOUNT_MINOR)] | None, BeforeValidator(given)
+    ] = None
+
+    @model_validator(mode="after")
+    def _fee_is_within_the_amount(self) -> Self:
+        if self.fee is not None and self.fee > self.amount:
+            raise PydanticCustomError("fee", "fee: it exceeds the refunded amount")
+        return self
 
 
 def refuse_repeats(sellers: Sequence[str], field: str) -> None:

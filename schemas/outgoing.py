@@ -196,7 +196,8 @@ class SellerDebitReversed(OutgoingData):
     """A debit was reversed. `debt_paid` (if any) reduced the seller's debt; the rest became withdrawable.
 
     The shop got `fee_restored` as commission in addition; `amount` can then be 0. `provider_refund` is as
-    in the `seller.debited` or `hold.reduced` that is reversed.
+    in the `seller.debited` or `hold.reduced` that is reversed. If a refund has named a `fee`, only the sum of
+    `amount` and `fee_restored` need equal the debit's.
     """
 
     TYPE: ClassVar[str] = "seller.debit_reversed"

@@ -132,15 +132,15 @@ def amount_option(meaning: str, *, show_default: bool | str = True) -> Option:
     return Option(metavar="AMOUNT", help=f"{meaning} {AMOUNT_HELP}", show_default=show_default)
 
 
-def _read_parts(value: object) -> dict[SellerId, Amount]:
+def _read_parts(value: object, *, option: str = "--part", minimum: int = 1) -> dict[SellerId, Amount]:
     if isinstance(value, Mapping):
         value = [f"{seller}={amount}" for seller, amount in value.items()]
     by_seller: dict[SellerId, Amount] = {}
     for part in value if isinstance(value, list | tuple) else [value]:
         seller, equals, amount = str(part).rpartition("=")
         if not equals or seller in by_seller:
-            raise ValueError("--part takes SELLER=AMOUNT, each seller once")
-        by_seller[SellerId(check_external_id(seller))] = parse_amount(amount)
+            raise ValueError(f"{option} takes SELLER=AMOUNT, each seller once")
+        by_seller[SellerId(check_external_id(seller))] = parse_amount(amount, minimum=minimum)
     return by_seller
 
 
@@ -165,6 +165,7 @@ Day = Annotated[date, PlainValidator(read_day)]
 PositiveAmount = Annotated[Amount, amount_from(1)]
 AmountOrZero = Annotated[Amount, amount_from(0)]
 Parts = Annotated[Mapping[SellerId, Amount], PlainValidator(_read_parts)]
+Fees = Annotated[Mapping[SellerId, Amount], PlainValidator(partial(_read_parts, option="--fee", minimum=0))]
 File = Annotated[InputFile, PlainValidator(_read_file)]
 UnchangedFile = Annotated[RawFile, PlainValidator(partial(_read_file, kind=RawFile))]
 

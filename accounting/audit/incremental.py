@@ -39,7 +39,7 @@ _TOUCHED: Final = frozenset(
         *("debts_are_repaid_by_what_came_back", "shop_payouts_had_two_names"),
         *("one_instruction_per_withdrawal", "payouts_follow_the_bank"),
         *("postings_have_their_rows", "refunds_return_their_orders", "card_payments_add_up"),
-        *("card_losses_count_once", "carry_overs_add_up"),
+        *("card_losses_count_once", "carry_overs_add_up", "named_fees_add_up", "named_fees_were_signed"),
         *("seller_credits_add_up", "seller_credits_were_requested", "standing_rules_were_agreed"),
     }
 )

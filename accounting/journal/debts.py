@@ -23,17 +23,30 @@ CHARGEBACKS: Final = """(
 )"""
 
 
-def _clawed_back_sql(hold: str, column: str) -> str:
-    return f"""(
-        SELECT coalesce(sum(o.{column}), 0) FROM claims AS o
-        WHERE o.hold_id = {hold}.hold_id AND o.returned_at IS NULL
-    )"""
+# What the clawback `o` has taken from the shop's fee, and from the seller. A reversal may divide the amount
+# differently, so that a reversed clawback has taken from one what it has given to the other. Otherwise
+# `restored_fee_minor` is null, and the sums leave it out.
+_FEE_TAKEN: Final = "o.fee_minor - CASE WHEN o.returned_at IS NULL THEN 0 ELSE o.restored_fee_minor END"
+_SELLER_TAKEN: Final = (
+    "CASE WHEN o.returned_at IS NULL THEN o.amount_minor ELSE o.restored_fee_minor - o.fee_minor END"
+)
+
+
+def _clawed_back_sql(hold: str, taken: str) -> str:
+    return f"(SELECT coalesce(sum({taken}), 0) FROM claims AS o WHERE o.hold_id = {hold}.hold_id)"
 
 
 def unrecovered_sql(hold: str) -> str:
     """SQL for the minor units that a released hold paid its seller, less all clawbacks; may be negative."""
     paid = f"{left_of_hold_sql(hold)} - {hold}.fee_minor"
-    return f"({paid} - {_clawed_back_sql(hold, 'amount_minor')})"
+    return f"({paid} - {_clawed_back_sql(hold, _SELLER_TAKEN)})"
+
+
+def manual_clawbacks_sql(hold: str) -> str:
+    """SQL for the minor units that operators have clawed back from a hold's seller."""
+    return _clawed_back_sql(
+        hold, "CASE WHEN o.cause = 'operator' AND o.returned_at IS NULL THEN o.amount_minor END"
+    )
 
 
 def left_to_claw_back_sql(hold: str) -> str:
@@ -43,7 +56,7 @@ def left_to_claw_back_sql(hold: str) -> str:
 
 def fee_to_return_sql(hold: str) -> str:
     """SQL for the minor units of the shop's fee on a released hold that a chargeback must still reverse."""
-    return f"greatest(0, {hold}.fee_minor - {_clawed_back_sql(hold, 'fee_minor')})"
+    return f"greatest(0, {hold}.fee_minor - {_clawed_back_sql(hold, _FEE_TAKEN)})"
 
 
 def makes_a_clawback_sql(hold: str) -> str:

@@ -7,6 +7,7 @@ from accounting.amounts import money
 from holdfast.command_names import current_name
 
 # The keys under which operator actions record minor units.
+_BY_SELLER: Final = frozenset({"parts", "named_fees"})
 _AMOUNT_KEYS: Final = frozenset(
     {
         "amount",
@@ -61,7 +62,7 @@ def format_amounts(details: Mapping[str, Any], currency: str | None = None) -> d
         return dict(details)
     formatted = dict(details)
     for key, value in details.items():
-        if key == "parts" and isinstance(value, Mapping):
+        if key in _BY_SELLER and isinstance(value, Mapping):
             formatted[key] = {seller: money(minor, currency) for seller, minor in value.items()}
         elif isinstance(value, Mapping):
             formatted[key] = format_amounts(value, currency)
@@ -77,7 +78,9 @@ def format_rates(details: Mapping[str, Any]) -> dict[str, Any]:
         if key.endswith("_bps") and type(value) is int:
             formatted["fee" if key == "fee_bps" else key.replace("_bps", "_share")] = f"{value / 100:g}%"
         else:
-            formatted[key] = format_rates(value) if isinstance(value, Mapping) and key != "parts" else value
+            formatted[key] = (
+                format_rates(value) if isinstance(value, Mapping) and key not in _BY_SELLER else value
+            )
     return formatted
 
 

@@ -165,7 +165,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
             "u": (
                 *("refunded_minor", "taken_back_minor", "fee_minor", "state", "released_at", "rearmed_at"),
                 *("awaits_room", "is_unbacked", "delivered_at", "allowed_at", "was_blocked"),
-                "period_started_at",
+                *("period_started_at", "named_minor", "named_fee_minor"),
             )
         },
         "refunds": {"u": _REFUND_STATE},
@@ -175,7 +175,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
             "u": (
                 *("amount_minor", "taken_minor", "fee_minor", "cause", "reason", "order_id", "name"),
                 *("operator", "second_operator", "made_at", "returned_at", "owed_minor"),
-                *("returned_owed_minor", "arrived_after"),
+                *("returned_owed_minor", "arrived_after", "restored_fee_minor"),
             )
         },
     },

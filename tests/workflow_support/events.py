@@ -203,8 +203,13 @@ def order_cancelled(shop, order, **event):
     return an_event(f"/shops/{shop}", "order.cancelled", {"order_id": order["order_id"]}, **event)
 
 
-def _parts(refunds: dict[str, int]) -> list[dict[str, Any]]:
-    return [{"seller_id": seller, "amount": amount} for seller, amount in refunds.items()]
+def _parts(refunds: dict[str, Any]) -> list[dict[str, Any]]:
+    """Each seller has an amount, or a pair of amount and fee."""
+    return [
+        {"seller_id": seller}
+        | ({"amount": part[0], "fee": part[1]} if isinstance(part, tuple) else {"amount": part})
+        for seller, part in refunds.items()
+    ]
 
 
 class SellersPlatform:

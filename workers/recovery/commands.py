@@ -300,6 +300,7 @@ class ImportRefund(_ImportTransfer):
         fields.Parts,
         Option("--part", metavar="SELLER=AMOUNT", help=f"One seller's share; repeatable. {AMOUNT_HELP}"),
     ]
+    fees: refunds.FeesOption = None
 
     @property
     def refund_key(self) -> UUID:
@@ -324,11 +325,16 @@ class ImportRefund(_ImportTransfer):
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)
         transfer, parts = self._at_bank, self._parts_minor
+        fees = refunds.read_fees(self.fees, transfer.currency)
         lost = refunds.LostRefund(
-            self.shop, self.refund, self.order, parts, transfer.amount_minor, transfer.currency
+            self.shop, self.refund, self.order, parts, transfer.amount_minor, transfer.currency, fees
         )
         is_new = refunds.adopt_refund(context.work, lost)
         if is_new:
-            details = {"refund_key": self.refund_key, "order": self.order, "parts": parts}
+            details = {
+                "refund_key": self.refund_key,
+                "order": self.order,
+                **refunds.describe_parts(parts, fees),
+            }
             context.record("refund_adopted", f"{self.shop}/{self.order}", details | self._bank_details)
         return self._result(f"refund {self.refund} of order {self.order}", again=not is_new)

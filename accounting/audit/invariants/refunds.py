@@ -5,6 +5,7 @@ from typing import Final
 from accounting.audit.invariants.check import OVERLAP, Check
 from accounting.audit.invariants.shop_costs import highest_limit_sql
 from accounting.derived_ids import attempt_suffix, derived_id
+from ledger.money import BASIS_POINTS
 from ledger.postings import PostingKind
 
 _CAUSE: Final = derived_id("'refund_part:' || one.hold_id || " + attempt_suffix("tried"), "one.refund_key")
@@ -104,14 +105,68 @@ _REFUNDS_ADD_UP = f"""
     ) AS taken ON taken.refund_key = r.refund_key
 """
 
+
+def _taken_by_clawbacks(row: str) -> str:
+    """SQL for what the clawbacks of the row's `hold_id` have taken from seller and fee, less reversals."""
+    return f"""
+        SELECT coalesce(sum(o.amount_minor) FILTER (WHERE o.returned_at IS NULL), 0)
+               + coalesce(sum(o.restored_fee_minor - o.fee_minor), 0) AS seller,
+               coalesce(sum(o.fee_minor) FILTER (WHERE o.returned_at IS NULL), 0)
+               - coalesce(sum(o.restored_fee_minor - o.fee_minor), 0) AS fee,
+               count(*) AS clawbacks, bool_or(o.cause = 'operator') AS has_manual
+        FROM claims AS o WHERE o.hold_id = {row}.hold_id
+    """
+
+
+def _rounded(dividend: str, divisor: str) -> str:
+    """SQL for a quotient, rounded half to even."""
+    whole, twice_rest = f"div({dividend}, {divisor})", f"2 * mod({dividend}, {divisor})"
+    return f"({whole} + CASE WHEN {twice_rest} + mod({whole}, 2) > {divisor} THEN 1 ELSE 0 END)"
+
+
+# The rule of `ledger.commission`, stated again from the rows. It is exact at the release, and each later step
+# may be rounded by a cent. A manual clawback can leave the seller too little, so that the fee pays the rest.
+_NAMED_FEES_ADD_UP = f"""
+    SELECT 'hold ' || h.hold_id AS example,
+           (h.named_minor, h.named_fee_minor) IS DISTINCT FROM (h.parts_minor, h.parts_fee) OR h.is_malformed
+           OR h.state = 'released' AND taken.has_manual IS NOT TRUE
+              AND abs(h.fee_minor - taken.fee - {_rounded("kept.minor * rest.fee", "rest.minor")})
+                  > taken.clawbacks
+                    + (SELECT count(released_minor) FROM taken_parts WHERE hold_id = h.hold_id) AS broken
+    FROM (
+        SELECT holds.*, named.minor AS parts_minor, named.fee AS parts_fee, named.is_malformed,
+               CAST(coalesce(split_fee_minor, fee_bps) AS numeric) AS rate,
+               CASE WHEN split_fee_minor IS NULL THEN {BASIS_POINTS} ELSE amount_minor END AS whole
+        FROM holds LEFT JOIN (
+            SELECT hold_id, sum(amount_minor - cancelled_minor) AS minor,
+                   sum(div(CAST(named_fee_minor AS numeric) * (amount_minor - cancelled_minor), amount_minor))
+                       AS fee,
+                   bool_or(named_fee_minor NOT BETWEEN 0 AND amount_minor OR place IS NULL) AS is_malformed
+            FROM refund_parts WHERE named_fee_minor IS NOT NULL GROUP BY hold_id
+        ) AS named USING (hold_id)
+        WHERE coalesce(named_minor, named_fee_minor, named.minor) IS NOT NULL OFFSET 0
+    ) AS h
+    CROSS JOIN LATERAL ({_taken_by_clawbacks("h")}) AS taken
+    CROSS JOIN LATERAL (SELECT h.amount_minor - h.refunded_minor - taken.seller - taken.fee AS minor) AS kept
+    CROSS JOIN LATERAL (
+        SELECT CASE parts_minor WHEN 0 THEN whole ELSE greatest(h.amount_minor - parts_minor, 1) END AS minor,
+               CASE parts_minor WHEN 0 THEN rate ELSE least(h.amount_minor - parts_minor, greatest(
+                   {_rounded("h.amount_minor * rate", "whole")} - parts_fee, 0)) END AS fee
+    ) AS rest
+"""
+
 # If the credit arrives again, the clawback is reversed in full: paid to the seller, or offset against debt.
 _CLAWBACKS_ADD_UP = f"""
     SELECT c.claim_id::text AS example,
            coalesce(booked.taken, 0) <> c.taken_minor
            OR coalesce(booked.owed, 0) <> c.amount_minor - c.taken_minor
            OR coalesce(booked.fee, 0) <> c.fee_minor
-           OR coalesce(booked.given_back, 0) <> CASE WHEN c.returned_at IS NULL THEN 0 ELSE c.amount_minor END
-           OR coalesce(booked.fee_restored, 0) <> CASE WHEN c.returned_at IS NULL THEN 0 ELSE c.fee_minor END
+           OR coalesce(booked.given_back, 0) <> CASE WHEN c.returned_at IS NULL THEN 0
+               ELSE c.amount_minor + c.fee_minor - coalesce(c.restored_fee_minor, c.fee_minor) END
+           OR coalesce(booked.fee_restored, 0) <> CASE WHEN c.returned_at IS NULL THEN 0
+               ELSE coalesce(c.restored_fee_minor, c.fee_minor) END
+           OR c.restored_fee_minor IS NOT NULL AND (c.returned_at IS NULL OR NOT EXISTS (
+               SELECT FROM holds WHERE hold_id = c.hold_id AND named_minor IS NOT NULL))
            AS broken
     FROM claims AS c
     LEFT JOIN (
@@ -152,11 +207,7 @@ _CLAWBACKS_ADD_UP = f"""
                 AND total.fee <= h.fee_minor)
     FROM claims AS c
     LEFT JOIN holds AS h ON h.hold_id = c.hold_id
-    CROSS JOIN LATERAL (
-        SELECT coalesce(sum(o.amount_minor), 0) AS seller, coalesce(sum(o.fee_minor), 0) AS fee
-        FROM claims AS o
-        WHERE o.hold_id = c.hold_id AND o.returned_at IS NULL
-    ) AS total
+    CROSS JOIN LATERAL ({_taken_by_clawbacks("c")}) AS total
     -- Cancelling a card refund reverses its clawback, and books another for what the provider has paid.
     CROSS JOIN LATERAL (
         SELECT coalesce(bool_or(a.booked_at = c.returned_at), false) AS is_cancelled,
@@ -173,6 +224,12 @@ CHECKS: Final = (
         "refunds_add_up",
         "each refund left its holds once, and is booked as the bank reported",
         _REFUNDS_ADD_UP,
+    ),
+    Check(
+        4,
+        "named_fees_add_up",
+        "a hold keeps the commission on what is left, after the fees that its refunds name",
+        _NAMED_FEES_ADD_UP,
     ),
     Check(4, "claims_add_up", "each clawback was taken from its seller or is still owed", _CLAWBACKS_ADD_UP),
 )

@@ -218,17 +218,22 @@ DISPUTE_SHARES_WERE_SIGNED: Final = f"""
                    AS sellers,
                '[' || coalesce(string_agg(
                    '{{' || {_text("seller_id", "share.seller_id")} || ','
-                   || {_number("amount", "(amount + refunded.minor)")} || '}}', ',' ORDER BY place
+                   || {_number("amount", "(amount + refunded.minor)")}
+                   {_if_given(_number("fee", "share.fee"))} || '}}', ',' ORDER BY place
                ) FILTER (WHERE kind = 'lost'), '') || ']' AS refunds,
                bool_or(kind = 'lost') AS is_lost,
                bool_and(CASE d.state WHEN 'resolved'
                             THEN kind IN ('won', 'lost') AND amount BETWEEN 0 AND h.amount_minor
-                            ELSE kind = 'open' AND amount = h.amount_minor END IS TRUE) AS fits
-        FROM ROWS FROM (json_to_recordset(l.dispute_shares) AS (seller_id text, kind text, amount bigint))
-            WITH ORDINALITY AS share(seller_id, kind, amount, place)
+                            ELSE kind = 'open' AND amount = h.amount_minor END IS TRUE
+                        -- The refunded portion of the resolution's amount has that portion of its fee.
+                        AND (refunded.minor = 0 OR kind <> 'lost' OR refunded.fee IS NOT DISTINCT FROM
+                             div(share.fee * refunded.minor, nullif(amount + refunded.minor, 0)))) AS fits
+        FROM ROWS FROM (
+            json_to_recordset(l.dispute_shares) AS (seller_id text, kind text, amount bigint, fee bigint)
+        ) WITH ORDINALITY AS share(seller_id, kind, amount, fee, place)
         LEFT JOIN holds AS h ON (h.payment_id, h.seller_id) = (p.payment_id, share.seller_id)
         CROSS JOIN LATERAL (
-            SELECT coalesce(sum(part.amount_minor), 0) AS minor
+            SELECT coalesce(sum(part.amount_minor), 0) AS minor, sum(part.named_fee_minor) AS fee
             FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
             WHERE (r.shop_id, r.order_id, r.origin, r.refund_id, part.hold_id)
                 = (l.shop_id, l.order_id, 'dispute', l.loss_id, h.hold_id)
@@ -237,7 +242,43 @@ DISPUTE_SHARES_WERE_SIGNED: Final = f"""
     WHERE coalesce(l.dispute_shares, l.booked_dispute_shares) IS NOT NULL
 """
 
+_REQUEST: Final = _content_hash(
+    "refund.requested",
+    *(
+        _text("refund_id", "r.refund_id"),
+        _text("order_id", "r.order_id"),
+        _number("refunds", "listed.refunds"),
+    ),
+)
+_NAMED_RESOLUTION: Final = _content_hash(
+    "dispute.resolved", _text("dispute_id", "r.refund_id"), _number("refunds", "listed.refunds")
+)
+# A card dispute's resolution may ask for more than it refunds, so its shares are hashed instead.
+_NAMED_FEES_WERE_SIGNED: Final = f"""
+    SELECT 'refund ' || r.shop_id || '/' || r.refund_id AS example,
+           r.content_hash <> CASE r.origin WHEN 'refund' THEN {_REQUEST} ELSE {_NAMED_RESOLUTION} END
+           AS broken
+    FROM refunds AS r
+    JOIN (
+        SELECT refund_key, '[' || string_agg(
+                   '{{' || {_text("seller_id", "seller_id")} || ','
+                   || {_number("amount", "amount_minor") + _if_given(_number("fee", "named_fee_minor"))}
+                   || '}}', ',' ORDER BY place) || ']' AS refunds
+        FROM refund_parts WHERE place IS NOT NULL GROUP BY refund_key
+    ) AS listed USING (refund_key)
+    WHERE r.origin = 'refund' OR NOT EXISTS (
+        SELECT FROM losses AS l
+        WHERE (l.shop_id, l.order_id, l.loss_id) = (r.shop_id, r.order_id, r.refund_id)
+          AND l.dispute_shares IS NOT NULL)
+"""
+
 CHECKS: Final = (
+    Check(
+        6,
+        "named_fees_were_signed",
+        "each refund that names a fee matches its request in every field",
+        _NAMED_FEES_WERE_SIGNED,
+    ),
     Check(
         6,
         "verdicts_were_signed",

@@ -79,7 +79,8 @@ _FEES_ARE_OF_THE_TERMS = f"""
         LEFT JOIN payments AS p ON p.payment_id = h.payment_id
     )
     SELECT 'hold ' || hold_id AS example,
-           (state = 'released' AND fee_minor <> div(parts, whole)
+           -- `named_fees_add_up` has the rule for a hold whose refunds name fees.
+           (state = 'released' AND named_minor IS NULL AND fee_minor <> div(parts, whole)
                 + CASE WHEN 2 * mod(parts, whole) > whole
                             OR (2 * mod(parts, whole) = whole AND mod(div(parts, whole), 2) = 1)
                        THEN 1 ELSE 0 END)

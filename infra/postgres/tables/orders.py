@@ -189,6 +189,9 @@ holds = Table(
     Column("starts_at_funding", Boolean, nullable=True),
     # The last funding after `held_at`. The trigger `holds_funded` sets it, and moves `release_at`.
     moment("period_started_at", nullable=True),
+    # The sums of the refunds that name a fee, and of those fees, less what was cancelled. Null if none has.
+    Column("named_minor", BigInteger, nullable=True),
+    Column("named_fee_minor", BigInteger, nullable=True),
     CheckConstraint(
         "CASE WHEN starts_at_funding THEN funding = 'confirmed' AND delivery_days IS NULL"
         " ELSE period_started_at IS NULL END",

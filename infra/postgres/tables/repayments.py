@@ -100,6 +100,10 @@ refund_parts = Table(
     # amount of a later attempt), and what operators returned to the seller.
     Column("reimbursed_minor", BigInteger, nullable=True),
     minor_units("cancelled_minor"),
+    # The commission that the shop returns with `amount_minor`; null if it falls in proportion.
+    Column("named_fee_minor", BigInteger, nullable=True),
+    # Its index in the request, if any part of that names a fee. The audit hashes the parts in this order.
+    Column("place", Integer, nullable=True),
     CheckConstraint("amount_minor BETWEEN 1 AND 1000000000000000", name="amount"),
     Index("refund_parts_hold_id_idx", "hold_id"),
     Index("refund_parts_seller_id_idx", "seller_id"),
@@ -209,6 +213,9 @@ claims = Table(
     moment("arrived_after", nullable=True),
     # For the cause `chargeback`: as in `taken_parts`.
     Column("is_provider_refund", Boolean, nullable=False, server_default=text("false")),
+    # The shop's part of the reversal if it is not `fee_minor`, because a refund has named a fee. The seller
+    # got the rest.
+    Column("restored_fee_minor", BigInteger, nullable=True),
     # For a small amount, only the fee may be left.
     CheckConstraint("amount_minor BETWEEN 0 AND 1000000000000000", name="amount"),
     CheckConstraint("fee_minor >= 0 AND amount_minor + fee_minor >= 1", name="fee"),

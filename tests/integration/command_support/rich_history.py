@@ -115,7 +115,7 @@ def _a_day_on_record(harness: Harness) -> None:
 def _recourse(harness: Harness, shop: str) -> None:
     resolved, open_, refunded = (_paid(harness, shop, {"s-1": 500, "s-2": 700}) for _ in range(3))
     harness.send_buyer_requests(dispute_opened(shop, resolved, dispute_id="d-resolved"))
-    harness.send_buyer_requests(dispute_resolved(shop, "d-resolved", {"s-1": 100}))
+    harness.send_buyer_requests(dispute_resolved(shop, "d-resolved", {"s-1": (100, 1)}))
     harness.send_buyer_requests(dispute_opened(shop, open_, dispute_id="d-open"))
     harness.send_buyer_requests(dispute_opened(shop, open_, dispute_id="d-refused", seller_ids=["s-9"]))
     harness.send_buyer_requests(refund_requested(shop, refunded, {"s-2": 700}))

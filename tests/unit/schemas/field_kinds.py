@@ -196,6 +196,8 @@ def _lines(count: int) -> list[dict[str, Any]]:
     return [{"line_id": str(n), "kind": "fee", "gross": 0, "fee": 1, "net": -1} for n in range(count)]
 
 
+FEE = Kind(accepted=(0, 1), refused=(None, "1", 1.0, True, False, -1, MAX + 1, []))
+
 # A field without a row here makes `test_the_table_has_a_row_for_every_field` fail.
 TABLE: dict[str, dict[str, Kind]] = {
     "order.paid": {
@@ -208,7 +210,7 @@ TABLE: dict[str, dict[str, Kind]] = {
         "splits": PARTS,
         "splits.0.seller_id": ID,
         "splits.0.amount": AMOUNT,
-        "splits.0.fee": Kind(accepted=(0, 1, 7_000), refused=(None, "1", 1.0, True, False, -1, MAX + 1, [])),
+        "splits.0.fee": Kind(accepted=(0, 1, 7_000), refused=FEE.refused),
         "protection_days": DAYS,
         "provider": NAME,
         "provider_reference": PROVIDERS_ID,
@@ -330,6 +332,7 @@ TABLE: dict[str, dict[str, Kind]] = {
         "refunds": PARTS_OR_NONE,
         "refunds.0.seller_id": ID,
         "refunds.0.amount": AMOUNT,
+        "refunds.0.fee": FEE,
     },
     "refund.requested": {
         "refund_id": ID,
@@ -337,6 +340,7 @@ TABLE: dict[str, dict[str, Kind]] = {
         "refunds": PARTS,
         "refunds.0.seller_id": ID,
         "refunds.0.amount": AMOUNT,
+        "refunds.0.fee": FEE,
     },
     "order.delivered": {"order_id": ID, "seller_ids": SELLERS},
     "order.cancelled": {"order_id": ID},

@@ -33,6 +33,7 @@ OPTIONAL = {
 CARD = {"provider": "acme-stripe", "provider_reference": "pi_1"}
 NOT_IN_EXAMPLES = {
     *(("order.paid", field) for field in ("splits.0.fee", *CARD)),
+    *((type_, "refunds.0.fee") for type_ in ("refund.requested", "dispute.resolved")),
     ("withdrawal.requested", "schedule_id"),
     ("bank.credited", "other_references"),
     *((type_, "passkey_signature") for type_ in TABLE if "passkey_signature" in TABLE[type_]),
@@ -104,6 +105,15 @@ def test_a_wrong_or_hostile_value_is_refused_by_the_name_of_its_field(type_: str
         assert checked.detail.isprintable(), value
         assert len(checked.detail) <= 300, value
         assert len(hash_of_raw(type_, data)) == 32, value
+
+
+@pytest.mark.parametrize("type_", ["refund.requested", "dispute.resolved"])
+def test_a_refunds_fee_is_at_most_its_amount(type_):
+    data = {"dispute_id": "d-1"} if type_ == "dispute.resolved" else {"refund_id": "r-1", "order_id": "o-1"}
+    part = {"seller_id": "s-1", "amount": 800}
+    assert parse_and_validate(type_, data | {"refunds": [part | {"fee": 800}]}).refunds[0].fee == 800
+    checked = parse_and_validate(type_, data | {"refunds": [part | {"fee": 801}]})
+    assert checked.detail == "refunds.0: fee: it exceeds the refunded amount"
 
 
 def test_a_splits_fee_is_optional_and_at_most_its_amount():

@@ -20,6 +20,7 @@ from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.postgres.deployment import Gate
 from ledger.card_totals import decide_position
+from ledger.commission import fee_of_portion
 from ledger.ids import derive_id, refund_clawback_id
 from ledger.postings import PostingKind
 from ledger.states import RefundState
@@ -29,12 +30,13 @@ from workers.escrow.card_orders.assignments import LossEvent, Recorded, record_l
 from workers.escrow.card_orders.losses import Losses
 from workers.escrow.card_orders.rebooking import rebook_orders
 from workers.escrow.clawbacks.booking import make_clawbacks, return_clawbacks
-from workers.escrow.clawbacks.decisions import fee_in
+from workers.escrow.clawbacks.part_store import AdjustableHold
 from workers.escrow.clawbacks.sharing import put_back, return_to_hold
 from workers.escrow.clawbacks.store import ActiveClawback, BookedClawback, Clawback, find_clawback
 from workers.escrow.disputes.commands import valid_event
 from workers.escrow.disputes.store import lock_orders
 from workers.escrow.disputes.working_set import NotHeldYet
+from workers.escrow.holds.commission_store import add_named_refund
 from workers.escrow.holds.resume import resume_orders
 from workers.escrow.holds.store import lock_holds_of_payments, mark_backing
 from workers.payment.orders.store import find_order_currency
@@ -130,15 +132,28 @@ def _return_part(
     """Return a part's open amount to where it came from; return the cause of that posting."""
     claim_id = refund_clawback_id(part.refund_key, part.hold_id, part.cancelled_minor)
     clawback = find_clawback(work.connection, claim_id)
+    hold = losses.allocation.holds[part.hold_id]
+    standing_minor = part.amount_minor - part.cancelled_minor
+    _count_named(work, hold, part, standing_minor, sign=-1)
     if clawback is None:
-        return return_to_hold(losses.allocation, losses.allocation.holds[part.hold_id], part.open_minor)
-    _reduce_clawback(work, losses, clawback, part)
+        _count_named(work, hold, part, standing_minor - part.open_minor, sign=1)
+        return return_to_hold(losses.allocation, hold, part.open_minor)
+    _reduce_clawback(work, hold, clawback, part)
     return booking.adjust(order, PostingKind.CARD_REFUND_CANCELLED, claim_id, part.open_minor, part)
 
 
-def _reduce_clawback(work: UnitOfWork, losses: Losses, clawback: BookedClawback, part: CardPart) -> None:
+def _count_named(work: UnitOfWork, hold: AdjustableHold, part: CardPart, minor: int, *, sign: int) -> None:
+    """Add a portion of a part that names a fee to its hold's commission, or with `sign` -1 remove it."""
+    fee = fee_of_portion(minor, amount_minor=part.amount_minor, named_fee_minor=part.named_fee_minor)
+    if fee is not None:
+        hold.share = hold.share.with_refund(sign * minor, sign * fee)
+        add_named_refund(work.connection, hold.hold_id, sign * minor, sign * fee)
+
+
+def _reduce_clawback(
+    work: UnitOfWork, hold: AdjustableHold, clawback: BookedClawback, part: CardPart
+) -> None:
     """Reverse the clawback of a refund after the release, and book another for what is not cancelled."""
-    hold = losses.allocation.holds[part.hold_id]
     whole = ActiveClawback(
         clawback.claim_id,
         clawback.hold_id,
@@ -146,18 +161,14 @@ def _reduce_clawback(work: UnitOfWork, losses: Losses, clawback: BookedClawback,
         clawback.amount_minor,
         clawback.fee_minor,
         clawback.order_id,
-    )
+    ).divided_for(hold.share)
     return_clawbacks(work, [whole])
     work.book_postings()
-    stays_minor = clawback.amount_minor + clawback.fee_minor - part.open_minor
+    stays_minor = whole.total_minor - part.open_minor
     if not stays_minor:
         return
-    fee = fee_in(
-        stays_minor,
-        left_minor=max(0, hold.unrecovered_minor + clawback.amount_minor),
-        fee_left_minor=hold.fee_to_return_minor + clawback.fee_minor,
-        commission=hold.commission,
-    )
+    _count_named(work, hold, part, stays_minor, sign=1)
+    fee = hold.share.plus(whole.total_minor, whole.fee_minor).fee_in(stays_minor)
     rest = Clawback(
         claim_id=refund_clawback_id(part.refund_key, part.hold_id, part.cancelled_minor + part.open_minor),
         shop_id=clawback.shop_id,

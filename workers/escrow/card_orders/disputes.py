@@ -66,11 +66,15 @@ def record_resolution(
     dispute_id: str,
     named: Sequence[SellerId] | None,
     excess_minor: Mapping[SellerId, int],
+    *,
+    fees_minor: Mapping[SellerId, int],
 ) -> None:
     """Record a dispute's end. `excess_minor` has each seller of the resolution, and none if it is won."""
     if named is None:
         return
     shares = [DisputeShare(seller_id=id_, kind="lost", amount=minor) for id_, minor in excess_minor.items()]
+    for share in (share for share in shares if share["seller_id"] in fees_minor):
+        share["fee"] = fees_minor[share["seller_id"]]
     if named and not shares:
         card = find_orders(work.connection, [order.payment_id])[order.payment_id]
         totals = structs.replace(card.totals, shares=card.requested_shares)

@@ -7,6 +7,7 @@ therefore depend neither on the order of events nor on the parts in which the pr
 
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 from uuid import UUID
 
 from accounting.journal.debts import lock_debts
@@ -16,7 +17,7 @@ from infra.postgres.deployment import Gate
 from ledger.card_totals import divide_chargeback
 from ledger.ids import SellerId
 from workers.escrow.clawbacks.booking import make_clawbacks, return_clawbacks
-from workers.escrow.clawbacks.decisions import fee_in
+from workers.escrow.clawbacks.decisions import ReleasedShare
 from workers.escrow.clawbacks.part_store import AdjustableHold, PartialChargebackOrder, find_last_reasons
 from workers.escrow.clawbacks.sharing import Allocation, clawback_of, put_back, take_from_hold
 from workers.escrow.clawbacks.store import ActiveClawback, find_chargeback_clawbacks
@@ -53,21 +54,27 @@ class Losses:
         return [hold for hold in self.allocation.holds.values() if hold.state == "released"]
 
     def borne_minor(self, hold: AdjustableHold) -> int:
-        clawbacks = self.clawbacks[hold.hold_id]
-        return hold.taken_back_minor + sum(
-            clawback.amount_minor + clawback.fee_minor for clawback in clawbacks
-        )
+        return hold.taken_back_minor + sum(clawback.total_minor for clawback in self.clawbacks[hold.hold_id])
 
     def room_minor(self, hold: AdjustableHold) -> int:
         """Return how much a hold would have left without the chargeback."""
         if hold.state != "released":
             return hold.left_minor + hold.taken_back_minor
-        return max(0, hold.unrecovered_minor + hold.fee_to_return_minor + self.borne_minor(hold))
+        return max(0, hold.share.seller_minor + hold.share.fee_minor + self.borne_minor(hold))
+
+    def lifted_share(self, hold: AdjustableHold) -> ReleasedShare:
+        """Return what a released hold would have left after `lift`."""
+        lifted = replace(hold)
+        for clawback in self.clawbacks[hold.hold_id]:
+            lifted.share = lifted.share.plus(clawback.total_minor, clawback.fee_minor)
+        for part in self.allocation.standing:
+            if part.hold_id == hold.hold_id and not part.refund_key:
+                lifted.release_late(part.amount_minor)
+        return lifted.share
 
     def returned_minor(self, hold: AdjustableHold) -> tuple[int, int]:
         """Return what the seller and the shop get back if a released hold's share is lifted."""
-        fee = hold.commission.on(hold.left_minor + hold.taken_back_minor) - hold.fee_minor
-        fee += sum(clawback.fee_minor for clawback in self.clawbacks[hold.hold_id])
+        fee = self.lifted_share(hold).fee_minor - hold.share.fee_minor
         return self.borne_minor(hold) - fee, fee
 
     def divide(self, order: CardOrder, refunds_minor: Mapping[SellerId, int] = {}) -> dict[UUID, int]:
@@ -94,13 +101,8 @@ class Losses:
                 gain_minor -= min(clawback_of(hold, more_minor, "").amount_minor, available[hold.key])
             elif more_minor < 0:
                 # The whole share is returned and pays the seller's debt first. Then the new one is taken.
-                returned, fee = self.returned_minor(hold)
-                retaken = share - fee_in(
-                    share,
-                    left_minor=max(0, hold.unrecovered_minor + returned),
-                    fee_left_minor=hold.fee_to_return_minor + fee,
-                    commission=hold.commission,
-                )
+                returned, _ = self.returned_minor(hold)
+                retaken = share - self.lifted_share(hold).fee_in(share)
                 gain_minor += max(-available[hold.key], max(0, returned - debts[hold.key]) - retaken)
         return gain_minor
 
@@ -113,6 +115,7 @@ class Losses:
             return
         before = {hold.hold_id: (hold.state, hold.fee_minor) for hold in allocation.holds.values()}
         return_clawbacks(self._work, clawbacks)
+        allocation.free(clawbacks)
         put_back(allocation, parts)
         self.fee_gain_minor += sum(clawback.fee_minor for clawback in clawbacks)
         self.fee_gain_minor += sum(hold.fee_minor - before[id_][1] for id_, hold in allocation.holds.items())

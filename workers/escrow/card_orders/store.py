@@ -29,6 +29,8 @@ class DisputeShare(TypedDict):
     amount: int
     # Won: the sum of the order's chargeback reversals once the awaited one has arrived.
     until: NotRequired[int]
+    # Lost: the fee that the resolution named. Only the audit reads it.
+    fee: NotRequired[int]
 
 
 @dataclass(frozen=True, slots=True)

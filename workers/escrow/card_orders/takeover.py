@@ -15,9 +15,9 @@ from accounting.journal.unit_of_work import UnitOfWork
 from ledger.ids import SellerId, derive_id
 from ledger.states import HoldState
 from workers.escrow.card_orders.losses import Losses
-from workers.escrow.clawbacks.decisions import fee_in
+from workers.escrow.clawbacks.decisions import ReleasedShare
 from workers.escrow.disputes import store
-from workers.escrow.disputes.decisions import ProtectedHold, RefundOf, ReleasedShare
+from workers.escrow.disputes.decisions import ProtectedHold, RefundOf
 from workers.escrow.disputes.working_set import WorkingSet
 from workers.escrow.holds.store import mark_backing, write_refunded
 from workers.payment.settlements.order_booking import Cause, OrderBooking
@@ -58,32 +58,40 @@ class Takeover:
 
     def released_share(self, hold_id: UUID) -> ReleasedShare:
         """Return what is refundable of a released hold without the chargeback."""
-        hold = self._losses.allocation.holds[hold_id]
-        seller_minor, fee = self._losses.returned_minor(hold)
-        return ReleasedShare(
-            max(0, hold.unrecovered_minor + seller_minor), hold.fee_to_return_minor + fee, hold.commission
-        )
+        return self._losses.lifted_share(self._losses.allocation.holds[hold_id])
 
-    @property
-    def returned_fees_minor(self) -> int:
-        """The fees that the chargeback has cost the shop, and that the refund can therefore use."""
-        return sum(self._losses.returned_minor(hold)[1] for hold in self._losses.released)
+    def find_returned_fees_minor(self, parts: Sequence[RefundOf]) -> int:
+        """Return the fees that the chargeback has cost the shop, and that the refund can therefore use."""
+        released = self._losses.released
+        returned_minor = sum(self._losses.returned_minor(hold)[1] for hold in released)
+        is_named = any(hold.share.commission.is_named for hold in released)
+        if is_named or any(part.named_fee_minor is not None for part in parts):
+            # The rest of the chargeback may now cost the shop more than the refund leaves it of these.
+            returned_minor -= sum(fee_minor for _, fee_minor in self._find_retaken(parts).values())
+        return returned_minor
+
+    def _find_retaken(self, parts: Sequence[RefundOf]) -> dict[UUID, tuple[int, int]]:
+        """Return what the rest of the chargeback takes from the seller and the fee of each released hold."""
+        asked, part_of = _by_seller(parts), {part.hold.hold_id: part for part in parts}
+        amounts = self._losses.divide(self._card.with_refund(asked), asked)
+        retaken = {}
+        for hold in self._losses.released:
+            share, minor = self._losses.lifted_share(hold), amounts[hold.hold_id]
+            if part := part_of.get(hold.hold_id):
+                share = share.with_refund(part.amount_minor, part.named_fee_minor)
+                share = share.plus(-part.amount_minor, -part.fee_minor)
+            fee_minor = share.fee_in(minor)
+            retaken[hold.hold_id] = minor - fee_minor, fee_minor
+        return retaken
 
     def find_spendable(self, parts: Sequence[RefundOf]) -> dict[SellerId, int]:
         """Return how much the refund may take from each released seller without creating a debt."""
-        holds, asked = self._losses.allocation.holds, _by_seller(parts)
-        shares = self._losses.divide(self._card.with_refund(asked), asked)
+        retaken = self._find_retaken(parts)
         debts = lock_debts(self._work.connection, [hold.key for hold in self._losses.released])
         spendable = {}
         for part in (part for part in parts if part.is_late):
-            hold, share = holds[part.hold.hold_id], self.released_share(part.hold.hold_id)
-            returned_minor, retaken_minor = self._losses.returned_minor(hold)[0], shares[hold.hold_id]
-            retaken_minor -= fee_in(
-                retaken_minor,
-                left_minor=share.seller_minor - part.seller_minor,
-                fee_left_minor=share.fee_minor - part.fee_minor,
-                commission=share.commission,
-            )
+            hold = self._losses.allocation.holds[part.hold.hold_id]
+            returned_minor, retaken_minor = self._losses.returned_minor(hold)[0], retaken[hold.hold_id][0]
             # Returned money pays the seller's debt first.
             kept_minor = max(retaken_minor, min(returned_minor, debts[hold.key]))
             spendable[hold.key.seller_id] = (

@@ -6,7 +6,6 @@ A clawback takes from the withdrawable balance. The rest becomes a debt, which l
 
 from collections.abc import Sequence
 from typing import Final, Literal
-from uuid import UUID
 
 from accounting.journal.debts import lock_debts, write_debts
 from accounting.journal.netting import DebtPaid, pay_debts
@@ -66,12 +65,10 @@ def return_clawbacks(work: UnitOfWork, clawbacks: Sequence[ActiveClawback]) -> N
     if not clawbacks:
         return
     waived = pay_debts(work, [(clawback.key, clawback.amount_minor) for clawback in clawbacks])
-    owed: dict[UUID, int] = {}
     for clawback, paid in zip(clawbacks, waived, strict=True):
         _post_return(work, clawback, waived=paid.amount_minor)
-        owed[clawback.claim_id] = paid.owed_minor
         _emit_reversed(work, clawback, paid)
-    mark_returned(work.connection, owed, now=work.now)
+    mark_returned(work.connection, clawbacks, [paid.owed_minor for paid in waived], now=work.now)
 
 
 def _post_clawback(work: UnitOfWork, clawback: Clawback, *, taken: int) -> None:

@@ -1,6 +1,7 @@
-"""Pure rules for allocating a chargeback across an order's money."""
+"""Pure rules for allocating a chargeback across an order's money, and between seller and shop."""
 
 from collections.abc import Sequence
+from dataclasses import dataclass, replace
 
 from ledger.commission import Commission
 from ledger.money import share_out
@@ -26,12 +27,61 @@ def spread(missing_minor: int, *groups: Sequence[int]) -> list[list[int]]:
     return shares
 
 
-def fee_in(share_minor: int, *, left_minor: int, fee_left_minor: int, commission: Commission) -> int:
+@dataclass(frozen=True, slots=True)
+class ReleasedShare:
     """
-    Return how much of an amount clawed back from a released hold comes from the shop's fee.
+    The seller's part and the fee of a released hold, net of refunds and clawbacks; minor units.
 
-    The fee that the shop keeps is the fee on the remaining amount. `left_minor` is the seller's part not yet
-    clawed back; `fee_left_minor` is the fee not yet returned.
+    Operators' clawbacks, `manual_minor` in all, may have taken more than the seller's part.
     """
-    stays_minor = commission.on(left_minor + fee_left_minor - share_minor)
-    return min(share_minor, fee_left_minor, max(0, fee_left_minor - stays_minor, share_minor - left_minor))
+
+    seller_minor: int
+    fee_minor: int
+    commission: Commission
+    manual_minor: int = 0
+
+    @property
+    def left_minor(self) -> int:
+        """How much refunds and chargebacks can still take."""
+        return max(0, self.seller_minor) + self.fee_minor
+
+    @property
+    def _kept_minor(self) -> int:
+        """What the buyer has neither been refunded nor has charged back."""
+        return self.seller_minor + self.fee_minor + self.manual_minor
+
+    def fee_in(self, amount_minor: int) -> int:
+        """
+        Return how much of an amount that is clawed back comes from the shop's fee.
+
+        The fee that the shop keeps is the fee on the remaining amount.
+        """
+        # Once a fee is named, an operators' clawback must not make the shop return more than it named.
+        before_minor = self._kept_minor if self.commission.is_named else self.left_minor
+        surplus_minor = self.fee_minor - self.commission.on(max(0, before_minor - amount_minor))
+        lacking_minor = amount_minor - max(0, self.seller_minor)
+        return min(amount_minor, self.fee_minor, max(0, surplus_minor, lacking_minor))
+
+    def fee_restored(self, amount_minor: int, *, unnamed_minor: int) -> int:
+        """
+        Return how much of an amount that comes back is the shop's; `unnamed_minor` if no refund named a fee.
+
+        A chargeback of 50.00 took 8.33 of a fee of 18.00 on 108.00. The postage of 8.00 was refunded next,
+        which left a fee of 5.00. The chargeback's reversal then restores 5.00, and not 8.33.
+        """
+        if not self.commission.is_named:
+            return unnamed_minor
+        lacking_minor = self.commission.on(self._kept_minor + amount_minor) - self.fee_minor
+        return min(amount_minor, max(0, lacking_minor))
+
+    def plus(self, amount_minor: int, fee_minor: int) -> "ReleasedShare":
+        """Return it after an amount has come back, of which `fee_minor` is the shop's."""
+        return replace(
+            self,
+            seller_minor=self.seller_minor + amount_minor - fee_minor,
+            fee_minor=self.fee_minor + fee_minor,
+        )
+
+    def with_refund(self, amount_minor: int, named_fee_minor: int | None) -> "ReleasedShare":
+        """Return it with the commission that applies after a refund; no money has moved yet."""
+        return replace(self, commission=self.commission.with_refund(amount_minor, named_fee_minor))

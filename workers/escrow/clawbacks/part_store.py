@@ -8,12 +8,13 @@ from uuid import UUID
 from sqlalchemy import Connection, text
 
 from accounting.facts import left_of_refund_sql
-from accounting.journal.debts import CHARGEBACKS, fee_to_return_sql, unrecovered_sql
+from accounting.journal.debts import CHARGEBACKS, fee_to_return_sql, manual_clawbacks_sql, unrecovered_sql
 from accounting.journal.postings import SellerCurrency
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import taken_parts
 from ledger.commission import Commission
 from ledger.ids import OrderId
+from workers.escrow.clawbacks.decisions import ReleasedShare
 from workers.escrow.holds.commission_store import commission_sql
 from workers.payout.refunds.store import UnsentPart
 
@@ -49,10 +50,9 @@ class AdjustableHold:
     refunded_minor: int
     taken_back_minor: int
     fee_minor: int
-    commission: Commission
     is_disputed: bool
-    unrecovered_minor: int
-    fee_to_return_minor: int
+    # Its amounts apply only once the hold is released.
+    share: ReleasedShare
     clawbacks: int
     parts: int
 
@@ -64,10 +64,15 @@ class AdjustableHold:
     def left_minor(self) -> int:
         return self.amount_minor - self.refunded_minor
 
-    @property
-    def left_to_claw_back_minor(self) -> int:
-        # A manual clawback may exceed the remaining amount.
-        return max(0, self.unrecovered_minor)
+    def release_late(self, amount_minor: int) -> int:
+        """Add a deduction that is restored after the release to the released hold; return the fee in it."""
+        unnamed_minor = self.share.commission.on(self.left_minor + amount_minor) - self.fee_minor
+        fee_minor = self.share.fee_restored(amount_minor, unnamed_minor=unnamed_minor)
+        self.refunded_minor -= amount_minor
+        self.taken_back_minor -= amount_minor
+        self.fee_minor += fee_minor
+        self.share = self.share.plus(amount_minor, fee_minor)
+        return fee_minor
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,17 +141,17 @@ def find_adjustable_holds(connection: Connection, payment_ids: Sequence[UUID]) -
             refunded_minor=row.refunded_minor,
             taken_back_minor=row.taken_back_minor,
             fee_minor=row.fee_minor,
-            commission=Commission(*row.commission),
             is_disputed=row.is_disputed,
-            unrecovered_minor=int(row.unrecovered),
-            fee_to_return_minor=int(row.fee_to_return),
+            share=ReleasedShare(
+                int(row.unrecovered), int(row.fee_to_return), Commission(*row.commission), int(row.manual)
+            ),
             clawbacks=row.clawbacks,
             parts=row.parts,
         )
         for row in connection.execute(
             text(f"""
                 SELECT h.*, {unrecovered_sql("h")} AS unrecovered, {fee_to_return_sql("h")} AS fee_to_return,
-                       {commission_sql("h")} AS commission,
+                       {commission_sql("h")} AS commission, {manual_clawbacks_sql("h")} AS manual,
                        EXISTS (SELECT FROM dispute_holds AS f
                                JOIN disputes AS d ON d.dispute_key = f.dispute_key AND d.state = 'open'
                                WHERE f.hold_id = h.hold_id) AS is_disputed,

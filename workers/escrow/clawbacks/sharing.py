@@ -23,7 +23,7 @@ from ledger.event_ids import EventKind
 from ledger.ids import derive_id
 from ledger.postings import Posting, PostingKind
 from schemas.outgoing import HoldReduced, HoldRestored, SellerDebitReversed
-from workers.escrow.clawbacks.decisions import fee_in, spread
+from workers.escrow.clawbacks.decisions import spread
 from workers.escrow.clawbacks.part_store import (
     AdjustableHold,
     PartialChargebackOrder,
@@ -97,8 +97,8 @@ class Allocation:
         """Add the clawbacks that this transaction reverses to what their holds have left to claw back."""
         for clawback in clawbacks:
             if clawback.hold_id is not None and clawback.hold_id in self.holds:
-                self.holds[clawback.hold_id].unrecovered_minor += clawback.amount_minor
-                self.holds[clawback.hold_id].fee_to_return_minor += clawback.fee_minor
+                hold = self.holds[clawback.hold_id]
+                hold.share = hold.share.plus(clawback.total_minor, clawback.fee_minor)
 
     def take(self) -> list[Clawback]:
         """Deduct partial chargebacks from open holds and refunds; return the clawbacks to book."""
@@ -144,7 +144,7 @@ def _take_off(allocation: Allocation, order: PartialChargebackOrder, reason: str
         order.missing_minor - order.shared_minor,
         [hold.left_minor for hold in open_],
         [part.open_minor for part in unsent],
-        [hold.left_to_claw_back_minor + hold.fee_to_return_minor for hold in released],
+        [hold.share.left_minor for hold in released],
     )
     for hold, share in zip(open_, off_holds, strict=True):
         if share:
@@ -223,12 +223,7 @@ def _take_part(
 def clawback_of(
     hold: AdjustableHold, share: int, reason: str, *, is_provider_refund: bool = False
 ) -> Clawback:
-    fee = fee_in(
-        share,
-        left_minor=hold.left_to_claw_back_minor,
-        fee_left_minor=hold.fee_to_return_minor,
-        commission=hold.commission,
-    )
+    fee = hold.share.fee_in(share)
     return Clawback(
         claim_id=derive_id(f"chargeback:{hold.clawbacks}", hold.hold_id),
         shop_id=hold.key.shop_id,
@@ -256,7 +251,8 @@ def put_back(allocation: Allocation, parts: Sequence[TakenPart]) -> None:
         elif hold.state == "released":
             late.append(part)
         else:
-            _lift(hold, part)
+            hold.refunded_minor -= part.amount_minor
+            hold.taken_back_minor -= part.amount_minor
             hold.state = "frozen" if hold.is_disputed else "held"
             _post(allocation, part, PostingKind.HELD_RESTORED, part.amount_minor)
             _emit(allocation, part, EventKind.HOLD_RESTORED, HoldRestored)
@@ -264,11 +260,6 @@ def put_back(allocation: Allocation, parts: Sequence[TakenPart]) -> None:
     mark_parts_returned(
         allocation.work.connection, returned | _release_late(allocation, late), now=allocation.work.now
     )
-
-
-def _lift(hold: AdjustableHold, part: TakenPart) -> None:
-    hold.refunded_minor -= part.amount_minor
-    hold.taken_back_minor -= part.amount_minor
 
 
 def _put_back_to_refund(allocation: Allocation, part: TakenPart, refund_key: UUID) -> None:
@@ -289,10 +280,7 @@ def _release_late(allocation: Allocation, parts: Sequence[TakenPart]) -> dict[UU
     coming = []
     for part in parts:
         hold = allocation.holds[part.hold_id]
-        _lift(hold, part)
-        fee = hold.commission.on(hold.left_minor) - hold.fee_minor
-        hold.fee_minor += fee
-        coming.append((hold.key, part.amount_minor - fee))
+        coming.append((hold.key, part.amount_minor - hold.release_late(part.amount_minor)))
     paid = pay_debts(allocation.work, coming)
     returned: dict[UUID, tuple[int, int] | None] = {}
     for part, (key, minor), debt in zip(parts, coming, paid, strict=True):

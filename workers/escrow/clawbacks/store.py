@@ -1,7 +1,7 @@
 """SQL for clawbacks (`claims`): find those to book and those to reverse."""
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, fields
+from collections.abc import Sequence
+from dataclasses import dataclass, fields, replace
 from datetime import datetime
 from typing import Any, Final
 from uuid import UUID
@@ -14,6 +14,7 @@ from accounting.journal.debts import (
     fee_to_return_sql,
     left_to_claw_back_sql,
     makes_a_clawback_sql,
+    manual_clawbacks_sql,
     taken_off_sql,
     unrecovered_sql,
 )
@@ -24,6 +25,7 @@ from infra.postgres.lookups import FENCE, lookup_sql
 from infra.postgres.tables import claims, holds, payments, receivables, sellers
 from ledger.commission import Commission
 from ledger.ids import OrderId, SellerId, ShopId, derive_id
+from workers.escrow.clawbacks.decisions import ReleasedShare
 from workers.escrow.holds.commission_store import commission_sql
 
 
@@ -58,7 +60,7 @@ class Clawback:
 
 @dataclass(frozen=True, slots=True)
 class ActiveClawback:
-    """A booked clawback that is about to be reversed in full; minor units."""
+    """A booked clawback that is about to be reversed in full: what seller and shop get back; minor units."""
 
     claim_id: UUID
     hold_id: UUID | None
@@ -67,6 +69,28 @@ class ActiveClawback:
     fee_minor: int
     order_id: OrderId | None
     is_provider_refund: bool = False
+
+    @property
+    def total_minor(self) -> int:
+        return self.amount_minor + self.fee_minor
+
+    def divided_for(self, share: ReleasedShare) -> "ActiveClawback":
+        """Return it with the division between seller and shop that its hold's commission now calls for."""
+        fee_minor = share.fee_restored(self.total_minor, unnamed_minor=self.fee_minor)
+        return replace(self, amount_minor=self.total_minor - fee_minor, fee_minor=fee_minor)
+
+
+def find_released_share(connection: Connection, hold_id: UUID) -> ReleasedShare:
+    """Read what is left of a locked, released hold."""
+    row = connection.execute(
+        text(f"""
+            SELECT {unrecovered_sql("h")} AS seller, {fee_to_return_sql("h")} AS fee,
+                   {commission_sql("h")} AS commission, {manual_clawbacks_sql("h")} AS manual
+            FROM holds AS h WHERE h.hold_id = :id
+        """),
+        {"id": hold_id},
+    ).one()
+    return ReleasedShare(int(row.seller), int(row.fee), Commission(*row.commission), int(row.manual))
 
 
 def find_clawbacks_to_book(connection: Connection, payment_ids: Sequence[UUID]) -> list[Clawback]:
@@ -114,12 +138,12 @@ def find_obsolete(connection: Connection, payment_ids: Sequence[UUID]) -> list[A
 
     Also covers orders whose partial chargeback is reallocated because a submitted refund was not paid.
     """
-    return [
-        _active_clawback_of(row)
-        for row in connection.execute(
+    return _to_reverse(
+        connection,
+        connection.execute(
             text(f"""
                 SELECT c.claim_id, c.hold_id, c.shop_id, c.seller_id, c.currency, c.amount_minor,
-                       c.fee_minor, h.order_id, c.is_provider_refund
+                       c.fee_minor, h.order_id, c.is_provider_refund, h.named_minor
                 FROM claims AS c
                 JOIN holds AS h ON h.hold_id = c.hold_id
                 JOIN payments AS p ON p.payment_id = h.payment_id
@@ -134,24 +158,38 @@ def find_obsolete(connection: Connection, payment_ids: Sequence[UUID]) -> list[A
                 ORDER BY c.claim_id
             """),
             {"ids": list(payment_ids)},
-        )
-    ]
+        ).all(),
+    )
 
 
 def find_chargeback_clawbacks(connection: Connection, payment_ids: Sequence[UUID]) -> list[ActiveClawback]:
     """Return the clawbacks for these orders' chargebacks that are not reversed."""
-    holds_of = lookup_sql("holds", "hold_id, order_id", {"payment_id": "CAST(:ids AS uuid[])"})
+    holds_of = lookup_sql("holds", "hold_id, order_id, named_minor", {"payment_id": "CAST(:ids AS uuid[])"})
     rows = connection.execute(
         text(f"""
             SELECT c.claim_id, c.hold_id, c.shop_id, c.seller_id, c.currency, c.amount_minor, c.fee_minor,
-                   h.order_id, c.is_provider_refund
+                   h.order_id, c.is_provider_refund, h.named_minor
             FROM ({holds_of}) AS h
             CROSS JOIN LATERAL (SELECT * FROM claims WHERE hold_id = h.hold_id {FENCE}) AS c
             WHERE c.cause = 'chargeback' AND c.returned_at IS NULL ORDER BY c.claim_id
         """),
         {"ids": uuid_array(payment_ids)},
     )
-    return [_active_clawback_of(row) for row in rows]
+    return _to_reverse(connection, rows.all())
+
+
+def _to_reverse(connection: Connection, rows: Sequence[Row[Any]]) -> list[ActiveClawback]:
+    """Return clawbacks as they are reversed, in this order. A hold's must all be reversed together."""
+    named = {row.hold_id for row in rows if row.named_minor is not None}
+    shares = {hold_id: find_released_share(connection, hold_id) for hold_id in named}
+    clawbacks = []
+    for row in rows:
+        clawback = _active_clawback_of(row)
+        if share := shares.get(row.hold_id):
+            clawback = clawback.divided_for(share)
+            shares[row.hold_id] = share.plus(clawback.total_minor, clawback.fee_minor)
+        clawbacks.append(clawback)
+    return clawbacks
 
 
 def _active_clawback_of(row: Row[Any]) -> ActiveClawback:
@@ -177,15 +215,24 @@ def without_known(connection: Connection, clawbacks: Sequence[Clawback]) -> list
     return [clawback for clawback in clawbacks if clawback.claim_id not in known]
 
 
-def mark_returned(connection: Connection, owed: Mapping[UUID, int], *, now: datetime) -> None:
-    """Close reversed clawbacks. `owed` maps each to the remaining debt reported for its seller."""
+def mark_returned(
+    connection: Connection, clawbacks: Sequence[ActiveClawback], owed_minor: Sequence[int], *, now: datetime
+) -> None:
+    """Close reversed clawbacks. `owed_minor` has the remaining debt that each reported for its seller."""
     connection.execute(
         text("""
-            UPDATE claims SET returned_at = :now, returned_owed_minor = given.owed
-            FROM unnest(CAST(:ids AS uuid[]), CAST(:owed AS numeric[])) AS given(claim_id, owed)
+            UPDATE claims SET returned_at = :now, returned_owed_minor = given.owed,
+                              restored_fee_minor = nullif(given.fee, claims.fee_minor)
+            FROM unnest(CAST(:ids AS uuid[]), CAST(:owed AS numeric[]), CAST(:fees AS bigint[]))
+                AS given(claim_id, owed, fee)
             WHERE claims.claim_id = given.claim_id
         """),
-        {"ids": list(owed), "owed": list(owed.values()), "now": now},
+        {
+            "ids": [clawback.claim_id for clawback in clawbacks],
+            "owed": list(owed_minor),
+            "fees": [clawback.fee_minor for clawback in clawbacks],
+            "now": now,
+        },
     )
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Annotated
 from uuid import UUID
@@ -36,6 +36,24 @@ from workers.payment.orders.store import find_order_currency
 from workers.payout.refunds.store import mark_imported
 from workers.shops.store import find_state
 
+FeesOption = Annotated[
+    fields.Fees | None,
+    Option(
+        "--fee",
+        metavar="SELLER=AMOUNT",
+        help="The commission returned with a seller's --part; repeatable, default: in proportion.",
+    ),
+]
+
+
+def read_fees(fees: Mapping[SellerId, Amount] | None, currency: str) -> dict[SellerId, int]:
+    return {seller: amount.minor_in(currency) for seller, amount in (fees or {}).items()}
+
+
+def describe_parts(parts: Mapping[SellerId, int], fees: Mapping[SellerId, int]) -> dict[str, object]:
+    """Return a refund's amounts as the details of an operator action."""
+    return {"parts": parts, "named_fees": fees} if fees else {"parts": parts}
+
 
 @dataclass(frozen=True, slots=True)
 class LostRefund:
@@ -47,6 +65,7 @@ class LostRefund:
     parts: dict[SellerId, int]
     amount_minor: int
     currency: str
+    fees: dict[SellerId, int] = field(default_factory=dict)
 
     @property
     def refund_key(self) -> UUID:
@@ -83,7 +102,7 @@ def adopt_refund(work: UnitOfWork, lost: LostRefund) -> bool:
         ) from None
     refund = store.find_refund_outcome(work.connection, lost.refund_key)
     if refund is None:
-        raise RuntimeError("the refund was booked but cannot be read back")
+        raise CommandFailed(_describe_rejection(work))
     if refund.state == "rejected":
         raise CommandFailed(
             f"order {lost.order_id} is unknown or no longer holds that amount: {refund.reason}"
@@ -143,6 +162,7 @@ class ResolveDispute(_DecisionForShop):
         "Resolve a dispute",
         "Decide an overdue dispute on the shop's behalf. The buyer gets the refunds, and the sellers keep"
         " the rest. Leave them empty to refund nothing.",
+        omit=("fees",),
     )
 
     dispute: Annotated[fields.ExternalId, Argument("DISPUTE", "The dispute's id.")]
@@ -154,6 +174,7 @@ class ResolveDispute(_DecisionForShop):
             help=f"Refund to the buyer from a seller's share; repeatable, default: no refund. {AMOUNT_HELP}",
         ),
     ] = None
+    fees: FeesOption = None
 
     def find_currency(self, connection: Connection) -> str | None:
         opened = store.find_opening(connection, self.shop, self.dispute)
@@ -166,8 +187,9 @@ class ResolveDispute(_DecisionForShop):
         if opened is None:
             raise CommandFailed(f"shop {shop} has no dispute {dispute}")
         parts, currency = self._read_parts(work.connection, opened.order_id, self.parts or {})
+        fees = read_fees(self.fees, currency)
         with valid_event():
-            data = DisputeResolved(dispute_id=dispute, refunds=_as_refunds(parts))
+            data = DisputeResolved(dispute_id=dispute, refunds=_as_refunds(parts, fees))
         overdue_at = opened.opened_at + timedelta(seconds=context.settings.dispute_alarm_seconds)
         if find_state(work.connection, shop) != "closing" and work.certain_now <= overdue_at:
             raise CommandFailed(
@@ -177,7 +199,7 @@ class ResolveDispute(_DecisionForShop):
             )
         key = refund_key_of(shop, "dispute", dispute)
         self._book(work, key, data)
-        details = {"refund_key": key if parts else None, "parts": parts, "currency": currency}
+        details = {"refund_key": key if parts else None, **describe_parts(parts, fees), "currency": currency}
         context.record("dispute_resolved", f"{shop}/{dispute}", details)
         refunded = money(sum(parts.values()), currency)
         return Result(
@@ -201,6 +223,7 @@ class RequestRefund(_DecisionForShop):
         fields.Parts,
         Option("--part", metavar="SELLER=AMOUNT", help=f"One seller's share; repeatable. {AMOUNT_HELP}"),
     ]
+    fees: FeesOption = None
 
     def find_currency(self, connection: Connection) -> str | None:
         return find_order_currency(connection, self.shop, self.order)
@@ -209,8 +232,9 @@ class RequestRefund(_DecisionForShop):
         work, shop, refund = context.work, self.shop, self.refund
         context.require_shop(shop)
         parts, currency = self._read_parts(work.connection, self.order, self.parts)
+        fees = read_fees(self.fees, currency)
         with valid_event():
-            data = RefundRequested(refund_id=refund, order_id=self.order, refunds=_as_refunds(parts))
+            data = RefundRequested(refund_id=refund, order_id=self.order, refunds=_as_refunds(parts, fees))
         state = find_state(work.connection, shop)
         if state != "closing":
             raise CommandFailed(
@@ -219,7 +243,7 @@ class RequestRefund(_DecisionForShop):
             )
         key = refund_key_of(shop, "refund", refund)
         self._book(work, key, data)
-        details = {"refund_key": key, "parts": parts, "currency": currency}
+        details = {"refund_key": key, **describe_parts(parts, fees), "currency": currency}
         context.record("refund_requested", f"{shop}/{refund}", details)
         refunded = money(sum(parts.values()), currency)
         return Result(
@@ -267,8 +291,13 @@ def valid_event() -> Iterator[None]:
         raise BadUsage(f"{'.'.join(map(str, first['loc']))}: {first['msg']}") from None
 
 
-def _as_refunds(parts: Mapping[SellerId, int]) -> tuple[RefundPart, ...]:
-    return tuple(RefundPart(seller_id=seller, amount=minor) for seller, minor in parts.items())
+def _as_refunds(parts: Mapping[SellerId, int], fees: Mapping[SellerId, int]) -> tuple[RefundPart, ...]:
+    if strangers := sorted(fees.keys() - parts.keys()):
+        raise BadUsage(f"--fee: seller {strangers[0]} has no --part")
+    return tuple(
+        RefundPart(seller_id=seller, amount=minor, **({"fee": fees[seller]} if seller in fees else {}))
+        for seller, minor in parts.items()
+    )
 
 
 def _describe_rejection(work: UnitOfWork) -> str:
@@ -286,7 +315,9 @@ def _as_asked(lost: LostRefund) -> InboundEvent:
 
     It bypasses the inbox, so the shop can still resend the original event.
     """
-    data = RefundRequested(refund_id=lost.refund_id, order_id=lost.order_id, refunds=_as_refunds(lost.parts))
+    with valid_event():
+        refunds = _as_refunds(lost.parts, lost.fees)
+        data = RefundRequested(refund_id=lost.refund_id, order_id=lost.order_id, refunds=refunds)
     return _as_event(lost.shop_id, lost.refund_key, data)
 
 

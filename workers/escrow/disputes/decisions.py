@@ -5,11 +5,11 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from uuid import UUID
 
-from ledger.commission import Commission
+from ledger.commission import fee_of_portion
 from ledger.ids import SellerId
 from ledger.states import HoldState
 from schemas.reasons import Reason
-from workers.escrow.clawbacks.decisions import fee_in
+from workers.escrow.clawbacks.decisions import ReleasedShare
 from workers.refusals import Refused
 
 # Money that is still protected: a dispute may freeze it, a refund may take from it.
@@ -60,15 +60,6 @@ class Freeze:
 
 
 @dataclass(frozen=True, slots=True)
-class ReleasedShare:
-    """The seller's part and the fee of a released hold, net of refunds and clawbacks; minor units."""
-
-    seller_minor: int
-    fee_minor: int
-    commission: Commission
-
-
-@dataclass(frozen=True, slots=True)
 class RefundOf:
     """One seller's part of a refund. After the release, `fee_minor` of it comes from the shop's fee."""
 
@@ -77,6 +68,8 @@ class RefundOf:
     fee_minor: int = 0
     # What the seller's balance lacks. The shop advances it, and the seller owes it.
     advance_minor: int = 0
+    # The commission that the shop returns with it; None if that falls in proportion.
+    named_fee_minor: int | None = None
 
     @property
     def is_late(self) -> bool:
@@ -156,6 +149,22 @@ def decide_resolution(
     return decide_refund((hold for hold in holds if hold.hold_id in frozen_ids), refunds), excess
 
 
+def name_fees(decision: GiveBack, asked: Mapping[SellerId, int], fees: Mapping[SellerId, int]) -> GiveBack:
+    """Give the parts of a refund their named fees. One that is less than was asked gets its portion."""
+    return GiveBack(
+        tuple(
+            replace(
+                part,
+                named_fee_minor=fee_of_portion(
+                    part.amount_minor, amount_minor=asked[seller_id], named_fee_minor=fees.get(seller_id)
+                ),
+            )
+            for part in decision.parts
+            for seller_id in (part.hold.seller_id,)
+        )
+    )
+
+
 def decide_late_refund(
     hold: ProtectedHold,
     share: ReleasedShare,
@@ -163,6 +172,7 @@ def decide_late_refund(
     *,
     is_funded: bool,
     asked_at: datetime | None,
+    named_fee_minor: int | None = None,
 ) -> RefundOf | Refused:
     """Decide one seller's part of a refund after the release, and divide it between seller and shop."""
     if not hold.allows_late_refund(asked_at):
@@ -171,18 +181,13 @@ def decide_late_refund(
         )
     if not is_funded:
         return Refused(Reason.NOT_REFUNDABLE, "refunds: released money is refundable only while it is funded")
-    if amount_minor > share.seller_minor + share.fee_minor:
+    if amount_minor > share.left_minor:
         return Refused(
             Reason.NOT_REFUNDABLE,
             f"refunds: the amount exceeds what is still refundable for seller {hold.seller_id}",
         )
-    fee_minor = fee_in(
-        amount_minor,
-        left_minor=share.seller_minor,
-        fee_left_minor=share.fee_minor,
-        commission=share.commission,
-    )
-    return RefundOf(hold, amount_minor, fee_minor)
+    fee_minor = share.with_refund(amount_minor, named_fee_minor).fee_in(amount_minor)
+    return RefundOf(hold, amount_minor, fee_minor, named_fee_minor=named_fee_minor)
 
 
 @dataclass(slots=True)

@@ -35,11 +35,17 @@ from workers.escrow.disputes.decisions import (
     decide_dispute,
     decide_resolution,
     freeze,
+    name_fees,
     unfreeze,
 )
 from workers.escrow.disputes.late_refunds import RefundMustWait, lock_balances
 from workers.escrow.disputes.order_updates import cancel, deliver, repeat_schedules
-from workers.escrow.disputes.refunds import give_back_parts, request_refund
+from workers.escrow.disputes.refunds import (
+    give_back_parts,
+    named_fees,
+    refuse_unsupported_fees,
+    request_refund,
+)
 from workers.escrow.disputes.working_set import (
     NAMES_ORDER,
     NotHeldYet,
@@ -382,14 +388,14 @@ def _resolve_dispute(
     named = find_named_sellers(work, order, data.dispute_id)
     asked = {SellerId(refund.seller_id): refund.amount for refund in data.refunds}
     decision, excess = decide_resolution(holds_to_refund(work, working_set, order), hold_ids, named, asked)
+    decision = refuse_unsupported_fees(work, data) or decision
     if isinstance(decision, Refused):
         _reject_resolution(work, event, decision)
         return True
     if decision.parts:
-        give_back_parts(
-            work, working_set, event, order, decision, origin="dispute", refund_id=data.dispute_id
-        )
-    record_resolution(work, order, data.dispute_id, named, excess)
+        refund = name_fees(decision, asked, named_fees(data))
+        give_back_parts(work, working_set, event, order, refund, origin="dispute", refund_id=data.dispute_id)
+    record_resolution(work, order, data.dispute_id, named, excess, fees_minor=named_fees(data))
     store.mark_resolved(
         work.connection, dispute.dispute_key, resolution_hash=event.content_hash, now=work.now
     )

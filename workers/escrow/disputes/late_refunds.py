@@ -27,7 +27,7 @@ from schemas.disputes import RefundRequested
 from schemas.reasons import Reason
 from workers.escrow.card_orders.takeover import find_takeover
 from workers.escrow.clawbacks.booking import make_clawbacks
-from workers.escrow.clawbacks.store import Clawback
+from workers.escrow.clawbacks.store import Clawback, find_released_share
 from workers.escrow.disputes import recovery_store, store
 from workers.escrow.disputes.decisions import (
     GiveBack,
@@ -37,6 +37,7 @@ from workers.escrow.disputes.decisions import (
     decide_cover,
     decide_late_refund,
     decide_refund,
+    name_fees,
 )
 from workers.escrow.disputes.working_set import WorkingSet
 from workers.escrow.holds.overdue_store import has_due_holds
@@ -101,6 +102,7 @@ def evaluate_refund(
     working_set: WorkingSet,
     order: store.Order,
     asked: Mapping[SellerId, int],
+    fees: Mapping[SellerId, int],
     *,
     asked_at: datetime | None,
 ) -> GiveBack | Refused:
@@ -115,22 +117,32 @@ def evaluate_refund(
     of_held = decide_refund(
         holds, {seller: minor for seller, minor in asked.items() if seller not in released}
     )
-    if isinstance(of_held, Refused) or not released:
+    if isinstance(of_held, Refused):
+        return of_held
+    of_held = name_fees(of_held, asked, fees)
+    if not released:
         return of_held
     late: list[RefundOf] = []
     for seller_id, hold in released.items():
         if takeover:
             share, is_funded = takeover.released_share(hold.hold_id), True
         else:
-            share, is_funded = store.find_released_share(work.connection, hold.hold_id), order.funded
-        part = decide_late_refund(hold, share, asked[seller_id], is_funded=is_funded, asked_at=asked_at)
+            share, is_funded = find_released_share(work.connection, hold.hold_id), order.funded
+        part = decide_late_refund(
+            hold,
+            share,
+            asked[seller_id],
+            is_funded=is_funded,
+            asked_at=asked_at,
+            named_fee_minor=fees.get(seller_id),
+        )
         if isinstance(part, Refused):
             return part
         late.append(part)
     cover, returned_minor = working_set.cover[order.shop_id, order.currency], 0
     if takeover:
         available = takeover.find_spendable((*of_held.parts, *late))
-        returned_minor = takeover.returned_fees_minor
+        returned_minor = takeover.find_returned_fees_minor((*of_held.parts, *late))
     else:
         available = {seller_id: working_set.available[_key(order, seller_id)] for seller_id in released}
     covered = decide_cover(late, available, cover, returned_fees_minor=returned_minor)

@@ -4,6 +4,7 @@ from uuid import UUID
 
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
+from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.event_ids import DisputeEvent, dispute_event_id
 from ledger.ids import OrderId, SellerId, ShopId, key_id, refund_attempt_id, refund_part_id
@@ -16,11 +17,13 @@ from workers.escrow.card_orders.takeover import find_takeover
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import GiveBack, RefundOf, give_back
 from workers.escrow.disputes.late_refunds import apply_data_loss, claw_back, evaluate_refund, record_advances
-from workers.escrow.disputes.working_set import WorkingSet, answer_again, answer_id, reject
+from workers.escrow.disputes.working_set import WorkingSet, answer_again, answer_id, reject, rejection_of
+from workers.escrow.holds.commission_store import add_named_refund
 from workers.messages import SubmitRefund
 from workers.payout.refunds.store import NewRefund, RefundPart, insert_refund
 from workers.refusals import Refused
 from workers.runtime.errors import LostRace
+from workers.runtime.intake import refuse_keeping_key
 
 
 def refund_key_of(shop_id: ShopId, origin: str, refund_id: str) -> UUID:
@@ -30,6 +33,19 @@ def refund_key_of(shop_id: ShopId, origin: str, refund_id: str) -> UUID:
     A refund lost in a restore therefore reaches the bank under the same id again.
     """
     return key_id("refund", shop_id, origin, refund_id)
+
+
+def named_fees(data: RefundRequested | DisputeResolved) -> dict[SellerId, int]:
+    return {SellerId(part.seller_id): part.fee for part in data.refunds if part.fee is not None}
+
+
+def refuse_unsupported_fees(work: UnitOfWork, data: RefundRequested | DisputeResolved) -> Refused | None:
+    """Refuse named fees while an older worker may run; it would charge the commission in proportion."""
+    if not named_fees(data) or Gate.RELEASE_0_10.is_open(work.connection):
+        return None
+    return Refused(
+        Reason.INVALID_DATA, "refunds: `fee` is not supported until Holdfast's upgrade is finalized"
+    )
 
 
 def request_refund(
@@ -42,6 +58,9 @@ def request_refund(
             return False
         answer_again(work, event)
         return True
+    if event.sender_active and (unsupported := refuse_unsupported_fees(work, data)):
+        refuse_keeping_key(work, [(event, unsupported)], rejection_of)
+        return True
     order = working_set.order(event.shop_id, OrderId(data.order_id))
     decision: GiveBack | Refused
     if not event.sender_active:
@@ -50,7 +69,9 @@ def request_refund(
         decision = Refused(Reason.UNKNOWN_ORDER, "order_id: no such order")
     else:
         asked = {SellerId(refund.seller_id): refund.amount for refund in data.refunds}
-        decision = evaluate_refund(work, working_set, order, asked, asked_at=working_set.asked_at[event.key])
+        decision = evaluate_refund(
+            work, working_set, order, asked, named_fees(data), asked_at=working_set.asked_at[event.key]
+        )
         # An imported refund has no such time: the bank has paid it.
         if working_set.asked_at[event.key] is not None:
             holds = [hold for hold in working_set.holds_of(order) if hold.seller_id in asked]
@@ -86,13 +107,13 @@ def give_back_parts(
     The refund is sent to the bank once the order's credit has arrived.
     """
     row = _refund_row(work, event, order, decision, origin=origin, refund_id=refund_id)
-    parts = [RefundPart(part.hold.hold_id, part.hold.seller_id, part.amount_minor) for part in decision.parts]
     if takeover := find_takeover(work, working_set, order):
         takeover.lift_chargeback(decision.parts)
-    if not insert_refund(work.connection, row, parts):
+    if not insert_refund(work.connection, row, _part_rows(event, decision)):
         raise LostRace("the refund was booked concurrently by another worker")
     for part in decision.parts:
         hold = part.hold
+        add_named_refund(work.connection, hold.hold_id, part.amount_minor, part.named_fee_minor)
         if part.is_late:
             asked_at = working_set.asked_at.get(event.key)
             claw_back(work, working_set, order, part, refund=row, asked_at=asked_at)
@@ -117,6 +138,20 @@ def give_back_parts(
         work.command(PAYOUT_BANK, SubmitRefund(refund_keys=(row.refund_key,)))
     record_advances(work, order, decision.parts)
     request_rebooking(work, order)
+
+
+def _part_rows(event: InboundEvent, decision: GiveBack) -> list[RefundPart]:
+    """If the request names a fee, each part keeps its place in it, so that the audit can hash it again."""
+    data = event.data
+    asked = data.refunds if isinstance(data, RefundRequested | DisputeResolved) and named_fees(data) else ()
+    places = {part.seller_id: place for place, part in enumerate(asked)}
+    return [
+        RefundPart(
+            hold.hold_id, hold.seller_id, part.amount_minor, part.named_fee_minor, places.get(hold.seller_id)
+        )
+        for part in decision.parts
+        for hold in (part.hold,)
+    ]
 
 
 def _emit_refunded(work: UnitOfWork, refund: NewRefund, part: RefundOf) -> None:

@@ -9,7 +9,6 @@ from uuid import UUID
 from sqlalchemy import Connection, select, text
 
 from accounting.facts import is_funded_sql, lacks_money_sql, owes_money_sql
-from accounting.journal.debts import fee_to_return_sql, left_to_claw_back_sql
 from accounting.reconciliation.open_transfers import is_sent_transfer_sql
 from accounting.reconciliation.settlement_store import awaits_cover_sql
 from accounting.reconciliation.suspense import is_unmatched_credit_sql
@@ -17,11 +16,9 @@ from infra.postgres.bulk import insert_rows
 from infra.postgres.lookups import FENCE, filter_sql, lookup_sql
 from infra.postgres.references import comparable_sql
 from infra.postgres.tables import dispute_holds, disputes, refunds
-from ledger.commission import Commission
 from ledger.ids import OrderId, ShopId
 from ledger.states import HoldState
-from workers.escrow.disputes.decisions import OrderMoney, ProtectedHold, ReleasedShare
-from workers.escrow.holds.commission_store import commission_sql
+from workers.escrow.disputes.decisions import OrderMoney, ProtectedHold
 
 OrderKey = tuple[str, str]  # shop id, order id
 
@@ -228,19 +225,6 @@ def lock_holds_of(
             taken_back_minor=row.taken_back_minor,
         )
     return found
-
-
-def find_released_share(connection: Connection, hold_id: UUID) -> ReleasedShare:
-    """Read what is still refundable of a locked, released hold."""
-    row = connection.execute(
-        text(f"""
-            SELECT {left_to_claw_back_sql("h")} AS seller_left, {fee_to_return_sql("h")} AS fee_left,
-                   {commission_sql("h")} AS commission
-            FROM holds AS h WHERE h.hold_id = :id
-        """),
-        {"id": hold_id},
-    ).one()
-    return ReleasedShare(int(row.seller_left), int(row.fee_left), Commission(*row.commission))
 
 
 def find_order_money(connection: Connection, payment_id: UUID) -> OrderMoney:

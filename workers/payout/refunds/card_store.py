@@ -33,6 +33,7 @@ class CardPart:
     open_minor: int
     reimbursed_minor: int
     cancelled_minor: int
+    named_fee_minor: int | None = None
 
     @property
     def settled_minor(self) -> int:
@@ -46,7 +47,7 @@ def find_parts(connection: Connection, payment_ids: Collection[UUID]) -> dict[UU
         text(f"""
             SELECT p.payment_id, r.refund_key, r.refund_id, r.event_id, r.attempt, part.hold_id,
                    part.seller_id, part.amount_minor, {open_sql("r", "part")}, {reimbursed_sql("r", "part")},
-                   part.cancelled_minor
+                   part.cancelled_minor, part.named_fee_minor
             FROM ({_PAYMENTS}) AS p
             CROSS JOIN LATERAL (
                 SELECT * FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id) {FENCE}

@@ -123,6 +123,9 @@ class RefundPart:
     hold_id: UUID
     seller_id: SellerId
     amount_minor: int
+    # Given only to `insert_refund`, as are the columns of these names.
+    named_fee_minor: int | None = None
+    place: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -48,6 +48,7 @@ _OF_MATCHES: Final = (EventKind.ORDER_FUNDED, EventKind.ORDER_PAYMENT_DIFFERS)
 _OPTIONAL: Final = frozenset(
     {"cancelled_at", "split_fee_minor", "delivery_days", "delivered_at", "refund_days"}
     | {*OPTIONAL_CONTENT, "starts_at_funding", "period_started_at", "is_provider_refund"}
+    | {"named_minor", "named_fee_minor", "restored_fee_minor"}
 )
 
 _PAYMENTS: Final = f"""
@@ -58,6 +59,7 @@ _PAYMENTS: Final = f"""
 """
 _HOLDS: Final = """
     SELECT hold_id, seller_id, state, amount_minor, refunded_minor - taken_back_minor AS refunded_minor,
+           named_minor, named_fee_minor,
            taken_back_minor, fee_minor, currency, protection_days, held_at, release_at, released_at,
            rearmed_at, split_fee_minor, delivery_days, delivered_at, refund_days, starts_at_funding,
            period_started_at
@@ -163,7 +165,8 @@ _PARTS: Final = """
 """
 _CLAWBACKS: Final = """
     SELECT claim_id, name, seller_id, currency, amount_minor, taken_minor, cause, reason, hold_id,
-           made_at, returned_at, fee_minor, nullif(is_provider_refund, false) AS is_provider_refund
+           made_at, returned_at, fee_minor, restored_fee_minor,
+           nullif(is_provider_refund, false) AS is_provider_refund
     FROM claims
     WHERE hold_id = ANY(CAST(:holds AS uuid[])) OR (shop_id = :shop AND order_id = :order)
     ORDER BY made_at

@@ -183,6 +183,8 @@ class History:
                 return f"{money(amount_minor, currency)}, at the earliest"
             case "holds", "delivered_at" | "period_started_at" | "release_at" | "rearmed_at":
                 amount_minor -= row["refunded_minor"] + row["taken_back_minor"]
+            case "claims", "returned_at" if "restored_fee_minor" in row:
+                amount_minor += row["fee_minor"] - row["restored_fee_minor"]
             case "refunds", "ended_at" if row["state"] == RefundState.SETTLED:
                 amount_minor -= sum(
                     part["amount_minor"]

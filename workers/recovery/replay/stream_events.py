@@ -16,7 +16,7 @@ from infra.messaging.ingress import InboundEvent
 from infra.messaging.signed_messages import SEALED_TYPES
 from infra.rabbitmq.kept_inbound import KeptMessage
 from ledger.states import AttemptState
-from schemas.disputes import DisputeResolved, RefundRequested
+from schemas.disputes import DisputeResolved, RefundPart, RefundRequested
 from schemas.envelope import Envelope, MalformedMessage, parse_message
 from schemas.event_data import EventData
 from schemas.inbound import INBOUND, InvalidData, hash_of_raw, validate_data
@@ -238,6 +238,7 @@ def _summarize(event: InboundEvent) -> Summary:
     parts = [part for name in _PARTS for part in values.get(name) or ()]
     shown += [
         f"{money(part.amount, currency) if currency else f'{part.amount} minor units'} of {part.seller_id}"
+        + (f" with a fee of {part.fee}" if isinstance(part, RefundPart) and part.fee is not None else "")
         for part in parts[:_MOST_PARTS]
     ]
     if len(parts) > _MOST_PARTS:

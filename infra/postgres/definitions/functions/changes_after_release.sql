@@ -19,7 +19,8 @@ AS $$
         SELECT seller_id, currency, at, claim_id AS cause_id, kind,
                coalesce(order_id, (SELECT order_id FROM holds WHERE hold_id = c.hold_id)) AS order_id,
                cause = 'refund' OR is_provider_refund AS is_refund,
-               sign * (amount_minor + fee_minor) AS minor, -sign * fee_minor AS fees
+               sign * (amount_minor + fee_minor) AS minor,
+               CASE sign WHEN 1 THEN -fee_minor ELSE coalesce(restored_fee_minor, fee_minor) END AS fees
         FROM claims AS c, LATERAL (VALUES (made_at, 1, 'claimed'), (returned_at, -1, 'claim_reversed')) AS step (at, sign, kind)
         WHERE shop_id = of_shop AND (made_at >= since AND made_at < until OR returned_at >= since AND returned_at < until)
         UNION ALL

@@ -56,6 +56,8 @@ _SABOTAGE = {
     "holds_add_up": "UPDATE holds SET amount_minor = amount_minor + 1 WHERE state = 'held'",
     "held_equals_open_holds": "UPDATE holds SET amount_minor = amount_minor + 1 WHERE state = 'held'",
     "refunds_add_up": "DELETE FROM refund_parts",
+    "named_fees_add_up": "UPDATE holds SET named_fee_minor = named_fee_minor + 1",
+    "named_fees_were_signed": "UPDATE refund_parts SET named_fee_minor = named_fee_minor + 1",
     "claims_add_up": "UPDATE claims SET amount_minor = amount_minor + 1",
     "seller_credits_add_up": "UPDATE seller_credits SET amount_minor = amount_minor + 1",
     "seller_credits_were_requested": "UPDATE seller_credits SET event_id = NULL, counted_on = NULL",

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from ledger.commission import Commission
 from ledger.money import fee_minor
-from workers.escrow.clawbacks.decisions import fee_in, spread
+from workers.escrow.clawbacks.decisions import ReleasedShare, spread
 
 places = st.lists(st.integers(0, 10**12), max_size=5)
 
@@ -33,7 +33,7 @@ def test_nothing_gives_more_than_it_has_and_only_what_nobody_has_is_lost(
 
 @pytest.mark.parametrize(("share", "fee"), [(4_000, 100), (10_000, 250), (1, 0)])
 def test_the_fee_that_stays_is_that_of_the_rest(share: int, fee: int) -> None:
-    assert fee_in(share, left_minor=9_750, fee_left_minor=250, commission=Commission(10_000, 250)) == fee
+    assert ReleasedShare(9_750, 250, Commission(10_000, 250)).fee_in(share) == fee
 
 
 @given(st.integers(1, 10**12), st.integers(0, 10_000), st.data())
@@ -43,6 +43,6 @@ def test_the_fee_and_the_seller_give_a_share_together(amount: int, bps: int, dat
     if not left + fee_left:
         return
     share = data.draw(st.integers(1, left + fee_left))
-    fee = fee_in(share, left_minor=left, fee_left_minor=fee_left, commission=Commission(amount, bps))
+    fee = ReleasedShare(left, fee_left, Commission(amount, bps)).fee_in(share)
     assert 0 <= fee <= fee_left
     assert 0 <= share - fee <= left

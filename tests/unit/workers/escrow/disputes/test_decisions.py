@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from ledger.commission import Commission
 from ledger.states import HoldState
 from schemas.reasons import Reason
+from workers.escrow.clawbacks.decisions import ReleasedShare
 from workers.escrow.disputes.decisions import (
     Freeze,
     GiveBack,
@@ -18,7 +19,6 @@ from workers.escrow.disputes.decisions import (
     ProtectedHold,
     RefundCover,
     RefundOf,
-    ReleasedShare,
     decide_cover,
     decide_delivery,
     decide_dispute,

@@ -1,0 +1,306 @@
+"""A refund names its commission: the seller gets the price of what was kept, less its commission."""
+
+import itertools
+import random
+
+import pytest
+from sqlalchemy import text
+
+from accounting.audit.run import run_audit
+from accounting.errors import BadUsage, CommandFailed
+from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
+from tests.integration.workers.payment.settlements.card_support import (
+    SIGNS,
+    emitted,
+    payable,
+    scan,
+    sellers_of,
+)
+from tests.workflow_support.books import find_violations
+from tests.workflow_support.cards import CardShop, audit_findings, line
+from tests.workflow_support.events import (
+    dispute_opened,
+    dispute_resolved,
+    fresh,
+    order_paid,
+    refund_requested,
+)
+from tests.workflow_support.harness import unfinalized
+from tests.workflow_support.shop_books import assert_books_agree
+from tests.workflow_support.shops import HandlerShop
+from workers.escrow.card_orders.commands import CancelRefund
+from workers.escrow.disputes.commands import LostRefund, RequestRefund, ResolveDispute, adopt_refund
+from workers.shops.commands import CloseShop
+
+# Items, as (price, commission).
+GOODS, POSTAGE, CHEAP, DEAR = (100_00, 10_00), (8_00, 8_00), (50_00, 2_50), (50_00, 10_00)
+PARCEL, PAIR = (GOODS, POSTAGE), (CHEAP, DEAR)
+BACK, WON, RELEASE = ("chargeback", 20_00), ("chargeback_reversal", 20_00), ("release",)
+# An order's items and what happens to it; then what the seller and the shop end with.
+STORIES = {
+    "goods": (PARCEL, [("request", GOODS)], 0, 8_00),
+    "postage": (PARCEL, [("request", POSTAGE)], 90_00, 10_00),
+    "the dear item": (PAIR, [("request", DEAR)], 47_50, 2_50),
+    "the cheap item": (PAIR, [("request", CHEAP)], 40_00, 10_00),
+    "two of three": ((*PARCEL, CHEAP), [("request", GOODS), ("request", POSTAGE)], 47_50, 2_50),
+    "postage and a rebate": (PARCEL, [("request", POSTAGE), ("request", 30_00)], 63_00, 7_00),
+    "postage and a chargeback": (PARCEL, [("request", POSTAGE), ("chargeback", 50_00)], 45_00, 5_00),
+    "the cheap item and a chargeback": (PAIR, [("request", CHEAP), BACK], 24_00, 6_00),
+    "postage and a won chargeback": (PARCEL, [("request", POSTAGE), BACK, WON], 90_00, 10_00),
+    "the cheap item and a won chargeback": (PAIR, [("request", CHEAP), BACK, WON], 40_00, 10_00),
+}
+CURRENCIES = iter(sorted(CURRENCY_DIGITS.keys() - WITHDRAWN_CURRENCIES - {"CNY"}))
+
+
+def new_shop(harness, *, by_card, deposit=0):
+    """Safeguarding is by currency, so each shop has its own."""
+    shop = (CardShop if by_card else HandlerShop)(harness, currency=next(CURRENCIES), fee_bps=1_000)
+    harness.execute("UPDATE shops SET refund_days = 30 WHERE shop_id = :id", id=shop.id)
+    if deposit:
+        shop.deposit(deposit)
+    return shop
+
+
+def sell(shop, *carts):
+    """Return a paid order for each cart. Its one seller has the order's id."""
+    orders = []
+    for items in carts:
+        order_id, (amount, fee) = fresh("o"), map(sum, zip(*items, strict=True))
+        order = shop.order_data(order_id=order_id, splits={order_id: amount})
+        order["splits"][0]["fee"] = fee
+        orders.append(order)
+    shop.harness.send_orders(*(order_paid(shop.id, order) for order in orders))
+    move(shop, [("payment", order, order["amount"]) for order in orders])
+    return orders
+
+
+def move(shop, lines):
+    """Report money that came or went. The bank reports no refund of a transfer."""
+    if isinstance(shop, CardShop):
+        if lines:
+            shop.settle(*(line(kind, order, SIGNS[kind] * minor) for kind, order, minor in lines))
+        return
+    for kind, order, minor in lines:
+        if kind == "chargeback":
+            shop.entry(-minor, order["bank_reference"], takes_back=order["order_id"])
+        else:
+            entry = {"statement_line": order["order_id"]} if kind == "payment" else {}
+            shop.entry(minor, order["bank_reference"], **entry)
+
+
+def refund(shop, order, part, **event):
+    return refund_requested(shop.id, order, {order["order_id"]: part}, **event)
+
+
+def play(shop, runs):
+    """Give every order its next fact at once."""
+    for step in range(max(len(facts) for _, facts in runs)):
+        now = [(order, *facts[step]) for order, facts in runs if step < len(facts)]
+        move(shop, [(kind, order, *values) for order, kind, *values in now if kind in SIGNS])
+        if events := [refund(shop, order, *values) for order, kind, *values in now if kind == "request"]:
+            shop.harness.send_buyer_requests(*events)
+            shop.harness.fire_timers("check_refund")
+        shop.release(*(order for order, kind, *_ in now if kind == "release"))
+        scan(shop)
+        assert shop.surplus() == 0
+
+
+def sequences(facts, *, by_card):
+    """Return the facts and the release in each order. A provider reports each refund too."""
+    asked = [part[0] if isinstance(part, tuple) else part for kind, part in facts if kind == "request"]
+    lines = [("refund", minor) for minor in asked if by_card]
+    return [
+        one
+        for one in itertools.permutations([*facts, *lines, RELEASE])
+        if WON not in one or one.index(BACK) < one.index(WON)
+    ]
+
+
+def assert_all_agree(shop):
+    assert_books_agree(shop.harness.engine, shop.id)
+    assert (audit_findings(shop.harness.engine), find_violations(shop.harness.engine)) == ({}, {})
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("most", [4, pytest.param(120, marks=pytest.mark.release)])
+@pytest.mark.parametrize("by_card", [False, True])
+def test_seller_and_shop_end_with_the_same_money_in_any_order(harness, by_card, most):
+    deposit, chance = 1_000_000 if by_card else 0, random.Random(1)  # noqa: S311
+    shop, runs = new_shop(harness, by_card=by_card, deposit=deposit), []
+    for story, (_, facts, *_) in STORIES.items():
+        found = sequences(facts, by_card=by_card)
+        runs += [(story, one) for one in chance.sample(found, min(most, len(found)))]
+    orders = sell(shop, *(STORIES[story][0] for story, _ in runs))
+    play(shop, [(order, facts) for order, (_, facts) in zip(orders, runs, strict=True)])
+
+    assert emitted(shop, "refund.rejected") == []
+    found = sellers_of(shop)
+    for order, (story, facts) in zip(orders, runs, strict=True):
+        has = [found[order["order_id"]][account] for account in ("available", "held", "receivable")]
+        assert has == [STORIES[story][2], 0, 0], (story, facts)
+    assert shop.balances()["fees"] == deposit + sum(STORIES[story][3] for story, _ in runs)
+    assert_all_agree(shop)
+
+
+@pytest.mark.parametrize("released_at", range(4))
+def test_a_cancelled_refund_takes_its_fee_with_it(harness, released_at):
+    """The provider pays a rebate of 27.00, and nothing or half of the postage."""
+    shop = new_shop(harness, by_card=True, deposit=100_00)
+    unpaid, half_paid = orders = sell(shop, PARCEL, PARCEL)
+
+    def request_postage():
+        harness.send_buyer_requests(
+            *(refund(shop, one, POSTAGE, refund_id=one["order_id"]) for one in orders)
+        )
+        move(shop, [("refund", unpaid, 27_00), ("refund", half_paid, 31_00)])
+
+    steps = [
+        lambda: harness.send_buyer_requests(*(refund(shop, one, 27_00) for one in orders)),
+        request_postage,
+        lambda: [
+            shop.command(CancelRefund(shop=shop.id, refund=one["order_id"], why="unpaid")) for one in orders
+        ],
+    ]
+    steps.insert(released_at, lambda: shop.release(*orders))
+    for step in steps:
+        step()
+    # 81.00 of 108.00 with 18.00, and 77.00 of 104.00 with 14.00.
+    assert [shop.has(one["order_id"]) for one in orders] == [81_00 - 13_50, 77_00 - 10_37]
+    assert shop.surplus() == 0
+    assert_all_agree(shop)
+
+
+@pytest.mark.parametrize("by_card", [False, True])
+def test_a_resolution_names_its_fee(harness, by_card):
+    shop = new_shop(harness, by_card=by_card)
+    [order] = sell(shop, PARCEL)
+    harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1"))
+    harness.send_buyer_requests(dispute_resolved(shop.id, "d-1", {order["order_id"]: GOODS}))
+    shop.release(order)
+    assert (shop.has(order["order_id"]), shop.balances()["fees"]) == (0, 8_00)
+    assert_all_agree(shop)
+
+
+def test_a_card_resolution_beyond_the_sellers_rest_is_audited_with_its_fee(harness):
+    shop = new_shop(harness, by_card=True)
+    orders = sell(shop, PAIR, PAIR)
+    for order, refunded in zip(orders, (30_00, 100_00), strict=True):
+        id_ = order["order_id"]
+        harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id=id_))
+        harness.send_buyer_requests(refund(shop, order, refunded))
+        harness.send_buyer_requests(dispute_resolved(shop.id, id_, {id_: (100_00, 12_50)}))
+    assert emitted(shop, "dispute.rejected") == []
+    assert_all_agree(shop)
+
+
+@pytest.mark.parametrize("line_first", [False, True])
+def test_the_shop_returns_a_fee_only_from_its_payable_balance(harness, line_first):
+    """The provider's fee has used 13.00 of the commission of 18.00. Its refund line costs 3.33 more."""
+    shop = new_shop(harness, by_card=True)
+    [order] = sell(shop, PARCEL)
+    shop.release(order)
+    shop.settle(line("fee", gross=0, fee=13_00))
+    if line_first:
+        move(shop, [("refund", order, 20_00)])
+    [answer] = harness.send_buyer_requests(refund(shop, order, POSTAGE))
+    assert (answer.type, answer.data["reason"]) == ("refund.rejected", "insufficient_funds")
+    shop.deposit(4_20 if line_first else 3_00)
+    harness.send_buyer_requests(refund(shop, order, POSTAGE))
+    assert (shop.has(order["order_id"]), payable(shop)) == (79_20 if line_first else 90_00, 0)
+    assert shop.surplus() == 0
+    assert_all_agree(shop)
+
+
+def test_a_seller_who_has_withdrawn_need_not_pay_for_the_postage(harness):
+    shop = new_shop(harness, by_card=False)
+    [order] = sell(shop, PARCEL)
+    seller = order["order_id"]
+    shop.release(order)
+    shop.enrol(seller)
+    shop.pay_out(seller, 90_00)
+    harness.send_buyer_requests(refund(shop, order, POSTAGE))
+    harness.send_buyer_requests(refund(shop, order, (50_00, 5_00)))
+    [debit], [rejection] = emitted(shop, "seller.debited"), emitted(shop, "refund.rejected")
+    assert (debit["amount"], debit["fee_returned"], rejection["reason"]) == (0, 8_00, "insufficient_funds")
+    assert (shop.has(seller), payable(shop)) == (0, 10_00)
+    assert_all_agree(shop)
+
+
+def test_the_audit_notices_a_changed_fee(harness):
+    shop = new_shop(harness, by_card=False)
+    [order] = sell(shop, PARCEL)
+    shop.release(order)
+    harness.send_buyer_requests(refund(shop, order, POSTAGE))
+
+    def noticed(*changes):
+        with harness.engine.connect() as connection:
+            for change in changes:
+                connection.execute(text(f"UPDATE {change} WHERE seller_id = :id"), {"id": order["order_id"]})
+            return {
+                one.check.name for one in run_audit(connection) if not one.ok and "named" in one.check.name
+            }
+
+    assert noticed() == set()
+    assert noticed("claims SET fee_minor = 798, amount_minor = 2") == {"named_fees_add_up"}
+    assert noticed("holds SET named_fee_minor = 799") == {"named_fees_add_up"}
+    assert noticed("holds SET named_fee_minor = 799", "refund_parts SET named_fee_minor = 799") == {
+        "named_fees_were_signed"
+    }
+
+
+def test_a_fee_waits_for_the_upgrade_and_keeps_its_ids(harness):
+    shop = new_shop(harness, by_card=False)
+    [order] = sell(shop, (*PARCEL, DEAR))
+    harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1"))
+
+    def ask():
+        events = (
+            refund(shop, order, POSTAGE, refund_id="r-1"),
+            dispute_resolved(shop.id, "d-1", {order["order_id"]: DEAR}),
+        )
+        return harness.send_buyer_requests(*events)
+
+    with unfinalized(harness.engine, "0138"):
+        refusals = {(one.type, one.data["reason"], one.data["detail"]) for one in ask()}
+    why = "invalid_data", "refunds: `fee` is not supported until Holdfast's upgrade is finalized"
+    assert refusals == {("refund.rejected", *why), ("dispute.rejected", *why)}
+    ask()
+    shop.release(order)
+    assert shop.has(order["order_id"]) == 90_00
+    assert_all_agree(shop)
+
+
+def test_operators_name_the_fee_for_a_shop_that_is_gone(harness):
+    shop = new_shop(harness, by_card=False)
+    [order] = sell(shop, (*PARCEL, DEAR))
+    id_ = order["order_id"]
+    harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1"))
+    shop.command(CloseShop(shop=shop.id))
+    asked = {"shop": shop.id, "refund": "r-1", "order": id_, "parts": [f"{id_}=800"]}
+    with pytest.raises(BadUsage, match="--fee: seller other has no --part"):
+        shop.command(RequestRefund(**asked, fees=["other=0"]))
+    with pytest.raises(BadUsage, match="fee: it exceeds the refunded amount"):
+        shop.command(RequestRefund(**asked, fees=[f"{id_}=801"]))
+    shop.command(RequestRefund(**asked, fees=[f"{id_}=800"]))
+    shop.command(ResolveDispute(shop=shop.id, dispute="d-1", parts=[f"{id_}=5000"], fees=[f"{id_}=1000"]))
+    shop.release(order)
+    assert shop.has(id_) == 90_00
+
+
+def test_an_imported_refund_with_its_fee_is_the_shops_request(harness):
+    shop = new_shop(harness, by_card=False)
+    [order] = sell(shop, PARCEL)
+    id_ = order["order_id"]
+    lost = LostRefund(shop.id, "r-1", id_, {id_: 8_00}, 8_00, shop.currency, {id_: 8_00})
+    with (
+        unfinalized(harness.engine, "0138"),
+        pytest.raises(CommandFailed, match="upgrade is finalized"),
+        harness.transactions.begin("import") as work,
+    ):
+        adopt_refund(work, lost)
+    with harness.transactions.begin("import") as work:
+        assert adopt_refund(work, lost)
+    answers = harness.send_buyer_requests(refund(shop, order, POSTAGE, refund_id="r-1"))
+    assert "refund.rejected" not in {one.type for one in answers}
+    shop.release(order)
+    assert shop.has(id_) == 90_00
