@@ -408,6 +408,25 @@ CREATE FUNCTION public.lower_limits(of_shop text, in_scope text, of_seller text,
             RETURN true;
         END $$;
 
+CREATE FUNCTION public.move_deadline() RETURNS trigger
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    IF OLD.delivery_days IS NULL OR OLD.delivered_at IS NOT NULL OR OLD.released_at IS NOT NULL
+        OR coalesce(NEW.delivered_at, NEW.released_at) IS NOT NULL THEN
+        RAISE EXCEPTION 'only a hold that awaits its delivery is postponed' USING ERRCODE = 'restrict_violation';
+    END IF;
+    IF OLD.postponed_until IS NOT NULL THEN
+        NEW.postponed_until := greatest(
+            NEW.postponed_until, least(OLD.postponed_until, pg_catalog.statement_timestamp()));
+    END IF;
+    NEW.release_at := greatest(
+        NEW.postponed_until, OLD.held_at + pg_catalog.make_interval(secs => OLD.delivery_days * OLD.day_seconds)
+    ) + pg_catalog.make_interval(secs => OLD.protection_days * OLD.day_seconds);
+    RETURN NEW;
+END
+$$;
+
 CREATE FUNCTION public.never_captured(of_payment uuid, as_of timestamp with time zone) RETURNS TABLE(hold_id uuid, amount_minor bigint)
     LANGUAGE sql STABLE PARALLEL SAFE
     AS $$
@@ -743,18 +762,22 @@ $$;
 
 CREATE FUNCTION public.start_period() RETURNS trigger
     LANGUAGE plpgsql
-    AS $$ BEGIN
-        IF OLD.delivered_at IS NOT NULL OR NEW.delivered_at IS NULL THEN
-            RAISE EXCEPTION 'a hold is delivered once' USING ERRCODE = 'restrict_violation';
-        END IF;
-        NEW.delivered_at := greatest(pg_catalog.clock_timestamp(), OLD.held_at);
-        IF OLD.delivery_days IS NOT NULL THEN
-            NEW.release_at := least(
-                OLD.release_at,
-                NEW.delivered_at + pg_catalog.make_interval(secs => OLD.protection_days * OLD.day_seconds));
-        END IF;
-        RETURN NEW;
-    END $$;
+    AS $$
+BEGIN
+    IF OLD.delivered_at IS NOT NULL OR NEW.delivered_at IS NULL THEN
+        RAISE EXCEPTION 'a hold is delivered once' USING ERRCODE = 'restrict_violation';
+    END IF;
+    NEW.delivered_at := greatest(pg_catalog.clock_timestamp(), OLD.held_at, OLD.released_at);
+    IF OLD.postponed_until IS NOT NULL AND OLD.released_at IS NULL THEN
+        NEW.release_at := NEW.delivered_at + pg_catalog.make_interval(secs => OLD.protection_days * OLD.day_seconds);
+    ELSIF OLD.delivery_days IS NOT NULL THEN
+        NEW.release_at := least(
+            OLD.release_at,
+            NEW.delivered_at + pg_catalog.make_interval(secs => OLD.protection_days * OLD.day_seconds));
+    END IF;
+    RETURN NEW;
+END
+$$;
 
 CREATE FUNCTION public.suspend_shop(which text, said text, because text) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER
@@ -1709,6 +1732,8 @@ CREATE TABLE public.holds (
     period_started_at timestamp with time zone,
     named_minor bigint,
     named_fee_minor bigint,
+    postponed_until timestamp with time zone,
+    postponed_by uuid[],
     CONSTRAINT holds_amount_check CHECK (((amount_minor >= 1) AND (amount_minor <= '1000000000000000'::bigint))),
     CONSTRAINT holds_delivery_check CHECK ((((delivery_days >= 1) AND (delivery_days <= 90)) AND (delivered_at >= held_at))),
     CONSTRAINT holds_fee_check CHECK (((fee_minor >= 0) AND (fee_minor <= (amount_minor - refunded_minor)))),
@@ -1720,7 +1745,11 @@ CASE
 END),
     CONSTRAINT holds_protection_days_check CHECK (((protection_days >= 3) AND (protection_days <= 7))),
     CONSTRAINT holds_refunded_check CHECK (((refunded_minor >= 0) AND (refunded_minor <= amount_minor))),
-    CONSTRAINT holds_release_at_check CHECK ((release_at = (GREATEST(period_started_at, LEAST(delivered_at, (held_at + make_interval(secs => ((COALESCE((delivery_days)::integer, 0) * day_seconds))::double precision)))) + make_interval(secs => ((protection_days * day_seconds))::double precision)))),
+    CONSTRAINT holds_release_at_check CHECK ((release_at = (
+CASE
+    WHEN ((postponed_until IS NOT NULL) AND (delivered_at < COALESCE(released_at, 'infinity'::timestamp with time zone))) THEN delivered_at
+    ELSE GREATEST(period_started_at, LEAST(delivered_at, GREATEST(postponed_until, (held_at + make_interval(secs => ((COALESCE((delivery_days)::integer, 0) * day_seconds))::double precision)))))
+END + make_interval(secs => ((protection_days * day_seconds))::double precision)))),
     CONSTRAINT holds_released_at_check CHECK (((state = 'released'::text) = (released_at IS NOT NULL))),
     CONSTRAINT holds_split_fee_check CHECK (((split_fee_minor >= 0) AND (split_fee_minor <= amount_minor))),
     CONSTRAINT holds_state_check CHECK ((state = ANY (ARRAY['held'::text, 'frozen'::text, 'released'::text, 'refunded'::text, 'cancelled'::text])))
@@ -2702,11 +2731,13 @@ CREATE TABLE public.shops (
     return_after_days smallint DEFAULT 0 NOT NULL,
     unpaid_days smallint DEFAULT 0 NOT NULL,
     require_passkey boolean DEFAULT false NOT NULL,
+    postpone_days smallint DEFAULT '0'::smallint NOT NULL,
     CONSTRAINT shops_delivery_days_check CHECK (((delivery_days >= 1) AND (delivery_days <= 90))),
     CONSTRAINT shops_fee_bps_check CHECK (((fee_bps >= 0) AND (fee_bps <= 10000))),
     CONSTRAINT shops_funding_check CHECK ((funding = ANY (ARRAY['confirmed'::text, 'announced'::text]))),
     CONSTRAINT shops_period_from_funding_check CHECK (((period_starts <> 'funding'::text) OR (funding = 'confirmed'::text))),
     CONSTRAINT shops_period_starts_check CHECK ((period_starts = ANY (ARRAY['payment'::text, 'funding'::text, 'delivery'::text]))),
+    CONSTRAINT shops_postpone_days_check CHECK (((postpone_days >= 0) AND (postpone_days <= 730))),
     CONSTRAINT shops_protection_days_check CHECK (((protection_days >= 3) AND (protection_days <= 7))),
     CONSTRAINT shops_refund_days_check CHECK (((refund_days >= 0) AND (refund_days <= 3650))),
     CONSTRAINT shops_shop_id_check CHECK ((shop_id ~ '^[a-z0-9-]{1,64}$'::text)),
@@ -4236,6 +4267,8 @@ CREATE TRIGGER holdfast_keys_logged AFTER INSERT OR DELETE OR UPDATE ON public.h
 CREATE TRIGGER holds_delivered BEFORE UPDATE OF delivered_at ON public.holds FOR EACH ROW EXECUTE FUNCTION public.start_period();
 
 CREATE TRIGGER holds_funded BEFORE UPDATE OF period_started_at, released_at ON public.holds FOR EACH ROW WHEN (old.starts_at_funding) EXECUTE FUNCTION public.follow_funding();
+
+CREATE TRIGGER holds_postponed BEFORE UPDATE OF postponed_until ON public.holds FOR EACH ROW EXECUTE FUNCTION public.move_deadline();
 
 CREATE TRIGGER operators_logged AFTER INSERT OR DELETE OR UPDATE ON public.operators FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{operator_id}', '{}');
 

@@ -131,8 +131,16 @@ def period_started_id(hold_id: UUID, funded_at: datetime) -> UUID:
 
     A credit that is booked again after a restore starts a later period, whose event must not be a duplicate.
     """
-    microseconds = (funded_at - datetime.fromtimestamp(0, UTC)) // timedelta(microseconds=1)
-    return derive_id(f"hold_scheduled:{microseconds}", hold_id)
+    return derive_id(f"hold_scheduled:{_microseconds(funded_at)}", hold_id)
+
+
+def postponement_ended_id(shop_id: str, order_id: str, ended_at: datetime) -> UUID:
+    """Compute the id of a `postponement.ended`; an order can be postponed again, and have several."""
+    return key_id("postponement_ended", shop_id, order_id, str(_microseconds(ended_at)))
+
+
+def _microseconds(moment: datetime) -> int:
+    return (moment - datetime.fromtimestamp(0, UTC)) // timedelta(microseconds=1)
 
 
 def each_once(ids: Iterable[UUID]) -> list[UUID]:

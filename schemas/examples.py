@@ -67,6 +67,7 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
         "refunds": [{"seller_id": "s-2", "amount": 250}],
     },
     "order.delivered": {"order_id": "o-1", "seller_ids": ["s-1"]},
+    "order.postponed": {"order_id": "o-1", "deliver_by": "2027-02-15T00:00:00Z", "seller_ids": ["s-1"]},
     "order.cancelled": {"order_id": "o-1"},
     "credit.requested": {
         "credit_id": "c-1",
@@ -230,6 +231,21 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
         "event_id": "e-10",
         "reason": "unknown_order",
         "detail": "order_id: no such order",
+    },
+    "postponement.accepted": {
+        "order_id": "o-1",
+        "event_id": "e-14",
+        "holds": [{"hold_id": _HOLD_ID, "seller_id": "s-1", "release_at": "2027-02-20T00:00:00Z"}],
+    },
+    "postponement.rejected": {
+        "order_id": "o-1",
+        "event_id": "e-14",
+        "reason": "already_resolved",
+        "detail": "this part is delivered, released, refunded or cancelled",
+    },
+    "postponement.ended": {
+        "order_id": "o-1",
+        "holds": [{"hold_id": _HOLD_ID, "seller_id": "s-1", "release_at": "2027-01-12T09:30:02.517Z"}],
     },
     "order.closed": {
         "order_id": "o-1",

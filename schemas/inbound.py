@@ -23,7 +23,7 @@ from schemas.fields import EXTERNAL_ID_PATTERN
 from schemas.handling import Asset
 from schemas.losses import LossAssigned, LossWithdrawn
 from schemas.order_paid import OrderPaid
-from schemas.order_updates import OrderCancelled, OrderDelivered
+from schemas.order_updates import OrderCancelled, OrderDelivered, OrderPostponed
 from schemas.provider_settled import ProviderSettled
 from schemas.questions import (
     BalanceRequested,
@@ -78,6 +78,7 @@ INBOUND = by_type(
     DisputeResolved,
     RefundRequested,
     OrderDelivered,
+    OrderPostponed,
     OrderCancelled,
     LossAssigned,
     LossWithdrawn,

@@ -118,6 +118,10 @@ RULES_IN_WORDS: Final[dict[str, tuple[str, ...]]] = {
     ),
     "loss.withdrawn": ("The order is paid through a provider. The assignment may still be on its way.",),
     "order.delivered": ("Each seller in `seller_ids` appears once and belongs to the order.",),
+    "order.postponed": (
+        "Each seller in `seller_ids` appears once and belongs to the order.",
+        "The order's period starts at delivery, and `deliver_by` is within the shop's `--postpone-days`.",
+    ),
     "order.cancelled": (
         "The order has no credit, or only reversed ones, and none of its holds is released.",
     ),

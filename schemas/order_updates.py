@@ -1,4 +1,4 @@
-"""`order.delivered` and `order.cancelled`: what a shop reports about an order after `order.paid`."""
+"""`order.delivered`, `order.postponed` and `order.cancelled`: what a shop reports after `order.paid`."""
 
 from typing import Annotated, ClassVar, Self
 
@@ -7,7 +7,7 @@ from pydantic import BeforeValidator, model_validator
 
 from schemas.disputes import refuse_repeats
 from schemas.event_data import EventData
-from schemas.fields import MAX_SPLITS, ExternalId, JsonArray, given
+from schemas.fields import MAX_SPLITS, ExternalId, Instant, JsonArray, given
 from schemas.handling import Asset, Blocks, Handling, ReplayKind
 
 
@@ -28,6 +28,38 @@ class OrderDelivered(EventData):
     )
 
     order_id: ExternalId
+    seller_ids: Annotated[
+        Annotated[tuple[ExternalId, ...], Len(1, MAX_SPLITS), JsonArray] | None, BeforeValidator(given)
+    ] = None
+
+    @model_validator(mode="after")
+    def _each_seller_once(self) -> Self:
+        refuse_repeats(self.seller_ids or (), "seller_ids")
+        return self
+
+
+class OrderPostponed(EventData):
+    """
+    The goods of `seller_ids`, by default of all sellers, will arrive later: a pre-order, or a delay.
+
+    Without a delivery, their protection period then starts at `deliver_by`. The date only moves later.
+    """
+
+    TYPE: ClassVar[str] = "order.postponed"
+    SCOPE: ClassVar[str | None] = "orders"
+    SUBJECT: ClassVar[str] = "order_id"
+    REJECTED: ClassVar[str | None] = "postponement.rejected"
+    HANDLING: ClassVar[Handling] = Handling(
+        queue="escrow.dispute",
+        answers=("postponement.accepted",),
+        reduces=(Asset.HOLD,),
+        blocks=(Blocks.ORDER,),
+        keys=(),
+        replay=ReplayKind.DISPUTE_OR_REFUND,
+    )
+
+    order_id: ExternalId
+    deliver_by: Instant
     seller_ids: Annotated[
         Annotated[tuple[ExternalId, ...], Len(1, MAX_SPLITS), JsonArray] | None, BeforeValidator(given)
     ] = None

@@ -573,6 +573,40 @@ class DeliveryRejected(OrderRejected):
     TYPE: ClassVar[str] = "delivery.rejected"
 
 
+class PostponedHold(BaseModel):
+    model_config = ConfigDict(frozen=True, extra="forbid")
+    hold_id: str
+    seller_id: str
+    release_at: Moment
+
+
+class PostponementAccepted(OutgoingData):
+    """`holds` are the named holds that still await their delivery, each with its `release_at` without one.
+
+    That time is unchanged for a hold whose deadline was already later.
+    """
+
+    TYPE: ClassVar[str] = "postponement.accepted"
+    order_id: str
+    event_id: str
+    holds: tuple[PostponedHold, ...]
+    sequence: int | None = None
+    reply_only: bool | None = None
+
+
+class PostponementRejected(OrderRejected):
+    TYPE: ClassVar[str] = "postponement.rejected"
+
+
+class PostponementEnded(OutgoingData):
+    """Operators have ended the postponement of `holds`. Each `release_at` leaves a full protection period."""
+
+    TYPE: ClassVar[str] = "postponement.ended"
+    order_id: str
+    holds: tuple[PostponedHold, ...]
+    sequence: int | None = None
+
+
 class OrderClosed(OutgoingData):
     """The order is cancelled, with its holds, open disputes and waiting refunds.
 
@@ -689,6 +723,9 @@ OUTGOING: dict[str, type[OutgoingData]] = {
         CreditRejected,
         HoldScheduled,
         DeliveryRejected,
+        PostponementAccepted,
+        PostponementRejected,
+        PostponementEnded,
         OrderClosed,
         CancellationRejected,
         BalanceReported,

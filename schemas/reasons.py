@@ -114,7 +114,8 @@ class Reason(StrEnum):
     ALREADY_RESOLVED = "already_resolved"
     """
     The dispute is already resolved, the order is cancelled, or the delivered share is refunded. For
-    `order.cancelled`, the order has a credit, a released hold or a refund at the bank.
+    `order.cancelled`, the order has a credit, a released hold or a refund at the bank. For `order.postponed`,
+    the share is delivered or released.
 
     Read the order's status. Refund a paid order instead of cancelling it, and cancel again once a refund at
     the bank has ended. To replace a cancelled order, use a new id and reference.
@@ -122,10 +123,11 @@ class Reason(StrEnum):
     OVER_LIMIT = "over_limit"
     """
     A withdrawal exceeds a limit of the seller or the shop, and operators decide it. A credit exceeds the
-    shop's daily `--credit-limit`.
+    shop's daily `--credit-limit`, or a postponement its `--postpone-days`.
 
     After `withdrawal.pending`, wait; a `withdrawal.rejected` is the operators' decision. Send a credit again
-    on another UTC day, or once the limit is raised, with the same `credit_id`.
+    on another UTC day, or once the limit is raised, with the same `credit_id`. Postpone to the date in
+    `detail`, in a new event.
     """
     UNDER_REVIEW = "under_review"
     """

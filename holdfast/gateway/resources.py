@@ -311,6 +311,7 @@ class ShopTerms(Resource):
     protection_days: int
     period_starts: str
     delivery_days: int
+    postpone_days: int
     refund_days: int
     funding: str
     fee_bps: int

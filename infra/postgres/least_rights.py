@@ -166,6 +166,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
                 *("refunded_minor", "taken_back_minor", "fee_minor", "state", "released_at", "rearmed_at"),
                 *("awaits_room", "is_unbacked", "delivered_at", "allowed_at", "was_blocked"),
                 *("period_started_at", "named_minor", "named_fee_minor"),
+                *("postponed_until", "postponed_by"),
             )
         },
         "refunds": {"u": _REFUND_STATE},

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Iterator
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import psycopg
@@ -55,6 +56,7 @@ def confined(
 def test_deliveries_late_refunds_and_cancellations_work_with_the_least_rights(confined):
     system, gate = confined
     known = system.a_shop("--period-starts", "delivery", "--delivery-days", "90", "--refund-days", "3650")
+    system.holdfast("shop", "update", known.id, "--postpone-days", "730")
     user = access.shop_user(known.id, {"orders"})
     gate.admit(user)
     keys = system.holdfast_json("keys", "public")["keys"]
@@ -64,6 +66,9 @@ def test_deliveries_late_refunds_and_cancellations_work_with_the_least_rights(co
     paid["splits"][0]["fee"] = 50
     for each in (paid, unpaid):
         shop.send_event("order.paid", each)
+    later = datetime.now(UTC) + timedelta(seconds=700 * DAY_SECONDS)
+    shop.send_event("order.postponed", {"order_id": paid["order_id"], "deliver_by": later.isoformat()})
+    shop.wait_for_event("postponement.accepted", order_id=paid["order_id"])
     shop.send_event("order.delivered", {"order_id": paid["order_id"]})
     part = {"refunds": [{"seller_id": "s-1", "amount": 100}]}
     shop.send_event("refund.requested", {"refund_id": "r-1", "order_id": unpaid["order_id"], **part})

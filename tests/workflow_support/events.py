@@ -199,6 +199,12 @@ def order_delivered(shop, order, *seller_ids, **event):
     return an_event(f"/shops/{shop}", "order.delivered", data, **event)
 
 
+def order_postponed(shop, order, deliver_by, *seller_ids, **event):
+    data = {"order_id": order["order_id"], "deliver_by": deliver_by.isoformat()}
+    data |= {"seller_ids": list(seller_ids)} if seller_ids else {}
+    return an_event(f"/shops/{shop}", "order.postponed", data, **event)
+
+
 def order_cancelled(shop, order, **event):
     return an_event(f"/shops/{shop}", "order.cancelled", {"order_id": order["order_id"]}, **event)
 

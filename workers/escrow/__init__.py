@@ -10,7 +10,7 @@ The escrow pool: holds each seller's share for the protection period, and then r
 
 Emits: `order.held`, `order.closed`, `hold.*`, `seller.debited`, `seller.debit_reversed`, `seller.debt_paid`,
 and the answers `dispute.*`, `refund.accepted`, `refund.rejected`, `delivery.rejected`,
-`cancellation.rejected`, `loss.*` and `credit.*`.
+`cancellation.rejected`, `postponement.*`, `loss.*` and `credit.*`.
 
 Subjects, lowest first. Each imports only those listed before it; `pyproject.toml` has the exceptions.
 
@@ -19,6 +19,7 @@ Subjects, lowest first. Each imports only those listed before it; `pyproject.tom
     clawbacks      takes money back from sellers, after a chargeback or on an operator's command
     credits        credits to sellers
     carry_over     sellers' opening balances, when a marketplace moves in
+    postponements  later deadlines for deliveries
     disputes       disputes, refund requests, deliveries, cancellations and expiry
     card_orders    who bears a card order's losses
     worker         declares the actors

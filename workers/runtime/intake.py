@@ -15,6 +15,7 @@ from infra.messaging.signed_messages import has_sealed, write_signed_messages
 from ledger.ids import key_id, new_id
 from schemas.disputes import DisputeOpened
 from schemas.inbound import INBOUND, InvalidData
+from schemas.order_updates import OrderPostponed
 from schemas.reasons import Reason
 from schemas.told import OutgoingData
 from workers.refusals import Refused
@@ -184,7 +185,7 @@ def invalid_id(event: InboundEvent) -> UUID:
 
 def _refuse_if_invalid(work: UnitOfWork, event: InboundEvent, rejection: Rejection) -> None:
     if isinstance(event.data, InvalidData):
-        may_send = event.sender_active or event.envelope.type == DisputeOpened.TYPE
+        may_send = event.sender_active or event.envelope.type in {DisputeOpened.TYPE, OrderPostponed.TYPE}
         reason = Reason.INVALID_DATA if may_send else Reason.SHOP_SUSPENDED
         refuse(work, event, invalid_id(event), reason, event.data.detail, rejection=rejection)
 

@@ -8,7 +8,8 @@ events are in the hash chain and cannot be deleted with it.
 from dataclasses import dataclass
 from typing import Final
 
-from accounting.audit.invariants.check import Check, listed
+from accounting.audit.invariants.check import OVERLAP, Check, listed
+from accounting.audit.invariants.protection import deadline_sql
 from accounting.derived_ids import attempt_suffix, derived_id, key_id
 from ledger.accounts import HOUSE
 from ledger.postings import PostingKind
@@ -142,6 +143,18 @@ _SUBJECTS: Final = (
         """coalesce(r.delivered_at, r.period_started_at) IS NOT NULL
            AND (r.starts_at_funding IS NULL
                 OR r.release_at >= CAST(e.data ->> 'release_at' AS timestamptz))""",
+    ),
+    # A reported date stands, unless operators have ended the postponement since.
+    _Subject(
+        ("postponement.accepted",),
+        "order_id",
+        """CROSS JOIN json_to_recordset(e.data -> 'holds') AS part(hold_id uuid, release_at timestamptz)
+           LEFT JOIN holds AS r ON r.hold_id = part.hold_id""",
+        f"""{deadline_sql("r")} + make_interval(secs => r.protection_days * r.day_seconds) >= part.release_at
+            OR r.postponed_by[1] <> e.event_id AND EXISTS (
+                SELECT FROM operator_actions
+                WHERE (subject, action) = (e.shop_id, 'postponement_ended')
+                  AND acted_at > (SELECT occurred_at FROM events WHERE event_id = e.event_id) - {OVERLAP})""",
     ),
     _Subject(("dispute.rejected",), "dispute_id", _DISPUTE, _SAME_REJECTION, answer="answer:dispute.opened"),
     _Subject(

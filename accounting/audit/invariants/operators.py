@@ -37,6 +37,7 @@ ALWAYS: Final = {
     "loss assign": "loss_assigned",
     "loss withdraw": "loss_withdrawn",
     "order cancel": "order_cancelled",
+    "order end-postponement": "postponement_ended",
     "provider correct": "card_order_corrected",
     "provider match": "settlement_matched",
     "provider resolve": "settlement_line_resolved",

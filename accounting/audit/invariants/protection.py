@@ -12,6 +12,29 @@ _STARTED: Final = derived_id(
     "h.hold_id",
 )
 
+
+def deadline_sql(h: str) -> str:
+    """SQL for when a hold's period starts if it is not delivered."""
+    return f"""greatest({h}.postponed_until,
+        {h}.held_at + make_interval(secs => coalesce({h}.delivery_days, 0) * {h}.day_seconds))"""
+
+
+# For a postponed hold `h`: its event gives this deadline, and has the shop's request or operators behind it.
+_POSTPONEMENT_WAS_REPORTED: Final = f"""EXISTS (
+    SELECT FROM events AS e
+    CROSS JOIN json_to_recordset(e.data -> 'holds') AS part(hold_id uuid, release_at timestamptz)
+    WHERE e.event_id = h.postponed_by[1] AND part.hold_id = h.hold_id AND h.delivery_days IS NOT NULL
+      AND part.release_at = {deadline_sql("h")} + make_interval(secs => h.protection_days * h.day_seconds)
+      AND CASE e.type
+          WHEN 'postponement.accepted' THEN (
+              SELECT type = 'order.postponed' FROM inbox
+              WHERE source = '/shops/' || h.shop_id AND event_id = e.data ->> 'event_id')
+          WHEN 'postponement.ended' THEN h.postponed_until > e.occurred_at - {OVERLAP} AND EXISTS (
+              SELECT FROM operator_actions
+              WHERE (subject, action) = (h.shop_id, 'postponement_ended')
+                AND acted_at > e.occurred_at - {OVERLAP}) END
+)"""
+
 # The evidence of a delivery is its answer, which is in the hash chain, and the shop's event in the inbox.
 # That of a start at funding is its event. It may come after the delivery's, and is then the later date.
 _PROTECTION_PERIOD_IS_EXACT = f"""
@@ -19,9 +42,12 @@ _PROTECTION_PERIOD_IS_EXACT = f"""
            NOT (h.protection_days BETWEEN 3 AND 7
                 AND h.protection_days = p.protection_days
                 AND h.day_seconds = d.protection_day_seconds
-                AND h.release_at = greatest(h.period_started_at, least(h.delivered_at, h.held_at
-                        + make_interval(secs => coalesce(h.delivery_days, 0) * d.protection_day_seconds)))
-                    + make_interval(secs => h.protection_days * d.protection_day_seconds)
+                AND h.release_at = make_interval(secs => h.protection_days * d.protection_day_seconds) + CASE
+                    WHEN h.postponed_until IS NOT NULL
+                         AND h.delivered_at < coalesce(h.released_at, 'infinity')
+                    THEN h.delivered_at
+                    ELSE greatest(h.period_started_at, least(h.delivered_at, {deadline_sql("h")})) END
+                AND CASE WHEN h.postponed_until IS NULL THEN true ELSE {_POSTPONEMENT_WAS_REPORTED} END
                 AND CASE WHEN h.period_started_at IS NULL THEN true ELSE coalesce((
                     SELECT h.starts_at_funding AND CAST(e.data ->> 'release_at' AS timestamptz) = h.release_at
                     FROM events AS e WHERE e.event_id = {_STARTED}), false) END

@@ -1,14 +1,17 @@
-"""`holdfast order`: the commands of `orders.py`, and `cancel`, which takes much longer to import."""
+"""`holdfast order`: the commands of `orders.py`, and the actions, which take much longer to import."""
 
 import typer
 
 from holdfast.cli.commands import orders
 from holdfast.cli.running import add_command
 from workers.escrow.disputes.commands import CancelOrder
+from workers.escrow.postponements.commands import EndPostponement
 
 app = typer.Typer(
-    help="List and find orders, see what they wait for, and cancel unpaid ones.", no_args_is_help=True
+    help="List and find orders, see what they wait for, cancel unpaid ones, and end postponements.",
+    no_args_is_help=True,
 )
 app.command("find")(orders.find)
 app.command("list")(orders.list_orders)
 add_command(app, "cancel", CancelOrder)
+add_command(app, "end-postponement", EndPostponement)

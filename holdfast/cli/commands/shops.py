@@ -56,7 +56,10 @@ from workers.shops.store import is_shop
 from workers.shops.terms.commands import AddShop, UpdateShop
 
 _OPTION_GROUPS = {
-    "Protection period": ("protection_days", "period_starts", "delivery_days", "funding", "exposure"),
+    "Protection period": (
+        *("protection_days", "period_starts", "delivery_days", "postpone_days"),
+        *("funding", "exposure"),
+    ),
     "Commission, refunds and sellers": (
         *("fee_bps", "refund_days", "refund_advance", "credit_limit"),
         *("verification", "require_passkey", "scheduled_payouts"),

@@ -15,7 +15,7 @@ from sqlalchemy import (
     Uuid,
     text,
 )
-from sqlalchemy.dialects.postgresql import JSON
+from sqlalchemy.dialects.postgresql import ARRAY, JSON
 
 from infra.postgres.references import bare_sql, comparable_sql
 from infra.postgres.tables.columns import is_one_of, metadata, minor_units, moment
@@ -192,6 +192,11 @@ holds = Table(
     # The sums of the refunds that name a fee, and of those fees, less what was cancelled. Null if none has.
     Column("named_minor", BigInteger, nullable=True),
     Column("named_fee_minor", BigInteger, nullable=True),
+    # A postponed delivery's date, which replaces `delivery_days` if it is later. The trigger
+    # `holds_postponed` moves `release_at` with it.
+    moment("postponed_until", nullable=True),
+    # The last 20 events that reported such a date, newest first: `postponement.accepted` or `.ended`.
+    Column("postponed_by", ARRAY(Uuid), nullable=True),
     CheckConstraint(
         "CASE WHEN starts_at_funding THEN funding = 'confirmed' AND delivery_days IS NULL"
         " ELSE period_started_at IS NULL END",
@@ -205,8 +210,10 @@ holds = Table(
     CheckConstraint("fee_minor BETWEEN 0 AND amount_minor - refunded_minor", name="fee"),
     CheckConstraint("protection_days BETWEEN 3 AND 7", name="protection_days"),
     CheckConstraint(
-        "release_at = greatest(period_started_at, least(delivered_at,"
-        " held_at + make_interval(secs => coalesce(delivery_days, 0) * day_seconds)))"
+        "release_at = CASE WHEN postponed_until IS NOT NULL"
+        " AND delivered_at < coalesce(released_at, 'infinity')"
+        " THEN delivered_at ELSE greatest(period_started_at, least(delivered_at, greatest(postponed_until,"
+        " held_at + make_interval(secs => coalesce(delivery_days, 0) * day_seconds)))) END"
         " + make_interval(secs => protection_days * day_seconds)",
         name="release_at",
     ),

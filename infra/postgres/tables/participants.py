@@ -81,9 +81,12 @@ shops = Table(
     Column("unpaid_days", SmallInteger, nullable=False, server_default="0"),
     # Whether its sellers need a passkey to add an account.
     Column("require_passkey", Boolean, nullable=False, server_default=text("false")),
+    # How far beyond `delivery_days` the shop may postpone a delivery. It applies to existing holds too.
+    Column("postpone_days", SmallInteger, nullable=False, server_default="0"),
     CheckConstraint("period_starts IN ('payment', 'funding', 'delivery')", name="period_starts"),
     CheckConstraint("period_starts <> 'funding' OR funding = 'confirmed'", name="period_from_funding"),
     CheckConstraint("delivery_days BETWEEN 1 AND 90", name="delivery_days"),
+    CheckConstraint("postpone_days BETWEEN 0 AND 730", name="postpone_days"),
     CheckConstraint("refund_days BETWEEN 0 AND 3650", name="refund_days"),
     CheckConstraint("shop_id ~ '^[a-z0-9-]{1,64}$'", name="shop_id"),
     CheckConstraint(is_one_of("state", ShopState), name="state"),

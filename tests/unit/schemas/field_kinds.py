@@ -343,6 +343,7 @@ TABLE: dict[str, dict[str, Kind]] = {
         "refunds.0.fee": FEE,
     },
     "order.delivered": {"order_id": ID, "seller_ids": SELLERS},
+    "order.postponed": {"order_id": ID, "deliver_by": TIME, "seller_ids": SELLERS},
     "order.cancelled": {"order_id": ID},
     "credit.requested": {
         "credit_id": ID,

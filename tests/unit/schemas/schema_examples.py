@@ -130,6 +130,11 @@ VALID_DATA: dict[str, dict[str, Any]] = {
         "refunds": [{"seller_id": "s-1", "amount": 1}],
     },
     "order.delivered": {"order_id": "o-1", "seller_ids": ["s-1", "s-2"]},
+    "order.postponed": {
+        "order_id": "o-1",
+        "deliver_by": "2027-02-15T00:00:00Z",
+        "seller_ids": ["s-1", "s-2"],
+    },
     "order.cancelled": {"order_id": "o-1"},
     "credit.requested": {
         "credit_id": "c-1",

@@ -35,6 +35,7 @@ PINNED: dict[str, str] = {
     "dispute.resolved": "d9a6e8ddb7c3e47f2b7ec1601bc8e82fca099a79e7258988009d02853b816923",
     "refund.requested": "cab376d9b05782b8febaa192049014dbd9a169aa03dab1a9a55294f85f620477",
     "order.delivered": "77b862c28b9051f0b2ed47d8c650a4d01e61f4bcc3e39e2e7eb73dc2d47d6724",
+    "order.postponed": "af2d0e1e268eb6b116797ebb1a998a95f54d3b4330afef891657dad03f308170",
     "order.cancelled": "48bab5b395470c3e2e9b8c7e854c6d33343e2884f233678d74c26f467f3e397b",
     "loss.assigned": "93d1d32e4c39358fe27bd7e205beb718a3029f89f2cfb9edf4727c7b415e2a57",
     "loss.withdrawn": "fa43f5bdbf06e8c597e9f06c15ae2feb95cc8126e79333bfb271de357221079b",

@@ -17,6 +17,7 @@ OPTIONAL = {
     ("order.paid", "protection_days"),
     ("dispute.opened", "seller_ids"),
     ("order.delivered", "seller_ids"),
+    ("order.postponed", "seller_ids"),
     ("seller.verification_changed", "valid_until"),
     ("seller.link_requested", "locale"),
     ("bank.statement_closed", "sequence"),
@@ -294,8 +295,10 @@ def test_every_type_says_who_may_send_it_and_what_refuses_it() -> None:
         )
         scope = "compliance" if type_ == "seller.verification_changed" else scope
         assert (None if type_ in banks else scope) == model.SCOPE
-        refused = {"order.delivered": "delivery", "order.cancelled": "cancellation"}.get(
-            type_, type_.split(".")[0]
-        )
+        refused = {
+            "order.delivered": "delivery",
+            "order.postponed": "postponement",
+            "order.cancelled": "cancellation",
+        }.get(type_, type_.split(".")[0])
         assert (None if type_ in banks else f"{refused}.rejected") == model.REJECTED
         assert model.SUBJECT in model.model_fields

@@ -22,7 +22,7 @@ from schemas.disputes import DisputeOpened, DisputeResolved, RefundRequested
 from schemas.handling import Asset
 from schemas.inbound import queues_that_reduce
 from schemas.losses import LossAssigned, LossWithdrawn
-from schemas.order_updates import OrderCancelled, OrderDelivered
+from schemas.order_updates import OrderCancelled, OrderDelivered, OrderPostponed
 from schemas.outgoing import DisputeAccepted, HoldFrozen, HoldUnfrozen
 from schemas.reasons import Reason
 from workers.escrow.card_orders.assignments import receive_losses
@@ -58,6 +58,7 @@ from workers.escrow.disputes.working_set import (
 )
 from workers.escrow.holds.resume import set_timer
 from workers.escrow.holds.store import find_release_times, mark_allowed, write_refunded
+from workers.escrow.postponements.handlers import await_postponements, postpone
 from workers.ordering.decisions import dispute_subject, payment_subject, reference_subject
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
 from workers.ordering.recovery_store import SET_ASIDE_AWAITS
@@ -114,6 +115,7 @@ def _receive_or_defer(
         deferred += EventDeferrer(work, {}, awaits=SET_ASIDE_AWAITS).defer([], unfinished=set_aside)
     deferred += _await_orders(work, leave_out(events, deferred))
     deferred += _await_disputes(work, events)
+    deferred += await_postponements(work, leave_out(events, deferred))
     deferred += _await_credits(work, leave_out(events, deferred))
     for queue in _BEFORE_LATE_REFUNDS:
         deferred += _await_chargebacks(work, leave_out(events, deferred), queue)
@@ -139,7 +141,7 @@ def _await_orders(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[Defe
         (event, (event.sender_id, event.data.order_id))
         for event in events
         if isinstance(event.data, NAMES_ORDER)
-        and (event.sender_active or isinstance(event.data, DisputeOpened))
+        and (event.sender_active or isinstance(event.data, DisputeOpened | OrderPostponed))
     ]
     if not asking:
         return []
@@ -259,6 +261,8 @@ def receive_round(
                 fits = request_refund(work, working_set, event, event.data)
             case OrderDelivered():
                 deliver(work, working_set, event, event.data)
+            case OrderPostponed():
+                _postpone(work, working_set, event, event.data)
             case OrderCancelled():
                 cancel(work, working_set, event, event.data, by_operators=by_operators)
             case _:
@@ -362,6 +366,17 @@ def _open_dispute(
         ),
     )
     return True
+
+
+def _postpone(work: UnitOfWork, working_set: WorkingSet, event: InboundEvent, data: OrderPostponed) -> None:
+    # A suspended shop may postpone, as it may dispute: no money moves, and the holds' periods keep running.
+    order = working_set.order(event.shop_id, OrderId(data.order_id))
+    if order is None:
+        reject(work, event, _UNKNOWN_ORDER)
+        return
+    # The postponement reads the holds, which an earlier event of this round cannot have changed.
+    refused = postpone(work, event, data, payment_id=order.payment_id, answer_id=answer_id(event))
+    reject(work, event, refused)
 
 
 def _resolve_dispute(

@@ -53,7 +53,7 @@ def deliver(work: UnitOfWork, working_set: WorkingSet, event: InboundEvent, data
             event_id=event.envelope.id,
         )
         work.emit(scheduled_id, order.shop_id, scheduled)
-        if release_at < before[hold.hold_id]:
+        if release_at != before[hold.hold_id]:
             moved.setdefault(release_at, []).append(hold.hold_id)
     for release_at, ids in moved.items():
         set_timer(work, ids, at=release_at)

@@ -14,8 +14,14 @@ from ledger.ids import OrderId, ShopId, key_id
 from ledger.states import DisputeState
 from schemas.disputes import DisputeOpened, DisputeResolved, RefundRequested
 from schemas.losses import LossAssigned, LossWithdrawn
-from schemas.order_updates import OrderCancelled, OrderDelivered
-from schemas.outgoing import CancellationRejected, DeliveryRejected, DisputeRejected, RefundRejected
+from schemas.order_updates import OrderCancelled, OrderDelivered, OrderPostponed
+from schemas.outgoing import (
+    CancellationRejected,
+    DeliveryRejected,
+    DisputeRejected,
+    PostponementRejected,
+    RefundRejected,
+)
 from schemas.reasons import Reason
 from schemas.told import OutgoingData
 from workers.escrow.disputes import store
@@ -24,8 +30,20 @@ from workers.refusals import Refused
 from workers.runtime.intake import Known, first_difference
 
 # The events that name their order; a resolution names only its dispute.
-NAMES_ORDER = (DisputeOpened, RefundRequested, OrderDelivered, OrderCancelled, LossAssigned, LossWithdrawn)
-_UPDATE_REJECTIONS = {OrderDelivered.TYPE: DeliveryRejected, OrderCancelled.TYPE: CancellationRejected}
+NAMES_ORDER = (
+    DisputeOpened,
+    RefundRequested,
+    OrderDelivered,
+    OrderPostponed,
+    OrderCancelled,
+    LossAssigned,
+    LossWithdrawn,
+)
+_UPDATE_REJECTIONS = {
+    OrderDelivered.TYPE: DeliveryRejected,
+    OrderPostponed.TYPE: PostponementRejected,
+    OrderCancelled.TYPE: CancellationRejected,
+}
 
 
 class NotHeldYet(Exception):
@@ -70,8 +88,8 @@ def answer_id(event: InboundEvent) -> UUID:
     match event.data:
         case DisputeOpened(dispute_id=id_) | DisputeResolved(dispute_id=id_) | RefundRequested(refund_id=id_):
             return dispute_answer_id(event.envelope.type, event.sender_id, id_)
-        case OrderDelivered() | OrderCancelled():
-            # The id of a rejection, which is not final for the order. An accepted event replaces it.
+        case OrderDelivered() | OrderPostponed() | OrderCancelled():
+            # A rejection is not final for the order. An accepted delivery or cancellation replaces this id.
             return key_id(f"answer:{event.envelope.type}", event.envelope.source, event.envelope.id)
         case _:
             raise TypeError(f"{event.envelope.type} is not a dispute or refund event")
@@ -94,7 +112,7 @@ def find_known(connection: Connection, event: InboundEvent) -> Known | None:
         case RefundRequested(refund_id=id_, order_id=order_id):
             known = store.find_refund(connection, event.shop_id, id_)
             requested, last = {"order_id": order_id}, "refunds"
-        case OrderDelivered() | OrderCancelled():
+        case OrderDelivered() | OrderPostponed() | OrderCancelled():
             return None
         case _:
             raise TypeError(f"{event.envelope.type} is not a dispute or refund event")

@@ -1,6 +1,6 @@
 """SQL for holds, including every write of `holds`. Every statement takes the whole batch."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from sys import intern
 from typing import Protocol
@@ -331,7 +331,8 @@ def mark_delivered(connection: Connection, hold_ids: Sequence[UUID]) -> dict[UUI
     """
     Record the first delivery of locked holds, and return their release times; repeats are left out.
 
-    The trigger `holds_delivered` starts the period by the database's clock, unless it has started already.
+    The trigger `holds_delivered` starts the period by the database's clock, unless it has started already
+    on a hold that was never postponed.
     """
     rows = connection.execute(
         text("""
@@ -341,6 +342,24 @@ def mark_delivered(connection: Connection, hold_ids: Sequence[UUID]) -> dict[UUI
         {"ids": list(hold_ids)},
     )
     return {row.hold_id: row.release_at for row in rows}
+
+
+def write_deadlines(connection: Connection, reported_by: Mapping[UUID, UUID], until: datetime | None) -> None:
+    """
+    Postpone the deliveries of locked holds, or with None end their postponement now.
+
+    `reported_by` gives the event that reports it, by hold. The trigger `holds_postponed` moves `release_at`.
+    """
+    if reported_by:
+        connection.execute(
+            text(f"""
+                UPDATE holds SET postponed_until = :until, awaits_room = NULL,
+                                 postponed_by = (array_prepend(given.event_id, postponed_by))[1 : 20]
+                FROM unnest(CAST(:ids AS uuid[]), CAST(:events AS uuid[])) AS given(hold_id, event_id)
+                WHERE {has_key_sql("holds.hold_id", "given.hold_id")}
+            """),
+            {"ids": uuid_array(reported_by), "events": uuid_array(reported_by.values()), "until": until},
+        )
 
 
 def start_periods(

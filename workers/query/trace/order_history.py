@@ -49,6 +49,7 @@ _OPTIONAL: Final = frozenset(
     {"cancelled_at", "split_fee_minor", "delivery_days", "delivered_at", "refund_days"}
     | {*OPTIONAL_CONTENT, "starts_at_funding", "period_started_at", "is_provider_refund"}
     | {"named_minor", "named_fee_minor", "restored_fee_minor"}
+    | {"postponed_until", "postponed_by"}
 )
 
 _PAYMENTS: Final = f"""
@@ -62,7 +63,7 @@ _HOLDS: Final = """
            named_minor, named_fee_minor,
            taken_back_minor, fee_minor, currency, protection_days, held_at, release_at, released_at,
            rearmed_at, split_fee_minor, delivery_days, delivered_at, refund_days, starts_at_funding,
-           period_started_at
+           period_started_at, postponed_until, postponed_by
     FROM holds WHERE payment_id = ANY(CAST(:payments AS uuid[])) ORDER BY seller_id
 """
 # The credits matched to these payments, including those since reversed or unmatched by operators. Also
@@ -349,6 +350,7 @@ def _other_event_ids(
 ) -> list[UUID]:
     """Return the possible ids of the order's events that are not derived from one of its `_causes` alone."""
     ids = [order_answer_id(shop_id, order_id), order_closed_id(shop_id, order_id), *_scheduled_ids(states)]
+    ids += [event_id for row in states["holds"] for event_id in row.get("postponed_by", ())]
     ids += [derive_id(kind, cause) for cause in matches.booked for kind in _OF_MATCHES]
     ids += [derive_id(EventKind.ORDER_UNFUNDED, cause) for cause in matches.undone]
     ids += _surplus_ids(states)

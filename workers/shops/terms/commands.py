@@ -44,6 +44,7 @@ from workers.shops.terms.verification import Requirement, set_requirement
 _DEFAULT_TERMS: Final = Terms(MAX_PROTECTION_DAYS, Funding.CONFIRMED.value, 0)
 _MAX_FEE_BPS: Final = 10_000
 _MAX_DELIVERY_DAYS: Final = 90
+_MAX_POSTPONE_DAYS: Final = 730
 _MAX_REFUND_DAYS: Final = 3_650
 MAX_RULE_DAYS: Final = 90
 # Any one operator may give these options, if they lower the limits.
@@ -158,6 +159,15 @@ class AddShop(Command):
         Option(
             help="With --period-starts delivery: days after which the period starts without a delivery.",
             show_default=str(_DEFAULT_TERMS.delivery_days),
+        ),
+    ] = None
+    postpone_days: Annotated[
+        int | None,
+        Field(ge=0, le=_MAX_POSTPONE_DAYS),
+        Option(
+            help="With --period-starts delivery: days beyond --delivery-days to which the shop may postpone a"
+            " delivery, also of money that is already in escrow.",
+            show_default="0",
         ),
     ] = None
     refund_days: Annotated[
@@ -347,23 +357,9 @@ class AddShop(Command):
             known.accept_overpayments if self.accept_overpayments is None else self.accept_overpayments,
             known.return_after_days if self.return_after_days is None else self.return_after_days,
             known.unpaid_days if self.unpaid_days is None else self.unpaid_days,
+            known.postpone_days if self.postpone_days is None else self.postpone_days,
         )
-        if terms.standing_rules() and not known.standing_rules():
-            context.require_finalized(Gate.PROMISES, "know no standing rules")
-        if terms.period_starts == PeriodStart.FUNDING:
-            if terms.funding == Funding.ANNOUNCED:
-                raise CommandFailed(
-                    "--period-starts funding needs the bank's credit, and --funding announced releases"
-                    " without one: use --funding confirmed, or another --period-starts"
-                )
-            if known.period_starts != PeriodStart.FUNDING:
-                context.require_finalized(Gate.PROMISES, "would start the period before the money arrives")
-        if terms.scheduled_payouts and not known.scheduled_payouts:
-            context.require_finalized(Gate.SELLER_FEATURES, "would not know payout schedules")
-        if terms.optional() and terms.optional() != known.optional():
-            context.require_finalized(
-                Gate.ORDER_LIFECYCLE, "would ignore the terms for deliveries and refunds"
-            )
+        _check_terms(context, terms, known)
         if before is None:
             if not store.insert_shop(context.connection, self.shop, terms):
                 raise CommandFailed(
@@ -478,10 +474,32 @@ def _warn_of_early_period(shop: str, terms: Terms) -> str:
     )
 
 
+def _check_terms(context: Context, terms: Terms, known: Terms) -> None:
+    """Refuse terms that contradict each other, or that a worker of an earlier release would ignore."""
+    if terms.postpone_days and not known.postpone_days:
+        context.require_finalized(Gate.RELEASE_0_10, "would quarantine a postponement")
+    if terms.standing_rules() and not known.standing_rules():
+        context.require_finalized(Gate.PROMISES, "know no standing rules")
+    if terms.period_starts == PeriodStart.FUNDING:
+        if terms.funding == Funding.ANNOUNCED:
+            raise CommandFailed(
+                "--period-starts funding needs the bank's credit, and --funding announced releases"
+                " without one: use --funding confirmed, or another --period-starts"
+            )
+        if known.period_starts != PeriodStart.FUNDING:
+            context.require_finalized(Gate.PROMISES, "would start the period before the money arrives")
+    if terms.scheduled_payouts and not known.scheduled_payouts:
+        context.require_finalized(Gate.SELLER_FEATURES, "would not know payout schedules")
+    if terms.optional() and terms.optional() != known.optional():
+        context.require_finalized(Gate.ORDER_LIFECYCLE, "would ignore the terms for deliveries and refunds")
+
+
 def _describe(terms: Terms) -> list[str]:
     described = [f"{terms.protection_days} days", f"funding {terms.funding}", f"fee {terms.fee_bps} bps"]
     if terms.period_starts == PeriodStart.DELIVERY:
         described.append(f"period from delivery, at the latest after {terms.delivery_days} days")
+    if terms.postpone_days:
+        described.append(f"deliveries can be postponed by {terms.postpone_days} days")
     if terms.period_starts == PeriodStart.FUNDING:
         described.append("period from funding")
     if terms.refund_days:

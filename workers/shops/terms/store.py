@@ -26,6 +26,7 @@ class Terms:
     accept_overpayments: bool = False
     return_after_days: int = 0
     unpaid_days: int = 0
+    postpone_days: int = 0
 
     def standing_rules(self) -> dict[str, object]:
         """Return the rules for incoming transfers that are on."""
@@ -42,7 +43,8 @@ class Terms:
         """Return the terms as commands print and record them."""
         basic = {"protection_days": self.protection_days, "funding": self.funding, "fee_bps": self.fee_bps}
         schedules = {"scheduled_payouts": True} if self.scheduled_payouts else {}
-        return basic | self.optional() | schedules | self.standing_rules()
+        postponements = {"postpone_days": self.postpone_days} if self.postpone_days else {}
+        return basic | self.optional() | postponements | schedules | self.standing_rules()
 
 
 def lock_terms(connection: Connection, shop_id: ShopId) -> Terms | None:

@@ -313,7 +313,7 @@ def _digest(data: Mapping[str, object]) -> str:
     """Hash an event's content as Holdfast compares it: fields in any order, and times as instants."""
     content = json.loads(to_json(dict(data)))
     for name, value in content.items():
-        if name.endswith(("_at", "valid_until")) and isinstance(value, str):
+        if name.endswith(("_at", "valid_until", "deliver_by")) and isinstance(value, str):
             with suppress(ValueError, OverflowError):
                 content[name] = datetime.fromisoformat(value).astimezone(UTC).isoformat()
     return hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()

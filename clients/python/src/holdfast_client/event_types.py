@@ -355,6 +355,35 @@ class PayoutSubmitted(TypedDict):
     sequence: NotRequired[int]
 
 
+class PostponedHold(TypedDict):
+    hold_id: str
+    seller_id: str
+    release_at: str
+
+
+class PostponementAccepted(TypedDict):
+    order_id: str
+    event_id: str
+    holds: list[PostponedHold]
+    sequence: NotRequired[int]
+    reply_only: NotRequired[bool]
+
+
+class PostponementEnded(TypedDict):
+    order_id: str
+    holds: list[PostponedHold]
+    sequence: NotRequired[int]
+
+
+class PostponementRejected(TypedDict):
+    order_id: str
+    event_id: str
+    reason: str
+    detail: str
+    asked_again_by: NotRequired[str]
+    reply_only: NotRequired[bool]
+
+
 class QuestionRejected(TypedDict):
     request_id: str
     event_id: str
@@ -663,6 +692,9 @@ AnyEvent: TypeAlias = (
     | TypedEvent[Literal["payout.returned"], PayoutReturned]
     | TypedEvent[Literal["payout.settled"], PayoutSettled]
     | TypedEvent[Literal["payout.submitted"], PayoutSubmitted]
+    | TypedEvent[Literal["postponement.accepted"], PostponementAccepted]
+    | TypedEvent[Literal["postponement.ended"], PostponementEnded]
+    | TypedEvent[Literal["postponement.rejected"], PostponementRejected]
     | TypedEvent[Literal["question.rejected"], QuestionRejected]
     | TypedEvent[Literal["refund.accepted"], RefundAccepted]
     | TypedEvent[Literal["refund.failed"], RefundFailed]
@@ -712,6 +744,7 @@ SUBJECTS = {
     "order.cancelled": "order_id",
     "order.delivered": "order_id",
     "order.paid": "order_id",
+    "order.postponed": "order_id",
     "order.status_requested": "request_id",
     "refund.requested": "refund_id",
     "seller.destination_removed": "seller_id",

@@ -7,7 +7,7 @@ from uuid import UUID
 Id = str | int | UUID
 
 _ID_FIELD = re.compile(r".*_ids?|reference|provider_reference")
-_TIME_FIELD = re.compile(r".*_at|valid_until|as_of|from|to|since|until")
+_TIME_FIELD = re.compile(r".*_at|valid_until|deliver_by|as_of|from|to|since|until")
 _OFFSET_WITHOUT_COLON = re.compile(r"([+-][0-9]{2})([0-9]{2})\Z")
 _BREAKS = re.compile("[\t\n\r\x85\u2028\u2029]+")
 

@@ -33,6 +33,7 @@ from tests.workflow_support.events import (
     order_data,
     order_delivered,
     order_paid,
+    order_postponed,
     refund_requested,
     statement_closed,
     statement_data,
@@ -125,6 +126,7 @@ def _live_through_every_type(shop, clock):
         statement_closed(statement_data("ACC", "2026-11-23", 0)),
         *map(cards.provider_settled, cards.parts_of("other", "po_1", [cards.line("fee", gross=-5)])),
     )
+    _postpone_an_order(shop)
     execute(shop.harness, AddProvider(name="psp", shop=shop.id, format="generic"))
     card = shop.order(funded=False, provider="psp", provider_reference="pi_2")
     shop.send(
@@ -159,6 +161,18 @@ def _live_through_every_type(shop, clock):
     shop.harness.fire_timers()
     _register_passkeys(shop)
     return orders
+
+
+def _postpone_an_order(shop):
+    other, order = fresh("shop"), order_data()
+    shop.harness.execute(
+        "INSERT INTO shops (shop_id, protection_days, funding, fee_bps, period_starts, postpone_days)"
+        " VALUES (:shop, 3, 'confirmed', 0, 'delivery', 730)",
+        shop=other,
+    )
+    in_two_years = shop.harness.value("SELECT clock_timestamp() + interval '700 days'")
+    shop.send(order_paid(other, order), order_postponed(other, order, in_two_years))
+    assert [answer.type for answer in shop.sent[-1][1]] == ["postponement.accepted"]
 
 
 def _register_passkeys(shop):
@@ -212,8 +226,8 @@ def _failed(ran):
 
 def test_the_first_run_archives_and_the_second_deletes(old, holdfast):
     first, second = old.runs
-    assert (first["events"]["archived"], first["inbox"]["archived"]) == (6, 11)
-    assert (first["signed_messages"]["archived"], first["password_attempts"]["archived"]) == (44, 2)
+    assert (first["events"]["archived"], first["inbox"]["archived"]) == (6, 12)
+    assert (first["signed_messages"]["archived"], first["password_attempts"]["archived"]) == (46, 2)
     for table, counts in first.items():
         assert counts["deleted"] == 0
         assert second[table] == {"archived": 0, "deleted": counts["archived"], "waiting": 0}

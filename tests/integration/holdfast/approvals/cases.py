@@ -8,6 +8,7 @@ production mode, and every approval limit is 0.
 import json
 from contextlib import closing
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 
 from holdfast.command_names import current_name
 from infra.crypto.destinations import destination_context
@@ -29,6 +30,7 @@ from tests.workflow_support.events import (
     fresh,
     order_data,
     order_paid,
+    order_postponed,
     refund_requested,
 )
 from tests.workflow_support.harness import Harness, unfinalized
@@ -39,6 +41,7 @@ from workers.payout.sellers.commands import FreezeSeller
 from workers.payout.transfers.decisions import Source
 from workers.payout.transfers.platform_payout_commands import execute_shop_payout, propose_shop_payout
 from workers.payout.transfers.store import ShopPayout
+from workers.shops.terms.commands import AddShop
 
 CASES = {}
 EVIDENCE = ("--paid", "--evidence", "a letter")
@@ -421,6 +424,14 @@ def an_order_of_a_closed_shop(world):
 def an_unpaid_order(world):
     world.harness.send_orders(order_paid(world.shop, order := order_data()))
     return world.shop, order["order_id"]
+
+
+@case("order end-postponement")
+def a_postponed_order(world):
+    execute(world.harness, AddShop(shop=world.shop, period_starts="delivery", postpone_days=90))
+    order, deliver_by = world.paid_order(), datetime.now(UTC) + timedelta(days=60)
+    world.harness.send_buyer_requests(order_postponed(world.shop, order, deliver_by))
+    return world.shop, "--since", "2026-01-01T00:00:00Z"
 
 
 @case("refund retry", "refund settle")

@@ -32,6 +32,7 @@ from tests.workflow_support.events import (
     order_data,
     order_delivered,
     order_paid,
+    order_postponed,
     refund_requested,
     statement_closed,
     statement_data,
@@ -64,6 +65,7 @@ class History:
         self.random = random.Random(seed)  # noqa: S311 - repeatable
         # Drawn separately, so that a seed has the same orders and amounts with and without passkeys.
         self.passkey_random = random.Random(f"{seed} passkeys")  # noqa: S311 - repeatable
+        self.postponement_random = random.Random(f"{seed} postponements")  # noqa: S311 - repeatable
         self.shop = f"shop-{seed}"
         self.terms = {
             "shop": self.shop,
@@ -91,9 +93,10 @@ class History:
         self.bursts[-1].append(event)
         self.labels[event.envelope.id] = label or event.envelope.type
 
-    def next_burst(self, holds, available):
+    def next_burst(self, holds, available, now):
         """Add a burst. `holds` has the rows of each order by seller, `available` each seller's balance."""
         self.bursts.append([])
+        self.now = now
         if any(available.values()) and self.chance(0.6):
             self.spend(holds, available)
         else:
@@ -122,6 +125,12 @@ class History:
         amount = hold.remaining if self.chance(0.6) else self.random.randint(1, hold.remaining)
         self.add(refund_requested(self.shop, order.data, {seller: amount}), f"refund of a {hold.state} hold")
 
+    def deliver_or_postpone(self, order):
+        if self.chance(0.4):
+            self.add(order_delivered(self.shop, order.data))
+        elif self.postponement_random.random() < 0.5:
+            self.add(order_postponed(self.shop, order.data, self.now + timedelta(days=1, minutes=30)))
+
     def new_order(self):
         sellers = self.random.sample(SELLERS, self.random.randint(1, 2))
         card = {"provider": self.shop, "provider_reference": fresh("pi")} if self.chance(0.12) else {}
@@ -142,8 +151,7 @@ class History:
             self.add(loss_withdrawn(self.shop, order.data, "dp_1"))
         # No refund here exceeds what a partial debit and the other refund leave.
         part = {sellers[0]: self.random.randint(1, 100)}
-        if self.chance(0.4):
-            self.add(order_delivered(self.shop, order.data))
+        self.deliver_or_postpone(order)
         if self.chance(0.4):
             order.disputes.append(fresh("d"))
             named = sellers[:1] if self.chance(0.3) else None

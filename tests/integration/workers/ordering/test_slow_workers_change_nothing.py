@@ -90,9 +90,9 @@ def begin(queues, histories):
             limits AS (INSERT INTO shop_cost_limits VALUES (:shop, 'CNY', 0, 100))
             INSERT INTO shops
                 (shop_id, protection_days, funding, fee_bps, refund_days, period_starts, delivery_days,
-                 verification_since, scheduled_payouts, require_passkey)
+                 verification_since, scheduled_payouts, require_passkey, postpone_days)
             VALUES (:shop, 3, :funding, :fee, :refund_days, :starts, 1, :verification_since, true,
-                    :require_passkey)
+                    :require_passkey, 30)
             """,
             **history.terms,
         )
@@ -120,7 +120,7 @@ def run_promptly(queues, histories):
             own = available[row.shop_id]
             own[row.seller_id] = own.get(row.seller_id, 0) + row.credit_minor - row.debit_minor
         for history in histories:
-            history.next_burst(holds, available[history.shop])
+            history.next_burst(holds, available[history.shop], start_of(burst))
         send_burst(queues, histories, burst)
         queues.set_time(start_of(burst, 1))
         queues.drain()
@@ -250,6 +250,7 @@ def test_stalled_and_failing_consumers_change_no_outcome_and_no_balance(engine, 
         ("withdrawal.requested", "withdrawal.accepted", None),
         ("withdrawal.requested", "withdrawal.rejected", "insufficient_funds"),
         ("withdrawal.requested", "withdrawal.rejected", "not_verified"),
+        ("order.postponed", "postponement.accepted", None),
         ("seller.passkey_set", "seller.accepted", None),
         ("use of the old passkey", "seller.rejected", "passkey_required"),
     }

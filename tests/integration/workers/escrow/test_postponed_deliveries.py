@@ -1,0 +1,252 @@
+"""A pre-order's money stays held until it is delivered, and a postponement cannot lock it for ever."""
+
+from datetime import datetime, timedelta
+from itertools import permutations
+
+import pytest
+from sqlalchemy import text
+from sqlalchemy.exc import IntegrityError
+
+from accounting.errors import BadUsage, CommandFailed
+from tests.integration.workers.escrow.disputes.dispute_support import (
+    SELLER,
+    disputed,
+    held_order,
+    resolved,
+    the,
+    types,
+)
+from tests.integration.workers.escrow.lifecycle_support import (
+    a_shop,
+    available,
+    change_terms,
+    clock,
+    engine,
+    noticed_by,
+    now,
+    passes,
+    release_at,
+    timeline,
+)
+from tests.workflow_support.commands import execute
+from tests.workflow_support.events import (
+    bank_credited,
+    credit_data,
+    order_cancelled,
+    order_data,
+    order_delivered,
+    order_postponed,
+    refund_requested,
+)
+from tests.workflow_support.harness import DAY_SECONDS as DAY
+from tests.workflow_support.harness import unfinalized
+from workers.escrow.postponements import commands
+from workers.escrow.postponements.commands import EndPostponement
+from workers.shops.terms.commands import AddShop
+
+__all__ = ["clock", "engine"]
+
+
+@pytest.fixture
+def shop(harness):
+    """Its period of 3 days starts at delivery, or after 30 days; it can postpone that by 90."""
+    return a_shop(harness, period_starts="delivery", postpone_days=90, fee_bps=1_000)
+
+
+def in_days(harness, days):
+    return now(harness) + timedelta(days=days)
+
+
+def due(event):
+    return {hold["seller_id"]: datetime.fromisoformat(hold["release_at"]) for hold in event.data["holds"]}
+
+
+def postponed(harness, shop, order, days, *sellers):
+    event = order_postponed(shop, order, in_days(harness, days), *sellers)
+    return due(the(harness.send_buyer_requests(event), "postponement.accepted"))
+
+
+def released(harness, clock, seconds):
+    return [one.data["seller_id"] for one in passes(harness, clock, seconds)]
+
+
+def ended(harness, shop, **which):
+    result = execute(harness, EndPostponement(shop=shop, why="stolen key", **which))
+    # The column's default is PostgreSQL's own clock.
+    harness.execute("UPDATE operator_actions SET acted_at = clock_timestamp() WHERE subject = :s", s=shop)
+    return result
+
+
+def test_the_buyer_of_a_pre_order_can_dispute_it_at_delivery(harness, clock, shop):
+    order = held_order(harness, shop, splits={SELLER: 50_000, "in stock": 1_000})
+    assert postponed(harness, shop, order, 70, SELLER) == {SELLER: in_days(harness, 73)}
+    assert released(harness, clock, 33 * DAY) == ["in stock"]
+    assert released(harness, clock, 27 * DAY) == []
+    scheduled = the(harness.send_buyer_requests(order_delivered(shop, order, SELLER)), "hold.scheduled")
+    assert release_at(scheduled) == in_days(harness, 3)
+    assert released(harness, clock, 3 * DAY - 1) == []
+    assert "refund.settled" in types(
+        resolved(harness, shop, disputed(harness, shop, order), {SELLER: 50_000})
+    )
+    assert released(harness, clock, 30 * DAY) == []
+    assert available(harness, shop) == 0
+    assert "emitted postponement.accepted" in timeline(harness, shop, order)
+
+
+def test_the_latest_date_counts_in_every_order_and_repeats_change_nothing(harness, clock, shop):
+    for days in permutations((10, 50, 60)):
+        order = held_order(harness, shop)
+        events = [order_postponed(shop, order, in_days(harness, one)) for one in days]
+        answers = [the(harness.send_buyer_requests(one), "postponement.accepted") for one in events]
+        assert due(answers[-1]) == {SELLER: in_days(harness, 63)}
+        assert harness.send_buyer_requests(events[0]) == answers[:1]
+    assert released(harness, clock, 63 * DAY - 1) == []
+    assert len(released(harness, clock, 1)) == 6
+
+
+@pytest.mark.parametrize("delivered_on", [35, 41])
+def test_a_period_that_began_by_default_starts_again_at_the_delivery(harness, clock, shop, delivered_on):
+    order = held_order(harness, shop)
+    assert released(harness, clock, 32 * DAY) == []
+    assert postponed(harness, shop, order, 8) == {SELLER: in_days(harness, 11)}
+    assert released(harness, clock, (delivered_on - 32) * DAY) == []
+    harness.send_buyer_requests(order_delivered(shop, order))
+    assert released(harness, clock, 3 * DAY - 1) == []
+    assert released(harness, clock, 1) == [SELLER]
+
+
+def test_a_delivery_after_the_release_keeps_its_answer(harness, clock, shop):
+    order = held_order(harness, shop)
+    latest = postponed(harness, shop, order, 40)[SELLER]
+    assert released(harness, clock, 43 * DAY) == [SELLER]
+    assert (
+        release_at(the(harness.send_buyer_requests(order_delivered(shop, order)), "hold.scheduled")) == latest
+    )
+
+
+def test_a_due_hold_that_waited_for_its_credit_is_released_at_the_new_time(harness, clock, shop):
+    order = held_order(harness, shop, funded=False)
+    assert released(harness, clock, 34 * DAY) == []
+    postponed(harness, shop, order, 10)
+    harness.send_bank_events(bank_credited(credit_data(order)))
+    assert released(harness, clock, 13 * DAY - 1) == []
+    assert released(harness, clock, 1) == [SELLER]
+
+
+def test_a_suspended_shop_can_postpone_a_frozen_hold(harness, clock, shop):
+    order = held_order(harness, shop)
+    dispute_id = disputed(harness, shop, order)
+    event = order_postponed(shop, order, in_days(harness, 40), active=False)
+    assert types(harness.send_buyer_requests(event)) == ["postponement.accepted"]
+    assert released(harness, clock, 35 * DAY) == []
+    assert "hold.released" not in types(resolved(harness, shop, dispute_id))
+    assert released(harness, clock, 8 * DAY) == [SELLER]
+
+
+def test_a_postponement_is_rejected_with_its_reason(harness, clock, shop):
+    paid_out = held_order(harness, shop)
+    assert released(harness, clock, 33 * DAY) == [SELLER]
+    order, delivered, refunded = (held_order(harness, shop) for _ in range(3))
+    cancelled = held_order(harness, shop, funded=False)
+    harness.send_buyer_requests(
+        order_delivered(shop, delivered),
+        refund_requested(shop, refunded, {SELLER: 10_000}),
+        order_cancelled(shop, cancelled),
+    )
+    from_payment, without_term = a_shop(harness, postpone_days=90), a_shop(harness, period_starts="delivery")
+    soon = in_days(harness, 40)
+    for event, reason in (
+        (order_postponed(shop, order_data(), soon), "unknown_order"),
+        (order_postponed(shop, order, soon, SELLER, "nobody"), "unknown_seller"),
+        (order_postponed(shop, order, in_days(harness, 120) + timedelta(seconds=1)), "over_limit"),
+        *(
+            (order_postponed(shop, one, soon), "already_resolved")
+            for one in (paid_out, delivered, refunded, cancelled)
+        ),
+        (order_postponed(from_payment, held_order(harness, from_payment), soon), "invalid_data"),
+        (order_postponed(without_term, held_order(harness, without_term), soon), "over_limit"),
+    ):
+        assert the(harness.send_buyer_requests(event), "postponement.rejected").data["reason"] == reason
+    assert postponed(harness, shop, order, 120) == {SELLER: in_days(harness, 123)}
+
+
+def test_the_term_waits_for_the_upgrade_and_then_applies_to_held_money(harness):
+    shop = a_shop(harness, period_starts="delivery")
+    order = held_order(harness, shop)
+    with unfinalized(harness.engine, "0143"), pytest.raises(CommandFailed, match="migrate --finalize"):
+        execute(harness, AddShop(shop=shop, postpone_days=10))
+    change_terms(harness, shop, postpone_days=10)
+    assert postponed(harness, shop, order, 40) == {SELLER: in_days(harness, 43)}
+
+
+def test_a_late_delivery_waits_for_a_postponement_that_arrived_before_it(harness, clock, shop):
+    order = held_order(harness, shop)
+    clock.step(32 * DAY)
+    postponement, delivery = order_postponed(shop, order, in_days(harness, 5)), order_delivered(shop, order)
+    harness.processed_until = in_days(harness, -1)
+    assert harness.send_buyer_requests(delivery) == []
+    harness.processed_until = None
+    harness.send_buyer_requests(postponement)
+    assert release_at(the(harness.send_buyer_requests(delivery), "hold.scheduled")) == in_days(harness, 3)
+
+
+@pytest.mark.parametrize(("ended_on", "released_on"), [(5, 33), (50, 53)])
+def test_the_buyer_keeps_a_full_period_when_operators_end_it(harness, clock, shop, ended_on, released_on):
+    order, other = held_order(harness, shop), held_order(harness, shop)
+    event = order_postponed(shop, order, in_days(harness, 120))
+    harness.send_buyer_requests(event)
+    postponed(harness, shop, other, 120)
+    assert released(harness, clock, ended_on * DAY) == []
+    ended(harness, shop, order=order["order_id"])
+    assert due(the(harness.emitted, "postponement.ended")) == {
+        SELLER: in_days(harness, released_on - ended_on)
+    }
+    harness.send_buyer_requests(event)
+    with pytest.raises(CommandFailed, match="no running postponement"):
+        ended(harness, shop, order=order["order_id"])
+    assert released(harness, clock, (released_on - ended_on) * DAY - 1) == []
+    assert released(harness, clock, 1) == [SELLER]
+
+
+def test_operators_end_what_a_thief_postponed_and_leave_earlier_pre_orders(harness, clock, shop, monkeypatch):
+    monkeypatch.setattr(commands, "MAX_ORDERS", 2)
+    honest, *locked = (held_order(harness, shop, splits={f"s-{n}": 100, f"t-{n}": 100}) for n in range(4))
+    postponed(harness, shop, honest, 100)
+    clock.step(DAY)
+    theft = now(harness)
+    for order in locked:
+        postponed(harness, shop, order, 100)
+    assert "run it again" in ended(harness, shop, since=theft).warning
+    assert ended(harness, shop, since=theft).warning is None
+    assert postponed(harness, shop, locked[0], 50, "s-1") == {"s-1": in_days(harness, 53)}
+    assert sorted(released(harness, clock, 32 * DAY)) == ["s-2", "s-3", "t-1", "t-2", "t-3"]
+    with pytest.raises(BadUsage, match="either --order or --since"):
+        ended(harness, shop)
+
+
+def test_no_writer_can_backdate_the_end_of_a_postponement(harness, clock, shop):
+    order = held_order(harness, shop)
+    postponed(harness, shop, order, 100)
+    clock.step(50 * DAY)
+    backdated = text("UPDATE holds SET postponed_until = held_at WHERE shop_id = :shop RETURNING release_at")
+    with harness.engine.connect() as connection:
+        assert connection.scalar(backdated, {"shop": shop}) == in_days(harness, 3)
+    harness.send_buyer_requests(order_delivered(shop, order))
+    with harness.engine.connect() as connection, pytest.raises(IntegrityError, match="awaits its delivery"):
+        connection.execute(backdated, {"shop": shop})
+
+
+def test_the_audit_notices_a_deadline_that_no_event_reported(harness, shop):
+    order = held_order(harness, shop)
+    postponed(harness, shop, order, 50)
+    first = harness.value("SELECT postponed_by[1] FROM holds WHERE shop_id = :shop", shop=shop)
+    postponed(harness, shop, order, 60)
+
+    def noticed(days, change):
+        moved = f"release_at = held_at + interval '{(days + 3) * 24} hours'"
+        return noticed_by(harness, f"UPDATE holds SET {moved}, {change} WHERE shop_id = :shop", shop=shop)
+
+    assert noticed(70, "postponed_until = held_at + interval '1680 hours'") == {"protection_period_is_exact"}
+    assert noticed(30, "postponed_until = NULL, postponed_by = NULL") == {"events_have_their_rows"}
+    earlier = f"postponed_until = held_at + interval '1200 hours', postponed_by = '{{{first}}}'"
+    assert noticed(50, earlier) == {"events_have_their_rows"}

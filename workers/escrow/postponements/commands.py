@@ -1,0 +1,73 @@
+"""The operator action that ends postponements, which a stolen shop key could use to lock sellers' money."""
+
+from typing import Annotated, Final
+
+from accounting.actions import fields
+from accounting.actions.command import Command
+from accounting.actions.context import Context
+from accounting.actions.fields import Option
+from accounting.actions.policy import Approval, Policy
+from accounting.actions.result import Result
+from accounting.errors import BadUsage, CommandFailed
+from ledger.ids import postponement_ended_id
+from schemas.outgoing import PostponementEnded
+from workers.escrow.holds.store import write_deadlines
+from workers.escrow.postponements import store
+from workers.escrow.postponements.handlers import set_timers
+
+MAX_ORDERS: Final = 10_000
+
+
+class EndPostponement(Command):
+    """
+    End the postponed delivery of one order, or of all that were postponed since a time. Needs two operators.
+
+    The protection period then starts now, or after the shop's --delivery-days if that is later, and runs in
+    full. The shop gets postponement.ended, and can postpone again unless its --postpone-days are 0.
+    """
+
+    policy = Policy("order end-postponement", Approval.TWO, "ending a postponement")
+    example = "acme --order o-1 --why 'ticket 4711'"
+    button = "end the postponement"
+
+    shop: fields.ShopArgument
+    order: Annotated[fields.Order | None, Option(help="The order's id.")] = None
+    since: Annotated[
+        fields.Instant | None,
+        Option(
+            metavar="TIME",
+            help=f"Instead of --order: all orders last postponed since this time, {MAX_ORDERS:,} in one run.",
+        ),
+    ] = None
+    why: fields.RequiredWhyOption
+
+    def execute(self, context: Context) -> Result:
+        if (self.order is None) == (self.since is None):
+            raise BadUsage("give either --order or --since")
+        work, request = context.work, context.session.request
+        context.require_shop(self.shop)
+        # The approver has not seen the postponements that came after the proposal.
+        until = work.now if request is None else request.proposed_at
+        period = None if self.since is None else (self.since, until)
+        orders = store.lock_postponed(
+            work.connection, self.shop, order_id=self.order, period=period, limit=MAX_ORDERS
+        )
+        if not orders:
+            what = f"order {self.order}" if self.order else "an order that was postponed since then"
+            raise CommandFailed(f"shop {self.shop} has no running postponement of {what}")
+        event_ids = {order: postponement_ended_id(self.shop, order, work.now) for order in orders}
+        ended_by = {hold_id: event_ids[order] for order, hold_ids in orders.items() for hold_id in hold_ids}
+        write_deadlines(work.connection, ended_by, None)
+        holds = store.describe_holds(work.connection, list(ended_by))
+        set_timers(work, holds.values())
+        for order, hold_ids in orders.items():
+            ended = PostponementEnded(order_id=order, holds=tuple(holds[hold_id] for hold_id in hold_ids))
+            work.emit(event_ids[order], self.shop, ended)
+        details = {"order": self.order, "since": self.since, "orders": len(orders)}
+        context.record("postponement_ended", self.shop, details)
+        return Result(
+            {"shop": self.shop, "orders": sorted(orders)},
+            f"the postponement of {f'order {self.order}' if self.order else f'{len(orders):,} order(s)'} of"
+            f" shop {self.shop} has ended; a full protection period follows",
+            warning="there may be more: run it again" if len(orders) == MAX_ORDERS else None,
+        )

@@ -1,0 +1,67 @@
+"""Book `order.postponed`, and keep a delivery behind the postponements that arrived before it."""
+
+from collections.abc import Iterable, Sequence
+from datetime import datetime
+from uuid import UUID
+
+from accounting.journal.unit_of_work import UnitOfWork
+from infra.messaging.ingress import InboundEvent
+from infra.rabbitmq.topology import ESCROW_DISPUTE
+from schemas.order_updates import OrderDelivered, OrderPostponed
+from schemas.outgoing import PostponedHold, PostponementAccepted
+from workers.escrow.holds.resume import set_timer
+from workers.escrow.holds.store import write_deadlines
+from workers.escrow.postponements import store
+from workers.escrow.postponements.decisions import decide_postponement
+from workers.ordering.decisions import order_subject
+from workers.ordering.handlers import Deferral, EventDeferrer
+from workers.refusals import Refused
+
+
+def postpone(
+    work: UnitOfWork, event: InboundEvent, data: OrderPostponed, *, payment_id: UUID, answer_id: UUID
+) -> Refused | None:
+    """Move the deadlines of an order whose holds are locked, and answer; or return why not."""
+    shipments = store.find_shipments(work.connection, payment_id)
+    decision = decide_postponement(shipments, data.seller_ids, data.deliver_by)
+    if isinstance(decision, Refused):
+        return decision
+    write_deadlines(work.connection, dict.fromkeys(decision.moved, answer_id), data.deliver_by)
+    holds = store.describe_holds(work.connection, decision.covered)
+    # The first timer has already fired if the hold was due, and waited for its credit.
+    set_timers(work, [holds[hold_id] for hold_id in decision.moved])
+    accepted = PostponementAccepted(
+        order_id=data.order_id,
+        event_id=event.envelope.id,
+        holds=tuple(holds[hold_id] for hold_id in decision.covered),
+        reply_only=None if decision.moved else True,
+    )
+    work.emit(answer_id, event.shop_id, accepted)
+    return None
+
+
+def set_timers(work: UnitOfWork, holds: Iterable[PostponedHold]) -> None:
+    by_moment: dict[datetime, list[UUID]] = {}
+    for hold in holds:
+        by_moment.setdefault(hold.release_at, []).append(UUID(hold.hold_id))
+    for release_at, hold_ids in by_moment.items():
+        set_timer(work, hold_ids, at=release_at)
+
+
+def await_postponements(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[Deferral]:
+    """
+    Defer the deliveries that come after their deadline, until earlier and replayed events are booked.
+
+    Only for these does the order matter: they start a full period only if a postponement came first.
+    """
+    orders = {
+        event.key: (event.sender_id, event.data.order_id)
+        for event in events
+        if isinstance(event.data, OrderDelivered) and event.sender_active
+    }
+    late = store.find_late_orders(work.connection, set(orders.values()), now=work.now) if orders else ()
+    subjects = {key: order_subject(*order) for key, order in orders.items() if order in late}
+    if not subjects:
+        return []
+    deferrer = EventDeferrer(work, subjects, awaits=ESCROW_DISPUTE)
+    return deferrer.defer([event for event in events if event.key in subjects])
