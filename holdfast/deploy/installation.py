@@ -207,6 +207,7 @@ class Installation:
         self._addresses = replace(self._addresses, login_suffix=self._find_login_suffix())
         self._require_chosen_schema()
         self._require_own_vhost()
+        self._require_owner_of_schema()
         in_use = InUse(self._server.roles, self._broker.users, self._server.has_schema)
         add_missing_secrets(self._files, self._processes, self._addresses, in_use, self._bank_id)
         add_monitor(self._files, self._monitor_urls(), self.schema, in_use)
@@ -255,11 +256,12 @@ class Installation:
     def find_warnings(self) -> list[str]:
         """Return what is wrong with the servers' own settings, after the steps have run."""
         settings = self._settings[SET_UP]
+        of_senders = [] if self._newer_revision else self._api.find_sender_warnings()
         with self._blaming(SET_UP), broker_failures(settings):
             findings = message_size_findings(str(settings.broker_url))
         if findings is None:
-            return ["max_message_size was not checked, because the broker blocks publishers"]
-        return [finding.detail for finding in findings]
+            return [*of_senders, "max_message_size was not checked, because the broker blocks publishers"]
+        return [*of_senders, *(finding.detail for finding in findings)]
 
     def plan(self, ask_for_password: Callable[[str], str]) -> list[Step]:
         """
@@ -428,6 +430,17 @@ class Installation:
             raise CommandFailed(
                 f"the virtual host {vhost_of(self._addresses.broker)} belongs to the installation of the"
                 f" broker user {others[0]}: name another in --broker-url"
+            )
+
+    def _require_owner_of_schema(self) -> None:
+        """Refuse a dump that was loaded without its roles: a new login would own none of the tables."""
+        if not self._server.has_schema or self._files.get(SET_UP.name, "database_url") is None:
+            return
+        if (owner := self._login_of(SET_UP).name) not in self._server.roles:
+            raise CommandFailed(
+                f"{self._database} has Holdfast's tables, but its server lacks their owner {owner}, the"
+                f" login in {self._files.path(SET_UP.name)}: if it was loaded from a dump, drop it, and load"
+                " the roles and then the database as in docs/operate/move.md"
             )
 
     def _maintenance_settings(self) -> Settings:
@@ -605,6 +618,8 @@ class Installation:
         yield from self._user_steps({SET_UP.name: users.pop(SET_UP.name)})
         yield Step("declare missing exchanges, queues and bindings", self._declare_topology)
         yield from self._user_steps(users | {OPERATORS: monitor_user().of_installation(self.schema)})
+        if (senders := ", ".join(self._broker.outdated_senders)) and not self._newer_revision:
+            yield Step(f"let {senders} publish this release's event types", self._api.renew_senders)
 
     def _user_steps(self, by_file: Mapping[str, BrokerUser | None]) -> Iterator[Step]:
         users: list[BrokerUser] = []
