@@ -23,28 +23,28 @@ async def keeps_everything(order):
 @AFTER_SALE.add(50)
 async def returns_an_item(order):
     await _within_the_period(order)
-    await take_back(order, *_complaint(order))
+    await take_back(order, *_return(order))
 
 
 @AFTER_SALE.add(15)
 async def returns_an_item_after_the_release(order):
     await order.released()
     await days(order.rng.uniform(0, 4))
-    await take_back(order, *_complaint(order))
+    await take_back(order, *_return(order))
 
 
 @AFTER_SALE.add(1, method="transfer", after=(*_ONE_CREDIT, paying.pays_in_parts, paying.pays_short))
 async def has_a_refund_bounce(order):
     order.buyer.fates.append(order.rng.choice(("rejected", "returned")))
-    if await take_back(order, *_complaint(order)):
+    if await take_back(order, *_return(order)):
         await until(lambda: not order.buyer.fates, "the refund in a payment file")
         await order.shop.event("refund.failed", order_id=order.id)
 
 
 @AFTER_SALE.add(1, method="card")
 async def has_a_card_refund_fail(order):
-    item, amount = _complaint(order)
-    is_declared = await take_back(order, item, amount)
+    item, amount, article = _return(order)
+    is_declared = await take_back(order, item, amount, article)
     await days(order.rng.uniform(1, 3))
     order.shop.provider.report("refund_reversal", amount, order)
     item.deducted_for_now = 0 if is_declared else -amount
@@ -56,13 +56,13 @@ async def has_a_card_refund_fail(order):
 @AFTER_SALE.add(10)
 async def disputes_an_item(order):
     await _within_the_period(order)
-    item, amount = _complaint(order)
+    item, amount, article = _return(order)
     if dispute := await open_dispute(order, item):
         await days(order.rng.uniform(0, 4))
-        is_upheld = order.rng.random() < 0.6
-        await resolve(order, dispute, item.part(amount) if is_upheld else [])
-        if is_upheld:
-            _refund(order, item, amount)
+        if order.rng.random() < 0.6:
+            await uphold(order, dispute, item, amount, article)
+        else:
+            await resolve(order, dispute, [])
 
 
 @AFTER_SALE.add(1)
@@ -75,12 +75,12 @@ async def disputes_and_the_shop_never_decides(order):
 @AFTER_SALE.add(5, method="card")
 async def is_refunded_in_the_dashboard(order):
     await days(order.rng.uniform(0, 2 * order.protection_days))
-    item, amount = _complaint(order)
+    item, amount, article = _return(order)
     _refund(order, item, amount)
     item.unnamed = amount
     await days(order.rng.uniform(0, 2))
     item.unnamed = 0
-    if not await _request_refund(order, item, amount):
+    if not await _request_refund(order, item, amount, article):
         await _assign_refund(order, item, amount)
 
 
@@ -165,9 +165,9 @@ async def recalls_the_transfer_and_pays_again(order):
     await order.funded(times=2)
 
 
-async def take_back(order, item, amount):
+async def take_back(order, item, amount, article=None):
     """Refund goods if that is still possible, and return whether it was."""
-    is_accepted = await _request_refund(order, item, amount)
+    is_accepted = await _request_refund(order, item, amount, article)
     if is_accepted or order.is_card:
         _refund(order, item, amount)
     if order.is_card and not is_accepted:
@@ -188,6 +188,13 @@ async def open_dispute(order, item):
 
 async def resolve(order, dispute, refunds):
     await order.shop.send(order, "dispute.resolved", {"dispute_id": dispute, "refunds": refunds})
+
+
+async def uphold(order, dispute, item, amount, article=None):
+    await resolve(order, dispute, item.part(amount, article))
+    _refund(order, item, amount)
+    if article:
+        item.returned.append(article)
 
 
 async def charge_back(order, item, amount, *, is_upheld):
@@ -218,6 +225,7 @@ async def recall(order):
 
 
 async def _within_the_period(order):
+    await order.arrived()
     await days(order.rng.uniform(0, order.protection_days))
 
 
@@ -229,16 +237,28 @@ def _complaint(order):
     return item, order.rng.choice((most, order.rng.randint(1, most)))
 
 
-async def _request_refund(order, item, amount):
+def _return(order):
+    """Choose like `_complaint`, but one whole article if the item lists some."""
+    item, amount = _complaint(order)
+    if articles := [one for one in item.articles if one.price <= item.kept - max(order.discount, 0)]:
+        article = order.rng.choice(articles)
+        return item, article.price, article
+    return item, amount, None
+
+
+async def _request_refund(order, item, amount, article):
+    """If it is rejected, the shop can only assign a loss, and that names no article."""
     terms = order.shop.terms
     may = ["insufficient_funds"] if terms.refund_days else []
     if terms.refund_days < 100 or terms.funding == "announced":
         may.append("not_refundable")
-    refund = {"refund_id": order.shop.new_id("r"), "refunds": item.part(amount)}
+    refund = {"refund_id": order.shop.new_id("r"), "refunds": item.part(amount, article)}
     answer = await order.send("refund.requested", **refund, may=may)
     order.changes += 1
     if answer.rejection:
         await order.was_too_late(item, answer)
+    elif article:
+        item.returned.append(article)
     return not answer.rejection
 
 

@@ -11,16 +11,38 @@ from tests.marketplace.promises import Promise, Subject, money, require
 from tests.marketplace.references import as_typed, new_reference
 
 
+@dataclass(frozen=True)
+class Article:
+    """A row of the buyer's invoice, and what the shop earns of its price: all of it, for postage."""
+
+    name: str
+    price: int
+    commission: int
+
+
 @dataclass(eq=False)
 class Item:
-    """One seller's part of an order. `fee` replaces the shop's rate of commission."""
+    """
+    One seller's part of an order. `fee` replaces the shop's rate of commission.
+
+    If it lists its `articles`, the seller is due the price of each that the buyer keeps, less its commission.
+    Money that goes back for no particular article lowers all their prices alike.
+    """
 
     seller: Subject
     price: int
     fee: int | None = None
+    articles: tuple[Article, ...] = ()
+
+    @classmethod
+    def of(cls, seller, *articles):
+        price, fee = sum(one.price for one in articles), sum(one.commission for one in articles)
+        return cls(seller, price, fee, articles)
 
     def __post_init__(self):
         self.kept = self.price
+        self.returned = []
+        """The articles whose price the shop has refunded by name."""
         self.unpaid = 0
         """What the shop took off the price before the buyer paid."""
         self.deducted_for_now = 0
@@ -36,20 +58,24 @@ class Item:
         return self.less_commission(self.kept)
 
     def less_commission(self, amount):
+        if left := [one for one in self.articles if one not in self.returned]:
+            earnings = sum(one.price - one.commission for one in left)
+            return amount * Fraction(earnings, sum(one.price for one in left))
         bps = self.seller.shop.terms.fee_bps
         rate = Fraction(bps, 10_000) if self.fee is None else Fraction(self.fee, self.price)
         return amount * (1 - rate)
 
-    def part(self, amount):
-        return [{"seller_id": self.seller.id, "amount": amount}]
+    def part(self, amount, article=None):
+        named = {"fee": article.commission} if article else {}
+        return [{"seller_id": self.seller.id, "amount": amount, **named}]
 
 
 class Order(Subject):
-    def __init__(self, parent, id_, items, *, is_card):
+    def __init__(self, parent, id_, items, *, is_card, is_pre_order=False):
         """`parent` is the shop, or the subject whose story includes this order."""
         self.shop = shop = items[0].seller.shop
         super().__init__(id_, parent.story if parent else id_, shop.world.rng(id_))
-        self.items, self.is_card = items, is_card
+        self.items, self.is_card, self.is_pre_order = items, is_card, is_pre_order
         self.amount = sum(item.price for item in items)
         self.reference = new_reference(shop, len(shop.orders) + 1)
         self.typed_reference = as_typed(self.reference, shop.world.rng(f"{id_} typing"))
@@ -74,6 +100,8 @@ class Order(Subject):
         self.fundings = []
         """Functions that return the earliest time at which Holdfast can have had the buyer's money."""
         self._reported_at = self._delivered_at = math.inf
+        self._promised_at = 0
+        """The date by which a postponed order will be delivered."""
         shop.orders[id_] = self
         for item in items:
             item.seller.items.append((self, item))
@@ -99,8 +127,28 @@ class Order(Subject):
             protection_days=self.protection_days,
             **(card if self.is_card else {}),
         )
-        if self.shop.terms.period_starts == "delivery" and self.rng.random() < 0.7:
+        if self.is_pre_order:
+            # It arrives when an ordinary order's money would have been released.
+            late_days = self.shop.terms.delivery_days + self.protection_days + 0.5
+            await self.postpone(late_days + 2)
+            self.shop.world.play(self, self._deliver(late_days))
+        elif self.shop.terms.period_starts == "delivery" and self.rng.random() < 0.7:
             self.shop.world.play(self, self._deliver(self.rng.random()))
+
+    async def postpone(self, for_days):
+        """Promise the goods for a later date, and return whether Holdfast has accepted that."""
+        promised_at = time.time() + for_days * DAY_SECONDS
+        deliver_by = datetime.fromtimestamp(promised_at, UTC).isoformat()
+        answer = await self.send("order.postponed", deliver_by=deliver_by, may=["already_resolved"])
+        if answer.rejection:
+            await self.was_too_late(self.items[0], answer)
+        else:
+            self._promised_at = max(self._promised_at, promised_at)
+        return not answer.rejection
+
+    async def arrived(self):
+        """Wait for the goods of a pre-order."""
+        await until(lambda: not self.is_pre_order or self._delivered_at < math.inf, f"{self.id} to arrive")
 
     async def _deliver(self, after_days):
         await days(after_days)
@@ -212,7 +260,8 @@ class Order(Subject):
     def _protected_intervals(self):
         """Return the times in which the buyer could object, the protection period first."""
         terms, period = self.shop.terms, self.protection_days * DAY_SECONDS
-        start = min(self._delivered_at, self._reported_at + terms.delivery_days * DAY_SECONDS)
+        expected_at = max(self._promised_at, self._reported_at + terms.delivery_days * DAY_SECONDS)
+        start = min(self._delivered_at, expected_at)
         fundings = [funded_at() for funded_at in self.fundings] if terms.period_starts == "funding" else []
         first = (0, max([start, *fundings[:1]]) + period)
         # A pause may miss the release of a hold that was already due.

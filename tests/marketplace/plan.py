@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 
 from tests.marketplace.after_sale import AFTER_SALE, keeps_everything
 from tests.marketplace.behaviours import Behaviour
+from tests.marketplace.order import Article
 from tests.marketplace.paying import PAYMENTS, leaves_out_the_reference, pays_exactly
 from tests.marketplace.seller_stories import SELLER_STORIES, sells
 from tests.marketplace.shop_stories import INCIDENTS, OWN_SHOPS
@@ -16,6 +17,8 @@ MIXES = {"rough": {}, "ordinary": {}, "unreferenced": {leaves_out_the_reference:
 BEHAVIOURS = (*PAYMENTS, *AFTER_SALE, *SELLER_STORIES, *INCIDENTS)
 _UNEVENTFUL = {pays_exactly, keeps_everything, sells}
 _ORDERS_PER_SHOP, _ORDERS_PER_SELLER, _FEWEST_SHOPS = 80, 8, 5
+# By whether the mix is rough: the share of a delivering shop's orders that are pre-orders.
+_PRE_ORDERS = {True: 0.3, False: 0.03}
 
 
 def weight(behaviour, mix):
@@ -26,10 +29,11 @@ def weight(behaviour, mix):
 class OrderPlan:
     id: str
     items: list
-    """Each item's seller, price and own fee."""
+    """Each item's seller, price, own fee and articles."""
     method: str
     payment: Behaviour
     after_sale: Behaviour
+    is_pre_order: bool
 
 
 @dataclass
@@ -55,7 +59,7 @@ class Plan:
 
     def __init__(self, seed, orders, mix="rough"):
         self._rng, self.is_rough = random.Random(f"{seed} plan"), mix == "rough"
-        self._mix, self._prefixes = mix, set()
+        self._mix, self._prefixes, self._goods_rng = mix, set(), random.Random(f"{seed} goods")
         self.shops = self._draw_shops(max(_FEWEST_SHOPS, orders // _ORDERS_PER_SHOP))
         self._deal_terms(random.Random(f"{seed} rules"))
         self._draw_sellers(max(2 * len(self.shops), orders // _ORDERS_PER_SELLER))
@@ -88,6 +92,8 @@ class Plan:
             shop.terms = replace(
                 shop.terms, has_rf_references=number % 2 == 0, require_passkey=number % 5 == 3
             )
+            if shop.terms.period_starts == "delivery":
+                shop.terms = replace(shop.terms, postpone_days=30)
             if not self.is_rough:
                 shop.terms = replace(shop.terms, tolerance=2_00)
             if not self.is_rough or number % 5 < 2:
@@ -145,10 +151,27 @@ class Plan:
         sellers = rng.sample(list(shop.sellers), min(len(shop.sellers), rng.choice((1, 2, 2, 3))))
         prices = [rng.randint(12_00, 150_00) for _ in sellers]
         items = [
-            (seller, price, rng.randint(0, price // 5) if rng.random() < 0.1 else None)
+            self._draw_item(shop, seller, price, rng.randint(0, price // 5) if rng.random() < 0.1 else None)
             for seller, price in zip(sellers, prices, strict=True)
         ]
-        return OrderPlan(id_, items, method, payment, after_sale)
+        is_pre_order = self._goods_rng.random() < _PRE_ORDERS[self.is_rough] and shop.terms.postpone_days > 0
+        return OrderPlan(id_, items, method, payment, after_sale, is_pre_order)
+
+    def _draw_item(self, shop, seller, price, fee):
+        """Of the items without a fee of their own, half include the shop's postage or two rates, or both."""
+        rng = self._goods_rng
+        if fee is not None or rng.random() < 0.5:
+            return seller, price, fee, ()
+        postage, has_two_rates = rng.choice(((4_90, False), (8_00, False), (0, True), (4_90, True)))
+        goods = price - postage
+        if has_two_rates:
+            book = rng.randint(1_00, goods - 1_00)
+            articles = [Article("book", book, book // 20), Article("toy", goods - book, (goods - book) // 5)]
+        else:
+            articles = [Article("goods", goods, goods * shop.terms.fee_bps // 10_000)]
+        if postage:
+            articles.append(Article("postage", postage, postage))
+        return seller, price, sum(one.commission for one in articles), tuple(articles)
 
     def _draw_incidents(self):
         for shop, incident in self._deal(INCIDENTS):

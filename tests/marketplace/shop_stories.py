@@ -1,13 +1,14 @@
 """What happens to a whole shop: amid its trading, or in a shop of its own with fixed amounts."""
 
 import asyncio
+import itertools
 import math
 import time
 
 from tests.marketplace import after_sale
 from tests.marketplace.behaviours import Behaviours
 from tests.marketplace.clock import DAY_SECONDS, days, until
-from tests.marketplace.order import Item, Order
+from tests.marketplace.order import Article, Item, Order
 from tests.marketplace.passkey_stories import PASSKEY_STORIES
 from tests.marketplace.promises import Promise, money, require
 from tests.marketplace.seller import Seller
@@ -16,6 +17,8 @@ from tests.marketplace.terms import Terms
 
 INCIDENTS = Behaviours()
 OWN_SHOPS = {}
+_GOODS, _POSTAGE = Article("goods", 100_00, 10_00), Article("postage", 8_00, 8_00)
+_BOOK, _TOY = Article("book", 50_00, 2_50), Article("toy", 50_00, 10_00)
 
 
 def in_own_shop(**terms):
@@ -347,6 +350,90 @@ async def has_its_key_and_passwords_stolen(shop):
         seller.uses_page = True
         stories.append(shop.world.play(seller, play(seller, story)))
     await asyncio.gather(*stories)
+
+
+def _new_order(seller, articles, **kind):
+    return Order(seller, f"{seller.id}-{seller.shop.new_id('o')}", [Item.of(seller, *articles)], **kind)
+
+
+async def _return_article(order, article):
+    is_refunded = await after_sale.take_back(order, order.items[0], article.price, article)
+    require(is_refunded, Promise.BUYER, f"the refund of the {article.name} was rejected", order)
+
+
+@in_own_shop(refund_days=400, deposit=100_00)
+async def refunds_postage_and_single_articles(shop):
+    """Each article of two carts is returned, by each payment method, before and after the release."""
+    seller = await _new_seller(shop)
+    returns = [(cart, article) for cart in ((_GOODS, _POSTAGE), (_BOOK, _TOY)) for article in cart]
+    early, late = (
+        {
+            _new_order(seller, cart, is_card=is_card): article
+            for (cart, article), is_card in itertools.product(returns, (False, True))
+        }
+        for _ in range(2)
+    )
+    async with shop.world.operators.pausing_releases(shop):
+        for order, article in early.items():
+            await order.report()
+            order.pay()
+            await _return_article(order, article)
+    await asyncio.gather(*(order.sell() for order in late))
+    await asyncio.gather(*itertools.starmap(_return_article, late.items()))
+    await asyncio.gather(*(order.ends() for order in early | late))
+
+
+@in_own_shop(refund_days=400, deposit=200_00)
+async def refunds_postage_beside_a_chargeback(shop):
+    """In either order, the buyer keeps goods of 50.00, and the seller 45.00."""
+    seller = await _new_seller(shop)
+    first, second = (_new_order(seller, (_GOODS, _POSTAGE), is_card=True) for _ in range(2))
+    await asyncio.gather(first.sell(), second.sell())
+    await _return_article(first, _POSTAGE)
+    for order in (first, second):
+        shop.provider.charge_back(order, 50_00)
+        order.items[0].kept -= 50_00
+    await shop.event("seller.debited", order_id=second.id)
+    await _return_article(second, _POSTAGE)
+    await asyncio.gather(first.ends(), second.ends())
+
+
+@in_own_shop(period_starts="delivery", delivery_days=3, postpone_days=30, refund_days=400, deposit=100_00)
+async def sells_pre_orders(shop):
+    """The goods arrive after an ordinary order's release, and are returned before or after their own."""
+    seller = await _new_seller(shop)
+
+    async def is_disputed(order):
+        await order.arrived()
+        if dispute := await after_sale.open_dispute(order, order.items[0]):
+            await after_sale.uphold(order, dispute, order.items[0], _GOODS.price, _GOODS)
+
+    async def is_returned_late(order):
+        await order.released()
+        require(not await order.postpone(20), Promise.SHOP, "released money was postponed", order)
+        await _return_article(order, _GOODS)
+
+    async def play(story, is_card):
+        order = _new_order(seller, (_GOODS, _POSTAGE), is_card=is_card, is_pre_order=True)
+        await order.report()
+        order.pay()
+        await story(order)
+        await order.ends()
+
+    await asyncio.gather(
+        *itertools.starmap(play, itertools.product((is_disputed, is_returned_late), (False, True)))
+    )
+
+
+@in_own_shop(deposit=50_00)
+async def captures_too_much(shop):
+    order = (await _new_seller(shop)).new_order(40_00, is_card=True)
+    await order.report()
+    shop.provider.charge(order, 43_50)
+    notice = await shop.event("order.surplus_changed", Promise.SHOP, order_id=order.id)
+    shop.provider.refund(order, notice["surplus"])
+    await shop.event("order.surplus_changed", Promise.SHOP, order_id=order.id, surplus=0)
+    await order.ends()
 
 
 # These would delay every shop, so they run after the trading, one at a time.

@@ -12,6 +12,7 @@ _DEALT = {
     "unpaid_days",
     "has_rf_references",
     "require_passkey",
+    "postpone_days",
 }
 
 
@@ -27,6 +28,7 @@ class Terms:
     tolerance: int = 0
     period_starts: str = "payment"
     delivery_days: int = 0
+    postpone_days: int = 0
     refund_days: int = 0
     refund_advance: int = 0
     credit_limit: int = 0
@@ -94,6 +96,7 @@ class Terms:
             tolerance=euros(self.tolerance),
             period_starts=self.period_starts,
             delivery_days=self.delivery_days,
+            postpone_days=self.postpone_days,
             refund_days=self.refund_days,
             refund_advance=euros(self.refund_advance),
             credit_limit=euros(self.credit_limit),

@@ -4,7 +4,13 @@ import pytest
 
 from schemas.inbound import INBOUND
 from tests.ageing.reads import measure_two_ages
-from tests.marketplace.coverage import EXCLUDED_EVENTS, FIXED_ORDERS, FIXED_SEED
+from tests.marketplace.coverage import (
+    EXCLUDED_EVENTS,
+    FIXED_ORDERS,
+    FIXED_SEED,
+    REQUIRED_RETURNS,
+    find_returns,
+)
 from tests.marketplace.plan import Plan
 from tests.marketplace.simulation import Options, describe_failures, finished_run, simulate
 
@@ -22,7 +28,9 @@ def test_the_busiest_shop_alone_keeps_all_six_promises():
     busiest = max(Plan(FIXED_SEED, FIXED_ORDERS).shops, key=lambda shop: len(shop.orders))
     assert {order.method for order in busiest.orders} == {"card", "transfer"}
     options = Options(FIXED_SEED, FIXED_ORDERS, story=busiest.id)
-    assert_promises_kept(simulate(options, print), options)
+    world = simulate(options, print)
+    assert_promises_kept(world, options)
+    assert "order.postponed" in world.sent
 
 
 @pytest.fixture(scope="module")
@@ -35,6 +43,7 @@ def world():
 def test_a_rough_marketplace_keeps_all_six_promises(world):
     assert_promises_kept(world, OPTIONS)
     assert world.sent == INBOUND.keys() - EXCLUDED_EVENTS.keys(), "send it in a story, or exclude it"
+    assert find_returns(world) == REQUIRED_RETURNS
     assert any(midnight.recalls for midnight in world.nights.midnights)
 
 

@@ -150,8 +150,8 @@ class World:
         if plan.own_story and plan.own_story not in DISRUPTIONS:
             stories.append(self.play(shop, plan.own_story(shop)))
         for one in plan.orders:
-            items = [Item(shop.sellers[seller], price, fee) for seller, price, fee in one.items]
-            order = Order(None, one.id, items, is_card=one.method == "card")
+            items = [Item(shop.sellers[seller], *what) for seller, *what in one.items]
+            order = Order(None, one.id, items, is_card=one.method == "card", is_pre_order=one.is_pre_order)
             stories.append(self.play(order, self._buy(order, one)))
             await asyncio.sleep(0)
         await asyncio.gather(*stories)

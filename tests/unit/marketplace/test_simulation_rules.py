@@ -12,6 +12,7 @@ from schemas.inbound import INBOUND
 from tests.marketplace.bank import Account, Payment
 from tests.marketplace.coverage import EXCLUDED_EVENTS, EXCLUDED_OPTIONS, FIXED_ORDERS, FIXED_SEED
 from tests.marketplace.operators import Stop
+from tests.marketplace.order import Article, Item
 from tests.marketplace.plan import BEHAVIOURS, Plan
 from tests.marketplace.promises import Broken
 from tests.marketplace.terms import Terms
@@ -76,6 +77,32 @@ def test_the_fixed_seed_plays_every_story_on_every_channel_and_report_format():
     trading = [shop.terms for shop in PLAN.shops if shop.orders]
     assert {terms.channel for terms in trading} == {"webhooks", "feed", "amqp"}
     assert {terms.report_format for terms in trading} == {"generic", "stripe"}
+
+
+def test_the_shop_that_ci_runs_has_postage_two_rates_and_pre_orders_by_both_methods():
+    orders = max(PLAN.shops, key=lambda shop: len(shop.orders)).orders
+    for method in ("card", "transfer"):
+        own = [order for order in orders if order.method == method]
+        articles = {one.name for order in own for *_, listed in order.items for one in listed}
+        assert articles == {"goods", "postage", "book", "toy"}
+        assert any(order.is_pre_order for order in own)
+
+
+@pytest.mark.parametrize(
+    ("returned", "due"), [("goods", 0), ("postage", 90_00), ("toy", 47_50), ("book", 40_00)]
+)
+def test_a_seller_is_due_the_price_of_each_kept_article_less_its_commission(returned, due):
+    with_postage = (Article("goods", 100_00, 10_00), Article("postage", 8_00, 8_00))
+    two_rates = (Article("book", 50_00, 2_50), Article("toy", 50_00, 10_00))
+    [(item, article)] = (
+        (Item.of(None, *cart), one)
+        for cart in (with_postage, two_rates)
+        for one in cart
+        if one.name == returned
+    )
+    item.returned.append(article)
+    item.kept -= article.price
+    assert item.due == due
 
 
 def test_a_story_alone_is_the_same_story():
