@@ -2,20 +2,24 @@
 
 from typing import Annotated, Final
 
+from sqlalchemy import Connection
+
 from accounting.actions import fields
-from accounting.actions.command import Command
+from accounting.actions.command import Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
 from accounting.errors import BadUsage, CommandFailed
 from ledger.ids import postponement_ended_id
+from schemas.fields import format_rfc3339
 from schemas.outgoing import PostponementEnded
 from workers.escrow.holds.store import write_deadlines
 from workers.escrow.postponements import store
 from workers.escrow.postponements.handlers import set_timers
 
 MAX_ORDERS: Final = 10_000
+_SHOWN: Final = 20
 
 
 class EndPostponement(Command):
@@ -41,17 +45,26 @@ class EndPostponement(Command):
     ] = None
     why: fields.RequiredWhyOption
 
+    def facts(self, connection: Connection) -> Facts:
+        found = store.find_postponed(
+            connection, self.shop, order_id=self.order, since=self.since, limit=_SHOWN
+        )
+        return [
+            ("Postponed orders", f"{found[0].among if found else 0:,}"),
+            *((f"Order {one.order_id}", f"to {format_rfc3339(one.deliver_by)}") for one in found),
+        ]
+
     def execute(self, context: Context) -> Result:
         if (self.order is None) == (self.since is None):
             raise BadUsage("give either --order or --since")
         work, request = context.work, context.session.request
         context.require_shop(self.shop)
         # The approver has not seen the postponements that came after the proposal.
-        until = work.now if request is None else request.proposed_at
-        period = None if self.since is None else (self.since, until)
-        orders = store.lock_postponed(
-            work.connection, self.shop, order_id=self.order, period=period, limit=MAX_ORDERS
+        until = request.proposed_at if request and self.since else None
+        found = store.find_postponed(
+            work.connection, self.shop, order_id=self.order, since=self.since, until=until, limit=MAX_ORDERS
         )
+        orders = store.lock_running(work.connection, (id_ for order in found for id_ in order.hold_ids))
         if not orders:
             what = f"order {self.order}" if self.order else "an order that was postponed since then"
             raise CommandFailed(f"shop {self.shop} has no running postponement of {what}")
@@ -65,9 +78,10 @@ class EndPostponement(Command):
             work.emit(event_ids[order], self.shop, ended)
         details = {"order": self.order, "since": self.since, "orders": len(orders)}
         context.record("postponement_ended", self.shop, details)
+        left = found[0].among - len(found)
         return Result(
             {"shop": self.shop, "orders": sorted(orders)},
             f"the postponement of {f'order {self.order}' if self.order else f'{len(orders):,} order(s)'} of"
             f" shop {self.shop} has ended; a full protection period follows",
-            warning="there may be more: run it again" if len(orders) == MAX_ORDERS else None,
+            warning=f"{left:,} more are left: run it again" if left else None,
         )

@@ -1,20 +1,30 @@
 """SQL that reads holds for postponements. `holds/store.py` writes them."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime
+from typing import NamedTuple
 from uuid import UUID
 
 from sqlalchemy import Connection, text
 
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE, lookup_sql
-from ledger.ids import ShopId
+from ledger.ids import ShopId, each_once
 from schemas.outgoing import PostponedHold
 from workers.escrow.postponements.decisions import Shipment
 
 _ORDERS = lookup_sql(
     "payments", "payment_id", {"shop_id": "CAST(:shops AS text[])", "order_id": "CAST(:ids AS text[])"}
 )
+
+
+class PostponedOrder(NamedTuple):
+    """`among` is the number of all such orders, before the limit."""
+
+    order_id: str
+    hold_ids: list[UUID]
+    deliver_by: datetime
+    among: int
 
 
 def _is_awaited_sql(h: str) -> str:
@@ -57,39 +67,49 @@ def find_late_orders(
     return {(row.shop_id, row.order_id) for row in rows}
 
 
-def lock_postponed(
+def _is_running_sql(h: str) -> str:
+    return f"""{_is_awaited_sql(h)}
+        AND {h}.postponed_until > greatest(statement_timestamp(), {_default_deadline_sql(h)})"""
+
+
+def find_postponed(
     connection: Connection,
     shop_id: ShopId,
     *,
     order_id: str | None,
-    period: tuple[datetime, datetime] | None,
+    since: datetime | None,
+    until: datetime | None = None,
     limit: int,
-) -> dict[str, list[UUID]]:
+) -> list[PostponedOrder]:
     """
-    Lock the holds of up to `limit` orders whose postponement still runs, and return them by order.
+    Return the first orders whose postponement still runs, by id; it reads the shop's unreleased holds.
 
-    With `order_id`, only that order; with `period`, only holds that were last postponed within it.
+    With `order_id`, only that order; with `since` or `until`, only the holds last postponed in that time.
     """
-    is_running = f"""{_is_awaited_sql("h")}
-        AND h.postponed_until > greatest(clock_timestamp(), {_default_deadline_sql("h")})"""
-    since, until = period or (None, None)
     rows = connection.execute(
         text(f"""
-            WITH running AS MATERIALIZED (
-                SELECT hold_id, order_id FROM holds AS h
-                WHERE shop_id = :shop AND state IN ('held', 'frozen', 'refunded') AND {is_running}
-                  AND order_id = coalesce(:order, order_id)
-                  AND (SELECT occurred_at BETWEEN :since AND :until FROM events
-                       WHERE event_id = h.postponed_by[1]) IS NOT FALSE
-            )
-            SELECT order_id, hold_id FROM holds AS h
-            WHERE hold_id = ANY(ARRAY(
-                SELECT hold_id FROM running
-                WHERE order_id IN (SELECT DISTINCT order_id FROM running ORDER BY order_id LIMIT :limit)))
-              AND {is_running}
-            ORDER BY hold_id FOR UPDATE
+            SELECT order_id, array_agg(hold_id), max(postponed_until), count(*) OVER () FROM holds AS h
+            WHERE shop_id = :shop AND state IN ('held', 'frozen', 'refunded') AND {_is_running_sql("h")}
+              AND order_id = coalesce(:order, order_id)
+              AND (SELECT occurred_at >= :since AND occurred_at <= :until FROM events
+                   WHERE event_id = h.postponed_by[1]) IS NOT FALSE
+            GROUP BY order_id ORDER BY order_id LIMIT :limit
         """),
         {"shop": shop_id, "order": order_id, "since": since, "until": until, "limit": limit},
+    )
+    return [PostponedOrder(*row) for row in rows]
+
+
+def lock_running(connection: Connection, hold_ids: Iterable[UUID]) -> dict[str, list[UUID]]:
+    """Lock those of the holds whose postponement still runs, in id order, and return them by order."""
+    rows = connection.execute(
+        text(f"""
+            SELECT order_id, hold_id FROM unnest(CAST(:ids AS uuid[])) AS given(id)
+            CROSS JOIN LATERAL (
+                SELECT * FROM holds WHERE hold_id = given.id AND {_is_running_sql("holds")} LIMIT 1 FOR UPDATE
+            ) AS locked
+        """),
+        {"ids": uuid_array(each_once(hold_ids))},
     )
     found: dict[str, list[UUID]] = {}
     for row in rows:
