@@ -43,6 +43,8 @@ RULES = (
 UNIT_TESTS = Path("tests/unit")
 # The tests of a/x.py are in a/test_x.py under UNIT_TESTS, and in these files.
 EXTRA_TESTS = {
+    "ledger/commission.py": ["ledger/test_named_fees.py"],
+    "workers/escrow/clawbacks/decisions.py": ["ledger/test_named_fees.py"],
     "workers/escrow/holds/release_conditions.py": ["workers/escrow/holds/test_decisions.py"],
 }
 

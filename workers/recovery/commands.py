@@ -288,6 +288,7 @@ class ImportRefund(_ImportTransfer):
 
     Use it for a refund that `recover report` lists and whose request the shop will not resend. It is deducted
     from the order's money in escrow, so run it before that money is released. Nothing is sent to the bank.
+    If the shop's request named a `fee`, give it as --fee.
     """
 
     policy = Policy("recover adopt refund", Approval.TWO_ABOVE_LIMIT, "an import")

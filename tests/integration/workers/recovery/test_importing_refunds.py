@@ -53,6 +53,14 @@ def test_lost_refund_that_is_never_resent_is_imported_once(
     books_are_right(set_up)
 
 
+def test_a_lost_refund_is_imported_with_its_fee(set_up, make_harness, bank):
+    harness = make_harness(bank)
+    shop, _, named = a_lost_refund(harness, bank)
+    assert set_up(*named, "--part", "s-1=4000", "--fee", "s-1=0.00 CNY").exit_code == 0
+    query = "SELECT named_minor, named_fee_minor FROM holds WHERE shop_id = :shop"
+    assert harness.execute(query, shop=shop) == [(4_000, 0)]
+
+
 @pytest.mark.parametrize(
     ("parts", "released", "error"),
     [

@@ -2,6 +2,7 @@
 
 import itertools
 import random
+from datetime import UTC, datetime
 
 import pytest
 from sqlalchemy import text
@@ -29,7 +30,9 @@ from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.shop_books import assert_books_agree
 from tests.workflow_support.shops import HandlerShop
 from workers.escrow.card_orders.commands import CancelRefund
+from workers.escrow.clawbacks.commands import AddClawback
 from workers.escrow.disputes.commands import LostRefund, RequestRefund, ResolveDispute, adopt_refund
+from workers.query.sellers.seller_profile import read_statement_page
 from workers.shops.commands import CloseShop
 
 # Items, as (price, commission).
@@ -116,6 +119,16 @@ def sequences(facts, *, by_card):
     ]
 
 
+def statement(shop, seller_id):
+    """Return the sums of a seller's statement lines and of their commission. Each line must add up."""
+    ever = {"start": datetime(2000, 1, 1, tzinfo=UTC), "end": datetime(2200, 1, 1, tzinfo=UTC)}
+    with shop.harness.engine.connect() as connection:
+        page = read_statement_page(connection, shop.id, seller_id, shop.currency, **ever, after=None, size=50)
+    lines = [one for one, _ in page.lines]
+    assert [one.figures.net for one in lines] == [one.amount_minor for one in lines]
+    return sum(one.amount_minor for one in lines), sum(one.figures.fees for one in lines)
+
+
 def assert_all_agree(shop):
     assert_books_agree(shop.harness.engine, shop.id)
     assert (audit_findings(shop.harness.engine), find_violations(shop.harness.engine)) == ({}, {})
@@ -138,10 +151,13 @@ def test_seller_and_shop_end_with_the_same_money_in_any_order(harness, by_card, 
     for order, (story, facts) in zip(orders, runs, strict=True):
         has = [found[order["order_id"]][account] for account in ("available", "held", "receivable")]
         assert has == [STORIES[story][2], 0, 0], (story, facts)
+    for order, (story, facts) in zip(orders, runs, strict=True):
+        assert statement(shop, order["order_id"]) == STORIES[story][2:], (story, facts)
     assert shop.balances()["fees"] == deposit + sum(STORIES[story][3] for story, _ in runs)
     assert_all_agree(shop)
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("released_at", range(4))
 def test_a_cancelled_refund_takes_its_fee_with_it(harness, released_at):
     """The provider pays a rebate of 27.00, and nothing or half of the postage."""
@@ -223,6 +239,44 @@ def test_a_seller_who_has_withdrawn_need_not_pay_for_the_postage(harness):
     [debit], [rejection] = emitted(shop, "seller.debited"), emitted(shop, "refund.rejected")
     assert (debit["amount"], debit["fee_returned"], rejection["reason"]) == (0, 8_00, "insufficient_funds")
     assert (shop.has(seller), payable(shop)) == (0, 10_00)
+    assert_all_agree(shop)
+
+
+def test_a_won_chargeback_pays_the_sellers_debt_with_the_corrected_amount(harness):
+    shop = new_shop(harness, by_card=False)
+    [order] = sell(shop, PARCEL)
+    seller = order["order_id"]
+    shop.release(order)
+    shop.enrol(seller)
+    shop.pay_out(seller, 40_00)
+    move(shop, [("chargeback", order, 50_00)])
+    harness.send_buyer_requests(refund(shop, order, POSTAGE))
+    shop.command(
+        AddClawback(
+            shop=shop.id, seller=seller, amount="1500", currency=shop.currency, order=seller, why="fine"
+        )
+    )
+    move(shop, [("chargeback_reversal", order, 50_00)])
+    debits = [(one["amount"], one.get("fee_returned")) for one in emitted(shop, "seller.debited")]
+    assert debits == [(41_67, 8_33), (3_33, 4_67), (15_00, None)]
+    [back] = emitted(shop, "seller.debit_reversed")
+    assert (back["amount"], back["fee_restored"], back["debt_paid"]) == (45_00, 5_00, 10_00)
+    assert (shop.has(seller), shop.surplus()) == (90_00 - 40_00 - 15_00, 0)
+    assert_all_agree(shop)
+
+
+def test_a_capture_without_the_postage_leaves_the_seller_the_goods(harness):
+    shop = new_shop(harness, by_card=True)
+    order = shop.order_data(108_00)
+    order["splits"][0]["fee"] = 18_00
+    harness.send_orders(order_paid(shop.id, order))
+    shop.settle(line("payment", order, 100_00, fee=3_00))
+    harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": POSTAGE}))
+    scan(shop)
+    shop.scan()
+    shop.release(order)
+    scan(shop)
+    assert (statement(shop, "s-1"), payable(shop)) == ((90_00, 10_00), 7_00)
     assert_all_agree(shop)
 
 

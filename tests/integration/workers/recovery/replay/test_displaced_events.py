@@ -221,6 +221,17 @@ def test_both_events_are_named_with_their_sellers_and_amounts(market):
     ]
 
 
+def test_a_refund_that_differs_only_in_its_fee_is_named_with_it(market):
+    order = market.held()
+    lost, newer = (
+        sent.refund_requested(market.shop, order, {market.a: part}, refund_id="r-1")
+        for part in ((100, 8), 100)
+    )
+    [finding] = run(market, [lost], [newer])
+    assert str(finding.lost).endswith(f"100 minor units of {market.a} with a fee of 8)")
+    assert str(finding.later).endswith(f"100 minor units of {market.a})")
+
+
 SEALED = {
     "withdrawal": lambda market, **event: market.platform.withdraws(
         market.a, 100, withdrawal_id="w-1", **event

@@ -27,6 +27,7 @@ from workers.escrow.disputes.decisions import (
     decide_resolution,
     freeze,
     give_back,
+    name_fees,
     refuse_cancellation,
     unfreeze,
 )
@@ -219,6 +220,12 @@ def late_refund(amount=30_00, *, hold=RELEASED, is_funded=True, asked_at=IN_TIME
     """Refund part of 100.00 that was released with a fee of 10.00, as in docs/shops/refunds.md."""
     share = ReleasedShare(seller_minor=90_00, fee_minor=10_00, commission=Commission(100_00, 1_000))
     return decide_late_refund(hold, share, amount, is_funded=is_funded, asked_at=asked_at)
+
+
+def test_a_part_that_is_less_than_was_asked_has_its_portion_of_the_fee():
+    parts = tuple(RefundOf(a_hold(seller=seller), 30) for seller in "abc")
+    named = name_fees(GiveBack(parts), {"a": 30, "b": 60, "c": 30}, {"a": 0, "b": 6})
+    assert [part.named_fee_minor for part in named.parts] == [0, 3, None]
 
 
 @pytest.mark.parametrize(
