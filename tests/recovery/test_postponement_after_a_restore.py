@@ -4,10 +4,11 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from tests.recovery.restored_system import fund, is_recovered
+from tests.recovery.restored_system import fund
 from tests.recovery.test_displaced_events import Site
 from tests.workflow_support.outsider import dispute_of, order_data
 from tests.workflow_support.postgres_pair import eventually
+from tests.workflow_support.system import sql
 
 
 @pytest.mark.release
@@ -38,5 +39,7 @@ def test_the_buyer_can_still_dispute_at_delivery(system, postgres):
     assert shop.wait_for_event("hold.released").data["order_id"] == ordinary["order_id"]
     shop.send_event("dispute.opened", dispute_of(pre_order))
     assert shop.wait_for_event("hold.frozen").data["amount"] == 50_000
-    eventually(lambda: is_recovered(system), "the loss has ended", patience=300)
+    eventually(
+        lambda: sql(system, "SELECT state FROM forgotten") == [("ended",)], "the loss has ended", patience=300
+    )
     assert system.broken_promises() == []
