@@ -15,8 +15,7 @@ from tests.integration.infra.rabbitmq.test_users_rights import tries, writes
 from tests.workflow_support.broker_gate import Gate
 from tests.workflow_support.released_rights import current_types, released_types, user_with
 
-RELEASE = "0.8.0"
-OLD_TYPES = released_types(RELEASE)
+OLD_TYPES = released_types("0.9.0")
 
 
 @pytest.fixture
