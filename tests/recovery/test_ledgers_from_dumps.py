@@ -25,15 +25,13 @@ from holdfast.sandbox.postgres import PrivatePostgres
 from infra.postgres.roles import GRANTS, grant_roles, role_name, role_statements
 from infra.rabbitmq.availability import Availability
 from infra.settings import read_schema
+from tests.recovery.transaction_ids import GROW_OLD
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import DAY_SECONDS, ENCRYPTION_KEY, Harness, database_engine
 from tests.workflow_support.races import wait_for_autovacuum
 from workers.payout.pauses.commands import ResumePayouts
 from workers.runtime.database_watch import DatabaseWatch
 from workers.runtime.process import WrongDeployment, check_deployment
-
-# Far more than setting up the young server takes.
-AGE = 20_000
 
 
 def load_dump(server: PrivatePostgres, source_url: str, target_url: str) -> None:
@@ -73,7 +71,7 @@ def test_a_ledger_from_a_dump_is_noticed_and_counts_right_once_it_is_resealed(
 ) -> None:
     with database_engine(database_url) as engine:
         with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
-            connection.execute(text(_GROW_OLD))
+            connection.execute(text(GROW_OLD))
         harness = Harness(engine)
         shop = harness.a_shop()
         trade(harness, shop)
@@ -125,7 +123,7 @@ def test_a_reseal_is_the_owners_and_leaves_nothing_unproven(
     """Each has a login of their own, and the young server outgrows the old one before the relay comes."""
     with database_engine(database_url) as engine:
         with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
-            connection.execute(text(_GROW_OLD))
+            connection.execute(text(GROW_OLD))
         harness = Harness(engine)
         shop = harness.a_shop()
         trade(harness, shop)
@@ -156,7 +154,7 @@ def test_a_reseal_is_the_owners_and_leaves_nothing_unproven(
         harness.released_order(shop, splits={"s-1": 7})
         harness.close()
         with owner.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
-            connection.execute(text(_GROW_OLD))
+            connection.execute(text(GROW_OLD))
             connection.execute(text("UPDATE outbox SET published_at = clock_timestamp()"))
         with pytest.raises(ProgrammingError, match="permission denied"), owner.begin() as connection:
             connection.execute(text("UPDATE postings SET amount_minor = 1"))
@@ -192,15 +190,6 @@ def young_logins(server: PrivatePostgres) -> dict[str, str]:
     return urls
 
 
-_GROW_OLD = f"""
-    DO $$ BEGIN
-        FOR i IN 1..{AGE} LOOP
-            PERFORM pg_current_xact_id();
-            COMMIT;
-        END LOOP;
-    END $$
-"""
-
 # The largest that there is; no server has ever given it out.
 _WITH_THE_LARGEST_XID = """
     UPDATE postings SET xact = '18446744073709551615'
@@ -218,7 +207,7 @@ def test_a_feed_cursor_from_the_old_server_skips_nothing(database_url, young_ser
 
     with database_engine(database_url) as engine:
         with engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
-            connection.execute(text(_GROW_OLD))
+            connection.execute(text(GROW_OLD))
         harness = Harness(engine)
         trade(harness, shop := harness.a_shop())
         wait_until(lambda: read(engine, "")[0], what="the feed has events")

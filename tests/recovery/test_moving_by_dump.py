@@ -20,8 +20,8 @@ from holdfast.sandbox.programs import find_database
 from tests.integration.holdfast.deploy.install_page import commands_under
 from tests.integration.holdfast.deploy.machine import PASSWORDS, Machine
 from tests.integration.holdfast.deploy.plain_servers import HOST, PlainServers
-from tests.recovery.test_both_servers_lost import Site, an_order, open_for_business
-from tests.recovery.test_ledgers_from_dumps import _GROW_OLD
+from tests.recovery.manual_site import Site, an_order, open_for_business
+from tests.recovery.transaction_ids import GROW_OLD
 from tests.workflow_support.child_processes import wait_until
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(1800)]
@@ -111,7 +111,7 @@ def test_each_seller_is_paid_once_across_a_move(site):
     site.sql(
         "ALTER DATABASE holdfast SET work_mem = '8MB'; ALTER ROLE ada IN DATABASE holdfast SET jit = off"
     )
-    site.sql(_GROW_OLD)
+    site.sql(GROW_OLD)
     with site.machine.running(run):
         shop = open_for_business(site, bank_key)
         trade_before(site, shop)
@@ -194,8 +194,8 @@ def trade_after(site, shop):
     site.sell(shop, 5_000)
     # The new cluster reaches the old one's transaction ids, and nothing may count or be chained twice.
     with psycopg.connect(site.new.url("holdfast"), autocommit=True) as connection:
-        connection.execute(_GROW_OLD.encode())
-        connection.execute(_GROW_OLD.encode())
+        connection.execute(GROW_OLD.encode())
+        connection.execute(GROW_OLD.encode())
     site.pay_out(shop, "s-1", 8_000)
 
     assert sorted(one.amount_minor for one in site.payments()) == [2_000, 4_000, 8_000]

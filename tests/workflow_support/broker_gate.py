@@ -1,14 +1,19 @@
 """Users of RabbitMQ with the rights that the product gives them, imported as an operator does it."""
 
 import secrets
+from collections.abc import Callable
 from typing import Any
 from urllib.parse import quote, urlsplit
 
 import httpx
+import pika
+import pika.exceptions
 
 from holdfast.sandbox.rabbitmq import PrivateRabbitMQ
 from infra.rabbitmq import access
 from infra.rabbitmq.access import BrokerUser
+
+PERSISTENT = pika.BasicProperties(delivery_mode=2)
 
 
 class Gate:
@@ -47,3 +52,23 @@ class Gate:
     def url(self, user: BrokerUser) -> str:
         login = f"{quote(self.name(user))}:{self.passwords[user.name]}"
         return f"amqp://{login}@{self._owner.hostname}:{self._owner.port}/{self.vhost}"
+
+
+def tries(url: str, act: Callable[[Any], object]) -> bool:
+    """Do something on a channel of this user's own; tell whether RabbitMQ let it."""
+    connection = pika.BlockingConnection(pika.URLParameters(url))
+    try:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        act(channel)
+    except pika.exceptions.ChannelClosedByBroker as error:
+        assert error.reply_code == 403, error  # noqa: PT017 - any other refusal is not the gate's
+        return False
+    finally:
+        if connection.is_open:
+            connection.close()
+    return True
+
+
+def writes(exchange: str, key: str) -> Callable[[Any], object]:
+    return lambda channel: channel.basic_publish(exchange, key, b"x", PERSISTENT, mandatory=True)

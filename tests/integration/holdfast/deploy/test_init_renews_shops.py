@@ -8,14 +8,14 @@ from infra.rabbitmq.access import user_definitions
 from tests.integration.holdfast.deploy.install_page import commands_under
 from tests.integration.holdfast.deploy.machine import PASSWORDS, Machine
 from tests.integration.holdfast.deploy.plain_servers import PlainServers
-from tests.integration.infra.rabbitmq.test_renewing_rights import OLD_TYPES
-from tests.integration.infra.rabbitmq.test_users_rights import tries, writes
-from tests.recovery.test_both_servers_lost import Site, commands_of
+from tests.recovery.manual_site import Site, commands_of
+from tests.workflow_support.broker_gate import tries, writes
 from tests.workflow_support.child_processes import wait_until
-from tests.workflow_support.released_rights import current_types, user_with
+from tests.workflow_support.released_rights import current_types, released_types, user_with
 
 pytestmark = pytest.mark.timeout(600)
 
+OLD_TYPES = released_types("0.9.0")
 PASSWORD = "only-the-shop-knows-this"
 
 

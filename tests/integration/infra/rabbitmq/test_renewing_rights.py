@@ -11,8 +11,7 @@ import pytest
 from holdfast.cli import app as cli
 from holdfast.deploy.broker_admin import BrokerAdmin
 from infra.rabbitmq.declaring import apply
-from tests.integration.infra.rabbitmq.test_users_rights import tries, writes
-from tests.workflow_support.broker_gate import Gate
+from tests.workflow_support.broker_gate import Gate, tries, writes
 from tests.workflow_support.released_rights import current_types, released_types, user_with
 
 OLD_TYPES = released_types("0.9.0")

@@ -22,10 +22,9 @@ from infra.rabbitmq.queue_depth import QueueDepth
 from infra.rabbitmq.topology import KEPT_FOR_A_DAY, WORK_QUEUES, Drift
 from infra.rabbitmq.verification import verify_broker
 from tests.integration.infra.rabbitmq.rabbitmq_support import broker_version, depth, wait_until
-from tests.workflow_support.broker_gate import Gate
+from tests.workflow_support.broker_gate import Gate, tries, writes
 
 DAY_SECONDS = 1
-PERSISTENT = pika.BasicProperties(delivery_mode=2)
 SHOP, OTHER_SHOP, BANK = "acme", "other", "first"
 WORKERS = tuple(access.WORKER_QUEUES)
 
@@ -47,26 +46,6 @@ def gate(test_servers: Any, broker_url: str) -> Iterator[Gate]:
     )
     yield gate
     gate.forget()
-
-
-def tries(url: str, act: Callable[[Any], object]) -> bool:
-    """Do something on a channel of this user's own; tell whether RabbitMQ let it."""
-    connection = pika.BlockingConnection(pika.URLParameters(url))
-    try:
-        channel = connection.channel()
-        channel.confirm_delivery()
-        act(channel)
-    except pika.exceptions.ChannelClosedByBroker as error:
-        assert error.reply_code == 403, error  # noqa: PT017 - any other refusal is not the gate's
-        return False
-    finally:
-        if connection.is_open:
-            connection.close()
-    return True
-
-
-def writes(exchange: str, key: str) -> Callable[[Any], object]:
-    return lambda channel: channel.basic_publish(exchange, key, b"x", PERSISTENT, mandatory=True)
 
 
 def reads(queue: str) -> Callable[[Any], object]:
