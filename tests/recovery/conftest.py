@@ -12,7 +12,7 @@ from tests.recovery.losable_broker import LosableBroker
 from tests.workflow_support.postgres_pair import PostgresPair
 from tests.workflow_support.system import System
 
-pytest.register_assert_rewrite("tests.recovery.restored_system")
+pytest.register_assert_rewrite("tests.recovery.restorable_site", "tests.recovery.restored_system")
 
 
 @pytest.fixture

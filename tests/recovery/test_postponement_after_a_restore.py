@@ -4,8 +4,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from tests.recovery.restorable_site import Site
 from tests.recovery.restored_system import fund
-from tests.recovery.test_displaced_events import Site
 from tests.workflow_support.outsider import dispute_of, order_data
 from tests.workflow_support.postgres_pair import eventually
 from tests.workflow_support.system import sql
