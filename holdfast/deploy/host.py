@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from accounting.errors import BadUsage
-from banks.iso20022.profile import BadProfile, Folders, read_profile
+from banks.iso20022.profile import BadProfile, Folders, Profile, read_profile
 from holdfast.deploy.processes import BANK, WEB_SERVERS
 from holdfast.deploy.secret_files import SETTINGS, SecretFiles
 from infra.settings import variable_of
@@ -64,28 +64,36 @@ def read_host(folder: Path) -> Host:
     Raises:
         BadUsage: it is another folder, the profile is invalid, or a unit file cannot name a path.
     """
-    files = SecretFiles(_plain(folder.absolute(), "--env-dir"))
+    files = SecretFiles(plain_path(folder.absolute(), "--env-dir"))
     if not files.path(SETTINGS).exists():
         raise BadUsage(f"--env-dir: there is no {files.path(SETTINGS)}; run `holdfast init` first")
     tls_files = {}
     for name in WEB_SERVERS:
         settings = f"{name}_tls_certificate", f"{name}_tls_key"
-        paths = [_plain(Path(path), variable_of(one)) for one in settings if (path := files.get(name, one))]
+        paths = [
+            plain_path(Path(path), variable_of(one)) for one in settings if (path := files.get(name, one))
+        ]
         if len(paths) == len(settings):
             tls_files[name] = paths[0], paths[1]
     programs = DEFAULT_PROGRAMS if running_environment_problem() else Path(sys.executable).parent
     host = Host(files.folder, tls_files, programs=programs)
-    profile = files.get(BANK.name, "bank_profile")
-    if profile is None:
+    found = find_profile(files)
+    if found is None:
         return host
-    try:
-        folders = read_profile(Path(profile)).folders
-    except BadProfile as error:
-        raise BadUsage(f"the bank's profile {profile}: {error}") from None
-    writable = [_plain(one, f"{profile}: folders") for one in _find_writable(folders)]
+    profile, folders = found[0], found[1].folders
+    writable = [plain_path(one, f"{profile}: folders") for one in _find_writable(folders)]
     return replace(
-        host, bank_folders=writable, bank_incoming=_plain(folders.incoming, f"{profile}: folders.in")
+        host, bank_folders=writable, bank_incoming=plain_path(folders.incoming, f"{profile}: folders.in")
     )
+
+
+def find_profile(files: SecretFiles) -> tuple[Path, Profile] | None:
+    """Return the connector's profile and its path, if there is one; raise `BadUsage` if it is invalid."""
+    path = files.get(BANK.name, "bank_profile")
+    try:
+        return None if path is None else (Path(path), read_profile(Path(path)))
+    except BadProfile as error:
+        raise BadUsage(f"the bank's profile {path}: {error}") from None
 
 
 def _find_writable(folders: Folders) -> list[Path]:
@@ -99,7 +107,8 @@ def _find_writable(folders: Folders) -> list[Path]:
     return sorted(one for one in wanted - {BANK_STATE} if wanted.isdisjoint(one.parents))
 
 
-def _plain(path: Path, source: str) -> Path:
+def plain_path(path: Path, source: str) -> Path:
+    """Return a path that units and scripts can name without quoting, or raise `BadUsage`."""
     if not _PLAIN_PATH.fullmatch(str(path)):
         raise BadUsage(f"{source}: {path} must be an absolute path of letters, digits and /._@+=,-")
     return path

@@ -9,6 +9,7 @@ from typing import Final
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from accounting.errors import BadUsage, CommandFailed
+from holdfast.deploy.backup import Backup
 from holdfast.deploy.host import Host, is_hidden
 from holdfast.deploy.identity import NAME_FILE, VHOST_FILE, Identity
 from holdfast.deploy.processes import (
@@ -39,7 +40,10 @@ _UNNAMED: Final = Identity()
 
 
 def render_files(
-    image: str = DEFAULT_IMAGE, host: Host | None = None, identity: Identity = _UNNAMED
+    image: str = DEFAULT_IMAGE,
+    host: Host | None = None,
+    identity: Identity = _UNNAMED,
+    backup: Backup | None = None,
 ) -> dict[str, str]:
     """Return each file's text by its relative path, in the order in which to write them."""
     templates = Environment(
@@ -57,6 +61,7 @@ def render_files(
         "jobs": JOBS,
         "job_deadline_hours": JOB_DEADLINE_HOURS,
         "host": host or Host(),
+        "backup": backup,
         "is_hidden": is_hidden,
         "memory_limit_mib": memory_limit_mib,
         "set_up": SET_UP,
@@ -75,9 +80,8 @@ def render_files(
     # These come first, so that the folder remembers its installation also after an interruption.
     remembered = {NAME_FILE: identity.name, VHOST_FILE: identity.vhost}
     files = {name: f"{value}\n" for name, value in remembered.items() if value}
-    return files | dict(
-        file for path in sorted(FILES.rglob("*")) for file in _render(templates, path, identity)
-    )
+    paths = [path for path in sorted(FILES.rglob("*")) if backup or not path.is_relative_to(FILES / "backup")]
+    return files | dict(file for path in paths for file in _render(templates, path, identity))
 
 
 def _read(path: Path, identity: Identity) -> str:
@@ -107,7 +111,13 @@ def _render(templates: Environment, path: Path, identity: Identity) -> Iterator[
 
 
 def write_files(
-    folder: Path, *, image: str, overwrite: bool, host: Host | None = None, identity: Identity = _UNNAMED
+    folder: Path,
+    *,
+    image: str,
+    overwrite: bool,
+    host: Host | None = None,
+    identity: Identity = _UNNAMED,
+    backup: Backup | None = None,
 ) -> list[str]:
     """
     Write all files, and return their relative paths.
@@ -118,7 +128,7 @@ def write_files(
     """
     if not _IMAGE.fullmatch(image):
         raise BadUsage("--image must be an image reference, such as registry.example.com/holdfast:1.0")
-    files = render_files(image, host, identity)
+    files = render_files(image, host, identity, backup)
     differing = [
         name
         for name, text in files.items()
@@ -131,5 +141,5 @@ def write_files(
             f" {', '.join(differing)}. Write to a new folder{option} and compare, or pass --force"
         )
     for name, text in files.items():
-        write_whole(folder / name, text)
+        write_whole(folder / name, text, mode=0o755 if text.startswith("#!") else 0o644)
     return list(files)

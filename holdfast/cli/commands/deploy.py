@@ -14,8 +14,9 @@ from accounting.errors import BadUsage, CommandFailed
 from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption, read_text_file
 from holdfast.cli.output import print_error, print_json, print_line
-from holdfast.deploy.host import DEFAULT_PROGRAMS, read_host, running_environment_problem
-from holdfast.deploy.identity import find_identity
+from holdfast.deploy.backup import read_backup
+from holdfast.deploy.host import DEFAULT_PROGRAMS, Host, read_host, running_environment_problem
+from holdfast.deploy.identity import Identity, find_identity
 from holdfast.deploy.installation import Installation, Platform, Request, locked
 from holdfast.deploy.manifests import DEFAULT_IMAGE, write_files
 from holdfast.deploy.secret_files import OPERATORS, SETTINGS
@@ -152,6 +153,17 @@ ProxiesOption = Annotated[
 ]
 DevelopmentOption = Annotated[
     bool, typer.Option("--development", help="Turn off the production checks, for servers without TLS.")
+]
+BackupToOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--backup-to",
+        metavar="DIR",
+        help=(
+            "Also write backup/, which backs up one machine with pgBackRest to the storage that is mounted"
+            " here. Needs --env-dir, and switches nothing on."
+        ),
+    ),
 ]
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Only list the steps.")]
 
@@ -358,6 +370,7 @@ def write_deployment_files(
         ),
     ] = None,
     installation: InstallationOption = None,
+    backup_to: BackupToOption = None,
     force: Annotated[bool, typer.Option("--force", help="Overwrite files that differ.")] = False,
     json: JsonOption = False,
 ) -> None:
@@ -365,7 +378,10 @@ def write_deployment_files(
     try:
         host = None if env_dir is None else read_host(env_dir)
         identity = find_identity(folder, installation, env_dir)
-        written = write_files(folder, image=image, overwrite=force, host=host, identity=identity)
+        backup = None if backup_to is None else read_backup(backup_to, env_dir)
+        written = write_files(
+            folder, image=image, overwrite=force, host=host, identity=identity, backup=backup
+        )
     except OSError as error:
         raise CommandFailed(f"cannot use {error.filename or folder}: {error.strerror}") from error
     if host is not None and (problem := running_environment_problem()):
@@ -375,20 +391,24 @@ def write_deployment_files(
         )
     if json:
         print_json({"files": written, "installation": identity.name or None, "vhost": identity.vhost})
+        return
+    print_line(f"wrote {len(written)} files to {folder}")
+    _describe_files(host, identity)
+    if backup is not None:
+        print_line(f"to switch the backup on, or to update it, run {folder}/backup/holdfast-backup start")
+
+
+def _describe_files(host: Host | None, identity: Identity) -> None:
+    if host is None:
+        print_line(
+            f"the systemd units start {DEFAULT_PROGRAMS}/holdfast; with --env-dir they start the"
+            " environment that runs this command"
+        )
     else:
-        print_line(f"wrote {len(written)} files to {folder}")
-        if host is None:
-            print_line(
-                f"the systemd units start {DEFAULT_PROGRAMS}/holdfast; with --env-dir they start the"
-                " environment that runs this command"
-            )
-        else:
-            print_line(f"the systemd units start {host.programs}/holdfast")
-        if identity.name:
-            print_line(
-                f"they are for the installation {identity.name}, in the namespace {identity.namespace}"
-            )
-        if identity.name and identity.vhost is None:
-            print_line("if it shares its broker, add --env-dir, so that alerts read only its virtual host")
-        if host is not None and host.bank_folders:
-            print_line(f"the user holdfast-bank must own {' '.join(map(str, host.bank_folders))}")
+        print_line(f"the systemd units start {host.programs}/holdfast")
+    if identity.name:
+        print_line(f"they are for the installation {identity.name}, in the namespace {identity.namespace}")
+    if identity.name and identity.vhost is None:
+        print_line("if it shares its broker, add --env-dir, so that alerts read only its virtual host")
+    if host is not None and host.bank_folders:
+        print_line(f"the user holdfast-bank must own {' '.join(map(str, host.bank_folders))}")

@@ -16,6 +16,7 @@ _VALUES = {
     "…": "because",
     "...": "because",
     "T": "2026-11-23T08:00:00Z",
+    "$RESTORED_TO": "2026-11-23T08:00:00Z",
     "BASE64": "AAAA",
     "ID": "01a214cf-6e49-7ce5-b037-620522cf80c7",
     "KEY_ID": "01a214cf-6e49-7ce5-b037-620522cf80c7",

@@ -1,0 +1,111 @@
+"""`deploy write --backup-to`. `make test-one-machine` runs these files with the real programs."""
+
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from holdfast.cli import app as cli
+from tests.unit.holdfast.deploy.deployment_files import Unit
+
+CHECKOUT = Path(__file__).parents[4]
+COPY_COMMAND = re.search(r"copy_command = \[.*\]", (CHECKOUT / "docs/operate/one-machine.md").read_text())[0]
+GERMAN = (CHECKOUT / "examples/banks/german.toml").read_text()
+PROFILE = f"{GERMAN}{COPY_COMMAND}\n"
+LOCAL = "postgresql://owner:secret-password@127.0.0.1:5544/money"
+
+
+def write(folder, *options, profile=PROFILE, database_url=LOCAL):
+    """Run `deploy write` for an installation in `folder`; return its exit code."""
+    (folder / "settings.env").write_text("HOLDFAST_DATABASE_SCHEMA=staging\n")
+    (folder / "set-up.env").write_text(f"HOLDFAST_DATABASE_URL={database_url}\n")
+    if profile:
+        (folder / "profile.toml").write_text(profile)
+        (folder / "bank.env").write_text(f"HOLDFAST_BANK_PROFILE={folder}/profile.toml\n")
+    return cli.main(["deploy", "write", str(folder / "deploy"), "--env-dir", str(folder), *options])
+
+
+def read_files(folder):
+    return {str(path.relative_to(folder)): path.read_text() for path in folder.rglob("*") if path.is_file()}
+
+
+def test_the_option_only_adds_a_folder_so_copying_the_units_switches_nothing_on(tmp_path):
+    assert write(tmp_path) == 0
+    before = read_files(tmp_path / "deploy")
+    assert [name for name in before if name.startswith(("backup/", "systemd/holdfast-backup"))] == []
+    assert write(tmp_path, "--backup-to", "/mnt/backup") == 0
+    backup = read_files(tmp_path / "deploy" / "backup")
+    assert read_files(tmp_path / "deploy") == before | {f"backup/{name}": one for name, one in backup.items()}
+    assert "secret-password" not in "".join(backup.values())
+    assert "pg1-port=5544\nrepo1-path=/mnt/backup/database\n" in backup["pgbackrest.conf"]
+    assert "-p 5544 -d money" in backup["holdfast-backup"]
+    assert r"\"staging\".sweep_marks" in backup["holdfast-backup"]
+    assert Unit(backup["connector.conf"]).one("Service", "ReadWritePaths") == "-/mnt/backup"
+    for name in ("holdfast-backup", "holdfast-backup-files"):
+        assert Unit(backup[f"{name}.timer"]).one("Install", "WantedBy") == "holdfast.target"
+        assert Unit(backup[f"{name}.service"]).one("Unit", "RequiresMountsFor") == "/mnt/backup"
+
+
+@pytest.mark.parametrize(
+    ("storage", "installation", "expected"),
+    [
+        ("backup", {}, "must be an absolute path"),
+        ("/mnt/my backup", {}, "must be an absolute path"),
+        ("/root/backup", {}, "the connector may not write"),
+        ("/mnt/backup", {"profile": GERMAN}, COPY_COMMAND),
+        ("/mnt/backup", {"database_url": LOCAL.replace("127.0.0.1", "db.example.com")}, "on this machine"),
+        ("/mnt/backup", {"database_url": f"{LOCAL}%20box"}, "only letters, digits"),
+    ],
+)
+def test_a_backup_that_would_not_protect_is_refused(tmp_path, capsys, storage, installation, expected):
+    assert write(tmp_path, "--backup-to", storage, **installation) == 2
+    assert expected in " ".join(capsys.readouterr().err.split())
+    assert not (tmp_path / "deploy").exists()
+
+
+def test_the_option_needs_the_installations_folder(tmp_path, capsys):
+    assert cli.main(["deploy", "write", str(tmp_path), "--backup-to", "/mnt/backup"]) == 2
+    assert "needs --env-dir" in capsys.readouterr().err
+
+
+def test_the_secrets_include_keys_elsewhere_but_no_file_that_would_be_sent_again(tmp_path):
+    profile = PROFILE.replace('"hausbank.key" ', '"/etc/keys/bank.key" ')
+    write(tmp_path, "--backup-to", "/mnt/backup", profile=profile.replace("/srv/hausbank/out", "out"))
+    script = (tmp_path / "deploy/backup/holdfast-backup").read_text()
+    assert {"/etc/keys/bank.key", f"{tmp_path}/profile.toml", f"--exclude={tmp_path}/out"} <= {
+        *script.split()
+    }
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("profile", [PROFILE, ""], ids=["connector", "none"])
+def test_the_script_is_valid_and_explains_itself(tmp_path, profile):
+    write(tmp_path, "--backup-to", "/mnt/backup", profile=profile)
+    done = subprocess.run([tmp_path / "deploy/backup/holdfast-backup"], capture_output=True, check=False)
+    assert (done.returncode, b"kept PATH NAME" in done.stderr) == (2, True), done.stderr
+
+
+@pytest.mark.system
+def test_a_payment_file_is_copied_only_to_a_mounted_storage_that_this_machine_owns(tmp_path):
+    write(tmp_path, "--backup-to", "/mnt/backup")
+    storage, state, file = tmp_path / "storage", tmp_path / "state", tmp_path / "file"
+    for folder in (storage / "kept", storage / "partial", state):
+        folder.mkdir(parents=True)
+    script = (tmp_path / "deploy/backup/holdfast-backup").read_text()
+    script = script.replace("=/mnt/backup", f"={storage}").replace("=/var/lib/holdfast-backup", f"={state}")
+
+    def copy(content, *, owner="ours", mounted="mountpoint() { :; }"):
+        (state / "owner").write_text("ours")
+        (storage / "owner").write_text(owner)
+        file.write_text(content)
+        command = ["bash", "-c", f"{mounted}\n{script}", "holdfast-backup", "kept", file, "A.xml"]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        assert bool(done.returncode) == bool(done.stderr)
+        return done.stderr
+
+    assert "nothing is mounted" in copy("unmounted", mounted="")
+    assert read_files(storage / "kept") == {}
+    assert (copy("first"), copy("second")) == ("", "")
+    assert "does not own" in copy("third", owner="a successor")
+    assert (read_files(storage / "kept"), read_files(storage / "partial")) == ({"A.xml": "second"}, {})
