@@ -25,7 +25,7 @@ side_by_side = log=$$(mktemp); trap 'rm -f "$$log"' EXIT; status=0; \
 
 tests_of_dir = $(if $(DIR),$(wildcard tests/unit/$(DIR) tests/integration/$(DIR)))
 
-.PHONY: help demo demo-bank test test-system test-release test-long test-core audit-packages test-servers test-crashes test-smoke test-guides test-install test-console test-lowest test-deploy test-oauth2-proxy test-image test-systemd test-compose test-kubernetes test-staging test-upgrade test-cluster one quick mutate model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract migration schema diagrams dependencies
+.PHONY: help demo demo-bank test test-system test-release test-long test-core audit-packages test-servers test-crashes test-smoke test-guides test-install test-console test-lowest test-deploy test-oauth2-proxy test-image test-systemd test-one-machine test-compose test-kubernetes test-staging test-upgrade test-cluster one quick mutate model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract migration schema diagrams dependencies
 
 ##@ Start here
 
@@ -202,7 +202,12 @@ test-systemd: ## manual: follow the deploy guide to a payout under systemd, rebo
 	tools/test_machine.sh .local/machine
 	$(bin)/pytest tests/manual/check_systemd.py
 
-test-compose: ## manual: the same with Docker and the Compose file, on images built locally (also needs docker-compose)
+test-one-machine: ## manual: follow the page for one machine to a payout, lose the machine, and restore it from its backup (as test-systemd)
+	@$(set_up) dev
+	tools/test_machine.sh .local/machine
+	$(bin)/pytest -rP --show-capture=stdout tests/manual/check_one_machine.py
+
+test-compose: ## manual: follow the deploy guide with Docker and the Compose file, on images built locally (also needs docker-compose)
 	@$(set_up) dev
 	tools/test_machine.sh .local/machine
 	$(bin)/pytest tests/manual/check_compose.py

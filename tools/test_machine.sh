@@ -1,8 +1,10 @@
 #!/usr/bin/env bash
-# Makes the Debian 12 root for `make test-systemd`, `test-compose` and `test-kubernetes`: tools/test_machine.sh FOLDER
+# Makes the Debian 12 root for `make test-systemd`, `test-one-machine`, `test-compose` and `test-kubernetes`:
+# tools/test_machine.sh FOLDER
 #
-# It has systemd, PostgreSQL, RabbitMQ, Docker and Prometheus, and the wheels of Holdfast's dependencies in /wheels,
-# because the booted machine has no network. Nothing of Holdfast is installed. Needs root and debootstrap.
+# It has systemd, the packages of docs/operate/one-machine.md, Docker and Prometheus, and the wheels of Holdfast's
+# dependencies in /wheels, because the booted machine has no network. Nothing of Holdfast is installed. Needs root
+# and debootstrap.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 root=$(realpath -m "${1:?usage: tools/test_machine.sh FOLDER}")
@@ -39,11 +41,12 @@ if ! cmp -s requirements/production.lock "$root/wheels/production.lock" || ! cmp
         apt-get update -qq
         apt-get install -y -qq --no-install-recommends systemd systemd-sysv dbus python3-venv python-is-python3 \
             postgresql rabbitmq-server docker.io iptables prometheus gpg gpg-agent curl iproute2 procps \
-            containernetworking-plugins dnsmasq-base
+            containernetworking-plugins dnsmasq-base pgbackrest caddy age rsync git sudo nfs-common
         apt-get clean
-        systemctl disable docker.service docker.socket containerd prometheus rabbitmq-server postgresql
+        systemctl disable docker.service docker.socket containerd prometheus rabbitmq-server postgresql caddy
         python3 -m venv /tmp/venv
         /tmp/venv/bin/pip download --quiet --require-hashes --no-deps -r /tmp/production.lock --dest /wheels
+        /tmp/venv/bin/pip download --quiet hatchling --dest /wheels
         rm -r /tmp/venv
         mv /tmp/production.lock /wheels/'
     cp tools/test_machine.sh "$root/made-by"

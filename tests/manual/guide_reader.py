@@ -34,11 +34,11 @@ def read_example_profile():
     return profile.replace("[statements]\n", "[statements]\nevery_business_day = false\n")
 
 
-def page_request(keys, type_, id_field, data, secret):
-    """Return the body that the seller page's script sends for the seller s-1."""
+def page_request(keys, type_, id_field, data, secret, *, seller_id="s-1"):
+    """Return the body that the seller page's script sends."""
     [key] = [one for one in keys if one["use"] == "enc"]
     event_id = f"page-{secrets.token_hex(16)}"
-    inside = {"shop_id": "acme", "seller_id": "s-1", "event_id": event_id, id_field: event_id}
+    inside = {"shop_id": "acme", "seller_id": seller_id, "event_id": event_id, id_field: event_id}
     sealed = jwe.encrypt_compact(
         {"alg": "ECDH-ES", "enc": "A256GCM", "kid": key["kid"]},
         json.dumps(inside | data | secret | {"password": _SELLERS_PASSWORD}).encode(),

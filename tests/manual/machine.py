@@ -1,5 +1,6 @@
 """A Debian machine in systemd-nspawn with no network but its own, and PostgreSQL and RabbitMQ with TLS."""
 
+import itertools
 import os
 import secrets
 import shlex
@@ -18,8 +19,9 @@ ROOT = Path(os.environ.get("MACHINE_ROOT", CHECKOUT / ".local" / "machine")).abs
 ADDRESS = "192.0.2.1"
 PATIENCE_SECONDS = 600
 _REBOOTED = 133
+_NUMBERS = itertools.count()
 _VARIABLES = {
-    "PATH": "/usr/local/bin:/usr/sbin:/usr/bin",
+    "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin",
     "HOME": "/root",
     "LANG": "C.UTF-8",
     "CURL_CA_BUNDLE": "/root/ca.pem",
@@ -84,7 +86,7 @@ class Machine:
             "systemd-nspawn",
             "--boot",
             "--directory=root",
-            f"--machine=holdfast-{os.getpid()}",
+            f"--machine=holdfast-{os.getpid()}-{next(_NUMBERS)}",
             "--private-network",
         ]
         nspawn += ["--register=no", "--keep-unit", "--link-journal=no", "--resolv-conf=off", *self._options]
@@ -118,6 +120,11 @@ class Machine:
         self.attempt("systemctl reboot")
         assert self._nspawn.wait(PATIENCE_SECONDS) == _REBOOTED
         self.boot()
+
+    def pull_the_plug(self):
+        """End all processes at once, so that none can flush or archive anything."""
+        os.kill(int(self._init), signal.SIGKILL)
+        self._nspawn.wait(PATIENCE_SECONDS)
 
     def power_off(self):
         if self._nspawn is not None:

@@ -1,0 +1,122 @@
+"""The shop, its sellers and the bank of `check_one_machine.py`, whose records outlive Holdfast's machine."""
+
+import json
+from datetime import UTC, datetime
+from decimal import Decimal
+
+from banks.iso20022.formats.pain001 import read_payment_file
+from tests.manual.guide_reader import page_request
+from tests.manual.machine import PATIENCE_SECONDS
+from tests.manual.root_shell import read_commands
+from tests.workflow_support import iso_files
+from tests.workflow_support.child_processes import wait_until
+
+ACCOUNTS = {
+    "s-1": "DE89370400440532013000",
+    "s-2": "DE02100500000054540402",
+    "s-3": "DE02500105170137075030",
+    "s-4": "DE02300209000106531065",
+}
+_FOLDER = "/srv/hausbank"
+
+
+class World:
+    """Each order is for 12.50. `shell` is that of the machine which the host names point to."""
+
+    def __init__(self, shell, folder):
+        self.shell, self._folder = shell, folder
+        self.events, self.received, self.destinations = [], [], {}
+        self._statements, self._balance, self._cursor = [], Decimal(0), ""
+        self._link, self._order, self._instructions, self._feed = read_commands(
+            "one-machine.md", "7. Pay a seller"
+        )
+
+    def _curl(self, command):
+        done = self.shell.machine.attempt(f"DOMAIN=example.com; {command} --silent --fail-with-body")
+        return json.loads(done.stdout) if done.returncode == 0 else None
+
+    def _wait(self, met, what):
+        log = self.shell.machine.read_log
+        return wait_until(met, what=what, log=log, patience=PATIENCE_SECONDS, poll_seconds=0.5)
+
+    def _call(self, command):
+        return self._wait(lambda: self._curl(command), command)
+
+    def point_to(self, shell):
+        self.shell, self._cursor, self.events = shell, "", []
+
+    def wait_for_event(self, type_, **data):
+        def find():
+            if page := self._curl(f"{self._feed} -G -d '{self._cursor}'"):
+                self.events += page["events"]
+                self._cursor = f"cursor={page['next']}"
+            return [
+                one for one in self.events if one["type"] == type_ and data.items() <= one["data"].items()
+            ]
+
+        return self._wait(find, f"{type_} {data}")[0]["data"]
+
+    def _ask_on_the_page(self, seller, type_, id_field, data, **secret):
+        token = self._call(self._link.replace("s-1", seller))["url"].partition("#")[2]
+        keys = self._call("curl https://escrow.$DOMAIN/v1/keys")["keys"]
+        sent = page_request(keys, type_, id_field, data, secret, seller_id=seller)
+        request = f"curl https://payouts.$DOMAIN/api/requests -H 'Authorization: Bearer {token}'"
+        # The shop's events have the answer too.
+        self._call(f"{request} --json '{json.dumps(sent)}'")
+        return sent["id"]
+
+    def enrol(self, seller):
+        account = {"type": "iban", "iban": ACCOUNTS[seller], "holder_name": "Ada Seller"}
+        self.destinations[seller] = self._ask_on_the_page(
+            seller, "seller.enrolled", "destination_id", {}, destination=account
+        )
+        self.wait_for_event("seller.accepted", seller_id=seller)
+
+    def order(self, order_id, seller):
+        assert self._call(self._order.replace("o-1", order_id).replace("s-1", seller))["type"] == "order.held"
+
+    def withdraw(self, seller):
+        wanted = {"amount": 1250, "currency": "EUR", "destination_id": self.destinations[seller]}
+        return self._ask_on_the_page(seller, "withdrawal.requested", "withdrawal_id", wanted)
+
+    def collect(self):
+        """Take the files that are in `out`, as the bank's client does; return their payments."""
+        machine, payments = self.shell.machine, []
+        for name in machine.attempt(f"ls {_FOLDER}/out/*.xml").stdout.decode().split():
+            (file := self._folder / "payment.xml").write_text(machine.run(f"cat {name}; rm {name}"))
+            payments += read_payment_file(file).payments
+        self.received += payments
+        return payments
+
+    def wait_for_payment(self):
+        [payment] = self._wait(self.collect, "a payment file")
+        return payment
+
+    def pay_out(self, seller):
+        withdrawal_id = self.withdraw(seller)
+        self.debit(self.wait_for_payment())
+        self.wait_for_event("payout.settled", withdrawal_id=withdrawal_id)
+
+    def buy(self, order_id, seller):
+        self.order(order_id, seller)
+        reference = self._call(self._instructions.replace("o-1", order_id))["reference"]
+        self._book("CRDT", text=[reference])
+
+    def debit(self, payment):
+        self._book("DBIT", end_to_end_id=payment.end_to_end_id, code="PMNT/ICDT/ESCT")
+
+    def _book(self, direction, **details):
+        number, day, opening = len(self._statements) + 1, datetime.now(UTC).date(), self._balance
+        self._balance += Decimal("12.50" if direction == "CRDT" else "-12.50")
+        entry = iso_files.Entry("12.50", direction, day=day, servicer_reference=f"E-{number}", **details)
+        balances = f"{opening:.2f}", f"{self._balance:.2f}"
+        self._statements.append(
+            iso_files.statement([entry], *balances, day=day, sequence=number, message_id=f"M-{number}")
+        )
+        self.deliver_statements(number)
+
+    def deliver_statements(self, first=1):
+        for number, content in enumerate(self._statements[first - 1 :], first):
+            self.shell.machine.run(
+                f"cat > {_FOLDER}/new; mv {_FOLDER}/new {_FOLDER}/in/{number}.xml", content
+            )
