@@ -116,6 +116,17 @@ _LOSS_WITHDRAWN: Final = key_id("answer:loss.withdrawn", "r.shop_id", "r.order_i
 _RESOLUTION: Final = key_id("answer:dispute.resolved", "r.shop_id", "r.dispute_id")
 
 # Accepted orders and holds are left to their postings, which are cheaper to compare.
+_POSTPONED_HOLDS: Final = """
+    CROSS JOIN json_to_recordset(e.data -> 'holds') AS part(hold_id uuid, release_at timestamptz)
+    LEFT JOIN holds AS r ON r.hold_id = part.hold_id"""
+_IS_NOT_DUE_EARLIER: Final = (
+    f"{deadline_sql('r')} + make_interval(secs => r.protection_days * r.day_seconds) >= part.release_at"
+)
+_ENDINGS: Final = """
+    SELECT hold_id, max(occurred_at) AS at
+    FROM emitted CROSS JOIN json_to_recordset(data -> 'holds') AS part(hold_id uuid)
+    WHERE type = 'postponement.ended' GROUP BY hold_id"""
+
 _SUBJECTS: Final = (
     _Subject(("order.rejected",), "order_id", _ORDER, _SAME_REJECTION, answer="order_answer"),
     # An order stays charged back until it is credited again; operators may then undo that match.
@@ -144,17 +155,18 @@ _SUBJECTS: Final = (
            AND (r.starts_at_funding IS NULL
                 OR r.release_at >= CAST(e.data ->> 'release_at' AS timestamptz))""",
     ),
-    # A reported date stands, unless operators have ended the postponement since.
+    # A reported date stands, unless operators have ended that hold's postponement since.
     _Subject(
         ("postponement.accepted",),
         "order_id",
-        """CROSS JOIN json_to_recordset(e.data -> 'holds') AS part(hold_id uuid, release_at timestamptz)
-           LEFT JOIN holds AS r ON r.hold_id = part.hold_id""",
-        f"""{deadline_sql("r")} + make_interval(secs => r.protection_days * r.day_seconds) >= part.release_at
-            OR r.postponed_by[1] <> e.event_id AND EXISTS (
-                SELECT FROM operator_actions
-                WHERE (subject, action) = (e.shop_id, 'postponement_ended')
-                  AND acted_at > (SELECT occurred_at FROM events WHERE event_id = e.event_id) - {OVERLAP})""",
+        f"{_POSTPONED_HOLDS} LEFT JOIN ({_ENDINGS}) AS ended ON ended.hold_id = part.hold_id",
+        f"{_IS_NOT_DUE_EARLIER} OR ended.at > e.occurred_at - {OVERLAP}",
+    ),
+    _Subject(
+        ("postponement.ended",),
+        "order_id",
+        _POSTPONED_HOLDS,
+        f"{_IS_NOT_DUE_EARLIER} AND r.postponed_until IS NOT NULL",
     ),
     _Subject(("dispute.rejected",), "dispute_id", _DISPUTE, _SAME_REJECTION, answer="answer:dispute.opened"),
     _Subject(
@@ -209,7 +221,7 @@ def _events_of(subject: _Subject) -> str:
 
 _EVENTS_HAVE_THEIR_ROWS: Final = f"""
     WITH emitted AS MATERIALIZED (
-        SELECT event_id, shop_id, type, data FROM events WHERE type IN ({EVENT_TYPES})
+        SELECT event_id, shop_id, type, occurred_at, data FROM events WHERE type IN ({EVENT_TYPES})
     )
     {" UNION ALL ".join(map(_events_of, _SUBJECTS))}
 """

@@ -1,18 +1,22 @@
 """Book `order.postponed`, and keep a delivery behind the postponements that arrived before it."""
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from datetime import datetime
 from uuid import UUID
 
 from accounting.journal.unit_of_work import UnitOfWork
+from infra.messaging.inbox import change_answers
 from infra.messaging.ingress import InboundEvent
+from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import ESCROW_DISPUTE
+from ledger.ids import derive_id
 from schemas.order_updates import OrderDelivered, OrderPostponed
 from schemas.outgoing import PostponedHold, PostponementAccepted
 from workers.escrow.holds.resume import set_timer
 from workers.escrow.holds.store import write_deadlines
 from workers.escrow.postponements import store
-from workers.escrow.postponements.decisions import decide_postponement
+from workers.escrow.postponements.decisions import MAX_POSTPONE_DAYS, decide_postponement
 from workers.ordering.decisions import order_subject
 from workers.ordering.handlers import Deferral, EventDeferrer
 from workers.refusals import Refused
@@ -23,10 +27,15 @@ def postpone(
 ) -> Refused | None:
     """Move the deadlines of an order whose holds are locked, and answer; or return why not."""
     shipments = store.find_shipments(work.connection, payment_id)
+    if event.is_replayed and _may_have_lost_term(work, event.shop_id):
+        shipments = [replace(one, postpone_days=MAX_POSTPONE_DAYS) for one in shipments]
     decision = decide_postponement(shipments, data.seller_ids, data.deliver_by)
     if isinstance(decision, Refused):
         return decision
-    write_deadlines(work.connection, dict.fromkeys(decision.moved, answer_id), data.deliver_by)
+    # A replay may decide otherwise, and the shop would skip an answer under the lost one's id.
+    accepted_id = derive_id("postponement_accepted", answer_id)
+    change_answers(work.connection, {event.key: accepted_id})
+    write_deadlines(work.connection, dict.fromkeys(decision.moved, accepted_id), data.deliver_by)
     holds = store.describe_holds(work.connection, decision.covered)
     # The first timer has already fired if the hold was due, and waited for its credit.
     set_timers(work, [holds[hold_id] for hold_id in decision.moved])
@@ -36,8 +45,13 @@ def postpone(
         holds=tuple(holds[hold_id] for hold_id in decision.covered),
         reply_only=None if decision.moved else True,
     )
-    work.emit(answer_id, event.shop_id, accepted)
+    work.emit(accepted_id, event.shop_id, accepted)
     return None
+
+
+def _may_have_lost_term(work: UnitOfWork, shop_id: str) -> bool:
+    """The replay runs before operators repeat their lost actions, and a release cannot be undone."""
+    return Gate.RELEASE_0_10.is_open(work.connection) and store.may_have_lost_terms(work.connection, shop_id)
 
 
 def set_timers(work: UnitOfWork, holds: Iterable[PostponedHold]) -> None:

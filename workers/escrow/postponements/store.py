@@ -50,6 +50,18 @@ def find_shipments(connection: Connection, payment_id: UUID) -> list[Shipment]:
     return [Shipment(*row) for row in rows]
 
 
+def may_have_lost_terms(connection: Connection, shop_id: str) -> bool:
+    """Return whether the latest restore has lost a change of the shop's terms, or unknown actions."""
+    query = text("""
+        SELECT EXISTS (
+            SELECT FROM forgotten
+            WHERE forgotten_until >= (SELECT since FROM replays ORDER BY replay_id DESC LIMIT 1)
+              AND (actions IS NULL OR actions @> jsonb_build_array(
+                  jsonb_build_object('action', 'shop_terms_changed', 'subject', CAST(:shop AS text)))))
+    """)
+    return bool(connection.scalar(query, {"shop": shop_id}))
+
+
 def find_late_orders(
     connection: Connection, keys: Collection[tuple[str, str]], *, now: datetime
 ) -> set[tuple[str, str]]:

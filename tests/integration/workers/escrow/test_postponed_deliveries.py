@@ -1,9 +1,12 @@
 """A pre-order's money stays held until it is delivered, and a postponement cannot lock it for ever."""
 
+import json
+from contextlib import contextmanager, suppress
 from datetime import datetime, timedelta
 from itertools import permutations
 
 import pytest
+from msgspec import structs
 from sqlalchemy import text
 from sqlalchemy.exc import IntegrityError
 
@@ -40,6 +43,7 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import DAY_SECONDS as DAY
 from tests.workflow_support.harness import unfinalized
+from workers.escrow.disputes.handlers import receive_round
 from workers.escrow.postponements import commands
 from workers.escrow.postponements.commands import EndPostponement
 from workers.shops.terms.commands import AddShop
@@ -75,6 +79,32 @@ def ended(harness, shop, **which):
     # The column's default is PostgreSQL's own clock.
     harness.execute("UPDATE operator_actions SET acted_at = clock_timestamp() WHERE subject = :s", s=shop)
     return result
+
+
+@contextmanager
+def replaying(harness, lost_actions=()):
+    """With None, it is unknown which of the operators' actions the restore has lost."""
+    harness.execute("""
+        INSERT INTO replays (since, reached_at, asked_by, why)
+        VALUES (clock_timestamp(), clock_timestamp(), 'ada', 'restore')
+    """)
+    harness.execute(
+        "INSERT INTO forgotten (forgotten_id, forgotten_until, server, actions)"
+        " VALUES (gen_random_uuid(), clock_timestamp(), '{}', CAST(:actions AS jsonb))",
+        actions=None if lost_actions is None else json.dumps(lost_actions),
+    )
+    try:
+        yield
+    finally:
+        harness.execute("DELETE FROM replays")
+        harness.execute("""
+            UPDATE forgotten SET state = 'ended', ended_at = clock_timestamp(), ended_by = 'ada'
+            WHERE state <> 'ended'
+        """)
+
+
+def replayed(event):
+    return structs.replace(event, is_replayed=True)
 
 
 def test_the_buyer_of_a_pre_order_can_dispute_it_at_delivery(harness, clock, shop):
@@ -190,6 +220,33 @@ def test_a_late_delivery_waits_for_a_postponement_that_arrived_before_it(harness
     assert release_at(the(harness.send_buyer_requests(delivery), "hold.scheduled")) == in_days(harness, 3)
 
 
+def test_a_replayed_postponement_takes_effect_if_the_restore_may_have_lost_its_term(harness, clock):
+    shop = a_shop(harness, period_starts="delivery")
+    for lost_actions, answer in (
+        ([{"action": "shop_terms_changed", "subject": shop}], "postponement.accepted"),
+        (None, "postponement.accepted"),
+        ([{"action": "shop_terms_changed", "subject": "another"}], "postponement.rejected"),
+    ):
+        clock.step(1)
+        order = held_order(harness, shop)
+        lost, new = (order_postponed(shop, order, in_days(harness, days)) for days in (100, 110))
+        with replaying(harness, lost_actions):
+            assert types(harness.send_buyer_requests(new)) == ["postponement.rejected"]
+            assert types(harness.send_buyer_requests(replayed(lost))) == [answer]
+
+
+def test_a_rejection_after_a_restore_is_no_duplicate_of_the_lost_acceptance(harness, shop):
+    event = order_postponed(shop, held_order(harness, shop), in_days(harness, 100))
+    with suppress(InterruptedError), harness.transactions.begin("lost") as work:
+        receive_round(work, [event])
+        [accepted] = work.events
+        raise InterruptedError
+    change_terms(harness, shop, postpone_days=0)
+    rejected = the(harness.send_buyer_requests(event), "postponement.rejected")
+    assert accepted.type == "postponement.accepted"
+    assert rejected.event_id != accepted.event_id
+
+
 @pytest.mark.parametrize(("ended_on", "released_on"), [(5, 33), (50, 53)])
 def test_the_buyer_keeps_a_full_period_when_operators_end_it(harness, clock, shop, ended_on, released_on):
     order, other = held_order(harness, shop), held_order(harness, shop)
@@ -250,3 +307,19 @@ def test_the_audit_notices_a_deadline_that_no_event_reported(harness, shop):
     assert noticed(30, "postponed_until = NULL, postponed_by = NULL") == {"events_have_their_rows"}
     earlier = f"postponed_until = held_at + interval '1200 hours', postponed_by = '{{{first}}}'"
     assert noticed(50, earlier) == {"events_have_their_rows"}
+
+
+def test_the_audit_accepts_no_ending_but_the_holds_own(harness, clock, shop):
+    order, other = held_order(harness, shop), held_order(harness, shop)
+    for one in (order, other):
+        postponed(harness, shop, one, 100)
+    clock.step(50 * DAY)
+    ended(harness, shop, order=other["order_id"])
+    erased = """
+        UPDATE holds SET release_at = held_at + interval '792 hours', postponed_until = NULL,
+                         postponed_by = ARRAY[hold_id]
+        WHERE (shop_id, order_id) = (:shop, :order)
+    """
+    assert noticed_by(harness, "SELECT 1") == set()
+    found = [noticed_by(harness, erased, shop=shop, order=one["order_id"]) for one in (order, other)]
+    assert found == [{"events_have_their_rows"}] * 2
