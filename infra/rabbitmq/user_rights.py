@@ -28,7 +28,7 @@ _OUTSIDER = re.compile(r"(shop|bank)\.([a-z0-9-]{1,64})(\.\w+)?")
 _SCOPES: Sequence[Sequence[str]] = [
     scopes for count in (1, 2, 3) for scopes in combinations(("orders", "sellers", "compliance"), count)
 ]
-# The inbound event types that each earlier release added, by which its users' rights are recognized.
+# The inbound event types in the order in which they were added, by which earlier users' rights are recognized.
 TYPES_ADDED_IN: Mapping[str, str] = {
     "0.1.0": "order.paid dispute.opened dispute.resolved refund.requested seller.enrolled"
     " seller.password_changed withdrawal.requested bank.credited bank.debited",
@@ -39,6 +39,7 @@ TYPES_ADDED_IN: Mapping[str, str] = {
     " seller.verification_changed",
     "0.4.1": "credit.requested loss.assigned loss.withdrawn seller.reset_requested",
     "0.9.0": "seller.passkey_set",
+    "schema 0147": "order.postponed",
 }
 
 
@@ -98,8 +99,10 @@ def _describe(name: str, *, is_outdated: bool) -> str:
             "its permissions differ from this version's: run `holdfast init`, or import the output of"
             " `holdfast topology definitions --passwords-file FILE`"
         )
-    scopes = " --scope …" if match[1] == "shop" else ""
-    by_hand = f"import the output of `holdfast {match[1]} broker-user {match[2]}{scopes}`"
+    if match[1] == "shop":
+        by_hand = f"import the output of `holdfast shop broker-user {match[2]}`, given its scopes"
+    else:
+        by_hand = f"import the output of `holdfast bank broker-user {match[2]}`"
     if is_outdated:
         return f"the broker refuses its new event types: run `holdfast init`, or {by_hand}"
     return f"its permissions are those of no release: {by_hand}, or delete the user if it is not to publish"

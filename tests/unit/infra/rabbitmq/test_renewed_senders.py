@@ -62,6 +62,6 @@ def test_the_finding_names_the_shop_and_the_remedy():
     assert (finding.name, "run `holdfast init`" in finding.detail) == ("shop.acme", True)
 
 
-def test_each_released_type_exists_and_is_listed_once():
+def test_each_inbound_type_is_listed_once():
     listed = " ".join(TYPES_ADDED_IN.values()).split()
-    assert sorted(listed) == sorted(set(listed) & set(INBOUND))
+    assert sorted(listed) == sorted(INBOUND)
