@@ -28,7 +28,7 @@ _OUTSIDER = re.compile(r"(shop|bank)\.([a-z0-9-]{1,64})(\.\w+)?")
 _SCOPES: Sequence[Sequence[str]] = [
     scopes for count in (1, 2, 3) for scopes in combinations(("orders", "sellers", "compliance"), count)
 ]
-# The inbound event types in the order in which they were added, by which earlier users' rights are recognized.
+# The inbound event types in the order of their addition, by which earlier users' rights are recognized.
 TYPES_ADDED_IN: Mapping[str, str] = {
     "0.1.0": "order.paid dispute.opened dispute.resolved refund.requested seller.enrolled"
     " seller.password_changed withdrawal.requested bank.credited bank.debited",
@@ -100,7 +100,9 @@ def _describe(name: str, *, is_outdated: bool) -> str:
             " `holdfast topology definitions --passwords-file FILE`"
         )
     if match[1] == "shop":
-        by_hand = f"import the output of `holdfast shop broker-user {match[2]}`, given its scopes"
+        by_hand = (
+            f"import the output of `holdfast shop broker-user {match[2]} --scope orders` with all its scopes"
+        )
     else:
         by_hand = f"import the output of `holdfast bank broker-user {match[2]}`"
     if is_outdated:
