@@ -31,6 +31,10 @@ class Blocks(Enum):
 
     ORDER = auto()
     """The releases and refunds of the order `order_id`."""
+    POSTPONED_ORDER = auto()
+    """The same as `ORDER`, but only if its delivery is or can be postponed, and so may delay its release."""
+    POSTPONEMENT = auto()
+    """The late deliveries of the order `order_id`."""
     PAYMENT = auto()
     """The events that need the order `order_id` to exist, and the debits of its `bank_reference`."""
     DISPUTE = auto()

@@ -21,8 +21,8 @@ class OrderDelivered(EventData):
     HANDLING: ClassVar[Handling] = Handling(
         queue="escrow.dispute",
         answers=("hold.scheduled",),
-        reduces=(),
-        blocks=(),
+        reduces=(Asset.HOLD,),
+        blocks=(Blocks.POSTPONED_ORDER,),
         keys=(),
         replay=ReplayKind.FACT,
     )
@@ -53,7 +53,7 @@ class OrderPostponed(EventData):
         queue="escrow.dispute",
         answers=("postponement.accepted",),
         reduces=(Asset.HOLD,),
-        blocks=(Blocks.ORDER,),
+        blocks=(Blocks.ORDER, Blocks.POSTPONEMENT),
         keys=(),
         replay=ReplayKind.DISPUTE_OR_REFUND,
     )

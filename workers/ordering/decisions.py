@@ -32,6 +32,11 @@ def payment_subject(shop_id: str, order_id: str) -> str:
     return f"payment/{shop_id}/{order_id}"
 
 
+def postponement_subject(shop_id: str, order_id: str) -> str:
+    """Return the key that is blocked while an order's `order.postponed` event is pending."""
+    return f"postponement/{shop_id}/{order_id}"
+
+
 def dispute_subject(shop_id: str, dispute_id: str) -> str:
     """Return the key that is blocked while a dispute's `dispute.opened` event is pending."""
     return f"dispute/{shop_id}/{dispute_id}"

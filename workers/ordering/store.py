@@ -158,6 +158,18 @@ def find_sellers_of_order(connection: Connection, shop_id: str, order_id: str) -
     return list(connection.scalars(query, {"shop": shop_id, "order": order_id}))
 
 
+def may_be_postponed(connection: Connection, shop_id: str, order_id: str) -> bool:
+    """Return whether an order has an undelivered hold that is postponed, or whose shop may postpone it."""
+    query = text("""
+        SELECT EXISTS (
+            SELECT FROM payments AS p JOIN holds AS h USING (payment_id)
+            JOIN shops AS s ON s.shop_id = p.shop_id
+            WHERE (p.shop_id, p.order_id) = (:shop, :order) AND h.delivery_days IS NOT NULL
+              AND h.delivered_at IS NULL AND (h.postponed_until IS NOT NULL OR s.postpone_days > 0))
+    """)
+    return bool(connection.scalar(query, {"shop": shop_id, "order": order_id}))
+
+
 def find_holds_of_entry(
     connection: Connection,
     bank_id: str,

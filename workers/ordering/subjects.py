@@ -19,6 +19,7 @@ from workers.ordering.decisions import (
     link_subject,
     order_subject,
     payment_subject,
+    postponement_subject,
     reference_subject,
     seller_subject,
 )
@@ -32,10 +33,15 @@ def find_subjects(connection: Connection, event: InboundEvent) -> list[str]:
     return sorted({key for one in declared for key in _keys(connection, one, event.sender_id, event.data)})
 
 
-def _keys(connection: Connection, blocks: Blocks, sender_id: str, data: Any) -> list[str]:  # noqa: ANN401, C901, PLR0911 - any model with the fields that `blocks` names
+def _keys(connection: Connection, blocks: Blocks, sender_id: str, data: Any) -> list[str]:  # noqa: ANN401, C901, PLR0911, PLR0912 - any model with the fields that `blocks` names
     match blocks:
         case Blocks.ORDER:
             return [order_subject(sender_id, data.order_id)]
+        case Blocks.POSTPONED_ORDER:
+            may_delay = store.may_be_postponed(connection, sender_id, data.order_id)
+            return [order_subject(sender_id, data.order_id)] if may_delay else []
+        case Blocks.POSTPONEMENT:
+            return [postponement_subject(sender_id, data.order_id)]
         case Blocks.PAYMENT:
             paid = reference_subject("paid", comparable(data.bank_reference))
             return [payment_subject(sender_id, data.order_id), paid]

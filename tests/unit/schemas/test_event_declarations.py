@@ -36,6 +36,8 @@ _PASSED_ON = {
 }
 _FIELDS = {
     Blocks.ORDER: {"order_id"},
+    Blocks.POSTPONED_ORDER: {"order_id"},
+    Blocks.POSTPONEMENT: {"order_id"},
     Blocks.PAYMENT: {"order_id", "bank_reference"},
     Blocks.DISPUTE: {"dispute_id"},
     Blocks.SELLER: {"seller_id"},

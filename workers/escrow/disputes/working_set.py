@@ -89,7 +89,7 @@ def answer_id(event: InboundEvent) -> UUID:
         case DisputeOpened(dispute_id=id_) | DisputeResolved(dispute_id=id_) | RefundRequested(refund_id=id_):
             return dispute_answer_id(event.envelope.type, event.sender_id, id_)
         case OrderDelivered() | OrderPostponed() | OrderCancelled():
-            # A rejection is not final for the order. An accepted delivery or cancellation replaces this id.
+            # A rejection is not final for the order. An accepted event replaces this id.
             return key_id(f"answer:{event.envelope.type}", event.envelope.source, event.envelope.id)
         case _:
             raise TypeError(f"{event.envelope.type} is not a dispute or refund event")

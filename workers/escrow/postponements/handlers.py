@@ -17,7 +17,7 @@ from workers.escrow.holds.resume import set_timer
 from workers.escrow.holds.store import write_deadlines
 from workers.escrow.postponements import store
 from workers.escrow.postponements.decisions import MAX_POSTPONE_DAYS, decide_postponement
-from workers.ordering.decisions import order_subject
+from workers.ordering.decisions import postponement_subject
 from workers.ordering.handlers import Deferral, EventDeferrer
 from workers.refusals import Refused
 
@@ -67,6 +67,7 @@ def await_postponements(work: UnitOfWork, events: Sequence[InboundEvent]) -> lis
     Defer the deliveries that come after their deadline, until earlier and replayed events are booked.
 
     Only for these does the order matter: they start a full period only if a postponement came first.
+    They await no other pending event of their order: that may itself wait for the end of a replay.
     """
     orders = {
         event.key: (event.sender_id, event.data.order_id)
@@ -74,7 +75,7 @@ def await_postponements(work: UnitOfWork, events: Sequence[InboundEvent]) -> lis
         if isinstance(event.data, OrderDelivered) and event.sender_active
     }
     late = store.find_late_orders(work.connection, set(orders.values()), now=work.now) if orders else ()
-    subjects = {key: order_subject(*order) for key, order in orders.items() if order in late}
+    subjects = {key: postponement_subject(*order) for key, order in orders.items() if order in late}
     if not subjects:
         return []
     deferrer = EventDeferrer(work, subjects, awaits=ESCROW_DISPUTE)

@@ -11,6 +11,7 @@ from sqlalchemy import text
 from sqlalchemy.exc import IntegrityError
 
 from accounting.errors import BadUsage, CommandFailed
+from infra.rabbitmq.topology import ESCROW_DISPUTE
 from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
     disputed,
@@ -46,6 +47,8 @@ from tests.workflow_support.harness import unfinalized
 from workers.escrow.disputes.handlers import receive_round
 from workers.escrow.postponements import commands
 from workers.escrow.postponements.commands import EndPostponement
+from workers.ordering.handlers import record_failure
+from workers.ordering.store import delete_processed_events
 from workers.shops.terms.commands import AddShop
 
 __all__ = ["clock", "engine"]
@@ -79,6 +82,11 @@ def ended(harness, shop, **which):
     # The column's default is PostgreSQL's own clock.
     harness.execute("UPDATE operator_actions SET acted_at = clock_timestamp() WHERE subject = :s", s=shop)
     return result
+
+
+def fails(harness, event):
+    with harness.engine.begin() as connection:
+        record_failure(connection, [event])
 
 
 @contextmanager
@@ -220,6 +228,31 @@ def test_a_late_delivery_waits_for_a_postponement_that_arrived_before_it(harness
     assert release_at(the(harness.send_buyer_requests(delivery), "hold.scheduled")) == in_days(harness, 3)
 
 
+def test_a_late_delivery_waits_for_a_failed_postponement_but_for_no_other_event(harness, clock, shop):
+    order, other = held_order(harness, shop), held_order(harness, shop)
+    clock.step(32 * DAY)
+    postponement, delivery = order_postponed(shop, order, in_days(harness, 5)), order_delivered(shop, order)
+    refund = refund_requested(shop, other, {SELLER: 100})
+    fails(harness, refund)
+    fails(harness, postponement)
+    assert types(harness.send_buyer_requests(order_delivered(shop, other))) == ["hold.scheduled"]
+    assert harness.send_buyer_requests(delivery) == []
+    harness.send_buyer_requests(postponement)
+    assert release_at(the(harness.send_buyer_requests(delivery), "hold.scheduled")) == in_days(harness, 3)
+    harness.send_buyer_requests(refund)
+
+
+def test_a_replayed_late_delivery_does_not_wait_for_an_event_that_awaits_the_replay(harness, clock, shop):
+    order = held_order(harness, shop)
+    clock.step(32 * DAY)
+    cancellation = order_cancelled(shop, order)
+    with replaying(harness):
+        assert harness.send_buyer_requests(cancellation) == []
+        delivery = replayed(order_delivered(shop, order))
+        assert types(harness.send_buyer_requests(delivery)) == ["hold.scheduled"]
+    assert types(harness.send_buyer_requests(cancellation)) == ["cancellation.rejected"]
+
+
 def test_a_replayed_postponement_takes_effect_if_the_restore_may_have_lost_its_term(harness, clock):
     shop = a_shop(harness, period_starts="delivery")
     for lost_actions, answer in (
@@ -245,6 +278,36 @@ def test_a_rejection_after_a_restore_is_no_duplicate_of_the_lost_acceptance(harn
     rejected = the(harness.send_buyer_requests(event), "postponement.rejected")
     assert accepted.type == "postponement.accepted"
     assert rejected.event_id != accepted.event_id
+
+
+def test_a_postponed_hold_is_not_released_while_its_delivery_has_failed(harness, clock, shop):
+    order, ordinary = held_order(harness, shop), held_order(harness, shop, splits={"ordinary": 100})
+    postponed(harness, shop, order, 40)
+    delivery, without_effect = order_delivered(shop, order), order_delivered(shop, ordinary)
+    clock.step(29 * DAY)
+    change_terms(harness, shop, postpone_days=0)
+    fails(harness, without_effect)
+    assert released(harness, clock, 13 * DAY) == ["ordinary"]
+    fails(harness, delivery)
+    assert released(harness, clock, DAY) == []
+    with harness.backlog(ESCROW_DISPUTE):
+        harness.send_buyer_requests(delivery, without_effect)
+        with harness.engine.begin() as connection:
+            delete_processed_events(connection)
+    assert released(harness, clock, 3 * DAY - 1) == []
+    assert released(harness, clock, 1) == [SELLER]
+
+
+def test_a_release_does_not_overtake_a_delivery_that_awaited_its_postponement(harness, clock, shop):
+    order = held_order(harness, shop)
+    postponement, delivery = order_postponed(shop, order, in_days(harness, 31)), order_delivered(shop, order)
+    clock.step(35 * DAY)
+    harness.processed_until = in_days(harness, -5)
+    assert harness.send_buyer_requests(delivery) == []
+    harness.processed_until = in_days(harness, 1)
+    assert types(harness.send_buyer_requests(postponement)) == ["postponement.accepted"]
+    assert released(harness, clock, 0) == []
+    assert release_at(the(harness.send_buyer_requests(delivery), "hold.scheduled")) == in_days(harness, 3)
 
 
 @pytest.mark.parametrize(("ended_on", "released_on"), [(5, 33), (50, 53)])
