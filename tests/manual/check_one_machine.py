@@ -28,6 +28,8 @@ printf 'HOLDFAST_PROTECTION_DAY_SECONDS=5\nHOLDFAST_COOLING_OFF_SECONDS=86400\n'
 _MEMORY = (
     "cat /proc/[0-9]*/smaps_rollup 2>/dev/null | awk '/^Pss:/ { kib += $2 } END { print int(kib / 1024) }'; :"
 )
+# A run of this job mounts the storage and archives a segment, which would undo what the test arranges.
+_BETWEEN_TWO_RUNS = "systemctl stop holdfast-backup-files.timer; systemctl start holdfast-backup-files"
 _HEARTBEATS = "journalctl --sync; journalctl -u heartbeat | grep -c GET"
 
 
@@ -79,7 +81,7 @@ def go_live(shell):
     shell.type_through("holdfast init", given="adas-own-pass-phrase\n" * 2 + "bens-own-pass-phrase\n" * 2)
     key = re.search(r"AGE-SECRET-KEY-\w+", shell.type_through("age-keygen"))[0]
     shell.type_through("holdfast doctor")
-    assert "ENVIRONMENT=production" in shell.machine.run("cat /etc/holdfast/settings.env")
+    shell.machine.run('. /etc/holdfast/settings.env; test "$HOLDFAST_ENVIRONMENT" = production')
     check_listeners(shell)
     return key
 
@@ -119,6 +121,7 @@ def rehearse(shell, key):
 def lose_the_storage_for_a_while(shell):
     """Nothing is written below the empty mount point, and only a working backup sends a heartbeat."""
     machine = shell.machine
+    machine.run(_BETWEEN_TWO_RUNS)
     beats = int(machine.run(_HEARTBEATS))
     machine.run("umount --lazy /mnt/backup")
     for arguments in ("database", "files", "is-owner", "kept /etc/hosts a.xml", "take-over"):
@@ -141,6 +144,7 @@ def update_the_backup(shell):
 def lose_the_machine(world):
     """Right after `archive_timeout` has archived a segment, take an order and pay a seller."""
     machine = world.shell.machine
+    machine.run(_BETWEEN_TWO_RUNS)
     current = machine.sql("SELECT pg_walfile_name(pg_current_wal_insert_lsn())").strip()
     archived = f"SELECT last_archived_wal >= '{current}' FROM pg_stat_archiver"
     machine.wait_for(f'test "$(sudo -iu postgres psql -Atc "{archived}")" = t')
