@@ -156,6 +156,8 @@ class Finding:
     is_transfer_taken: bool = False
     # The seller who may lack a passkey.
     seller_id: str | None = None
+    # Why a closed version gate rejected it; no event displaced it then. Older code could not read a new kind.
+    gate_refusal: str | None = None
 
 
 @dataclass(frozen=True, slots=True)

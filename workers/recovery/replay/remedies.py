@@ -38,6 +38,11 @@ _TRANSFER_TAKEN: Final = (
     " `resolve --not-paid`. If the bank has paid the lost one, charge that to its seller with `holdfast"
     " clawback add`, book the bank's debit with `holdfast book write-off`, and have the shop repay you"
 )
+_FINALIZE: Final = (
+    "run `holdfast migrate --finalize`. If the bank has paid a refund for the lost event, run `holdfast"
+    " recover import refund`. Otherwise, if the event was accepted before the restore, have the shop send the"
+    " same data under a new event id"
+)
 _REPLAY_AGAIN: Final = "its id was taken after the replay: run `holdfast recover replay`, and look again"
 _MAY_BE_FORGED: Final = (
     "no valid key verifies the lost event. If its sender has not sent it, ignore it. If its key was lost in"
@@ -58,7 +63,9 @@ def to_decision(finding: Finding, at_bank: Mapping[str, ListedTransfer]) -> Deci
     if finding.kind is FindingKind.UNCHECKED:
         detail = f"the replay could not repeat {finding.lost}, so the seller may lack a passkey"
         return Decision(DiscrepancyKind.PASSKEY_NOT_RESTORED, subject, detail, _OF_SELLER)
-    detail = f"lost: {finding.lost}\nnewer, with its {finding.key}: {finding.later}"
+    newer = f"newer, with its {finding.key}: {finding.later}"
+    cause = newer if finding.gate_refusal is None else f"rejected in the replay: {finding.gate_refusal}"
+    detail = f"lost: {finding.lost}\n{cause}"
     transfer = at_bank.get(finding.lost.transfer_id or "")
     if transfer is not None and transfer.status is not BankStatus.REJECTED:
         amount = money(transfer.amount_minor, transfer.currency)
@@ -75,6 +82,8 @@ def transfer_with_taken_id(end_to_end_id: str) -> Decision:
 
 
 def _remedy(finding: Finding) -> str:
+    if finding.gate_refusal is not None:
+        return _FINALIZE
     if finding.kind is FindingKind.DISPLACED_SINCE:
         return _REPLAY_AGAIN
     if finding.kind is FindingKind.UNAUTHENTICATED:

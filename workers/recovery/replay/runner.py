@@ -39,7 +39,7 @@ from workers.payout.earlier_events import wake_earlier_withdrawals
 from workers.recovery.decisions import WAIT_FOR_MONEY
 from workers.recovery.replay import store
 from workers.recovery.replay.coverage import end_loss, find_gap, request_automatically
-from workers.recovery.replay.decisions import Finding, Verification
+from workers.recovery.replay.decisions import Finding, FindingKind, Verification
 from workers.recovery.replay.extent import Extent, leave_out_known
 from workers.recovery.replay.finding_store import record_verification
 from workers.recovery.replay.lease import LEASE_SECONDS, Lease, ReplayStopped
@@ -508,11 +508,11 @@ class _Replaying:
 
 
 def _log_finding(finding: Finding) -> None:
-    if finding.later is None:
+    if finding.kind is FindingKind.UNCHECKED:
         shop_id = finding.sender.rpartition("/")[2]
         log.error("replay_may_lack_passkey", shop_id=shop_id, seller_id=finding.seller_id)
     else:
-        lost, later = finding.lost.event_id, finding.later.event_id
+        lost, later = finding.lost.event_id, finding.later and finding.later.event_id
         log.error("replay_event_displaced", sender=finding.sender, event_id=lost, by_event_id=later)
 
 

@@ -20,6 +20,7 @@ from workers.payout.passwords import repeats
 from workers.recovery.replay.decisions import (
     FailedRequest,
     Finding,
+    FindingKind,
     Key,
     Rivals,
     StreamEvent,
@@ -31,6 +32,8 @@ from workers.recovery.replay.stream_events import Examined, Period, Unparsed, ex
 
 # Rejections of a page's request that come before the check of its password.
 _UNCHECKED: Final = frozenset({Reason.LOCKED, Reason.PASSKEY_REQUIRED})
+# How a rejection's detail ends if a closed version gate has caused it.
+_GATE_IS_CLOSED: Final = "until Holdfast's upgrade is finalized"
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,12 +60,14 @@ class Verifier:
         suspects: list[StreamEvent] = []
         failed: list[FailedRequest] = []
         withheld: list[Withheld] = []
+        gated: list[Finding] = []
         for chunk in self.read(first, end):
             for one in self._examine_lost(list(split_messages(chunk))):
                 # The lost database has rejected invalid data too.
                 if one.in_stream.may_be_displaced and isinstance(one.event.data, EventData):
                     suspects.append(one.in_stream)
                     withheld += _withheld(one)
+                    gated += _refused_by_gate(one)
                     failed += _failed_request(one) if one.event.sender_id in with_passkeys else ()
         # Whatever has displaced one of them is booked by now, and so is in the stream.
         displaced = self._find_displaced(suspects, first, find_stream_end()) if suspects else []
@@ -70,7 +75,7 @@ class Verifier:
         failed = [one for one in failed if one.has_own_row or (one.seller[0], one.summary) in lost]
         taken = {one.lost.transfer_id for one in displaced if one.is_transfer_taken}
         return Verification(
-            (*displaced, *find_unchecked(failed)),
+            (*displaced, *dict.fromkeys(gated), *find_unchecked(failed)),
             tuple(one for one in withheld if one.lost.transfer_id not in taken),
         )
 
@@ -115,6 +120,15 @@ def _withheld(one: Examined) -> list[Withheld]:
     if one.in_stream.has_own_row or not isinstance(request, WithdrawalRequested):
         return []
     return [Withheld(one.event.shop_id, request.withdrawal_id, one.event.content_hash, one.in_stream.summary)]
+
+
+def _refused_by_gate(one: Examined) -> list[Finding]:
+    """The restore may have undone `migrate --finalize`, so that the lost database had accepted the event."""
+    detail = (one.rejection or {}).get("detail", "")
+    if not (one.in_stream.has_own_row and detail.endswith(_GATE_IS_CLOSED)):
+        return []
+    sender = one.event.envelope.source
+    return [Finding(FindingKind.DISPLACED, sender, one.in_stream.summary, gate_refusal=detail)]
 
 
 def _failed_request(one: Examined) -> list[FailedRequest]:

@@ -15,7 +15,7 @@ from tests.workflow_support.books import balance
 from tests.workflow_support.cards import CardShop, loss_assigned
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import PASSWORD, WRONG_PASSWORD, an_event, fresh, order_data, order_paid
-from tests.workflow_support.harness import ask_about_ended
+from tests.workflow_support.harness import ask_about_ended, unfinalized
 from tests.workflow_support.links import enable_page, link_requested
 from tests.workflow_support.schedules import allow_schedules
 from workers.escrow.disputes.refunds import refund_key_of
@@ -230,6 +230,23 @@ def test_a_refund_that_differs_only_in_its_fee_is_named_with_it(market):
     [finding] = run(market, [lost], [newer])
     assert str(finding.lost).endswith(f"100 minor units of {market.a} with a fee of 8)")
     assert str(finding.later).endswith(f"100 minor units of {market.a})")
+
+
+def test_a_refund_that_only_the_restored_version_gate_rejects_is_reported(market):
+    harness, order, part = market.harness, market.held(), {market.a: (100, 8)}
+    deliver(harness, sent.dispute_opened(market.shop, order, dispute_id="d-1"))
+    lost = [sent.refund_requested(market.shop, order, part), sent.dispute_resolved(market.shop, "d-1", part)]
+    too_much = sent.refund_requested(market.shop, order, {market.b: 5_001})
+    with unfinalized(harness.engine, "0138"):
+        findings = run(market, [*lost, lost[0], too_much], [])
+    assert [one.lost.event_id for one in findings] == [one.envelope.id for one in lost]
+    for decision in (to_decision(one, {}) for one in findings):
+        assert "rejected in the replay: refunds: `fee` is not supported" in decision.detail
+        assert "migrate --finalize" in decision.remedy
+
+    for event in lost:
+        deliver(harness, with_id(event, fresh("e")))
+    assert balance(harness.engine, market.shop, market.a)["held"] == 4_800
 
 
 SEALED = {
