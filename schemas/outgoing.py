@@ -50,7 +50,7 @@ class OrderFunded(OutgoingData):
     """The order is funded.
 
     `credited` is present if the bank credited a different amount, or if a payment provider has reversed only
-    some of its deductions, or the shop bears only some of them.
+    some of its deductions, or the shop bears or has declared as refunds only some of them.
     """
 
     TYPE: ClassVar[str] = "order.funded"

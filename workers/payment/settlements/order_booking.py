@@ -62,6 +62,8 @@ class _Settling:
     offset_minor: int
     # The provider has reversed a deduction, so a refund that reopens has failed.
     has_failed: bool
+    # Set if the offset alone funds an order that was charged back in full.
+    funded: OrderFunded | None = None
 
 
 class OrderBooking:
@@ -119,7 +121,11 @@ class OrderBooking:
             self._move(order, cause, moved_minor, after.credited_minor)
         if settled_minor:
             has_failed = settled_minor < 0 and _has_refund_failed(order.totals, totals)
-            self._settling.append(_Settling(order, cause.cause_id, settled_minor, offset_minor, has_failed))
+            is_funded_again = offset_minor > 0 and not (credited_minor or moved_minor)
+            funded = _funded(order, cause, after.credited_minor) if is_funded_again else None
+            self._settling.append(
+                _Settling(order, cause.cause_id, settled_minor, offset_minor, has_failed, funded)
+            )
         for minor, rises, falls in (
             (after.surplus_minor - before.surplus_minor, _K.CARD_SURPLUS_RECEIVED, _K.CARD_SURPLUS_RETURNED),
             (after.excess_minor - before.excess_minor, _K.CARD_EXCESS_BORNE, _K.CARD_EXCESS_RETURNED),
@@ -180,7 +186,7 @@ class OrderBooking:
 
     def _move(self, order: CardOrder, cause: Cause, minor: int, credited_minor: int) -> None:
         """Raise or lower an order's credited amount to `credited_minor`, and notify the shop."""
-        work, cause_id, amount_minor = self._work, cause.cause_id, order.totals.amount_minor
+        work, cause_id = self._work, cause.cause_id
         self._post(order, _K.CARD_FUNDED if minor > 0 else _K.CARD_UNFUNDED, cause_id, abs(minor))
         self._movements.append(
             {"movement_id": cause_id, "payment_id": order.payment_id, "amount_minor": minor}
@@ -189,13 +195,7 @@ class OrderBooking:
         if minor < 0 or order.was_reversed:
             self._reversed.add(order.payment_id)
         if minor > 0:
-            funded = OrderFunded(
-                order_id=order.order_id,
-                amount=amount_minor,
-                credited=credited_minor if credited_minor < amount_minor else None,
-                currency=order.currency,
-                booked_at=cause.booked_at,
-            )
+            funded = _funded(order, cause, credited_minor)
             work.emit(derive_id(EventKind.ORDER_FUNDED, cause_id), order.shop_id, funded)
             return
         unfunded = OrderUnfunded(
@@ -235,7 +235,12 @@ class OrderBooking:
             of_refund: dict[UUID, list[CardPart]] = defaultdict(list)
             for part in of_order:
                 of_refund[part.refund_key].append(part)
-            for refund_key, cause_id in self._move_parts(settling, of_order).items():
+            causes = self._move_parts(settling, of_order)
+            if settling.funded:
+                # An adjustment's id, by which `trace` finds the event.
+                event_id = derive_id(EventKind.ORDER_FUNDED, next(iter(causes.values())))
+                work.emit(event_id, settling.order.shop_id, settling.funded)
+            for refund_key, cause_id in causes.items():
                 parts = of_refund[refund_key]
                 changed += parts
                 if settling.minor > 0 and not any(part.open_minor for part in parts):
@@ -309,6 +314,17 @@ class OrderBooking:
         self, order: CardOrder, kind: PostingKind, cause_id: UUID, minor: int, seller_id: SellerId = NO_SELLER
     ) -> None:
         self._work.post([Posting(kind, cause_id, order.shop_id, seller_id, order.currency, minor)])
+
+
+def _funded(order: CardOrder, cause: Cause, credited_minor: int) -> OrderFunded:
+    amount_minor = order.totals.amount_minor
+    return OrderFunded(
+        order_id=order.order_id,
+        amount=amount_minor,
+        credited=credited_minor if credited_minor < amount_minor else None,
+        currency=order.currency,
+        booked_at=cause.booked_at,
+    )
 
 
 def _overpaid_minor(position: Position) -> int:

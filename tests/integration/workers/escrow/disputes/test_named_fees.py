@@ -45,6 +45,7 @@ STORIES = {
     "postage": (PARCEL, [("request", POSTAGE)], 90_00, 10_00),
     "the dear item": (PAIR, [("request", DEAR)], 47_50, 2_50),
     "the cheap item": (PAIR, [("request", CHEAP)], 40_00, 10_00),
+    "everything": (PARCEL, [("request", GOODS), ("request", POSTAGE)], 0, 0),
     "two of three": ((*PARCEL, CHEAP), [("request", GOODS), ("request", POSTAGE)], 47_50, 2_50),
     "postage and a rebate": (PARCEL, [("request", POSTAGE), ("request", 30_00)], 63_00, 7_00),
     "postage and a chargeback": (PARCEL, [("request", POSTAGE), ("chargeback", 50_00)], 45_00, 5_00),

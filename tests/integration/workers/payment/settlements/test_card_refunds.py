@@ -23,6 +23,7 @@ from tests.workflow_support.cards import audit_findings, line
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import an_event, fresh, order_data, order_paid, refund_requested
 from tests.workflow_support.harness import Harness, database_engine, unfinalized
+from tests.workflow_support.shop_books import assert_books_agree
 from workers.escrow.card_orders.commands import CancelRefund, CorrectCardOrder
 from workers.escrow.clawbacks.booking import make_clawbacks
 from workers.escrow.clawbacks.store import Clawback
@@ -54,6 +55,20 @@ def test_a_chargeback_that_is_booked_before_the_hold_reduces_it_at_once(shop, ch
     harness.commands += delayed
     harness.run()
     assert of(shop) == left
+
+
+@pytest.mark.parametrize("kind", ["refund", "chargeback"])
+def test_a_request_that_funds_a_fully_deducted_order_again_notifies_the_shop_once(shop, kind):
+    order = paid(shop)
+    shop.settle(line(kind, order, -10_000))
+    for minor in (800, 9_200):
+        request(shop, order, minor)
+        assert [one.get("credited") for one in emitted(shop, "order.funded")] == [None, 800]
+        assert_books_agree(shop.harness.engine, shop.id)
+    with shop.harness.engine.connect() as connection:
+        traced = trace_order(connection, shop.id, order["order_id"], outbox=False).events
+    assert sum(one["type"] == "order.funded" for one in traced) == 2
+    assert (of(shop), audit_findings(shop.harness.engine)) == ({}, {})
 
 
 def test_refunds_settle_oldest_first_in_parts_and_reopen_newest_first(shop):
