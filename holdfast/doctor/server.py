@@ -2,12 +2,12 @@
 
 from collections.abc import Iterator
 
-from sqlalchemy import Connection, func, select
+from sqlalchemy import Connection
 
 from holdfast.doctor.diagnosis import Diagnosis
 from infra.postgres.fitness import find_risks
 from infra.settings import Settings
-from workers.query.monitoring.health import has_collation_changed
+from workers.query.monitoring.health import has_collation_changed, quote_database_name
 
 
 def check_server(connection: Connection, settings: Settings) -> Diagnosis:
@@ -26,9 +26,7 @@ def check_server(connection: Connection, settings: Settings) -> Diagnosis:
 def check_collation(connection: Connection, _settings: Settings) -> Iterator[Diagnosis]:
     """Warn if text may sort differently than when its indexes were built, as after a system upgrade."""
     if has_collation_changed(connection):
-        name = connection.dialect.identifier_preparer.quote(
-            connection.execute(select(func.current_database())).scalar_one()
-        )
+        name = quote_database_name(connection)
         yield Diagnosis(
             "collation",
             True,

@@ -25,6 +25,10 @@ def find_gauge(connection: Connection, name: str) -> float | None:
     return next((sample.value for sample in gauge.read(connection).samples), None)
 
 
+def quote_database_name(connection: Connection) -> str:
+    return str(connection.scalar(text("SELECT quote_ident(current_database())")))
+
+
 def has_collation_changed(connection: Connection) -> bool:
     """Whether the system's collation has another version than the database's indexes were built with."""
     # PostgreSQL 14 records no version, and no release records one for the collation `C`.
