@@ -1,11 +1,11 @@
-"""A restore loses a postponement, and the pre-order's first deadline passes during the outage."""
+"""A restore loses a postponement, or a release that a newer postponement then overtakes."""
 
 from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from tests.recovery.restorable_site import Site
-from tests.recovery.restored_system import fund
+from tests.recovery.restorable_site import BY_TWO, WHY, Site
+from tests.recovery.restored_system import a_held_order, fund, settled
 from tests.workflow_support.outsider import dispute_of, order_data
 from tests.workflow_support.postgres_pair import eventually
 from tests.workflow_support.system import sql
@@ -42,4 +42,41 @@ def test_the_buyer_can_still_dispute_at_delivery(system, postgres):
     eventually(
         lambda: sql(system, "SELECT state FROM forgotten") == [("ended",)], "the loss has ended", patience=300
     )
+    assert system.broken_promises() == []
+
+
+@pytest.mark.release
+@pytest.mark.timeout(900)
+def test_a_newer_postponement_that_overtakes_a_lost_release_and_payout_is_ended(system, postgres):
+    site = Site(
+        system, postgres, "--period-starts", "delivery", "--delivery-days", "1", "--postpone-days", "730"
+    )
+    shop = site.shop
+    site.enrol("s-1")
+    postgres.back_up()
+    order = a_held_order(shop, {"s-1": 10_000})
+    site.mark_restore_point()
+    fund(system, shop, order)
+    shop.wait_for_event("hold.released")
+    site.withdraw("w-1", "s-1", 10_000)
+    settled(shop, "w-1")
+    site.fail()
+
+    deliver_by = datetime.now(UTC) + timedelta(seconds=650)
+    shop.send_event("order.postponed", {"order_id": order["order_id"], "deliver_by": deliver_by.isoformat()})
+    site.restore(without=["relay"])
+    shop.wait_for_event("postponement.accepted")
+    system.processes["relay"].start()
+    site.await_replay()
+    payout = system.processes["payout"]
+    eventually(lambda: "payouts_wait_for_decisions" in payout.log, "payouts stay stopped", patience=300)
+
+    site.run(("order", "end-postponement", shop.id, "--order", order["order_id"], *BY_TWO))
+    shop.wait_for_event("hold.released")
+    payment = ("--withdrawal", "w-1", "--seller", "s-1", "--destination", "d-1")
+    site.run(
+        ("recover", "import", "payout", "--shop", shop.id, *payment, *BY_TWO), ("recover", "resume", *WHY)
+    )
+    settled(shop, "w-1")
+    assert (site.paid(), site.money("s-1")) == ([10_000], [0])
     assert system.broken_promises() == []
