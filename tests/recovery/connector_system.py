@@ -219,7 +219,7 @@ class Site:
         )
         return ("recover", "import", "payout", *named, *BY_TWO)
 
-    def check_books(self, **paid):
+    def check_books(self, *, findings=(), **paid):
         """Pay each seller the rest, which any repeated payment would precede. All must then be settled."""
         assert self.available() == {seller: SALES - paid[seller[-1]] for seller in ACCOUNTS}
         before = len(self.files())
@@ -233,5 +233,6 @@ class Site:
         self.wait(lambda: not sql(self.system, unfinished), "all is settled, and no debit is in suspense")
         assert self.paid() == dict.fromkeys(ACCOUNTS, SALES)
         assert sql(self.system, "SELECT sum(amount_minor) FROM bank_debits") == [(2 * SALES,)]
-        assert report(self.system) == (True, {})
+        is_ok, found = report(self.system)
+        assert (is_ok, tuple(found)) == (not findings, findings), found
         assert self.system.broken_promises() == []

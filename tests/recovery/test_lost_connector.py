@@ -6,7 +6,8 @@ from datetime import timedelta
 
 import pytest
 
-from tests.recovery.connector_system import BY_TWO, Site
+from tests.recovery.connector_system import ACCOUNTS, BY_TWO, Site
+from tests.recovery.restored_system import report
 from tests.workflow_support.system import WORKERS, sql
 
 pytestmark = pytest.mark.timeout(900)
@@ -174,3 +175,27 @@ def test_a_withdrawal_that_takes_the_id_of_a_lost_payout_is_not_settled_by_it(si
     system.holdfast_of_the_owner(RESUME, ("payouts", "resume", "--why", "restored"))
     site.check_books(a=90_000, b=0)
     assert shop.count_received("payout.settled", withdrawal_id="w-1") == 0
+
+
+@pytest.mark.release
+def test_a_lost_payout_whose_withdrawal_id_nobody_knows_is_charged_to_its_seller(site):
+    """The seller withdrew on the seller page, and the shop had not fetched that event yet."""
+    system, shop = site.open(with_copy=True).system, site.shop
+    site.pay("w-1", "s-a", 20_000)
+    statement = site.debits(site.files())
+    site.restore_database(stopping=EVERYTHING)
+    site.restore_folders(site.copy)
+    site.rebuild_broker()
+    site.start()
+    site.await_findings(transfer_unknown_to_us=1)
+    [[finding]] = report(system)[1].values()
+    transfer = finding["subject"]
+    [file] = [path.read_text() for path in (site.disk / "kept").glob("*.xml") if transfer in path.read_text()]
+    assert ACCOUNTS["s-a"] in file
+
+    charge = ("--shop", shop.id, "--seller", "s-a", "--amount", "200.00 EUR")
+    system.holdfast_of_the_owner(("clawback", "add", *charge, *BY_TWO), RESUME)
+    site.deliver(statement)
+    [(debit,)] = site.wait(lambda: sql(system, "SELECT statement_line FROM bank_debits"), "its debit")
+    system.holdfast("book", "write-off", "sim", debit, *BY_TWO)
+    site.check_books(a=20_000, b=0, findings=("transfer_unknown_to_us",))
