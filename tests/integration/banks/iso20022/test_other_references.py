@@ -54,11 +54,12 @@ def test_each_field_and_reading_funds_its_order_once(shop, pay):
     pay(*details, *details)
     assert (shop.credited(*orders), shop.balances()["bank_cash"]) == ([10_000] * 6, -60_000)
     assert audit_findings(shop.harness.engine) == {}
+    [signed] = [check for check in CHECKS if check.name == "rows_say_what_was_signed"]
     with shop.harness.engine.connect() as connection:
         connection.exec_driver_sql(
             f"UPDATE bank_credits SET other_references = 'A' WHERE other_references = '{references[0]}'"
         )
-        forged = connection.exec_driver_sql(f"SELECT count(*) FROM ({CHECKS[1].statement}) AS c WHERE broken")
+        forged = connection.exec_driver_sql(f"SELECT count(*) FROM ({signed.statement}) AS c WHERE broken")
         assert forged.scalar() == 2
 
 
