@@ -62,13 +62,9 @@ class Takeover:
 
     def find_returned_fees_minor(self, parts: Sequence[RefundOf]) -> int:
         """Return the fees that the chargeback has cost the shop, and that the refund can therefore use."""
-        released = self._losses.released
-        returned_minor = sum(self._losses.returned_minor(hold)[1] for hold in released)
-        is_named = any(hold.share.commission.is_named for hold in released)
-        if is_named or any(part.named_fee_minor is not None for part in parts):
-            # The rest of the chargeback may now cost the shop more than the refund leaves it of these.
-            returned_minor -= sum(fee_minor for _, fee_minor in self._find_retaken(parts).values())
-        return returned_minor
+        returned_minor = sum(self._losses.returned_minor(hold)[1] for hold in self._losses.released)
+        # What is left of the chargeback takes its share of these again.
+        return returned_minor - sum(fee_minor for _, fee_minor in self._find_retaken(parts).values())
 
     def _find_retaken(self, parts: Sequence[RefundOf]) -> dict[UUID, tuple[int, int]]:
         """Return what the rest of the chargeback takes from the seller and the fee of each released hold."""

@@ -228,6 +228,25 @@ def test_the_shop_returns_a_fee_only_from_its_payable_balance(harness, line_firs
     assert_all_agree(shop)
 
 
+def test_a_refund_without_a_fee_cannot_spend_the_commission_that_its_chargeback_takes_again(harness):
+    """A pays 20 % and B nothing. The refund costs the shop 6.00 more, and the remaining chargeback 0.67."""
+    shop = new_shop(harness, by_card=True)
+    order = shop.order_data(splits={"a": 100_00, "b": 100_00})
+    order["splits"][0]["fee"], order["splits"][1]["fee"] = 20_00, 0
+    harness.send_orders(order_paid(shop.id, order))
+    move(shop, [("payment", order, 200_00)])
+    shop.release(order)
+    shop.settle(line("fee", gross=0, fee=4_00))
+    move(shop, [("refund", order, 100_00)])
+    assert payable(shop) == 6_00
+    answers = harness.send_buyer_requests(refund_requested(shop.id, order, {"a": 80_00}))
+    assert (shop.surplus(), [one.data.get("reason") for one in answers]) == (0, ["insufficient_funds"])
+    shop.deposit(67)
+    harness.send_buyer_requests(refund_requested(shop.id, order, {"a": 80_00}))
+    assert (shop.has("a"), shop.has("b"), payable(shop), shop.surplus()) == (13_34, 83_33, 0, 0)
+    assert_all_agree(shop)
+
+
 def test_a_seller_who_has_withdrawn_need_not_pay_for_the_postage(harness):
     shop = new_shop(harness, by_card=False)
     [order] = sell(shop, PARCEL)
