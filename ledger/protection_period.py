@@ -3,6 +3,9 @@
 from datetime import datetime, timedelta
 from enum import StrEnum
 
+# The most that a shop's --postpone-days can be.
+MAX_POSTPONE_DAYS = 730
+
 
 class PeriodStart(StrEnum):
     """When a shop's protection periods start: when the order is held, funded or delivered."""

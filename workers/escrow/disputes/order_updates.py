@@ -19,7 +19,7 @@ from workers.escrow.clawbacks.sharing import deduct_from_refunds
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import OrderMoney, decide_delivery, refuse_cancellation
 from workers.escrow.disputes.working_set import WorkingSet, reject
-from workers.escrow.holds.resume import set_timer
+from workers.escrow.holds.resume import set_timers
 from workers.escrow.holds.store import find_release_times, mark_delivered
 from workers.payment.orders.store import mark_cancelled
 from workers.payment.settlements.store import find_orders
@@ -39,7 +39,7 @@ def deliver(work: UnitOfWork, working_set: WorkingSet, event: InboundEvent, data
     hold_ids = [hold.hold_id for hold in holds]
     before = find_release_times(work.connection, hold_ids)
     after = mark_delivered(work.connection, hold_ids)
-    moved: dict[datetime, list[UUID]] = {}
+    moved: dict[UUID, datetime] = {}
     for hold in holds:
         scheduled_id, release_at = hold_scheduled_id(hold.hold_id), after.get(hold.hold_id)
         if release_at is None:
@@ -54,9 +54,8 @@ def deliver(work: UnitOfWork, working_set: WorkingSet, event: InboundEvent, data
         )
         work.emit(scheduled_id, order.shop_id, scheduled)
         if release_at != before[hold.hold_id]:
-            moved.setdefault(release_at, []).append(hold.hold_id)
-    for release_at, ids in moved.items():
-        set_timer(work, ids, at=release_at)
+            moved[hold.hold_id] = release_at
+    set_timers(work, moved)
     change_answers(work.connection, {event.key: hold_scheduled_id(hold_ids[0])})
 
 

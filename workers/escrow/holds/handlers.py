@@ -55,7 +55,7 @@ from workers.escrow.holds.release_conditions import (
     decide_release,
     last_allowed_at,
 )
-from workers.escrow.holds.resume import set_timer
+from workers.escrow.holds.resume import set_timer, set_timers
 from workers.messages import HoldFunds, ReleaseHold, SettleClawbacks
 from workers.ordering.decisions import Prerequisite, order_subject
 from workers.ordering.handlers import CommandDeferrer
@@ -296,7 +296,7 @@ def _defer_newly_allowed(
 
 def _start_periods(work: UnitOfWork, hold_ids: Sequence[UUID]) -> None:
     """Count the periods of locked holds from their order's funding; report and time their new end."""
-    by_end: dict[datetime, list[UUID]] = {}
+    ends: dict[UUID, datetime] = {}
     for hold in store.start_periods(work.connection, hold_ids):
         event_id = period_started_id(hold.hold_id, hold.period_started_at)
         scheduled = HoldScheduled(
@@ -308,9 +308,8 @@ def _start_periods(work: UnitOfWork, hold_ids: Sequence[UUID]) -> None:
             event_id=str(event_id),
         )
         work.emit(event_id, hold.shop_id, scheduled)
-        by_end.setdefault(hold.release_at, []).append(hold.hold_id)
-    for release_at, ids in by_end.items():
-        set_timer(work, ids, at=release_at)
+        ends[hold.hold_id] = hold.release_at
+    set_timers(work, ends)
 
 
 def _find_over_limit(work: UnitOfWork, holds: Sequence[Hold]) -> Collection[UUID]:
@@ -412,9 +411,5 @@ def _reschedule_for_clock(work: UnitOfWork, hold_ids: Sequence[UUID]) -> None:
 
 def _reschedule_early(work: UnitOfWork, early: dict[UUID, datetime]) -> None:
     """Reschedule timers for the remaining time, grouping holds that are due at the same moment."""
-    by_moment: dict[datetime, list[UUID]] = {}
-    for hold_id, until in early.items():
-        by_moment.setdefault(until, []).append(hold_id)
-    for until, hold_ids in by_moment.items():
-        set_timer(work, hold_ids, at=until)
+    set_timers(work, early)
     store.mark_rescheduled(work.connection, list(early), now=work.now)

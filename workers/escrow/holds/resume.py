@@ -1,6 +1,6 @@
 """Set release timers, and resume the holds and refunds that waited for the bank's confirmation."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Final
 from uuid import UUID
@@ -21,6 +21,15 @@ def set_timer(work: UnitOfWork, hold_ids: Sequence[UUID], *, at: datetime) -> No
     """Set a release timer. One beyond the broker's longest delay fires early, and is then set again."""
     delay_ms = min(milliseconds_until(at, work.now), MAX_DELAY_MS)
     work.command_for_each(ESCROW_RELEASE, hold_ids, lambda ids: ReleaseHold(hold_ids=ids), delay_ms=delay_ms)
+
+
+def set_timers(work: UnitOfWork, due_at: Mapping[UUID, datetime]) -> None:
+    """Set each hold's timer; those that are due at the same moment share one."""
+    by_moment: dict[datetime, list[UUID]] = {}
+    for hold_id, at in due_at.items():
+        by_moment.setdefault(at, []).append(hold_id)
+    for at, hold_ids in by_moment.items():
+        set_timer(work, hold_ids, at=at)
 
 
 def wake_paused(work: UnitOfWork, shop_id: ShopId | None, *, at: datetime) -> int:

@@ -14,9 +14,9 @@ from accounting.errors import BadUsage, CommandFailed
 from ledger.ids import postponement_ended_id
 from schemas.fields import format_rfc3339
 from schemas.outgoing import PostponementEnded
+from workers.escrow.holds.resume import set_timers
 from workers.escrow.holds.store import write_deadlines
 from workers.escrow.postponements import store
-from workers.escrow.postponements.handlers import set_timers
 
 MAX_ORDERS: Final = 10_000
 _SHOWN: Final = 20
@@ -72,7 +72,7 @@ class EndPostponement(Command):
         ended_by = {hold_id: event_ids[order] for order, hold_ids in orders.items() for hold_id in hold_ids}
         write_deadlines(work.connection, ended_by, None)
         holds = store.describe_holds(work.connection, list(ended_by))
-        set_timers(work, holds.values())
+        set_timers(work, {hold_id: hold.release_at for hold_id, hold in holds.items()})
         for order, hold_ids in orders.items():
             ended = PostponementEnded(order_id=order, holds=tuple(holds[hold_id] for hold_id in hold_ids))
             work.emit(event_ids[order], self.shop, ended)

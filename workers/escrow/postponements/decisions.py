@@ -8,16 +8,12 @@ after the hold, or the latest date that the shop has named since.
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Final
 from uuid import UUID
 
 from ledger.protection_period import ends_at
 from schemas.fields import format_rfc3339
 from schemas.reasons import Reason
 from workers.refusals import Refused
-
-# The most that a shop's --postpone-days can be.
-MAX_POSTPONE_DAYS: Final = 730
 
 
 @dataclass(frozen=True, slots=True)

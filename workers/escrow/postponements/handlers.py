@@ -1,8 +1,7 @@
 """Book `order.postponed`, and keep a delivery behind the postponements that arrived before it."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
-from datetime import datetime
 from uuid import UUID
 
 from accounting.journal.unit_of_work import UnitOfWork
@@ -11,12 +10,13 @@ from infra.messaging.ingress import InboundEvent
 from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import ESCROW_DISPUTE
 from ledger.ids import derive_id
+from ledger.protection_period import MAX_POSTPONE_DAYS
 from schemas.order_updates import OrderDelivered, OrderPostponed
-from schemas.outgoing import PostponedHold, PostponementAccepted
-from workers.escrow.holds.resume import set_timer
+from schemas.outgoing import PostponementAccepted
+from workers.escrow.holds.resume import set_timers
 from workers.escrow.holds.store import write_deadlines
 from workers.escrow.postponements import store
-from workers.escrow.postponements.decisions import MAX_POSTPONE_DAYS, decide_postponement
+from workers.escrow.postponements.decisions import decide_postponement
 from workers.ordering.decisions import postponement_subject
 from workers.ordering.handlers import Deferral, EventDeferrer
 from workers.refusals import Refused
@@ -38,7 +38,7 @@ def postpone(
     write_deadlines(work.connection, dict.fromkeys(decision.moved, accepted_id), data.deliver_by)
     holds = store.describe_holds(work.connection, decision.covered)
     # The first timer has already fired if the hold was due, and waited for its credit.
-    set_timers(work, [holds[hold_id] for hold_id in decision.moved])
+    set_timers(work, {hold_id: holds[hold_id].release_at for hold_id in decision.moved})
     accepted = PostponementAccepted(
         order_id=data.order_id,
         event_id=event.envelope.id,
@@ -52,14 +52,6 @@ def postpone(
 def _may_have_lost_term(work: UnitOfWork, shop_id: str) -> bool:
     """The replay runs before operators repeat their lost actions, and a release cannot be undone."""
     return Gate.RELEASE_0_10.is_open(work.connection) and store.may_have_lost_terms(work.connection, shop_id)
-
-
-def set_timers(work: UnitOfWork, holds: Iterable[PostponedHold]) -> None:
-    by_moment: dict[datetime, list[UUID]] = {}
-    for hold in holds:
-        by_moment.setdefault(hold.release_at, []).append(UUID(hold.hold_id))
-    for release_at, hold_ids in by_moment.items():
-        set_timer(work, hold_ids, at=release_at)
 
 
 def await_postponements(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[Deferral]:

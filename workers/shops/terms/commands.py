@@ -20,7 +20,7 @@ from infra.rabbitmq.declaring import declare_shop_queue
 from infra.rabbitmq.topology import shop_queue
 from infra.settings import Environment
 from ledger.platform_balance import CostLimits
-from ledger.protection_period import PeriodStart
+from ledger.protection_period import MAX_POSTPONE_DAYS, PeriodStart
 from schemas.fields import MAX_PROTECTION_DAYS, MIN_PROTECTION_DAYS
 from workers.escrow.holds.decisions import Funding
 from workers.escrow.holds.store import mark_unbacked
@@ -44,7 +44,6 @@ from workers.shops.terms.verification import Requirement, set_requirement
 _DEFAULT_TERMS: Final = Terms(MAX_PROTECTION_DAYS, Funding.CONFIRMED.value, 0)
 _MAX_FEE_BPS: Final = 10_000
 _MAX_DELIVERY_DAYS: Final = 90
-_MAX_POSTPONE_DAYS: Final = 730
 _MAX_REFUND_DAYS: Final = 3_650
 MAX_RULE_DAYS: Final = 90
 # Any one operator may give these options, if they lower the limits.
@@ -163,7 +162,7 @@ class AddShop(Command):
     ] = None
     postpone_days: Annotated[
         int | None,
-        Field(ge=0, le=_MAX_POSTPONE_DAYS),
+        Field(ge=0, le=MAX_POSTPONE_DAYS),
         Option(
             help="With --period-starts delivery: days beyond --delivery-days to which the shop may postpone a"
             " delivery, also of money that is already in escrow.",
