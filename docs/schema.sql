@@ -1363,6 +1363,29 @@ CREATE TABLE public.card_movements (
     CONSTRAINT card_movements_amount_check CHECK ((amount_minor <> 0))
 );
 
+CREATE TABLE public.card_notices (
+    notice_key uuid NOT NULL,
+    shop_id text NOT NULL,
+    event_id text NOT NULL,
+    content_hash bytea NOT NULL,
+    provider text NOT NULL,
+    provider_reference text NOT NULL,
+    case_id text NOT NULL,
+    kind text NOT NULL,
+    outcome text NOT NULL,
+    amount_minor bigint NOT NULL,
+    currency text NOT NULL,
+    occurred_at timestamp with time zone NOT NULL,
+    shares json,
+    sent_at timestamp with time zone NOT NULL,
+    received_at timestamp with time zone NOT NULL,
+    order_id text,
+    applied_at timestamp with time zone,
+    CONSTRAINT card_notices_applied_check CHECK (((applied_at IS NULL) OR (order_id IS NOT NULL))),
+    CONSTRAINT card_notices_kind_check CHECK ((kind = ANY (ARRAY['refund'::text, 'inquiry'::text, 'dispute'::text]))),
+    CONSTRAINT card_notices_outcome_check CHECK ((outcome = ANY (ARRAY['open'::text, 'ended'::text, 'lost'::text, 'won'::text, 'refunded'::text, 'failed'::text])))
+);
+
 CREATE TABLE public.cash_subtotals (
     shop_id text NOT NULL,
     account text NOT NULL,
@@ -1657,6 +1680,9 @@ CREATE TABLE public.disputes (
     opened_at timestamp with time zone NOT NULL,
     resolved_at timestamp with time zone,
     resolution_hash bytea,
+    case_id text,
+    awaits_line_since timestamp with time zone,
+    checked_at timestamp with time zone,
     CONSTRAINT disputes_reason_check CHECK (((state = 'rejected'::text) = (reason IS NOT NULL))),
     CONSTRAINT disputes_resolution_check CHECK (((resolved_at IS NULL) = (resolution_hash IS NULL))),
     CONSTRAINT disputes_resolved_at_check CHECK (((state = 'resolved'::text) = (resolved_at IS NOT NULL))),
@@ -2034,6 +2060,8 @@ CREATE TABLE public.losses (
     cover_minor bigint,
     dispute_shares json,
     booked_dispute_shares json,
+    card_case jsonb,
+    booked_card_case jsonb,
     CONSTRAINT losses_booked_as_check CHECK ((booked_as = ANY (ARRAY['standing'::text, 'withdrawn'::text])))
 );
 
@@ -3527,6 +3555,9 @@ ALTER TABLE ONLY public.card_adjustments
 ALTER TABLE ONLY public.card_movements
     ADD CONSTRAINT card_movements_pkey PRIMARY KEY (movement_id);
 
+ALTER TABLE ONLY public.card_notices
+    ADD CONSTRAINT card_notices_pkey PRIMARY KEY (notice_key);
+
 ALTER TABLE ONLY public.cash_subtotals
     ADD CONSTRAINT cash_subtotals_pkey PRIMARY KEY (shop_id, account, currency);
 
@@ -3955,6 +3986,14 @@ CREATE INDEX card_adjustments_payment_id_idx ON public.card_adjustments USING bt
 CREATE INDEX card_movements_payment_id_idx ON public.card_movements USING btree (payment_id);
 
 CREATE INDEX card_movements_reversals_idx ON public.card_movements USING btree (moved_at) WHERE (amount_minor < 0);
+
+CREATE INDEX card_notices_early_idx ON public.card_notices USING btree (received_at) WHERE (order_id IS NULL);
+
+CREATE INDEX card_notices_of_order_idx ON public.card_notices USING btree (shop_id, order_id);
+
+CREATE INDEX card_notices_of_payment_idx ON public.card_notices USING btree (provider, provider_reference);
+
+CREATE INDEX card_notices_waiting_idx ON public.card_notices USING btree (shop_id) WHERE ((order_id IS NOT NULL) AND (applied_at IS NULL));
 
 CREATE INDEX chain_links_safeguards_idx ON public.chain_links USING btree (link_id) WHERE (subject = 'safeguards'::text);
 

@@ -18,12 +18,15 @@ A dispute that names a seller has no amount, so it takes only what no refund or 
 
     the first seller is disputed, deducted 60.00: that seller bears 60.00
     the same with a share of 40.00 for the second, deducted 40.00: the first seller bears nothing
+
+The cases that a shop reports in notices name sellers too; see `ledger.card_cases`.
 """
 
 from collections.abc import Collection, Mapping, Sequence
 
 from msgspec import Struct
 
+from ledger.card_cases import Case, attribute_loss
 from ledger.ids import SellerId
 from ledger.money import share_out
 
@@ -65,6 +68,10 @@ class Totals(Struct, frozen=True, gc=False):
     may_be_short: bool = True
     # Chargeback reversal lines, which `deducted_minor` already allows for.
     reversed_minor: int = 0
+    # The part of `deducted_minor` that is chargebacks.
+    charged_back_minor: int = 0
+    # Ordered by id. Each seller whom they name has an entry in `shares`.
+    cases: tuple[Case, ...] = ()
 
     @property
     def is_paid(self) -> bool:
@@ -134,8 +141,8 @@ def divide_chargeback(
         chargeback_minor, [min(minor, one.room_minor) for one, minor in zip(shares, assigned, strict=True)]
     )
     spare = [
-        min(sum(_limits(one, totals)), one.room_minor) - minor
-        for one, minor in zip(shares, borne, strict=True)
+        min(sum(limits), one.room_minor) - minor
+        for one, limits, minor in zip(shares, _limits(totals), borne, strict=True)
     ]
     kept = _fill(max(0, chargeback_minor - sum(borne) - (loss_minor - sum(assigned))), spare)
     named = dict.fromkeys(rooms_minor, 0)
@@ -161,7 +168,7 @@ def divide_awaited(
     named = [one for one in totals.shares if one.seller_id in seller_ids]
     parts = _fill_in_turn(
         max(0, unexplained_minor - awaited_minor - others_minor),
-        [_dispute_limits(one, totals) for one in named],
+        [_dispute_limits(one, one.awaited_minor(totals.reversed_minor)) for one in named],
     )
     until_minor, won = totals.reversed_minor + awaited_minor, dict.fromkeys(seller_ids, (0, 0))
     for one, minor in zip(named, parts, strict=True):
@@ -172,18 +179,38 @@ def divide_awaited(
 
 def _assign(loss_minor: int, totals: Totals) -> list[int]:
     """Return what falls on each share."""
-    return _fill_in_turn(loss_minor, [_limits(share, totals) for share in totals.shares])
+    return _fill_in_turn(loss_minor, _limits(totals))
 
 
-def _limits(share: Share, totals: Totals) -> tuple[int, ...]:
-    """Return what a share can take, by priority: standing, won, disputed and withdrawn losses."""
-    awaited_minor = share.awaited_minor(totals.reversed_minor)
-    return share.standing_minor, awaited_minor, *_dispute_limits(share, totals), share.withdrawn_minor
+def _limits(totals: Totals) -> list[tuple[int, ...]]:
+    """Return what each share can take, by priority: standing, won or reported, disputed, withdrawn losses."""
+    of_cases = _attribute_to_cases(totals)
+    return [
+        (share.standing_minor, minor, *_dispute_limits(share, minor), share.withdrawn_minor)
+        for share in totals.shares
+        for minor in (share.awaited_minor(totals.reversed_minor) + of_cases.get(share.seller_id, 0),)
+    ]
 
 
-def _dispute_limits(share: Share, totals: Totals) -> tuple[int, int]:
+def _attribute_to_cases(totals: Totals) -> Mapping[SellerId, int]:
+    """Return what each seller bears through cases. The surplus and declarations explain refunds first."""
+    if not totals.cases:
+        return {}
+    declared_minor = max(0, totals.paid_minor - totals.amount_minor + totals.declared_minor)
+    loss_minor = max(0, totals.deducted_minor - declared_minor)
+    chargebacks_minor = max(0, min(totals.charged_back_minor, loss_minor))
+    return attribute_loss(
+        totals.cases,
+        {share.seller_id: share.room_minor - share.standing_minor for share in totals.shares},
+        refunds_minor=loss_minor - chargebacks_minor,
+        chargebacks_minor=chargebacks_minor,
+        declared_minor=declared_minor,
+    )
+
+
+def _dispute_limits(share: Share, awaited_minor: int) -> tuple[int, int]:
     """Split a disputed amount into what its seller has left, and the rest, which would fall on the shop."""
-    left_minor = share.room_minor - share.standing_minor - share.awaited_minor(totals.reversed_minor)
+    left_minor = share.room_minor - share.standing_minor - awaited_minor
     own_minor = max(0, min(share.disputed_minor, left_minor))
     return own_minor, share.disputed_minor - own_minor
 

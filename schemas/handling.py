@@ -31,6 +31,8 @@ class Blocks(Enum):
 
     ORDER = auto()
     """The releases and refunds of the order `order_id`."""
+    CARD_ORDER = auto()
+    """The releases, refunds and sellers' withdrawals of the order with `provider_reference`."""
     POSTPONED_ORDER = auto()
     """The same as `ORDER`, but only if its delivery is or can be postponed, and so may delay its release."""
     POSTPONEMENT = auto()

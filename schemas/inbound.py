@@ -22,6 +22,7 @@ from schemas.event_data import EventData
 from schemas.fields import EXTERNAL_ID_PATTERN
 from schemas.handling import Asset
 from schemas.losses import LossAssigned, LossWithdrawn
+from schemas.notices import NoticeReported
 from schemas.order_paid import OrderPaid
 from schemas.order_updates import OrderCancelled, OrderDelivered, OrderPostponed
 from schemas.provider_settled import ProviderSettled
@@ -82,6 +83,7 @@ INBOUND = by_type(
     OrderCancelled,
     LossAssigned,
     LossWithdrawn,
+    NoticeReported,
     CreditRequested,
     BalanceRequested,
     StatementRequested,

@@ -117,6 +117,12 @@ RULES_IN_WORDS: Final[dict[str, tuple[str, ...]]] = {
         "Each `seller_id` in `shares` appears once, and no amount exceeds that seller's split.",
     ),
     "loss.withdrawn": ("The order is paid through a provider. The assignment may still be on its way.",),
+    "notice.reported": (
+        "The `outcome` of a refund is `refunded` or `failed`, and that of an inquiry `open` or `ended`.",
+        "The `outcome` of a dispute is `open`, `ended`, `lost` or `won`.",
+        "`provider` is one of the shop's, and `occurred_at` is at most 5 minutes in the future.",
+        "Each `seller_id` in `shares` appears once.",
+    ),
     "order.delivered": ("Each seller in `seller_ids` appears once and belongs to the order.",),
     "order.postponed": (
         "Each seller in `seller_ids` appears once and belongs to the order.",

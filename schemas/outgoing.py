@@ -522,6 +522,30 @@ class LossRejected(_Answer):
     order_id: str | None = None
 
 
+class NoticeAccepted(OutgoingData):
+    """The notice is recorded. Without `order_id`, no order has its payment yet, and it waits for 30 days.
+
+    `warning` names a part of it that is ignored or must wait. Money that it moves has its own events.
+    """
+
+    TYPE: ClassVar[str] = "notice.accepted"
+    case_id: str
+    order_id: str | None = None
+    event_id: str
+    warning: str | None = None
+
+
+class NoticeRejected(OutgoingData):
+    """Nothing is recorded, and the case is as it was."""
+
+    TYPE: ClassVar[str] = "notice.rejected"
+    case_id: str
+    event_id: str
+    reason: str
+    detail: str
+    reply_only: bool | None = None
+
+
 class CreditAccepted(OutgoingData):
     """The seller received `amount` from the platform balance, once for each `credit_id`.
 
@@ -719,6 +743,8 @@ OUTGOING: dict[str, type[OutgoingData]] = {
         RefundFailed,
         LossAccepted,
         LossRejected,
+        NoticeAccepted,
+        NoticeRejected,
         CreditAccepted,
         CreditRejected,
         HoldScheduled,

@@ -152,9 +152,9 @@ class Reason(StrEnum):
     TOO_MANY = "too_many"
     """
     The shop has exceeded its rate limit, a password reset is already waiting or was requested too often, or
-    an order has the maximum number of losses.
+    an order has the maximum number of losses or notices.
 
-    Repeat a query after a minute, or after `Retry-After`. For a reset or a loss, ask the operators.
+    Repeat a query after a minute, or after `Retry-After`. In the other cases, ask the operators.
     """
     NO_LINK = "no_link"
     """

@@ -120,6 +120,13 @@ class SettleClawbacks(Command):
     payment_ids: Ids
 
 
+class UpdateCases(Command):
+    """Apply the waiting notices of card orders, and end the freezes that their cases no longer need."""
+
+    NAME: ClassVar[str] = "update_cases"
+    payment_ids: Ids
+
+
 class ReconcileEntries(Command):
     """Reconcile statement lines with the bank instructions that they confirm."""
 
@@ -146,6 +153,7 @@ COMMANDS: dict[str, type[Command]] = {
         SubmitTransfer,
         CheckTransfer,
         SettleClawbacks,
+        UpdateCases,
         SubmitRefund,
         CheckRefund,
         SubmitCreditReturn,

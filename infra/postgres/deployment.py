@@ -67,7 +67,7 @@ class Gate(Enum):
     # They know none of the features that release 0.9 adds.
     RELEASE_0_9 = "0137"
     # They know none of the features that release 0.10 adds.
-    RELEASE_0_10 = "0146"
+    RELEASE_0_10 = "0148"
 
     @property
     def sql(self) -> str:

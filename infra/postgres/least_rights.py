@@ -171,7 +171,10 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         },
         "refunds": {"u": _REFUND_STATE},
         "refund_parts": {"u": _PART_STATE},
-        "disputes": {"u": ("state", "reason", "resolved_at", "resolution_hash")},
+        "disputes": {
+            "u": ("state", "reason", "resolved_at", "resolution_hash", "awaits_line_since", "checked_at")
+        },
+        "card_notices": {"u": ("received_at", "order_id", "applied_at")},
         "claims": {
             "u": (
                 *("amount_minor", "taken_minor", "fee_minor", "cause", "reason", "order_id", "name"),

@@ -68,6 +68,7 @@ _BOOKS: Final = {
     **_SETTLEMENTS,
     "card_movements": "r",
     "card_adjustments": "r",
+    "card_notices": "r",
     "losses": "r",
     "postings": "r",
     "subtotals": "r",
@@ -239,6 +240,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "bank_debits": "r",
         "bank_credits": "r",
         "card_adjustments": "ri",
+        "card_notices": "riu",
         "losses": "riu",
         **_SETTLEMENTS,
         # A release funds a card order whose commission pays its provider's fee.
@@ -366,6 +368,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         **_SETTLEMENTS,
         "card_movements": "r",
         "card_adjustments": "r",
+        "card_notices": "r",
         "losses": "r",
         "needed_deposits": "riu",
         "shop_cost_limits": "r",

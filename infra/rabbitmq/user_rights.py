@@ -40,6 +40,7 @@ TYPES_ADDED_IN: Mapping[str, str] = {
     "0.4.1": "credit.requested loss.assigned loss.withdrawn seller.reset_requested",
     "0.9.0": "seller.passkey_set",
     "schema 0147": "order.postponed",
+    "schema 0148": "notice.reported",
 }
 
 

@@ -48,6 +48,17 @@ def loss_withdrawn(shop, order, loss_id, **event):
     return an_event(f"/shops/{shop}", "loss.withdrawn", data, **event)
 
 
+def notice_reported(shop, order, case_id, state, amount, *, shares=None, minute=0, **changes):
+    """Return a notice; `state` is, say, "dispute won", and `minute` places it on the provider's clock."""
+    kind, outcome = state.split()
+    data = {name: order[name] for name in ("provider", "provider_reference", "currency")}
+    data |= {"case_id": case_id, "kind": kind, "outcome": outcome, "amount": amount}
+    data |= {"occurred_at": f"2026-01-05T10:{minute:02}:00Z"}
+    if shares:
+        data["shares"] = [{"seller_id": seller_id, "amount": minor} for seller_id, minor in shares.items()]
+    return an_event(f"/shops/{shop}", "notice.reported", data | changes)
+
+
 class CardShop(HandlerShop):
     """A new shop with a provider."""
 
@@ -82,6 +93,9 @@ class CardShop(HandlerShop):
 
     def withdraw(self, order, loss_id):
         return self.harness.send_buyer_requests(loss_withdrawn(self.id, order, loss_id))
+
+    def notify(self, order, *case, **changes):
+        return self.harness.send_buyer_requests(notice_reported(self.id, order, *case, **changes))
 
     def scan(self):
         """Retry open lines, as the relay's overdue scan does."""

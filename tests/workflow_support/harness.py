@@ -50,9 +50,10 @@ from tests.workflow_support.events import order_paid as order_paid_event
 from tests.workflow_support.passkeys import ORIGIN
 from tests.workflow_support.worker_roles import begin_as_worker
 from workers.escrow.clawbacks import handlers as clawback_handlers
-from workers.escrow.disputes import handlers as dispute_handlers
 from workers.escrow.disputes.expiry import expire_orders
 from workers.escrow.holds import handlers as escrow
+from workers.escrow.intake import receive_escrow_events
+from workers.escrow.notices.handlers import update_cases
 from workers.messages import COMMANDS, CollectReturns, HoldFunds, ReleaseHold
 from workers.ordering.handlers import AWAITED_QUEUES
 from workers.payment.orders import handlers as payment_
@@ -137,6 +138,7 @@ class Harness:
             "hold_funds": lambda c: escrow.hold_funds(self.transactions, c, day_seconds=DAY_SECONDS),
             "release_hold": lambda c: escrow.release_hold(self.transactions, c),
             "settle_claims": lambda c: clawback_handlers.settle_clawbacks(self.transactions, c),
+            "update_cases": lambda c: update_cases(self.transactions, c),
             "expire_orders": lambda c: expire_orders(self.transactions, c),
             "return_due_credits": lambda c: return_due_credits(self.transactions, c),
             "match_credits": lambda c: payment.match_credits(self.transactions, c),
@@ -253,7 +255,7 @@ class Harness:
 
     def receive_escrow_events(self, *events: InboundEvent) -> None:
         """Only the first step: what follows waits in `commands`."""
-        dispute_handlers.receive_escrow_events(self.transactions, events)
+        receive_escrow_events(self.transactions, events)
 
     def send_seller_requests(self, *events: InboundEvent) -> list[EmittedEvent]:
         return self._run_and_collect(lambda: self.book_seller_requests(*events))

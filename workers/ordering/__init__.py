@@ -8,7 +8,7 @@ pending from its first failed or deferred attempt until it is in the inbox or an
 Each event type declares what it can reduce (`schemas.handling`). Money leaves only after these, as far as
 they arrived before its last other condition was met:
 
-- a release: disputes, refunds, cancellations, bank debits and providers' reports;
+- a release: disputes, refunds, notices, cancellations, bank debits and providers' reports;
 - a payout to a seller: refunds, debits and reports with their clawbacks, and seller events;
 - a refund of released money, or sending a refund to the bank: debits and reports.
 

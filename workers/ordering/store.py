@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from typing import Final
 from uuid import UUID
 
-from sqlalchemy import Connection, text
+from sqlalchemy import Connection, Row, text
 
 from accounting.journal.debts import CHARGEBACKS, awaits_clawback_sql
 from accounting.reconciliation.settlement_store import IS_OPEN_LINE, is_complete_sql
@@ -156,6 +156,19 @@ def find_sellers_of_order(connection: Connection, shop_id: str, order_id: str) -
         WHERE (p.shop_id, p.order_id) = (:shop, :order)
     """)
     return list(connection.scalars(query, {"shop": shop_id, "order": order_id}))
+
+
+def find_card_order(
+    connection: Connection, shop_id: str, provider: str, reference: str
+) -> Row[str | None] | None:
+    """Return the `order_id` of a card payment, null if it has no order; None if the provider is unknown."""
+    query = text("""
+        SELECT p.order_id FROM providers AS v
+        LEFT JOIN payments AS p
+            ON (p.provider, p.provider_reference) = (v.provider, :reference) AND p.state = 'received'
+        WHERE (v.provider, v.shop_id) = (:provider, :shop)
+    """)
+    return connection.execute(query, {"shop": shop_id, "provider": provider, "reference": reference}).first()
 
 
 def may_be_postponed(connection: Connection, shop_id: str, order_id: str) -> bool:

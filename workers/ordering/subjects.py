@@ -10,6 +10,7 @@ from schemas.bank_debited import BankDebited
 from schemas.bank_line import DebitKind
 from schemas.handling import Blocks
 from schemas.inbound import INBOUND, InvalidData
+from schemas.notices import NoticeReported
 from workers.ordering import store
 from workers.ordering.decisions import (
     balance_subject,
@@ -37,6 +38,8 @@ def _keys(connection: Connection, blocks: Blocks, sender_id: str, data: Any) -> 
     match blocks:
         case Blocks.ORDER:
             return [order_subject(sender_id, data.order_id)]
+        case Blocks.CARD_ORDER:
+            return _of_card_order(connection, sender_id, data)
         case Blocks.POSTPONED_ORDER:
             may_delay = store.may_be_postponed(connection, sender_id, data.order_id)
             return [order_subject(sender_id, data.order_id)] if may_delay else []
@@ -79,6 +82,18 @@ def _keys(connection: Connection, blocks: Blocks, sender_id: str, data: Any) -> 
             ]
         case _:
             assert_never(blocks)
+
+
+def _of_card_order(connection: Connection, shop_id: str, notice: NoticeReported) -> list[str]:
+    """Return a notice's order and its sellers. It blocks nothing if the provider is another shop's."""
+    found = store.find_card_order(connection, shop_id, notice.provider, notice.provider_reference)
+    if found is None:
+        return []
+    if found.order_id is None:
+        # The relay adds the order once it is booked.
+        return [card_subject(notice.provider, notice.provider_reference)]
+    sellers = store.find_sellers_of_order(connection, shop_id, found.order_id)
+    return [order_subject(shop_id, found.order_id), *(balance_subject(shop_id, id_) for id_ in sellers)]
 
 
 def _debited(connection: Connection, bank_id: str, debit: BankDebited) -> list[str]:

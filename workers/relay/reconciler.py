@@ -26,6 +26,7 @@ from infra.observability.metrics import (
     WITHDRAWALS_IN_REVIEW,
     begin_at_zero,
 )
+from infra.postgres.deployment import Gate
 from infra.postgres.sweep_marks import note_refused, wait_for_scan_lock
 from infra.rabbitmq.queue_depth import DepthRefused
 from infra.rabbitmq.topology import (
@@ -38,6 +39,7 @@ from infra.rabbitmq.topology import (
 from workers.escrow.holds.exposure_store import count_released_without_credit, find_fitting_again
 from workers.escrow.holds.provider_fee_store import find_to_retry
 from workers.escrow.holds.store import try_mark_rescheduled
+from workers.escrow.notices.store import find_orders_to_update
 from workers.messages import (
     CheckCreditReturn,
     CheckPassword,
@@ -54,6 +56,7 @@ from workers.messages import (
     SubmitCreditReturn,
     SubmitRefund,
     SubmitTransfer,
+    UpdateCases,
 )
 from workers.ordering.store import leave_out_deferred
 from workers.payment.settlements.handlers import resume_settlements
@@ -305,6 +308,13 @@ def _resume_card_orders(work: UnitOfWork, _scan: Round) -> None:
     work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: SettleClawbacks(payment_ids=chunk))
 
 
+def _resume_cases(work: UnitOfWork, _scan: Round) -> None:
+    """Apply the notices that waited for their order, their shop or an upgrade; they are not overdue."""
+    if Gate.RELEASE_0_10.is_open(work.connection):
+        ids = find_orders_to_update(work.connection, now=work.now, limit=_LIMIT)
+        work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: UpdateCases(payment_ids=chunk))
+
+
 def _resume_shortages(work: UnitOfWork, _scan: Round) -> None:
     """Match the short credits that later refunds cover; the escrow worker cannot ask for that itself."""
     ids = overdue_store.find_refunded_shortages(work.connection, limit=_LIMIT)
@@ -401,6 +411,7 @@ JOBS: Final = (
     Job("holds_awaiting_fee", ESCROW_RELEASE, _resume_holds_awaiting_fee),
     Job("clawbacks", ESCROW_RELEASE, _resume_clawbacks, "unsettled_claims"),
     Job("card_orders", ESCROW_RELEASE, _resume_card_orders),
+    Job("card_cases", ESCROW_RELEASE, _resume_cases),
     Job("credits", PAYMENT_MATCH, _resume_credits, "matchable_credits"),
     Job("shortages", PAYMENT_MATCH, _resume_shortages),
     Job("settlements", PAYMENT_MATCH, _resume_settlements),

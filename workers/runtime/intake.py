@@ -15,10 +15,13 @@ from infra.messaging.signed_messages import has_sealed, write_signed_messages
 from ledger.ids import key_id, new_id
 from schemas.disputes import DisputeOpened
 from schemas.inbound import INBOUND, InvalidData
+from schemas.notices import NoticeReported
 from schemas.order_updates import OrderPostponed
 from schemas.reasons import Reason
 from schemas.told import OutgoingData
 from workers.refusals import Refused
+
+_ALLOWED_WHILE_SUSPENDED = frozenset({DisputeOpened.TYPE, OrderPostponed.TYPE, NoticeReported.TYPE})
 
 # Builds the reply that refuses an event; None where the sender gets no reply (banks).
 Rejection = Callable[[InboundEvent, Reason, str], OutgoingData | None]
@@ -185,7 +188,7 @@ def invalid_id(event: InboundEvent) -> UUID:
 
 def _refuse_if_invalid(work: UnitOfWork, event: InboundEvent, rejection: Rejection) -> None:
     if isinstance(event.data, InvalidData):
-        may_send = event.sender_active or event.envelope.type in {DisputeOpened.TYPE, OrderPostponed.TYPE}
+        may_send = event.sender_active or event.envelope.type in _ALLOWED_WHILE_SUSPENDED
         reason = Reason.INVALID_DATA if may_send else Reason.SHOP_SUSPENDED
         refuse(work, event, invalid_id(event), reason, event.data.detail, rejection=rejection)
 

@@ -7,6 +7,7 @@ from sqlalchemy import (
     Column,
     Index,
     Integer,
+    LargeBinary,
     Numeric,
     Table,
     Text,
@@ -16,6 +17,7 @@ from sqlalchemy import (
 from sqlalchemy.dialects.postgresql import JSON, JSONB
 
 from infra.postgres.tables.columns import is_one_of, metadata, moment
+from ledger.card_cases import CaseKind, CaseOutcome
 from ledger.states import LineState
 
 # A shop's account at a payment provider.
@@ -200,7 +202,48 @@ losses = Table(
     # What the card dispute with this id directs to each seller: as requested, and as booked.
     Column("dispute_shares", JSON, nullable=True),
     Column("booked_dispute_shares", JSON, nullable=True),
+    # The `ledger.card_cases.Case` that follows from the notices with this id: as requested, and as booked.
+    Column("card_case", JSONB, nullable=True),
+    Column("booked_card_case", JSONB, nullable=True),
     CheckConstraint("booked_as IN ('standing', 'withdrawn')", name="booked_as"),
     # The overdue scan retries these.
     Index("losses_waiting_idx", "waits_since", postgresql_where=text("waits_since IS NOT NULL")),
+)
+
+# What a card provider has said about a refund, inquiry or dispute: a row for each distinct `notice.reported`.
+card_notices = Table(
+    "card_notices",
+    metadata,
+    Column("notice_key", Uuid, primary_key=True),
+    Column("shop_id", Text, nullable=False),
+    Column("event_id", Text, nullable=False),
+    Column("content_hash", LargeBinary, nullable=False),
+    Column("provider", Text, nullable=False),
+    Column("provider_reference", Text, nullable=False),
+    Column("case_id", Text, nullable=False),
+    Column("kind", Text, nullable=False),
+    Column("outcome", Text, nullable=False),
+    Column("amount_minor", BigInteger, nullable=False),
+    Column("currency", Text, nullable=False),
+    moment("occurred_at"),
+    Column("shares", JSON, nullable=True),
+    # When the shop signed it, but no later than its arrival.
+    moment("sent_at"),
+    moment("received_at"),
+    # Null until its order is held, and for ever if the notice has expired by then.
+    Column("order_id", Text, nullable=True),
+    # Null while it waits for its order, for its suspended shop, or for an upgrade to be finalized.
+    moment("applied_at", nullable=True),
+    CheckConstraint(is_one_of("kind", CaseKind), name="kind"),
+    CheckConstraint(is_one_of("outcome", CaseOutcome), name="outcome"),
+    CheckConstraint("applied_at IS NULL OR order_id IS NOT NULL", name="applied"),
+    Index("card_notices_of_payment_idx", "provider", "provider_reference"),  # a new order's notices
+    Index("card_notices_of_order_idx", "shop_id", "order_id"),  # an order's cases
+    # The overdue scan looks for their orders, and for their shops' resumption.
+    Index("card_notices_early_idx", "received_at", postgresql_where=text("order_id IS NULL")),
+    Index(
+        "card_notices_waiting_idx",
+        "shop_id",
+        postgresql_where=text("order_id IS NOT NULL AND applied_at IS NULL"),
+    ),
 )

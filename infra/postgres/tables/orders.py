@@ -271,7 +271,13 @@ disputes = Table(
     Column("reason", Text, nullable=True),
     moment("opened_at"),
     moment("resolved_at", nullable=True),
+    # Empty if the dispute's case has ended it.
     Column("resolution_hash", LargeBinary, nullable=True),
+    # Set if Holdfast opened it to freeze a card case's money; `event_id` is then a notice of that case.
+    Column("case_id", Text, nullable=True),
+    # Since when that case is lost or refunded and lacks its line, and when that was last checked.
+    moment("awaits_line_since", nullable=True),
+    moment("checked_at", nullable=True),
     CheckConstraint(is_one_of("state", DisputeState), name="state"),
     CheckConstraint("(state = 'rejected') = (reason IS NOT NULL)", name="reason"),
     CheckConstraint("(state = 'resolved') = (resolved_at IS NOT NULL)", name="resolved_at"),

@@ -145,6 +145,17 @@ VALID_DATA: dict[str, dict[str, Any]] = {
     },
     "loss.assigned": {"loss_id": "dp_1", "order_id": "o-1", "shares": [{"seller_id": "s-1", "amount": 1}]},
     "loss.withdrawn": {"loss_id": "dp_1", "order_id": "o-1"},
+    "notice.reported": {
+        "provider": "acme-stripe",
+        "provider_reference": "pi_1",
+        "case_id": "dp_1",
+        "kind": "dispute",
+        "outcome": "open",
+        "amount": 1,
+        "currency": "EUR",
+        "occurred_at": "2026-11-24T09:30:00Z",
+        "shares": [{"seller_id": "s-1", "amount": 1}],
+    },
     "balance.requested": {
         "request_id": "q-1",
         "seller_id": "s-1",

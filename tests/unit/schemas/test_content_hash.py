@@ -39,6 +39,7 @@ PINNED: dict[str, str] = {
     "order.cancelled": "48bab5b395470c3e2e9b8c7e854c6d33343e2884f233678d74c26f467f3e397b",
     "loss.assigned": "93d1d32e4c39358fe27bd7e205beb718a3029f89f2cfb9edf4727c7b415e2a57",
     "loss.withdrawn": "fa43f5bdbf06e8c597e9f06c15ae2feb95cc8126e79333bfb271de357221079b",
+    "notice.reported": "1d42e81fdb73657e3c24c13ea40f131b0e1da1b79c769fb316b5cb9938bb3aef",
     "credit.requested": "b18104916a186a6c79c0ac13116957bb9f19ceb70b08ac1a20c54a42dce1d1c2",
     "balance.requested": "a968a3f698ea18cf7ac304d240fe621a0b73e0450a922b0ae4def2eb305d1617",
     "statement.requested": "abaa143aa7dc31d1bce8a19ebe1e4253da51cf2136a7596d4267c9b376850f93",

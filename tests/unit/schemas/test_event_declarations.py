@@ -32,10 +32,14 @@ _HANDLERS = {
 }
 # The types that their queue's handler passes on to another subject.
 _PASSED_ON = {
-    "credit.requested": ["workers/escrow/disputes/handlers.py", "workers/escrow/credits/handlers.py"]
+    "credit.requested": ["workers/escrow/intake.py", "workers/escrow/credits/handlers.py"],
+    "loss.assigned": ["workers/escrow/intake.py", "workers/escrow/card_orders/assignments.py"],
+    "loss.withdrawn": ["workers/escrow/intake.py", "workers/escrow/card_orders/assignments.py"],
+    "notice.reported": ["workers/escrow/intake.py", "workers/escrow/notices/handlers.py"],
 }
 _FIELDS = {
     Blocks.ORDER: {"order_id"},
+    Blocks.CARD_ORDER: {"provider", "provider_reference"},
     Blocks.POSTPONED_ORDER: {"order_id"},
     Blocks.POSTPONEMENT: {"order_id"},
     Blocks.PAYMENT: {"order_id", "bank_reference"},

@@ -18,6 +18,7 @@ OPTIONAL = {
     ("dispute.opened", "seller_ids"),
     ("order.delivered", "seller_ids"),
     ("order.postponed", "seller_ids"),
+    ("notice.reported", "shares"),
     ("seller.verification_changed", "valid_until"),
     ("seller.link_requested", "locale"),
     ("bank.statement_closed", "sequence"),
@@ -290,7 +291,7 @@ def test_every_type_says_who_may_send_it_and_what_refuses_it() -> None:
         if issubclass(model, Question):
             assert (model.SUBJECT, model.REJECTED) == ("request_id", "question.rejected")
             continue
-        scope = dict.fromkeys(("order", "dispute", "refund", "loss", "credit"), "orders").get(
+        scope = dict.fromkeys(("order", "dispute", "refund", "loss", "notice", "credit"), "orders").get(
             type_.split(".")[0], "sellers"
         )
         scope = "compliance" if type_ == "seller.verification_changed" else scope

@@ -8,8 +8,6 @@ assignment. A dispute from before release 0.6 has none, and directs nothing.
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 
-from msgspec import structs
-
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
 from infra.postgres.deployment import Gate, find_disputes_direct_since
@@ -77,7 +75,7 @@ def record_resolution(
         share["fee"] = fees_minor[share["seller_id"]]
     if named and not shares:
         card = find_orders(work.connection, [order.payment_id])[order.payment_id]
-        totals = structs.replace(card.totals, shares=card.requested_shares)
+        totals = card.requested_totals
         unexplained_minor = store.find_unexplained_chargebacks(
             work.connection, order.payment_id, standing_minor=sum(one.standing_minor for one in totals.shares)
         )

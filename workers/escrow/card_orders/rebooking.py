@@ -26,7 +26,7 @@ from workers.escrow.card_orders.losses import Losses
 from workers.escrow.clawbacks.part_store import find_adjustable_holds
 from workers.escrow.disputes.store import Order
 from workers.escrow.holds.store import lock_holds_of_payments, mark_backing
-from workers.messages import SettleClawbacks
+from workers.messages import SettleClawbacks, UpdateCases
 from workers.payment.settlements.order_booking import Cause, OrderBooking
 from workers.payment.settlements.order_decisions import CardOrder
 from workers.payment.settlements.store import find_orders
@@ -37,6 +37,9 @@ _REASON: Final = "loss_assigned"
 
 def request_rebooking(work: UnitOfWork, order: Order) -> None:
     """Have a locked card order booked again if its new refund may have changed more than its reserve."""
+    if order.has_cases:
+        # The refund's notice may have come first, and frozen the order.
+        work.command(ESCROW_RELEASE, UpdateCases(payment_ids=(order.payment_id,)))
     if not order.has_card_difference:
         return
     if store.mark_waiting(work.connection, order.shop_id, order.order_id, now=work.now) or not order.funded:
@@ -65,7 +68,7 @@ def rebook_orders(work: UnitOfWork, orders: Collection[Order]) -> None:
             continue
         if rebooking.book(order, is_requested=True):
             store.mark_booked(connection, order.shop_id, order.order_id)
-        elif order.requested_shares != order.totals.shares:
+        elif order.requested_totals != order.totals:
             # What a refund has changed need not wait with them.
             rebooking.book(order, is_requested=False)
 
@@ -80,9 +83,7 @@ class _Rebooking:
     def book(self, order: CardOrder, *, is_requested: bool) -> bool:
         """Book an order with its requested shares, or with those in force; False if that is not covered."""
         work = self._work
-        totals = (
-            structs.replace(order.totals, shares=order.requested_shares) if is_requested else order.totals
-        )
+        totals = order.requested_totals if is_requested else order.totals
         after = structs.replace(order, totals=totals, position=decide_position(totals))
         if after.position == order.position and not (order.chargeback_minor and totals != order.totals):
             return True

@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import Final, Literal, NotRequired, TypedDict
 from uuid import UUID
 
+from msgspec import convert, to_builtins
 from sqlalchemy import Connection, text
 from sqlalchemy.dialects.postgresql import insert
 
@@ -14,6 +15,7 @@ from accounting.reconciliation.settlement_store import is_replaced_sql
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import lookup_sql
 from infra.postgres.tables import losses
+from ledger.card_cases import Case
 from ledger.ids import OrderId, SellerId, ShopId
 
 _PAYMENTS: Final = lookup_sql("payments", "*", {"payment_id": "CAST(:ids AS uuid[])"})
@@ -35,13 +37,14 @@ class DisputeShare(TypedDict):
 
 @dataclass(frozen=True, slots=True)
 class Loss:
-    """A stored loss; minor units. It has no `shares` while only its withdrawal or dispute has arrived."""
+    """A stored loss; minor units. It has no `shares` until its assignment has arrived."""
 
     shares: Mapping[SellerId, int] | None
     assignment_event_id: str | None
     is_withdrawn: bool
     is_waiting: bool
     dispute_shares: list[DisputeShare] | None
+    case: Case | None
 
 
 def find_losses(connection: Connection, shop_id: ShopId, order_id: str) -> dict[str, Loss]:
@@ -53,6 +56,7 @@ def find_losses(connection: Connection, shop_id: ShopId, order_id: str) -> dict[
             is_withdrawn=row.withdrawn_at is not None,
             is_waiting=row.waits_since is not None,
             dispute_shares=row.dispute_shares,
+            case=row.card_case and convert(row.card_case, Case),
         )
         for row in connection.execute(losses.select().filter_by(shop_id=shop_id, order_id=order_id))
     }
@@ -66,6 +70,10 @@ def write_loss(
     connection.execute(
         insert(losses).values(key | values).on_conflict_do_update(index_elements=list(key), set_=values)
     )
+
+
+def write_case(connection: Connection, shop_id: ShopId, order_id: OrderId, case: Case) -> None:
+    write_loss(connection, shop_id, order_id, case.case_id, card_case=to_builtins(case))
 
 
 def mark_waiting(connection: Connection, shop_id: ShopId, order_id: OrderId, *, now: datetime) -> bool:
@@ -90,6 +98,7 @@ def mark_booked(connection: Connection, shop_id: ShopId, order_id: OrderId) -> N
     connection.execute(
         text(f"""
             UPDATE losses SET waits_since = NULL, cover_minor = NULL, booked_dispute_shares = dispute_shares,
+                booked_card_case = card_case,
                 booked_as = CASE WHEN withdrawn_at IS NULL THEN 'standing' ELSE 'withdrawn' END
             WHERE {_OF_ORDER}
         """),

@@ -1,5 +1,5 @@
 """
-Handlers for what a shop reports about a held order: disputes, refunds, deliveries, cancellations and losses.
+Handlers for what a shop reports about a held order: disputes, refunds, deliveries and cancellations.
 
 Each of them locks the hold's row first, as a release does, so each cent goes to only one of them.
 """
@@ -9,36 +9,29 @@ from functools import partial
 
 import structlog
 
-from accounting.journal.unit_of_work import Transactions, UnitOfWork
+from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.inbox import change_answers
 from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.topology import ESCROW_DISPUTE, PAYMENT_BANK, PAYMENT_INTAKE
-from ledger.event_ids import DisputeEvent, dispute_event_id
 from ledger.ids import OrderId, SellerId, key_id
 from ledger.references import comparable
-from ledger.states import DisputeState, HoldState
-from schemas.credit_requested import CreditRequested
+from ledger.states import DisputeState
 from schemas.disputes import DisputeOpened, DisputeResolved, RefundRequested
 from schemas.handling import Asset
 from schemas.inbound import queues_that_reduce
-from schemas.losses import LossAssigned, LossWithdrawn
 from schemas.order_updates import OrderCancelled, OrderDelivered, OrderPostponed
-from schemas.outgoing import DisputeAccepted, HoldFrozen, HoldUnfrozen
+from schemas.outgoing import DisputeAccepted
 from schemas.reasons import Reason
-from workers.escrow.card_orders.assignments import receive_losses
 from workers.escrow.card_orders.disputes import find_named_sellers, record_opening, record_resolution
 from workers.escrow.card_orders.takeover import holds_to_refund
-from workers.escrow.credits.handlers import receive_credits
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import (
-    ProtectedHold,
     decide_dispute,
     decide_resolution,
-    freeze,
     name_fees,
-    unfreeze,
 )
-from workers.escrow.disputes.late_refunds import RefundMustWait, lock_balances
+from workers.escrow.disputes.freezing import freeze_holds, unfreeze_holds
+from workers.escrow.disputes.late_refunds import lock_balances
 from workers.escrow.disputes.order_updates import cancel, deliver, repeat_schedules
 from workers.escrow.disputes.refunds import (
     give_back_parts,
@@ -56,64 +49,31 @@ from workers.escrow.disputes.working_set import (
     reject,
     rejection_of,
 )
-from workers.escrow.holds.resume import set_timer
-from workers.escrow.holds.store import find_release_times, mark_allowed, write_refunded
+from workers.escrow.holds.store import write_refunded
 from workers.escrow.postponements.handlers import await_postponements, postpone
 from workers.ordering.decisions import dispute_subject, payment_subject, reference_subject
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
 from workers.ordering.recovery_store import SET_ASIDE_AWAITS
 from workers.ordering.store import find_charged_back_sellers
 from workers.refusals import Refused
-from workers.runtime.actors import batch_actor
 from workers.runtime.errors import LostRace
 from workers.runtime.intake import deduplicate_events, refuse, refuse_conflicts, refuse_keeping_key
-from workers.runtime.rounds import in_rounds
 
 log = structlog.get_logger(__name__)
 
-_LOSS_TYPES = frozenset({LossAssigned.TYPE, LossWithdrawn.TYPE})
 _UNKNOWN_ORDER = Refused(Reason.UNKNOWN_ORDER, "order_id: no such order")
 # Refunds do not wait for each other.
 _BEFORE_LATE_REFUNDS = [queue for queue in queues_that_reduce(Asset.BALANCE) if queue != ESCROW_DISPUTE]
 
 
-# Each of these events takes statements of its own, and the transaction locks holds that may be due.
-@batch_actor(queue=ESCROW_DISPUTE, message=InboundEvent, name="recourse_asked", max_events=256)
-def receive_escrow_events(transactions: Transactions, events: Sequence[InboundEvent]) -> list[Deferral]:
-    """
-    Book disputes, resolutions, refunds, deliveries, cancellations, losses and credits; return deferrals.
-
-    Each round is a transaction of its own. A second round in the same one would take its locks out of order.
-    """
-    deferrals: list[Deferral] = []
-    for mixed in in_rounds(events, _keys):
-        if losses := [event for event in mixed if event.envelope.type in _LOSS_TYPES]:
-            with transactions.begin("receive_losses") as work:
-                deferred = _await_orders(work, losses)
-                receive_losses(work, leave_out(losses, deferred))
-                deferrals += deferred
-        if credits_ := [event for event in mixed if event.envelope.type == CreditRequested.TYPE]:
-            with transactions.begin("receive_credits") as work:
-                deferrals += receive_credits(work, credits_)
-        round_ = [event for event in mixed if event.envelope.type not in {*_LOSS_TYPES, CreditRequested.TYPE}]
-        set_aside: list[InboundEvent] = []
-        while round_:
-            try:
-                with transactions.begin("receive_recourse") as work:
-                    deferrals += _receive_or_defer(work, round_, set_aside)
-                break
-            except RefundMustWait as wait:
-                set_aside.append(wait.event)
-    return deferrals
-
-
-def _receive_or_defer(
+def receive_or_defer(
     work: UnitOfWork, events: Sequence[InboundEvent], set_aside: Sequence[InboundEvent]
 ) -> list[Deferral]:
+    """Book one round, and return the events that must wait; `set_aside` are refunds that already must."""
     deferred: list[Deferral] = []
     if set_aside:
         deferred += EventDeferrer(work, {}, awaits=SET_ASIDE_AWAITS).defer([], unfinished=set_aside)
-    deferred += _await_orders(work, leave_out(events, deferred))
+    deferred += await_orders(work, leave_out(events, deferred))
     deferred += _await_disputes(work, events)
     deferred += await_postponements(work, leave_out(events, deferred))
     deferred += _await_credits(work, leave_out(events, deferred))
@@ -135,7 +95,7 @@ def _receive_or_defer(
     return deferred
 
 
-def _await_orders(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[Deferral]:
+def await_orders(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[Deferral]:
     """Defer events whose order is not held yet, or whose `order.paid` may still be queued."""
     asking = [
         (event, (event.sender_id, event.data.order_id))
@@ -222,19 +182,6 @@ def _await_chargebacks(work: UnitOfWork, events: Sequence[InboundEvent], queue: 
     }
     others = [event for event, _, _ in late if event.key not in unfinished]
     return deferrer.defer(others, unfinished=list(unfinished.values()))
-
-
-def _keys(event: InboundEvent) -> tuple[object, ...]:
-    """Return an event's own, order, dispute and refund keys; events that share one run in sequence."""
-    data = event.data
-    keys: list[object] = [event.key]
-    if isinstance(data, NAMES_ORDER):
-        keys.append(("order", event.sender_id, data.order_id))
-    if isinstance(data, DisputeOpened | DisputeResolved):
-        keys.append(("dispute", event.sender_id, data.dispute_id))
-    if isinstance(data, RefundRequested):
-        keys.append(("refund", event.sender_id, data.refund_id))
-    return tuple(keys)
 
 
 def receive_round(
@@ -325,7 +272,7 @@ def _open_dispute(
     seller_ids = None if data.seller_ids is None else [SellerId(seller_id) for seller_id in data.seller_ids]
     decision = decide_dispute(working_set.holds_of(order), seller_ids, is_card=order.is_reduced_card)
     dispute_key = key_id("dispute", event.sender_id, data.dispute_id)
-    frozen = () if isinstance(decision, Refused) else decision.holds
+    hold_ids = [] if isinstance(decision, Refused) else [hold.hold_id for hold in decision.holds]
     row = store.NewDispute(
         dispute_key=dispute_key,
         shop_id=event.shop_id,
@@ -338,26 +285,13 @@ def _open_dispute(
         reason=decision.reason if isinstance(decision, Refused) else None,
         opened_at=work.now,
     )
-    if not store.insert_dispute(work.connection, row, [hold.hold_id for hold in frozen]):
+    if not store.insert_dispute(work.connection, row, hold_ids):
         raise LostRace("the dispute was booked concurrently by another worker")
     if isinstance(decision, Refused):
         reject(work, event, decision)
         return True
     record_opening(work, order, working_set.holds_of(order), event, data)
-    for hold in frozen:
-        working_set.change(order, freeze(hold, dispute_key))
-        work.emit(
-            dispute_event_id(DisputeEvent.FROZEN, dispute_key, hold.hold_id),
-            event.shop_id,
-            HoldFrozen(
-                hold_id=str(hold.hold_id),
-                order_id=order.order_id,
-                seller_id=hold.seller_id,
-                amount=hold.remaining_minor,
-                currency=hold.currency,
-                dispute_id=data.dispute_id,
-            ),
-        )
+    freeze_holds(work, working_set, order, dispute_key, data.dispute_id, hold_ids=hold_ids)
     work.emit(
         answer_id(event),
         event.shop_id,
@@ -414,14 +348,7 @@ def _resolve_dispute(
     store.mark_resolved(
         work.connection, dispute.dispute_key, resolution_hash=event.content_hash, now=work.now
     )
-    freed: list[ProtectedHold] = []
-    for hold_id in sorted(hold_ids):
-        before = working_set.holds[order.payment_id][hold_id]
-        after = unfreeze(before, dispute.dispute_key)
-        working_set.change(order, after)
-        if before.state is HoldState.FROZEN and after.state is HoldState.HELD:
-            freed.append(after)
-    _free(work, event, order, dispute, freed)
+    unfreeze_holds(work, working_set, order, dispute.dispute_key, dispute.dispute_id)
     work.emit(
         answer_id(event),
         event.shop_id,
@@ -430,36 +357,6 @@ def _resolve_dispute(
         ),
     )
     return True
-
-
-def _free(
-    work: UnitOfWork,
-    event: InboundEvent,
-    order: store.Order,
-    dispute: store.Dispute,
-    freed: Sequence[ProtectedHold],
-) -> None:
-    """
-    Announce unfrozen holds and set new timers, because the original timers may have fired already.
-
-    Each timer fires at the hold's release time, or at once if that has passed.
-    """
-    mark_allowed(work.connection, [hold.hold_id for hold in freed], now=work.now)
-    times = find_release_times(work.connection, [hold.hold_id for hold in freed])
-    for hold in freed:
-        work.emit(
-            dispute_event_id(DisputeEvent.UNFROZEN, dispute.dispute_key, hold.hold_id),
-            event.shop_id,
-            HoldUnfrozen(
-                hold_id=str(hold.hold_id),
-                order_id=order.order_id,
-                seller_id=hold.seller_id,
-                amount=hold.remaining_minor,
-                currency=hold.currency,
-                dispute_id=dispute.dispute_id,
-            ),
-        )
-        set_timer(work, [hold.hold_id], at=times[hold.hold_id])
 
 
 def _reject_resolution(work: UnitOfWork, event: InboundEvent, refused: Refused) -> None:

@@ -41,6 +41,7 @@ class Order:
     is_card: bool = False
     # Its settlement lines have left something other than a fully funded order.
     has_card_difference: bool = False
+    has_cases: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +56,7 @@ class NewDispute:
     state: str
     reason: str | None
     opened_at: datetime
+    case_id: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,7 +178,11 @@ def lock_orders(
                        provider IS NOT NULL AS is_card,
                        card_rest_minor IS NOT NULL
                            AND ({lacks_money_sql("payments")} OR card_rest_minor < 0)
-                           AS has_card_difference
+                           AS has_card_difference,
+                       provider IS NOT NULL AND EXISTS (
+                           SELECT FROM losses AS l
+                           WHERE (l.shop_id, l.order_id) = (payments.shop_id, payments.order_id)
+                             AND card_case IS NOT NULL {FENCE}) AS has_cases
                 FROM payments
                 WHERE payment_id = ANY(ARRAY({_ORDERS})) AND {filter_sql("state = 'received'")}
                 ORDER BY payment_id FOR {"UPDATE" if exclusive else "SHARE"}

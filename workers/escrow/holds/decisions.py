@@ -46,6 +46,8 @@ class Payment(Struct, frozen=True, gc=False):
     has_chargeback: bool = False
     # True if the period starts again whenever the order becomes funded; else None.
     starts_at_funding: bool | None = None
+    # Its card provider's refund or dispute was reported before it was held.
+    has_notices: bool = False
 
     @property
     def most_days(self) -> int:

@@ -56,7 +56,7 @@ from workers.escrow.holds.release_conditions import (
     last_allowed_at,
 )
 from workers.escrow.holds.resume import set_timer, set_timers
-from workers.messages import HoldFunds, ReleaseHold, SettleClawbacks
+from workers.messages import HoldFunds, ReleaseHold, SettleClawbacks, UpdateCases
 from workers.ordering.decisions import Prerequisite, order_subject
 from workers.ordering.handlers import CommandDeferrer
 from workers.ordering.replay_store import ReplayPosition, find_replay_position
@@ -142,6 +142,8 @@ def _hold_payments(work: UnitOfWork, payment_ids: Sequence[UUID], *, day_seconds
     # A chargeback that was booked before the holds had nothing to reduce.
     charged_back = [payment.payment_id for payment in payments if payment.has_chargeback]
     work.command_for_each(ESCROW_RELEASE, charged_back, lambda ids: SettleClawbacks(payment_ids=ids))
+    with_notices = [payment.payment_id for payment in payments if payment.has_notices]
+    work.command_for_each(ESCROW_RELEASE, with_notices, lambda ids: UpdateCases(payment_ids=ids))
     return len(payments), len(holds)
 
 

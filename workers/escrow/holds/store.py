@@ -19,7 +19,8 @@ from accounting.facts import (
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.arrays import array_of, uuid_array
 from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
-from infra.postgres.lookups import filter_sql, has_key_sql, lookup_sql
+from infra.postgres.deployment import Gate
+from infra.postgres.lookups import FENCE, filter_sql, has_key_sql, lookup_sql
 from infra.postgres.tables import holds
 from infra.rabbitmq.delay_lanes import MAX_DELAY_MS
 from ledger.commission import Commission
@@ -107,7 +108,11 @@ def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[P
                    CASE period_starts WHEN 'delivery' THEN delivery_days END AS delivery_days,
                    nullif(refund_days, 0) AS refund_days,
                    charged_back_at IS NOT NULL OR missing_minor <> shared_minor AS has_chargeback,
-                   nullif(period_starts = 'funding' AND p.provider IS NULL, false) AS starts_at_funding
+                   nullif(period_starts = 'funding' AND p.provider IS NULL, false) AS starts_at_funding,
+                   p.provider IS NOT NULL AND EXISTS (
+                       SELECT FROM card_notices AS n
+                       WHERE (n.provider, n.provider_reference) = (p.provider, p.provider_reference) {FENCE}
+                   ) AND {Gate.RELEASE_0_10.sql} AS has_notices
             FROM unnest(CAST(:ids AS uuid[])) WITH ORDINALITY AS given(id, position)
             -- Forces index lookups: with stale statistics the planner would choose a sequential scan.
             CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = given.id LIMIT 1) AS p
@@ -133,6 +138,7 @@ def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[P
             refund_days=row.refund_days,
             has_chargeback=row.has_chargeback,
             starts_at_funding=row.starts_at_funding,
+            has_notices=row.has_notices,
         )
         for row in rows
     ]

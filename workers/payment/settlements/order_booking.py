@@ -25,7 +25,7 @@ from ledger.states import RefundState
 from schemas.outgoing import OrderFunded, OrderSurplusChanged, OrderUnfunded, RefundFailed, RefundSettled
 from schemas.provider_settled import LineKind
 from workers.escrow.holds.resume import resume_orders
-from workers.messages import SettleClawbacks
+from workers.messages import SettleClawbacks, UpdateCases
 from workers.payment.orders.store import CardFunding, CardPosition, write_card_funding, write_card_positions
 from workers.payment.settlements import store
 from workers.payment.settlements.order_decisions import CardOrder, OrderChange
@@ -76,6 +76,8 @@ class OrderBooking:
         self._positions: list[CardPosition] = []
         self._settling: list[_Settling] = []
         self._reversed: set[UUID] = set()
+        # The orders whose cases may have got their lines.
+        self._with_cases: set[UUID] = set()
         # Of orders that are booked by pairing.
         self._funding: list[CardFunding] = []
         self._paired: dict[UUID, CardOrder] = {}
@@ -134,10 +136,10 @@ class OrderBooking:
                 self.adjust(order, rises if minor > 0 else falls, cause.cause_id, abs(minor))
         if _overpaid_minor(after) != _overpaid_minor(before):
             self._emit_surplus(order, _overpaid_minor(after), cause.cause_id)
-        # A won dispute's reversal moves the loss to other sellers, even if a new chargeback cancels it out.
-        is_moved = totals.shares and totals.reversed_minor != order.totals.reversed_minor
-        if is_moved or (order.is_paid and not totals.is_paid):
+        if _is_loss_moved(order.totals, totals) or (order.is_paid and not totals.is_paid):
             self._reversed.add(order.payment_id)
+        if order.requested_cases:
+            self._with_cases.add(order.payment_id)
         self._positions.append(
             CardPosition(
                 order.payment_id, totals.is_paid, after.credited_minor, after.rest_minor, cause.entry_id
@@ -183,6 +185,8 @@ class OrderBooking:
         )
         unsettled = sorted(released_unfunded | self._reversed)
         work.command_for_each(ESCROW_RELEASE, unsettled, lambda ids: SettleClawbacks(payment_ids=ids))
+        with_cases = sorted(self._with_cases)
+        work.command_for_each(ESCROW_RELEASE, with_cases, lambda ids: UpdateCases(payment_ids=ids))
 
     def _move(self, order: CardOrder, cause: Cause, minor: int, credited_minor: int) -> None:
         """Raise or lower an order's credited amount to `credited_minor`, and notify the shop."""
@@ -329,6 +333,17 @@ def _funded(order: CardOrder, cause: Cause, credited_minor: int) -> OrderFunded:
 
 def _overpaid_minor(position: Position) -> int:
     return overpaid_minor(position.rest_minor, is_funded=position.credited_minor > 0)
+
+
+def _is_loss_moved(before: Totals, after: Totals) -> bool:
+    """
+    Return whether new lines may move a loss to other sellers, even if they cancel out.
+
+    A won dispute's reversal does, and so does a line of another kind, since cases take from their own kind.
+    """
+    if after.cases and after.charged_back_minor != before.charged_back_minor:
+        return True
+    return bool(after.shares) and after.reversed_minor != before.reversed_minor
 
 
 def _has_refund_failed(before: Totals, after: Totals) -> bool:

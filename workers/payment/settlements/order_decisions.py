@@ -12,6 +12,7 @@ from uuid import UUID
 
 from msgspec import Struct, structs
 
+from ledger.card_cases import Case
 from ledger.card_totals import Position, Share, Totals, decide_position
 from ledger.ids import OrderId, SellerId, ShopId
 from schemas.provider_settled import SIGN_OF_KIND, LineKind
@@ -19,6 +20,7 @@ from workers.payment.settlements.records import Line
 
 _K = LineKind
 _PAYS: Final = (_K.PAYMENT, _K.CAPTURE_REVERSAL)
+_CHARGES_BACK: Final = (_K.CHARGEBACK, _K.CHARGEBACK_REVERSAL)
 _REVERSES: Final = {
     _K.CAPTURE_REVERSAL: _K.PAYMENT,
     _K.CHARGEBACK_REVERSAL: _K.CHARGEBACK,
@@ -51,6 +53,11 @@ class CardOrder(Struct, frozen=True, gc=False):
     applied: tuple[tuple[str, str, int], ...]
     # The shares of `totals` once the assignments, withdrawals and disputes that wait for cover are booked.
     requested_shares: tuple[Share, ...] = ()
+    requested_cases: tuple[Case, ...] = ()
+
+    @property
+    def requested_totals(self) -> Totals:
+        return structs.replace(self.totals, shares=self.requested_shares, cases=self.requested_cases)
 
     @property
     def is_paid(self) -> bool:
@@ -111,16 +118,22 @@ def _chargeback_minor(totals: Totals, position: Position) -> int:
 def add_lines(totals: Totals, lines: Iterable[tuple[str, int]]) -> Totals:
     """Return the totals with these further lines, each given as its kind and gross amount."""
     paid_minor, deducted_minor = totals.paid_minor, totals.deducted_minor
-    reversed_minor = totals.reversed_minor
+    reversed_minor, charged_back_minor = totals.reversed_minor, totals.charged_back_minor
     for kind, gross_minor in lines:
         if kind in _PAYS:
             paid_minor += gross_minor
         else:
             deducted_minor -= gross_minor
+            if kind in _CHARGES_BACK:
+                charged_back_minor -= gross_minor
             if kind == _K.CHARGEBACK_REVERSAL:
                 reversed_minor += gross_minor
     return structs.replace(
-        totals, paid_minor=paid_minor, deducted_minor=deducted_minor, reversed_minor=reversed_minor
+        totals,
+        paid_minor=paid_minor,
+        deducted_minor=deducted_minor,
+        reversed_minor=reversed_minor,
+        charged_back_minor=charged_back_minor,
     )
 
 

@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import Any, Final, NamedTuple
 from uuid import UUID
 
+from msgspec import convert
 from sqlalchemy import Connection, Row, insert, select, text, update
 
 from accounting.facts import (
@@ -36,6 +37,7 @@ from infra.postgres.lookups import FENCE, filter_sql, lookup_sql
 from infra.postgres.references import comparable_sql
 from infra.postgres.sweep_marks import Window
 from infra.postgres.tables import card_adjustments, card_movements, providers, settlement_lines, settlements
+from ledger.card_cases import Case
 from ledger.card_totals import Position, Share, Totals, decide_position
 from ledger.ids import SellerId, ShopId
 from ledger.states import LineState
@@ -518,10 +520,11 @@ _SHARES_OF_PAYMENT: Final = f"""
         SELECT seller_id, json_agg(json_build_array(is_booked, kind, amount, until)) AS parts
         FROM losses AS l
         CROSS JOIN LATERAL (VALUES
-            (true, booked_as, CASE WHEN booked_as IS NOT NULL THEN shares END, booked_dispute_shares),
+            (true, booked_as, CASE WHEN booked_as IS NOT NULL THEN shares END, booked_dispute_shares,
+             booked_card_case),
             (false, CASE WHEN withdrawn_at IS NULL THEN 'standing' ELSE 'withdrawn' END, shares,
-             dispute_shares)
-        ) AS version(is_booked, state, assigned, directed)
+             dispute_shares, card_case)
+        ) AS version(is_booked, state, assigned, directed, reported)
         CROSS JOIN LATERAL (
             SELECT seller_id, state AS kind, amount, NULL AS until
             FROM json_to_recordset(assigned) AS share(seller_id text, amount bigint)
@@ -531,12 +534,22 @@ _SHARES_OF_PAYMENT: Final = f"""
             FROM json_to_recordset(directed) AS share(seller_id text, kind text, amount bigint, until bigint)
             WHERE assigned IS NULL OR kind = 'lost'
               AND seller_id NOT IN (SELECT json_array_elements(assigned) ->> 'seller_id')
+            UNION ALL
+            SELECT part ->> 0, 'case', 0, NULL FROM jsonb_array_elements(reported -> 'shares') AS part
         ) AS share
         WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id) GROUP BY seller_id
     ) AS named
     CROSS JOIN LATERAL (
         SELECT * FROM holds WHERE (payment_id, seller_id) = (p.payment_id, named.seller_id) {FENCE}
     ) AS h
+"""
+# Each case as booked and as requested. An assignment with its id replaces its shares.
+_CASES_OF_PAYMENT: Final = """
+    SELECT json_agg(json_build_array(
+               CASE WHEN shares IS NULL OR booked_as IS NULL THEN booked_card_case
+                    ELSE booked_card_case - 'shares' END,
+               CASE WHEN shares IS NULL THEN card_case ELSE card_case - 'shares' END) ORDER BY loss_id)
+    FROM losses AS l WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id) AND card_case IS NOT NULL
 """
 _ORDERS: Final = f"""
     SELECT p.payment_id, p.shop_id, p.order_id, p.currency, p.amount_minor, p.card_rest_minor,
@@ -564,7 +577,7 @@ _ORDERS: Final = f"""
            CASE WHEN coalesce(p.funded_at, p.charged_back_at) IS NOT NULL OR p.card_rest_minor IS NOT NULL
                 THEN (SELECT json_agg(json_build_array(line_id, kind, gross_minor)) {_APPLIED_TO_PAYMENT})
            END AS applied,
-           ({_SHARES_OF_PAYMENT}) AS shares,
+           ({_SHARES_OF_PAYMENT}) AS shares, ({_CASES_OF_PAYMENT}) AS cases,
            {Gate.PROMISES.sql} AS may_be_short
     FROM ({_PAYMENTS}) AS p CROSS JOIN LATERAL ({_REFUNDS_OF_PAYMENT}) AS asked
     WHERE p.provider IS NOT NULL AND p.state = 'received'
@@ -595,6 +608,7 @@ def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
         is_cancelled=row.is_cancelled,
         shares=shares,
         may_be_short=row.may_be_short,
+        cases=tuple(convert(booked, Case) for booked, _ in row.cases or () if booked),
     )
     if applied:
         totals = add_lines(totals, ((kind, gross_minor) for _, kind, gross_minor in applied))
@@ -616,6 +630,7 @@ def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
         taken_from_refunds_minor=taken_minor,
         applied=applied,
         requested_shares=requested,
+        requested_cases=tuple(convert(case, Case) for _, case in row.cases or ()),
     )
 
 

@@ -21,6 +21,7 @@ from schemas.fields import EXTERNAL_ID_PATTERN, unanchored
 from schemas.handling import ReplayKind
 from schemas.inbound import INBOUND
 from schemas.losses import LossAssigned
+from schemas.notices import NoticeReported
 from schemas.withdrawal_requested import WithdrawalRequested
 from workers.recovery.replay.decisions import business_keys
 
@@ -30,7 +31,7 @@ _MOST_SECONDS = 253_402_300_799
 
 
 # The field that lists the sellers whose balances an event can lower.
-_SELLERS_IN = {RefundRequested.TYPE: "refunds", LossAssigned.TYPE: "shares"}
+_SELLERS_IN = {RefundRequested.TYPE: "refunds", LossAssigned.TYPE: "shares", NoticeReported.TYPE: "shares"}
 # The events that a seller's password guards, and those that such requests depend on.
 _OF_SELLERS = frozenset(
     type_ for type_, model in INBOUND.items() if model.HANDLING.queue in {PAYOUT_SELLER, PAYOUT_WITHDRAWAL}

@@ -205,6 +205,21 @@ class LossRejected(TypedDict):
     order_id: NotRequired[str]
 
 
+class NoticeAccepted(TypedDict):
+    case_id: str
+    order_id: NotRequired[str]
+    event_id: str
+    warning: NotRequired[str]
+
+
+class NoticeRejected(TypedDict):
+    case_id: str
+    event_id: str
+    reason: str
+    detail: str
+    reply_only: NotRequired[bool]
+
+
 class HeldPart(TypedDict):
     hold_id: str
     seller_id: str
@@ -680,6 +695,8 @@ AnyEvent: TypeAlias = (
     | TypedEvent[Literal["hold.unfrozen"], HoldUnfrozen]
     | TypedEvent[Literal["loss.accepted"], LossAccepted]
     | TypedEvent[Literal["loss.rejected"], LossRejected]
+    | TypedEvent[Literal["notice.accepted"], NoticeAccepted]
+    | TypedEvent[Literal["notice.rejected"], NoticeRejected]
     | TypedEvent[Literal["order.closed"], OrderClosed]
     | TypedEvent[Literal["order.funded"], OrderFunded]
     | TypedEvent[Literal["order.held"], OrderHeld]
@@ -741,6 +758,7 @@ SUBJECTS = {
     "events.requested": "request_id",
     "loss.assigned": "loss_id",
     "loss.withdrawn": "loss_id",
+    "notice.reported": "case_id",
     "order.cancelled": "order_id",
     "order.delivered": "order_id",
     "order.paid": "order_id",

@@ -58,7 +58,7 @@ from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.races import while_paused
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.escrow.disputes.commands import LostRefund, adopt_refund
-from workers.escrow.disputes.handlers import receive_escrow_events
+from workers.escrow.intake import receive_escrow_events
 from workers.payment.statement_entries.commands import AssignCredit
 from workers.payment.statement_entries.overdue_store import find_matchable_credits
 from workers.query.listing.lists import Selection

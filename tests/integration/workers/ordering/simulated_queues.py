@@ -19,7 +19,7 @@ from infra.messaging.outbox import CommandRow
 from infra.rabbitmq.topology import QUEUE_OF_EVENT, WORK_QUEUES
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.worker_roles import begin_as_worker
-from workers.escrow.disputes.handlers import receive_escrow_events
+from workers.escrow.intake import receive_escrow_events
 from workers.ordering import store
 from workers.ordering.handlers import record_failure
 from workers.payment.orders.handlers import receive_orders

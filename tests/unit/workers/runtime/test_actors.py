@@ -36,6 +36,7 @@ COMMAND_QUEUES = {
     "hold_funds": "escrow.hold",
     "release_hold": "escrow.release",
     "settle_claims": "escrow.release",
+    "update_cases": "escrow.release",
     "expire_orders": "escrow.release",
     "match_credits": "payment.match",
     "apply_settlements": "payment.match",

@@ -27,7 +27,7 @@ from tests.workflow_support.events import (
     refund_requested,
 )
 from tests.workflow_support.harness import DAY_SECONDS, Harness
-from workers.escrow.disputes.handlers import receive_escrow_events
+from workers.escrow.intake import receive_escrow_events
 from workers.payment.orders import handlers as payment
 from workers.relay.reconciler import report_manual_reviews
 

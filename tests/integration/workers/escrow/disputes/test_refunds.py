@@ -26,7 +26,7 @@ from tests.workflow_support.events import (
     refund_requested,
 )
 from tests.workflow_support.harness import Harness
-from workers.escrow.disputes.handlers import receive_escrow_events
+from workers.escrow.intake import receive_escrow_events
 from workers.payment.orders import handlers as payment
 
 TWO_SELLERS = {"a": 6_000, "b": 4_000}

@@ -1,0 +1,135 @@
+"""
+Which of a card order's deductions belong to which case: a refund or dispute that the provider has announced.
+
+A report's line names no case, but it is either a refund or a chargeback. So each case takes from the lines of
+its own kind, and its sellers bear what it takes. With splits of 60.00 for A and 40.00 for B:
+
+    A's item is disputed and B's is refunded; the report has a refund of 40.00: B bears 40.00, and A nothing
+    A's dispute is won; the report has its chargeback but no reversal yet: A bears 60.00
+    the same with the reversal, and a refund of 30.00 that names nobody: all sellers share the 30.00
+
+Nothing here depends on a case's earlier outcomes, so a notice that never came changes nothing.
+"""
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+from typing import Final
+
+from msgspec import Struct
+
+from ledger.ids import SellerId
+from ledger.money import share_out
+
+
+class CaseKind(StrEnum):
+    REFUND = "refund"
+    # The card's issuer asks about a payment, and takes no money.
+    INQUIRY = "inquiry"
+    DISPUTE = "dispute"
+
+
+class CaseOutcome(StrEnum):
+    OPEN = "open"
+    # It is over, and only the report shows whether money was taken.
+    ENDED = "ended"
+    LOST = "lost"
+    WON = "won"
+    REFUNDED = "refunded"
+    FAILED = "failed"
+
+
+# The outcomes with which the provider deducts and does not reverse it, the most certain first.
+_STANDING: Final = (CaseOutcome.REFUNDED, CaseOutcome.LOST, CaseOutcome.OPEN, CaseOutcome.ENDED)
+
+
+class Case(Struct, frozen=True, gc=False):
+    """A case's latest outcome and its sellers, as stored; minor units of the order's currency."""
+
+    case_id: str
+    kind: CaseKind
+    outcome: CaseOutcome
+    amount_minor: int
+    # The provider's time of the outcome, in microseconds since 1970.
+    occurred_at_us: int
+    # Ordered by seller. They add up to at most `amount_minor`; the remainder names nobody.
+    shares: tuple[tuple[SellerId, int], ...] = ()
+    # The provider stated another currency, so the report will have another amount.
+    is_estimate: bool = False
+
+    @property
+    def is_refund(self) -> bool:
+        return self.kind is CaseKind.REFUND
+
+    @property
+    def stands(self) -> bool:
+        """Whether the buyer has, or may get, this money."""
+        return self.kind is not CaseKind.INQUIRY and self.outcome in _STANDING
+
+    @property
+    def is_reversed(self) -> bool:
+        """Whether the provider returns what it may have deducted."""
+        return self.outcome in {CaseOutcome.WON, CaseOutcome.FAILED}
+
+
+def list_standing(cases: Sequence[Case]) -> list[Case]:
+    """Return the cases that stand, in the order in which their lines are expected."""
+    return sorted(
+        (case for case in cases if case.stands),
+        key=lambda case: (_STANDING.index(case.outcome), case.occurred_at_us, case.case_id),
+    )
+
+
+def find_undeclared(cases: Sequence[Case], declared_minor: int) -> dict[str, int]:
+    """
+    Return the amount of each standing case that is not the shop's own refund, by case id.
+
+    The notices of a declared refund, or of a surplus, name no sellers. `declared_minor` is the sum of both.
+    """
+    undeclared = {}
+    for case in list_standing(cases):
+        own_minor = min(case.amount_minor, declared_minor) if case.is_refund and not case.shares else 0
+        declared_minor -= own_minor
+        undeclared[case.case_id] = case.amount_minor - own_minor
+    return undeclared
+
+
+def attribute_loss(
+    cases: Sequence[Case],
+    rooms_minor: Mapping[SellerId, int],
+    *,
+    refunds_minor: int,
+    chargebacks_minor: int,
+    declared_minor: int,
+) -> Counter[SellerId]:
+    """
+    Return what the cases' sellers bear of the refunds and chargebacks that the shop has not declared.
+
+    1. Standing cases take from the lines of their own kind, the oldest first.
+    2. Won and failed cases do the same, because their reversal may still be on its way; the newest first.
+    3. Standing cases take what they lack from the other kind, under which a report may list them.
+    4. Further chargebacks fall on the sellers of disputes, up to `rooms_minor`, which is what each has left
+       after refunds. A dispute of 60.00 that is lost with 20.00 may have been deducted in full.
+    """
+    left = {True: refunds_minor, False: chargebacks_minor}
+    undeclared, standing = find_undeclared(cases, declared_minor), list_standing(cases)
+    reversed_ = sorted(
+        (case for case in cases if case.is_reversed), key=lambda case: (-case.occurred_at_us, case.case_id)
+    )
+    taken = Counter[str]()
+    for case, from_refunds in (
+        *((case, case.is_refund) for case in (*standing, *reversed_)),
+        *((case, not case.is_refund) for case in standing),
+    ):
+        minor = min(left[from_refunds], undeclared.get(case.case_id, case.amount_minor) - taken[case.case_id])
+        left[from_refunds] -= minor
+        taken[case.case_id] += minor
+    borne = Counter[SellerId]()
+    for case in cases:
+        named = [minor for _, minor in case.shares]
+        parts = share_out(taken[case.case_id], [*named, case.amount_minor - sum(named)])
+        borne.update({seller_id: minor for (seller_id, _), minor in zip(case.shares, parts, strict=False)})
+    disputed = sorted({id_ for case in cases if case.kind is CaseKind.DISPUTE for id_, _ in case.shares})
+    spare = [max(0, rooms_minor[id_] - borne[id_]) for id_ in disputed]
+    borne.update(dict(zip(disputed, share_out(min(left[False], sum(spare)), spare), strict=True)))
+    return borne

@@ -1,0 +1,190 @@
+"""Notices of card refunds and disputes: who ends with the money, in any order. Commission is 10 %."""
+
+import random
+from collections import Counter
+
+import pytest
+
+from tests.integration.workers.payment.settlements.card_support import SIGNS, payable, scan, sellers_of
+from tests.workflow_support.books import find_violations
+from tests.workflow_support.cards import audit_findings, line, notice_reported
+from tests.workflow_support.events import fresh, order_paid, refund_requested
+
+ONE, SMALL, CART = {"a": 10_000}, {"a": 4_000}, {"a": 6_000, "b": 4_000}
+A, B, PAID = {"a": 6_000}, {"b": 4_000}, ("payment", 10_000)
+
+
+def case(case_id, *notices):
+    """Return a case's notices, each given as state, amount and shares, by the provider's clock."""
+    return [
+        ("notice", case_id, state, amount, shares, minute, minute == len(notices) - 1)
+        for minute, (state, amount, shares) in enumerate(notices)
+    ]
+
+
+def refund(case_id, amount, shares=None):
+    return [("refund", amount), *case(case_id, ("refund refunded", amount, shares))]
+
+
+def lost(case_id, amount, shares=None):
+    return [
+        ("chargeback", amount),
+        *case(case_id, ("dispute open", amount, shares), ("dispute lost", amount, shares)),
+    ]
+
+
+def won(case_id, amount, shares=None):
+    notices = case(case_id, ("dispute open", amount, shares), ("dispute won", amount, shares))
+    return [("chargeback", amount), ("chargeback_reversal", amount), *notices]
+
+
+def failed(case_id, amount, shares=None):
+    notices = case(case_id, ("refund refunded", amount, shares), ("refund failed", amount, shares))
+    return [("refund", amount), ("refund_reversal", amount), *notices]
+
+
+REDUCED = [
+    *(("chargeback", 6_000), ("chargeback_reversal", 4_000)),
+    *case("x", ("dispute open", 6_000, A), ("dispute lost", 2_000, {"a": 2_000})),
+]
+# The splits and the facts; then what each seller ends with, and the shop's cost.
+STORIES = {
+    "a dashboard refund that fails": (ONE, [PAID, *failed("r", 3_000)], {"a": 9_000}, 0),
+    "the shop's own refund": (ONE, [PAID, ("request", {"a": 3_000}), *refund("r", 3_000)], {"a": 6_300}, 0),
+    "a surplus is refunded": (SMALL, [("payment", 4_350), *refund("r", 350)], {"a": 3_600}, 0),
+    "a surplus's refund names the seller": (
+        *(SMALL, [("payment", 4_350), *refund("r", 350, {"a": 350})]),
+        *({"a": 3_600}, 0),
+    ),
+    "a later notice names nobody": (
+        CART,
+        [PAID, ("chargeback", 4_000), *case("x", ("dispute open", 4_000, B), ("dispute lost", 4_000, None))],
+        *({"a": 5_400, "b": 0}, 0),
+    ),
+    "refunded, then charged back too": (
+        *(CART, [PAID, *refund("r", 6_000, A), *lost("x", 6_000, A)]),
+        *({"a": 0, "b": 3_600}, 6_000),
+    ),
+    "declared, then charged back too": (
+        *(CART, [PAID, ("request", A), *refund("r", 6_000), *lost("x", 6_000, A)]),
+        *({"a": 0, "b": 3_600}, 6_000),
+    ),
+    "nobody is named": (CART, [PAID, *lost("x", 5_000)], {"a": 2_700, "b": 1_800}, 0),
+    "one is won and one lost": (
+        *(CART, [PAID, *won("x", 6_000, A), *lost("y", 4_000, B)]),
+        *({"a": 5_400, "b": 0}, 0),
+    ),
+    "a won dispute attracts no refund": (
+        *(CART, [PAID, *won("x", 6_000, A), *refund("r", 3_000)]),
+        *({"a": 3_780, "b": 2_520}, 0),
+    ),
+    "a failed refund attracts no dispute": (
+        *(CART, [PAID, *failed("r", 4_000, B), *lost("x", 3_000)]),
+        *({"a": 3_780, "b": 2_520}, 0),
+    ),
+    "lost with less": (CART, [PAID, *REDUCED], {"a": 3_600, "b": 3_600}, 0),
+    "lost with less, and a refund without a notice": (
+        *(CART, [PAID, *REDUCED, ("refund", 2_000)]),
+        *({"a": 2_700, "b": 2_700}, 0),
+    ),
+    "an inquiry beside a refund": (
+        CART,
+        [
+            *(PAID, *refund("r", 6_000, A)),
+            *case("x", ("inquiry open", 10_000, CART), ("inquiry ended", 10_000, CART)),
+        ],
+        *({"a": 0, "b": 3_600}, 0),
+    ),
+    "ended without a deduction": (
+        CART,
+        [PAID, *refund("r", 4_000, B), *case("x", ("dispute open", 6_000, A), ("dispute ended", 6_000, A))],
+        *({"a": 5_400, "b": 0}, 0),
+    ),
+    "an own refund names its seller": (
+        *(CART, [PAID, ("request", {"b": 2_000}), *refund("r", 2_000, {"b": 2_000}), *lost("x", 4_000)]),
+        *({"a": 2_700, "b": 900}, 0),
+    ),
+    "a refund is reported as a chargeback": (
+        *(CART, [PAID, ("chargeback", 4_000), *case("r", ("refund refunded", 4_000, B))]),
+        *({"a": 5_400, "b": 0}, 0),
+    ),
+    "out of stock, and captured in part": (
+        *(CART, [("payment", 6_000), ("request", B), *case("r", ("refund refunded", 4_000, None))]),
+        *({"a": 5_400, "b": 0}, 0),
+    ),
+}
+
+
+def named(order, parts):
+    return parts and {f"{order['order_id']}-{name}": minor for name, minor in parts.items()}
+
+
+def draw_history(facts, chance):
+    """Shuffle the facts, the order and a release; repeat some notices, and lose some that add nothing."""
+    history = [("order",), ("release",)]
+    for fact in facts:
+        if fact[0] != "notice":
+            history.append(fact)
+            continue
+        is_needed = fact[6] or not any(other[:2] == fact[:2] and other[6] and other[4] for other in facts)
+        history += [fact] * chance.choice((1, 1, 2) if is_needed else (0, 1, 2))
+    chance.shuffle(history)
+    # Only a notice or a line may precede its order.
+    first = min(at for at, fact in enumerate(history) if fact[0] in {"order", "request", "release"})
+    history.insert(first, history.pop(history.index(("order",))))
+    return history
+
+
+def play(shop, runs):
+    """Give every order its next fact at once; each has sellers of its own."""
+    for step in range(max(len(history) for _, _, history in runs)):
+        lines, orders, events, due = [], [], [], []
+        for _, order, history in runs:
+            kind, *values = history[step] if step < len(history) else ("nothing",)
+            if kind in SIGNS:
+                lines.append(line(kind, order, SIGNS[kind] * values[0]))
+            elif kind == "order":
+                orders.append(order_paid(shop.id, order))
+            elif kind == "request":
+                events.append(refund_requested(shop.id, order, named(order, values[0])))
+            elif kind == "notice":
+                shares, minute = named(order, values[3]), values[4]
+                events.append(notice_reported(shop.id, order, *values[:3], shares=shares, minute=minute))
+            elif kind == "release":
+                due.append(order)
+        shop.harness.send_orders(*orders)
+        if lines:
+            shop.settle(*lines)
+        shop.harness.send_buyer_requests(*events)
+        shop.release(*due)
+        scan(shop)
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("histories", [3, pytest.param(40, marks=pytest.mark.release)])
+def test_sellers_end_with_the_same_money_in_any_order_of_notices(new_shop, histories):
+    shop, deposit = new_shop(fee_bps=1_000, refund_days=30), 100_000_000
+    shop.deposit(deposit)
+    runs, chance = [], random.Random(histories)  # noqa: S311
+    for story, (splits, facts, *_) in STORIES.items():
+        for _ in range(histories):
+            id_ = {"order_id": fresh("o")}
+            order = shop.order_data(sum(splits.values()), splits=named(id_, splits), **id_)
+            runs.append((story, order, draw_history(facts, chance)))
+    play(shop, runs)
+
+    assert [one.data for one in shop.harness.emitted if one.shop == shop.id and "rejected" in one.type] == []
+    found, fees = sellers_of(shop), deposit
+    for story, order, history in runs:
+        *_, kept, cost = STORIES[story]
+        for seller_id, minor in named(order, kept).items():
+            has = [found[seller_id][account] for account in ("available", "held", "receivable", "refundable")]
+            assert has == [minor, 0, 0, 0], (story, history)
+        fees += sum(kept.values()) // 9 - cost
+    balances = Counter(shop.balances())
+    assert (balances["fees"], payable(shop), balances["clearing"], balances["suspense"]) == (fees, fees, 0, 0)
+    assert (
+        shop.harness.execute("SELECT 1 FROM disputes WHERE shop_id = :id AND state = 'open'", id=shop.id)
+        == []
+    )
+    assert (audit_findings(shop.harness.engine), find_violations(shop.harness.engine)) == ({}, {})

@@ -1,0 +1,62 @@
+"""SQL for the disputes that freeze a card case's money. The caller has locked the order."""
+
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
+from uuid import UUID
+
+from sqlalchemy import Connection, select, update
+
+from infra.postgres.tables import disputes
+from ledger.states import DisputeState
+from workers.escrow.disputes.store import Order, mark_resolved
+
+# The `resolution_hash` of a freeze that its case has ended, without a `dispute.resolved`.
+_NO_RESOLUTION: Final = b""
+
+
+@dataclass(frozen=True, slots=True)
+class CaseFreeze:
+    """`overruled_at` is when the shop or operators resolved it."""
+
+    dispute_key: UUID
+    dispute_id: str
+    case_id: str
+    is_open: bool
+    awaits_line_since: datetime | None
+    overruled_at: datetime | None
+
+
+def find_freezes(connection: Connection, order: Order) -> list[CaseFreeze]:
+    query = disputes.select().filter_by(shop_id=order.shop_id, order_id=order.order_id)
+    return [
+        CaseFreeze(
+            dispute_key=row.dispute_key,
+            dispute_id=row.dispute_id,
+            case_id=row.case_id,
+            is_open=row.state == DisputeState.OPEN,
+            awaits_line_since=row.awaits_line_since,
+            overruled_at=row.resolved_at if row.resolution_hash else None,
+        )
+        for row in connection.execute(query.where(disputes.c.case_id.is_not(None)))
+    ]
+
+
+def find_shop_dispute_ids(connection: Connection, order: Order) -> list[str]:
+    """Return the ids of the order's `dispute.opened` events, also of rejected ones."""
+    query = select(disputes.c.dispute_id).filter_by(
+        shop_id=order.shop_id, order_id=order.order_id, case_id=None
+    )
+    return list(connection.scalars(query))
+
+
+def mark_checked(
+    connection: Connection, dispute_key: UUID, *, awaits_line_since: datetime | None, now: datetime
+) -> None:
+    """Record that a freeze is still needed."""
+    row = update(disputes).filter_by(dispute_key=dispute_key)
+    connection.execute(row.values(awaits_line_since=awaits_line_since, checked_at=now))
+
+
+def mark_ended(connection: Connection, dispute_key: UUID, *, now: datetime) -> None:
+    mark_resolved(connection, dispute_key, resolution_hash=_NO_RESOLUTION, now=now)

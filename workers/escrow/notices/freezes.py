@@ -1,0 +1,100 @@
+"""
+Freeze and unfreeze the held money of a card order's cases.
+
+A freeze is a dispute that Holdfast opens and resolves itself, so releases, lists and alerts treat it like any
+other. A case gets a new one whenever it must freeze other holds. If its shop or operators resolve it, the
+case freezes nothing until its next notice.
+"""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from uuid import UUID
+
+from accounting.journal.unit_of_work import UnitOfWork
+from ledger.card_cases import Case, CaseOutcome
+from ledger.ids import SellerId, key_id
+from ledger.states import DisputeState
+from workers.escrow.disputes import case_store, store
+from workers.escrow.disputes.case_store import CaseFreeze
+from workers.escrow.disputes.decisions import ProtectedHold
+from workers.escrow.disputes.freezing import freeze_holds, unfreeze_holds
+from workers.escrow.disputes.working_set import WorkingSet
+from workers.escrow.holds.store import write_refunded
+from workers.escrow.notices.decisions import Notice, decide_cases, find_exposed_sellers, find_freezing
+from workers.payment.settlements.store import find_orders
+
+# With its suffix, a freeze's id is as long as a dispute's may be.
+_ID_PREFIX, _ID_SUFFIX = 55, 8
+
+
+def update_freezes(work: UnitOfWork, order: store.Order, notices: Sequence[Notice]) -> None:
+    """Bring the freezes of a locked order in line with its notices. One that waits can only add to them."""
+    connection = work.connection
+    working_set = WorkingSet({}, {}, store.lock_holds_of(connection, [order.payment_id]), {})
+    holds = [hold for hold in working_set.holds_of(order) if hold.protected or hold.is_charged_back]
+    splits = {hold.seller_id: hold.amount_minor for hold in working_set.holds_of(order)}
+    totals = find_orders(connection, [order.payment_id])[order.payment_id].totals
+    freezing: dict[str, Case] = {}
+    sellers: dict[str, set[SellerId]] = defaultdict(set)
+    for counted in (notices, [notice for notice in notices if notice.is_applied]):
+        for case in find_freezing(decide_cases(counted, splits, order.currency), totals):
+            freezing[case.case_id] = case
+            sellers[case.case_id] |= find_exposed_sellers(case, splits)
+    freezes = case_store.find_freezes(connection, order)
+    ended: list[CaseFreeze] = []
+    for case_id, last in {notice.case_id: notice for notice in notices}.items():
+        wanted = [hold for hold in holds if hold.seller_id in sellers[case_id]]
+        own = [freeze for freeze in freezes if freeze.case_id == case_id]
+        current = next((freeze for freeze in own if freeze.is_open), None)
+        dispute_key = current.dispute_key if current else None
+        if current and (not wanted or wanted != [hold for hold in holds if dispute_key in hold.disputes]):
+            ended.append(current)
+            dispute_key = None
+        received_at = max(notice.received_at for notice in notices if notice.case_id == case_id)
+        is_overruled = any(one.overruled_at and one.overruled_at >= received_at for one in own)
+        if wanted and not dispute_key and not is_overruled:
+            dispute_key = _open(work, working_set, order, last, wanted, number=len(own))
+        if dispute_key:
+            since = (current and current.awaits_line_since) or work.now
+            is_open = freezing[case_id].outcome is CaseOutcome.OPEN
+            case_store.mark_checked(
+                connection, dispute_key, awaits_line_since=None if is_open else since, now=work.now
+            )
+    # Last, so that a hold which passes from one freeze to another stays frozen.
+    for freeze in ended:
+        case_store.mark_ended(connection, freeze.dispute_key, now=work.now)
+        unfreeze_holds(work, working_set, order, freeze.dispute_key, freeze.dispute_id)
+    write_refunded(connection, list(working_set.changed.values()))
+
+
+def _open(
+    work: UnitOfWork,
+    working_set: WorkingSet,
+    order: store.Order,
+    notice: Notice,
+    holds: Sequence[ProtectedHold],
+    *,
+    number: int,
+) -> UUID:
+    """Open a case's next freeze, under an id such as `dp_1~5f0c9a2e` that the shop has not used."""
+    while True:
+        suffix = key_id("freeze", order.order_id, notice.case_id, str(number)).hex[-_ID_SUFFIX:]
+        dispute_id = f"{notice.case_id[:_ID_PREFIX]}~{suffix}"
+        row = store.NewDispute(
+            dispute_key=key_id("dispute", order.shop_id, dispute_id),
+            shop_id=order.shop_id,
+            dispute_id=dispute_id,
+            order_id=order.order_id,
+            event_id=notice.event_id,
+            content_hash=notice.content_hash,
+            complaint=f"card {notice.kind} {notice.case_id}",
+            state=DisputeState.OPEN.value,
+            reason=None,
+            opened_at=work.now,
+            case_id=notice.case_id,
+        )
+        hold_ids = [hold.hold_id for hold in holds]
+        if store.insert_dispute(work.connection, row, hold_ids):
+            freeze_holds(work, working_set, order, row.dispute_key, dispute_id, hold_ids=hold_ids)
+            return row.dispute_key
+        number += 1

@@ -1,0 +1,190 @@
+"""
+Store notices, and bring their orders' cases up to date.
+
+Each update starts from all notices of the order, so their order and their repeats make no difference. A
+suspended shop's notices freeze at once, like its disputes, and do nothing else until it is resumed.
+"""
+
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from functools import partial
+from uuid import UUID
+
+from accounting.journal.unit_of_work import Transactions, UnitOfWork
+from infra.messaging.ingress import InboundEvent
+from infra.postgres.deployment import Gate
+from infra.rabbitmq.topology import ESCROW_RELEASE, PAYMENT_INTAKE
+from ledger.ids import SellerId, key_id
+from schemas.notices import NoticeReported
+from schemas.outgoing import NoticeAccepted, NoticeRejected
+from schemas.reasons import Reason
+from workers.escrow.card_orders import store as loss_store
+from workers.escrow.card_orders.rebooking import rebook_orders
+from workers.escrow.disputes import case_store
+from workers.escrow.disputes import store as dispute_store
+from workers.escrow.disputes.store import Order, OrderKey
+from workers.escrow.disputes.working_set import NotHeldYet
+from workers.escrow.notices import store
+from workers.escrow.notices.decisions import (
+    Notice,
+    began_with_other_events,
+    decide_cases,
+    find_stranger,
+    refuse_notice,
+)
+from workers.escrow.notices.freezes import update_freezes
+from workers.messages import UpdateCases
+from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
+from workers.payment.settlements.store import find_providers
+from workers.runtime.actors import batch_actor
+from workers.runtime.intake import deduplicate_events, refuse_keeping_key
+
+
+def receive_notices(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[Deferral]:
+    """Store and answer notices, each of another payment; return those whose order is about to be held."""
+    connection = work.connection
+    valid = [(event, event.data) for event in events if isinstance(event.data, NoticeReported)]
+    store.lock_payment_references(
+        connection, [(event.sender_id, data.provider, data.provider_reference) for event, data in valid]
+    )
+    keys = {event.key: store.find_order_key(connection, event.sender_id, data) for event, data in valid}
+    is_held = dispute_store.find_whether_held(connection, [key for key in keys.values() if key])
+    unheld = [event for event, _ in valid if (key := keys[event.key]) and not is_held[key]]
+    deferred = EventDeferrer(work, {}, awaits=PAYMENT_INTAKE).defer([], unfinished=unheld) if unheld else []
+    fresh = deduplicate_events(
+        work, leave_out(events, deferred), answer_ids=partial(map, _answer_id), rejection=_rejection_of
+    )
+    stored = [
+        (event, event.data)
+        for event in fresh
+        if isinstance(event.data, NoticeReported) and _store(work, event, event.data)
+    ]
+    cases = _update_orders(work, [key for event, _ in stored if (key := keys[event.key])])
+    for event, data in stored:
+        key = keys[event.key]
+        accepted = NoticeAccepted(
+            case_id=data.case_id,
+            order_id=key[1] if key else None,
+            event_id=event.envelope.id,
+            warning=cases[key].find_warning(data) if key else None,
+        )
+        work.emit(_answer_id(event), event.shop_id, accepted)
+    return deferred
+
+
+@batch_actor(queue=ESCROW_RELEASE, message=UpdateCases)
+def update_cases(transactions: Transactions, commands: Sequence[UpdateCases]) -> None:
+    """Apply the notices that waited, and end the freezes whose line or refund is booked."""
+    payment_ids = sorted({id_ for command in commands for id_ in command.payment_ids})
+    with transactions.begin("update_cases") as work:
+        is_held = dispute_store.find_whether_held(
+            work.connection, store.find_order_keys(work.connection, payment_ids)
+        )
+        _update_orders(work, [key for key, held in is_held.items() if held])
+
+
+def _store(work: UnitOfWork, event: InboundEvent, data: NoticeReported) -> bool:
+    """Store a new notice, or reject it and return False."""
+    provider = find_providers(work.connection, [data.provider]).get(data.provider)
+    refused = refuse_notice(
+        data.occurred_at,
+        now=work.now,
+        is_provider_known=provider is not None and provider.shop_id == event.sender_id,
+        other_notices=store.count_other_notices(work.connection, event, data),
+    )
+    if refused:
+        refuse_keeping_key(work, [(event, refused)], _rejection_of)
+        return False
+    # By the signature's time, a replayed notice does not replace the sellers of one that was sent later.
+    signed_at = datetime.fromtimestamp(event.message.timestamp, UTC) if event.message else work.now
+    store.insert_notice(work.connection, event, data, sent_at=min(signed_at, work.now), now=work.now)
+    return True
+
+
+def _update_orders(work: UnitOfWork, keys: Sequence[OrderKey]) -> dict[OrderKey, "_OrderCases"]:
+    """Update held orders' cases. Lock order: disputes, payments, holds, and then as for `rebook_orders`."""
+    connection = work.connection
+    if not keys:
+        return {}
+    dispute_store.lock_disputes(
+        connection, [dispute for key in keys for dispute in dispute_store.find_open_disputes(connection, key)]
+    )
+    orders = dispute_store.lock_orders(connection, keys, exclusive=True)
+    holds = dispute_store.lock_holds_of(connection, [order.payment_id for order in orders.values()])
+    cases = {
+        key: _OrderCases(work, order, {h.seller_id: h.amount_minor for h in holds[order.payment_id].values()})
+        for key, order in orders.items()
+    }
+    # An older worker would divide a deduction without the cases.
+    if Gate.RELEASE_0_10.is_open(connection):
+        rebook_orders(work, [one.order for one in cases.values() if one.apply()])
+        for one in cases.values():
+            update_freezes(work, one.order, one.find_notices())
+    return cases
+
+
+class _OrderCases:
+    """A locked order with its notices, including those that preceded it."""
+
+    def __init__(self, work: UnitOfWork, order: Order, splits_minor: dict[SellerId, int]) -> None:
+        if not splits_minor:
+            raise NotHeldYet(f"order {order.order_id} is received but not held yet")
+        self._work, self.order, self._splits_minor = work, order, splits_minor
+        connection = work.connection
+        store.attach_notices(connection, order)
+        self._is_active = store.is_shop_active(connection, order.shop_id)
+        self._losses = loss_store.find_losses(connection, order.shop_id, order.order_id)
+        self._other_ids = {id_ for id_, loss in self._losses.items() if loss.case is None}
+        self._other_ids.update(case_store.find_shop_dispute_ids(connection, order))
+
+    def find_notices(self) -> list[Notice]:
+        notices = store.find_notices(self._work.connection, self.order.shop_id, self.order.order_id)
+        ignored = set(filter(self._is_ignored, {notice.case_id for notice in notices}))
+        return [notice for notice in notices if notice.case_id not in ignored]
+
+    def apply(self) -> bool:
+        """Store the cases that follow from an active shop's notices; return whether one has changed."""
+        work, order = self._work, self.order
+        if not self._is_active:
+            return False
+        store.mark_applied(work.connection, order, now=work.now)
+        changed = [
+            case
+            for case in decide_cases(self.find_notices(), self._splits_minor, order.currency)
+            if case.case_id not in self._losses or self._losses[case.case_id].case != case
+        ]
+        for case in changed:
+            loss_store.write_case(work.connection, order.shop_id, order.order_id, case)
+        if changed:
+            loss_store.mark_waiting(work.connection, order.shop_id, order.order_id, now=work.now)
+        return bool(changed)
+
+    def find_warning(self, data: NoticeReported) -> str | None:
+        """Return what a shop would not expect of its accepted notice."""
+        if self._is_ignored(data.case_id):
+            return "case_id: the case began with `dispute.opened` or `loss.assigned`, and must end that way"
+        warnings = []
+        if not Gate.RELEASE_0_10.is_open(self._work.connection):
+            warnings.append("the notice has no effect until Holdfast's upgrade is finalized")
+        elif not self._is_active:
+            warnings.append("the shop is suspended, so the notice can only freeze until it is resumed")
+        if stranger := find_stranger([share.seller_id for share in data.shares or ()], self._splits_minor):
+            warnings.append(f"shares: {stranger} is not a seller of this order, so the shares are ignored")
+        elif data.shares and data.case_id in self._losses and self._losses[data.case_id].shares:
+            warnings.append("shares: the `loss.assigned` with this id replaces them")
+        if data.currency != self.order.currency:
+            warnings.append(f"currency: the order is in {self.order.currency}, so the amount is ignored")
+        return "; ".join(warnings) or None
+
+    def _is_ignored(self, case_id: str) -> bool:
+        is_known = case_id in self._losses and self._losses[case_id].case is not None
+        return not is_known and began_with_other_events(case_id, self._other_ids)
+
+
+def _answer_id(event: InboundEvent) -> UUID:
+    return key_id(f"answer:{NoticeReported.TYPE}", event.envelope.source, event.envelope.id)
+
+
+def _rejection_of(event: InboundEvent, reason: Reason, detail: str) -> NoticeRejected:
+    case_id = event.data.case_id if isinstance(event.data, NoticeReported) else event.subject_id
+    return NoticeRejected(case_id=case_id, event_id=event.envelope.id, reason=reason, detail=detail)

@@ -1,0 +1,151 @@
+"""SQL for notices. The caller has locked the order of each notice that it attaches or applies."""
+
+from collections.abc import Collection
+from datetime import datetime, timedelta
+from typing import Final
+from uuid import UUID
+
+from sqlalchemy import Connection, func, select, text, update
+from sqlalchemy.dialects.postgresql import insert
+
+from infra.messaging.ingress import InboundEvent
+from infra.postgres.advisory_locks import lock_names
+from infra.postgres.arrays import uuid_array
+from infra.postgres.lookups import FENCE, lookup_sql
+from infra.postgres.tables import card_notices, payments, shops
+from ledger.card_cases import CaseKind, CaseOutcome
+from ledger.ids import ShopId, key_id
+from schemas.notices import NoticeReported
+from workers.escrow.disputes.store import Order, OrderKey
+from workers.escrow.notices.decisions import EXPIRY_DAYS, Notice
+
+_N: Final = card_notices.c
+_PAYMENTS: Final = lookup_sql("payments", "shop_id, order_id", {"payment_id": "CAST(:ids AS uuid[])"})
+
+
+def _notice_key(event: InboundEvent) -> UUID:
+    return key_id("notice", event.sender_id, event.content_hash.hex())
+
+
+def lock_payment_references(connection: Connection, keys: Collection[tuple[str, str, str]]) -> None:
+    """Lock the notices of (shop, provider, reference) keys, which may lack an order; before other locks."""
+    lock_names(connection, "notices", [" ".join(key) for key in keys])
+
+
+def find_order_key(connection: Connection, shop_id: str, data: NoticeReported) -> OrderKey | None:
+    """Return the shop's order that has the notice's payment."""
+    query = select(payments.c.order_id).where(text("state = 'received'"))
+    query = query.filter_by(
+        provider=data.provider, provider_reference=data.provider_reference, shop_id=shop_id
+    )
+    order_id = connection.scalar(query)
+    return None if order_id is None else (shop_id, order_id)
+
+
+def find_order_keys(connection: Connection, payment_ids: Collection[UUID]) -> list[OrderKey]:
+    rows = connection.execute(text(_PAYMENTS), {"ids": uuid_array(payment_ids)})
+    return [(row.shop_id, row.order_id) for row in rows]
+
+
+def count_other_notices(connection: Connection, event: InboundEvent, data: NoticeReported) -> int:
+    """Return how many notices with other content the payment has."""
+    query = select(func.count()).where(
+        (_N.provider == data.provider) & (_N.provider_reference == data.provider_reference),
+        _N.notice_key != _notice_key(event),
+    )
+    return int(connection.execute(query).scalar_one())
+
+
+def insert_notice(
+    connection: Connection, event: InboundEvent, data: NoticeReported, *, sent_at: datetime, now: datetime
+) -> None:
+    """Store a notice. A repeat of its content only restarts the wait for its order."""
+    row = {
+        "notice_key": _notice_key(event),
+        "shop_id": event.sender_id,
+        "event_id": event.envelope.id,
+        "content_hash": event.content_hash,
+        "amount_minor": data.amount,
+        "sent_at": sent_at,
+        "received_at": now,
+    } | data.model_dump(exclude={"amount", "occurred_at"}, exclude_none=True)
+    connection.execute(
+        insert(card_notices)
+        .values(row | {"occurred_at": data.occurred_at})
+        .on_conflict_do_update(
+            index_elements=["notice_key"], set_={"received_at": now}, where=_N.order_id.is_(None)
+        )
+    )
+
+
+def attach_notices(connection: Connection, order: Order) -> None:
+    """Give an order the notices of its payment, except those that had expired when it arrived."""
+    p = payments.c
+    connection.execute(
+        update(card_notices)
+        .where(p.payment_id == order.payment_id, _N.order_id.is_(None), _N.shop_id == p.shop_id)
+        .where(_N.provider == p.provider, _N.provider_reference == p.provider_reference)
+        .where(_N.received_at > p.received_at - timedelta(days=EXPIRY_DAYS))
+        .values(order_id=order.order_id)
+    )
+
+
+def mark_applied(connection: Connection, order: Order, *, now: datetime) -> None:
+    waiting = update(card_notices).filter_by(shop_id=order.shop_id, order_id=order.order_id, applied_at=None)
+    connection.execute(waiting.values(applied_at=now))
+
+
+def find_notices(connection: Connection, shop_id: ShopId, order_id: str) -> list[Notice]:
+    """Return an order's notices in the order in which the shop sent them."""
+    query = card_notices.select().filter_by(shop_id=shop_id, order_id=order_id)
+    return [
+        Notice(
+            case_id=row.case_id,
+            kind=CaseKind(row.kind),
+            outcome=CaseOutcome(row.outcome),
+            amount_minor=row.amount_minor,
+            currency=row.currency,
+            occurred_at=row.occurred_at,
+            shares={share["seller_id"]: share["amount"] for share in row.shares or ()},
+            event_id=row.event_id,
+            content_hash=bytes(row.content_hash),
+            received_at=row.received_at,
+            is_applied=row.applied_at is not None,
+        )
+        for row in connection.execute(query.order_by(_N.sent_at, _N.received_at, _N.notice_key))
+    ]
+
+
+def is_shop_active(connection: Connection, shop_id: ShopId) -> bool:
+    return bool(connection.scalar(select(shops.c.state).filter_by(shop_id=shop_id)) == "active")
+
+
+def find_orders_to_update(connection: Connection, *, now: datetime, limit: int) -> list[UUID]:
+    """
+    Return the held orders with a notice that can take effect now, or with a freeze that may have ended.
+
+    The first are notices that preceded their order, or waited for their shop. For the others, a line or a
+    refund was booked after the freeze was last checked.
+    """
+    query = text(f"""
+        SELECT p.payment_id FROM card_notices AS n
+        CROSS JOIN LATERAL (
+            SELECT * FROM payments
+            WHERE (provider, provider_reference) = (n.provider, n.provider_reference) AND state = 'received'
+            {FENCE}
+        ) AS p
+        WHERE n.order_id IS NULL AND n.received_at > :now - make_interval(days => {EXPIRY_DAYS})
+          AND p.shop_id = n.shop_id AND EXISTS (SELECT FROM holds WHERE payment_id = p.payment_id)
+        UNION
+        SELECT p.payment_id FROM card_notices AS n JOIN shops AS s USING (shop_id)
+        JOIN payments AS p USING (shop_id, order_id)
+        WHERE n.order_id IS NOT NULL AND n.applied_at IS NULL AND s.state = 'active'
+        UNION
+        SELECT p.payment_id FROM disputes AS d JOIN payments AS p USING (shop_id, order_id)
+        WHERE d.state = 'open' AND d.awaits_line_since IS NOT NULL AND d.checked_at < greatest(
+            (SELECT max(changed_at) FROM settlement_lines
+             WHERE (provider, order_reference) = (p.provider, p.provider_reference)),
+            (SELECT max(requested_at) FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id)))
+        LIMIT :limit
+    """)
+    return list(connection.scalars(query, {"now": now, "limit": limit}))
