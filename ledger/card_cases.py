@@ -52,7 +52,7 @@ class Case(Struct, frozen=True, gc=False):
     amount_minor: int
     # The provider's time of the outcome, in microseconds since 1970.
     occurred_at_us: int
-    # Ordered by seller. They add up to at most `amount_minor`; the remainder names nobody.
+    # Ordered by seller. They add up to at most `amount_minor`; only what exceeds them names nobody.
     shares: tuple[tuple[SellerId, int], ...] = ()
     # The provider stated another currency, so the report will have another amount.
     is_estimate: bool = False
@@ -127,8 +127,8 @@ def attribute_loss(
     borne = Counter[SellerId]()
     for case in cases:
         named = [minor for _, minor in case.shares]
-        parts = share_out(taken[case.case_id], [*named, case.amount_minor - sum(named)])
-        borne.update({seller_id: minor for (seller_id, _), minor in zip(case.shares, parts, strict=False)})
+        parts = share_out(min(taken[case.case_id], sum(named)), named)
+        borne.update({seller_id: minor for (seller_id, _), minor in zip(case.shares, parts, strict=True)})
     disputed = sorted({id_ for case in cases if case.kind is CaseKind.DISPUTE for id_, _ in case.shares})
     spare = [max(0, rooms_minor[id_] - borne[id_]) for id_ in disputed]
     borne.update(dict(zip(disputed, share_out(min(left[False], sum(spare)), spare), strict=True)))
