@@ -463,7 +463,7 @@ class HoldRestored(HoldReduced):
 
 
 class DisputeAccepted(_Answer):
-    """`change` is what happened to the dispute."""
+    """`change` is what happened to the dispute. For a notice's freeze, `event_id` is this event's own id."""
 
     TYPE: ClassVar[str] = "dispute.accepted"
     dispute_id: str

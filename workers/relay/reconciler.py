@@ -26,7 +26,6 @@ from infra.observability.metrics import (
     WITHDRAWALS_IN_REVIEW,
     begin_at_zero,
 )
-from infra.postgres.deployment import Gate
 from infra.postgres.sweep_marks import note_refused, wait_for_scan_lock
 from infra.rabbitmq.queue_depth import DepthRefused
 from infra.rabbitmq.topology import (
@@ -310,9 +309,8 @@ def _resume_card_orders(work: UnitOfWork, _scan: Round) -> None:
 
 def _resume_cases(work: UnitOfWork, _scan: Round) -> None:
     """Apply the notices that waited for their order, their shop or an upgrade; they are not overdue."""
-    if Gate.RELEASE_0_10.is_open(work.connection):
-        ids = find_orders_to_update(work.connection, now=work.now, limit=_LIMIT)
-        work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: UpdateCases(payment_ids=chunk))
+    ids = find_orders_to_update(work.connection, limit=_LIMIT)
+    work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: UpdateCases(payment_ids=chunk))
 
 
 def _resume_shortages(work: UnitOfWork, _scan: Round) -> None:

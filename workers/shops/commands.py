@@ -21,7 +21,8 @@ class SuspendShop(Command):
     """
     Suspend a shop: reject its orders, withdrawals, resolutions and refunds until `shop resume`.
 
-    The shop can still open disputes and send queries. Money in escrow is still released when it is due.
+    The shop can still open disputes and send queries. Its card notices freeze money, and do the rest once it
+    is resumed. Money in escrow is still released when it is due.
     """
 
     policy = Policy("shop suspend", Approval.STOP)

@@ -50,12 +50,10 @@ def find_shop_dispute_ids(connection: Connection, order: Order) -> list[str]:
     return list(connection.scalars(query))
 
 
-def mark_checked(
-    connection: Connection, dispute_key: UUID, *, awaits_line_since: datetime | None, now: datetime
-) -> None:
-    """Record that a freeze is still needed."""
+def mark_awaiting_line(connection: Connection, dispute_key: UUID, *, since: datetime, now: datetime) -> None:
+    """Record that a freeze's case is lost or refunded, and still lacks its line."""
     row = update(disputes).filter_by(dispute_key=dispute_key)
-    connection.execute(row.values(awaits_line_since=awaits_line_since, checked_at=now))
+    connection.execute(row.values(awaits_line_since=since, checked_at=now))
 
 
 def mark_ended(connection: Connection, dispute_key: UUID, *, now: datetime) -> None:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from ledger.card_cases import Case, CaseKind, CaseOutcome, find_undeclared, list_standing
+from ledger.card_cases import Case, CaseKind, CaseOutcome, find_undeclared
 from ledger.card_totals import Totals
 from ledger.ids import SellerId
 from ledger.money import share_out
@@ -132,24 +132,29 @@ def find_freezing(cases: Sequence[Case], totals: Totals) -> list[Case]:
     """
     declared_minor = totals.declared_minor + totals.reimbursed_minor
     undeclared = find_undeclared(cases, declared_minor + max(0, totals.paid_minor - totals.amount_minor))
-    expected = sorted(
-        (case for case in list_standing(cases) if case.outcome is not _O.ENDED),
-        key=lambda case: (case.occurred_at_us, case.case_id),
-    )
-    booked = {True: totals.deducted_minor - totals.charged_back_minor, False: totals.charged_back_minor}
-    announced = {kind: sum(one.amount_minor for one in cases if _may_deduct(one, kind)) for kind in booked}
-    # A report may list a case under the other kind.
-    left = {kind: booked[kind] + max(0, booked[not kind] - announced[not kind]) for kind in booked}
+    own_minor = sum(case.amount_minor - undeclared[case.case_id] for case in cases if case.stands)
+    # A refund that was never captured, or that the shop paid another way, gets no line.
+    missing_minor = max(0, totals.amount_minor - totals.paid_minor) if totals.is_paid else 0
+    left = _count_lines(cases, totals)
+    left[CaseKind.REFUND] += min(own_minor, missing_minor + totals.reimbursed_minor)
     freezing = [case for case in cases if case.outcome is _O.OPEN]
-    for case in expected:
-        left[case.is_refund] -= 1 if case.is_estimate else case.amount_minor
-        if left[case.is_refund] < 0 and undeclared[case.case_id] and case.outcome is not _O.OPEN:
-            freezing.append(case)
+    for case in sorted(cases, key=lambda case: (case.occurred_at_us, case.case_id)):
+        if case.stands and case.outcome is not _O.ENDED:
+            left[case.kind] -= 1 if case.is_estimate else case.amount_minor
+            if left[case.kind] < 0 and undeclared[case.case_id] and case.outcome is not _O.OPEN:
+                freezing.append(case)
     return freezing
 
 
-def _may_deduct(case: Case, as_refund: bool) -> bool:  # noqa: FBT001 - the key of a kind
-    return case.kind is not CaseKind.INQUIRY and case.is_refund == as_refund
+def _count_lines(cases: Sequence[Case], totals: Totals) -> dict[CaseKind, int]:
+    """Return the deductions that count for each kind: its own, and what the other's cases leave over."""
+    refunds_minor = totals.deducted_minor - totals.charged_back_minor
+    booked = {CaseKind.REFUND: refunds_minor, CaseKind.DISPUTE: totals.charged_back_minor}
+    spare = {
+        kind: max(0, minor - sum(case.amount_minor for case in cases if case.kind is kind))
+        for kind, minor in booked.items()
+    }
+    return {kind: minor + sum(spare.values()) - spare[kind] for kind, minor in booked.items()}
 
 
 def find_exposed_sellers(case: Case, splits_minor: Mapping[SellerId, int]) -> set[SellerId]:

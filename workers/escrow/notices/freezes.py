@@ -8,12 +8,15 @@ case freezes nothing until its next notice.
 
 from collections import defaultdict
 from collections.abc import Sequence
+from typing import Literal
 from uuid import UUID
 
 from accounting.journal.unit_of_work import UnitOfWork
 from ledger.card_cases import Case, CaseOutcome
+from ledger.event_ids import dispute_answer_id
 from ledger.ids import SellerId, key_id
 from ledger.states import DisputeState
+from schemas.outgoing import DisputeAccepted
 from workers.escrow.disputes import case_store, store
 from workers.escrow.disputes.case_store import CaseFreeze
 from workers.escrow.disputes.decisions import ProtectedHold
@@ -54,16 +57,15 @@ def update_freezes(work: UnitOfWork, order: store.Order, notices: Sequence[Notic
         is_overruled = any(one.overruled_at and one.overruled_at >= received_at for one in own)
         if wanted and not dispute_key and not is_overruled:
             dispute_key = _open(work, working_set, order, last, wanted, number=len(own))
-        if dispute_key:
+        awaits_line = case_id in freezing and freezing[case_id].outcome is not CaseOutcome.OPEN
+        if dispute_key and awaits_line:
             since = (current and current.awaits_line_since) or work.now
-            is_open = freezing[case_id].outcome is CaseOutcome.OPEN
-            case_store.mark_checked(
-                connection, dispute_key, awaits_line_since=None if is_open else since, now=work.now
-            )
+            case_store.mark_awaiting_line(connection, dispute_key, since=since, now=work.now)
     # Last, so that a hold which passes from one freeze to another stays frozen.
     for freeze in ended:
         case_store.mark_ended(connection, freeze.dispute_key, now=work.now)
         unfreeze_holds(work, working_set, order, freeze.dispute_key, freeze.dispute_id)
+        _emit_change(work, order, freeze.dispute_id, "resolved")
     write_refunded(connection, list(working_set.changed.values()))
 
 
@@ -96,5 +98,17 @@ def _open(
         hold_ids = [hold.hold_id for hold in holds]
         if store.insert_dispute(work.connection, row, hold_ids):
             freeze_holds(work, working_set, order, row.dispute_key, dispute_id, hold_ids=hold_ids)
+            _emit_change(work, order, dispute_id, "opened")
             return row.dispute_key
         number += 1
+
+
+def _emit_change(
+    work: UnitOfWork, order: store.Order, dispute_id: str, change: Literal["opened", "resolved"]
+) -> None:
+    """Emit what a shop's books expect of any dispute. It answers no event, so `event_id` is its own id."""
+    event_id = dispute_answer_id(f"dispute.{change}", order.shop_id, dispute_id)
+    changed = DisputeAccepted(
+        dispute_id=dispute_id, order_id=order.order_id, event_id=event_id.hex, change=change
+    )
+    work.emit(event_id, order.shop_id, changed)

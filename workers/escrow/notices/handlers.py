@@ -8,6 +8,7 @@ suspended shop's notices freeze at once, like its disputes, and do nothing else 
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from functools import partial
+from typing import Final
 from uuid import UUID
 
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
@@ -38,6 +39,9 @@ from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
 from workers.payment.settlements.store import find_providers
 from workers.runtime.actors import batch_actor
 from workers.runtime.intake import deduplicate_events, refuse_keeping_key
+
+# Each order takes statements of its own, and the transaction locks holds that may be due.
+_ORDERS_AT_ONCE: Final = 256
 
 
 def receive_notices(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[Deferral]:
@@ -76,28 +80,30 @@ def receive_notices(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[De
 def update_cases(transactions: Transactions, commands: Sequence[UpdateCases]) -> None:
     """Apply the notices that waited, and end the freezes whose line or refund is booked."""
     payment_ids = sorted({id_ for command in commands for id_ in command.payment_ids})
-    with transactions.begin("update_cases") as work:
-        is_held = dispute_store.find_whether_held(
-            work.connection, store.find_order_keys(work.connection, payment_ids)
-        )
-        _update_orders(work, [key for key, held in is_held.items() if held])
+    for start in range(0, len(payment_ids), _ORDERS_AT_ONCE):
+        with transactions.begin("update_cases") as work:
+            keys = store.find_order_keys(work.connection, payment_ids[start : start + _ORDERS_AT_ONCE])
+            is_held = dispute_store.find_whether_held(work.connection, keys)
+            _update_orders(work, [key for key, held in is_held.items() if held])
 
 
 def _store(work: UnitOfWork, event: InboundEvent, data: NoticeReported) -> bool:
     """Store a new notice, or reject it and return False."""
+    # By this time, a replayed notice is decided as at first, and replaces no sellers that were sent later.
+    sent_at = (
+        min(datetime.fromtimestamp(event.message.timestamp, UTC), work.now) if event.message else work.now
+    )
     provider = find_providers(work.connection, [data.provider]).get(data.provider)
     refused = refuse_notice(
         data.occurred_at,
-        now=work.now,
+        now=sent_at if event.is_replayed else work.now,
         is_provider_known=provider is not None and provider.shop_id == event.sender_id,
         other_notices=store.count_other_notices(work.connection, event, data),
     )
     if refused:
         refuse_keeping_key(work, [(event, refused)], _rejection_of)
         return False
-    # By the signature's time, a replayed notice does not replace the sellers of one that was sent later.
-    signed_at = datetime.fromtimestamp(event.message.timestamp, UTC) if event.message else work.now
-    store.insert_notice(work.connection, event, data, sent_at=min(signed_at, work.now), now=work.now)
+    store.insert_notice(work.connection, event, data, sent_at=sent_at, now=work.now)
     return True
 
 

@@ -11,6 +11,7 @@ from sqlalchemy.dialects.postgresql import insert
 from infra.messaging.ingress import InboundEvent
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.arrays import uuid_array
+from infra.postgres.deployment import Gate
 from infra.postgres.lookups import FENCE, lookup_sql
 from infra.postgres.tables import card_notices, payments, shops
 from ledger.card_cases import CaseKind, CaseOutcome
@@ -120,7 +121,7 @@ def is_shop_active(connection: Connection, shop_id: ShopId) -> bool:
     return bool(connection.scalar(select(shops.c.state).filter_by(shop_id=shop_id)) == "active")
 
 
-def find_orders_to_update(connection: Connection, *, now: datetime, limit: int) -> list[UUID]:
+def find_orders_to_update(connection: Connection, *, limit: int) -> list[UUID]:
     """
     Return the held orders with a notice that can take effect now, or with a freeze that may have ended.
 
@@ -134,7 +135,7 @@ def find_orders_to_update(connection: Connection, *, now: datetime, limit: int) 
             WHERE (provider, provider_reference) = (n.provider, n.provider_reference) AND state = 'received'
             {FENCE}
         ) AS p
-        WHERE n.order_id IS NULL AND n.received_at > :now - make_interval(days => {EXPIRY_DAYS})
+        WHERE n.order_id IS NULL AND n.received_at > now() - make_interval(days => {EXPIRY_DAYS})
           AND p.shop_id = n.shop_id AND EXISTS (SELECT FROM holds WHERE payment_id = p.payment_id)
         UNION
         SELECT p.payment_id FROM card_notices AS n JOIN shops AS s USING (shop_id)
@@ -148,4 +149,5 @@ def find_orders_to_update(connection: Connection, *, now: datetime, limit: int) 
             (SELECT max(requested_at) FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id)))
         LIMIT :limit
     """)
-    return list(connection.scalars(query, {"now": now, "limit": limit}))
+    # An older worker knows no `UpdateCases`.
+    return list(connection.scalars(query, {"limit": limit})) if Gate.RELEASE_0_10.is_open(connection) else []

@@ -276,6 +276,9 @@ class _Replaying:
             # A refund after release also needs the balance that its sellers had then.
             orders, refunding = _named(window, "order_id"), _named(window, "seller_id")
             shops = [shop_id for shop_id, _ in refunding]
+            if payments := [payment for one in window for payment in one.card_payments]:
+                with self._process.engine.connect() as connection:
+                    orders = [*orders, *store.find_card_orders(connection, payments)]
             self._release(
                 partial(store.find_due_holds, orders=orders, sellers=refunding, spending_shops=shops)
             )

@@ -9,13 +9,14 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, text
 
-from accounting.facts import left_of_hold_sql
+from accounting.facts import is_open_hold_sql, left_of_hold_sql
 from accounting.journal.postings import SellerCurrency
 from infra.messaging.inbox import inbox_row_sql
 from infra.postgres.lookups import FENCE
 from ledger.states import ReplayState
 from workers.escrow.holds.overdue_store import RELEASABLE
 from workers.escrow.interruptions.store import due_at_sql
+from workers.escrow.notices.store import find_orders_to_update
 from workers.ordering.recovery_store import is_in_recovery_sql, is_refund_set_aside_sql, is_set_aside_sql
 from workers.ordering.replay_store import QUEUES_BEFORE_RELEASES, awaits_message_sql, waits_for_replay
 from workers.payment.statement_entries.overdue_store import find_matchable_credits
@@ -406,6 +407,21 @@ _GIVEN = """
 """
 
 
+def find_card_orders(connection: Connection, payments: Sequence[tuple[str, str]]) -> list[tuple[str, str]]:
+    """Return the (shop, order) keys of these (provider, reference) keys."""
+    query = text("""
+        SELECT p.shop_id, p.order_id
+        FROM unnest(CAST(:providers AS text[]), CAST(:references AS text[])) AS given(provider, reference)
+        CROSS JOIN LATERAL (
+            SELECT * FROM payments
+            WHERE (provider, provider_reference) = (given.provider, given.reference) AND state = 'received'
+            LIMIT 1
+        ) AS p
+    """)
+    values = {"providers": [name for name, _ in payments], "references": [one for _, one in payments]}
+    return [(row.shop_id, row.order_id) for row in connection.execute(query, values)]
+
+
 def find_due_holds(
     connection: Connection,
     *,
@@ -461,14 +477,16 @@ def have_money_soon(
     Return whether any of these withdrawals may soon be covered in full by its seller's balance.
 
     True if the seller's holds that are due shortly cover the amount, if an order of the shop received since
-    the replay was requested is not held yet, or if a credit waits to be matched with its order. A withdrawal
-    that exceeds all of these together does not wait.
+    the replay was requested is not held yet, if a credit waits to be matched with its order, or if a card
+    case's freeze may be about to end. A withdrawal that exceeds all of these together does not wait.
     """
     withdrawals = find_possible(connection, withdrawals)
     if not withdrawals:
         return False
     # Credits before holds: a credit that is matched between the two statements then shows as a funded hold.
     if find_matchable_credits(connection, grace_seconds=0, limit=1):
+        return True
+    if find_orders_to_update(connection, limit=1):
         return True
     return bool(
         connection.execute(
@@ -505,7 +523,8 @@ def find_possible(
                 WITH given AS (SELECT * FROM {_GIVEN}), held AS MATERIALIZED (
                     SELECT shop_id, seller_id, currency, sum({left_of_hold_sql("holds")}) AS minor
                     FROM holds
-                    WHERE state = 'held' AND (shop_id, seller_id) IN (SELECT shop_id, seller_id FROM given)
+                    WHERE {is_open_hold_sql("holds")}
+                      AND (shop_id, seller_id) IN (SELECT shop_id, seller_id FROM given)
                     GROUP BY shop_id, seller_id, currency
                 ), unheld AS MATERIALIZED (
                     SELECT shop_id, currency, sum(amount_minor) AS minor FROM payments AS p

@@ -19,7 +19,7 @@ from schemas.disputes import RefundRequested
 from schemas.envelope import TIMESTAMP_HEADER, Envelope, MalformedMessage, parse_message
 from schemas.fields import EXTERNAL_ID_PATTERN, unanchored
 from schemas.handling import ReplayKind
-from schemas.inbound import INBOUND
+from schemas.inbound import INBOUND, validate_data
 from schemas.losses import LossAssigned
 from schemas.notices import NoticeReported
 from schemas.withdrawal_requested import WithdrawalRequested
@@ -64,6 +64,7 @@ class RetainedMessage:
     A message from the inbound stream, with the fields that determine its order; empty if unreadable.
 
     `requesters` has shop and seller of each withdrawal or other event that the payout worker books.
+    `card_payments` has provider and reference of each notice, which names no order.
     """
 
     message: KeptMessage
@@ -73,6 +74,7 @@ class RetainedMessage:
     withdrawals: tuple[RequestedWithdrawal, ...]
     signed_at: datetime | None
     requesters: frozenset[tuple[str, str]] = frozenset()
+    card_payments: frozenset[tuple[str, str]] = frozenset()
 
 
 def parse_retained(message: KeptMessage) -> RetainedMessage:
@@ -92,6 +94,7 @@ def parse_retained(message: KeptMessage) -> RetainedMessage:
         tuple(withdrawal for envelope in envelopes for withdrawal in _withdrawals(envelope, signed_at)),
         signed_at,
         frozenset(requester for envelope in envelopes for requester in _requesters(envelope)),
+        frozenset(payment for envelope in envelopes for payment in _card_payments(envelope)),
     )
 
 
@@ -157,6 +160,13 @@ def _requesters(envelope: Envelope) -> Iterable[tuple[str, str]]:
     data = envelope.data
     if envelope.type in _OF_SELLERS and isinstance(data, dict) and _is_id(seller := data.get("seller_id")):
         yield envelope.sender[1], seller
+
+
+def _card_payments(envelope: Envelope) -> Iterable[tuple[str, str]]:
+    if envelope.type == NoticeReported.TYPE:
+        notice = validate_data(envelope.type, envelope.data)
+        if isinstance(notice, NoticeReported):
+            yield notice.provider, notice.provider_reference
 
 
 def _withdrawals(envelope: Envelope, signed_at: datetime | None) -> Iterable[RequestedWithdrawal]:

@@ -1,0 +1,227 @@
+"""What a notice does while its case lasts. The cart is A 60.00 and B 40.00, and commission is 10 %."""
+
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.integration.workers.payment.settlements.card_support import (
+    emitted,
+    of,
+    paid,
+    request,
+    scan,
+    send,
+)
+from tests.workflow_support.books import find_violations
+from tests.workflow_support.cards import audit_findings, line, notice_reported
+from tests.workflow_support.events import order_paid
+from tests.workflow_support.harness import unfinalized
+from workers.escrow.card_orders.commands import AssignLoss
+from workers.escrow.intake import receive_escrow_events
+
+A, B = {"a": 6_000}, {"b": 4_000}
+
+
+@pytest.fixture
+def shop(new_shop):
+    shop = new_shop(fee_bps=1_000)
+    shop.deposit(10_000)
+    return shop
+
+
+@pytest.fixture
+def order(shop):
+    return paid(shop, **A, **B)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _audited(engine):
+    yield
+    assert (audit_findings(engine), find_violations(engine)) == ({}, {})
+
+
+def frozen(shop):
+    query = "SELECT seller_id FROM holds WHERE shop_id = :shop AND state = 'frozen' ORDER BY 1"
+    return "".join(row.seller_id for row in shop.harness.execute(query, shop=shop.id))
+
+
+def has(shop):
+    """Return what A and B hold or can withdraw, less their debts."""
+    return [sum(of(shop, id_).get(name, 0) for name in ("held", "available", "receivable")) for id_ in "ab"]
+
+
+def answer(shop):
+    return emitted(shop, "notice.accepted")[-1]
+
+
+def set_state(shop, state):
+    shop.harness.execute("UPDATE shops SET state = :state WHERE shop_id = :id", state=state, id=shop.id)
+
+
+def test_a_lost_dispute_stays_frozen_until_its_line_is_booked(shop, order):
+    shop.notify(order, "x", "dispute open", 2_000, shares={"a": 2_000})
+    assert (answer(shop)["order_id"], answer(shop).get("warning")) == (order["order_id"], None)
+    shop.release(order)
+    shop.notify(order, "x", "dispute lost", 2_000, minute=1)
+    shop.release(order)
+    assert (frozen(shop), of(shop, "a"), of(shop, "b")) == ("a", {"held": 6_000}, {"available": 3_600})
+
+    shop.settle(line("chargeback", order, -2_000))
+    assert (frozen(shop), of(shop, "a"), of(shop, "b")) == ("", {"available": 3_600}, {"available": 3_600})
+    assert [len(emitted(shop, type_)) for type_ in ("hold.frozen", "hold.unfrozen", "hold.refunded")] == [
+        1,
+        1,
+        0,
+    ]
+
+
+def test_the_freeze_follows_the_sellers_and_the_outcome(shop, order):
+    seen = []
+    for state, shares, minute in [
+        ("inquiry open", None, 0),
+        ("dispute open", {"a": 4_000}, 2),
+        ("dispute open", B, 1),
+        ("dispute open", {"a": 4_000}, 2),  # a repeat under a new event id
+        ("dispute won", None, 3),
+        ("dispute open", None, 5),
+        ("dispute lost", None, 4),
+    ]:
+        shop.notify(order, "x", state, 4_000, shares=shares, minute=minute)
+        seen.append(frozen(shop))
+    assert seen == ["ab", "a", "b", "b", "", "", "b"]
+    # A shop's books take a hold as frozen while one of its disputes is open.
+    changes = {one["dispute_id"]: one["change"] for one in emitted(shop, "dispute.accepted")}
+    assert [
+        one["seller_id"] for one in emitted(shop, "hold.frozen") if changes[one["dispute_id"]] == "opened"
+    ] == ["b"]
+    assert sorted(changes.values()) == ["opened", "resolved", "resolved", "resolved"]
+
+
+def test_other_sellers_bear_nothing_while_a_line_or_a_reversal_is_outstanding(shop, order):
+    shop.release(order)
+    shop.notify(order, "x", "dispute open", 6_000, shares=A)
+    shop.notify(order, "r", "refund refunded", 1_000, shares={"b": 1_000})
+    shop.settle(line("refund", order, -1_000))
+    assert has(shop) == [5_400, 2_700]
+    shop.notify(order, "x", "dispute won", 6_000, minute=1)
+    shop.settle(line("chargeback", order, -6_000))
+    assert has(shop) == [0, 2_700]
+    shop.notify(order, "x", "dispute lost", 2_000, minute=2)
+    assert has(shop) == [0, 2_700]
+    shop.settle(line("chargeback_reversal", order, 4_000))
+    assert has(shop) == [3_600, 2_700]
+
+
+def test_the_notice_of_the_shops_own_refund_freezes_only_until_its_request(shop, order):
+    shop.notify(order, "r", "refund refunded", 3_000)
+    assert frozen(shop) == "ab"
+    request(shop, order, {"a": 3_000})
+    assert (frozen(shop), has(shop)) == ("", [3_000, 4_000])
+
+
+def test_the_overdue_scan_ends_a_freeze_whose_command_was_lost(shop, order, monkeypatch):
+    shop.notify(order, "r", "refund refunded", 3_000)
+    with monkeypatch.context() as patch:
+        patch.setattr("tests.workflow_support.harness.update_cases", lambda *_: None)
+        shop.settle(line("refund", order, -3_000))
+    assert frozen(shop) == "ab"
+    scan(shop)
+    assert frozen(shop) == ""
+
+
+@pytest.mark.parametrize(("days", "sellers"), [(29, "a"), (31, "")])
+def test_a_notice_waits_thirty_days_for_its_order(shop, days, sellers):
+    order = shop.order_data(splits=A | B)
+    shop.notify(order, "x", "dispute open", 6_000, shares=A)
+    assert "order_id" not in answer(shop)
+    shop.harness.execute(
+        "UPDATE card_notices SET received_at = received_at - make_interval(days => :days),"
+        " sent_at = sent_at - make_interval(days => :days) WHERE shop_id = :shop",
+        days=days,
+        shop=shop.id,
+    )
+    shop.harness.send_orders(order_paid(shop.id, order))
+    assert frozen(shop) == sellers
+    scan(shop)
+    assert frozen(shop) == sellers
+    shop.notify(order, "x", "dispute open", 6_000, shares=A)
+    assert frozen(shop) == "a"
+
+
+def test_a_suspended_shops_notices_freeze_at_once_and_do_the_rest_when_it_is_resumed(shop, order):
+    shop.notify(order, "x", "dispute open", 6_000, shares=A)
+    set_state(shop, "suspended")
+    shop.notify(order, "x", "dispute won", 6_000, minute=1)
+    shop.notify(order, "y", "dispute open", 4_000, shares=B)
+    scan(shop)
+    assert (frozen(shop), "suspended" in answer(shop)["warning"]) == ("ab", True)
+    set_state(shop, "active")
+    scan(shop)
+    assert frozen(shop) == "b"
+
+
+def test_a_notice_waits_until_the_upgrade_is_finalized(shop, order):
+    early = shop.order_data(splits={"c": 10_000})
+    with unfinalized(shop.harness.engine, "0147"):
+        shop.notify(early, "y", "dispute open", 6_000)
+        shop.harness.send_orders(order_paid(shop.id, early))
+        shop.notify(order, "x", "dispute open", 6_000, shares=A)
+        scan(shop)
+        assert (frozen(shop), "upgrade" in answer(shop)["warning"]) == ("", True)
+    scan(shop)
+    assert frozen(shop) == "ac"
+
+
+def test_a_case_that_began_with_a_dispute_ends_with_its_resolution(shop, order):
+    send(
+        shop, "dispute.opened", dispute_id="x-1", order_id=order["order_id"], reason="card", seller_ids=["a"]
+    )
+    shop.notify(order, "x", "dispute lost", 4_000, shares=B)
+    assert (frozen(shop), "began with" in answer(shop)["warning"]) == ("a", True)
+    send(shop, "dispute.resolved", dispute_id="x-1", refunds=[{"seller_id": "a", "amount": 4_000}])
+    shop.settle(line("chargeback", order, -4_000))
+    assert (frozen(shop), has(shop)) == ("", [2_000, 4_000])
+
+
+def test_a_resolved_freeze_returns_only_with_its_cases_next_notice(shop, order):
+    shop.notify(order, "x", "dispute open", 6_000, shares=A)
+    send(shop, "dispute.resolved", dispute_id=emitted(shop, "hold.frozen")[0]["dispute_id"], refunds=[])
+    shop.notify(order, "x", "dispute open", 6_000, shares=A)
+    shop.notify(order, "y", "inquiry open", 4_000, shares=B)
+    assert frozen(shop) == "b"
+    shop.notify(order, "x", "dispute lost", 6_000, minute=1)
+    assert frozen(shop) == "ab"
+
+
+def test_a_notice_cannot_undo_what_operators_have_assigned_to_its_case(shop, order):
+    shop.notify(order, "x", "dispute lost", 4_000, shares={"a": 4_000})
+    shop.settle(line("chargeback", order, -4_000))
+    shop.command(AssignLoss(shop=shop.id, loss="x", order=order["order_id"], parts=["b=4000"], why="ticket"))
+    shop.notify(order, "x", "dispute lost", 4_000, shares={"a": 4_000}, minute=1)
+    assert (has(shop), "replaces" in answer(shop)["warning"]) == ([6_000, 0], True)
+
+
+def test_wrong_shares_and_another_currency_are_named_and_still_freeze(shop, order):
+    shop.notify(order, "x", "dispute open", 6_000, shares={"z": 6_000}, currency="CNY")
+    assert frozen(shop) == "ab"
+    assert [one.split(":")[0] for one in answer(shop)["warning"].split("; ")] == ["shares", "currency"]
+
+
+def test_another_shops_payment_and_a_future_time_are_rejected(shop, order, new_shop):
+    other = new_shop()
+    other.notify(order, "x", "dispute open", 6_000)
+    shop.notify(order, "x", "dispute won", 6_000, occurred_at="2999-01-01T00:00:00Z")
+    details = [emitted(one, "notice.rejected")[0]["detail"].split(":")[0] for one in (other, shop)]
+    assert (details, frozen(shop)) == (["provider", "occurred_at"], "")
+
+
+def test_concurrent_notices_leave_one_freeze(shop, order):
+    events = [
+        notice_reported(shop.id, order, "x", state, 6_000, shares=A, minute=minute)
+        for minute, state in enumerate(("inquiry open", "dispute open", "dispute won", "dispute lost"))
+    ]
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(lambda event: receive_escrow_events(shop.harness.transactions, [event]), events))
+    shop.harness.run()
+    query = "SELECT count(*) FROM disputes WHERE shop_id = :shop AND state = 'open'"
+    assert (frozen(shop), shop.harness.value(query, shop=shop.id)) == ("a", 1)

@@ -1,0 +1,143 @@
+"""What a case's notices add up to, and when it freezes. The cart is A 60.00 and B 40.00."""
+
+from datetime import UTC, datetime, timedelta
+from itertools import permutations
+
+import pytest
+
+from ledger.card_cases import CaseKind, CaseOutcome
+from ledger.card_totals import Totals
+from workers.escrow.notices.decisions import (
+    MAX_NOTICES_PER_PAYMENT,
+    Notice,
+    began_with_other_events,
+    decide_cases,
+    find_exposed_sellers,
+    find_freezing,
+    refuse_notice,
+)
+
+CART, NOON = {"A": 60_00, "B": 40_00}, datetime(2026, 1, 5, 12, tzinfo=UTC)
+
+
+def notice(state, minute=0, amount=40_00, *, case="x", currency="EUR", **shares):
+    kind, outcome = state.split()
+    at = NOON + timedelta(minutes=minute)
+    return Notice(
+        case,
+        CaseKind(kind),
+        CaseOutcome(outcome),
+        amount,
+        currency,
+        at,
+        shares,
+        "e",
+        b"",
+        NOON,
+        is_applied=True,
+    )
+
+
+def case_of(*notices):
+    [case] = decide_cases(notices, CART, "EUR")
+    return case
+
+
+@pytest.mark.parametrize(
+    ("notices", "state"),
+    [
+        ([("dispute open", 0), ("dispute won", 1), ("dispute lost", 2)], "dispute lost"),
+        ([("dispute lost", 0), ("dispute won", 1), ("dispute open", 2)], "dispute won"),
+        ([("dispute ended", 0), ("dispute lost", 0)], "dispute lost"),
+        ([("dispute ended", 0), ("dispute lost", 0), ("dispute won", 0)], "dispute won"),
+        ([("inquiry ended", 0), ("inquiry open", 1)], "inquiry ended"),
+        ([("dispute open", 0), ("inquiry open", 1), ("inquiry ended", 2)], "dispute open"),
+        ([("refund refunded", 0), ("refund failed", 0)], "refund failed"),
+        ([("refund failed", 0), ("refund refunded", 1)], "refund refunded"),
+    ],
+)
+def test_the_latest_outcome_counts_in_any_order(notices, state):
+    for sequence in permutations(notice(*one) for one in notices):
+        case = case_of(*sequence)
+        assert f"{case.kind} {case.outcome}" == state
+
+
+@pytest.mark.parametrize(
+    ("notices", "shares", "exposed"),
+    [
+        ([notice("dispute open", B=40_00), notice("dispute lost", 1)], {"B": 40_00}, "B"),
+        ([notice("dispute lost", 1, B=40_00), notice("dispute open", A=40_00)], {"A": 40_00}, "A"),
+        ([notice("dispute open", B=40_00), notice("dispute lost", 1, C=40_00)], {"B": 40_00}, "B"),
+        ([notice("dispute open", 0, 50_00, A=30_00, B=20_00), notice("dispute lost", 1, 25_00)],
+         {"A": 15_00, "B": 10_00}, "AB"),
+        ([notice("dispute open", 0, 20_00, A=20_00), notice("dispute lost", 1, 60_00)], {"A": 60_00}, "A"),
+        ([notice("dispute open", B=40_00), notice("dispute lost", 1, 100_00)], {"B": 40_00}, "AB"),
+        ([notice("dispute open", A=10_00)], {"A": 10_00}, "AB"),
+        ([notice("dispute open", 0, 10_00, A=60_00)], {"A": 10_00}, "A"),
+        ([notice("dispute open", 0, 6_500_00, currency="JPY", B=40_00)], {"B": 40_00}, "B"),
+        ([notice("dispute open", B=40_00), notice("dispute lost", 1, 43_10, currency="USD")],
+         {"B": 40_00}, "B"),
+        ([notice("dispute open")], {}, "AB"),
+    ],
+)  # fmt: skip
+def test_sellers_stay_until_others_are_named_and_their_shares_follow_the_amount(notices, shares, exposed):
+    case = case_of(*notices)
+    assert (dict(case.shares), find_exposed_sellers(case, CART)) == (shares, set(exposed))
+
+
+def totals(*, paid=100_00, declared=0, refunds=0, chargebacks=0, reimbursed=0):
+    return Totals(100_00, paid, declared, refunds + chargebacks, reimbursed, charged_back_minor=chargebacks)
+
+
+OWN, LATER = notice("refund refunded", case="own"), notice("refund refunded", 1, 10_00, case="later", A=10_00)
+
+
+@pytest.mark.parametrize(
+    ("notices", "booked", "frozen"),
+    [
+        ([notice("inquiry open")], totals(), "x"),
+        ([notice("inquiry ended")], totals(), ""),
+        ([notice("dispute open")], totals(chargebacks=40_00), "x"),
+        ([notice("dispute won")], totals(chargebacks=40_00), ""),
+        ([notice("dispute ended")], totals(), ""),
+        ([notice("dispute lost")], totals(chargebacks=39_99), "x"),
+        ([notice("dispute lost")], totals(chargebacks=40_00), ""),
+        ([notice("dispute lost", currency="USD")], totals(), "x"),
+        ([notice("dispute lost", currency="USD")], totals(chargebacks=37_12), ""),
+        ([notice("dispute lost"), OWN], totals(declared=40_00, refunds=40_00), "x"),
+        ([notice("refund failed")], totals(), ""),
+        ([OWN], totals(paid=0), "own"),
+        ([OWN], totals(paid=0, declared=40_00), ""),
+        ([OWN], totals(paid=140_00), ""),
+        ([OWN], totals(chargebacks=40_00), ""),
+        ([OWN, LATER], totals(declared=40_00, refunds=40_00), "later"),
+        ([OWN, LATER], totals(declared=40_00, refunds=50_00), ""),
+        ([OWN, LATER], totals(paid=60_00, declared=40_00), "later"),
+        ([OWN, LATER], totals(paid=60_00, declared=40_00, refunds=10_00), ""),
+        ([OWN, LATER], totals(reimbursed=40_00, refunds=10_00), ""),
+        ([LATER], totals(paid=60_00, declared=40_00), "later"),
+    ],
+)
+def test_a_case_freezes_while_it_is_open_or_lacks_its_line(notices, booked, frozen):
+    assert [
+        case.case_id for case in find_freezing(decide_cases(notices, CART, "EUR"), booked)
+    ] == frozen.split()
+
+
+@pytest.mark.parametrize(
+    ("other", "began"), [("dp_1", True), ("dp_1-2", True), ("dp_12", False), ("dp", False)]
+)
+def test_a_case_is_recognized_in_the_ids_of_other_events(other, began):
+    assert began_with_other_events("dp_1", [other]) is began
+
+
+def test_a_notice_is_refused_only_for_its_provider_its_time_or_their_number():
+    def refusal(ahead_s=300, *, known=True, others=MAX_NOTICES_PER_PAYMENT - 1):
+        at = NOON + timedelta(seconds=ahead_s)
+        refused = refuse_notice(at, now=NOON, is_provider_known=known, other_notices=others)
+        return refused and refused.detail.split(":")[0]
+
+    assert refusal() is None
+    assert refusal(301) == "occurred_at"
+    assert refusal(known=False) == "provider"
+    assert refusal(others=MAX_NOTICES_PER_PAYMENT) == "provider_reference"
