@@ -75,6 +75,7 @@ nav:
           - shops/credit-a-seller.md
       - Cards:
           - shops/cards.md
+          - shops/card-notices.md
           - shops/card-webhooks.md
           - shops/card-refunds.md
           - shops/card-losses.md
