@@ -88,3 +88,8 @@ def is_frozen_sql(row: str) -> str:
         "EXISTS (SELECT FROM seller_freezes AS f"
         f" WHERE (f.shop_id, f.seller_id) = ({row}.shop_id, {row}.seller_id) AND f.ended_at IS NULL)"
     )
+
+
+def is_ended_by_case_sql(row: str) -> str:
+    """SQL for whether `row`, an alias of `disputes`, is a card case's freeze that nobody had to resolve."""
+    return f"({row}.case_id IS NOT NULL AND {row}.resolution_hash IS NOT DISTINCT FROM '')"

@@ -3,10 +3,12 @@
 from typing import Final
 
 from accounting.audit.invariants.check import Check
+from accounting.audit.invariants.conditions import is_ended_by_case_sql
 from accounting.audit.invariants.signed_content import CANCELLATION_HASH, LOSSES_ARE_AUTHORIZED
 from accounting.audit.invariants.standing_rules import had_term_sql
 from accounting.derived_ids import key_id
 from accounting.retention.horizon_store import Kind, removed_before_sql
+from infra.postgres.lookups import FENCE
 
 # Before these times retention has deleted the signed messages, and the inbox rows of orders and credits.
 # `accounting.audit.archives` verifies the rows of that period, so a later row must not rely on one of them.
@@ -67,7 +69,13 @@ _EFFECTS_COME_FROM_EVENTS = f"""
         AND i.source IN ('/shops/' || w.shop_id || '#sellers', '/shops/' || w.shop_id)
     UNION ALL
     SELECT 'dispute ' || d.shop_id || '/' || d.dispute_id,
-           (i.type, i.content_hash) IS DISTINCT FROM ('dispute.opened', d.content_hash)
+           CASE WHEN d.case_id IS NULL
+                THEN (i.type, i.content_hash) IS DISTINCT FROM ('dispute.opened', d.content_hash)
+                -- A freeze, which Holdfast opened for a notice.
+                ELSE NOT EXISTS (
+                    SELECT FROM card_notices AS n
+                    WHERE (n.shop_id, n.order_id, n.case_id, n.event_id, n.content_hash)
+                        = (d.shop_id, d.order_id, d.case_id, d.event_id, d.content_hash) {FENCE}) END
     FROM disputes AS d
     LEFT JOIN inbox AS i ON (i.source, i.event_id) = ('/shops/' || d.shop_id, d.event_id)
     UNION ALL
@@ -118,7 +126,7 @@ _LINES_COME_FROM_BANKS = f"""
     FROM disputes AS d
     LEFT JOIN told ON (told.source, told.type, told.content_hash)
                     = ('/shops/' || d.shop_id, 'dispute.resolved', d.resolution_hash)
-    WHERE d.state = 'resolved'
+    WHERE d.state = 'resolved' AND NOT {is_ended_by_case_sql("d")}
 """
 
 # Until `migrate --finalize`, processes of the previous release accepted events without storing the messages.

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from accounting.audit.invariants.case_losses import borne_through_cases_sql
 from accounting.audit.invariants.check import Check
 from accounting.audit.invariants.signed_content import DISPUTE_SHARES_WERE_SIGNED
 from accounting.derived_ids import derived_id, key_id
@@ -131,38 +132,61 @@ _SHARES: Final = """
     WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id)
 """
 # Each of these takes what those before it have left of the loss.
-_TURNS: Final = ("standing", "won", "disputed_rest", "(disputed - disputed_rest)", "withdrawn")
+_TURNS: Final = ("standing", "reported", "disputed_rest", "(disputed - disputed_rest)", "withdrawn")
 _ASSIGNED: Final = " + ".join(
     f"""coalesce(least(greatest(lost.minor - sum({" + ".join(("0", *_TURNS[:at]))}) OVER (), 0),
                        sum({turn}) OVER ()) * {turn} / nullif(sum({turn}) OVER (), 0), 0)"""
     for at, turn in enumerate(_TURNS)
 )
+# The booked cases of the order `p`. An assignment with a case's id replaces its shares.
+_CASES: Final = """
+    SELECT CASE WHEN l.shares IS NULL OR l.booked_as IS NULL THEN l.booked_card_case
+                ELSE l.booked_card_case - 'shares' END AS card_case
+    FROM losses AS l
+    WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id) AND l.booked_card_case IS NOT NULL
+"""
+_CHARGEBACKS: Final = "greatest(least(lines.charged_back, lost.minor), 0)"
+_THROUGH_CASES: Final = borne_through_cases_sql(
+    _CASES,
+    "SELECT seller_id, room - standing AS room FROM of_holds",
+    refunds=f"(lost.minor - {_CHARGEBACKS})",
+    chargebacks=_CHARGEBACKS,
+    declared="greatest(lines.paid - p.amount_minor + asked.declared, 0)",
+)
 # For each hold `h` of the order `p`: what falls on its seller's shares of `lost.minor`, before rounding,
 # what the hold has left after refunds, and what it bears.
 _OF_SELLERS: Final = f"""
-    SELECT {_ASSIGNED} AS assigned, standing + won + disputed + withdrawn > 0 AS is_named, room,
-           h.taken_back_minor + clawed.minor AS borne, clawed.by_operators
-    FROM holds AS h
+    WITH of_holds AS (
+        SELECT h.seller_id, room, own.*, h.taken_back_minor + clawed.minor AS borne, clawed.by_operators
+        FROM holds AS h
+        CROSS JOIN LATERAL (
+            SELECT h.amount_minor - coalesce(sum(part.amount_minor - part.cancelled_minor), 0) AS room
+            FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
+            WHERE (r.shop_id, r.order_id, part.hold_id) = (p.shop_id, p.order_id, h.hold_id)
+        ) AS unrefunded
+        CROSS JOIN LATERAL (
+            SELECT coalesce(sum(amount) FILTER (WHERE kind = 'standing'), 0) AS standing,
+                   coalesce(sum(greatest(least(amount, until - lines.reversed), 0))
+                            FILTER (WHERE kind = 'won'), 0) AS won,
+                   coalesce(max(amount) FILTER (WHERE kind = 'open'), 0) AS disputed,
+                   coalesce(sum(amount) FILTER (WHERE kind = 'withdrawn'), 0) AS withdrawn
+            FROM ({_SHARES}) AS share WHERE share.seller_id = h.seller_id
+        ) AS own
+        CROSS JOIN LATERAL (
+            SELECT coalesce(sum(amount_minor + fee_minor) FILTER (WHERE cause = 'chargeback'), 0) AS minor,
+                   coalesce(sum(amount_minor) FILTER (WHERE cause = 'operator'), 0) AS by_operators
+            FROM claims WHERE hold_id = h.hold_id AND returned_at IS NULL
+        ) AS clawed
+        WHERE h.payment_id = p.payment_id
+    ), of_cases AS MATERIALIZED ({_THROUGH_CASES})
+    SELECT {_ASSIGNED} AS assigned, standing + reported + disputed + withdrawn > 0 AS is_named, room, borne,
+           by_operators
+    FROM of_holds LEFT JOIN of_cases USING (seller_id)
+    CROSS JOIN LATERAL (SELECT won + coalesce(of_cases.minor, 0) AS reported) AS second
     CROSS JOIN LATERAL (
-        SELECT h.amount_minor - coalesce(sum(part.amount_minor - part.cancelled_minor), 0) AS room
-        FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
-        WHERE (r.shop_id, r.order_id, part.hold_id) = (p.shop_id, p.order_id, h.hold_id)
-    ) AS unrefunded
-    CROSS JOIN LATERAL (
-        SELECT coalesce(sum(amount) FILTER (WHERE kind = 'standing'), 0) AS standing,
-               coalesce(sum(greatest(least(amount, until - lines.reversed), 0)) FILTER (WHERE kind = 'won'),
-                        0) AS won,
-               coalesce(max(amount) FILTER (WHERE kind = 'open'), 0) AS disputed,
-               coalesce(sum(amount) FILTER (WHERE kind = 'withdrawn'), 0) AS withdrawn
-        FROM ({_SHARES}) AS share WHERE share.seller_id = h.seller_id
-    ) AS own
-    CROSS JOIN LATERAL (SELECT greatest(least(disputed, room - standing - won), 0) AS disputed_rest) AS rest
-    CROSS JOIN LATERAL (
-        SELECT coalesce(sum(amount_minor + fee_minor) FILTER (WHERE cause = 'chargeback'), 0) AS minor,
-               coalesce(sum(amount_minor) FILTER (WHERE cause = 'operator'), 0) AS by_operators
-        FROM claims WHERE hold_id = h.hold_id AND returned_at IS NULL
-    ) AS clawed
-    WHERE h.payment_id = p.payment_id AND lost.minor > 0
+        SELECT greatest(least(disputed, room - standing - reported), 0) AS disputed_rest
+    ) AS rest
+    WHERE lost.minor > 0
 """
 # The rule of `ledger.card_totals`, stated again from the rows. `lost` is what is deducted beyond the declared
 # refunds. Sellers bear it, up to the order's amount, except what does not fit the named ones. Each share may
@@ -192,6 +216,8 @@ _CARD_LOSSES_COUNT_ONCE = f"""
                coalesce(-sum(l.gross_minor) FILTER (WHERE l.kind NOT IN ('payment', 'capture_reversal')), 0)
                    AS deducted,
                coalesce(sum(l.gross_minor) FILTER (WHERE l.kind = 'chargeback_reversal'), 0) AS reversed,
+               coalesce(-sum(l.gross_minor) FILTER (WHERE l.kind IN ('chargeback', 'chargeback_reversal')), 0)
+                   AS charged_back,
                coalesce(bool_or(l.gross_minor > 0 AND s.counted_at IS NULL), false) AS is_unmatched
         FROM settlement_lines AS l JOIN settlements AS s USING (settlement_key)
         WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference)

@@ -1,0 +1,95 @@
+"""
+The rule of `ledger.card_cases.attribute_loss` in SQL: what each seller bears through an order's cases.
+
+`tests/integration/accounting/test_case_losses_parity.py` compares the two versions.
+"""
+
+from typing import Final
+
+_STANDING: Final = "ARRAY['refunded', 'lost', 'open', 'ended']"
+# The amount of a refund that may be the shop's own.
+_UNNAMED: Final = "amount_minor * CAST(stands AND is_refund AND shares = '[]' AS int)"
+_OTHER_KIND: Final = "CASE WHEN is_refund THEN chargebacks_left ELSE refunds_left END"
+_LACKING: Final = "(wanted - own) * CAST(stands AS int)"
+_SHARES_OF_TAKEN: Final = """
+    SELECT turn AS pool, kind, place, share ->> 0 AS seller_id, part,
+           least(taken, sum(part) OVER (PARTITION BY turn)) AS total
+    FROM taken CROSS JOIN jsonb_array_elements(shares) WITH ORDINALITY AS listed(share, place)
+    CROSS JOIN CAST(share ->> 1 AS bigint) AS part
+"""
+
+
+def share_out_sql(rows: str) -> str:
+    """
+    SQL for `ledger.money.share_out`: `rows` with the further column `minor`.
+
+    The rows of one `pool` divide its `total` in proportion to their `part`; ties favour the lower `place`.
+    """
+    return f"""
+        SELECT *, rounded_down + CAST(whole > 0 AND row_number() OVER (
+                      PARTITION BY pool ORDER BY remainder DESC, place
+                  ) <= total - sum(rounded_down) OVER (PARTITION BY pool) AS int) AS minor
+        FROM (SELECT *, sum(part) OVER (PARTITION BY pool) AS whole FROM ({rows}) AS parts) AS summed
+        CROSS JOIN LATERAL (
+            SELECT div(CAST(total AS numeric) * part, greatest(whole, 1)) AS rounded_down,
+                   mod(CAST(total AS numeric) * part, greatest(whole, 1)) AS remainder
+        ) AS divided
+    """
+
+
+def _in_turn(available: str, wanted: str) -> str:
+    """SQL for what a case gets of `available` after the earlier cases of its kind have had theirs."""
+    before = f"sum({wanted}) OVER (PARTITION BY is_refund ORDER BY turn) - ({wanted})"
+    return f"least(greatest({available} - ({before}), 0), {wanted})"
+
+
+def borne_through_cases_sql(cases: str, rooms: str, *, refunds: str, chargebacks: str, declared: str) -> str:
+    """
+    SQL for the rows (`seller_id`, `minor`) of the sellers whom some cases name.
+
+    `cases` selects the stored cases as `card_case`, and `rooms` each seller's `seller_id` and `room`. The
+    other arguments are expressions for the amounts that `attribute_loss` takes.
+    """
+    of_further_chargebacks = f"""
+        SELECT 0 AS pool, seller_id COLLATE "C" AS place, seller_id, borne, part, least(
+                   sum(part) OVER (), {chargebacks} - (SELECT sum(of_chargebacks) FROM taken)) AS total
+        FROM named JOIN ({rooms}) AS rooms USING (seller_id)
+        CROSS JOIN LATERAL (
+            SELECT CASE WHEN is_disputed THEN greatest(room - borne, 0) ELSE 0 END AS part
+        ) AS spare
+    """
+    return f"""
+        WITH cases AS (
+            SELECT kind, kind = 'refund' AS is_refund, amount_minor, coalesce(shares, '[]') AS shares,
+                   rank IS NOT NULL AS stands, outcome IN ('won', 'failed') AS is_reversed,
+                   row_number() OVER (
+                       ORDER BY rank, CASE WHEN rank IS NULL THEN -occurred_at_us ELSE occurred_at_us END,
+                                case_id COLLATE "C") AS turn
+            FROM ({cases}) AS stored
+            CROSS JOIN jsonb_to_record(card_case) AS one(
+                case_id text, kind text, outcome text, amount_minor bigint, occurred_at_us bigint,
+                shares jsonb)
+            CROSS JOIN LATERAL (
+                SELECT CASE WHEN kind <> 'inquiry' THEN array_position({_STANDING}, outcome) END AS rank
+            ) AS ranked
+        ), undeclared AS (
+            SELECT *, amount_minor * CAST(stands OR is_reversed AS int) - {_in_turn(declared, _UNNAMED)}
+                   AS wanted
+            FROM cases
+        ), of_own_kind AS (
+            SELECT *, {_in_turn(f"CASE WHEN is_refund THEN {refunds} ELSE {chargebacks} END", "wanted")}
+                   AS own,
+                   {refunds} - sum(wanted * CAST(is_refund AS int)) OVER () AS refunds_left,
+                   {chargebacks} - sum(wanted * CAST(NOT is_refund AS int)) OVER () AS chargebacks_left
+            FROM undeclared
+        ), of_other_kind AS (
+            SELECT *, {_in_turn(_OTHER_KIND, _LACKING)} AS other FROM of_own_kind
+        ), taken AS (
+            SELECT *, own + other AS taken, CASE WHEN is_refund THEN other ELSE own END AS of_chargebacks
+            FROM of_other_kind
+        ), named AS (
+            SELECT seller_id, sum(minor) AS borne, bool_or(kind = 'dispute') AS is_disputed
+            FROM ({share_out_sql(_SHARES_OF_TAKEN)}) AS shared GROUP BY seller_id
+        )
+        SELECT seller_id, borne + minor AS minor FROM ({share_out_sql(of_further_chargebacks)}) AS shared
+    """
