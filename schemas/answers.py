@@ -162,9 +162,13 @@ Waits = Literal[
 
 class HoldStatus(_Part):
     """
-    `delayed_by` is given if an outage or a pause keeps the hold past `release_at`.
+    `kept` is what the buyer still pays for this part, before commission: ship it while that is above 0.
 
-    It can then be disputed until `delayed_until`, which is absent while the pause lasts.
+    Refunds and chargebacks lower `kept`, as do the refunds and the open, lost or ended disputes that notices
+    announce. It is 0 while a `dispute.opened` freezes the part, and while a transfer order awaits its money.
+
+    `delayed_by` is given if an outage or a pause keeps the hold past `release_at`. It can then be disputed
+    until `delayed_until`, which is absent while the pause lasts.
     """
 
     hold_id: str
@@ -172,6 +176,7 @@ class HoldStatus(_Part):
     state: Literal["held", "frozen", "released", "refunded", "cancelled"]
     amount: int
     refunded: int
+    kept: int
     release_at: Moment
     why: Waits | None = None
     delayed_by: Literal["outage", "pause"] | None = None

@@ -430,6 +430,7 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
                 "state": "held",
                 "amount": 1000,
                 "refunded": 0,
+                "kept": 0,
                 "release_at": "2026-11-28T08:00:01.204Z",
                 "why": "no_credit",
             }

@@ -464,7 +464,13 @@ _REFUND_RETURNS: Final = {"credit_returns": ("return_id", "refund_key")}
 # Readable columns of otherwise closed tables: enough to count waiting messages, without their content.
 COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     "escrow": {"sellers": ("shop_id", "seller_id", "erased_at")},
-    "query": {"sellers": ("shop_id", "seller_id"), **_REFUND_RETURNS},
+    "query": {
+        "sellers": ("shop_id", "seller_id"),
+        # Enough to tell a buyer's dispute from a card case's freeze.
+        "disputes": ("dispute_key", "shop_id", "order_id", "dispute_id", "state", "case_id"),
+        "dispute_holds": ("dispute_key", "hold_id"),
+        **_REFUND_RETURNS,
+    },
     "api": {
         "sellers": (
             *("shop_id", "seller_id", "enrolled_at", "password_changed_at", "password_reset_until"),

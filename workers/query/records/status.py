@@ -48,6 +48,7 @@ from workers.payout.withdrawals.store import reported_reason_sql
 from workers.query.listing.filters import by_ids_sql, by_names_sql
 from workers.query.listing.lists import Selection
 from workers.query.receipts.settlements import find_waiting_for_deductions
+from workers.query.records.cases import notices_of_sql
 from workers.query.records.order_content import OrderContent, content_sql
 
 # By then the overdue scan has retried several times, so anything still stuck needs an operator.
@@ -133,6 +134,11 @@ class OrderStatus(OrderContent):
     refund_states: Sequence[str]
     # What a card buyer has paid above the amount, and not got back.
     surplus_minor: int
+    has_notices: bool
+    # A part of its payment is charged back, or its sellers still bear one that is reversed.
+    has_partial_chargeback: bool
+    # The escrow worker has yet to divide a change of that part among the sellers.
+    awaits_allocation: bool
 
     @property
     def shown(self) -> ShownOrder:
@@ -250,6 +256,9 @@ def _read_orders(
                        AS refund_states,
                    p.state = 'rejected' AS is_rejected, {is_funded_sql("p")} AS is_funded,
                    p.charged_back_at IS NOT NULL AS is_charged_back,
+                   p.provider IS NOT NULL AND EXISTS ({notices_of_sql("p")}) AS has_notices,
+                   greatest(p.missing_minor, p.shared_minor) > 0 AS has_partial_chargeback,
+                   p.missing_minor <> p.shared_minor AS awaits_allocation,
                    {is_refunded_by_provider_sql("p")} AS is_provider_refund,
                    {is_backed_sql("h", "p", "s")} AS is_backed,
                    {awaits_debit_sql("p")} AS awaits_debit, {awaits_cover_sql("p")} AS awaits_cover,

@@ -41,6 +41,7 @@ from schemas.reasons import Reason
 from workers.payout.verification.store import find_verifications
 from workers.payout.withdrawals.terms import Conditions
 from workers.payout.withdrawals.terms_store import find_conditions
+from workers.query.records.kept import find_kept
 from workers.query.records.status import (
     OrderStatus,
     WithdrawalStatus,
@@ -92,6 +93,8 @@ class _Lookups:
     """The rows found for a batch of queries, by (shop, id); `balances` are current, ordered by currency."""
 
     orders: Mapping[_Key, OrderStatus]
+    # By hold.
+    kept_minor: Mapping[UUID, int]
     instructions: Mapping[_Key, PaymentInstructions]
     withdrawals: Mapping[_Key, WithdrawalStatus]
     balances: Mapping[_Key, Sequence[SellerBalance]]
@@ -130,7 +133,7 @@ def reject(snapshot: Snapshot, asked: Asked, refused: Refused) -> Answered:
 
 
 def _look_up(snapshot: Snapshot, questions: Sequence[Asked]) -> _Lookups:
-    """Read the rows that the requests name: at most seven queries, plus one per shop asking for balances."""
+    """Read the rows that the requests name: a few queries, plus one per shop asking for balances."""
     connection = snapshot.connection
     orders: list[_Key] = []
     withdrawals: list[_Key] = []
@@ -155,6 +158,7 @@ def _look_up(snapshot: Snapshot, questions: Sequence[Asked]) -> _Lookups:
     unpaid = [key for key, status in statuses.items() if status.is_payable]
     return _Lookups(
         statuses,
+        find_kept(connection, statuses.values()),
         find_payment_instructions(connection, unpaid) if unpaid else {},
         find_withdrawal_statuses(connection, withdrawals) if withdrawals else {},
         balances,
@@ -384,6 +388,7 @@ def _report_order(
                     state=hold.state.value,
                     amount=hold.amount_minor,
                     refunded=hold.refunded_minor,
+                    kept=lookups.kept_minor[hold.hold_id],
                     release_at=hold.release_at,
                     why=hold.why.value if hold.why is not None else None,
                     delayed_by=hold.delay.cause if hold.delay else None,

@@ -278,6 +278,7 @@ class HoldStatus(TypedDict):
     state: Literal["held", "frozen", "released", "refunded", "cancelled"]
     amount: int
     refunded: int
+    kept: int
     release_at: str
     why: NotRequired[Literal["period", "no_credit", "other_amount", "charged_back", "bank_debit", "disputed", "exposure", "seller_frozen", "people", "provider_fee", "provider_deduction"]]
     delayed_by: NotRequired[Literal["outage", "pause"]]

@@ -1,0 +1,95 @@
+"""
+What a card order's buyer will have paid each seller once the report has caught up with the order's cases.
+
+The report is projected, and `ledger.card_totals` divides it. With splits of 60.00 for A and 40.00 for B:
+
+    A's item is disputed, and no line is booked: the buyer pays A nothing, and B 40.00
+    that dispute is won, and its chargeback is not reversed yet: A 60.00, and B 40.00
+    the shop has declared a refund of 20.00 for A, and reported its webhook: A 40.00, and B 40.00
+"""
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+
+from msgspec import Struct, structs
+
+from ledger.card_cases import Case, list_standing
+from ledger.card_totals import Share, Totals, decide_position, divide_chargeback
+from ledger.ids import SellerId
+
+
+class Outlook(Struct, frozen=True, gc=False):
+    """What the projection needs beside an order's totals; minor units."""
+
+    # Each seller's split, less declared refunds.
+    rooms_minor: Mapping[SellerId, int]
+    # What `refund.requested` has declared for each seller. A resolution may end as a chargeback instead.
+    requested_minor: Mapping[SellerId, int]
+    # Refund reversal lines.
+    failed_minor: int = 0
+
+
+def decide_kept(totals: Totals, outlook: Outlook) -> dict[SellerId, int]:
+    """Return what the buyer still pays for each seller's part. An unfunded order counts as paid."""
+    rooms_minor = outlook.rooms_minor
+    shares = {share.seller_id: share for share in totals.shares}
+    for seller_id in {id_ for case in totals.cases for id_, _ in case.shares} - shares.keys():
+        shares[seller_id] = Share(seller_id, rooms_minor[seller_id], 0, 0)
+    refunds_minor, chargebacks_minor = _project_lines(totals, outlook)
+    projected = structs.replace(
+        totals,
+        paid_minor=max(totals.paid_minor, totals.amount_minor),
+        deducted_minor=refunds_minor + chargebacks_minor,
+        charged_back_minor=chargebacks_minor,
+        shares=tuple(shares[id_] for id_ in sorted(shares)),
+    )
+    borne = divide_chargeback(projected, decide_position(projected), rooms_minor)
+    return {seller_id: minor - borne[seller_id] for seller_id, minor in rooms_minor.items()}
+
+
+def _project_lines(totals: Totals, outlook: Outlook) -> tuple[int, int]:
+    """Return the refunds and the chargebacks that the report will have, less their reversals."""
+    short_minor = totals.amount_minor - totals.paid_minor if totals.is_paid else 0
+    refunds_minor, more_refunds_minor = _compare(
+        [case for case in totals.cases if case.is_refund],
+        booked_minor=totals.deducted_minor - totals.charged_back_minor + max(0, short_minor),
+        reversed_minor=outlook.failed_minor,
+        unreported_minor=_find_unreported(totals.cases, outlook.requested_minor),
+    )
+    chargebacks_minor, more_chargebacks_minor = _compare(
+        [case for case in totals.cases if not case.is_refund],
+        booked_minor=totals.charged_back_minor,
+        reversed_minor=totals.reversed_minor,
+    )
+    # A report may list a case under the other kind, so one kind's further lines may be what the other lacks.
+    return (
+        refunds_minor + max(0, more_refunds_minor + min(0, more_chargebacks_minor)),
+        chargebacks_minor + max(0, more_chargebacks_minor + min(0, more_refunds_minor)),
+    )
+
+
+def _compare(
+    cases: Sequence[Case], *, booked_minor: int, reversed_minor: int, unreported_minor: int = 0
+) -> tuple[int, int]:
+    """Return what the cases of one kind announce, and their lines less that, which may be negative."""
+    standing = list_standing(cases)
+    expected_minor = unreported_minor + sum(case.amount_minor for case in standing if not case.is_estimate)
+    more_minor = booked_minor - expected_minor
+    if more_minor > 0:
+        awaited_minor = sum(case.amount_minor for case in cases if case.is_reversed) - reversed_minor
+        more_minor -= min(more_minor, max(0, awaited_minor))
+    if more_minor > 0:
+        # An amount in another currency counts only until a line states it.
+        return expected_minor, more_minor
+    estimated_minor = sum(case.amount_minor for case in standing if case.is_estimate)
+    return expected_minor + estimated_minor, more_minor - estimated_minor
+
+
+def _find_unreported(cases: Sequence[Case], requested_minor: Mapping[SellerId, int]) -> int:
+    """Return the requested refunds that no case can stand for: one that names B is no refund of A's."""
+    named, unnamed_minor = Counter[SellerId](), 0
+    for case in list_standing(cases):
+        if case.is_refund and not case.is_estimate:
+            named.update(dict(case.shares))
+            unnamed_minor += case.amount_minor - sum(minor for _, minor in case.shares)
+    return max(0, (Counter(requested_minor) - named).total() - unnamed_minor)

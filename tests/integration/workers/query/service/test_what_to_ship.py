@@ -1,0 +1,110 @@
+"""`kept` in an order's status, read with the query worker's rights. The cart is A 60.00 and B 40.00."""
+
+import pytest
+
+from tests.integration.workers.query.query_support import query_tools, send_query
+from tests.workflow_support.cards import CardShop, line
+from tests.workflow_support.events import an_event, dispute_opened, order_paid, refund_requested
+from tests.workflow_support.shops import HandlerShop
+
+CART, A = {"a": 6_000, "b": 4_000}, {"a": 6_000}
+
+
+@pytest.fixture
+def shop(harness):
+    shop = CardShop(harness, fee_bps=1_000, refund_days=30)
+    shop.deposit(100_000)
+    return shop
+
+
+@pytest.fixture
+def kept(harness):
+    tools = query_tools(harness)
+
+    def ask(shop, order):
+        status = send_query(harness, tools, shop.id, "order.status_requested", order_id=order["order_id"])
+        return [hold["kept"] for hold in status.data["holds"]]
+
+    return ask
+
+
+@pytest.mark.parametrize("is_released", [False, True])
+def test_a_dispute_stops_its_sellers_part_until_it_is_won(shop, kept, is_released):
+    order = shop.order(splits=CART)
+    shop.notify(order, "dp", "inquiry open", 6_000, shares=A)
+    assert kept(shop, order) == [6_000, 4_000]
+    shop.notify(order, "dp", "inquiry ended", 6_000, minute=1)
+    shop.settle(line("payment", order))
+    if is_released:
+        shop.release(order)
+    shop.notify(order, "dp", "dispute open", 6_000, minute=2)
+    assert kept(shop, order) == [0, 4_000]
+    shop.settle(line("chargeback", order, -6_000))
+    assert kept(shop, order) == [0, 4_000]
+    shop.notify(order, "dp", "dispute won", 6_000, minute=3)
+    assert kept(shop, order) == [6_000, 4_000]
+    shop.settle(line("chargeback_reversal", order, 6_000))
+    assert kept(shop, order) == [6_000, 4_000]
+
+
+def test_a_wholly_charged_back_order_ships_once_its_dispute_is_won(shop, kept):
+    order = shop.order(splits=CART)
+    shop.settle(line("payment", order))
+    shop.settle(line("chargeback", order, -10_000))
+    assert kept(shop, order) == [0, 0]
+    shop.notify(order, "dp", "dispute won", 10_000)
+    assert kept(shop, order) == [6_000, 4_000]
+
+
+def test_refunds_count_once_before_the_order_is_funded(shop, kept):
+    order = shop.order_data(splits=CART)
+    shop.notify(order, "re_1", "refund refunded", 1_000, shares={"b": 1_000})
+    shop.harness.send_orders(order_paid(shop.id, order))
+    assert kept(shop, order) == [6_000, 3_000]
+    shop.harness.send_buyer_requests(refund_requested(shop.id, order, {"a": 2_000}))
+    assert kept(shop, order) == [4_000, 3_000]
+    shop.notify(order, "re_2", "refund refunded", 2_000)
+    assert kept(shop, order) == [4_000, 3_000]
+    cancelled = an_event(f"/shops/{shop.id}", "order.cancelled", {"order_id": order["order_id"]})
+    shop.harness.send_buyer_requests(cancelled)
+    assert kept(shop, order) == [0, 0]
+
+
+def test_a_suspended_shops_notice_counts_while_it_waits(shop, kept):
+    order = shop.order(splits=CART)
+    shop.harness.execute("UPDATE shops SET state = 'suspended' WHERE shop_id = :id", id=shop.id)
+    shop.notify(order, "dp", "dispute lost", 6_000, shares=A)
+    assert kept(shop, order) == [0, 4_000]
+
+
+def test_a_buyers_dispute_stops_its_part_beside_a_case(shop, kept):
+    order = shop.order(splits=CART)
+    shop.notify(order, "re", "refund refunded", 5_000, shares={"a": 3_000, "b": 2_000})
+    assert kept(shop, order) == [3_000, 2_000]
+    shop.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1", seller_ids=["b"]))
+    assert kept(shop, order) == [3_000, 0]
+
+
+def test_a_chargeback_counts_without_a_notice_also_after_the_release(shop, kept):
+    order = shop.order(splits=CART)
+    shop.settle(line("payment", order))
+    shop.settle(line("chargeback", order, -1_000))
+    assert kept(shop, order) == [5_400, 3_600]
+    shop.release(order)
+    shop.settle(line("chargeback", order, -4_000))
+    assert kept(shop, order) == [3_000, 2_000]
+
+
+def test_a_transfer_order_ships_once_it_is_paid_and_while_it_is_not_disputed(harness, kept):
+    shop = HandlerShop(harness, fee_bps=1_000)
+    harness.execute("UPDATE shops SET refund_days = 30 WHERE shop_id = :id", id=shop.id)
+    order, disputed = shop.order(splits=CART), shop.order(splits=CART)
+    assert kept(shop, order) == [0, 0]
+    for one in (order, disputed):
+        shop.entry(10_000, one["bank_reference"])
+    harness.send_buyer_requests(dispute_opened(shop.id, disputed, dispute_id="d-1", seller_ids=["a"]))
+    assert (kept(shop, order), kept(shop, disputed)) == ([6_000, 4_000], [0, 4_000])
+    harness.send_buyer_requests(refund_requested(shop.id, order, {"a": 2_000}))
+    shop.release(order)
+    harness.send_buyer_requests(refund_requested(shop.id, order, {"b": 4_000}))
+    assert kept(shop, order) == [4_000, 0]

@@ -1,0 +1,91 @@
+"""What the buyer still pays for each part of an order, by which a shop decides what to ship."""
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, Final
+from uuid import UUID
+
+from msgspec import structs
+from sqlalchemy import Connection, Row, text
+
+from infra.postgres.arrays import uuid_array
+from ledger.card_cases import Case
+from ledger.card_outlook import Outlook, decide_kept
+from ledger.ids import SellerId
+from ledger.states import HoldState
+from ledger.waiting import OrderState
+from schemas.provider_settled import LineKind
+from workers.payment.settlements.order_decisions import CardOrder
+from workers.payment.settlements.store import find_orders
+from workers.query.listing.filters import by_ids_sql
+from workers.query.records.cases import find_cases
+from workers.query.records.status import OrderStatus
+
+_OF_ORDER: Final = "(shop_id, order_id) = (h.shop_id, h.order_id)"
+_HOLDS: Final = text(f"""
+    SELECT h.hold_id,
+           h.taken_back_minor + (
+               SELECT CAST(coalesce(sum(amount_minor + fee_minor), 0) AS bigint) FROM claims
+               WHERE hold_id = h.hold_id AND cause = 'chargeback' AND returned_at IS NULL
+           ) AS charged_back_minor,
+           (SELECT CAST(coalesce(sum(part.amount_minor - part.cancelled_minor), 0) AS bigint)
+            FROM refunds JOIN refund_parts AS part USING (refund_key)
+            WHERE {_OF_ORDER} AND origin = 'refund' AND part.hold_id = h.hold_id) AS requested_minor,
+           h.state = 'frozen' AND EXISTS (
+               SELECT FROM disputes AS d JOIN dispute_holds AS named USING (dispute_key)
+               WHERE {_OF_ORDER} AND d.state = 'open' AND d.case_id IS NULL AND named.hold_id = h.hold_id
+           ) AS is_disputed
+    FROM {by_ids_sql("holds", "h", "payment_id")}
+""")
+
+
+def find_kept(connection: Connection, orders: Collection[OrderStatus]) -> dict[UUID, int]:
+    """
+    Return the amount for each hold, in minor units.
+
+    Orders without a notice or a partial chargeback need no query, and any number of others need five.
+    """
+    reduced = [order.payment_id for order in orders if order.has_notices or order.has_partial_chargeback]
+    facts = connection.execute(_HOLDS, {"ids": uuid_array(reduced)}).all() if reduced else ()
+    of_hold = {row.hold_id: row for row in facts}
+    projected = [
+        one.payment_id for one in orders if one.provider and (one.has_notices or one.awaits_allocation)
+    ]
+    cards = find_orders(connection, projected) if projected else {}
+    cases = find_cases(connection, cards) if cards else {}
+    kept: dict[UUID, int] = {}
+    for order in orders:
+        card = cards.get(order.payment_id)
+        if order.state is OrderState.CANCELLED or not order.holds:
+            amounts: Mapping[SellerId, int] = {}
+        elif card and (card.totals.is_paid or not order.is_charged_back):
+            amounts = _project(order, card, cases.get(order.payment_id, ()), of_hold)
+        else:
+            amounts = _read_booked(order, of_hold)
+        for hold in order.holds:
+            row = of_hold.get(hold.hold_id)
+            # A `dispute.opened` has no amount, so it puts the whole part in doubt.
+            is_disputed = row.is_disputed if row else hold.state is HoldState.FROZEN
+            kept[hold.hold_id] = 0 if is_disputed else max(0, amounts.get(hold.seller_id, 0))
+    return kept
+
+
+def _read_booked(order: OrderStatus, of_hold: Mapping[UUID, Row[Any]]) -> dict[SellerId, int]:
+    """A card is charged before its order is reported; a transfer may never come."""
+    if order.is_charged_back or not (order.provider or order.is_funded or order.is_backed):
+        return {}
+    return {
+        hold.seller_id: hold.amount_minor - hold.refunded_minor - (row.charged_back_minor if row else 0)
+        for hold in order.holds
+        for row in [of_hold.get(hold.hold_id)]
+    }
+
+
+def _project(
+    order: OrderStatus, card: CardOrder, cases: Sequence[Case], of_hold: Mapping[UUID, Row[Any]]
+) -> dict[SellerId, int]:
+    outlook = Outlook(
+        rooms_minor={hold.seller_id: hold.amount_minor - hold.refunded_minor for hold in order.holds},
+        requested_minor={hold.seller_id: of_hold[hold.hold_id].requested_minor for hold in order.holds},
+        failed_minor=sum(minor for _, kind, minor in card.applied if kind == LineKind.REFUND_REVERSAL),
+    )
+    return decide_kept(structs.replace(card.requested_totals, cases=tuple(cases)), outlook)
