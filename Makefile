@@ -104,7 +104,7 @@ test-servers: ## test every subject and command, the broker, the database, bank 
 	@$(set_up) dev
 	$(bin)/pytest --suite system $(call in_parallel,4)
 
-test-crashes: ## kill workers at every crash point, stop servers, restore backups, and check that nothing is lost
+test-crashes: ## kill workers after every commit and around bank calls, stop servers, restore backups, and check that nothing is lost
 	@$(set_up) dev
 	$(bin)/pytest --suite crashes $(call in_parallel,2)
 
@@ -118,11 +118,11 @@ test-smoke: ## use the seller page and the console in Chromium, and run the demo
 test-release: test-long ## manual: run test-long, test-console, test-install, interpreters and test-guides
 	+@$(call side_by_side,test-console,test-install interpreters test-guides)
 
-test-long: ## run the full matrices, long random histories, the simulated marketplace, all older releases' recordings and the drills on real clocks
+test-long: ## run the full matrices, every crash point, long random histories, the simulated marketplace, all older releases' recordings and the drills on real clocks
 	@$(set_up) dev
 	$(bin)/pytest --suite long $(call in_parallel,2)
 
-test-console: ## run the other browser tests: a working day, every seller's screen with axe-core, nginx and Alertmanager
+test-console: ## run the other browser tests: a working day, every screen with axe-core, nginx and Alertmanager
 	@$(set_up) console
 	$(bin)/pytest --suite console
 

@@ -3,8 +3,8 @@ Kill and restart the process at every failpoint: nothing is lost or done twice.
 
 The places are read from the code: a new step has its deaths at once, and a test fails until a scenario visits
 it. Each scenario is told for each of the places that every step has, and the process dies there in every
-step on the way. In CI, a scenario of one step dies at two of those places in a run; `make test-long` runs
-them separately. Several sites work side by side, because much of the time is waiting for protection periods.
+step on the way. CI has the runs with a death after a commit or outside of steps; `make test-long` has the
+others. Several sites work side by side, because much of the time is waiting for protection periods.
 """
 
 import threading
@@ -42,6 +42,11 @@ CRASH_CASES |= {
     for one in VARIANTS
     for case in crash_cases_of(one, POINTS.places_of_a_step)
 }
+# After a commit the work is done, but its message comes again and its follow-up is lost. A death before it is
+# rolled back by code that all steps share.
+COMMITTED = {f"{step}: committed" for step in POINTS.steps}
+IN_CI = [case for case in PAIRED if not case.points.isdisjoint(POINTS.others)]
+IN_CI += [case for case in SEPARATE if case.points & COMMITTED.difference(*(one.points for one in IN_CI))]
 
 
 def test_every_step_and_every_point_has_a_name_of_its_own() -> None:
@@ -54,6 +59,13 @@ def test_every_step_and_every_point_has_a_name_of_its_own() -> None:
 @pytest.mark.parametrize("cases", [PAIRED, SEPARATE], ids=["paired", "separate"])
 def test_every_point_of_the_code_is_visited_once_and_no_point_is_imagined(cases) -> None:
     assert Counter(point for case in cases for point in case.points) == Counter(POINTS.all)
+
+
+def test_ci_has_a_death_after_every_commit_outside_of_steps_and_at_every_place_of_some_steps() -> None:
+    points = {point for case in IN_CI for point in case.points}
+    assert points >= COMMITTED | set(POINTS.others)
+    for step in ("release_hold", "send_transfer"):
+        assert points >= {f"{step}: {place}" for place in POINTS.places_of_a_step}
 
 
 class Sites:
@@ -155,7 +167,7 @@ def runs(
 @pytest.mark.parametrize(
     "name",
     [
-        pytest.param(name, marks=() if case in PAIRED else pytest.mark.release)
+        pytest.param(name, marks=() if case in IN_CI else pytest.mark.release)
         for name, case in CRASH_CASES.items()
     ],
     ids=str,

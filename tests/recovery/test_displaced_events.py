@@ -64,6 +64,7 @@ def give_the_credit_to_its_order(site, order):
     return again
 
 
+@pytest.mark.release
 @pytest.mark.timeout(900)
 def test_nothing_is_paid_until_operators_have_seen_each_displaced_event(system, postgres):
     site, device = Site(system, postgres), Device()
