@@ -1,4 +1,4 @@
-"""Operators' work in Chromium, with an accessibility check of every screen; `make test-smoke` runs it."""
+"""Operators' work in Chromium, with accessibility checks; `make test-console` adds those of every screen."""
 
 import pytest
 from playwright.sync_api import expect
@@ -59,8 +59,12 @@ def test_a_clawback_is_proposed_refused_to_its_proposer_and_approved_by_another(
 
     ada.get_by_role("link", name="Activity").click()
     expect(ada.get_by_role("row", name="Clawback added")).to_contain_text("ben")
+    inspect(ada, "activity-approved")
+    ada.goto("/approvals?state=decided")
+    inspect(ada, "approvals-decided")
 
 
+@pytest.mark.release
 def test_every_screen_is_accessible(ada, office):
     for name, path in pages_of(office.books).items():
         if name != "approvals":

@@ -264,6 +264,7 @@ def test_a_seller_manages_accounts_and_the_password_in_chinese(open_tab, page, s
     shop.wait_for_event("payout.settled", seller_id=rich[1], amount=1_250)
 
 
+@pytest.mark.release
 def test_wrong_passwords_lock_in_german_and_leaving_closes_the_page(open_tab, page, shop, rich):
     phone = Phone(open_tab, page.url, page.a_link(shop, rich[2], locale="de"), "de")
     phone.follow("withdraw.title")
