@@ -27,6 +27,7 @@ PLACES = sorted(
 )
 
 
+@pytest.mark.matrix(keep=len(PLACES))
 @pytest.mark.parametrize("forgets", [False, True], ids=["", "and the database is restored"])
 @pytest.mark.parametrize("place", PLACES)
 def test_payment_is_sent_once_and_an_entry_is_published_once(

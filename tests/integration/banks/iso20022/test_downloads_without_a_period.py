@@ -34,6 +34,7 @@ def amounts(bank):
     return sorted(line["amount"] for line in bank.emitted())
 
 
+@pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize(
     "periods",
     [

@@ -14,6 +14,7 @@ def journal(connector):
     return str([connector.query(f"SELECT t::text FROM connector.{one} AS t") for one in TABLES.split(", ")])
 
 
+@pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("status", ["RJCT", "ACCP"])
 @pytest.mark.parametrize("is_ours", [True, False])
 @pytest.mark.parametrize(

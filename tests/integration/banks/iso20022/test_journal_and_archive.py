@@ -70,6 +70,7 @@ def test_missing_archived_files_block_writing_until_operators_decide(connector: 
         assert connector.writer.recall(connection) == 0, "what was lost and is found again is nothing new"
 
 
+@pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("place", ["decided", "kept", "noted", "started", "prepared", "uploaded", "released"])
 def test_two_connectors_on_copies_of_one_folder_submit_a_payment_once(
     connector: Connector, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, place: str

@@ -173,6 +173,7 @@ def test_a_list_does_not_cover_what_is_lost_after_it(site):
     assert not site.completeness.check()
 
 
+@pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("place", ["before", "decided", "kept", "noted", "started", "uploaded", "submitted"])
 def test_the_banks_list_completes_a_backup_from_any_stage_of_the_file(site, place):
     connector = site.connector
@@ -231,6 +232,7 @@ def test_a_list_needs_the_payments_of_unknown_files_and_warns_of_omitted_ones(si
     assert site.confirm(f"{sent},,,,")["submitted_but_not_listed"] == []
 
 
+@pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize(
     "place", ["kept", "noted", "started", "prepared", "uploaded", "released", "submitted"]
 )

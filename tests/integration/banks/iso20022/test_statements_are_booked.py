@@ -35,6 +35,7 @@ DOLLARS = f'[[accounts]]\nid = "{OURS}"\ncurrency = "USD"\nholder = "The House"\
 # --- identity ---
 
 
+@pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("second", [tx("25.00", B, payer=OTHER_BUYER), tx("25.00", A)], ids=["other", "same"])
 @pytest.mark.parametrize("second_id", ["S-1", "S-2"])
 @pytest.mark.parametrize("step", [1, -1])

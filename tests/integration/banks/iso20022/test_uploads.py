@@ -123,6 +123,7 @@ def test_after_a_crash_the_bank_has_a_payment_once_or_operators_are_told(connect
         assert reached == {*PLACES}
 
 
+@pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("submit", ["rename", "direct"])
 @pytest.mark.parametrize("place", ["payments: decided", "payments: noted", "payments: prepared"])
 def test_a_full_archive_sends_no_second_copy(connector, server, clock, place, submit):
@@ -235,6 +236,7 @@ def test_an_idle_connector_does_not_log_in_to_upload(connector, server):
     assert server.logins == logins
 
 
+@pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("answer", ["status report", "debit"])
 @pytest.mark.parametrize("resolution", [None, *Resolution])
 def test_the_banks_answer_ends_an_unknown_outcome_and_beats_operators(connector, answer, resolution):

@@ -48,6 +48,7 @@ def test_a_second_bank_on_the_same_journal_does_not_start(bank: BankProcess, tmp
     assert "another bank" in said
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize(
     ("variable", "value"),
     [

@@ -225,6 +225,7 @@ def test_a_database_that_does_not_answer_hides_nothing_else(
     assert checks["broker"]["ok"]
 
 
+@pytest.mark.release
 def test_a_locked_table_concerns_only_the_check_that_reads_it(set_up: Holdfast, database_url: str) -> None:
     with psycopg.connect(database_url) as connection:
         connection.execute("LOCK TABLE recorded_messages")
@@ -280,6 +281,7 @@ def test_a_slow_broker_is_checked_to_the_end(set_up: Holdfast, broker_url: str, 
     assert "slow" in checks["topology"]["detail"]
 
 
+@pytest.mark.release
 def test_connection_limit_is_reported_with_the_brokers_message(
     set_up: Holdfast, broker: PrivateRabbitMQ, broker_url: str
 ) -> None:

@@ -96,6 +96,7 @@ def test_external_cc_header_copies_nothing_when_the_message_fails(url: str) -> N
     assert depth(url, "escrow.hold") == 0
 
 
+@pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize(
     "headers",
     [

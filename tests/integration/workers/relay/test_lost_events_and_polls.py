@@ -109,6 +109,7 @@ def test_the_gauge_measures_a_deferred_event_whose_queue_has_caught_up(harness, 
         assert read_deferred_seconds(connection)["event"] >= 86_400
 
 
+@pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("polls", [0, 3, 6, 7, 9])
 def test_a_lost_poll_is_replaced_soon_after_its_time_and_keeps_its_back_off(make_harness, polls):
     bank = ScriptedBank(submit=[PENDING], find=[PENDING])

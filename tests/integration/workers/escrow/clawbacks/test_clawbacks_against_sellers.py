@@ -180,6 +180,7 @@ def test_the_database_itself_refuses_a_negative_debt(harness: Harness, change: s
         harness.execute(f"UPDATE receivables SET {change} WHERE shop_id = :shop", shop=shop)
 
 
+@pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("how", ["refused", "returned", "rejected in review"])
 @pytest.mark.parametrize(("clawed_back", "left"), [(4_000, (6_000, 0)), (15_000, (0, 5_000))])
 def test_money_of_a_payout_that_comes_back_pays_debts_first(

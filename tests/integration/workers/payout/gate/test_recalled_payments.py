@@ -71,6 +71,7 @@ def test_a_repeated_request_is_settled_by_its_lost_payment(market, order):
     assert market.violations() == []
 
 
+@pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("order", ORDERS)
 @pytest.mark.parametrize("was_paid", [False, True])
 def test_a_request_for_another_account_stops_payouts_until_it_is_resolved(market, order, was_paid):

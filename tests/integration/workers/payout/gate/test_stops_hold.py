@@ -20,8 +20,8 @@ def reported(market, result, key):
     return {amounts[id_] for id_ in result.data[key]}
 
 
-@pytest.mark.matrix(keep=17)
-@pytest.mark.parametrize("stage", ["holdfast", "connector", "file"])
+@pytest.mark.matrix(keep=len(STOPS))
+@pytest.mark.parametrize("stage", ["connector", "file", "holdfast"])
 @pytest.mark.parametrize("name", STOPS)
 def test_a_stop_before_the_upload_wins(market, name, stage):
     stop = STOPS[name]

@@ -193,12 +193,14 @@ def test_an_event_whose_business_key_is_taken_is_reported(market, key):
     assert named(findings) == [(lost.envelope.id, newer.envelope.id, key[1])]
 
 
+@pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("key", RIVALS, ids="/".join)
 def test_a_conflict_that_the_lost_database_had_rejected_too_is_no_finding(market, key):
     first, second = RIVALS[key](market)
     assert run(market, [first, second], []) == []
 
 
+@pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("key", [key for key in RIVALS if key[0].startswith(("order", "withdrawal", "ref"))])
 @pytest.mark.parametrize("is_first_lost", [False, True])
 def test_a_newer_repeat_of_the_first_request_displaces_nothing(market, key, is_first_lost):
@@ -261,6 +263,7 @@ SEALED = {
 }
 
 
+@pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("is_detected", [True, False])
 @pytest.mark.parametrize("request_", SEALED)
 def test_an_honest_repeat_that_is_sealed_again_is_no_finding(market, request_, is_detected):
