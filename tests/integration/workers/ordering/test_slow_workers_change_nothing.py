@@ -26,6 +26,10 @@ HISTORIES = int(os.environ.get("HOLDFAST_ORDERING_HISTORIES", "45"))
 SEED = int(os.environ.get("HOLDFAST_MODEL_SEED", "1"))
 # So many histories share a database, its queues and their stalls.
 TOGETHER = min(200, -(-HISTORIES // 3))
+GROUPS = -(-HISTORIES // TOGETHER)
+IS_MANUAL = "HOLDFAST_ORDERING_HISTORIES" in os.environ
+# CI runs every group promptly, to see every type of event, and one of them slowly as well.
+STALLED_GROUPS = [GROUPS] if IS_MANUAL else [1, pytest.param(GROUPS, marks=pytest.mark.release)]
 BURSTS = 3
 # Longer than a protection period and a cooling-off, so that no event is near a deadline.
 LEAP = timedelta(days=4)
@@ -183,8 +187,8 @@ def find_untraced(harness):
     return untraced
 
 
-def compare(engine, clock, public_jwk, group):
-    """Return the histories of one group, the prompt run's outcomes, and where the slow run differs."""
+def compare(engine, clock, public_jwk, group, *, stalls):
+    """Return the histories of one group, the prompt run's outcomes, and where a slow run differs, if any."""
     histories = [History(f"{SEED}-{group}-{number}", public_jwk) for number in range(TOGETHER)]
     prompt = PromptQueues(engine, clock)
     run_promptly(prompt, histories)
@@ -192,6 +196,8 @@ def compare(engine, clock, public_jwk, group):
     if group == 0:
         assert find_untraced(prompt.harness) == set()
     expected = outcomes(prompt, labels)
+    if not stalls:
+        return histories, expected, {}
     slow = SlowQueues(engine, clock, f"{SEED}-{group}")
     run_slowly(slow, histories)
     found = outcomes(slow, labels)
@@ -216,11 +222,12 @@ def describe(history, differences):
     return "\n".join(lines)
 
 
-@pytest.mark.timeout(0 if "HOLDFAST_ORDERING_HISTORIES" in os.environ else 600)
-def test_stalled_and_failing_consumers_change_no_outcome_and_no_balance(engine, clock, public_jwk):
+@pytest.mark.timeout(0 if IS_MANUAL else 600)
+@pytest.mark.parametrize("stalled", STALLED_GROUPS)
+def test_stalled_and_failing_consumers_change_no_outcome_and_no_balance(engine, clock, public_jwk, stalled):
     sent, answers, changed, stories = Counter(), Counter(), Counter(), []
-    for group in range(-(-HISTORIES // TOGETHER)):
-        histories, expected, differences = compare(engine, clock, public_jwk, group)
+    for group in range(GROUPS):
+        histories, expected, differences = compare(engine, clock, public_jwk, group, stalls=group < stalled)
         sent.update(event.envelope.type for one in histories for burst in one.bursts for event in burst)
         answers.update(
             (key[1], *answer) for key, one in expected.items() if isinstance(one, set) for answer in one
