@@ -21,6 +21,9 @@ from msgspec import Struct
 from ledger.ids import SellerId
 from ledger.money import share_out
 
+# How long a notice waits for its order.
+NOTICE_EXPIRY_DAYS: Final = 30
+
 
 class CaseKind(StrEnum):
     REFUND = "refund"

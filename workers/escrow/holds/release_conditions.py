@@ -8,7 +8,8 @@ A hold is released when all of these are true:
    period that starts at funding counts from the order's last funding.
 3. Every event that could reduce it, and that reached the broker before the last of the other conditions was
    met, has been processed. No replay of lost events is still behind its release time. `handlers` does the
-   waiting for events, before and after it calls `decide_release`.
+   waiting for events, before and after it calls `decide_release`. A notice that preceded its order counts
+   as processed only once the order has it.
 4. The bank has credited the order, or the hold's funding policy is `announced`. A card order may be funded
    in the same transaction (`provider_fees`).
 5. The order is not charged back, and no unresolved bank debit may concern it.
@@ -60,6 +61,7 @@ class Hold(Struct, frozen=True, gc=False):
     must_start_period: bool = False
     delayed_until: datetime | None = None
     is_paused: bool = False
+    awaits_notice: bool = False
 
     @property
     def due_at(self) -> datetime:
@@ -143,7 +145,7 @@ def decide_release(  # noqa: PLR0911 - one return for each condition
         confirmed_until: the latest time that a second clock confirms, within a tolerance.
         due_until: how far the replay has progressed; None if there is no replay.
         restored_to: the replay's restore point. A hold counts as due from a credit or resolution before it.
-        again_at: when to retry a hold that the replay delays.
+        again_at: when to retry a hold that the replay or a notice delays.
         within_limit: whether a release without a credit stays within the shop's exposure limit.
     """
     if hold.must_start_period:
@@ -152,7 +154,7 @@ def decide_release(  # noqa: PLR0911 - one return for each condition
         return NoAction(hold.hold_id)
     if now < hold.due_at:
         return Wait(hold.hold_id, until=hold.due_at)
-    if due_until is not None and _due_in_replay(hold, restored_to) > due_until:
+    if hold.awaits_notice or (due_until is not None and _due_in_replay(hold, restored_to) > due_until):
         return Wait(hold.hold_id, until=again_at or now)
     missing = _find_missing(hold, within_limit=within_limit)
     if missing is not None:

@@ -19,8 +19,7 @@ from accounting.facts import (
 from accounting.reconciliation.reversal_store import awaits_debit_sql
 from infra.postgres.arrays import array_of, uuid_array
 from infra.postgres.bulk import columns_of, insert_unless_known, sorted_by
-from infra.postgres.deployment import Gate
-from infra.postgres.lookups import FENCE, filter_sql, has_key_sql, lookup_sql
+from infra.postgres.lookups import filter_sql, has_key_sql, lookup_sql
 from infra.postgres.tables import holds
 from infra.rabbitmq.delay_lanes import MAX_DELAY_MS
 from ledger.commission import Commission
@@ -29,7 +28,11 @@ from ledger.states import HoldState
 from workers.escrow.holds.commission_store import commission_sql
 from workers.escrow.holds.decisions import Funding, NewHold, Part, Payment
 from workers.escrow.holds.release_conditions import Hold, Release
-from workers.escrow.holds.release_conditions_store import funding_sql, must_start_period_sql
+from workers.escrow.holds.release_conditions_store import (
+    awaits_notice_sql,
+    funding_sql,
+    must_start_period_sql,
+)
 from workers.escrow.interruptions.store import due_at_sql
 
 # An enum lookup by value costs more than constructing the whole row.
@@ -64,7 +67,7 @@ _READ_LOCKED = text(f"""
            {funding_sql("h", "s")} AS funding,
            {is_funded_sql("p")} AS funded,
            p.charged_back_at IS NOT NULL AS charged_back,
-           {awaits_debit_sql("p")} AS awaits_debit,
+           {awaits_debit_sql("p")} AS awaits_debit, {awaits_notice_sql("p")} AS awaits_notice,
            greatest(h.allowed_at, p.funded_at) AS allowed_at,
            h.was_blocked IS TRUE AS was_blocked,
            {must_start_period_sql("h", "p.funded_at")} AS must_start_period,
@@ -109,10 +112,7 @@ def find_payments(connection: Connection, payment_ids: Sequence[UUID]) -> list[P
                    nullif(refund_days, 0) AS refund_days,
                    charged_back_at IS NOT NULL OR missing_minor <> shared_minor AS has_chargeback,
                    nullif(period_starts = 'funding' AND p.provider IS NULL, false) AS starts_at_funding,
-                   p.provider IS NOT NULL AND EXISTS (
-                       SELECT FROM card_notices AS n
-                       WHERE (n.provider, n.provider_reference) = (p.provider, p.provider_reference) {FENCE}
-                   ) AND {Gate.RELEASE_0_10.sql} AS has_notices
+                   {awaits_notice_sql("p")} AS has_notices
             FROM unnest(CAST(:ids AS uuid[])) WITH ORDINALITY AS given(id, position)
             -- Forces index lookups: with stale statistics the planner would choose a sequential scan.
             CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = given.id LIMIT 1) AS p
@@ -220,6 +220,7 @@ def lock_holds(connection: Connection, hold_ids: Sequence[UUID]) -> list[Hold]:
             must_start_period=row.must_start_period,
             delayed_until=row.due_at,
             is_paused=row.due_at is None,
+            awaits_notice=row.awaits_notice,
         )
         for row in connection.execute(_READ_LOCKED, {"ids": ids})
     ]

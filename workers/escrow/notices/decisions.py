@@ -19,8 +19,6 @@ from workers.refusals import Refused
 
 # Each notice reads all notices of its payment.
 MAX_NOTICES_PER_PAYMENT: Final = 1_000
-# How long a notice waits for its order.
-EXPIRY_DAYS: Final = 30
 # An outcome dated far ahead would outrank every other until then. This much allows for two clocks.
 _MAX_AHEAD: Final = timedelta(minutes=5)
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
@@ -81,23 +79,29 @@ def decide_cases(
     return [_decide_case(of_case[case_id], splits_minor, currency) for case_id in sorted(of_case)]
 
 
+def find_naming_notice(notices: Sequence[Notice], splits_minor: Mapping[SellerId, int]) -> Notice | None:
+    """Return the last of a case's notices that has shares which count."""
+    return next(
+        (one for one in notices[::-1] if one.shares and not find_stranger(one.shares, splits_minor)), None
+    )
+
+
 def _decide_case(notices: Sequence[Notice], splits_minor: Mapping[SellerId, int], currency: str) -> Case:
     """
     The latest outcome by the provider's time counts, and the sellers that were sent last.
 
-    Shares follow the case's amount: 30.00 and 20.00 of a dispute of 50.00 are 15.00 and 10.00 once it is lost
-    with 25.00. An amount in another currency is unknown, so the shares count as they are.
+    Shares rise with the case's amount, and fall as far as they must to fit it: 30.00 and 20.00 of a dispute
+    are 15.00 and 10.00 once it is lost with 25.00. An amount in another currency changes no share.
     """
     latest = max(notices, key=_rank)
-    naming = next(
-        (one for one in notices[::-1] if one.shares and find_stranger(one.shares, splits_minor) is None), None
-    )
+    naming = find_naming_notice(notices, splits_minor)
     named = sorted(naming.shares.items()) if naming else []
     named_minor = sum(minor for _, minor in named)
     whole_minor = max(named_minor, naming.amount_minor if naming and naming.currency == currency else 0)
     is_estimate = latest.currency != currency
     amount_minor = (whole_minor or sum(splits_minor.values())) if is_estimate else latest.amount_minor
-    parts = share_out(amount_minor, [*(minor for _, minor in named), whole_minor - named_minor])
+    risen_minor = named_minor * max(amount_minor, whole_minor) // max(1, whole_minor)
+    parts = share_out(min(amount_minor, risen_minor), [minor for _, minor in named])
     return Case(
         case_id=latest.case_id,
         kind=latest.kind,
@@ -105,7 +109,7 @@ def _decide_case(notices: Sequence[Notice], splits_minor: Mapping[SellerId, int]
         amount_minor=amount_minor,
         occurred_at_us=(latest.occurred_at - _EPOCH) // timedelta(microseconds=1),
         shares=tuple(
-            (id_, min(minor, splits_minor[id_])) for (id_, _), minor in zip(named, parts, strict=False)
+            (id_, min(minor, splits_minor[id_])) for (id_, _), minor in zip(named, parts, strict=True)
         ),
         is_estimate=is_estimate,
     )

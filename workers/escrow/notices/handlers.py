@@ -5,7 +5,7 @@ Each update starts from all notices of the order, so their order and their repea
 suspended shop's notices freeze at once, like its disputes, and do nothing else until it is resumed.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from typing import Final
@@ -30,6 +30,7 @@ from workers.escrow.notices.decisions import (
     Notice,
     began_with_other_events,
     decide_cases,
+    find_naming_notice,
     find_stranger,
     refuse_notice,
 )
@@ -178,9 +179,18 @@ class _OrderCases:
             warnings.append(f"shares: {stranger} is not a seller of this order, so the shares are ignored")
         elif data.shares and data.case_id in self._losses and self._losses[data.case_id].shares:
             warnings.append("shares: the `loss.assigned` with this id replaces them")
+        elif data.shares and self._find_named(data.case_id) != {
+            one.seller_id: one.amount for one in data.shares
+        }:
+            warnings.append("shares: a later notice has replaced them, and a repeat changes nothing")
         if data.currency != self.order.currency:
             warnings.append(f"currency: the order is in {self.order.currency}, so the amount is ignored")
         return "; ".join(warnings) or None
+
+    def _find_named(self, case_id: str) -> Mapping[SellerId, int] | None:
+        notices = [notice for notice in self.find_notices() if notice.case_id == case_id]
+        naming = find_naming_notice(notices, self._splits_minor)
+        return naming.shares if naming else None
 
     def _is_ignored(self, case_id: str) -> bool:
         is_known = case_id in self._losses and self._losses[case_id].case is not None

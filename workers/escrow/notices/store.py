@@ -14,11 +14,12 @@ from infra.postgres.arrays import uuid_array
 from infra.postgres.deployment import Gate
 from infra.postgres.lookups import FENCE, lookup_sql
 from infra.postgres.tables import card_notices, payments, shops
-from ledger.card_cases import CaseKind, CaseOutcome
+from ledger.card_cases import NOTICE_EXPIRY_DAYS, CaseKind, CaseOutcome
 from ledger.ids import ShopId, key_id
 from schemas.notices import NoticeReported
 from workers.escrow.disputes.store import Order, OrderKey
-from workers.escrow.notices.decisions import EXPIRY_DAYS, Notice
+from workers.escrow.holds.release_conditions_store import is_early_notice_sql
+from workers.escrow.notices.decisions import Notice
 
 _N: Final = card_notices.c
 _PAYMENTS: Final = lookup_sql("payments", "shop_id, order_id", {"payment_id": "CAST(:ids AS uuid[])"})
@@ -86,7 +87,7 @@ def attach_notices(connection: Connection, order: Order) -> None:
         update(card_notices)
         .where(p.payment_id == order.payment_id, _N.order_id.is_(None), _N.shop_id == p.shop_id)
         .where(_N.provider == p.provider, _N.provider_reference == p.provider_reference)
-        .where(_N.received_at > p.received_at - timedelta(days=EXPIRY_DAYS))
+        .where(_N.received_at > p.received_at - timedelta(days=NOTICE_EXPIRY_DAYS))
         .values(order_id=order.order_id)
     )
 
@@ -135,7 +136,7 @@ def find_orders_to_update(connection: Connection, *, limit: int) -> list[UUID]:
             WHERE (provider, provider_reference) = (n.provider, n.provider_reference) AND state = 'received'
             {FENCE}
         ) AS p
-        WHERE n.order_id IS NULL AND n.received_at > now() - make_interval(days => {EXPIRY_DAYS})
+        WHERE {is_early_notice_sql("n")}
           AND p.shop_id = n.shop_id AND EXISTS (SELECT FROM holds WHERE payment_id = p.payment_id)
         UNION
         SELECT p.payment_id FROM card_notices AS n JOIN shops AS s USING (shop_id)

@@ -10,8 +10,8 @@ from sqlalchemy import Connection, Row, text
 
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE
-from ledger.card_cases import Case, CaseKind, CaseOutcome
-from workers.escrow.notices.decisions import EXPIRY_DAYS, Notice, began_with_other_events, decide_cases
+from ledger.card_cases import NOTICE_EXPIRY_DAYS, Case, CaseKind, CaseOutcome
+from workers.escrow.notices.decisions import Notice, began_with_other_events, decide_cases
 from workers.query.listing.filters import by_ids_sql
 
 
@@ -22,7 +22,7 @@ def notices_of_sql(payment: str) -> str:
         WHERE (n.provider, n.provider_reference) = ({payment}.provider, {payment}.provider_reference)
           AND n.shop_id = {payment}.shop_id AND {payment}.state = 'received'
           AND (n.order_id IS NOT NULL
-               OR n.received_at > {payment}.received_at - make_interval(days => {EXPIRY_DAYS}))
+               OR n.received_at > {payment}.received_at - make_interval(days => {NOTICE_EXPIRY_DAYS}))
         {FENCE}
     """
 

@@ -89,6 +89,9 @@ def test_the_freeze_follows_the_sellers_and_the_outcome(shop, order):
         shop.notify(order, "x", state, 4_000, shares=shares, minute=minute)
         seen.append(frozen(shop))
     assert seen == ["ab", "a", "b", "b", "", "", "b"]
+    assert [bool(one.get("warning")) for one in emitted(shop, "notice.accepted")] == [
+        one == 3 for one in range(7)
+    ]
     # A shop's books take a hold as frozen while one of its disputes is open.
     changes = {one["dispute_id"]: one["change"] for one in emitted(shop, "dispute.accepted")}
     assert [

@@ -72,6 +72,7 @@ def test_the_latest_outcome_counts_in_any_order(notices, state):
          {"A": 15_00, "B": 10_00}, "AB"),
         ([notice("dispute open", 0, 20_00, A=20_00), notice("dispute lost", 1, 60_00)], {"A": 60_00}, "A"),
         ([notice("dispute open", B=40_00), notice("dispute lost", 1, 100_00)], {"B": 40_00}, "AB"),
+        ([notice("inquiry open", 0, 100_00, A=60_00), notice("dispute lost", 1, 60_00)], {"A": 60_00}, "A"),
         ([notice("dispute open", A=10_00)], {"A": 10_00}, "AB"),
         ([notice("dispute open", 0, 10_00, A=60_00)], {"A": 10_00}, "A"),
         ([notice("dispute open", 0, 6_500_00, currency="JPY", B=40_00)], {"B": 40_00}, "B"),
