@@ -23,6 +23,11 @@ These tables are covered only in part:
   entries, orders and postings; lines also with their signed events, until those are archived.
 - `losses`: compared with signed events or operators' actions, with their answers, and with what each seller
   bears; a loss that is marked as waiting suspends the last comparison, and shows in `holdfast trace`.
+- `card_notices`: compared with their signed events, answers and orders, and with the cases in `losses` and
+  the freezes in `disputes`; `sent_at` only until its message is archived. Not noticed, if the case is
+  changed to match: marking a notice as waiting, which the relay undoes; detaching one that preceded its
+  order; and changing `received_at`, which orders the notices of one second. Nor is ending the freeze of a
+  lost or refunded case before its line, with a forged `dispute.accepted`.
 - `password_attempts`: accepted attempts are compared with withdrawals, schedules and password changes;
   refused ones are not.
 - `seller_links`: compared with their signed events, and with the seller page's requests of the last 30 days;

@@ -99,6 +99,9 @@ _FIRST: Final = (
               WHERE c.claim_id {_TOUCHED}
         UNION SELECT payment_id FROM public.card_movements WHERE movement_id {_TOUCHED}
         UNION SELECT payment_id FROM public.card_adjustments WHERE adjustment_id {_TOUCHED}
+        UNION SELECT p.payment_id FROM public.card_notices AS n
+              JOIN public.payments AS p USING (shop_id, order_id)
+              WHERE greatest(n.received_at, n.applied_at) >= :moment
         UNION SELECT payment_id FROM public.taken_parts WHERE part_id {_TOUCHED}
         UNION SELECT payment_id FROM public.taken_parts WHERE greatest(taken_at, returned_at) >= :moment
         UNION SELECT payment_id FROM public.refunds
@@ -131,6 +134,13 @@ _OF_MONEY: Final = (
     ("taken_parts", "payment_id; hold_id", _OF_ORDERS),
     ("card_movements", "payment_id; movement_id", _OF_ORDERS),
     ("card_adjustments", "payment_id; adjustment_id", _OF_ORDERS),
+    (
+        "card_notices",
+        "shop_id, order_id",
+        """notice_key IN (
+            SELECT notice_key FROM public.card_notices JOIN pg_temp.payments USING (shop_id, order_id)
+            UNION SELECT notice_key FROM public.card_notices WHERE received_at >= :moment)""",
+    ),
     (
         "refunds",
         "payment_id; refund_key; shop_id, order_id",

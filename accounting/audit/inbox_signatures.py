@@ -16,6 +16,7 @@ from sqlalchemy import Connection, text
 
 from accounting.audit.agent_events import find_unlinked
 from accounting.audit.signed_lines import find_changed_lines
+from accounting.audit.signed_notices import find_redated_notices
 from accounting.retention.horizon_store import Kind, find_archived_before
 from infra.crypto.signatures import Scheme, SignatureRefused, VerifyingKey, verify
 from infra.keys.senders import SIGNED_AFTER_EXPIRY
@@ -36,6 +37,7 @@ from schemas.envelope import (
 )
 from schemas.event_data import AGENT_SCOPE
 from schemas.inbound import INBOUND, InvalidData, hash_of_raw, types_in, validate_data
+from schemas.notices import NoticeReported
 from schemas.one_pass import FastOrder, read_orders_paid
 from schemas.reasons import QuarantineReason
 
@@ -226,6 +228,7 @@ def find_faults(
     events: list[_Hashed] = []
     bodies: list[bytes] = []
     of_agents: list[Envelope] = []
+    notices: list[tuple[Envelope, int]] = []
     for one in kept:
         if one.was_dropped:
             continue
@@ -239,11 +242,15 @@ def find_faults(
         else:
             events += in_it
             bodies.append(one.message.body)
+            notices += [
+                (event, one.message.timestamp) for event, _ in in_it if event.type == NoticeReported.TYPE
+            ]
             if AGENT_SCOPE in keys[one.message.key_id].scopes:
                 of_agents += [event for event, _ in in_it]
     if not events:
         return
     yield from find_changed_lines(connection, events)
+    yield from find_redated_notices(connection, notices, row.proof_id)
     yield from find_unlinked(connection, of_agents, row.proof_id)
     known = {
         (found.source, found.event_id): (found.type, bytes(found.content_hash), found.proof_id)

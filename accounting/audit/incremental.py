@@ -41,6 +41,7 @@ _TOUCHED: Final = frozenset(
         *("postings_have_their_rows", "refunds_return_their_orders", "card_payments_add_up"),
         *("card_losses_count_once", "carry_overs_add_up", "named_fees_add_up", "named_fees_were_signed"),
         *("seller_credits_add_up", "seller_credits_were_requested", "standing_rules_were_agreed"),
+        *("notices_were_signed", "cases_follow_their_notices", "freezes_follow_their_cases"),
     }
 )
 # Balances, read from the subtotals if those still match the checkpoint.

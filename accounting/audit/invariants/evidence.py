@@ -10,6 +10,7 @@ from typing import Final
 
 from accounting.audit.invariants.check import OVERLAP, Check, listed
 from accounting.audit.invariants.protection import deadline_sql
+from accounting.audit.invariants.signed_content import NOTICE_KEY
 from accounting.derived_ids import attempt_suffix, derived_id, key_id
 from ledger.accounts import HOUSE
 from ledger.postings import PostingKind
@@ -184,6 +185,14 @@ _SUBJECTS: Final = (
         f"{_by_key('losses', 'loss_id')} AND {_SAME_ORDER}",
         f"CASE e.event_id WHEN {_LOSS_WITHDRAWN} THEN r.withdrawn_at ELSE r.assigned_at END IS NOT NULL",
     ),
+    # Notices with the same content share a row.
+    _Subject(
+        ("notice.accepted",),
+        "case_id",
+        f"""LEFT JOIN inbox AS i ON (i.source, i.event_id) = ('/shops/' || e.shop_id, e.data ->> 'event_id')
+            LEFT JOIN card_notices AS r ON r.notice_key = {NOTICE_KEY}""",
+        f"r.case_id = e.data ->> 'case_id' AND (e.data ->> 'order_id' IS NULL OR {_SAME_ORDER})",
+    ),
     # Operators can import a rejected withdrawal after a restore, so only its existence is certain.
     _Subject(
         ("withdrawal.rejected",),
@@ -269,7 +278,7 @@ CHECKS: Final = (
     Check(
         8,
         "events_have_their_rows",
-        "each dispute, refund, withdrawal or rejection that a shop was sent exists as it was reported",
+        "each dispute, refund, notice, withdrawal or rejection that a shop was sent exists as reported",
         _EVENTS_HAVE_THEIR_ROWS,
     ),
 )

@@ -3,7 +3,6 @@
 from typing import Final
 
 from accounting.audit.invariants.check import BOUND, Check, listed
-from accounting.audit.invariants.conditions import is_ended_by_case_sql
 from accounting.derived_ids import attempt_suffix, derived_id, key_id
 from accounting.retention.horizon_store import Kind, removed_before_sql
 from infra.postgres.tables import IS_ANSWER
@@ -93,10 +92,10 @@ _EVERY_FACT_HAS_ITS_EVENT = f"""
         UNION ALL
         SELECT shop_id, {key_id("answer:dispute.opened", "shop_id", "dispute_id")},
                CASE state WHEN 'rejected' THEN 'dispute.rejected' ELSE 'dispute.accepted' END
-        FROM disputes WHERE case_id IS NULL
+        FROM disputes
         UNION ALL
         SELECT shop_id, {key_id("answer:dispute.resolved", "shop_id", "dispute_id")}, 'dispute.accepted'
-        FROM disputes AS d WHERE state = 'resolved' AND NOT {is_ended_by_case_sql("d")}
+        FROM disputes WHERE state = 'resolved'
         UNION ALL
         SELECT d.shop_id, {derived_id("'hold_frozen:' || f.hold_id", "f.dispute_key")}, 'hold.frozen'
         FROM dispute_holds AS f JOIN disputes AS d ON d.dispute_key = f.dispute_key

@@ -8,6 +8,7 @@ tests/unit/accounting/audit/test_signed_content.py holds the two equal.
 from typing import Final
 
 from accounting.audit.invariants.check import Check
+from accounting.derived_ids import key_id
 
 # As schemas/event_data.py hashes: the type, a line feed, and compact JSON of the validated fields in order.
 _HASH: Final = "sha256(convert_to('{type}' || chr(10) || '{{' || {fields} || '}}', 'UTF8'))"
@@ -272,7 +273,35 @@ _NAMED_FEES_WERE_SIGNED: Final = f"""
           AND l.dispute_shares IS NOT NULL)
 """
 
+_NOTICE: Final = _content_hash(
+    "notice.reported",
+    *(_text(name, f"n.{name}") for name in ("provider", "provider_reference", "case_id", "kind", "outcome")),
+    *(_number("amount", "n.amount_minor"), _text("currency", "n.currency")),
+    _instant("occurred_at", "n.occurred_at") + _if_given(_number("shares", _SHARES)),
+)
+# For the row `i` of `inbox`, and the event `e` that answers it.
+NOTICE_KEY: Final = key_id("notice", "e.shop_id", "encode(i.content_hash, 'hex')")
+# A rejected notice is signed too, so the answer counts. Retention deletes neither it nor the inbox row.
+_NOTICES_WERE_SIGNED: Final = f"""
+    SELECT 'notice ' || n.shop_id || '/' || n.event_id AS example,
+           (i.content_hash, n.content_hash, n.notice_key, e.type)
+           IS DISTINCT FROM ({_NOTICE}, i.content_hash, {NOTICE_KEY}, 'notice.accepted')
+           OR n.sent_at > i.received_at
+           OR n.order_id IS NOT NULL AND (p.provider, p.provider_reference, p.state)
+              IS DISTINCT FROM (n.provider, n.provider_reference, 'received') AS broken
+    FROM card_notices AS n
+    LEFT JOIN inbox AS i ON (i.source, i.event_id) = ('/shops/' || n.shop_id, n.event_id)
+    LEFT JOIN events AS e ON e.event_id = i.answer_id
+    LEFT JOIN payments AS p ON (p.shop_id, p.order_id) = (n.shop_id, n.order_id)
+"""
+
 CHECKS: Final = (
+    Check(
+        6,
+        "notices_were_signed",
+        "each card notice matches an accepted, signed event in every field, and belongs to its own order",
+        _NOTICES_WERE_SIGNED,
+    ),
     Check(
         6,
         "named_fees_were_signed",

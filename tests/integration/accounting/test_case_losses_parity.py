@@ -1,15 +1,19 @@
-"""The audit's SQL and `ledger.card_cases` attribute a loss to the same sellers, to the cent."""
+"""The audit's SQL and the engine derive the same cases, and attribute a loss alike, to the cent."""
 
 import json
 import random
 from collections import Counter
+from dataclasses import asdict
+from datetime import UTC, datetime, timedelta
 
-from msgspec import to_builtins
+from msgspec import convert, to_builtins
 from sqlalchemy import text
 
 from accounting.audit.invariants.case_losses import borne_through_cases_sql
+from accounting.audit.invariants.notices import case_sql
 from ledger.card_cases import Case, CaseKind, CaseOutcome, attribute_loss
 from schemas.notices import OUTCOMES_OF_KIND
+from workers.escrow.notices.decisions import Notice, decide_cases
 
 # Their order differs between collations.
 SELLERS, CASE_IDS = ("B", "a", "c"), ("B", "Z", "a", "c", "d")
@@ -27,6 +31,17 @@ OF_EACH = f"""
         declared_minor bigint)
     ORDER BY place
 """
+CASE = case_sql(
+    "SELECT * FROM json_populate_recordset(CAST(NULL AS card_notices), given.notices)",
+    "SELECT key AS seller_id, CAST(value AS bigint) AS amount_minor FROM jsonb_each(given.splits)",
+    "'EUR'",
+)
+CASE_OF_EACH = f"""
+    SELECT ({CASE})
+    FROM json_to_recordset(CAST(:given AS json)) AS given(place int, notices json, splits jsonb)
+    ORDER BY place
+"""
+START = datetime(2026, 1, 5, tzinfo=UTC)
 
 
 def draw_case(chance, case_id, most):
@@ -56,3 +71,41 @@ def test_the_audit_attributes_a_loss_as_the_ledger_does(engine):
         found = connection.scalars(text(OF_EACH), {"given": json.dumps(given)}).all()
     for (cases, rooms, sums), borne in zip(orders, found, strict=True):
         assert Counter(borne) == attribute_loss(cases, rooms, **sums), (cases, rooms, sums)
+
+
+def draw_notice(chance, second, most):
+    kind = chance.choice(list(OUTCOMES_OF_KIND))
+    named = chance.sample((*SELLERS, "stranger"), chance.randrange(4))
+    return Notice(
+        case_id="x",
+        kind=CaseKind(kind),
+        outcome=CaseOutcome(chance.choice(OUTCOMES_OF_KIND[kind])),
+        amount_minor=chance.randrange(1, 2 * most),
+        currency=chance.choice(("EUR", "EUR", "USD")),
+        occurred_at=START + timedelta(microseconds=chance.randrange(2)),
+        shares={id_: chance.randrange(1, most) for id_ in named},
+        event_id="e",
+        content_hash=b"",
+        received_at=START + timedelta(seconds=second),
+        is_applied=True,
+    )
+
+
+def as_row(notice):
+    shares = [{"seller_id": id_, "amount": minor} for id_, minor in notice.shares.items()]
+    return asdict(notice) | {"shares": shares or None, "sent_at": notice.received_at, "content_hash": None}
+
+
+def test_the_audit_derives_a_case_as_the_worker_does(engine):
+    chance, orders = random.Random(1), []  # noqa: S311
+    for most in chance.choices((3, 100, 10**14), k=2_000):
+        notices = [draw_notice(chance, second, most) for second in range(chance.randint(1, 4))]
+        orders.append((notices, {id_: chance.randrange(1, 2 * most) for id_ in SELLERS}))
+    given = [
+        {"place": place, "notices": list(map(as_row, notices)), "splits": splits}
+        for place, (notices, splits) in enumerate(orders)
+    ]
+    with engine.connect() as connection:
+        found = connection.scalars(text(CASE_OF_EACH), {"given": json.dumps(given, default=str)}).all()
+    for (notices, splits), case in zip(orders, found, strict=True):
+        assert [convert(case, Case)] == decide_cases(notices, splits, "EUR"), (notices, splits)

@@ -19,7 +19,7 @@ from tests.integration.command_support.password_history import passwords_that_ch
 from tests.integration.command_support.proven import two_authenticated_operators
 from tests.integration.workers.escrow.disputes.dispute_support import a_part_is_taken_back
 from tests.workflow_support.banks import PENDING, REJECTED, SETTLED, ScriptedBank
-from tests.workflow_support.cards import line, parts_of, provider_settled
+from tests.workflow_support.cards import line, notice_reported, parts_of, provider_settled
 from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
     WRONG_PASSWORD,
@@ -325,12 +325,14 @@ def _what_a_restore_had_forgotten(engine: Engine, shop: str) -> None:
 
 
 def _a_settlement_that_waits(harness: Harness) -> None:
-    """A card order with a report whose credit has not arrived, and one that is refunded in full."""
+    """A card order with a won case and a report whose credit has not arrived, and one refunded in full."""
     shop, provider = harness.a_shop(), fresh("psp")
     harness.execute("INSERT INTO providers VALUES (:name, :shop, 'generic')", name=provider, shop=shop)
     order = order_data(provider=provider, provider_reference="pi_1")
     harness.send_orders(order_paid(shop, order))
     harness.send_bank_events(*map(provider_settled, parts_of(provider, "po_1", [line("payment", order)])))
+    for state in ("dispute open", "dispute won"):
+        harness.send_buyer_requests(notice_reported(shop, order, "dp_1", state, 100))
     refunded = order_data(provider=provider, provider_reference="pi_2", splits={"s-1": 700})
     harness.send_orders(order_paid(shop, refunded))
     harness.send_buyer_requests(refund_requested(shop, refunded, {"s-1": 700}))

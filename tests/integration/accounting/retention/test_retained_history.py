@@ -62,7 +62,7 @@ _EFFECTS = (
     *("postings", "payments", "holds", "bank_credits", "bank_debits", "bank_statements", "disputes"),
     *("refunds", "withdrawals", "transfers", "sellers", "destinations", "password_attempts", "settlements"),
     *("settlement_lines", "available_balances", "recorded_messages", "payout_schedules", "losses"),
-    "seller_credits",
+    *("seller_credits", "card_notices"),
 )
 
 
@@ -132,6 +132,8 @@ def _live_through_every_type(shop, clock):
     shop.send(
         cards.loss_assigned(shop.id, card, "dp_1", {"s-1": 100}), cards.loss_withdrawn(shop.id, card, "dp_1")
     )
+    for state in ("dispute open", "dispute won"):
+        shop.send(cards.notice_reported(shop.id, card, "dp_2", state, 1, occurred_at="2020-01-01T00:00:00Z"))
     clock.step(4 * DAY_SECONDS)
     shop.harness.fire_timers()
     allow_schedules(shop.harness, platform.shop)
@@ -227,7 +229,7 @@ def _failed(ran):
 def test_the_first_run_archives_and_the_second_deletes(old, holdfast):
     first, second = old.runs
     assert (first["events"]["archived"], first["inbox"]["archived"]) == (6, 12)
-    assert (first["signed_messages"]["archived"], first["password_attempts"]["archived"]) == (46, 2)
+    assert (first["signed_messages"]["archived"], first["password_attempts"]["archived"]) == (48, 2)
     for table, counts in first.items():
         assert counts["deleted"] == 0
         assert second[table] == {"archived": 0, "deleted": counts["archived"], "waiting": 0}
@@ -287,6 +289,9 @@ _BACKDATED = "UPDATE inbox SET received_at = received_at - interval '450 days' W
         ("DELETE FROM inbox WHERE type = 'bank.credited'", "lines_come_from_banks"),
         (f"DELETE FROM inbox WHERE type = 'order.paid' AND {_IS_OLD}", _PERIODS),
         ("DELETE FROM inbox WHERE type = 'seller.enrolled'", _PERIODS),
+        ("DELETE FROM inbox WHERE type = 'notice.reported'", _PERIODS),
+        ("DELETE FROM card_notices", "events_have_their_rows"),
+        ("UPDATE card_notices SET outcome = 'lost'", "notices_were_signed"),
         ("DELETE FROM password_attempts WHERE purpose = 'withdrawal'", "withdrawals_had_one_password"),
         (f"UPDATE payments SET content_hash = sha256('other') WHERE {_IS_OLD}", _PERIODS),
         (f"UPDATE bank_credits SET received_at = '2020-01-01' WHERE NOT {_IS_OLD}", _PERIODS),
