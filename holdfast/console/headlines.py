@@ -11,7 +11,7 @@ from ledger.waiting import OrderState, Why
 from workers.query.records.order_details import OrderDetails
 from workers.query.records.status import OrderStatus, ShownOrder, WithdrawalStatus
 from workers.query.trace.reasons import explain
-from workers.query.trace.timeline import WAITS, History, explain_delay
+from workers.query.trace.timeline import History, explain_delay
 
 # Where a withdrawal's money is, by its state.
 _WITHDRAWN: Final[Mapping[str, str]] = {
@@ -68,11 +68,11 @@ def headline(history: History, state: str | None, details: OrderDetails | None) 
         where = _where_order(status, history, details, is_unpaid=is_unpaid)
     else:
         where = _where_withdrawal(status)
-    return f"{where}{_waits(status, history.deferred, state)}."
+    return f"{where}{_waits(status, history, state)}."
 
 
-def _waits(status: OrderStatus | WithdrawalStatus, deferred: str | None, state: str | None) -> str:
-    waits = deferred or WAITS.get(status.why or "")
+def _waits(status: OrderStatus | WithdrawalStatus, history: History, state: str | None) -> str:
+    waits = history.deferred or history.explain_wait(status.why)
     if status.why == Why.PERIOD and isinstance(status, OrderStatus):
         if status.delay is not None:
             return f" and waits because {explain_delay(status.delay)}"
@@ -80,7 +80,7 @@ def _waits(status: OrderStatus | WithdrawalStatus, deferred: str | None, state: 
         return f" until the protection period ends on {moment(due)} UTC"
     if waits is None or status.state == "rejected":
         return ""
-    if status.why == Why.SELLER_FROZEN and not deferred:
+    if status.why == Why.SELLER_FROZEN and not history.deferred:
         return ". A seller is frozen, and cannot be paid out"
     if state == ShownOrder.REFUND_FAILED and status.why == Why.PEOPLE:
         return ". An operator must retry the refund, or record it as paid"

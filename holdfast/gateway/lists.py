@@ -116,6 +116,7 @@ def describe_dispute(dispute: disputes.Dispute) -> dict[str, object]:
         "order_id": dispute.order_id,
         "seller_ids": dispute.seller_ids,
         "complaint": dispute.complaint,
+        "case_id": dispute.case_id,
         "frozen": dispute.frozen_minor,
         "currency": dispute.currency,
         "reason": dispute.reason,

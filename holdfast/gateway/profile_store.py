@@ -129,5 +129,11 @@ def read_order_details(connection: Connection, shop_id: ShopId, order_id: str) -
     fields = {name: value for name, value in asdict(details).items() if name in published}
     fields["disputes"] = [describe_dispute(one) | {"created_at": one.opened_at} for one in details.disputes]
     for name in ("fees", "net_fees"):
-        fields[name] = [{"seller_id": seller, "amount": minor} for seller, minor in fields[name].items()]
+        fields[name] = _list_by_seller(fields[name])
+    for case in fields["cases"]:
+        case["shares"] = _list_by_seller(case["shares"])
     return resources.OrderDetails.model_validate(fields)
+
+
+def _list_by_seller(amounts_minor: dict[str, int]) -> list[dict[str, object]]:
+    return [{"seller_id": seller, "amount": minor} for seller, minor in amounts_minor.items()]

@@ -165,13 +165,18 @@ class ListedRefund(Listed):
 
 
 class ListedDispute(Listed):
-    """`complaint` is the `reason` of `dispute.opened`; `reason` says why the dispute was rejected."""
+    """
+    `complaint` is the `reason` of `dispute.opened`; `reason` says why the dispute was rejected.
+
+    One with a `case_id` is no buyer's complaint: Holdfast has opened it to freeze that card case's money.
+    """
 
     dispute_id: str
     state: DisputeState
     order_id: str
     seller_ids: tuple[str, ...]
     complaint: str
+    case_id: str | None = None
     frozen: int
     currency: str | None = None
     reason: str | None = None
@@ -231,6 +236,26 @@ class UnappliedPayment(Resource):
     returned: int
 
 
+class CaseShare(Resource):
+    seller_id: str
+    amount: int
+
+
+class CardCase(Resource):
+    """
+    A refund, an inquiry or a dispute, as its notices add up. `occurred_at` is the provider's time.
+
+    `amount` is absent if the provider stated it in another currency than the order's.
+    """
+
+    case_id: str
+    kind: Literal["refund", "inquiry", "dispute"]
+    outcome: Literal["open", "ended", "lost", "won", "refunded", "failed"]
+    amount: int | None = None
+    occurred_at: Moment
+    shares: tuple[CaseShare, ...]
+
+
 class OrderDetails(Resource):
     """What `GET /v1/order` adds to `order.status_reported`."""
 
@@ -240,6 +265,7 @@ class OrderDetails(Resource):
     fees: tuple[Commission, ...]
     net_fees: tuple[Commission, ...]
     disputes: tuple[ListedDispute, ...]
+    cases: tuple[CardCase, ...]
     provider: str | None = None
     provider_reference: str | None = None
     provider_fee: int | None = None

@@ -144,7 +144,7 @@ def clear_cards(team):
     inspect(team.settlement(), "settlement")
     team.do(team.ada.get_by_role("row", name="txn-odd-0"), "Resolve", {"Book to the shop": True})
     team.do(team.settlement(), "Book all to the shop")
-    team.do(team.row("Follow up card refunds", "r-card"), "Cancel")
+    team.do(team.row("Follow up card refunds and chargebacks", "r-card"), "Cancel")
     team.do(team.row("Cancel refunds of won disputes", "d-won"), "Cancel")
 
 

@@ -117,7 +117,7 @@ def list_disputes(
                 *(row.opened_at, row.shop_id, row.dispute_id, row.order_id),
                 _with_reason(row.state, "overdue" if row.is_overdue else row.reason),
                 ", ".join(f"{one}: {money(minor, row.currency or '')}" for one, minor in row.frozen.items()),
-                row.complaint,
+                _with_reason(row.complaint, "awaits its line" if row.awaits_line_since else None),
             )
             for row in rows
         ],
@@ -133,6 +133,8 @@ def _describe_dispute(dispute: Dispute) -> dict[str, object]:
         "state": dispute.state,
         "reason": dispute.reason,
         "complaint": dispute.complaint,
+        "case": dispute.case_id,
+        "awaits_line_since": dispute.awaits_line_since,
         "opened_at": dispute.opened_at,
         "resolved_at": dispute.resolved_at,
         "overdue": dispute.is_overdue,

@@ -5,6 +5,7 @@ from dataclasses import asdict
 from typing import Annotated, Any, Final
 
 import typer
+from sqlalchemy import Connection
 
 from accounting.actions.policy import Resource
 from accounting.actions.result import command_line, moment
@@ -14,12 +15,15 @@ from holdfast.cli.command_line import example
 from holdfast.cli.options import JsonOption, OptionalShopOption, OrderOption, WithdrawalOption, external_id
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.environment import Environment
+from ledger.card_cases import NOTICE_EXPIRY_DAYS
+from ledger.ids import OrderId, ShopId
 from ledger.waiting import Why
 from workers.query.records.order_details import OrderDetails, read_order_details
 from workers.query.records.status import Delay, OrderStatus
 from workers.query.trace.bank_trail import BankTrail, trace_entry, trace_transfer
+from workers.query.trace.notices import CardPayment, find_card_payments, trace_early_notices
 from workers.query.trace.order_history import trace_order
-from workers.query.trace.timeline import WAITS, History, explain_delay
+from workers.query.trace.timeline import History, explain_delay
 from workers.query.trace.withdrawal_history import trace_shop_payout, trace_withdrawal
 from workers.shops.store import is_shop
 
@@ -50,6 +54,14 @@ BankEntryOption = Annotated[
     ),
 ]
 
+CaseOption = Annotated[
+    str | None,
+    typer.Option(
+        "--case",
+        help="A card case's id, or its payment's reference at the provider.",
+    ),
+]
+
 
 @example("--shop acme --order o-1")
 def trace(
@@ -61,6 +73,7 @@ def trace(
         typer.Option("--payout", help="The reference of a shop payout.", callback=external_id),
     ] = None,
     *,
+    case: CaseOption = None,
     bank_line: BankEntryOption = None,
     transfer: Annotated[
         str | None,
@@ -77,30 +90,41 @@ def trace(
     Lists state changes, ledger entries and messages in time order.
     """
     if bank_line is not None or transfer is not None:
-        if (bank_line and transfer) or shop or order or withdrawal or payout:
+        if (bank_line and transfer) or shop or order or withdrawal or payout or case:
             raise BadUsage("give --bank-entry or --transfer alone")
         _trace_from_the_bank(bank_line, transfer or "", as_json=json)
         return
     if shop is None:
         raise BadUsage("give --shop with one of its ids, or --bank-entry or --transfer alone")
+    given = {"order": order, "withdrawal": withdrawal, "payout": payout, "case": case}
+    named = [(what, id_) for what, id_ in given.items() if id_ is not None]
+    if len(named) != 1:
+        raise BadUsage("give exactly one of --order, --withdrawal, --payout and --case")
+    _trace_record(shop, *named[0], outbox=outbox, json=json)
+
+
+def _trace_record(shop: ShopId, what: str, id_: str, *, outbox: bool, json: bool) -> None:
     with Environment(Resource.DATABASE).reading() as connection:
         if not is_shop(connection, shop):
             raise unknown("shop", shop)
-        match (order, withdrawal, payout):
-            case (str(id_), None, None):
-                what, history = "order", trace_order(connection, shop, id_, outbox=outbox or json)
-            case (None, str(id_), None):
-                what, history = "withdrawal", trace_withdrawal(connection, shop, id_, outbox=outbox or json)
-            case (None, None, str(id_)):
-                what, history = "payout", trace_shop_payout(connection, shop, id_, outbox=outbox or json)
-            case _:
-                raise BadUsage("give exactly one of --order, --withdrawal and --payout")
-        details = read_order_details(connection, shop, id_) if order and history.status else None
+        if what == "case":
+            payment = _find_card_payment(connection, shop, id_)
+            if payment.order_id is None:
+                _print_early_notices(shop, payment, trace_early_notices(connection, shop, payment), json=json)
+                return
+            what, id_ = "order", payment.order_id
+        if what == "order":
+            history = trace_order(connection, shop, OrderId(id_), outbox=outbox or json)
+        else:
+            read = trace_withdrawal if what == "withdrawal" else trace_shop_payout
+            history = read(connection, shop, id_, outbox=outbox or json)
+        details = read_order_details(connection, shop, id_) if what == "order" and history.status else None
     if history.is_empty:
         raise CommandFailed(f"shop {shop} has no {what} {id_}")
     if json:
         more = (
             {"net_fees": details.net_fees, "unapplied_payments": details.unapplied_payments}
+            | ({"cases": details.cases} if details.cases else {})
             if details
             else {}
         )
@@ -112,11 +136,32 @@ def trace(
 
 def _print_status(subject: str, history: History) -> None:
     if (status := history.status) is not None:
-        reasons = (WAITS.get(status.why or ""), _NEXT_STEPS.get(status.why or ""))
+        reasons = (history.explain_wait(status.why), _NEXT_STEPS.get(status.why or ""))
         if delay := _delay(history):
             reasons = (explain_delay(delay), "see `holdfast releases status`")
         cause = history.deferred or ": ".join(filter(None, reasons))
         print_line(f"{subject} is {status.state}" + (f"; it waits: {cause}" if cause else ""))
+
+
+def _find_card_payment(connection: Connection, shop: ShopId, id_: str) -> CardPayment:
+    if not (id_.isascii() and id_.isprintable()):
+        raise BadUsage("--case: an id has only printable ASCII characters")
+    found = find_card_payments(connection, shop, id_)
+    if not found:
+        raise CommandFailed(f"shop {shop} has sent no notice with the case id or provider reference {id_}")
+    if len(found) > 1:
+        listed = ", ".join(f"{one.provider_reference} at {one.provider}" for one in found)
+        raise CommandFailed(f"{id_} concerns several payments: {listed}; give one's reference, or --order")
+    return found[0]
+
+
+def _print_early_notices(shop: ShopId, payment: CardPayment, history: History, *, json: bool) -> None:
+    if json:
+        print_json({"shop": shop, **payment._asdict(), **_as_json(history)})
+        return
+    subject = f"payment {payment.provider_reference} at {payment.provider}"
+    _print_text(f"notices of shop {shop} for {subject}", history, None)
+    print_line(f"no order has {subject}; a notice expires if that lasts for {NOTICE_EXPIRY_DAYS} days")
 
 
 def _delay(history: History) -> Delay | None:

@@ -50,7 +50,12 @@ def read_subject(connection: Connection, command: str, values: Values) -> Subjec
     subject.facts += _amounts(connection, shop, values)
     if command == "dispute resolve":
         for hold in form_figures.find_disputed_holds(connection, shop, values.get("dispute", "")):
-            subject.facts = [("Order", hold.order_id), ("Complaint", hold.complaint)]
+            about = (
+                ("Card case", f"{hold.case_id}. The provider's report deducts it, so enter no refund.")
+                if hold.case_id
+                else ("Complaint", hold.complaint)
+            )
+            subject.facts = [("Order", hold.order_id), about]
             subject.currency = hold.currency
             held = money(hold.held_minor, hold.currency)
             subject.sellers.append((hold.seller_id, f"{hold.seller_id}, who holds {held}"))

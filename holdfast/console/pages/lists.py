@@ -147,6 +147,7 @@ _DISPUTES: Final[_List[Dispute]] = _List(
         "resolved_at": lambda one: one.resolved_at,
         "frozen": lambda one: one.frozen_minor,
         "currency": lambda one: one.currency,
+        "case_id": lambda one: one.case_id,
     },
     amounts={"frozen"},
 )

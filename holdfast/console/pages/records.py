@@ -11,8 +11,10 @@ from holdfast.console.web import PageError, Visit, page
 from ledger.ids import OrderId, ShopId
 from workers.query.listing.lists import Selection
 from workers.query.receipts.suspense import SuspenseFilter, sum_suspense
+from workers.query.records.kept import find_kept
 from workers.query.records.order_details import OrderDetails, read_order_details
 from workers.query.records.refunds import REFUNDS
+from workers.query.records.status import OrderStatus
 from workers.query.trace.bank_trail import trace_entry, trace_transfer
 from workers.query.trace.order_history import trace_order
 from workers.query.trace.timeline import History, TimelineEntry
@@ -26,7 +28,11 @@ def show_order(visit: Visit) -> Response:
         details = read_order_details(connection, shop, order) if history.status else None
         keys = [one["refund_key"] for one in history.states["refunds"]]
         refunds = REFUNDS.find(connection, keys, Selection())
-    return _show_history(visit, "order", history, details=details, refunds=refunds)
+        with_cases = (
+            [history.status] if isinstance(history.status, OrderStatus) and details and details.cases else []
+        )
+        kept = find_kept(connection, with_cases)
+    return _show_history(visit, "order", history, details=details, refunds=refunds, kept=kept)
 
 
 def show_withdrawal(visit: Visit) -> Response:

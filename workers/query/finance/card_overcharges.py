@@ -26,7 +26,7 @@ _EARLIER_DISPUTES: Final = """
             UNION ALL
             SELECT hold_id FROM dispute_holds WHERE dispute_key = d.dispute_key AND r.refund_key IS NULL)
     ) AS others
-    WHERE p.provider IS NOT NULL AND d.shop_id = coalesce(:shop, d.shop_id)
+    WHERE p.provider IS NOT NULL AND d.case_id IS NULL AND d.shop_id = coalesce(:shop, d.shop_id)
       AND (d.state = 'open' AND others.borne IS NOT NULL OR d.state = 'resolved' AND others.borne > 0)
       AND NOT EXISTS (SELECT FROM losses AS l
                       WHERE (l.shop_id, l.order_id, l.loss_id) = (d.shop_id, d.order_id, d.dispute_id))

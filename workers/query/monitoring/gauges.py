@@ -21,6 +21,7 @@ from workers.escrow.holds.release_conditions_store import is_backed_sql, is_rele
 from workers.escrow.interruptions.store import OUTAGE_DELAY_SQL, due_at_sql
 from workers.ordering.handlers import AWAITED_QUEUES
 from workers.query.monitoring import backups
+from workers.query.records.disputes import lacks_line_sql
 
 # Counts are capped here to keep the queries cheap; a larger count shows as this value.
 COUNT_AT_MOST = 1_000_000
@@ -277,13 +278,15 @@ GAUGES = (
     Gauge(
         "holdfast_card_items_overdue",
         "Overdue steps of card payments. Label what: refunds (in no provider's report after 14 days),"
-        " settlements (without a bank entry after 5 days), lines (of a settlement, not booked after a day)."
-        " Normal: 0.",
+        " cases (lost or refunded by a notice, and still frozen without a line after 14 days), settlements"
+        " (without a bank entry after 5 days), lines (of a settlement, not booked after a day). Normal: 0.",
         ("what",),
         f"""
         SELECT 'refunds', count(*) FROM refunds AS r JOIN payments AS p ON p.payment_id = r.payment_id
         WHERE {is_unsent_refund_sql("r")} AND {owes_money_sql("r")} AND p.provider IS NOT NULL
           AND p.charged_back_at IS NULL AND r.requested_at < statement_timestamp() - interval '14 days'
+        UNION ALL
+        SELECT 'cases', count(*) FROM disputes AS d WHERE {lacks_line_sql("d")}
         UNION ALL
         SELECT 'settlements', count(*) FROM settlements AS s LEFT JOIN providers AS v USING (provider)
         WHERE s.counted_at IS NULL AND NOT {is_replaced_sql("s", "v")}

@@ -27,6 +27,7 @@ def sum_orders(connection: Connection, shop_id: ShopId, order_ids: Collection[st
 class DisputedHold(NamedTuple):
     order_id: str
     complaint: str
+    case_id: str | None
     seller_id: str
     currency: str
     held_minor: int
@@ -36,7 +37,7 @@ def find_disputed_holds(connection: Connection, shop_id: ShopId, dispute_id: str
     """Return the holds that a dispute froze, with what each can still refund as `held_minor`."""
     held_minor = literal_column(left_of_hold_sql("holds"), BigInteger).label("held_minor")
     query = (
-        select(disputes.c.order_id, disputes.c.complaint, holds.c.seller_id, holds.c.currency, held_minor)
+        select(*disputes.c["order_id", "complaint", "case_id"], *holds.c["seller_id", "currency"], held_minor)
         .join_from(disputes, dispute_holds, disputes.c.dispute_key == dispute_holds.c.dispute_key)
         .join(holds, holds.c.hold_id == dispute_holds.c.hold_id)
         .where(disputes.c.shop_id == shop_id, disputes.c.dispute_id == dispute_id)

@@ -29,6 +29,7 @@ from infra.postgres.references import comparable_sql
 from workers.payout.gate.store import AWAITS_REVIEW
 from workers.payout.passwords.reset_request_store import is_open_sql
 from workers.query.listing.paging import Page, read_page
+from workers.query.records.disputes import lacks_line_sql
 from workers.query.shops.deposits import MissingDeposit, find_missing_deposits
 
 # Counts stop here, so that a flood of one kind does not slow down the list of all kinds.
@@ -290,6 +291,18 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         currency="t.currency",
         detail="'refund ' || refund_id || ' at ' || provider",
         target=_REFUND,
+    )
+    + " UNION ALL "
+    + _cases(
+        f"disputes AS d WHERE {lacks_line_sql('d')}",
+        "awaits_line_since",
+        "dispute_key",
+        what="'order'",
+        shop="shop_id",
+        id="order_id",
+        detail="'card case ' || case_id || ', frozen as ' || dispute_id",
+        variant="'freeze'",
+        target=_object(shop="shop_id", dispute="dispute_id"),
     ),
     TaskKind.WON_DISPUTES: _cases(
         f"""refunds AS t JOIN payments AS p USING (payment_id) CROSS JOIN LATERAL ({_DISPUTE_REVERSAL}) AS won

@@ -1,7 +1,9 @@
 """A card order's cases as its notices state them, also while a notice waits for its shop or its turn."""
 
 from collections import defaultdict
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 from uuid import UUID
 
@@ -11,8 +13,32 @@ from sqlalchemy import Connection, Row, text
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE
 from ledger.card_cases import NOTICE_EXPIRY_DAYS, Case, CaseKind, CaseOutcome
+from ledger.ids import SellerId
 from workers.escrow.notices.decisions import Notice, began_with_other_events, decide_cases
 from workers.query.listing.filters import by_ids_sql
+
+
+@dataclass(frozen=True, slots=True)
+class CardCase:
+    """A case as it is shown; minor units. It has no `amount` if the provider stated another currency."""
+
+    case_id: str
+    kind: str
+    outcome: str
+    amount: int | None
+    occurred_at: datetime
+    shares: Mapping[SellerId, int]
+
+
+def describe_case(case: Case) -> CardCase:
+    return CardCase(
+        case_id=case.case_id,
+        kind=case.kind.value,
+        outcome=case.outcome.value,
+        amount=None if case.is_estimate else case.amount_minor,
+        occurred_at=datetime.fromtimestamp(0, UTC) + timedelta(microseconds=case.occurred_at_us),
+        shares=dict(case.shares),
+    )
 
 
 def notices_of_sql(payment: str) -> str:

@@ -20,7 +20,8 @@ _IS_OVERDUE: Final = "(d.state = 'open' AND d.opened_at < now() - make_interval(
 _DISPUTED: Final = "FROM dispute_holds JOIN holds AS h USING (hold_id) WHERE dispute_key = d.dispute_key"
 _RECORDS: Final = text(f"""
     SELECT d.dispute_key, d.opened_at, d.shop_id, d.dispute_id, d.order_id, d.state, d.complaint, d.reason,
-           d.resolved_at, {_IS_OVERDUE} IS TRUE AS is_overdue,
+           d.resolved_at, {_IS_OVERDUE} IS TRUE AS is_overdue, d.case_id,
+           CASE WHEN d.state = 'open' THEN d.awaits_line_since END AS awaits_line_since,
            ARRAY(SELECT h.seller_id {_DISPUTED} ORDER BY 1) AS seller_ids,
            (SELECT coalesce(jsonb_object_agg(h.seller_id, {left_of_hold_sql("h")}), '{{}}') {_DISPUTED}
             AND h.state = 'frozen' AND d.state = 'open' AND {left_of_hold_sql("h")} > 0) AS frozen,
@@ -32,7 +33,11 @@ _INDEX: Final = Index("disputes", "opened_at", "dispute_key")
 
 @dataclass(frozen=True, slots=True)
 class Dispute:
-    """`frozen` is what it still freezes, in minor units by seller. An unknown order has no currency."""
+    """
+    `frozen` is what it still freezes, in minor units by seller. An unknown order has no currency.
+
+    One with a `case_id` is no buyer's complaint: Holdfast has opened it to freeze that card case's money.
+    """
 
     dispute_key: UUID
     opened_at: datetime
@@ -44,6 +49,8 @@ class Dispute:
     reason: str | None
     resolved_at: datetime | None
     is_overdue: bool
+    case_id: str | None
+    awaits_line_since: datetime | None
     seller_ids: Sequence[SellerId]
     frozen: Mapping[SellerId, int]
     currency: str | None
@@ -55,6 +62,12 @@ class Dispute:
     @property
     def frozen_minor(self) -> int:
         return sum(self.frozen.values())
+
+
+def lacks_line_sql(dispute: str) -> str:
+    """The freeze of a lost or refunded card case has waited 14 days for its line in the provider's report."""
+    since = f"{dispute}.awaits_line_since"
+    return f"({dispute}.state = 'open' AND {since} < statement_timestamp() - interval '14 days')"
 
 
 def _load(connection: Connection, ids: Sequence[UUID], only: Selection) -> list[Dispute]:

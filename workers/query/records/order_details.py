@@ -18,11 +18,12 @@ from ledger.ids import SellerId, ShopId
 from ledger.states import HoldState
 from workers.escrow.holds.commission_store import commission_sql
 from workers.query.listing.lists import Selection
+from workers.query.records.cases import CardCase, describe_case, find_cases, notices_of_sql
 from workers.query.records.disputes import DISPUTES, Dispute
 from workers.query.records.order_content import OrderContent, content_sql
 
 _ORDER: Final = text(f"""
-    SELECT payment_id, {content_sql("p")},
+    SELECT payment_id, {content_sql("p")}, EXISTS ({notices_of_sql("p")}) AS has_notices,
            CASE WHEN p.provider IS NOT NULL AND p.state = 'received' THEN (
                SELECT CAST(sum(l.fee_minor) AS bigint) FROM settlement_lines AS l
                WHERE (l.provider, l.order_reference) = (p.provider, p.provider_reference)
@@ -106,6 +107,7 @@ class OrderDetails(OrderContent):
     fees: Mapping[SellerId, int]
     net_fees: Mapping[SellerId, int]
     disputes: Sequence[Dispute]
+    cases: Sequence[CardCase]
     unapplied_payments: Sequence[UnappliedPayment]
 
 
@@ -114,6 +116,8 @@ def read_order_details(connection: Connection, shop_id: ShopId, order_id: str) -
     order = connection.execute(_ORDER, {"shop": shop_id, "order": order_id}).one()._asdict()
     payment = {"payment": order.pop("payment_id")}
     order["disputes"] = DISPUTES.find(connection, order["disputes"], Selection())
+    cases = find_cases(connection, [*payment.values()]) if order.pop("has_notices") else {}
+    order["cases"] = [describe_case(case) for case in cases.get(payment["payment"], ())]
     holds = connection.execute(_HOLDS, payment).all()
     return OrderDetails(
         **order,

@@ -41,6 +41,7 @@ from workers.query.records.order_content import OPTIONAL_CONTENT, REQUIRED_CONTE
 from workers.query.records.status import find_order_statuses
 from workers.query.trace.bank_trail import find_files
 from workers.query.trace.history import collect_history, find_events, read_rows, values_of
+from workers.query.trace.notices import find_answer_ids, read_order_notices
 from workers.query.trace.timeline import History, Row
 
 _OF_MATCHES: Final = (EventKind.ORDER_FUNDED, EventKind.ORDER_PAYMENT_DIFFERS)
@@ -49,7 +50,7 @@ _OPTIONAL: Final = frozenset(
     {"cancelled_at", "split_fee_minor", "delivery_days", "delivered_at", "refund_days"}
     | {*OPTIONAL_CONTENT, "starts_at_funding", "period_started_at", "is_provider_refund"}
     | {"named_minor", "named_fee_minor", "restored_fee_minor"}
-    | {"postponed_until", "postponed_by"}
+    | {"postponed_until", "postponed_by", "case_id", "awaits_line_since", "ended_by_case"}
 )
 
 _PAYMENTS: Final = f"""
@@ -137,7 +138,8 @@ _LOSSES: Final = """
     ORDER BY l.assigned_at, l.loss_id
 """
 _DISPUTES: Final = """
-    SELECT dispute_key, dispute_id, event_id, complaint, state, reason, opened_at, resolved_at
+    SELECT dispute_key, dispute_id, event_id, complaint, state, reason, opened_at, resolved_at, case_id,
+           awaits_line_since, nullif(resolution_hash = '', false) AS ended_by_case
     FROM disputes WHERE shop_id = :shop AND order_id = :order ORDER BY opened_at
 """
 _REFUNDS: Final = """
@@ -197,6 +199,8 @@ def trace_order(connection: Connection, shop_id: ShopId, order_id: OrderId, *, o
     whys = {hold.hold_id: hold.why for hold in status.holds} if status else {}
     for row in states["holds"]:
         row["why"] = whys.get(row["hold_id"])
+    event_ids = [*possible_event_ids(causes), *_other_event_ids(shop_id, order_id, states, matches)]
+    event_ids += find_answer_ids(connection, shop_id, states.get("card_notices", ()))
     return collect_history(
         connection,
         shop_id,
@@ -208,7 +212,7 @@ def trace_order(connection: Connection, shop_id: ShopId, order_id: OrderId, *, o
         events=find_events(
             connection,
             shop_id,
-            [*possible_event_ids(causes), *_other_event_ids(shop_id, order_id, states, matches)],
+            event_ids,
             min(values_of(payments, "received_at"), default=None),
             type_="order.rejected",
             value=order_id,
@@ -233,15 +237,17 @@ def _find_states(connection: Connection, shop_id: ShopId, order_id: OrderId) -> 
     debits = read(_DEBITS)
     instructions = values_of([*refunds, *read(_REFUND_INSTRUCTIONS)], "end_to_end_id")
     lines, adjustments, losses = read(_SETTLEMENT_LINES), read(_CARD_ADJUSTMENTS), read(_LOSSES)
+    notices = read_order_notices(connection, keys["payments"])
     return {
         "payments": payments,
         **({"settlement_lines": lines, "card_movements": read(_CARD_MOVEMENTS)} if lines else {}),
         **({"card_adjustments": adjustments} if adjustments else {}),
         **({"losses": losses} if losses else {}),
+        **({"card_notices": notices} if notices else {}),
         "bank_credits": credits_,
         "bank_debits": debits,
         "holds": holds,
-        "disputes": read(_DISPUTES),
+        "disputes": _without_unused(read(_DISPUTES)),
         "refunds": refunds,
         "credit_returns": read(_RETURNS),
         "taken_parts": _without_unused(read(_PARTS)),

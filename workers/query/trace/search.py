@@ -168,6 +168,11 @@ _BY_BUYER: Final = f"""
     {_orders("buyer")} FROM payments WHERE received_at >= :since AND lower(buyer_id) = lower(:name)
     AND {_IS_OWNER} ORDER BY received_at DESC
 """
+# It has no index, so it is tried only if no other whole id matches.
+_BY_CASE: Final = f"""
+    SELECT DISTINCT 'order', shop_id, order_id, 'card case id' FROM card_notices
+    WHERE case_id {_IS_NAME} AND order_id IS NOT NULL AND {_IS_OWNER}
+"""
 _START: Final = "start of the id"
 
 
@@ -214,6 +219,7 @@ def search(connection: Connection, wanted: str, amounts: dict[str, int]) -> list
     transfers = (one for one in {wanted, wanted.lower()} if trace_transfer(connection, one) is not None)
     hits += [Hit("transfer", "", one, "end-to-end id") for one in transfers]
     hits += _by_event(connection, wanted)
+    hits = hits or [hit for reading in readings for hit in _read(connection, _BY_CASE, reading)]
     is_whole_id = bool(hits)
     hits += [hit for reading in readings for hit in _read(connection, _BY_BUYER, reading)]
     if amounts:

@@ -9,7 +9,7 @@ from uuid import UUID
 from accounting.actions.result import moment
 from accounting.amounts import money
 from ledger.postings import PostingKind
-from ledger.states import HoldState, RefundState, TransferState
+from ledger.states import DisputeState, HoldState, RefundState, TransferState
 from ledger.waiting import Why
 from workers.query.records.status import Delay, OrderStatus, WithdrawalStatus
 from workers.query.trace.reasons import explain
@@ -77,6 +77,15 @@ class History:
     @property
     def is_empty(self) -> bool:
         return not any(self.states.values()) and not self.events
+
+    def explain_wait(self, why: str | None) -> str | None:
+        """Return a reason for waiting in words. A card case's freeze is no buyer's dispute."""
+        if why != Why.DISPUTED:
+            return WAITS.get(why or "")
+        reasons = (
+            _explain_freeze(row) for row in self.states["disputes"] if row["state"] == DisputeState.OPEN
+        )
+        return " and ".join(dict.fromkeys(reasons)) or WAITS[Why.DISPUTED]
 
     def milestones(self) -> list[TimelineEntry]:
         """Return the state changes that concern the money, without Holdfast's own processing steps."""
@@ -157,7 +166,9 @@ class History:
             case "holds", "held_at" if self._is_unfunded:
                 remark = "without money at the bank for it"
             case "holds", "release_at" if row["released_at"] is None and row["why"] not in _NO_OBSTACLE:
-                remark = f"but {WAITS[row['why']]}"
+                remark = f"but {self.explain_wait(row['why'])}"
+            case "card_notices", "received_at":
+                remark = _describe_notice(row)
             case "claims", "made_at" if owed_minor := row["amount_minor"] - row["taken_minor"]:
                 remark = f"{row['reason']}; {money(owed_minor, row['currency'])} became the seller's debt"
             case _ if column == _reason_column(table, row):
@@ -201,12 +212,33 @@ class History:
         )
 
 
+def _explain_freeze(dispute: Row) -> str:
+    if "case_id" not in dispute:
+        return WAITS[Why.DISPUTED]
+    if "awaits_line_since" in dispute:
+        return f"card case {dispute['case_id']} has no booked line in the provider's reports yet"
+    return f"card case {dispute['case_id']} is open"
+
+
+def _describe_notice(notice: Row) -> str:
+    sellers = ", ".join(share["seller_id"] for share in notice["shares"] or ())
+    remarks = (
+        f"as of {moment(notice['occurred_at'])} UTC",
+        sellers and f"names {sellers}",
+        "" if notice["applied_at"] else "not applied yet",
+        notice["warning"] and f"warning: {notice['warning']}",
+    )
+    return "; ".join(filter(None, remarks))
+
+
 def _sentence(table: str, column: str, row: Row, usual: str) -> str:
     """Return the description of a timestamp that is true in the row's state; empty to leave it out."""
     if table == "bank_files":
         return _FILES[row["what"]]
     if table == "card_adjustments":
         return _ADJUSTMENTS[row["kind"]]
+    if table == "disputes" and "case_id" in row:
+        return _FREEZE_ENDED if column == "resolved_at" and "ended_by_case" in row else _FREEZES[column]
     if row.get("is_provider_refund"):
         return _PROVIDER_REFUNDS.get((table, column), usual)
     is_repeated = (table, column) == ("transfers", "ended_at") and row["ended_at"] == row["settled_at"]
@@ -254,6 +286,11 @@ _PROVIDER_REFUNDS: Final = {
     ("claims", "made_at"): "refund deducted from {seller_id}",
     ("claims", "returned_at"): "deduction for a refund reversed for {seller_id}",
 }
+_FREEZES: Final = {
+    "opened_at": "frozen for card case {case_id}, as {dispute_id}",
+    "resolved_at": "freeze {dispute_id} resolved by the shop or operators",
+}
+_FREEZE_ENDED: Final = "freeze {dispute_id} ended"
 _FILES: Final = {"paid by": "included in payment file {file}", "told by": "reported in file {file}"}
 _ADJUSTMENTS: Final = {
     PostingKind.CARD_REFUND_SETTLED: "provider refunded the buyer",
@@ -321,6 +358,7 @@ _CHANGES: dict[str, tuple[tuple[str, str], ...]] = {
     ),
     "card_movements": (("moved_at", "order {what}"),),
     "card_adjustments": (("booked_at", ""),),
+    "card_notices": (("received_at", "notice of card {kind} {case_id}: {outcome}"),),
     "losses": (
         ("assigned_at", "loss {loss_id} assigned to {sellers}"),
         ("withdrawn_at", "loss {loss_id} withdrawn"),

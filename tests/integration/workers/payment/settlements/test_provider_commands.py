@@ -75,7 +75,7 @@ def test_a_card_refund_that_no_report_shows_is_overdue_until_two_operators_settl
     shop = CardShop(harness)
     shop.settle(line("payment", order := shop.order()))
     harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 100}, refund_id="r-1"))
-    assert overdue() == {"refunds": 0, "settlements": 0, "lines": 0}
+    assert overdue() == {"refunds": 0, "cases": 0, "settlements": 0, "lines": 0}
     harness.execute("UPDATE refunds SET requested_at = requested_at - interval '15 days'")
     assert overdue()["refunds"] == 1
     settle = ("refund", "settle", "--shop", shop.id, "--refund", "r-1")

@@ -1,0 +1,98 @@
+"""What operators see of card cases, and the runbook's remedies for a freeze without a line."""
+
+import pytest
+
+from tests.integration.command_support.client_accounts import BY_TWO
+from tests.workflow_support.cards import CardShop, audit_findings, line
+from tests.workflow_support.events import an_event, order_paid
+from workers.query.monitoring.gauges import read_gauges
+from workers.query.operators.tasks import Overdue, TaskKind, find_cases
+
+CART, A = {"a": 6_000, "b": 4_000}, {"a": 6_000}
+
+
+@pytest.fixture
+def shop(harness):
+    return CardShop(harness, fee_bps=1_000)
+
+
+def age(shop, days):
+    shop.harness.execute(
+        "UPDATE disputes SET opened_at = opened_at - make_interval(days => :days),"
+        " awaits_line_since = awaits_line_since - make_interval(days => :days) WHERE shop_id = :shop",
+        days=days,
+        shop=shop.id,
+    )
+
+
+def overdue(shop):
+    """Return the alert's value, which must be the to-do list's."""
+    with shop.harness.engine.connect() as connection:
+        [gauge] = [one for one in read_gauges(connection) if one.name == "holdfast_card_items_overdue"]
+        listed = find_cases(connection, TaskKind.CARD_REFUNDS, Overdue(0, 0), None).items
+    assert [one.value for one in gauge.samples if one.labels["what"] == "cases"] == [len(listed)]
+    return len(listed)
+
+
+def test_a_freeze_without_a_line_is_overdue_until_one_of_the_remedies_ends_it(set_up, shop):
+    reported, won, by_shop, by_operators = orders = [shop.order(splits=CART) for _ in range(4)]
+    shop.settle(*(line("payment", order) for order in orders))
+    for order in orders:
+        shop.notify(order, "dp_1", "dispute lost", 6_000, shares=A)
+    shop.notify(shop.order(), "dp_2", "dispute open", 10_000)
+    age(shop, 13)
+    assert overdue(shop) == 0
+    age(shop, 2)
+    assert overdue(shop) == 4
+    listed = ("dispute", "list", "--shop", shop.id)
+    assert set_up(*listed).out.count("awaits its line") == 4
+    assert set_up("provider", "overcharges", "--shop", shop.id, "--json").json == []
+    freezes = {one["order"]: one["dispute"] for one in set_up(*listed, "--json").json}
+
+    shop.settle(line("chargeback", reported, -6_000))
+    shop.notify(won, "dp_1", "dispute won", 6_000, minute=1)
+    resolved = {"dispute_id": freezes[by_shop["order_id"]], "refunds": []}
+    shop.harness.send_buyer_requests(an_event(f"/shops/{shop.id}", "dispute.resolved", resolved))
+    assert overdue(shop) == 1
+    resolve = ("dispute", "resolve", shop.id, freezes[by_operators["order_id"]], *BY_TWO)
+    assert "until it is overdue" in set_up(*resolve).err
+    age(shop, 16)
+    assert set_up(*resolve).exit_code == 0
+    assert overdue(shop) == 0
+    trace = set_up("trace", "--shop", shop.id, "--order", by_shop["order_id"]).out
+    assert "resolved by the shop or operators" in trace
+
+    shop.release(*orders)
+    shop.settle(line("chargeback", by_operators, -6_000))
+    assert (overdue(shop), shop.has("a"), shop.has("b")) == (0, 2 * 5_400, 4 * 3_600)
+    assert audit_findings(shop.harness.engine) == {}
+
+
+def test_trace_follows_a_case_from_before_its_order_to_its_line(set_up, shop):
+    def trace(id_, *more):
+        return set_up("trace", "--shop", shop.id, "--case", id_, *more)
+
+    order = shop.order_data(splits=CART)
+    assert "has sent no notice" in trace("re_1").err
+    shop.notify(order, "re_1", "refund refunded", 6_000, shares=A)
+    early = trace(order["provider_reference"]).out
+    for text in ("notice of card refund re_1: refunded", "emitted notice.accepted", "no order has payment"):
+        assert text in early
+    assert trace("re_1", "--json").json["order_id"] is None
+
+    shop.harness.send_orders(order_paid(shop.id, order))
+    shop.notify(order, "re_2", "refund failed", 100, shares={"z": 100})
+    shop.settle(line("payment", order))
+    frozen = trace("re_1").out
+    assert "it waits: card case re_1 has no booked line" in frozen
+    assert ("dispute is open" in frozen, "z is not a seller" in frozen) == (False, True)
+
+    shop.settle(line("refund", order, -6_000))
+    ended = trace("re_1", "--json").json
+    freeze, steps = ended["disputes"][0]["dispute_id"], [one["what"] for one in ended["timeline"]]
+    assert {f"frozen for card case re_1, as {freeze}", f"freeze {freeze} ended"} <= set(steps)
+    assert [steps.count(f"emitted {one}") for one in ("notice.accepted", "dispute.accepted")] == [2, 2]
+    assert [one["outcome"] for one in ended["cases"]] == ["refunded", "failed"]
+
+    shop.notify(shop.order(), "re_1", "refund refunded", 100)
+    assert "several payments" in trace("re_1").err
