@@ -4,6 +4,7 @@ import asyncio
 
 from tests.marketplace import paying
 from tests.marketplace.behaviours import Behaviours
+from tests.marketplace.cases import Case
 from tests.marketplace.clock import days, until
 
 AFTER_SALE = Behaviours()
@@ -46,11 +47,15 @@ async def has_a_card_refund_fail(order):
     item, amount, article = _return(order)
     is_declared = await take_back(order, item, amount, article)
     await days(order.rng.uniform(1, 3))
-    order.shop.provider.report("refund_reversal", amount, order)
+    if order.has_notices:
+        order.cases[-1].reverse("refund")
+        order.cases[-1].announce("refund failed")
+    else:
+        order.shop.provider.report("refund_reversal", amount, order)
     item.deducted_for_now = 0 if is_declared else -amount
     await days(order.rng.uniform(0, 2))
     item.deducted_for_now = 0
-    order.shop.provider.refund(order, amount)
+    _refund_card(order, amount, None if is_declared else item)
 
 
 @AFTER_SALE.add(10)
@@ -76,6 +81,9 @@ async def disputes_and_the_shop_never_decides(order):
 async def is_refunded_in_the_dashboard(order):
     await days(order.rng.uniform(0, 2 * order.protection_days))
     item, amount, article = _return(order)
+    if order.has_notices:
+        await _refund_undeclared(order, item, amount)
+        return
     _refund(order, item, amount)
     item.unnamed = amount
     await days(order.rng.uniform(0, 2))
@@ -101,8 +109,11 @@ async def charges_back_and_loses_on_appeal(order):
     item, amount = _complaint(order)
     dispute, loss = await charge_back(order, item, amount, is_upheld=True)
     await days(order.rng.uniform(2, 4))
-    order.shop.provider.report("chargeback_reversal", amount, order)
     item.kept += amount
+    if order.has_notices:
+        _win(order.cases[-1])
+        return
+    order.shop.provider.report("chargeback_reversal", amount, order)
     if loss:
         await order.send("loss.withdrawn", loss_id=loss)
     else:
@@ -129,9 +140,7 @@ async def is_refunded_and_charges_back_too(order):
     amount = item.kept
     await take_back(order, item, amount)
     await order.released()
-    order.shop.provider.charge_back(order, amount)
-    order.discount += amount
-    await _assign_loss(order, item, amount)
+    await charge_back_a_refunded_item(order, item, amount)
 
 
 @AFTER_SALE.add(1, method="transfer", after=_ONE_CREDIT)
@@ -168,10 +177,10 @@ async def recalls_the_transfer_and_pays_again(order):
 async def take_back(order, item, amount, article=None):
     """Refund goods if that is still possible, and return whether it was."""
     is_accepted = await _request_refund(order, item, amount, article)
-    if is_accepted or order.is_card:
+    if is_accepted:
         _refund(order, item, amount)
-    if order.is_card and not is_accepted:
-        await _assign_refund(order, item, amount)
+    elif order.is_card:
+        await _refund_undeclared(order, item, amount)
     return is_accepted
 
 
@@ -198,7 +207,10 @@ async def uphold(order, dispute, item, amount, article=None):
 
 
 async def charge_back(order, item, amount, *, is_upheld):
-    """Play a card dispute as the cards guide says; return the ids of its dispute and its loss."""
+    """Play a card dispute; return the ids of its dispute and its loss, which only the older events have."""
+    if order.has_notices:
+        await _charge_back_with_notices(order, item, amount, is_upheld=is_upheld)
+        return None, None
     dispute = await open_dispute(order, item)
     order.shop.provider.charge_back(order, amount)
     item.deducted_for_now = amount
@@ -214,6 +226,40 @@ async def charge_back(order, item, amount, *, is_upheld):
     if dispute:
         await resolve(order, dispute, item.part(amount) if is_upheld else [])
     return dispute, loss
+
+
+async def _charge_back_with_notices(order, item, amount, *, is_upheld):
+    case = Case(order, amount, item)
+    if order.rng.random() < 0.3:
+        case.announce("inquiry open", is_last=False)
+    case.announce("dispute open", is_last=False)
+    case.deduct("chargeback")
+    item.deducted_for_now = amount
+    await days(order.rng.uniform(0, 3))
+    item.deducted_for_now = 0
+    if is_upheld:
+        item.kept -= amount
+        case.announce("dispute lost")
+    else:
+        _win(case)
+
+
+def _win(case):
+    case.reverse("chargeback")
+    case.announce("dispute won")
+
+
+async def charge_back_a_refunded_item(order, item, amount):
+    """The buyer gets the price twice, the second time at the shop's cost."""
+    order.discount += amount
+    if order.has_notices:
+        case = Case(order, amount, item)
+        case.announce("dispute open", is_last=False)
+        case.deduct("chargeback")
+        case.announce("dispute lost")
+    else:
+        order.shop.provider.charge_back(order, amount)
+        await _assign_loss(order, item, amount)
 
 
 async def recall(order):
@@ -266,7 +312,27 @@ def _refund(order, item, amount):
     """Take the goods back. Holdfast repays a transfer, and the shop a card payment."""
     item.kept -= amount
     if order.is_card:
+        _refund_card(order, amount)
+
+
+def _refund_card(order, amount, item=None):
+    """The notices of the shop's own refund name no `item`."""
+    if order.has_notices:
+        case = Case(order, amount, item)
+        case.deduct("refund")
+        case.announce("refund refunded")
+    else:
         order.shop.provider.refund(order, amount)
+
+
+async def _refund_undeclared(order, item, amount):
+    """Refund a card payment without an accepted request, and say whose item it was."""
+    item.kept -= amount
+    _refund_card(order, amount, item)
+    if order.has_notices:
+        item.refunded_late += amount
+    else:
+        await _assign_refund(order, item, amount)
 
 
 async def _assign_refund(order, item, amount):

@@ -2,6 +2,8 @@
 
 from itertools import product
 
+from tests.marketplace.clock import DAY_SECONDS
+
 FIXED_SEED, FIXED_ORDERS = 1, 80
 
 EXCLUDED_OPTIONS = {
@@ -26,6 +28,15 @@ REQUIRED_RETURNS = set(
     product(("goods", "postage", "book", "toy", "pre-order"), ("transfer", "card"), (False, True))
 )
 
+# The notices that Holdfast must have accepted: each state of a case, and each way in which one can come.
+REQUIRED_NOTICES = {
+    *("refund refunded", "refund failed", "inquiry open", "inquiry ended"),
+    *("dispute open", "dispute ended", "dispute lost", "dispute won"),
+    *("late", "repeated", "out of order", "after a missing one", "during a suspension"),
+    *("before its order", "without an order", "before the release", "after the release"),
+    *("for no seller", "naming nobody", "beside another case"),
+}
+
 
 def find_returns(world):
     """Return which of `REQUIRED_RETURNS` Holdfast's events confirm for a finished run."""
@@ -38,3 +49,36 @@ def find_returns(world):
                 articles = [one.name for one in item.returned if one.price == event["amount"]]
                 found |= {(name, method, event.data.get("after_release", False)) for name in names + articles}
     return found
+
+
+def find_notices(world):
+    """Return which of `REQUIRED_NOTICES` a finished run has had."""
+    orders = [order for shop in world.shops.values() for order in shop.orders.values()]
+    return {
+        name
+        for case in (case for order in orders for case in order.cases)
+        for number, notice in enumerate(case.notices)
+        for name, applies in _describe(case, notice, [one.webhook for one in case.notices[:number]]).items()
+        if applies
+    }
+
+
+def _describe(case, notice, sent_before):
+    webhook, sent = notice.webhook, [one.webhook for one in case.notices]
+    place, waits = case.webhooks.index(webhook), "order_id" not in notice.answer.data
+    return {
+        f"{webhook.kind} {webhook.outcome}": True,
+        "late": notice.sent_at > webhook.occurred_at + DAY_SECONDS,
+        "repeated": webhook in sent_before,
+        "out of order": webhook not in sent_before
+        and any(one in sent_before for one in case.webhooks[place:]),
+        "after a missing one": any(one not in sent for one in case.webhooks[:place]),
+        "during a suspension": notice.was_suspended,
+        "before its order": waits and case.item,
+        "without an order": waits and not case.item,
+        "before the release": case.order.events("hold.frozen") and not notice.was_released,
+        "after the release": notice.was_released,
+        "for no seller": not case.item and not waits,
+        "naming nobody": case.item and not webhook.names_seller and len(case.order.items) > 1,
+        "beside another case": case.item and any(one.item for one in case.order.cases if one is not case),
+    }

@@ -48,7 +48,7 @@ class Item:
         self.deducted_for_now = 0
         """The chargeback of an open dispute; negative while the provider has returned an assigned refund."""
         self.unnamed = 0
-        """What the provider has refunded before the shop has said for which item."""
+        """What the provider has deducted before the shop has said for which item."""
         self.refunded_late = 0
         """What the shop refunded at its provider when Holdfast no longer accepted a request."""
 
@@ -80,6 +80,9 @@ class Order(Subject):
         self.reference = new_reference(shop, len(shop.orders) + 1)
         self.typed_reference = as_typed(self.reference, shop.world.rng(f"{id_} typing"))
         self.card_reference = f"pi_{self.reference}"
+        self.has_notices = is_card and shop.world.rng(f"{id_} notices").random() < shop.terms.notice_share
+        self.cases = []
+        """Its refunds and disputes at the provider, if the shop passes them on as notices."""
         self.buyer = shop.world.bank.open_account("Buyer", self, shop)
         self.payer = self.buyer
         """The account from which it is paid; that of another order if one buyer pays both at once."""
@@ -269,10 +272,16 @@ class Order(Subject):
         return [first, *((at, at + period) for at in fundings[1:]), *pauses]
 
     def check_protection(self):
-        """Check that no hold was released while the buyer could still object."""
+        """Check that no hold was released while the buyer could still object, or a card case was open."""
+        protected = self._protected_intervals()
         for event in self.events("hold.released"):
             released_at = datetime.fromisoformat(event["released_at"]).timestamp()
-            for since, end in self._protected_intervals():
+            for case in self.cases:
+                if case.item and case.item.seller.id == event["seller_id"]:
+                    is_frozen = any(a < released_at < b for a, b in case.frozen_intervals(protected[0][1]))
+                    message = f"{event['seller_id']}'s hold was released while {case.id} was unsettled"
+                    require(not is_frozen, Promise.BUYER, message, self)
+            for since, end in protected:
                 # `released_at` is cut off at the millisecond.
                 early = end - released_at - 0.001
                 message = f"{event['seller_id']}'s hold was released {early / DAY_SECONDS:.2f} days early"

@@ -1,6 +1,7 @@
 """How buyers pay. Each story reports the order, and ends once nothing is left to do about its payment."""
 
 from tests.marketplace.behaviours import Behaviours
+from tests.marketplace.cases import Case
 from tests.marketplace.clock import days, until
 from tests.marketplace.order import Item, Order
 from tests.marketplace.terms import euros
@@ -151,10 +152,7 @@ async def is_charged_in_parts(order):
 @PAYMENTS.add(2, method="card")
 async def is_charged_twice(order):
     await pays_exactly(order)
-    provider, reference = order.shop.provider, f"{order.card_reference}-again"
-    provider.report("payment", order.amount, fee=25, reference=reference)
-    await days(order.rng.uniform(0, 2))
-    provider.report("refund", -order.amount, reference=reference)
+    await charge_again_and_refund(order)
 
 
 @PAYMENTS.add(10, method="card", needs=is_confirmed)
@@ -166,6 +164,15 @@ async def is_charged_only_for_what_is_in_stock(order):
     item.kept -= missing
     item.unpaid = missing
     order.shop.provider.charge(order, order.amount - missing)
+
+
+async def charge_again_and_refund(order):
+    provider, reference = order.shop.provider, f"{order.card_reference}-again"
+    provider.report("payment", order.amount, fee=25, reference=reference)
+    await days(order.rng.uniform(0, 2))
+    provider.report("refund", -order.amount, reference=reference)
+    if order.has_notices:
+        Case(order, order.amount, reference=reference).announce("refund refunded")
 
 
 async def give_up(order):

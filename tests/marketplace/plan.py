@@ -19,6 +19,8 @@ _UNEVENTFUL = {pays_exactly, keeps_everything, sells}
 _ORDERS_PER_SHOP, _ORDERS_PER_SELLER, _FEWEST_SHOPS = 80, 8, 5
 # By whether the mix is rough: the share of a delivering shop's orders that are pre-orders.
 _PRE_ORDERS = {True: 0.3, False: 0.03}
+# Dealt in turn. The second shop is changing over to notices.
+_NOTICE_SHARES = (0, 0.5, 1, 0, 1)
 
 
 def weight(behaviour, mix):
@@ -90,7 +92,10 @@ class Plan:
     def _deal_terms(self, rng):
         for number, shop in enumerate(self.shops):
             shop.terms = replace(
-                shop.terms, has_rf_references=number % 2 == 0, require_passkey=number % 5 == 3
+                shop.terms,
+                has_rf_references=number % 2 == 0,
+                require_passkey=number % 5 == 3,
+                notice_share=_NOTICE_SHARES[number % 5],
             )
             if shop.terms.period_starts == "delivery":
                 shop.terms = replace(shop.terms, postpone_days=30)

@@ -1,6 +1,7 @@
 """A shop's card payment provider: it charges fees, and pays one net sum for each report."""
 
 import itertools
+import time
 from datetime import UTC, datetime
 
 from tests.marketplace.clock import days
@@ -33,6 +34,8 @@ class Provider:
         self.settlements = 0
         self.deducted = 0
         """The sum of its fees and of all lines against the shop."""
+        self.first_deducted_at = {}
+        """When a report first had a refund or chargeback, by the payment's reference."""
         self._lines = []
         self._numbers = itertools.count(1)
 
@@ -73,6 +76,9 @@ class Provider:
             self.report("fee", -10)
         lines, self._lines = self._lines, []
         self.settlements += 1
+        for _, kind, reference, *_ in lines:
+            if kind in {"refund", "chargeback"}:
+                self.first_deducted_at.setdefault(reference, time.time())
         settlement = f"po_{self._shop.prefix}{self.settlements}"
         rows = [_HEADERS[self._shop.terms.report_format], *(self._row(settlement, *line) for line in lines)]
         bank = self._world.bank

@@ -98,11 +98,11 @@ def _due_now(order, item):
     """Return what should be held of an item, and what its seller should have earned."""
     if not order.events("order.held") or order.events("order.closed", expired=True):
         return 0, 0
-    # All sellers share a refund until the shop names its item.
-    unnamed = sum(one.unnamed for one in order.items)
-    gross = item.kept - item.deducted_for_now + item.unnamed
-    if unnamed:
-        gross -= unnamed * gross / (sum(one.kept for one in order.items) + unnamed)
+    # All sellers share a deduction until the shop names its item.
+    before = {one: one.kept - one.deducted_for_now + one.unnamed for one in order.items}
+    gross = before[item]
+    if unnamed := sum(one.unnamed for one in order.items):
+        gross -= unnamed * gross / sum(before.values())
     if not order.events("hold.released", seller_id=item.seller.id):
         return gross, 0
     return 0, 0 if order.is_recalled else item.less_commission(gross)

@@ -32,7 +32,7 @@ class Shop(Subject):
         self._numbers = itertools.count(1)
         # The more often a shop is asked for a deposit, the more it adds.
         self._margins = itertools.chain((10_00, 50_00), itertools.repeat(250_00))
-        self._is_suspended = False
+        self.is_suspended = False
         self._in_flight = 0
 
     async def open(self):
@@ -117,9 +117,9 @@ class Shop(Subject):
 
     @asynccontextmanager
     async def sending(self, subject, type_, data):
-        """Wait out a suspension, because its rejections are final. A buyer's dispute cannot wait."""
-        if type_ != "dispute.opened":
-            await until(lambda: not self._is_suspended, "the end of the suspension")
+        """Wait out a suspension, because its rejections are final. A dispute or a notice cannot wait."""
+        if type_ not in {"dispute.opened", "notice.reported"}:
+            await until(lambda: not self.is_suspended, "the end of the suspension")
         shown = {name: value for name, value in data.items() if name not in {"sealed", "passkey_signature"}}
         subject.note(f"{type_} {shown}")
         self.world.sent.add(type_)
@@ -131,12 +131,12 @@ class Shop(Subject):
 
     @asynccontextmanager
     async def holding_back_requests(self):
-        self._is_suspended = True
+        self.is_suspended = True
         try:
             await until(lambda: not self._in_flight, "answers to the requests in flight", Promise.SHOP)
             yield
         finally:
-            self._is_suspended = False
+            self.is_suspended = False
 
     async def ask(self, type_, *, may=(), **fields):
         """Send a query."""

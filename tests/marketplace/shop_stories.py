@@ -7,7 +7,9 @@ import time
 
 from tests.marketplace import after_sale
 from tests.marketplace.behaviours import Behaviours
+from tests.marketplace.cases import Case
 from tests.marketplace.clock import DAY_SECONDS, days, until
+from tests.marketplace.notice_stories import NOTICE_STORIES
 from tests.marketplace.order import Article, Item, Order
 from tests.marketplace.passkey_stories import PASSKEY_STORIES
 from tests.marketplace.promises import Promise, money, require
@@ -434,6 +436,44 @@ async def captures_too_much(shop):
     shop.provider.refund(order, notice["surplus"])
     await shop.event("order.surplus_changed", Promise.SHOP, order_id=order.id, surplus=0)
     await order.ends()
+
+
+async def _new_cart(shop):
+    number = shop.new_id("o")
+    items = [Item(Seller(shop, f"{shop.id}-{number}-{price}", shop.story), price) for price in (60_00, 40_00)]
+    await asyncio.gather(*(item.seller.join() for item in items))
+    return Order(shop, f"{shop.id}-{number}", items, is_card=True)
+
+
+@in_own_shop(notice_share=1, deposit=300_00)
+async def passes_on_webhooks(shop):
+    async def play(order, story):
+        order.note(f"story: {story.__name__}")
+        await story(order, *order.items)
+        await order.ends()
+
+    orders = await asyncio.gather(*(_new_cart(shop) for _ in NOTICE_STORIES))
+    stories = zip(orders, NOTICE_STORIES, strict=True)
+    await asyncio.gather(*(shop.world.play(order, play(order, story)) for order, story in stories))
+
+
+@in_own_shop(notice_share=1, deposit=100_00)
+async def gets_webhooks_while_suspended(shop):
+    """The shop sends nothing again afterwards. One dispute then outlasts the period, and one is lost."""
+    held, released = await _new_cart(shop), await _new_cart(shop)
+    await asyncio.gather(held.report(), released.sell())
+    won, lost = Case(held, 60_00, held.items[0]), Case(released, 40_00, released.items[1])
+    async with shop.holding_back_requests(), shop.world.operators.suspending(shop):
+        await won.pass_on(won.webhook("dispute open"))
+        held.pay()
+        lost.deduct("chargeback")
+        lost.item.kept = 0
+        await lost.pass_on(lost.webhook("dispute lost"))
+        await days(2)
+    await shop.event("hold.released", order_id=held.id)
+    await released.ends()
+    await won.pass_on(won.webhook("dispute won"))
+    await held.ends()
 
 
 # These would delay every shop, so they run after the trading, one at a time.

@@ -13,6 +13,7 @@ _DEALT = {
     "has_rf_references",
     "require_passkey",
     "postpone_days",
+    "notice_share",
 }
 
 
@@ -50,6 +51,8 @@ class Terms:
     deposit: int = 0
     card_share: float = 0.5
     has_rf_references: bool = False
+    notice_share: float = 0
+    """The share of card orders whose cases it passes on as notices, and not with the older events."""
 
     @classmethod
     def draw(cls, rng):

@@ -8,7 +8,9 @@ from tests.marketplace.coverage import (
     EXCLUDED_EVENTS,
     FIXED_ORDERS,
     FIXED_SEED,
+    REQUIRED_NOTICES,
     REQUIRED_RETURNS,
+    find_notices,
     find_returns,
 )
 from tests.marketplace.plan import Plan
@@ -30,7 +32,9 @@ def test_the_busiest_shop_alone_keeps_all_six_promises():
     options = Options(FIXED_SEED, FIXED_ORDERS, story=busiest.id)
     world = simulate(options, print)
     assert_promises_kept(world, options)
-    assert "order.postponed" in world.sent
+    assert world.sent >= {"order.postponed", "notice.reported"}
+    disputed = [order for order in world.shops[busiest.id].orders.values() if order.was_charged_back]
+    assert {order.has_notices for order in disputed} == {True, False}
 
 
 @pytest.fixture(scope="module")
@@ -44,6 +48,7 @@ def test_a_rough_marketplace_keeps_all_six_promises(world):
     assert_promises_kept(world, OPTIONS)
     assert world.sent == INBOUND.keys() - EXCLUDED_EVENTS.keys(), "send it in a story, or exclude it"
     assert find_returns(world) == REQUIRED_RETURNS
+    assert find_notices(world) == REQUIRED_NOTICES
     assert any(midnight.recalls for midnight in world.nights.midnights)
 
 

@@ -77,6 +77,7 @@ def test_the_fixed_seed_plays_every_story_on_every_channel_and_report_format():
     trading = [shop.terms for shop in PLAN.shops if shop.orders]
     assert {terms.channel for terms in trading} == {"webhooks", "feed", "amqp"}
     assert {terms.report_format for terms in trading} == {"generic", "stripe"}
+    assert {terms.notice_share for terms in trading} == {0, 0.5, 1}
 
 
 def test_the_shop_that_ci_runs_has_postage_two_rates_and_pre_orders_by_both_methods():
