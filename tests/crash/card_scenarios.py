@@ -3,7 +3,7 @@
 from schemas.currencies import CURRENCY_DIGITS, WITHDRAWN_CURRENCIES
 from tests.crash.crash_sites import Begin, Site
 from tests.workflow_support.books import balance
-from tests.workflow_support.cards import line, parts_of
+from tests.workflow_support.cards import line, notice_reported, parts_of
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import fresh, order_data
 
@@ -27,6 +27,12 @@ class Cart:
     def place(self) -> None:
         self.site.shop.send_event("order.paid", self.order)
         self.site.shop.wait_for_event("order.held", order_id=self.id)
+
+    def notify(self, state: str, amount: int, **changes: object) -> None:
+        """Pass on a webhook about the cart's one case, and wait for the answer."""
+        shop = self.site.shop
+        data = notice_reported(shop.id, self.order, "dp_1", state, amount, **changes).envelope.data
+        shop.wait_for_event("notice.accepted", event_id=shop.send_event("notice.reported", data))
 
     def settle(self, kind: str, gross: int, *, fee: int = 0) -> None:
         """Report one line, pay it at the bank, and wait until it is booked."""
@@ -72,6 +78,22 @@ def a_cart_pays_its_fee_and_one_seller_bears_a_loss(site: Site, begin: Begin) ->
     shop.wait_for_event("loss.accepted", order_id=cart.id)
     cart.settle("chargeback", -6_000)
     cart.wait_for_balances("available", [0, 3_950])
+
+
+def notices_freeze_one_seller_until_the_chargeback(site: Site, begin: Begin) -> None:
+    """A's dispute of 20.00 is reported before the order, and is lost before its line comes."""
+    shop, cart = site.shop, Cart(site)
+    begin()
+    cart.notify("dispute open", 2_000, shares={cart.a: 2_000})
+    cart.place()
+    shop.wait_for_event("hold.frozen", order_id=cart.id, seller_id=cart.a)
+    cart.settle("payment", 10_000)
+    cart.notify("dispute lost", 2_000, minute=1)
+    shop.wait_for_event("hold.released", order_id=cart.id, seller_id=cart.b)
+    cart.settle("chargeback", -2_000)
+    shop.wait_for_event("hold.released", order_id=cart.id, seller_id=cart.a, amount=3_900)
+    cart.wait_for_balances("available", [3_900, 3_900])
+    assert shop.count_distinct_received("hold.frozen", order_id=cart.id) == 1
 
 
 def a_refund_completes_a_short_capture(site: Site, begin: Begin) -> None:

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from tests.crash.card_scenarios import (
     a_cart_pays_its_fee_and_one_seller_bears_a_loss,
     a_refund_completes_a_short_capture,
+    notices_freeze_one_seller_until_the_chargeback,
 )
 from tests.crash.crash_sites import DAY_SECONDS, LONG_DAY_SECONDS, Begin, Site
 from tests.crash.credit_scenarios import (
@@ -131,6 +132,7 @@ SCENARIOS = (
         ("release_with_fee", "receive_credits", "receive_losses"),
     ),
     Scenario(a_refund_completes_a_short_capture, ("rebook_orders",), day_seconds=LONG_DAY_SECONDS),
+    Scenario(notices_freeze_one_seller_until_the_chargeback, ("receive_notices", "update_cases")),
     Scenario(the_bank_takes_a_credit_back, ("settle_claims",)),
     Scenario(a_platform_sends_queries, ("answer_questions",)),
     Scenario(
