@@ -15,7 +15,14 @@ import random
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
-from tests.workflow_support.cards import line, loss_assigned, loss_withdrawn, parts_of, provider_settled
+from tests.workflow_support.cards import (
+    line,
+    loss_assigned,
+    loss_withdrawn,
+    notice_reported,
+    parts_of,
+    provider_settled,
+)
 from tests.workflow_support.events import (
     PASSWORD,
     SellersPlatform,
@@ -66,6 +73,7 @@ class History:
         # Drawn separately, so that a seed has the same orders and amounts with and without passkeys.
         self.passkey_random = random.Random(f"{seed} passkeys")  # noqa: S311 - repeatable
         self.postponement_random = random.Random(f"{seed} postponements")  # noqa: S311 - repeatable
+        self.notice_random = random.Random(f"{seed} notices")  # noqa: S311 - repeatable
         self.shop = f"shop-{seed}"
         self.terms = {
             "shop": self.shop,
@@ -79,6 +87,8 @@ class History:
         self.platform = SellersPlatform(self.shop, public_jwk)
         self.orders, self.passwords, self.bursts = [], {}, []
         self.schedules, self.devices, self.old_devices = {}, {}, {}
+        # The card orders whose dispute is open. Their sellers are not among `SELLERS`.
+        self.open_cases = []
         # By event id: what the event is, for reports.
         self.labels = {}
 
@@ -97,7 +107,7 @@ class History:
         """Add a burst. `holds` has the rows of each order by seller, `available` each seller's balance."""
         self.bursts.append([])
         self.now = now
-        if any(available.values()) and self.chance(0.6):
+        if any(map(available.get, SELLERS)) and self.chance(0.6):
             self.spend(holds, available)
         else:
             self.trade(holds)
@@ -118,6 +128,10 @@ class History:
                 self.add(dispute_resolved(self.shop, order.disputes.pop(), {}))
         for _ in range(self.random.randint(0 if self.orders else 1, 2)):
             self.new_order()
+        if self.open_cases and self.notice_random.random() < 0.5:
+            self.end_case(self.open_cases.pop())
+        if self.notice_random.random() < 0.25:
+            self.new_case()
 
     def refund_held(self, order, held):
         seller = self.random.choice(sorted(held))
@@ -160,6 +174,24 @@ class History:
             self.add(refund_requested(self.shop, order.data, part), "refund of a new order")
         if order.disputes and self.chance(0.3):
             self.add(dispute_resolved(self.shop, order.disputes.pop(), part if self.chance(0.5) else {}))
+
+    def new_case(self):
+        """Add a card order and the notice of a dispute, in either order, and then its payment."""
+        card = {"provider": self.shop, "provider_reference": fresh("pi")}
+        order = order_data(splits={"c-1": 6_000, "c-2": 4_000}, **card)
+        shares = self.notice_random.choice([None, {"c-1": 3_000}])
+        notice = notice_reported(self.shop, order, "dp_1", "dispute open", 3_000, shares=shares)
+        for event in self.notice_random.sample([order_paid(self.shop, order), notice], 2):
+            self.add(event)
+        self.settle(line("payment", order))
+        self.open_cases.append(order)
+
+    def end_case(self, order):
+        """A lost dispute stays frozen if its line does not come."""
+        outcome = self.notice_random.choice(["won", "lost", "lost"])
+        self.add(notice_reported(self.shop, order, "dp_1", f"dispute {outcome}", 3_000, minute=1))
+        if outcome == "lost" and self.notice_random.random() < 0.7:
+            self.settle(line("chargeback", order, -3_000))
 
     def credit(self, order):
         order.is_credited = True

@@ -156,6 +156,9 @@ def outcomes(queues, labels):
     harness = queues.harness
     found = defaultdict(set)
     for event in harness.emitted:
+        # A notice's freeze answers no request, and whether it was needed depends on the time.
+        if event.type == "dispute.accepted" and "~" in event.data["dispute_id"]:
+            continue
         # Whether a withdrawal was pending on its way depends on the time.
         if (event_id := event.data.get("event_id")) and event.type != "withdrawal.pending":
             found[event.shop, labels[event_id], event_id].add((event.type, event.data.get("reason")))
@@ -257,6 +260,7 @@ def test_stalled_and_failing_consumers_change_no_outcome_and_no_balance(engine, 
         ("withdrawal.requested", "withdrawal.accepted", None),
         ("withdrawal.requested", "withdrawal.rejected", "insufficient_funds"),
         ("withdrawal.requested", "withdrawal.rejected", "not_verified"),
+        ("notice.reported", "notice.accepted", None),
         ("order.postponed", "postponement.accepted", None),
         ("seller.passkey_set", "seller.accepted", None),
         ("use of the old passkey", "seller.rejected", "passkey_required"),
