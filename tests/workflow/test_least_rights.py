@@ -17,6 +17,7 @@ from tests.workflow_support.broker_gate import Gate
 from tests.workflow_support.outsider import Shop, order_data
 from tests.workflow_support.passkeys import Device
 from tests.workflow_support.system import DAY_SECONDS, WORKERS, System
+from tests.workflow_support.system_cards import Provider
 
 PATIENCE_SECONDS = 30.0
 
@@ -80,6 +81,37 @@ def test_deliveries_late_refunds_and_cancellations_work_with_the_least_rights(co
     shop.send_event("refund.requested", {"refund_id": "r-2", "order_id": paid["order_id"], **part})
     shop.wait_for_event("seller.debited", amount=90, cause="refund")
     shop.wait_for_event("refund.settled", refund_id="r-2")
+    shop.close()
+
+
+def test_notices_work_with_the_least_rights(confined):
+    system, gate = confined
+    known = system.a_shop()
+    user = access.shop_user(known.id, {"orders"})
+    gate.admit(user)
+    keys = system.holdfast_json("keys", "public")["keys"]
+    shop = Shop(gate.url(user), known.id, known.key, keys, prefix=known.prefix)
+    known.close()
+    provider = Provider(system, shop)
+    order = provider.order_data(splits={"a": 600, "b": 400})
+    # A repeat renews a notice that waits for its order.
+    for _ in range(2):
+        early = provider.notify(order, "dp_1", "dispute open", 200, shares={"a": 200})
+        shop.wait_for_event("notice.accepted", event_id=early)
+    shop.send_event("order.paid", order)
+    shop.wait_for_event("hold.frozen", seller_id="a")
+    lost = provider.notify(order, "dp_1", "dispute lost", 200, minute=1)
+    shop.wait_for_event("notice.accepted", event_id=lost, order_id=order["order_id"])
+    provider.settle(("payment", order), ("chargeback", order, -200))
+    shop.wait_for_event("hold.released", seller_id="a", amount=400)
+    shop.wait_for_event("hold.released", seller_id="b", amount=400)
+    # Only the relay's scan finds a notice that has waited for its shop.
+    system.holdfast("shop", "suspend", shop.id, "--why", "a review")
+    waiting = provider.notify(order, "dp_1", "dispute lost", 200, shares={"b": 200}, minute=1)
+    assert "suspended" in shop.wait_for_event("notice.accepted", event_id=waiting).data["warning"]
+    system.holdfast("shop", "resume", shop.id, "--why", "reviewed")
+    shop.wait_for_event("seller.debited", seller_id="b", amount=200)
+    assert [system.balances(shop, seller)["available"] for seller in "ab"] == [600, 200]
     shop.close()
 
 

@@ -111,6 +111,26 @@ def test_a_loss_that_is_assigned_and_withdrawn(harness):
     assert changes == ["assigned", "assigned", "withdrawn", "withdrawn"]
 
 
+def test_notices_that_freeze_and_move_a_chargeback(harness):
+    cards = CardShop(harness, fee_bps=1_000)
+    cards.deposit(10_000)
+    orders = released, _held = [cards.order(splits={"a": 6_000, "b": 4_000}) for _ in range(2)]
+    cards.settle(*(line("payment", order) for order in orders))
+    cards.release(released)
+    cards.settle(*(line("chargeback", order, -2_000) for order in orders))
+    for minute, (state, shares, of_a, of_b) in enumerate(
+        (
+            ("dispute open", None, (4_800, 4_320), (3_200, 2_880)),
+            ("dispute open", {"b": 2_000}, (6_000, 5_400), (2_000, 1_800)),
+            ("dispute lost", {"a": 2_000}, (4_000, 3_600), (4_000, 3_600)),
+        )
+    ):
+        for order in orders:
+            cards.notify(order, "dp", state, 2_000, shares=shares, minute=minute)
+        for seller, (held, available) in {"a": of_a, "b": of_b}.items():
+            assert balances(harness, cards.id, seller) == {"held": held, "available": available}
+
+
 def test_a_dispute_ahead_of_its_order_and_a_refused_resolution_decide_nothing(harness, shop):
     order = order_data()
     [refused] = harness.send_buyer_requests(early := dispute_opened(shop, order, dispute_id="d"))
