@@ -75,12 +75,42 @@ class Case(Struct, frozen=True, gc=False):
         return self.outcome in {CaseOutcome.WON, CaseOutcome.FAILED}
 
 
+class Deductions(Struct, frozen=True, gc=False):
+    """What a card order's lines have deducted beyond its declared refunds and its surplus; minor units."""
+
+    refunds_minor: int
+    chargebacks_minor: int
+    # What the shop refunds on its own: declared refunds, also those that get no line, and the surplus.
+    declared_minor: int
+    # The reversal lines, which the first two already allow for.
+    refund_reversals_minor: int
+    chargeback_reversals_minor: int
+
+
 def list_standing(cases: Sequence[Case]) -> list[Case]:
-    """Return the cases that stand, in the order in which their lines are expected."""
+    """
+    Return the cases that stand, in the order in which they take lines.
+
+    Those with sellers come first: one without may be the shop's own refund, or have an unknown amount.
+    """
     return sorted(
         (case for case in cases if case.stands),
-        key=lambda case: (_STANDING.index(case.outcome), case.occurred_at_us, case.case_id),
+        key=lambda case: (
+            *(case.outcome is CaseOutcome.ENDED, not case.shares, _STANDING.index(case.outcome)),
+            *(case.occurred_at_us, case.case_id),
+        ),
     )
+
+
+def find_unreversed(cases: Sequence[Case], kind: CaseKind, reversals_minor: int) -> dict[str, int]:
+    """Return what each won or failed case of a kind may still get back, by case id; the newest first."""
+    reversed_ = [case for case in cases if case.is_reversed and case.kind is kind]
+    awaited_minor = max(0, sum(case.amount_minor for case in reversed_) - reversals_minor)
+    unreversed = {}
+    for case in sorted(reversed_, key=lambda case: (-case.occurred_at_us, case.case_id)):
+        unreversed[case.case_id] = min(case.amount_minor, awaited_minor)
+        awaited_minor -= unreversed[case.case_id]
+    return unreversed
 
 
 def find_undeclared(cases: Sequence[Case], declared_minor: int) -> dict[str, int]:
@@ -98,33 +128,28 @@ def find_undeclared(cases: Sequence[Case], declared_minor: int) -> dict[str, int
 
 
 def attribute_loss(
-    cases: Sequence[Case],
-    rooms_minor: Mapping[SellerId, int],
-    *,
-    refunds_minor: int,
-    chargebacks_minor: int,
-    declared_minor: int,
+    cases: Sequence[Case], rooms_minor: Mapping[SellerId, int], deductions: Deductions
 ) -> Counter[SellerId]:
     """
     Return what the cases' sellers bear of the refunds and chargebacks that the shop has not declared.
 
-    1. Standing cases take from the lines of their own kind, the oldest first.
-    2. Won and failed cases do the same, because their reversal may still be on its way; the newest first.
+    1. Standing cases take from the lines of their own kind.
+    2. Won and failed cases do the same, as far as their reversal is still to come.
     3. Standing cases take what they lack from the other kind, under which a report may list them.
-    4. Further chargebacks fall on the sellers of disputes, up to `rooms_minor`, which is what each has left
-       after refunds. A dispute of 60.00 that is lost with 20.00 may have been deducted in full.
+    4. Further chargebacks fall on the sellers of standing disputes, up to `rooms_minor`, which is what each
+       has left after refunds. A dispute of 60.00 that is lost with 20.00 may be deducted in full.
     """
-    left = {True: refunds_minor, False: chargebacks_minor}
-    undeclared, standing = find_undeclared(cases, declared_minor), list_standing(cases)
-    reversed_ = sorted(
-        (case for case in cases if case.is_reversed), key=lambda case: (-case.occurred_at_us, case.case_id)
-    )
+    left = {True: deductions.refunds_minor, False: deductions.chargebacks_minor}
+    by_id, standing = {case.case_id: case for case in cases}, list_standing(cases)
+    wanted = find_undeclared(cases, deductions.declared_minor)
+    wanted |= find_unreversed(cases, CaseKind.REFUND, deductions.refund_reversals_minor)
+    wanted |= find_unreversed(cases, CaseKind.DISPUTE, deductions.chargeback_reversals_minor)
     taken = Counter[str]()
     for case, from_refunds in (
-        *((case, case.is_refund) for case in (*standing, *reversed_)),
+        *((by_id[case_id], by_id[case_id].is_refund) for case_id in wanted),
         *((case, not case.is_refund) for case in standing),
     ):
-        minor = min(left[from_refunds], undeclared.get(case.case_id, case.amount_minor) - taken[case.case_id])
+        minor = min(left[from_refunds], wanted[case.case_id] - taken[case.case_id])
         left[from_refunds] -= minor
         taken[case.case_id] += minor
     borne = Counter[SellerId]()
@@ -132,7 +157,7 @@ def attribute_loss(
         named = [minor for _, minor in case.shares]
         parts = share_out(min(taken[case.case_id], sum(named)), named)
         borne.update({seller_id: minor for (seller_id, _), minor in zip(case.shares, parts, strict=True)})
-    disputed = sorted({id_ for case in cases if case.kind is CaseKind.DISPUTE for id_, _ in case.shares})
+    disputed = sorted({id_ for case in standing if not case.is_refund for id_, _ in case.shares})
     spare = [max(0, rooms_minor[id_] - borne[id_]) for id_ in disputed]
     borne.update(dict(zip(disputed, share_out(min(left[False], sum(spare)), spare), strict=True)))
     return borne

@@ -26,7 +26,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from msgspec import Struct
 
-from ledger.card_cases import Case, attribute_loss
+from ledger.card_cases import Case, Deductions, attribute_loss
 from ledger.ids import SellerId
 from ledger.money import share_out
 
@@ -70,6 +70,7 @@ class Totals(Struct, frozen=True, gc=False):
     reversed_minor: int = 0
     # The part of `deducted_minor` that is chargebacks.
     charged_back_minor: int = 0
+    refund_reversed_minor: int = 0
     # Ordered by id. Each seller whom they name has an entry in `shares`.
     cases: tuple[Case, ...] = ()
 
@@ -184,7 +185,10 @@ def _assign(loss_minor: int, totals: Totals) -> list[int]:
 
 def _limits(totals: Totals) -> list[tuple[int, ...]]:
     """Return what each share can take, by priority: standing, won or reported, disputed, withdrawn losses."""
-    of_cases = _attribute_to_cases(totals)
+    of_cases: Mapping[SellerId, int] = {}
+    if totals.cases:
+        rooms = {share.seller_id: share.room_minor - share.standing_minor for share in totals.shares}
+        of_cases = attribute_loss(totals.cases, rooms, find_deductions(totals))
     return [
         (share.standing_minor, minor, *_dispute_limits(share, minor), share.withdrawn_minor)
         for share in totals.shares
@@ -192,19 +196,22 @@ def _limits(totals: Totals) -> list[tuple[int, ...]]:
     ]
 
 
-def _attribute_to_cases(totals: Totals) -> Mapping[SellerId, int]:
-    """Return what each seller bears through cases. The surplus and declarations explain refunds first."""
-    if not totals.cases:
-        return {}
-    declared_minor = max(0, totals.paid_minor - totals.amount_minor + totals.declared_minor)
-    loss_minor = max(0, totals.deducted_minor - declared_minor)
+def find_deductions(totals: Totals, *, surplus_minor: int | None = None) -> Deductions:
+    """
+    Return what an order's cases have to explain. Its surplus and its declarations explain refund lines first.
+
+    With `surplus_minor`, only that much of the surplus does.
+    """
+    more_minor = totals.paid_minor - totals.amount_minor
+    counted_minor = more_minor if surplus_minor is None else min(more_minor, surplus_minor)
+    loss_minor = max(0, totals.deducted_minor - max(0, counted_minor + totals.declared_minor))
     chargebacks_minor = max(0, min(totals.charged_back_minor, loss_minor))
-    return attribute_loss(
-        totals.cases,
-        {share.seller_id: share.room_minor - share.standing_minor for share in totals.shares},
+    return Deductions(
         refunds_minor=loss_minor - chargebacks_minor,
         chargebacks_minor=chargebacks_minor,
-        declared_minor=declared_minor,
+        declared_minor=totals.declared_minor + totals.reimbursed_minor + max(0, more_minor),
+        refund_reversals_minor=totals.refund_reversed_minor,
+        chargeback_reversals_minor=totals.reversed_minor,
     )
 
 

@@ -42,7 +42,7 @@ def test_the_exceptions_to_the_order_of_imports_only_shrink():
     assert [one for listed in exceptions.values() for one in listed if "*" in one] == []
     assert {name: len(listed) for name, listed in exceptions.items() if listed} == {
         "order of the workers' folders": 13,
-        "order of the escrow pool's subjects": 10,
+        "order of the escrow pool's subjects": 9,
         "order of the payment pool's subjects": 6,
     }, "lower a number when an exception goes; do not add one"
 

@@ -18,6 +18,7 @@ OWNERS = {
     """,
     "infra/postgres/": "deployment sweep_marks",
     "workers/escrow/card_orders/": "losses",
+    "workers/escrow/notices/": "card_notices",
     "workers/escrow/clawbacks/": "claims taken_parts",
     "workers/escrow/credits/": "seller_credits",
     "workers/escrow/disputes/": "dispute_holds disputes",

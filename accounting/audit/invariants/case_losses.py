@@ -4,15 +4,17 @@ The rule of `ledger.card_cases.attribute_loss` in SQL: what each seller bears th
 `tests/integration/accounting/test_case_losses_parity.py` compares the two versions.
 """
 
+from collections.abc import Mapping
 from typing import Final
 
 _STANDING: Final = "ARRAY['refunded', 'lost', 'open', 'ended']"
 # The amount of a refund that may be the shop's own.
 _UNNAMED: Final = "amount_minor * CAST(stands AND is_refund AND shares = '[]' AS int)"
+_REVERSED: Final = "amount_minor * CAST(is_reversed AS int)"
 _OTHER_KIND: Final = "CASE WHEN is_refund THEN chargebacks_left ELSE refunds_left END"
 _LACKING: Final = "(wanted - own) * CAST(stands AS int)"
 _SHARES_OF_TAKEN: Final = """
-    SELECT turn AS pool, kind, place, share ->> 0 AS seller_id, part,
+    SELECT turn AS pool, stands AND NOT is_refund AS is_dispute, place, share ->> 0 AS seller_id, part,
            least(taken, sum(part) OVER (PARTITION BY turn)) AS total
     FROM taken CROSS JOIN jsonb_array_elements(shares) WITH ORDINALITY AS listed(share, place)
     CROSS JOIN CAST(share ->> 1 AS bigint) AS part
@@ -43,13 +45,16 @@ def _in_turn(available: str, wanted: str) -> str:
     return f"least(greatest({available} - ({before}), 0), {wanted})"
 
 
-def borne_through_cases_sql(cases: str, rooms: str, *, refunds: str, chargebacks: str, declared: str) -> str:
+def borne_through_cases_sql(cases: str, rooms: str, deductions: Mapping[str, str]) -> str:
     """
     SQL for the rows (`seller_id`, `minor`) of the sellers whom some cases name.
 
-    `cases` selects the stored cases as `card_case`, and `rooms` each seller's `seller_id` and `room`. The
-    other arguments are expressions for the amounts that `attribute_loss` takes.
+    `cases` selects the stored cases as `card_case`, and `rooms` each seller's `seller_id` and `room`.
+    `deductions` has an expression for each field of `Deductions`.
     """
+    refunds, chargebacks = deductions["refunds_minor"], deductions["chargebacks_minor"]
+    awaited = f"""sum({_REVERSED}) OVER (PARTITION BY is_refund) - CASE WHEN is_refund
+        THEN {deductions["refund_reversals_minor"]} ELSE {deductions["chargeback_reversals_minor"]} END"""
     of_further_chargebacks = f"""
         SELECT 0 AS pool, seller_id COLLATE "C" AS place, seller_id, borne, part, least(
                    sum(part) OVER (), {chargebacks} - (SELECT sum(of_chargebacks) FROM taken)) AS total
@@ -60,10 +65,12 @@ def borne_through_cases_sql(cases: str, rooms: str, *, refunds: str, chargebacks
     """
     return f"""
         WITH cases AS (
-            SELECT kind, kind = 'refund' AS is_refund, amount_minor, coalesce(shares, '[]') AS shares,
+            SELECT kind = 'refund' AS is_refund, amount_minor, coalesce(shares, '[]') AS shares,
                    rank IS NOT NULL AS stands, outcome IN ('won', 'failed') AS is_reversed,
                    row_number() OVER (
-                       ORDER BY rank, CASE WHEN rank IS NULL THEN -occurred_at_us ELSE occurred_at_us END,
+                       ORDER BY rank IS NULL, outcome = 'ended',
+                                rank IS NOT NULL AND coalesce(shares, '[]') = '[]',
+                                rank, CASE WHEN rank IS NULL THEN -occurred_at_us ELSE occurred_at_us END,
                                 case_id COLLATE "C") AS turn
             FROM ({cases}) AS stored
             CROSS JOIN jsonb_to_record(card_case) AS one(
@@ -73,8 +80,8 @@ def borne_through_cases_sql(cases: str, rooms: str, *, refunds: str, chargebacks
                 SELECT CASE WHEN kind <> 'inquiry' THEN array_position({_STANDING}, outcome) END AS rank
             ) AS ranked
         ), undeclared AS (
-            SELECT *, amount_minor * CAST(stands OR is_reversed AS int) - {_in_turn(declared, _UNNAMED)}
-                   AS wanted
+            SELECT *, amount_minor * CAST(stands AS int) + {_in_turn(awaited, _REVERSED)}
+                      - {_in_turn(deductions["declared_minor"], _UNNAMED)} AS wanted
             FROM cases
         ), of_own_kind AS (
             SELECT *, {_in_turn(f"CASE WHEN is_refund THEN {refunds} ELSE {chargebacks} END", "wanted")}
@@ -88,7 +95,7 @@ def borne_through_cases_sql(cases: str, rooms: str, *, refunds: str, chargebacks
             SELECT *, own + other AS taken, CASE WHEN is_refund THEN other ELSE own END AS of_chargebacks
             FROM of_other_kind
         ), named AS (
-            SELECT seller_id, sum(minor) AS borne, bool_or(kind = 'dispute') AS is_disputed
+            SELECT seller_id, sum(minor) AS borne, bool_or(is_dispute) AS is_disputed
             FROM ({share_out_sql(_SHARES_OF_TAKEN)}) AS shared GROUP BY seller_id
         )
         SELECT seller_id, borne + minor AS minor FROM ({share_out_sql(of_further_chargebacks)}) AS shared

@@ -13,6 +13,9 @@ from accounting.audit.invariants.conditions import is_ended_by_case_sql
 from infra.postgres.lookups import FENCE
 
 _TIES: Final = "ARRAY['open', 'ended', 'refunded', 'lost', 'failed', 'won']"
+_LATEST_FIRST: Final = f"""kind <> 'inquiry' DESC, outcome <> 'open' DESC, occurred_at DESC,
+    array_position({_TIES}, outcome) DESC, amount_minor DESC, currency DESC"""
+_LAST_SENT_FIRST: Final = "sent_at DESC, received_at DESC, notice_key DESC"
 # Shares rise with the case's amount, and fall as far as they must to fit it.
 _PARTS: Final = """
     SELECT 0 AS pool, seller_id COLLATE "C" AS place, amount AS part, split, least(
@@ -30,15 +33,17 @@ def case_sql(notices: str, splits: str, currency: str) -> str:
     """
     return f"""
         WITH notices AS ({notices}), splits AS ({splits}), latest AS (
-            SELECT * FROM notices
-            ORDER BY kind <> 'inquiry' DESC, outcome <> 'open' DESC, occurred_at DESC,
-                     array_position({_TIES}, outcome) DESC, amount_minor DESC, currency DESC
-            LIMIT 1
+            SELECT * FROM notices ORDER BY {_LATEST_FIRST} LIMIT 1
+        ), with_sellers AS (
+            SELECT * FROM notices CROSS JOIN LATERAL (
+                SELECT array_agg(share ->> 'seller_id' ORDER BY share ->> 'seller_id') AS sellers
+                FROM json_array_elements(shares) AS share
+            ) AS listed
+            WHERE sellers <@ array(SELECT seller_id FROM splits)
         ), naming AS (
-            SELECT * FROM notices
-            WHERE (SELECT array_agg(share ->> 'seller_id') FROM json_array_elements(shares) AS share)
-                  <@ array(SELECT seller_id FROM splits)
-            ORDER BY sent_at DESC, received_at DESC, notice_key DESC LIMIT 1
+            SELECT * FROM with_sellers
+            WHERE sellers = (SELECT sellers FROM with_sellers ORDER BY {_LAST_SENT_FIRST} LIMIT 1)
+            ORDER BY {_LATEST_FIRST}, {_LAST_SENT_FIRST} LIMIT 1
         ), named AS (
             SELECT seller_id, amount, splits.amount_minor AS split
             FROM naming CROSS JOIN json_to_recordset(shares) AS share(seller_id text, amount bigint)

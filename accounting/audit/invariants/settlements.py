@@ -149,9 +149,13 @@ _CHARGEBACKS: Final = "greatest(least(lines.charged_back, lost.minor), 0)"
 _THROUGH_CASES: Final = borne_through_cases_sql(
     _CASES,
     "SELECT seller_id, room - standing AS room FROM of_holds",
-    refunds=f"(lost.minor - {_CHARGEBACKS})",
-    chargebacks=_CHARGEBACKS,
-    declared="greatest(lines.paid - p.amount_minor + asked.declared, 0)",
+    {
+        "refunds_minor": f"(lost.minor - {_CHARGEBACKS})",
+        "chargebacks_minor": _CHARGEBACKS,
+        "declared_minor": "asked.declared + asked.reimbursed + greatest(lines.paid - p.amount_minor, 0)",
+        "refund_reversals_minor": "lines.refund_reversed",
+        "chargeback_reversals_minor": "lines.reversed",
+    },
 )
 # For each hold `h` of the order `p`: what falls on its seller's shares of `lost.minor`, before rounding,
 # what the hold has left after refunds, and what it bears.
@@ -216,6 +220,7 @@ _CARD_LOSSES_COUNT_ONCE = f"""
                coalesce(-sum(l.gross_minor) FILTER (WHERE l.kind NOT IN ('payment', 'capture_reversal')), 0)
                    AS deducted,
                coalesce(sum(l.gross_minor) FILTER (WHERE l.kind = 'chargeback_reversal'), 0) AS reversed,
+               coalesce(sum(l.gross_minor) FILTER (WHERE l.kind = 'refund_reversal'), 0) AS refund_reversed,
                coalesce(-sum(l.gross_minor) FILTER (WHERE l.kind IN ('chargeback', 'chargeback_reversal')), 0)
                    AS charged_back,
                coalesce(bool_or(l.gross_minor > 0 AND s.counted_at IS NULL), false) AS is_unmatched

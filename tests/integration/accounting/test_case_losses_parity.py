@@ -11,7 +11,7 @@ from sqlalchemy import text
 
 from accounting.audit.invariants.case_losses import borne_through_cases_sql
 from accounting.audit.invariants.notices import case_sql
-from ledger.card_cases import Case, CaseKind, CaseOutcome, attribute_loss
+from ledger.card_cases import Case, CaseKind, CaseOutcome, Deductions, attribute_loss
 from schemas.notices import OUTCOMES_OF_KIND
 from workers.escrow.notices.decisions import Notice, decide_cases
 
@@ -20,15 +20,13 @@ SELLERS, CASE_IDS = ("B", "a", "c"), ("B", "Z", "a", "c", "d")
 BORNE = borne_through_cases_sql(
     "SELECT jsonb_array_elements(given.cases) AS card_case",
     "SELECT key AS seller_id, CAST(value AS bigint) AS room FROM jsonb_each(given.rooms)",
-    refunds="given.refunds_minor",
-    chargebacks="given.chargebacks_minor",
-    declared="given.declared_minor",
+    {name: f"given.{name}" for name in Deductions.__struct_fields__},
 )
 OF_EACH = f"""
     SELECT (SELECT json_object_agg(seller_id, minor) FROM ({BORNE}) AS borne)
     FROM jsonb_to_recordset(CAST(:given AS jsonb)) AS given(
         place int, cases jsonb, rooms jsonb, refunds_minor bigint, chargebacks_minor bigint,
-        declared_minor bigint)
+        declared_minor bigint, refund_reversals_minor bigint, chargeback_reversals_minor bigint)
     ORDER BY place
 """
 CASE = case_sql(
@@ -56,7 +54,7 @@ def draw_order(chance):
     most = chance.choice((5, 100, 10**14))
     cases = [draw_case(chance, id_, most) for id_ in CASE_IDS if chance.random() < 0.6]
     rooms = {id_: chance.randrange(-most, 3 * most) for id_ in SELLERS}
-    names = ("refunds_minor", "chargebacks_minor", "declared_minor")
+    names = Deductions.__struct_fields__
     return cases, rooms, {name: chance.choice((0, 1, 4)) * chance.randrange(most) for name in names}
 
 
@@ -70,7 +68,7 @@ def test_the_audit_attributes_a_loss_as_the_ledger_does(engine):
     with engine.connect() as connection:
         found = connection.scalars(text(OF_EACH), {"given": json.dumps(given)}).all()
     for (cases, rooms, sums), borne in zip(orders, found, strict=True):
-        assert Counter(borne) == attribute_loss(cases, rooms, **sums), (cases, rooms, sums)
+        assert Counter(borne) == attribute_loss(cases, rooms, Deductions(**sums)), (cases, rooms, sums)
 
 
 def draw_notice(chance, second, most):

@@ -285,7 +285,7 @@ def refuse_cancellation(
 
 
 def freeze(hold: ProtectedHold, dispute: UUID) -> ProtectedHold:
-    state = hold.state if hold.is_charged_back else HoldState.FROZEN
+    state = hold.state if hold.state is HoldState.REFUNDED else HoldState.FROZEN
     return replace(hold, state=state, disputes=hold.disputes | {dispute})
 
 

@@ -10,8 +10,16 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from ledger.card_cases import Case, CaseKind, CaseOutcome, find_undeclared
-from ledger.card_totals import Totals
+from ledger.card_cases import (
+    Case,
+    CaseKind,
+    CaseOutcome,
+    Deductions,
+    find_undeclared,
+    find_unreversed,
+    list_standing,
+)
+from ledger.card_totals import Totals, find_deductions
 from ledger.ids import SellerId
 from ledger.money import share_out
 from schemas.reasons import Reason
@@ -80,9 +88,11 @@ def decide_cases(
 
 
 def find_naming_notice(notices: Sequence[Notice], splits_minor: Mapping[SellerId, int]) -> Notice | None:
-    """Return the last of a case's notices that has shares which count."""
-    return next(
-        (one for one in notices[::-1] if one.shares and not find_stranger(one.shares, splits_minor)), None
+    """Return the notice whose shares count: of those that name the sellers sent last, the latest."""
+    naming = [one for one in notices[::-1] if one.shares and not find_stranger(one.shares, splits_minor)]
+    # Of equals, `max` returns the one that was sent last.
+    return max(
+        (one for one in naming if one.shares.keys() == naming[0].shares.keys()), key=_rank, default=None
     )
 
 
@@ -127,35 +137,58 @@ def _rank(notice: Notice) -> tuple[bool, bool, datetime, int, int, str]:
     )
 
 
-def find_freezing(cases: Sequence[Case], totals: Totals) -> list[Case]:
+def find_freezing(
+    cases: Sequence[Case], totals: Totals, refunded_minor: Mapping[SellerId, int]
+) -> list[Case]:
     """
     Return the cases that freeze held money: open ones, and lost or refunded ones that lack their line.
 
-    Lines count for the cases of their kind, the oldest first. The shop's own refund is already reserved, so
-    its notice freezes nothing.
+    The shop's own refund is already reserved, so its notice freezes nothing, and its line counts for no other
+    case. The other lines count for the cases of their kind, the oldest first. `refunded_minor` is what the
+    shop has declared for each seller.
     """
-    declared_minor = totals.declared_minor + totals.reimbursed_minor
-    undeclared = find_undeclared(cases, declared_minor + max(0, totals.paid_minor - totals.amount_minor))
-    own_minor = sum(case.amount_minor - undeclared[case.case_id] for case in cases if case.stands)
-    # A refund that was never captured, or that the shop paid another way, gets no line.
-    missing_minor = max(0, totals.amount_minor - totals.paid_minor) if totals.is_paid else 0
-    left = _count_lines(cases, totals)
-    left[CaseKind.REFUND] += min(own_minor, missing_minor + totals.reimbursed_minor)
+    expected, surplus_minor = _find_expected(cases, totals, refunded_minor)
+    left = _count_lines(cases, expected, find_deductions(totals, surplus_minor=surplus_minor))
     freezing = [case for case in cases if case.outcome is _O.OPEN]
     for case in sorted(cases, key=lambda case: (case.occurred_at_us, case.case_id)):
-        if case.stands and case.outcome is not _O.ENDED:
-            left[case.kind] -= 1 if case.is_estimate else case.amount_minor
-            if left[case.kind] < 0 and undeclared[case.case_id] and case.outcome is not _O.OPEN:
+        if expected.get(case.case_id) and case.outcome is not _O.ENDED:
+            left[case.kind] -= 1 if case.is_estimate else expected[case.case_id]
+            if left[case.kind] < 0 and case.outcome is not _O.OPEN:
                 freezing.append(case)
     return freezing
 
 
-def _count_lines(cases: Sequence[Case], totals: Totals) -> dict[CaseKind, int]:
+def _find_expected(
+    cases: Sequence[Case], totals: Totals, refunded_minor: Mapping[SellerId, int]
+) -> tuple[dict[str, int], int]:
+    """Return what each standing case adds to the shop's own refunds, and how much surplus these include."""
+    standing = list_standing(cases)
+    expected = find_undeclared(cases, find_deductions(totals).declared_minor)
+    # Negative as far as the notices without shares stand for the surplus too.
+    unmatched_minor = totals.declared_minor + totals.reimbursed_minor
+    unmatched_minor -= sum(case.amount_minor - expected[case.case_id] for case in standing)
+    for case in (case for case in standing if case.is_refund):
+        # The notice of a declared refund may name its sellers too.
+        declared_minor = sum(min(minor, refunded_minor.get(id_, 0)) for id_, minor in case.shares)
+        own_minor = max(0, min(declared_minor, unmatched_minor))
+        unmatched_minor -= own_minor
+        expected[case.case_id] -= own_minor
+        if case.is_estimate and expected[case.case_id] < case.amount_minor:
+            expected[case.case_id] = 0
+    return expected, max(0, -unmatched_minor)
+
+
+def _count_lines(
+    cases: Sequence[Case], expected: Mapping[str, int], deductions: Deductions
+) -> dict[CaseKind, int]:
     """Return the deductions that count for each kind: its own, and what the other's cases leave over."""
-    refunds_minor = totals.deducted_minor - totals.charged_back_minor
-    booked = {CaseKind.REFUND: refunds_minor, CaseKind.DISPUTE: totals.charged_back_minor}
+    chargebacks_minor = deductions.chargebacks_minor
+    for minor in find_unreversed(cases, CaseKind.DISPUTE, deductions.chargeback_reversals_minor).values():
+        # A won dispute that exceeds the chargebacks was not deducted.
+        chargebacks_minor -= minor if minor <= chargebacks_minor else 0
+    booked = {CaseKind.REFUND: deductions.refunds_minor, CaseKind.DISPUTE: chargebacks_minor}
     spare = {
-        kind: max(0, minor - sum(case.amount_minor for case in cases if case.kind is kind))
+        kind: max(0, minor - sum(expected.get(case.case_id, 0) for case in cases if case.kind is kind))
         for kind, minor in booked.items()
     }
     return {kind: minor + sum(spare.values()) - spare[kind] for kind, minor in booked.items()}

@@ -15,7 +15,7 @@ from accounting.journal.unit_of_work import UnitOfWork
 from ledger.card_cases import Case, CaseOutcome
 from ledger.event_ids import dispute_answer_id
 from ledger.ids import SellerId, key_id
-from ledger.states import DisputeState
+from ledger.states import DisputeState, HoldState
 from schemas.outgoing import DisputeAccepted
 from workers.escrow.disputes import case_store, store
 from workers.escrow.disputes.case_store import CaseFreeze
@@ -26,6 +26,7 @@ from workers.escrow.holds.store import write_refunded
 from workers.escrow.notices.decisions import Notice, decide_cases, find_exposed_sellers, find_freezing
 from workers.payment.settlements.store import find_orders
 
+_ENDED = frozenset({HoldState.RELEASED, HoldState.CANCELLED})
 # With its suffix, a freeze's id is as long as a dispute's may be.
 _ID_PREFIX, _ID_SUFFIX = 55, 8
 
@@ -34,13 +35,15 @@ def update_freezes(work: UnitOfWork, order: store.Order, notices: Sequence[Notic
     """Bring the freezes of a locked order in line with its notices. One that waits can only add to them."""
     connection = work.connection
     working_set = WorkingSet({}, {}, store.lock_holds_of(connection, [order.payment_id]), {})
-    holds = [hold for hold in working_set.holds_of(order) if hold.protected or hold.is_charged_back]
+    # An emptied hold counts: a reversal, or a refund's cancellation, fills it again.
+    holds = [hold for hold in working_set.holds_of(order) if hold.state not in _ENDED]
+    refunded = {hold.seller_id: hold.refunded_minor - hold.taken_back_minor for hold in holds}
     splits = {hold.seller_id: hold.amount_minor for hold in working_set.holds_of(order)}
     totals = find_orders(connection, [order.payment_id])[order.payment_id].totals
     freezing: dict[str, Case] = {}
     sellers: dict[str, set[SellerId]] = defaultdict(set)
     for counted in (notices, [notice for notice in notices if notice.is_applied]):
-        for case in find_freezing(decide_cases(counted, splits, order.currency), totals):
+        for case in find_freezing(decide_cases(counted, splits, order.currency), totals, refunded):
             freezing[case.case_id] = case
             sellers[case.case_id] |= find_exposed_sellers(case, splits)
     freezes = case_store.find_freezes(connection, order)

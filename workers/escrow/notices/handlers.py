@@ -5,7 +5,7 @@ Each update starts from all notices of the order, so their order and their repea
 suspended shop's notices freeze at once, like its disputes, and do nothing else until it is resumed.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from functools import partial
 from typing import Final
@@ -141,6 +141,9 @@ class _OrderCases:
         store.attach_notices(connection, order)
         self._is_active = store.is_shop_active(connection, order.shop_id)
         self._losses = loss_store.find_losses(connection, order.shop_id, order.order_id)
+        # A suspended shop's case has only its freeze.
+        self._known_ids = {freeze.case_id for freeze in case_store.find_freezes(connection, order)}
+        self._known_ids.update(id_ for id_, loss in self._losses.items() if loss.case)
         self._other_ids = {id_ for id_, loss in self._losses.items() if loss.case is None}
         self._other_ids.update(case_store.find_shop_dispute_ids(connection, order))
 
@@ -179,22 +182,19 @@ class _OrderCases:
             warnings.append(f"shares: {stranger} is not a seller of this order, so the shares are ignored")
         elif data.shares and data.case_id in self._losses and self._losses[data.case_id].shares:
             warnings.append("shares: the `loss.assigned` with this id replaces them")
-        elif data.shares and self._find_named(data.case_id) != {
-            one.seller_id: one.amount for one in data.shares
-        }:
+        elif data.shares and self._find_named(data.case_id) != {one.seller_id for one in data.shares}:
             warnings.append("shares: a later notice has replaced them, and a repeat changes nothing")
         if data.currency != self.order.currency:
             warnings.append(f"currency: the order is in {self.order.currency}, so the amount is ignored")
         return "; ".join(warnings) or None
 
-    def _find_named(self, case_id: str) -> Mapping[SellerId, int] | None:
+    def _find_named(self, case_id: str) -> set[SellerId]:
         notices = [notice for notice in self.find_notices() if notice.case_id == case_id]
         naming = find_naming_notice(notices, self._splits_minor)
-        return naming.shares if naming else None
+        return set(naming.shares if naming else ())
 
     def _is_ignored(self, case_id: str) -> bool:
-        is_known = case_id in self._losses and self._losses[case_id].case is not None
-        return not is_known and began_with_other_events(case_id, self._other_ids)
+        return case_id not in self._known_ids and began_with_other_events(case_id, self._other_ids)
 
 
 def _answer_id(event: InboundEvent) -> UUID:

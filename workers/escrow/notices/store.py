@@ -127,7 +127,7 @@ def find_orders_to_update(connection: Connection, *, limit: int) -> list[UUID]:
     Return the held orders with a notice that can take effect now, or with a freeze that may have ended.
 
     The first are notices that preceded their order, or waited for their shop. For the others, a line or a
-    refund was booked after the freeze was last checked.
+    refund has changed since the freeze was last checked.
     """
     query = text(f"""
         SELECT p.payment_id FROM card_notices AS n
@@ -147,7 +147,7 @@ def find_orders_to_update(connection: Connection, *, limit: int) -> list[UUID]:
         WHERE d.state = 'open' AND d.awaits_line_since IS NOT NULL AND d.checked_at < greatest(
             (SELECT max(changed_at) FROM settlement_lines
              WHERE (provider, order_reference) = (p.provider, p.provider_reference)),
-            (SELECT max(requested_at) FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id)))
+            (SELECT max(touched_at) FROM refunds WHERE (shop_id, order_id) = (p.shop_id, p.order_id)))
         LIMIT :limit
     """)
     # An older worker knows no `UpdateCases`.

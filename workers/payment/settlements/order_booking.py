@@ -17,7 +17,7 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import ESCROW_RELEASE
 from ledger.accounts import NO_SELLER
-from ledger.card_totals import Position, Totals, decide_position, overpaid_minor
+from ledger.card_totals import Position, Totals, decide_position, find_deductions, overpaid_minor
 from ledger.event_ids import EventKind, RefundOutcome, refund_outcome_id, surplus_changed_id
 from ledger.ids import SellerId, derive_id, refund_part_id
 from ledger.postings import Posting, PostingKind
@@ -341,7 +341,7 @@ def _is_loss_moved(before: Totals, after: Totals) -> bool:
 
     A won dispute's reversal does, and so does a line of another kind, since cases take from their own kind.
     """
-    if after.cases and after.charged_back_minor != before.charged_back_minor:
+    if after.cases and find_deductions(after) != find_deductions(before):
         return True
     return bool(after.shares) and after.reversed_minor != before.reversed_minor
 

@@ -20,7 +20,6 @@ from workers.payment.settlements.records import Line
 
 _K = LineKind
 _PAYS: Final = (_K.PAYMENT, _K.CAPTURE_REVERSAL)
-_CHARGES_BACK: Final = (_K.CHARGEBACK, _K.CHARGEBACK_REVERSAL)
 _REVERSES: Final = {
     _K.CAPTURE_REVERSAL: _K.PAYMENT,
     _K.CHARGEBACK_REVERSAL: _K.CHARGEBACK,
@@ -117,23 +116,17 @@ def _chargeback_minor(totals: Totals, position: Position) -> int:
 
 def add_lines(totals: Totals, lines: Iterable[tuple[str, int]]) -> Totals:
     """Return the totals with these further lines, each given as its kind and gross amount."""
-    paid_minor, deducted_minor = totals.paid_minor, totals.deducted_minor
-    reversed_minor, charged_back_minor = totals.reversed_minor, totals.charged_back_minor
+    gross: dict[str, int] = defaultdict(int)
     for kind, gross_minor in lines:
-        if kind in _PAYS:
-            paid_minor += gross_minor
-        else:
-            deducted_minor -= gross_minor
-            if kind in _CHARGES_BACK:
-                charged_back_minor -= gross_minor
-            if kind == _K.CHARGEBACK_REVERSAL:
-                reversed_minor += gross_minor
+        gross[kind] += gross_minor
+    paid_minor = sum(gross[kind] for kind in _PAYS)
     return structs.replace(
         totals,
-        paid_minor=paid_minor,
-        deducted_minor=deducted_minor,
-        reversed_minor=reversed_minor,
-        charged_back_minor=charged_back_minor,
+        paid_minor=totals.paid_minor + paid_minor,
+        deducted_minor=totals.deducted_minor + paid_minor - sum(gross.values()),
+        reversed_minor=totals.reversed_minor + gross[_K.CHARGEBACK_REVERSAL],
+        charged_back_minor=totals.charged_back_minor - gross[_K.CHARGEBACK] - gross[_K.CHARGEBACK_REVERSAL],
+        refund_reversed_minor=totals.refund_reversed_minor + gross[_K.REFUND_REVERSAL],
     )
 
 

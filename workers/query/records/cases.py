@@ -63,7 +63,8 @@ _ORDERS: Final = text(f"""
     SELECT p.payment_id, p.currency,
            (SELECT json_object_agg(seller_id, amount_minor) FROM holds WHERE payment_id = p.payment_id)
                AS splits,
-           ARRAY(SELECT loss_id FROM losses WHERE {_OF_ORDER} AND card_case IS NOT NULL) AS known,
+           ARRAY(SELECT loss_id FROM losses WHERE {_OF_ORDER} AND card_case IS NOT NULL
+                 UNION ALL SELECT case_id FROM disputes WHERE {_OF_ORDER} AND case_id IS NOT NULL) AS known,
            ARRAY(SELECT loss_id FROM losses WHERE {_OF_ORDER} AND shares IS NOT NULL) AS assigned,
            ARRAY(SELECT loss_id FROM losses WHERE {_OF_ORDER} AND card_case IS NULL
                  UNION ALL SELECT dispute_id FROM disputes WHERE {_OF_ORDER} AND case_id IS NULL) AS other_ids

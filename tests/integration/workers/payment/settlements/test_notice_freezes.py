@@ -16,7 +16,7 @@ from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import audit_findings, line, notice_reported
 from tests.workflow_support.events import order_paid
 from tests.workflow_support.harness import unfinalized
-from workers.escrow.card_orders.commands import AssignLoss
+from workers.escrow.card_orders.commands import AssignLoss, CancelRefund
 from workers.escrow.intake import receive_escrow_events
 
 A, B = {"a": 6_000}, {"b": 4_000}
@@ -161,6 +161,25 @@ def test_a_suspended_shops_notices_freeze_at_once_and_do_the_rest_when_it_is_res
     set_state(shop, "active")
     scan(shop)
     assert frozen(shop) == "b"
+
+
+def test_a_case_that_froze_during_a_suspension_ends_with_its_notices(shop, order):
+    set_state(shop, "suspended")
+    shop.notify(order, "x", "dispute open", 6_000, shares=A)
+    send(shop, "dispute.opened", dispute_id="x", order_id=order["order_id"], reason="card")
+    set_state(shop, "active")
+    send(shop, "dispute.resolved", dispute_id="x", refunds=[])
+    shop.notify(order, "x", "dispute won", 6_000, minute=1)
+    assert frozen(shop) == ""
+
+
+@pytest.mark.parametrize("is_refund_first", [False, True])
+def test_money_that_a_cancelled_refund_returns_to_a_disputed_hold_is_frozen(shop, order, is_refund_first):
+    refund_id = request(shop, order, A) if is_refund_first else None
+    shop.notify(order, "x", "dispute open", 6_000, shares=A)
+    shop.command(CancelRefund(shop=shop.id, refund=refund_id or request(shop, order, A), why="never paid"))
+    shop.release(order)
+    assert (frozen(shop), of(shop, "a")) == ("a", {"held": 6_000})
 
 
 def test_a_notice_waits_until_the_upgrade_is_finalized(shop, order):

@@ -108,6 +108,19 @@ STORIES = {
         *(CART, [PAID, ("chargeback", 4_000), *case("r", ("refund refunded", 4_000, B))]),
         *({"a": 5_400, "b": 0}, 0),
     ),
+    "captured in part, and a dashboard refund": (
+        CART,
+        [
+            *(("payment", 8_000), ("request", {"b": 2_000}), *case("q", ("refund refunded", 2_000, None))),
+            *refund("r", 2_000, {"a": 2_000}),
+        ],
+        *({"a": 3_600, "b": 1_800}, 0),
+    ),
+    "a reversed dispute attracts no line": (
+        CART,
+        [PAID, *won("x", 6_000, A), ("chargeback", 4_000), *case("r", ("refund refunded", 4_000, B))],
+        *({"a": 5_400, "b": 0}, 0),
+    ),
     "out of stock, and captured in part": (
         *(CART, [("payment", 6_000), ("request", B), *case("r", ("refund refunded", 4_000, None))]),
         *({"a": 5_400, "b": 0}, 0),

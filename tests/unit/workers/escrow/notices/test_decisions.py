@@ -91,6 +91,7 @@ def totals(*, paid=100_00, declared=0, refunds=0, chargebacks=0, reimbursed=0):
 
 
 OWN, LATER = notice("refund refunded", case="own"), notice("refund refunded", 1, 10_00, case="later", A=10_00)
+WON = notice("dispute won", 0, 60_00, case="won")
 
 
 @pytest.mark.parametrize(
@@ -116,13 +117,27 @@ OWN, LATER = notice("refund refunded", case="own"), notice("refund refunded", 1,
         ([OWN, LATER], totals(paid=60_00, declared=40_00), "later"),
         ([OWN, LATER], totals(paid=60_00, declared=40_00, refunds=10_00), ""),
         ([OWN, LATER], totals(reimbursed=40_00, refunds=10_00), ""),
+        ([LATER, notice("refund refunded", 2, case="own")], totals(declared=40_00, refunds=40_00), "later"),
+        ([LATER], totals(declared=40_00, refunds=40_00), "later"),
+        ([notice("refund refunded", B=40_00)], totals(declared=40_00), ""),
+        ([notice("refund refunded", A=3_50, amount=3_50)], totals(paid=103_50, refunds=3_50), ""),
+        ([notice("refund refunded", currency="USD")], totals(declared=10_00), ""),
+        ([notice("dispute lost")], totals(paid=103_50, chargebacks=40_00), ""),
+        ([notice("dispute lost")], totals(declared=40_00, chargebacks=40_00), "x"),
+        ([notice("dispute lost", 1, 20_00), WON], totals(chargebacks=60_00), "x"),
+        ([notice("dispute lost", 1, 20_00), WON], totals(chargebacks=80_00), ""),
+        ([notice("dispute lost", 1, 20_00), WON], totals(chargebacks=20_00), ""),
         ([LATER], totals(paid=60_00, declared=40_00), "later"),
     ],
 )
 def test_a_case_freezes_while_it_is_open_or_lacks_its_line(notices, booked, frozen):
-    assert [
-        case.case_id for case in find_freezing(decide_cases(notices, CART, "EUR"), booked)
-    ] == frozen.split()
+    freezing = find_freezing(decide_cases(notices, CART, "EUR"), booked, {"B": booked.declared_minor})
+    assert [case.case_id for case in freezing] == frozen.split()
+
+
+def test_the_order_of_notices_with_the_same_sellers_changes_nothing():
+    notices = notice("dispute open", 0, 30_00, A=30_00), notice("dispute lost", 1, 60_00, A=30_00)
+    assert case_of(*notices) == case_of(*notices[::-1])
 
 
 @pytest.mark.parametrize(
