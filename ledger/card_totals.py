@@ -188,7 +188,10 @@ def _limits(totals: Totals) -> list[tuple[int, ...]]:
     of_cases: Mapping[SellerId, int] = {}
     if totals.cases:
         rooms = {share.seller_id: share.room_minor - share.standing_minor for share in totals.shares}
-        of_cases = attribute_loss(totals.cases, rooms, find_deductions(totals))
+        assigned_minor = sum(
+            one.standing_minor + one.awaited_minor(totals.reversed_minor) for one in totals.shares
+        )
+        of_cases = attribute_loss(totals.cases, rooms, find_deductions(totals, assigned_minor=assigned_minor))
     return [
         (share.standing_minor, minor, *_dispute_limits(share, minor), share.withdrawn_minor)
         for share in totals.shares
@@ -196,15 +199,20 @@ def _limits(totals: Totals) -> list[tuple[int, ...]]:
     ]
 
 
-def find_deductions(totals: Totals, *, surplus_minor: int | None = None) -> Deductions:
+def find_deductions(
+    totals: Totals, *, surplus_minor: int | None = None, assigned_minor: int = 0
+) -> Deductions:
     """
     Return what an order's cases have to explain. Its surplus and its declarations explain refund lines first.
 
-    With `surplus_minor`, only that much of the surplus does.
+    With `surplus_minor`, only that much of the surplus does. `assigned_minor` is what assignments and won
+    disputes explain.
     """
     more_minor = totals.paid_minor - totals.amount_minor
     counted_minor = more_minor if surplus_minor is None else min(more_minor, surplus_minor)
-    loss_minor = max(0, totals.deducted_minor - max(0, counted_minor + totals.declared_minor))
+    loss_minor = max(
+        0, totals.deducted_minor - max(0, counted_minor + totals.declared_minor) - assigned_minor
+    )
     chargebacks_minor = max(0, min(totals.charged_back_minor, loss_minor))
     return Deductions(
         refunds_minor=loss_minor - chargebacks_minor,

@@ -174,7 +174,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "disputes": {
             "u": ("state", "reason", "resolved_at", "resolution_hash", "awaits_line_since", "checked_at")
         },
-        "card_notices": {"u": ("received_at", "order_id", "applied_at")},
+        "card_notices": {"u": ("key_id", "received_at", "order_id", "applied_at")},
         "claims": {
             "u": (
                 *("amount_minor", "taken_minor", "fee_minor", "cause", "reason", "order_id", "name"),

@@ -1,10 +1,10 @@
 """The actor of the queue `escrow.dispute`: it passes each of a shop's events to its subject."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Sequence
 from itertools import groupby
 from typing import Final
 
-from accounting.journal.unit_of_work import Transactions, UnitOfWork
+from accounting.journal.unit_of_work import Transactions
 from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.topology import ESCROW_DISPUTE
 from schemas.credit_requested import CreditRequested
@@ -21,20 +21,7 @@ from workers.ordering.handlers import Deferral, leave_out
 from workers.runtime.actors import batch_actor
 from workers.runtime.rounds import in_rounds
 
-_Receiver = Callable[[UnitOfWork, Sequence[InboundEvent]], list[Deferral]]
-
-
-def _receive_losses(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[Deferral]:
-    deferred = await_orders(work, events)
-    receive_losses(work, leave_out(events, deferred))
-    return deferred
-
-
-# The types that have a transaction of their own, by its name. All others are booked together.
-_SEPARATE: Final[Mapping[str, tuple[set[str], _Receiver]]] = {
-    "receive_losses": ({LossAssigned.TYPE, LossWithdrawn.TYPE}, _receive_losses),
-    "receive_credits": ({CreditRequested.TYPE}, receive_credits),
-}
+_LOSS_TYPES: Final = frozenset({LossAssigned.TYPE, LossWithdrawn.TYPE})
 
 
 # Each of these events takes statements of its own, and the transaction locks holds that may be due.
@@ -59,11 +46,14 @@ def receive_escrow_events(transactions: Transactions, events: Sequence[InboundEv
 
 def _receive_round(transactions: Transactions, events: Sequence[InboundEvent]) -> list[Deferral]:
     deferrals: list[Deferral] = []
-    for name, (types, receive) in _SEPARATE.items():
-        if separate := [event for event in events if event.envelope.type in types]:
-            with transactions.begin(name) as work:
-                deferrals += receive(work, separate)
-            events = [event for event in events if event.envelope.type not in types]
+    if losses := [event for event in events if event.envelope.type in _LOSS_TYPES]:
+        with transactions.begin("receive_losses") as work:
+            deferrals += await_orders(work, losses)
+            receive_losses(work, leave_out(losses, deferrals))
+    if credits_ := [event for event in events if event.envelope.type == CreditRequested.TYPE]:
+        with transactions.begin("receive_credits") as work:
+            deferrals += receive_credits(work, credits_)
+    events = [event for event in events if event.envelope.type not in {*_LOSS_TYPES, CreditRequested.TYPE}]
     set_aside: list[InboundEvent] = []
     while events:
         try:

@@ -140,17 +140,18 @@ _ASSIGNED: Final = " + ".join(
 )
 # The booked cases of the order `p`. An assignment with a case's id replaces its shares.
 _CASES: Final = """
-    SELECT CASE WHEN l.shares IS NULL OR l.booked_as IS NULL THEN l.booked_card_case
-                ELSE l.booked_card_case - 'shares' END AS card_case
+    SELECT CASE WHEN l.booked_as = 'withdrawn' OR l.booked_as = 'standing' AND l.shares IS NOT NULL
+                THEN l.booked_card_case - 'shares' ELSE l.booked_card_case END AS card_case
     FROM losses AS l
     WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id) AND l.booked_card_case IS NOT NULL
 """
-_CHARGEBACKS: Final = "greatest(least(lines.charged_back, lost.minor), 0)"
+_UNASSIGNED: Final = "greatest(lost.minor - (SELECT sum(standing + won) FROM of_holds), 0)"
+_CHARGEBACKS: Final = f"greatest(least(lines.charged_back, {_UNASSIGNED}), 0)"
 _THROUGH_CASES: Final = borne_through_cases_sql(
     _CASES,
     "SELECT seller_id, room - standing AS room FROM of_holds",
     {
-        "refunds_minor": f"(lost.minor - {_CHARGEBACKS})",
+        "refunds_minor": f"({_UNASSIGNED} - {_CHARGEBACKS})",
         "chargebacks_minor": _CHARGEBACKS,
         "declared_minor": "asked.declared + asked.reimbursed + greatest(lines.paid - p.amount_minor, 0)",
         "refund_reversals_minor": "lines.refund_reversed",

@@ -227,6 +227,8 @@ card_notices = Table(
     Column("currency", Text, nullable=False),
     moment("occurred_at"),
     Column("shares", JSON, nullable=True),
+    # The key that signed it, or its last repeat while it waited.
+    Column("key_id", Uuid, nullable=True),
     # When the shop signed it, but no later than its arrival.
     moment("sent_at"),
     moment("received_at"),

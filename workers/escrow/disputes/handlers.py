@@ -318,7 +318,8 @@ def _resolve_dispute(
 ) -> bool:
     """Book the resolution's refunds and unfreeze the rest. Return False if already resolved differently."""
     dispute = working_set.disputes.get((event.sender_id, data.dispute_id))
-    if dispute is not None and dispute.resolution_hash is not None:
+    # A freeze that its case has ended has an empty hash.
+    if dispute is not None and dispute.resolution_hash:
         if dispute.resolution_hash != event.content_hash:
             return False
         answer_again(work, event)

@@ -3,6 +3,7 @@ Store notices, and bring their orders' cases up to date.
 
 Each update starts from all notices of the order, so their order and their repeats make no difference. A
 suspended shop's notices freeze at once, like its disputes, and do nothing else until it is resumed.
+If the key of a waiting notice is revoked meanwhile, that is all it ever does.
 """
 
 from collections.abc import Sequence
@@ -158,9 +159,10 @@ class _OrderCases:
         if not self._is_active:
             return False
         store.mark_applied(work.connection, order, now=work.now)
+        applied = [notice for notice in self.find_notices() if notice.is_applied]
         changed = [
             case
-            for case in decide_cases(self.find_notices(), self._splits_minor, order.currency)
+            for case in decide_cases(applied, self._splits_minor, order.currency)
             if case.case_id not in self._losses or self._losses[case.case_id].case != case
         ]
         for case in changed:
@@ -173,15 +175,15 @@ class _OrderCases:
         """Return what a shop would not expect of its accepted notice."""
         if self._is_ignored(data.case_id):
             return "case_id: the case began with `dispute.opened` or `loss.assigned`, and must end that way"
-        warnings = []
+        warnings, loss = [], self._losses.get(data.case_id)
         if not Gate.RELEASE_0_10.is_open(self._work.connection):
             warnings.append("the notice has no effect until Holdfast's upgrade is finalized")
         elif not self._is_active:
             warnings.append("the shop is suspended, so the notice can only freeze until it is resumed")
         if stranger := find_stranger([share.seller_id for share in data.shares or ()], self._splits_minor):
             warnings.append(f"shares: {stranger} is not a seller of this order, so the shares are ignored")
-        elif data.shares and data.case_id in self._losses and self._losses[data.case_id].shares:
-            warnings.append("shares: the `loss.assigned` with this id replaces them")
+        elif data.shares and loss and (loss.shares or loss.is_withdrawn):
+            warnings.append("shares: the `loss.assigned` or `loss.withdrawn` with this id replaces them")
         elif data.shares and self._find_named(data.case_id) != {one.seller_id for one in data.shares}:
             warnings.append("shares: a later notice has replaced them, and a repeat changes nothing")
         if data.currency != self.order.currency:

@@ -25,6 +25,11 @@ _N: Final = card_notices.c
 _PAYMENTS: Final = lookup_sql("payments", "shop_id, order_id", {"payment_id": "CAST(:ids AS uuid[])"})
 
 
+def _has_trusted_key_sql(notice: str) -> str:
+    return f"""NOT EXISTS (
+        SELECT FROM sender_keys AS k WHERE k.key_id = {notice}.key_id AND k.revoked_at IS NOT NULL)"""
+
+
 def _notice_key(event: InboundEvent) -> UUID:
     return key_id("notice", event.sender_id, event.content_hash.hex())
 
@@ -61,13 +66,14 @@ def count_other_notices(connection: Connection, event: InboundEvent, data: Notic
 def insert_notice(
     connection: Connection, event: InboundEvent, data: NoticeReported, *, sent_at: datetime, now: datetime
 ) -> None:
-    """Store a notice. A repeat of its content only restarts the wait for its order."""
+    """Store a notice. A repeat of its content only renews one that waits."""
     row = {
         "notice_key": _notice_key(event),
         "shop_id": event.sender_id,
         "event_id": event.envelope.id,
         "content_hash": event.content_hash,
         "amount_minor": data.amount,
+        "key_id": event.message.key_id if event.message else None,
         "sent_at": sent_at,
         "received_at": now,
     } | data.model_dump(exclude={"amount", "occurred_at"}, exclude_none=True)
@@ -75,7 +81,9 @@ def insert_notice(
         insert(card_notices)
         .values(row | {"occurred_at": data.occurred_at})
         .on_conflict_do_update(
-            index_elements=["notice_key"], set_={"received_at": now}, where=_N.order_id.is_(None)
+            index_elements=["notice_key"],
+            set_={"received_at": now, "key_id": row["key_id"]},
+            where=_N.applied_at.is_(None),
         )
     )
 
@@ -94,7 +102,7 @@ def attach_notices(connection: Connection, order: Order) -> None:
 
 def mark_applied(connection: Connection, order: Order, *, now: datetime) -> None:
     waiting = update(card_notices).filter_by(shop_id=order.shop_id, order_id=order.order_id, applied_at=None)
-    connection.execute(waiting.values(applied_at=now))
+    connection.execute(waiting.where(text(_has_trusted_key_sql("card_notices"))).values(applied_at=now))
 
 
 def find_notices(connection: Connection, shop_id: ShopId, order_id: str) -> list[Notice]:
@@ -142,6 +150,7 @@ def find_orders_to_update(connection: Connection, *, limit: int) -> list[UUID]:
         SELECT p.payment_id FROM card_notices AS n JOIN shops AS s USING (shop_id)
         JOIN payments AS p USING (shop_id, order_id)
         WHERE n.order_id IS NOT NULL AND n.applied_at IS NULL AND s.state = 'active'
+          AND {_has_trusted_key_sql("n")}
         UNION
         SELECT p.payment_id FROM disputes AS d JOIN payments AS p USING (shop_id, order_id)
         WHERE d.state = 'open' AND d.awaits_line_since IS NOT NULL AND d.checked_at < greatest(

@@ -543,12 +543,13 @@ _SHARES_OF_PAYMENT: Final = f"""
         SELECT * FROM holds WHERE (payment_id, seller_id) = (p.payment_id, named.seller_id) {FENCE}
     ) AS h
 """
-# Each case as booked and as requested. An assignment with its id replaces its shares.
+# Each case as booked and as requested. An assignment or a withdrawal with its id removes its shares.
 _CASES_OF_PAYMENT: Final = """
     SELECT json_agg(json_build_array(
-               CASE WHEN shares IS NULL OR booked_as IS NULL THEN booked_card_case
-                    ELSE booked_card_case - 'shares' END,
-               CASE WHEN shares IS NULL THEN card_case ELSE card_case - 'shares' END) ORDER BY loss_id)
+               CASE WHEN booked_as = 'withdrawn' OR booked_as = 'standing' AND shares IS NOT NULL
+                    THEN booked_card_case - 'shares' ELSE booked_card_case END,
+               CASE WHEN withdrawn_at IS NOT NULL OR shares IS NOT NULL
+                    THEN card_case - 'shares' ELSE card_case END) ORDER BY loss_id)
     FROM losses AS l WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id) AND card_case IS NOT NULL
 """
 _ORDERS: Final = f"""

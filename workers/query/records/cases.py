@@ -65,7 +65,8 @@ _ORDERS: Final = text(f"""
                AS splits,
            ARRAY(SELECT loss_id FROM losses WHERE {_OF_ORDER} AND card_case IS NOT NULL
                  UNION ALL SELECT case_id FROM disputes WHERE {_OF_ORDER} AND case_id IS NOT NULL) AS known,
-           ARRAY(SELECT loss_id FROM losses WHERE {_OF_ORDER} AND shares IS NOT NULL) AS assigned,
+           ARRAY(SELECT loss_id FROM losses WHERE {_OF_ORDER}
+                 AND (shares IS NOT NULL OR withdrawn_at IS NOT NULL)) AS assigned,
            ARRAY(SELECT loss_id FROM losses WHERE {_OF_ORDER} AND card_case IS NULL
                  UNION ALL SELECT dispute_id FROM disputes WHERE {_OF_ORDER} AND case_id IS NULL) AS other_ids
     FROM {_PAYMENTS}

@@ -14,9 +14,9 @@ from tests.integration.workers.payment.settlements.card_support import (
 )
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import audit_findings, line, notice_reported
-from tests.workflow_support.events import order_paid
+from tests.workflow_support.events import order_paid, register_signers
 from tests.workflow_support.harness import unfinalized
-from workers.escrow.card_orders.commands import AssignLoss, CancelRefund
+from workers.escrow.card_orders.commands import AssignLoss, CancelRefund, WithdrawLoss
 from workers.escrow.intake import receive_escrow_events
 
 A, B = {"a": 6_000}, {"b": 4_000}
@@ -221,6 +221,36 @@ def test_a_notice_cannot_undo_what_operators_have_assigned_to_its_case(shop, ord
     shop.command(AssignLoss(shop=shop.id, loss="x", order=order["order_id"], parts=["b=4000"], why="ticket"))
     shop.notify(order, "x", "dispute lost", 4_000, shares={"a": 4_000}, minute=1)
     assert (has(shop), "replaces" in answer(shop)["warning"]) == ([6_000, 0], True)
+
+
+def test_operators_can_withdraw_a_false_case(shop, order):
+    shop.notify(order, "false", "dispute lost", 4_000, shares=B)
+    shop.notify(order, "x", "dispute lost", 4_000, shares={"a": 4_000}, minute=1)
+    shop.settle(line("chargeback", order, -4_000))
+    assert has(shop) == [6_000, 0]
+    shop.command(WithdrawLoss(shop=shop.id, loss="false", order=order["order_id"], why="stolen key"))
+    assert has(shop) == [2_000, 4_000]
+
+
+def test_a_waiting_notice_moves_no_loss_once_its_key_is_revoked(shop, order):
+    shop.notify(order, "x", "dispute lost", 4_000, shares={"a": 4_000})
+    shop.settle(line("chargeback", order, -4_000))
+    set_state(shop, "suspended")
+    shop.notify(order, "x", "dispute lost", 4_000, shares=B, minute=1)
+    with shop.harness.engine.begin() as connection:
+        register_signers(connection)
+    shop.harness.execute("UPDATE sender_keys SET revoked_at = now() WHERE sender_id = :id", id=shop.id)
+    set_state(shop, "active")
+    scan(shop)
+    shop.notify(order, "y", "inquiry ended", 100)
+    assert has(shop) == [2_000, 4_000]
+
+
+def test_a_freeze_that_has_ended_is_already_resolved(shop, order):
+    shop.notify(order, "x", "dispute open", 6_000, shares=A)
+    shop.notify(order, "x", "dispute won", 6_000, minute=1)
+    send(shop, "dispute.resolved", dispute_id=emitted(shop, "hold.frozen")[0]["dispute_id"], refunds=[])
+    assert [one["reason"] for one in emitted(shop, "dispute.rejected")] == ["already_resolved"]
 
 
 def test_wrong_shares_and_another_currency_are_named_and_still_freeze(shop, order):

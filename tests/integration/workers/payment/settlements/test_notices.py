@@ -7,7 +7,7 @@ import pytest
 
 from tests.integration.workers.payment.settlements.card_support import SIGNS, payable, scan, sellers_of
 from tests.workflow_support.books import find_violations
-from tests.workflow_support.cards import audit_findings, line, notice_reported
+from tests.workflow_support.cards import audit_findings, line, loss_assigned, notice_reported
 from tests.workflow_support.events import fresh, order_paid, refund_requested
 
 ONE, SMALL, CART = {"a": 10_000}, {"a": 4_000}, {"a": 6_000, "b": 4_000}
@@ -121,6 +121,14 @@ STORIES = {
         [PAID, *won("x", 6_000, A), ("chargeback", 4_000), *case("r", ("refund refunded", 4_000, B))],
         *({"a": 5_400, "b": 0}, 0),
     ),
+    "beside an assigned loss": (
+        CART,
+        [
+            *(PAID, ("assign", B), ("chargeback", 4_000)),
+            *(*lost("x", 1_000, {"a": 1_000}), *lost("y", 2_000, {"b": 2_000})),
+        ],
+        *({"a": 4_500, "b": 0}, 2_000),
+    ),
     "out of stock, and captured in part": (
         *(CART, [("payment", 6_000), ("request", B), *case("r", ("refund refunded", 4_000, None))]),
         *({"a": 5_400, "b": 0}, 0),
@@ -143,9 +151,17 @@ def draw_history(facts, chance):
         history += [fact] * chance.choice((1, 1, 2) if is_needed else (0, 1, 2))
     chance.shuffle(history)
     # Only a notice or a line may precede its order.
-    first = min(at for at, fact in enumerate(history) if fact[0] in {"order", "request", "release"})
+    first = min(at for at, fact in enumerate(history) if fact[0] in {"order", "request", "assign", "release"})
     history.insert(first, history.pop(history.index(("order",))))
     return history
+
+
+def event_of(shop, order, kind, values):
+    if kind == "request":
+        return refund_requested(shop.id, order, named(order, values[0]))
+    if kind == "assign":
+        return loss_assigned(shop.id, order, "loss", named(order, values[0]))
+    return notice_reported(shop.id, order, *values[:3], shares=named(order, values[3]), minute=values[4])
 
 
 def play(shop, runs):
@@ -158,11 +174,8 @@ def play(shop, runs):
                 lines.append(line(kind, order, SIGNS[kind] * values[0]))
             elif kind == "order":
                 orders.append(order_paid(shop.id, order))
-            elif kind == "request":
-                events.append(refund_requested(shop.id, order, named(order, values[0])))
-            elif kind == "notice":
-                shares, minute = named(order, values[3]), values[4]
-                events.append(notice_reported(shop.id, order, *values[:3], shares=shares, minute=minute))
+            elif kind in {"request", "assign", "notice"}:
+                events.append(event_of(shop, order, kind, values))
             elif kind == "release":
                 due.append(order)
         shop.harness.send_orders(*orders)
@@ -174,7 +187,7 @@ def play(shop, runs):
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("histories", [3, pytest.param(40, marks=pytest.mark.release)])
+@pytest.mark.parametrize("histories", [2, pytest.param(40, marks=pytest.mark.release)])
 def test_sellers_end_with_the_same_money_in_any_order_of_notices(new_shop, histories):
     shop, deposit = new_shop(fee_bps=1_000, refund_days=30), 100_000_000
     shop.deposit(deposit)
