@@ -1377,6 +1377,7 @@ CREATE TABLE public.card_notices (
     currency text NOT NULL,
     occurred_at timestamp with time zone NOT NULL,
     shares json,
+    key_id uuid,
     sent_at timestamp with time zone NOT NULL,
     received_at timestamp with time zone NOT NULL,
     order_id text,
