@@ -136,6 +136,30 @@ STORIES = {
 }
 
 
+def draw_story(chance):
+    """Return a story of the cart with random cases, and its end by plain arithmetic."""
+    facts, left = [PAID], dict(CART)
+    kinds = chance.sample(
+        ("own", "assigned", "less", *2 * ("refund", "lost", "won", "failed")), chance.randint(2, 4)
+    )
+    for id_, kind in zip("wxyz", kinds, strict=False):
+        seller = chance.choice("ab")
+        minor = chance.choice((1_000, 2_000) if kind == "own" else (1_000, 2_000, CART[seller]))
+        shares, half = {seller: minor}, minor // 2
+        facts += {
+            "own": [("request", shares), *refund(id_, minor)],
+            "assigned": [("assign", shares), (chance.choice(("refund", "chargeback")), minor)],
+            "less": [
+                *(("chargeback", minor), ("chargeback_reversal", half)),
+                *case(id_, ("dispute open", minor, shares), ("dispute lost", half, None)),
+            ],
+            **{build.__name__: build(id_, minor, shares) for build in (refund, lost, won, failed)},
+        }[kind]
+        left[seller] -= {"won": 0, "failed": 0, "less": half}.get(kind, minor)
+    kept = {seller: max(0, minor) * 9 // 10 for seller, minor in left.items()}
+    return CART, facts, kept, -sum(min(0, minor) for minor in left.values())
+
+
 def named(order, parts):
     return parts and {f"{order['order_id']}-{name}": minor for name, minor in parts.items()}
 
@@ -187,25 +211,24 @@ def play(shop, runs):
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("histories", [2, pytest.param(40, marks=pytest.mark.release)])
+@pytest.mark.parametrize("histories", [2, pytest.param(20, marks=pytest.mark.release)])
 def test_sellers_end_with_the_same_money_in_any_order_of_notices(new_shop, histories):
     shop, deposit = new_shop(fee_bps=1_000, refund_days=30), 100_000_000
     shop.deposit(deposit)
     runs, chance = [], random.Random(histories)  # noqa: S311
-    for story, (splits, facts, *_) in STORIES.items():
-        for _ in range(histories):
-            id_ = {"order_id": fresh("o")}
-            order = shop.order_data(sum(splits.values()), splits=named(id_, splits), **id_)
-            runs.append((story, order, draw_history(facts, chance)))
+    for story in [*[*STORIES.values()] * histories, *(draw_story(chance) for _ in range(5 * histories))]:
+        id_, (splits, facts, *_) = {"order_id": fresh("o")}, story
+        order = shop.order_data(sum(splits.values()), splits=named(id_, splits), **id_)
+        runs.append((story, order, draw_history(facts, chance)))
     play(shop, runs)
 
     assert [one.data for one in shop.harness.emitted if one.shop == shop.id and "rejected" in one.type] == []
     found, fees = sellers_of(shop), deposit
     for story, order, history in runs:
-        *_, kept, cost = STORIES[story]
+        *_, kept, cost = story
         for seller_id, minor in named(order, kept).items():
             has = [found[seller_id][account] for account in ("available", "held", "receivable", "refundable")]
-            assert has == [minor, 0, 0, 0], (story, history)
+            assert has == [minor, 0, 0, 0], history
         fees += sum(kept.values()) // 9 - cost
     balances = Counter(shop.balances())
     assert (balances["fees"], payable(shop), balances["clearing"], balances["suspense"]) == (fees, fees, 0, 0)
