@@ -25,8 +25,6 @@ class Outlook(Struct, frozen=True, gc=False):
     rooms_minor: Mapping[SellerId, int]
     # What `refund.requested` has declared for each seller. A resolution may end as a chargeback instead.
     requested_minor: Mapping[SellerId, int]
-    # Refund reversal lines.
-    failed_minor: int = 0
 
 
 def decide_kept(totals: Totals, outlook: Outlook) -> dict[SellerId, int]:
@@ -53,7 +51,7 @@ def _project_lines(totals: Totals, outlook: Outlook) -> tuple[int, int]:
     refunds_minor, more_refunds_minor = _compare(
         [case for case in totals.cases if case.is_refund],
         booked_minor=totals.deducted_minor - totals.charged_back_minor + max(0, short_minor),
-        reversed_minor=outlook.failed_minor,
+        reversed_minor=totals.refund_reversed_minor,
         unreported_minor=_find_unreported(totals.cases, outlook.requested_minor),
     )
     chargebacks_minor, more_chargebacks_minor = _compare(

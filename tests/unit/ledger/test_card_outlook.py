@@ -20,10 +20,11 @@ def kept(cases, *, paid=100, refunds=0, chargebacks=0, won=0, failed=0, requeste
         deducted_minor=refunds + chargebacks - won - failed,
         reversed_minor=won,
         charged_back_minor=chargebacks - won,
+        refund_reversed_minor=failed,
         cases=tuple(cases),
     )
     rooms = {"A": 60 - requested[0] - resolved[0], "B": 40 - requested[1] - resolved[1]}
-    outlook = Outlook(rooms, dict(zip("AB", requested, strict=True)), failed)
+    outlook = Outlook(rooms, dict(zip("AB", requested, strict=True)))
     return tuple(decide_kept(totals, outlook).values())
 
 

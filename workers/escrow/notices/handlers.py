@@ -122,6 +122,7 @@ def _update_orders(work: UnitOfWork, keys: Sequence[OrderKey]) -> dict[OrderKey,
     cases = {
         key: _OrderCases(work, order, {h.seller_id: h.amount_minor for h in holds[order.payment_id].values()})
         for key, order in orders.items()
+        if order.is_card
     }
     # An older worker would divide a deduction without the cases.
     if Gate.RELEASE_0_10.is_open(connection):

@@ -13,7 +13,6 @@ from ledger.card_outlook import Outlook, decide_kept
 from ledger.ids import SellerId
 from ledger.states import HoldState
 from ledger.waiting import OrderState
-from schemas.provider_settled import LineKind
 from workers.payment.settlements.order_decisions import CardOrder
 from workers.payment.settlements.store import find_orders
 from workers.query.listing.filters import by_ids_sql
@@ -86,6 +85,5 @@ def _project(
     outlook = Outlook(
         rooms_minor={hold.seller_id: hold.amount_minor - hold.refunded_minor for hold in order.holds},
         requested_minor={hold.seller_id: of_hold[hold.hold_id].requested_minor for hold in order.holds},
-        failed_minor=sum(minor for _, kind, minor in card.applied if kind == LineKind.REFUND_REVERSAL),
     )
     return decide_kept(structs.replace(card.requested_totals, cases=tuple(cases)), outlook)
