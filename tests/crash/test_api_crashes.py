@@ -66,6 +66,7 @@ def check_outcome(system, shop, answers, *, orders):
     system.holdfast("audit", "--full")
 
 
+@pytest.mark.matrix(keep=1)
 @pytest.mark.parametrize("point", POINTS)
 def test_a_request_that_is_repeated_after_a_crash_takes_effect_once(system, api, point):
     shop, _ = an_http_shop(system, api)

@@ -269,6 +269,7 @@ def test_the_refund_period_is_evaluated_at_arrival(system):
     assert answer_to(shop, late) == ("refund.rejected", "not_refundable")
 
 
+@pytest.mark.release
 def test_a_withdrawal_waits_for_an_earlier_refund_of_released_money(system):
     shop, order = a_shop_with_released_money(system, "--refund-days", "3000")
     shop.wait_for_event("seller.accepted", event_id=shop.enrols("s"))
@@ -310,6 +311,7 @@ def test_a_dispute_that_fails_on_a_locked_inbox_still_blocks_its_order(system):
     assert shop.count_received("hold.released") == 0
 
 
+@pytest.mark.release
 def test_a_failed_dispute_stays_in_its_queue_while_it_cannot_be_recorded(system):
     shop, tables = system.a_shop("--funding", "announced"), ("inbox", "pending_events")
     escrow = system.processes["escrow"]

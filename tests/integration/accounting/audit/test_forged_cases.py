@@ -194,6 +194,7 @@ def forge(connection, statements):
         assert connection.exec_driver_sql(statement).rowcount
 
 
+@pytest.mark.matrix(keep=8)
 @pytest.mark.parametrize("name", FORGERIES)
 def test_a_forgery_is_found(books, name):
     statements, check, named = FORGERIES[name]

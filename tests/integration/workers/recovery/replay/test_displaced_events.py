@@ -77,6 +77,7 @@ def run(market, lost, newer, *, is_detected=True, forged=()):
     return findings
 
 
+@pytest.mark.matrix(keep=5)
 @pytest.mark.parametrize("type_", REPLAYED)
 def test_an_event_of_any_type_whose_id_is_taken_is_reported(harness, type_):
     model, event_id = INBOUND[type_], fresh("e")
@@ -186,6 +187,7 @@ def test_every_business_key_has_its_rivals():
     )
 
 
+@pytest.mark.matrix(keep=5)
 @pytest.mark.parametrize("key", RIVALS, ids="/".join)
 def test_an_event_whose_business_key_is_taken_is_reported(market, key):
     lost, newer = RIVALS[key](market)
