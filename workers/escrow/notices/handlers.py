@@ -6,7 +6,7 @@ suspended shop's notices freeze at once, like its disputes, and do nothing else 
 If the key of a waiting notice is revoked meanwhile, that is all it ever does.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from typing import Final
@@ -24,11 +24,10 @@ from workers.escrow.card_orders import store as loss_store
 from workers.escrow.card_orders.rebooking import rebook_orders
 from workers.escrow.disputes import case_store
 from workers.escrow.disputes import store as dispute_store
+from workers.escrow.disputes.decisions import ProtectedHold
 from workers.escrow.disputes.store import Order, OrderKey
-from workers.escrow.disputes.working_set import NotHeldYet
 from workers.escrow.notices import store
 from workers.escrow.notices.decisions import (
-    Notice,
     began_with_other_events,
     decide_cases,
     find_naming_notice,
@@ -38,7 +37,7 @@ from workers.escrow.notices.decisions import (
 from workers.escrow.notices.freezes import update_freezes
 from workers.messages import UpdateCases
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
-from workers.payment.settlements.store import find_providers
+from workers.ordering.store import find_card_order
 from workers.runtime.actors import batch_actor
 from workers.runtime.intake import deduplicate_events, refuse_keeping_key
 
@@ -53,9 +52,17 @@ def receive_notices(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[De
     store.lock_payment_references(
         connection, [(event.sender_id, data.provider, data.provider_reference) for event, data in valid]
     )
-    keys = {event.key: store.find_order_key(connection, event.sender_id, data) for event, data in valid}
-    is_held = dispute_store.find_whether_held(connection, [key for key in keys.values() if key])
-    unheld = [event for event, _ in valid if (key := keys[event.key]) and not is_held[key]]
+    payments = {
+        event.key: find_card_order(connection, event.sender_id, data.provider, data.provider_reference)
+        for event, data in valid
+    }
+    keys = {
+        event.key: (event.sender_id, payment.order_id)
+        for event, _ in valid
+        if (payment := payments[event.key]) is not None and payment.order_id is not None
+    }
+    is_held = dispute_store.find_whether_held(connection, keys.values())
+    unheld = [event for event, _ in valid if event.key in keys and not is_held[keys[event.key]]]
     deferred = EventDeferrer(work, {}, awaits=PAYMENT_INTAKE).defer([], unfinished=unheld) if unheld else []
     fresh = deduplicate_events(
         work, leave_out(events, deferred), answer_ids=partial(map, _answer_id), rejection=_rejection_of
@@ -63,11 +70,12 @@ def receive_notices(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[De
     stored = [
         (event, event.data)
         for event in fresh
-        if isinstance(event.data, NoticeReported) and _store(work, event, event.data)
+        if isinstance(event.data, NoticeReported)
+        and _store(work, event, event.data, is_provider_known=payments[event.key] is not None)
     ]
-    cases = _update_orders(work, [key for event, _ in stored if (key := keys[event.key])])
+    cases = _update_orders(work, [keys[event.key] for event, _ in stored if event.key in keys])
     for event, data in stored:
-        key = keys[event.key]
+        key = keys.get(event.key)
         accepted = NoticeAccepted(
             case_id=data.case_id,
             order_id=key[1] if key else None,
@@ -89,17 +97,16 @@ def update_cases(transactions: Transactions, commands: Sequence[UpdateCases]) ->
             _update_orders(work, [key for key, held in is_held.items() if held])
 
 
-def _store(work: UnitOfWork, event: InboundEvent, data: NoticeReported) -> bool:
+def _store(work: UnitOfWork, event: InboundEvent, data: NoticeReported, *, is_provider_known: bool) -> bool:
     """Store a new notice, or reject it and return False."""
     # By this time, a replayed notice is decided as at first, and replaces no sellers that were sent later.
     sent_at = (
         min(datetime.fromtimestamp(event.message.timestamp, UTC), work.now) if event.message else work.now
     )
-    provider = find_providers(work.connection, [data.provider]).get(data.provider)
     refused = refuse_notice(
         data.occurred_at,
         now=sent_at if event.is_replayed else work.now,
-        is_provider_known=provider is not None and provider.shop_id == event.sender_id,
+        is_provider_known=is_provider_known,
         other_notices=store.count_other_notices(work.connection, event, data),
     )
     if refused:
@@ -119,48 +126,50 @@ def _update_orders(work: UnitOfWork, keys: Sequence[OrderKey]) -> dict[OrderKey,
     )
     orders = dispute_store.lock_orders(connection, keys, exclusive=True)
     holds = dispute_store.lock_holds_of(connection, [order.payment_id for order in orders.values()])
+    # An older worker would divide a deduction without the cases.
+    is_finalized = Gate.RELEASE_0_10.is_open(connection)
     cases = {
-        key: _OrderCases(work, order, {h.seller_id: h.amount_minor for h in holds[order.payment_id].values()})
+        key: _OrderCases(work, order, holds[order.payment_id].values(), is_finalized=is_finalized)
         for key, order in orders.items()
         if order.is_card
     }
-    # An older worker would divide a deduction without the cases.
-    if Gate.RELEASE_0_10.is_open(connection):
-        rebook_orders(work, [one.order for one in cases.values() if one.apply()])
+    if is_finalized:
+        rebook_orders(work, [one.order for one in cases.values() if one.write_cases()])
         for one in cases.values():
-            update_freezes(work, one.order, one.find_notices())
+            update_freezes(work, one.order, one.notices)
     return cases
 
 
 class _OrderCases:
-    """A locked order with its notices, including those that preceded it."""
+    """A locked order with its notices. Creating it attaches early ones, and applies those that may be."""
 
-    def __init__(self, work: UnitOfWork, order: Order, splits_minor: dict[SellerId, int]) -> None:
-        if not splits_minor:
-            raise NotHeldYet(f"order {order.order_id} is received but not held yet")
-        self._work, self.order, self._splits_minor = work, order, splits_minor
+    def __init__(
+        self, work: UnitOfWork, order: Order, holds: Iterable[ProtectedHold], *, is_finalized: bool
+    ) -> None:
+        self._work, self.order, self._is_finalized = work, order, is_finalized
+        self._splits_minor = {hold.seller_id: hold.amount_minor for hold in holds}
         connection = work.connection
         store.attach_notices(connection, order)
         self._is_active = store.is_shop_active(connection, order.shop_id)
+        if is_finalized and self._is_active:
+            store.mark_applied(connection, order, now=work.now)
         self._losses = loss_store.find_losses(connection, order.shop_id, order.order_id)
         # A suspended shop's case has only its freeze.
-        self._known_ids = {freeze.case_id for freeze in case_store.find_freezes(connection, order)}
-        self._known_ids.update(id_ for id_, loss in self._losses.items() if loss.case)
-        self._other_ids = {id_ for id_, loss in self._losses.items() if loss.case is None}
-        self._other_ids.update(case_store.find_shop_dispute_ids(connection, order))
+        known_ids = {freeze.case_id for freeze in case_store.find_freezes(connection, order)}
+        known_ids.update(id_ for id_, loss in self._losses.items() if loss.case)
+        other_ids = {id_ for id_, loss in self._losses.items() if loss.case is None}
+        other_ids.update(case_store.find_shop_dispute_ids(connection, order))
+        notices = store.find_notices(connection, order.shop_id, order.order_id)
+        new_ids = {notice.case_id for notice in notices} - known_ids
+        self._ignored_ids = {id_ for id_ in new_ids if began_with_other_events(id_, other_ids)}
+        self.notices = [notice for notice in notices if notice.case_id not in self._ignored_ids]
 
-    def find_notices(self) -> list[Notice]:
-        notices = store.find_notices(self._work.connection, self.order.shop_id, self.order.order_id)
-        ignored = set(filter(self._is_ignored, {notice.case_id for notice in notices}))
-        return [notice for notice in notices if notice.case_id not in ignored]
-
-    def apply(self) -> bool:
+    def write_cases(self) -> bool:
         """Store the cases that follow from an active shop's notices; return whether one has changed."""
         work, order = self._work, self.order
         if not self._is_active:
             return False
-        store.mark_applied(work.connection, order, now=work.now)
-        applied = [notice for notice in self.find_notices() if notice.is_applied]
+        applied = [notice for notice in self.notices if notice.is_applied]
         changed = [
             case
             for case in decide_cases(applied, self._splits_minor, order.currency)
@@ -174,10 +183,10 @@ class _OrderCases:
 
     def find_warning(self, data: NoticeReported) -> str | None:
         """Return what a shop would not expect of its accepted notice."""
-        if self._is_ignored(data.case_id):
+        if data.case_id in self._ignored_ids:
             return "case_id: the case began with `dispute.opened` or `loss.assigned`, and must end that way"
         warnings, loss = [], self._losses.get(data.case_id)
-        if not Gate.RELEASE_0_10.is_open(self._work.connection):
+        if not self._is_finalized:
             warnings.append("the notice has no effect until Holdfast's upgrade is finalized")
         elif not self._is_active:
             warnings.append("the shop is suspended, so the notice can only freeze until it is resumed")
@@ -192,12 +201,9 @@ class _OrderCases:
         return "; ".join(warnings) or None
 
     def _find_named(self, case_id: str) -> set[SellerId]:
-        notices = [notice for notice in self.find_notices() if notice.case_id == case_id]
+        notices = [notice for notice in self.notices if notice.case_id == case_id]
         naming = find_naming_notice(notices, self._splits_minor)
         return set(naming.shares if naming else ())
-
-    def _is_ignored(self, case_id: str) -> bool:
-        return case_id not in self._known_ids and began_with_other_events(case_id, self._other_ids)
 
 
 def _answer_id(event: InboundEvent) -> UUID:

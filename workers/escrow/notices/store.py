@@ -39,16 +39,6 @@ def lock_payment_references(connection: Connection, keys: Collection[tuple[str, 
     lock_names(connection, "notices", [" ".join(key) for key in keys])
 
 
-def find_order_key(connection: Connection, shop_id: str, data: NoticeReported) -> OrderKey | None:
-    """Return the shop's order that has the notice's payment."""
-    query = select(payments.c.order_id).where(text("state = 'received'"))
-    query = query.filter_by(
-        provider=data.provider, provider_reference=data.provider_reference, shop_id=shop_id
-    )
-    order_id = connection.scalar(query)
-    return None if order_id is None else (shop_id, order_id)
-
-
 def find_order_keys(connection: Connection, payment_ids: Collection[UUID]) -> list[OrderKey]:
     rows = connection.execute(text(_PAYMENTS), {"ids": uuid_array(payment_ids)})
     return [(row.shop_id, row.order_id) for row in rows]
