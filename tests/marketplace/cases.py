@@ -46,7 +46,7 @@ class Case:
         self.order, self.amount, self.item = order, amount, item
         self.id = f"{order.id}-case{len(order.cases)}"
         self.webhooks, self.notices = [], []
-        self._shop, self._reference = order.shop, reference or order.card_reference
+        self._shop, self.reference = order.shop, reference or order.card_reference
         self._rng = order.shop.world.rng(self.id)
         self._deducted = 0
         # An order's only seller bears a case whether or not a notice says so.
@@ -85,7 +85,7 @@ class Case:
         await asyncio.sleep(after_days * DAY_SECONDS)
         # A quiet moment checks the money without this notice. With two cases, no line would say whose it is.
         may_act = self._shop.world.quiet.buyers_may_act
-        while not may_act.is_set() and len(self.order.cases) == 1:  # noqa: ASYNC110 - either may change
+        while not may_act.is_set() and self._is_only_case():  # noqa: ASYNC110 - either may change
             await asyncio.sleep(0.1)
         await self.pass_on(webhook)
 
@@ -94,7 +94,7 @@ class Case:
         shop, order = self._shop, self.order
         data = {
             "provider": shop.provider.name,
-            "provider_reference": self._reference,
+            "provider_reference": self.reference,
             "case_id": self.id,
             "kind": webhook.kind,
             "outcome": webhook.outcome,
@@ -103,7 +103,7 @@ class Case:
             "occurred_at": datetime.fromtimestamp(webhook.occurred_at, UTC).isoformat(),
             **({"shares": self.item.part(self.amount)} if webhook.names_seller else {}),
         }
-        is_ours = self._reference == order.card_reference
+        is_ours = self.reference == order.card_reference
         right_ids = ({order.id} if order.events("order.held") else {order.id, None}) if is_ours else {None}
         notice = Notice(webhook, time.time(), shop.is_suspended, bool(order.events("hold.released")))
         self.notices.append(notice)
@@ -113,13 +113,19 @@ class Case:
         notice.answer, notice.answered_at = answer, time.time()
         require(answer.data.get("order_id") in right_ids, Promise.SHOP, f"a notice got `{answer}`", order)
 
+    def _is_only_case(self):
+        """The refund of a second charge is a case of another payment, and does not count."""
+        return [case for case in self.order.cases if case.reference == self.order.card_reference] == [self]
+
     def _update_unnamed(self):
         """All sellers share an order's only case until notices have said that it takes money, and whose."""
-        cases, sent = self.order.cases, [notice.webhook for notice in self.notices]
+        if self.reference != self.order.card_reference:
+            return
+        sent = [notice.webhook for notice in self.notices]
         for item in self.order.items:
             item.unnamed = 0
         is_known = any(one.names_seller for one in sent) and any(one.kind != "inquiry" for one in sent)
-        if self.item and len(cases) == 1 and not is_known:
+        if self.item and self._is_only_case() and not is_known:
             self.item.unnamed = self._deducted
 
     def frozen_intervals(self, protected_until):
@@ -129,7 +135,7 @@ class Case:
         That is from a notice that the buyer may get money, until one says otherwise or the report has settled
         it. A notice that arrived within the protection period counts however late Holdfast has read it.
         """
-        deducted_at = self._shop.provider.first_deducted_at.get(self._reference, math.inf)
+        deducted_at = self._shop.provider.first_deducted_at.get(self.reference, math.inf)
         end = min(self._first_sent(_TAKES_NOTHING), max(self._first_sent(_TAKES_MONEY), deducted_at))
         for notice in self.notices:
             webhook = notice.webhook
