@@ -27,6 +27,19 @@ WITHOUT_X25519 = """
         };
     }
 """
+# A person takes seconds to dismiss a prompt, but the virtual authenticator fails at once.
+SLOW_TO_DISMISS = """
+    for (const method of ["create", "get"]) {
+        const native = CredentialsContainer.prototype[method];
+        CredentialsContainer.prototype[method] = function (options) {
+            return native.call(this, options).catch((error) => {
+                const now = performance.now.bind(performance);
+                performance.now = () => now() + 3_000;
+                throw error;
+            });
+        };
+    }
+"""
 
 
 class Authenticator:
@@ -70,6 +83,7 @@ class Phone:
         self.tab = open_tab(url, path=None, viewport=PHONE, has_touch=True, **options)
         self.tab.on("request", lambda one: self.requests.append(one))  # noqa: PLW0108 - takes no built-in
         self.tab.on("pageerror", lambda error: self.errors.append(error.stack))
+        self.tab.add_init_script(SLOW_TO_DISMISS)
         if not has_x25519:
             self.tab.add_init_script(WITHOUT_X25519)
         self.tab.goto(f"/#{token}")

@@ -3,6 +3,7 @@
 import json
 import subprocess
 import time
+import uuid
 from datetime import UTC, datetime
 
 import psycopg
@@ -11,6 +12,7 @@ from playwright.sync_api import expect
 
 from infra.crypto.own_keys import KeyUse, generate_own_key
 from tests.console.browser import AXE
+from tests.console.passkey_providers import KEEPS_ATTESTATION, NEEDS_RP_ID, NEEDS_SHORT_NAMES
 from tests.console.seller_browser import CATALOGUES, Authenticator, Phone
 from tests.console.seller_steps import (
     IBAN,
@@ -134,10 +136,12 @@ def assert_no_secret_left_the_browser(phone, token, system, page):
 
 
 def test_a_seller_enrols_with_a_passkey_adds_an_account_replaces_it_and_is_paid(open_tab, system, page):
-    shop, seller = page.a_shop("--require-passkey"), fresh("s")
+    shop, seller = page.a_shop("--require-passkey"), str(uuid.uuid4())
     system.buyers_pay(sell(shop, seller, 10_000))
     phone = Phone(open_tab, page.url, page.a_link(shop, seller))
     device = Authenticator(phone)
+    for provider in (KEEPS_ATTESTATION, NEEDS_RP_ID, NEEDS_SHORT_NAMES):
+        phone.tab.evaluate(provider)
     enrol(phone)
     shop.wait_for_event("seller.accepted", seller_id=seller, has_new_passkey=True)
 

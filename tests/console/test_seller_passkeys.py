@@ -1,12 +1,15 @@
 """Passkeys on the seller page, with Chromium's virtual authenticator and a whole running system."""
 
+import re
 import secrets
+import uuid
 from contextlib import contextmanager
 
 import pytest
 from playwright.sync_api import expect
 
 from schemas.fields import MAX_PASSKEY_LENGTH
+from tests.console.passkey_providers import KEEPS_ATTESTATION, NEEDS_RP_ID, NEEDS_SHORT_NAMES, WEB_VIEW
 from tests.console.seller_browser import CATALOGUES, Authenticator, Phone
 from tests.console.seller_steps import IBAN, SECRET, WRONG, sell, withdraw_and_be_paid
 from tests.workflow_support.outsider import PASSWORD, fresh
@@ -251,13 +254,76 @@ def test_a_seller_moves_to_a_new_phone_with_the_old_ones_approval(visit, shop, l
     add_account(old, outcome="passkey.not_confirmed")
 
 
+@pytest.mark.parametrize("language", CATALOGUES)
+def test_each_new_passkey_of_a_replacement_follows_a_warning_not_to_overwrite(visit, shop, language):
+    phone = visit(shop, fresh("s"), language)
+    device = enrol(phone)
+    phone.open("/passkey/replace", "passkey.replace")
+    warning = phone.tab.get_by_text(phone.words("passkey.keep_current"))
+    for password, outcome in ((WRONG, "refusal.wrong_password"), (PASSWORD, "passkey.replaced")):
+        expect(warning).to_be_visible()
+        phone.check(f"76-replace-warning-before-{outcome}")
+        phone.submit("passkey.create_new", password)
+        phone.sees("passkey.created")
+        expect(warning).to_be_hidden()
+        phone.control("passkey.approve").click()
+        phone.sees(outcome)
+    # With `excludeCredentials` the device would have refused the second and third.
+    assert len(device.passkeys) == 3
+
+
+@pytest.mark.parametrize(
+    "provider",
+    [(KEEPS_ATTESTATION, False), (KEEPS_ATTESTATION, True), (NEEDS_RP_ID,)],
+    ids=["long attestation", "long attestation at the end", "needs rp.id"],
+)
+def test_an_unusual_provider_registers_and_signs(visit, shop, provider):
+    phone = visit(shop, fresh("s"))
+    phone.tab.evaluate(*provider)
+    enrol(phone)
+    add_account(phone)
+
+
+@pytest.mark.parametrize(
+    ("name", "language"),
+    [("Acme Market Europe", "en"), ("🌸" * 4 + "杭州手工艺品市场" * 4, "zh")],
+    ids=["ASCII", "several bytes a character"],
+)
+def test_a_passkeys_name_fits_64_bytes_and_keeps_its_time(visit, page, name, language):
+    shop, seller = page.a_shop("--require-passkey", name=name), str(uuid.uuid4())
+    phone = visit(shop, seller, language)
+    phone.tab.evaluate(NEEDS_SHORT_NAMES)
+    enrol(phone)
+    shown = phone.tab.evaluate("user.name")
+    assert re.fullmatch(rf"{seller[:8]}\S*… \({name[:4]}.*\) [\d/]+,? \d+:\d\d:\d\d(\s[AP]M)?", shown)
+
+
+@pytest.mark.parametrize("language", CATALOGUES)
+def test_a_prompt_that_fails_at_once_advises_a_browser(visit, shop, language):
+    seller = fresh("s")
+    app = visit(shop, seller, language)
+    app.tab.evaluate(WEB_VIEW)
+    fill_enrolment(app)
+    app.control("enrol.submit").click()
+    app.sees("passkey.no_prompt_to_create")
+    app.check("77-web-view-enrolment")
+    enrol(visit(shop, seller, language))
+    # The first prompt follows a call to the server, so its failure may only mean that it came too late.
+    add_account(app, outcome="passkey.tap_again")
+    app.check("78-tap-again")
+    app.control("accounts.add").click()
+    app.sees("passkey.no_prompt_to_confirm")
+    app.check("79-web-view-account")
+    assert app.sent == []
+
+
 def test_a_browser_that_prompts_only_straight_after_a_tap_needs_one_more_tap_to_sign(visit, shop):
     phone = visit(shop, fresh("s"))
     phone.tab.evaluate(ONE_PROMPT_A_TAP)
     enrol(phone)
     phone.open("/passkey/replace", "passkey.replace")
     phone.submit("passkey.create_new", PASSWORD)
-    for outcome in ("passkey.not_confirmed", "passkey.replaced"):
+    for outcome in ("passkey.tap_again", "passkey.replaced"):
         phone.control("passkey.approve").click()
         phone.sees(outcome)
 

@@ -95,10 +95,10 @@ class PageProcess(Process):
         worker.start()
         worker.wait_until_ready()
 
-    def a_shop(self, *terms):
+    def a_shop(self, *terms, name="Acme Market"):
         shop = self._system.a_shop(*terms)
         key = public_page_key(self._seed)
-        self._system.holdfast("shop", "page", "enable", shop.id, "--name", "Acme Market", "--ed25519", key)
+        self._system.holdfast("shop", "page", "enable", shop.id, "--name", name, "--ed25519", key)
         return shop
 
     @staticmethod

@@ -35,14 +35,16 @@ export async function guardedRequest(type, overview) {
   async function sealAndSign(content) {
     const input = JSON.stringify(content);
     // After a failed prompt the next one opens at once, in case the browser found the first too late.
-    if (attempt.draft?.input !== input) {
+    const isLate = attempt.draft?.input !== input;
+    if (isLate) {
       const latest = await read("overview");
       const request = await sealRequest({ type, id: attempt.id, ...content }, overview, latest.sealing_key);
       if (!mustSign(latest)) return request;
       attempt.draft = { input, latest, request, challenge: await challengeOf(request.data.sealed) };
     }
     const { latest, request, challenge } = attempt.draft;
-    return { ...request, data: { ...request.data, passkey_signature: await signWithPasskey(challenge, latest) } };
+    const passkey_signature = await signWithPasskey(challenge, latest, { isLate });
+    return { ...request, data: { ...request.data, passkey_signature } };
   }
 
   async function sendFirst({ data, secret }, registers) {

@@ -52,7 +52,7 @@ export function icon(name) {
   return svg;
 }
 
-const TONE_ICONS = { good: "check", info: "info", wait: "clock", bad: "alert" };
+const TONE_ICONS = { good: "check", info: "info", wait: "clock", warn: "alert", bad: "alert" };
 
 export const notice = (tone, ...content) =>
   h(`div.notice.${tone}`, {}, icon(TONE_ICONS[tone]), h("p", {}, content));

@@ -73,18 +73,25 @@ export async function replacePasskey(overview) {
   if (missing) return { ...screen, body: missing };
   const request = await guardedRequest("seller.passkey_set", overview);
   const password = passwordField(t("password.label"));
+  // A password manager that keeps one passkey for each login offers to overwrite the one that must approve.
+  const warning = notice("warn", t("passkey.keep_current"));
   // Each of the two prompts has its own tap: browsers may demand that, and it says which passkey is meant.
   async function submit() {
     if (!request.hasNewPasskey()) {
       password.read();
       await request.register();
+      warning.hidden = true;
       throw new NextStep(t("passkey.created"));
     }
-    await sendRegistration(request, overview, password);
+    await sendRegistration(request, overview, password).catch((error) => {
+      // After a rejection the form starts again, with another new passkey.
+      warning.hidden = request.hasNewPasskey();
+      throw error;
+    });
     go(href("/passkey"), notice("good", t("passkey.replaced")));
   }
   const label = () => t(request.hasNewPasskey() ? "passkey.approve" : "passkey.create_new");
   const steps = ["passkey.step_create", "passkey.step_approve"].map((key) => h("li", {}, t(key)));
-  const content = [h("ol.card.steps", {}, steps), passwordOwner(overview), password.element];
+  const content = [h("ol.card.steps", {}, steps), passwordOwner(overview), password.element, warning];
   return { ...screen, body: [form(content, label, submit), lostLink()] };
 }
