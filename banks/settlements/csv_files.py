@@ -20,11 +20,14 @@ _LINE: Final = re.compile(r"[^\r\n]*(?:\r\n|\r|\n)")
 # Spaces and apostrophes only ever separate thousands.
 _GROUPING: Final = " '\u00a0\u202f\u2019"
 _GROUP_DIGITS: Final = 3
+# By decimal mark. South Asia groups by lakhs and crores, as in 1,23,45,678.90, and has no decimal comma.
+_GROUPED: Final = {
+    ".": rf"[1-9][0-9]{{0,2}}(?:[,{_GROUPING}][0-9]{{3}})+|[1-9][0-9]?(?:,[0-9]{{2}})+,[0-9]{{3}}",
+    ",": rf"[1-9][0-9]{{0,2}}(?:[.{_GROUPING}][0-9]{{3}})+",
+}
 _NUMBER: Final = {
-    mark: re.compile(
-        rf"([0-9]*|[1-9][0-9]{{0,2}}(?:[{other}{_GROUPING}][0-9]{{3}})+)(?:[{mark}]([0-9]+))?", re.ASCII
-    )
-    for mark, other in (".,", ",.")
+    mark: re.compile(rf"([0-9]*|{grouped})(?:[{mark}]([0-9]+))?", re.ASCII)
+    for mark, grouped in _GROUPED.items()
 }
 
 
@@ -189,7 +192,9 @@ def parse_amount(text: str, currency: str, decimal_mark: str | None) -> int:
     sign, digits = _split_sign(text)
     found = _NUMBER[decimal_mark or "."].fullmatch(digits)
     if found is None or not digits:
-        raise WrongAmount(f"{text[:40]!r} is not a plain number")
+        # A spreadsheet writes this for a symbol that the file's encoding lacks.
+        hint = "; if ? was a currency symbol, save it as CSV in UTF-8" if "?" in text else ""
+        raise WrongAmount(f"{text[:40]!r} is not a plain number{hint}")
     if decimal_mark is None and ("." in digits or "," in digits):
         remedy = "save it without thousands separators"
         if CURRENCY_DIGITS.get(currency, 0) >= _GROUP_DIGITS:

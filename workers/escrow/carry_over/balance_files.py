@@ -36,6 +36,7 @@ _COLUMNS: Final = ("seller_id", "amount", "currency")
 _ROUNDED_ID: Final = re.compile(r"[0-9]+(?:[.,][0-9]+)?E\+[0-9]+", re.IGNORECASE)
 # How exports keep a spreadsheet from changing an id: ="00123".
 _TEXT_FORMULA: Final = re.compile(r'="(.*)"')
+_RUPEES: Final = ("₨", "Rs.", "Rs", "/-")
 # A cell that is formatted as money is saved with its symbol. Longer spellings come first.
 _SYMBOLS: Final[dict[str, tuple[str, ...]]] = {
     "EUR": ("€",),
@@ -44,9 +45,32 @@ _SYMBOLS: Final[dict[str, tuple[str, ...]]] = {
     "USD": ("US$", "$"),
     # The second is the first in Windows-1250, which is read as Windows-1252.
     "PLN": ("zł", "z³"),
-    **dict.fromkeys(("JPY", "CNY"), ("¥", "￥")),
+    "CNY": ("CN¥", "RMB", "¥", "￥", "元"),
+    # The backslash has the code of the currency's symbol in Japanese and Korean encodings.
+    "JPY": ("JP¥", "¥", "￥", "円", "\\"),
+    "KRW": ("₩", "￦", "원", "\\"),
+    "TWD": ("NT$", "$", "元"),
+    "HKD": ("HK$", "$"),
+    "INR": ("₹", *_RUPEES),
+    **dict.fromkeys(("LKR", "NPR", "PKR"), _RUPEES),
+    "IDR": ("Rp.", "Rp"),
+    "ILS": ("₪",),
+    "MYR": ("RM",),
+    "NGN": ("₦",),
+    "PHP": ("₱",),
+    "THB": ("฿",),
+    "TRY": ("₺",),
+    "UAH": ("₴",),
+    "VND": ("₫",),
     **dict.fromkeys(("DKK", "ISK", "NOK", "SEK"), ("kr.", "kr")),
-    **dict.fromkeys(("ARS", "AUD", "CAD", "CLP", "COP", "HKD", "MXN", "NZD", "SGD", "TWD", "UYU"), ("$",)),
+    **dict.fromkeys(("ARS", "AUD", "CAD", "CLP", "COP", "MXN", "NZD", "SGD", "UYU"), ("$",)),
+}
+# The codec in which spreadsheets save CSV in a currency's country, and its usual name.
+_ENCODINGS: Final = {
+    "CNY": ("gb18030", "GBK"),
+    "JPY": ("cp932", "Shift JIS"),
+    "KRW": ("cp949", "EUC-KR"),
+    **dict.fromkeys(("HKD", "TWD"), ("cp950", "Big5")),
 }
 
 
@@ -77,11 +101,44 @@ def read_balances(content: bytes) -> BalanceList:
     Read a file that names each seller once, with an amount in major units, all in one currency.
 
     Balances of 0 are skipped. Never refuse a file that an earlier release has read: it may be in a pending
-    proposal, or be repeated after a restore. Warn of it in `find_doubts` instead.
+    proposal, or be repeated after a restore. Warn of it in `find_doubts` instead. For the same reason, the
+    encoding of the currency's country is tried only for a file that cannot be read otherwise.
 
     Raises:
         BadBalanceFile: it does not, or a number or an id may not be what its author meant.
     """
+    try:
+        return _read_list(content)
+    except BadBalanceFile as error:
+        problems = error.args
+    # Text with zeros is UTF-16 or UTF-32.
+    is_unicode = b"\0" in content or _decode(content, "utf-8") is not None
+    read_as = "Windows-1252"
+    for currency, (codec, name) in () if content.isascii() else _ENCODINGS.items():
+        if re.search(rf"(?i)\b{currency}\b".encode(), content) and (text := _decode(content, codec)):
+            try:
+                balances = _read_list(text.encode())
+            except BadBalanceFile as error:
+                if not is_unicode:
+                    problems, read_as = error.args, name
+            else:
+                # In a list in another currency, this encoding's symbol would be a foreign one.
+                if balances.currency == currency:
+                    return balances
+    if not is_unicode:
+        other = "another encoding" if read_as == "GBK" else "another encoding, such as GBK"
+        problems += (f"the file was read as {read_as}: if it is in {other}, save it as CSV in UTF-8",)
+    raise BadBalanceFile(*problems)
+
+
+def _decode(content: bytes, codec: str) -> str | None:
+    try:
+        return content.decode(codec)
+    except UnicodeDecodeError:
+        return None
+
+
+def _read_list(content: bytes) -> BalanceList:
     problems: _Problems = {}
     rows = _read_rows(content, problems)
     currency = next((row["currency"] for row in rows if row["currency"] in CURRENCY_DIGITS), "")
@@ -138,7 +195,8 @@ def _read_header(file: InMemory) -> Header:
 
 def _read_amounts(rows: list[Row], currency: str, problems: _Problems) -> tuple[dict[int, int], _Problems]:
     """Return the minor units of each line with a usable amount, and what is wrong with the others."""
-    rows = [Row(row.line, {"amount": _without_symbol(row["amount"], currency)}) for row in rows]
+    cells = {row.line: row["amount"] for row in rows}
+    rows = [Row(line, {"amount": _without_symbol(cell, currency)}) for line, cell in cells.items()]
     try:
         marks = [find_decimal_mark(rows, ["amount"])] * len(rows)
     except Unreadable as error:
@@ -147,10 +205,17 @@ def _read_amounts(rows: list[Row], currency: str, problems: _Problems) -> tuple[
     amounts_minor, bad_amounts = {}, {}
     for row, decimal_mark in zip(rows, marks, strict=True):
         try:
+            _check_rupees(cells[row.line], decimal_mark)
             amounts_minor[row.line] = _read_amount(row["amount"], currency, decimal_mark)
         except WrongAmount as error:
             bad_amounts[row.line] = f"amount {error}"
     return amounts_minor, bad_amounts
+
+
+def _check_rupees(cell: str, decimal_mark: str | None) -> None:
+    """Refuse ₹1,25, which is more likely the rest of ₹1,25,000 than 1.25, and so ₹45,000 as 45.00."""
+    if decimal_mark == "," and "," in cell and any(symbol in cell for symbol in _SYMBOLS["INR"]):
+        raise WrongAmount(f"{cell[:40]} would have a decimal comma: write all rupees with a decimal point")
 
 
 def _without_symbol(amount: str, currency: str) -> str:

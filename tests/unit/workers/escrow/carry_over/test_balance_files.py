@@ -39,6 +39,17 @@ def test_a_list_is_read_as_spreadsheets_save_it(content):
         ("PLN", "12,50 zł", 1_250),
         ("SEK", "12,50 kr", 1_250),
         ("DKK", "kr.50", 5_000),
+        ("INR", "1,25,000.00", 12_500_000),
+        ("INR", "1,25,000", 12_500_000),
+        ("INR", "₹ 12,34,56,789.50", 12_345_678_950),
+        ("INR", "₹125,000.00", 12_500_000),
+        ("INR", "Rs.1,25,000/-", 12_500_000),
+        ("PKR", "Rs 50", 5_000),
+        ("CNY", "￥1,250.00", 125_000),
+        ("CNY", "1250元", 125_000),
+        ("JPY", "1,250,000円", 1_250_000),
+        ("KRW", "₩1,250,000", 1_250_000),
+        ("IDR", "Rp1.250.000", 125_000_000),
     ],
 )
 def test_amounts_are_in_the_major_units_of_their_currency(currency, cell, minor):
@@ -55,6 +66,17 @@ def test_amounts_are_in_the_major_units_of_their_currency(currency, cell, minor)
         ("a;$5;EUR", "line 2: amount .* is not a plain number"),
         ("a;R$ 5;USD", "line 2: amount .* is not a plain number"),
         ("a;5 kr;PLN", "line 2: amount .* is not a plain number"),
+        *(
+            (f"a;{cell};INR", "line 2: amount .* is not a plain number")
+            for cell in ("1,25,00", "1,25,0000", "1,2,500", "1,250,00,000", "1.25.000", "₹1.25 L", "¥5")
+        ),
+        *((f"a;{cell};JPY", "is not a plain number") for cell in ("5元", "CN¥5", "RMB 5", "5万円")),
+        *((f"a;{cell};CNY", "is not a plain number") for cell in ("5円", "JP¥5", "1.5万元", "\\5")),
+        ("a;1,25,000;INR\nb;1,25;INR", r"mixes decimal points and commas \(1,25,000 in line 2, 1,25 in"),
+        ("a;₹1,25;INR", "line 2: amount ₹1,25 would have a decimal comma"),
+        ("a;12,50;INR\nb;₹45,000;INR", "line 3: amount ₹45,000 would have a decimal comma"),
+        ("a;₹1.250;INR", "may have decimals or a thousands separator"),
+        ("a;? 1,25,000.00;INR", "is not a plain number; .*save it as CSV in UTF-8"),
         ("a;;EUR", "line 2: amount is empty"),
         ("a;0;EUR", "lists no seller with a balance above 0"),
         ("a;.0;JPY", "lists no seller with a balance above 0"),
@@ -100,6 +122,48 @@ def test_a_doubtful_row_is_refused_with_its_line(rows, problem):
 def test_a_file_without_the_three_columns_is_refused(content, problem):
     with pytest.raises(BadBalanceFile, match=problem):
         read_balances(content)
+
+
+def test_lakhs_show_that_a_comma_separates_thousands():
+    balances = read_balances(f"{HEADER}a;1,250;INR\nb;1,25,000;INR\nc;1.25;INR".encode())
+    assert balances.amounts_minor == {"a": 125_000, "b": 12_500_000, "c": 125}
+
+
+@pytest.mark.parametrize(
+    ("encoding", "row", "minor"),
+    [
+        ("gbk", "张三|￥1,250.00|CNY", 125_000),
+        # Its bytes happen to be valid UTF-8.
+        ("gbk", "Li|1250元|cny", 125_000),
+        # The second byte of 億 and of ポ is the delimiter.
+        ("gbk", "億|1250|CNY", 125_000),
+        ("gb18030", "张三|¥1250|CNY", 125_000),
+        ("cp932", "ポチ|\\1,250,000|JPY", 1_250_000),
+        ("cp949", "김|1250원|KRW", 1_250),
+        ("cp950", "陳|1250元|TWD", 125_000),
+    ],
+)
+def test_a_list_is_read_in_the_encoding_of_its_currencys_country(encoding, row, minor):
+    content = f"seller_id|name|amount|currency\na|{row}".encode(encoding)
+    assert read_balances(content).amounts_minor == {"a": minor}
+
+
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [
+        ("卖家;金额;币种\na;5;CNY", "has '卖家, 金额, 币种'.*was read as GBK"),
+        (f"{HEADER}a;￥5;CNY\n合计;￥5;CNY", "line 3: this looks like a total row.*was read as GBK"),
+        (f"{HEADER}a;￥5;JPY", "is not a plain number.*such as GBK, save it as CSV in UTF-8"),
+        (f"{HEADER}a;￥5;GBP", "is not a plain number.*such as GBK, save it as CSV in UTF-8"),
+    ],
+)
+def test_the_refusal_of_a_file_in_gbk_names_the_encoding(text, problem):
+    with pytest.raises(BadBalanceFile, match=problem):
+        read_balances(text.encode("gbk"))
+
+
+def test_a_decimal_comma_in_rupees_that_0_9_accepted_is_still_read():
+    assert read_balances(f"{HEADER}a;1,25;INR\nb;INR 2,50;INR".encode()).amounts_minor == {"a": 125, "b": 250}
 
 
 def test_balances_of_zero_are_skipped_and_counted():
