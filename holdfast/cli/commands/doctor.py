@@ -18,6 +18,7 @@ from holdfast.doctor.database import check_database
 from holdfast.doctor.deferred import check_deferred_work
 from holdfast.doctor.diagnosis import Diagnosis, Level, merge_by_name
 from holdfast.doctor.environment import check_settings
+from holdfast.doctor.references import check_references
 from holdfast.doctor.running import Check, run_checks
 from holdfast.doctor.shops import check_closing_shops, check_shops, check_webhooks
 from holdfast.doctor.writes import check_writes
@@ -53,6 +54,7 @@ _CHECKS = (
     Check("deferred work", check_deferred_work),
     Check("shops", check_shops),
     Check("closing shops", check_closing_shops),
+    Check("references", check_references),
     Check("webhooks", check_webhooks),
     Check("bank", check_bank, "check the bank connector and HOLDFAST_BANK_URL"),
     Check("bank files", check_bank_files),
