@@ -39,6 +39,17 @@ _BIC = r"^[A-Z]{6}[A-Z0-9]{2}(?:[A-Z0-9]{3})?$"
 _FILE_NAME = re.compile(
     r"(?=.*\{message_id\})(?:[A-Za-z0-9_.-]|\{(?:message_id|account|day|service_level)\})+\Z"
 )
+# The currencies whose domestic payments need the payee's name in another script, and their countries.
+_DOMESTIC_SCRIPTS = {
+    "BYN": ("BY", "Cyrillic"),
+    "CNY": ("CN", "Chinese characters"),
+    "JPY": ("JP", "katakana"),
+    "KRW": ("KR", "Hangul"),
+    "KZT": ("KZ", "Cyrillic"),
+    "RUB": ("RU", "Cyrillic"),
+    "TWD": ("TW", "Chinese characters"),
+    "UAH": ("UA", "Cyrillic"),
+}
 
 
 class BadProfile(Exception):
@@ -185,6 +196,12 @@ class Account(_Part):
     @property
     def bank_country(self) -> str:
         return iban_country(self.id) or (self.bic or "")[4:6] or self.country or ""
+
+    @property
+    def domestic_script(self) -> str | None:
+        """The script that this account's domestic payments need for names, unless that is Latin."""
+        country, script = _DOMESTIC_SCRIPTS.get(self.currency, ("", None))
+        return script if self.bank_country in (country, "") else None
 
     @model_validator(mode="after")
     def _check_bank_code(self) -> Self:
@@ -404,7 +421,14 @@ class Profile(_Part):
             self.payments,
             {one.bank_country for one in self.accounts} <= {"AT", "CH", "DE", "LI"},
         )
-        if terms.characters == "sepa" and "umlauts" not in terms.model_fields_set and not is_german:
+        if terms.characters != "sepa":
+            return
+        if scripts := sorted({script for one in self.accounts if (script := one.domestic_script)}):
+            yield (
+                f"payments.characters: domestic payments usually need names in {' or '.join(scripts)},"
+                ' but only Latin letters are written, and the seller page accepts no others; set it to "any"'
+            )
+        elif "umlauts" not in terms.model_fields_set and not is_german:
             yield (
                 "payments.umlauts: Mäkelä is written as Maekelae, which the payee's bank may not recognise;"
                 ' set it to "plain" for Makela, or to "german"'

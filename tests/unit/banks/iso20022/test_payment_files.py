@@ -18,6 +18,7 @@ from banks.iso20022.formats.pain001 import (
     write_payment_file,
 )
 from banks.iso20022.ibans import is_iban
+from banks.iso20022.payments.reach import describe_reach
 from banks.iso20022.payments.schemes import Refusal, choose_route
 from banks.iso20022.profile import Account, BadProfile, Payments, read_profile
 from schemas.postal_address import PostalAddress
@@ -272,3 +273,34 @@ def test_a_profile_with_an_unusable_option_is_refused(tmp_path, before, added, m
 def test_a_profile_warns_of_what_the_bank_may_not_accept(tmp_path, account, keys):
     (tmp_path / "bank.toml").write_text(PROFILE.replace(OURS, account))
     assert [one.partition(":")[0] for one in read_profile(tmp_path / "bank.toml").warnings()] == keys
+
+
+@pytest.mark.parametrize(
+    ("account", "characters", "script"),
+    [
+        ('currency = "CNY"\ncountry = "CN"', "", "Chinese characters"),
+        ('currency = "CNY"', 'characters = "sepa"', "Chinese characters"),
+        ('currency = "JPY"\nbic = "BOTKJPJT"', "", "katakana"),
+        ('currency = "CNY"\ncountry = "CN"', 'characters = "any"', None),
+        # These accounts make no domestic payments in that country.
+        ('currency = "USD"\ncountry = "CN"', "", None),
+        ('currency = "CNY"\ncountry = "HK"', "", None),
+    ],
+)
+def test_a_profile_warns_if_domestic_names_need_another_script(tmp_path, account, characters, script):
+    terms = f'service_level = "NURG"\numlauts = "plain"\n{characters}\n[folders]'
+    profile = PROFILE.replace(OURS, "1234").replace('currency = "EUR"', account).replace("[folders]", terms)
+    (tmp_path / "bank.toml").write_text(profile)
+    warnings = [*read_profile(tmp_path / "bank.toml").warnings()]
+    assert [one.startswith("payments.characters:") and script in one for one in warnings] == [True] * bool(
+        script
+    )
+
+
+def test_the_chinese_example_keeps_names(written):
+    profile = read_profile(Path(__file__).parents[4] / "examples" / "banks" / "china.toml")
+    payee = Payee("张三", "6222020200112345678", "102100099996", "CN")
+    content = written(routed([payee], profile.accounts[0], profile.payments), profile.payments)
+    assert "<Cdtr><Nm>张三</Nm>" in content
+    assert "CNAPS</Cd></ClrSysId><MmbId>102100099996<" in content
+    assert ([*profile.warnings()], describe_reach(profile)["needs_latin"]) == ([], False)
