@@ -4,6 +4,7 @@ import json
 import threading
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, cast
 
@@ -16,7 +17,7 @@ from banks.iso20022.formats.pain001 import Payee, is_writable, read_payment_file
 from banks.iso20022.ibans import is_iban
 from banks.iso20022.payments import store
 from banks.iso20022.payments.cancelling import recall_cancellation
-from banks.iso20022.payments.schemes import Refusal, Route, choose_route
+from banks.iso20022.payments.schemes import Refusal, Route, choose_route, make_payee
 from banks.iso20022.payments.store import PayeeCheck
 from banks.iso20022.payments.writing import compare_payee, debtor_account, route_columns
 from banks.iso20022.profile import Profile
@@ -30,8 +31,6 @@ from schemas.seller_enrolled import BankAccountDestination, IbanDestination
 log = structlog.get_logger(__name__)
 
 NO_PAYER_ACCOUNT = "no_payer_account"
-# ISO 20022 has no code for this: its AC01 and AC03 say that the number is wrong.
-NO_IBAN = "iban_required"
 WRONG_CURRENCY = "AM03"
 UNKNOWN_ACCOUNT = "AC02"
 _AT_ONCE = 1_000
@@ -61,6 +60,8 @@ class JournalBook:
         self._paid_accounts = lru_cache(maxsize=_CACHED_FILES)(self._read_paid_accounts)
         # Serialise submissions, so that `seq` order equals commit order.
         self._taking = threading.Lock()
+        # When the payout worker last asked for returns. It polls only the bank through which it pays.
+        self.polled_at: datetime | None = None
 
     def submit(self, request: TransferRequest) -> Submitted:
         """Accept a transfer, or return the status of the existing one with this id.
@@ -113,6 +114,9 @@ class JournalBook:
             ]
 
     def returns_after(self, seq: int, limit: int) -> list[Answer]:
+        # A page of one is the probe of `holdfast doctor`.
+        if limit > 1:
+            self.polled_at = datetime.now(UTC)
         with self._engine.begin() as connection:
             return [
                 {
@@ -196,14 +200,8 @@ class JournalBook:
 
     def _payee(self, connection: Connection, request: TransferRequest) -> Payee | Refusal:
         match request.destination:
-            case IbanDestination(iban=iban, holder_name=name, bic=bic, account_type=kind):
-                return Payee(name, iban, bic or "", "", request.creditor_address, kind or "")
-            case BankAccountDestination(
-                account_number=number, bank_code=code, country=country, holder_name=name, account_type=kind
-            ):
-                if not self._profile.payments.plain_accounts:
-                    return Refusal(NO_IBAN)
-                return Payee(name, number, code, country, request.creditor_address, kind or "")
+            case IbanDestination() | BankAccountDestination():
+                return make_payee(request.destination, request.creditor_address, self._profile.payments)
             case ReturnOfCredit(statement_line=line, bank_id=bank_id):
                 payer = None
                 if line is not None and bank_id in (None, self._profile.bank.id):

@@ -25,9 +25,8 @@ from banks.interface import TransferInterface, no_such_thing, refused
 from banks.iso20022.book import JournalBook, reencrypt_payers
 from banks.iso20022.calendar_store import save_calendar
 from banks.iso20022.lock import ConnectorLock
-from banks.iso20022.payments import store
 from banks.iso20022.payments.completeness import Completeness
-from banks.iso20022.payments.reach import describe_reach
+from banks.iso20022.payments.routing_store import record_reach
 from banks.iso20022.payments.writing import PaymentWriter
 from banks.iso20022.profile import BadProfile, Profile, read_profile
 from banks.iso20022.retention import Progress, RetentionPass
@@ -108,15 +107,15 @@ def run_connector(runner: Runner) -> None:
 
     # Before serving any request: the journal may have lost payments in a restore.
     retry_start(recover, settings.database_url)
+    book = JournalBook(engine, vault, profile, kept, writer.recall, is_in_doubt=completeness.is_in_doubt)
     loops = {
         "payments": repeated("payments", lambda: writer.write_due(datetime.now(UTC)), _PASS_SECONDS),
         "statements": _reading(reader, feed, completeness),
         "stamp": repeated("stamp", completeness.stamp, _PASS_SECONDS),
         "publishing": repeated("publishing", lambda: events.publish_next(runner.stopping), 0),
         "retention": _retaining(engine, profile, kept),
-        "watch": repeated("watch", lambda: _watch(engine, profile, vault, lock, keyring), _WATCH_SECONDS),
+        "watch": _watching(engine, profile, vault, lock, keyring, book=book),
     }
-    book = JournalBook(engine, vault, profile, kept, writer.recall, is_in_doubt=completeness.is_in_doubt)
     serve(runner, address, create_app(book, credentials, lambda: _describe_link(bank_side)), loops, wake=wake)
     with suppress(OSError):
         completeness.stamp(is_last=True)
@@ -287,21 +286,32 @@ def _bank_side(profile: Profile) -> BankSide:
     return SftpSide(profile.sftp)
 
 
-def _watch(
-    engine: Engine, profile: Profile, vault: Vault, connector_lock: ConnectorLock, keyring: Keyring | None
+def _watching(
+    engine: Engine,
+    profile: Profile,
+    vault: Vault,
+    connector_lock: ConnectorLock,
+    keyring: Keyring | None,
+    *,
+    book: JournalBook,
+) -> Loop:
+    def watch() -> None:
+        if keyring is not None:
+            report_key_expiry(keyring.expires_at, datetime.now(UTC))
+        report_fetches(profile.folders.incoming, datetime.now(UTC))
+        report_holidays(profile, datetime.now(UTC))
+        connector_lock.hold()
+        watch_journal(engine, profile, vault, polled_at=book.polled_at)
+
+    return repeated("watch", watch, _WATCH_SECONDS)
+
+
+def watch_journal(
+    engine: Engine, profile: Profile, vault: Vault, *, polled_at: datetime | None = None
 ) -> None:
-    if keyring is not None:
-        report_key_expiry(keyring.expires_at, datetime.now(UTC))
-    report_fetches(profile.folders.incoming, datetime.now(UTC))
-    report_holidays(profile, datetime.now(UTC))
-    connector_lock.hold()
-    watch_journal(engine, profile, vault)
-
-
-def watch_journal(engine: Engine, profile: Profile, vault: Vault) -> None:
     """Do the database work that is due once a minute."""
     with engine.begin() as connection:
-        store.write_reach(connection, describe_reach(profile))
+        record_reach(connection, profile, polled_at=polled_at, now=datetime.now(UTC))
         save_calendar(connection, profile.bank.id, profile.statement_calendar)
         statuses.refresh_held_files(connection)
         report_problems(connection, profile, datetime.now(UTC))

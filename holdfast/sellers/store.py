@@ -56,7 +56,8 @@ def read_clock(connection: Connection) -> datetime:
 
 def find_reach(connection: Connection) -> object:
     """Return which accounts the bank connector can pay, as it recorded that; None if it has not."""
-    return connection.execute(text("SELECT reach FROM bank_reach")).scalar_one_or_none()
+    # The browser gets this, and `routing` names the paying accounts.
+    return connection.execute(text("SELECT reach - 'routing' FROM bank_reach")).scalar_one_or_none()
 
 
 class Enrolment(NamedTuple):

@@ -21,9 +21,10 @@ _FOR_VIEWERS: Final = {
 }
 CONNECTOR: Final = (
     "REVOKE ALL ON ALL TABLES IN SCHEMA connector FROM {operator}",
-    "GRANT USAGE ON SCHEMA connector TO {bank}, {approvals}, {operator}, {viewer}",
+    "GRANT USAGE ON SCHEMA connector TO {bank}, {approvals}, {operator}, {viewer}, {payout}",
     "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA connector TO {bank}",
     "GRANT SELECT ON ALL TABLES IN SCHEMA connector TO {approvals}, {operator}",
+    "GRANT SELECT (reach) ON connector.journal TO {payout}",
     *(statement.format(role="{approvals}") for statement in DECIDED_ABOUT_FILES),
     *(f"GRANT SELECT ({names}) ON connector.{table} TO {{viewer}}" for table, names in _FOR_VIEWERS.items()),
 )
@@ -32,5 +33,6 @@ CONNECTOR: Final = (
 ABOUT_CONNECTOR: Final = (
     "The schema `connector` is the bank connector's journal. `holdfast_bank` has all rights on its tables."
     " Operators can read them and record decisions about files. `holdfast_viewer` can read the state of files"
-    " and payments, but no payer or payee. No other role has access."
+    " and payments, but no payer or payee. `holdfast_payout` can read which accounts the connector can pay."
+    " No other role has access."
 )

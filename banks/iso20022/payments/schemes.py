@@ -7,7 +7,10 @@ from banks.iso20022.ibans import EEA, SEPA_AREA, iban_country
 from banks.iso20022.profile import Account, Payments
 from schemas.bank_numbers import CLEARING_SYSTEMS, STRICT_BIC, is_bic
 from schemas.postal_address import PostalAddress
+from schemas.seller_enrolled import BankAccountDestination, IbanDestination
 
+# ISO 20022 has no code for this: its AC01 and AC03 say that the number is wrong.
+NO_IBAN = "iban_required"
 # ISO 20022 status reason codes.
 NOT_SUPPORTED = "AG03"
 AMOUNT_NOT_ALLOWED = "AM02"
@@ -33,6 +36,18 @@ class Refusal:
     """Why a transfer cannot be written; final, because nothing was sent."""
 
     reason: str
+
+
+def make_payee(
+    destination: IbanDestination | BankAccountDestination, address: PostalAddress | None, terms: Payments
+) -> Payee | Refusal:
+    """Return the payee of an enrolled account, unless the profile pays no accounts of its type."""
+    name, kind = destination.holder_name, destination.account_type or ""
+    if isinstance(destination, IbanDestination):
+        return Payee(name, destination.iban, destination.bic or "", "", address, kind)
+    if not terms.plain_accounts:
+        return Refusal(NO_IBAN)
+    return Payee(name, destination.account_number, destination.bank_code, destination.country, address, kind)
 
 
 def choose_route(payee: Payee, amount_minor: int, account: Account, terms: Payments) -> Route | Refusal:

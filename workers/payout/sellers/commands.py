@@ -25,7 +25,7 @@ from schemas.outgoing import FreezeReason, SellerFrozen, SellerUnfrozen
 from schemas.seller_enrolled import BankAccountDestination, Destination, IbanDestination
 from workers.messages import ResumeWithdrawal, SubmitTransfer
 from workers.payout.destinations import store
-from workers.payout.destinations.decisions import find_destination_problem
+from workers.payout.destinations.validation import check_new_destination
 from workers.payout.gate.reports import describe_leaving, describe_transfer, is_unsent, with_stop_report
 from workers.payout.gate.store import find_open_transfers
 from workers.payout.passwords.store import lock_sellers
@@ -225,9 +225,7 @@ def register_account(
 ) -> bool:
     """Store an account that operators give; return False if it is stored under that id already."""
     vault, key = context.session.vault, (shop_id, seller_id, destination_id)
-    is_finalized = Gate.DESTINATION_DETAILS.is_open(context.connection)
-    problem = find_destination_problem(account, is_finalized=is_finalized)
-    if problem is not None and not store.find_destinations(context.connection, [key]):
+    if problem := check_new_destination(context.connection, key, account, requested_at=context.now):
         raise CommandFailed(f"--file: {problem}")
     details = account.model_dump_json().encode()
     if store.insert_destination(

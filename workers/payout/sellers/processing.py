@@ -12,7 +12,6 @@ from infra.crypto.destinations import destination_context, mask_destination
 from infra.crypto.encryption import Vault
 from infra.crypto.passkeys import encrypt_passkey
 from infra.crypto.witnesses import witness_password
-from infra.postgres.deployment import Gate
 from ledger.ids import SellerId, ShopId
 from ledger.states import Purpose, ScheduleEnd
 from schemas.outgoing import SellerAccepted, SellerChange, SellerRejected
@@ -22,7 +21,7 @@ from schemas.seller_enrolled import SealedEnrolment
 from schemas.seller_passkey_set import SealedPasskey
 from schemas.seller_schedules import SealedSchedule
 from workers.payout.destinations import store
-from workers.payout.destinations.decisions import find_destination_problem
+from workers.payout.destinations.validation import check_new_destination
 from workers.payout.passwords import store as password_store
 from workers.payout.passwords.checked import Checked
 from workers.payout.passwords.decisions import Proceed
@@ -90,7 +89,9 @@ class SellerRequests:
 
     def _decide_enrolment_or_change(self, work: UnitOfWork, result: Checked) -> bool:
         attempt = result.turn.attempt
-        if isinstance(result.content, SealedEnrolment) and (invalid := _refuse_new(work, result.content)):
+        if isinstance(result.content, SealedEnrolment) and (
+            invalid := _refuse_new(work, attempt, result.content)
+        ):
             # Before the seller is stored, so that a refused first enrolment sets no password.
             _refuse(work, attempt, invalid, accepted_password=not result.turn.sets_password)
             return True
@@ -174,14 +175,16 @@ def _accept(
     )
 
 
-def _refuse_new(work: UnitOfWork, content: SealedEnrolment) -> Refused | None:
-    """Check a destination unless it is stored already: repeating an earlier enrolment must keep working."""
-    key = (ShopId(content.shop_id), SellerId(content.seller_id), content.destination_id)
-    is_finalized = Gate.DESTINATION_DETAILS.is_open(work.connection)
-    problem = find_destination_problem(content.destination, is_finalized=is_finalized)
-    if problem is None or store.find_destinations(work.connection, [key]):
-        return None
-    return Refused(Reason.INVALID_DATA, f"sealed.destination.{problem}")
+def _refuse_new(
+    work: UnitOfWork, attempt: password_store.Attempt, content: SealedEnrolment
+) -> Refused | None:
+    problem = check_new_destination(
+        work.connection,
+        (*attempt.seller_key, content.destination_id),
+        content.destination,
+        requested_at=attempt.first_signed_at or work.now,
+    )
+    return None if problem is None else Refused(Reason.INVALID_DATA, f"sealed.destination.{problem}")
 
 
 def _add_destination(work: UnitOfWork, content: SealedEnrolment, vault: Vault) -> Refused | Proceed:

@@ -1,0 +1,86 @@
+"""
+Decides whether the connector could pay a new account, from the part of its profile that it has recorded.
+
+The record also says when it was in force, so that a replayed enrolment is decided as of its first arrival.
+"""
+
+from datetime import datetime, timedelta
+from typing import Final
+
+from pydantic import BaseModel
+
+from banks.iso20022.ibans import iban_country
+from banks.iso20022.payments import schemes
+from banks.iso20022.profile import Account, Payments, Profile
+from schemas.seller_enrolled import BankAccountDestination, IbanDestination
+
+# So long after the payout worker's last poll, another bank is assumed to have replaced the connector.
+_LAPSE: Final = timedelta(days=1)
+# The keys of `[payments]` by which `make_payee` and `choose_route` refuse a payment.
+_KEYS: Final = (
+    *("version", "service_level", "non_sepa", "plain_accounts", "characters", "guess_readings"),
+    *("address", "require_addresses", "require_domestic_addresses"),
+)
+# The refusals that another enrolment can avoid, beginning with the one that `choose_route` checks last.
+_PROBLEMS: Final = {
+    schemes.NO_CREDITOR_ADDRESS: "address: Field required for this account, with a town in Latin letters",
+    schemes.UNKNOWN_CLEARING_SYSTEM: (
+        "bank_code: Input should be a BIC in the account's country; payouts cannot use this bank code"
+    ),
+    schemes.NO_CREDITOR_NAME: "holder_name: Input should be in Latin letters; payouts cannot use this name",
+}
+
+
+class Routing(BaseModel, frozen=True):
+    """The paying accounts and the terms that choose a payment's route."""
+
+    accounts: tuple[Account, ...]
+    terms: Payments
+    # Since when the payout worker has used the connector with these, and when it was last seen to.
+    since: datetime
+    polled_at: datetime
+
+    def is_in_force(self, at: datetime) -> bool:
+        return self.since <= at < self.polled_at + _LAPSE
+
+    def find_problem(self, destination: IbanDestination | BankAccountDestination) -> str | None:
+        """Return `FIELD: problem` if none of the accounts could pay this destination."""
+        payee = schemes.make_payee(destination, destination.address, self.terms)
+        if isinstance(payee, schemes.Refusal):
+            return "type: Input should be iban; payouts need an IBAN"
+        routes = [schemes.choose_route(payee, 1, account, self.terms) for account in self.accounts]
+        if any(isinstance(route, schemes.Route) for route in routes):
+            return None
+        field = "iban" if isinstance(destination, IbanDestination) else "country"
+        return next(
+            (problem for reason, problem in _PROBLEMS.items() if schemes.Refusal(reason) in routes),
+            f"{field}: payouts cannot reach this country; use an account in another",
+        )
+
+
+def renew_routing(
+    recorded: Routing | None, profile: Profile, *, polled_at: datetime | None, now: datetime
+) -> Routing | None:
+    """
+    Return the record for a profile; None if it pays from any account, or the payout worker has never polled.
+
+    A connector that only reads statements or providers' reports is never polled, and so restricts nothing.
+    """
+    polled_at = polled_at or (recorded.polled_at if recorded else None)
+    if profile.any_account or polled_at is None:
+        return None
+    # Routes depend only on these, and a profile may have 1,000 accounts.
+    accounts = {(one.currency, one.bank_country, iban_country(one.id)): one for one in profile.accounts}
+    renewed = Routing(
+        accounts=tuple(
+            Account(id=one.id, currency=one.currency, holder="A", bic=one.bic, country=one.country)
+            for one in accounts.values()
+        ),
+        terms=Payments(initiating_party="A", **{key: getattr(profile.payments, key) for key in _KEYS}),
+        since=now,
+        polled_at=polled_at,
+    )
+    rules = {"accounts", "terms"}
+    if recorded and recorded.model_dump(include=rules) == renewed.model_dump(include=rules):
+        return renewed.model_copy(update={"since": recorded.since})
+    return renewed
