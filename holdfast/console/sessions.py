@@ -70,8 +70,13 @@ class Session:
     csrf: str = field(default_factory=secrets.token_urlsafe, repr=False)
     # Shown once, on the next page.
     notice: str = ""
+    is_notice_a_warning: bool = False
     # Actions that were shown for confirmation, by a random id.
     unconfirmed: dict[str, object] = field(default_factory=dict)
+
+    def notify(self, text: str, *, is_warning: bool = False) -> None:
+        """Report an action's result on the next page. A warning must not look like a plain success."""
+        self.notice, self.is_notice_a_warning = text, is_warning
 
 
 def require_own_login(login: str, bound: str | None) -> None:

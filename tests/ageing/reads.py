@@ -52,8 +52,8 @@ _RECORDS = {
     "/todo": "SELECT 'reviews' AS kind",
     **dict.fromkeys(("/seller", "/seller/statement", "/seller/statement.csv"), _SELLER),
 }
-# Forms, and a record that the simulation does not produce.
-_NOT_LOADED = {"/login", "/actions/{name}", "/quarantine/message"}
+# Forms, and records that the simulation does not always produce.
+_NOT_LOADED = {"/login", "/actions/{name}", "/quarantine/message", "/proposal/list.csv"}
 
 
 _INDEXES = """

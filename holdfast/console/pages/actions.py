@@ -19,11 +19,12 @@ from holdfast.console.formats import capitalized, link_to, url
 from holdfast.console.forms.catalogue import FORMS, CommandForm
 from holdfast.console.forms.fields import Field, Kind, Values, build_command
 from holdfast.console.forms.subjects import page_about, read_subject
-from holdfast.console.pages.approvals import await_outcome
+from holdfast.console.pages.approvals import await_outcome, has_changed
 from holdfast.console.sessions import LoginRefused
 from holdfast.console.web import PageError, Visit, page, redirect
 from holdfast.rendering import render
 from infra.postgres.states import ProposalState
+from workers.query.operators.proposal_lists import BATCH
 
 _MAX_UNCONFIRMED: Final = 20
 _ALONE: Final = "It takes effect now, unless it needs an approver."
@@ -205,15 +206,18 @@ def _follow_proposal(visit: Visit, filled: _Filled, proposal_id: int) -> Respons
         return redirect(link_to("proposal", None, str(proposal_id)))
     if request.exit_code:
         return _show(visit, filled, request.complained or "the request was refused")
-    if request.state == ProposalState.DONE:
-        return _done(visit, filled, request.printed or "", request.complained or "")
+    # A batch's result is a list, which only its proposal's page shows.
+    if request.state == ProposalState.DONE and request.command != BATCH:
+        is_changed = has_changed(visit, request.proposal_id)
+        return _done(visit, filled, request.printed or "", request.complained or "", is_changed=is_changed)
     return redirect(link_to("proposal", None, str(request.proposal_id)))
 
 
-def _done(visit: Visit, filled: _Filled, output: str, warning: str) -> Response:
+def _done(visit: Visit, filled: _Filled, output: str, warning: str, *, is_changed: bool = True) -> Response:
     """Go to the page that shows the effect, with the command's output as its notice unless it is a table."""
     lines = [filled.form.title.lower()] if _TABLE_RULE in output else output.splitlines()
-    visit.session.notice = "Done: " + "; ".join([*lines, *warning.splitlines()])
+    text = f"{'Done' if is_changed else 'Nothing was changed'}: {'; '.join([*lines, *warning.splitlines()])}"
+    visit.session.notify(text, is_warning=bool(warning) or not is_changed)
     return redirect(filled.back)
 
 

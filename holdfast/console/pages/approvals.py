@@ -17,14 +17,16 @@ from holdfast.approvals.commands import (
     is_same_number,
 )
 from holdfast.approvals.effects import effect_of, title_of
-from holdfast.approvals.store import Proposal
+from holdfast.approvals.store import Proposal, find_one, find_proposal
 from holdfast.command_names import current_name
 from holdfast.console.changes import as_pairs, describe_action
+from holdfast.console.downloads import Download
 from holdfast.console.formats import capitalized, link_to
 from holdfast.console.sessions import LoginRefused
 from holdfast.console.web import PageError, Visit, page, redirect
 from infra.postgres.states import ProposalState
-from workers.query.operators.activity import find_proposals
+from workers.query.operators.activity import find_proposals, has_logged_action
+from workers.query.operators.proposal_lists import BatchList, find_done, find_list
 
 # How long a page waits for the `approvals` process before it shows the request as queued.
 WAIT_SECONDS: Final = 5.0
@@ -35,8 +37,14 @@ def show_proposals(visit: Visit) -> Response:
     waiting = visit.query.get("state") != "decided"
     with visit.reading() as connection:
         proposals = find_proposals(connection, waiting=waiting, after=visit.query.get("after"))
+        done = {one["proposal_id"]: find_done(connection, one, one["proposal_id"]) for one in proposals.items}
     return visit.render(
-        "approvals", proposals=proposals, waiting=waiting, describe=describe_action, title_of=title_of
+        "approvals",
+        proposals=proposals,
+        done=done,
+        waiting=waiting,
+        describe=describe_action,
+        title_of=title_of,
     )
 
 
@@ -50,8 +58,14 @@ def _number(visit: Visit) -> int:
 def show_proposal(
     visit: Visit, problem: str = "", status: HTTPStatus = HTTPStatus.OK, account: Facts | None = None
 ) -> Response:
-    preview = visit.act().review(_number(visit))
+    number = _number(visit)
+    preview = visit.act().review(number)
     proposal = preview.proposal
+    with visit.reading() as connection:
+        done = find_done(connection, proposal, number)
+        listed = find_list(proposal, done)
+        # A batch that found nothing to propose has no list. Only its output says what it left out.
+        empty_batch = find_proposal(connection, number) if done is not None and listed is None else None
     return visit.render(
         "proposal",
         status,
@@ -68,8 +82,23 @@ def show_proposal(
         explanation=_explain(proposal["command"]),
         options=as_pairs(proposal["content"]),
         changes=[describe_action(action) for action in proposal["effect"] or ()],
+        done=done and [describe_action(action) for action in done],
+        has_list=listed is not None,
+        batch=listed if isinstance(listed, BatchList) else None,
+        output=(empty_batch.printed or "").splitlines() if empty_batch else [],
         problem=capitalized(problem),
     )
+
+
+def download_list(visit: Visit) -> Response:
+    """Every operator may see a proposal, and the enrolments and masked accounts of its sellers."""
+    number = _number(visit)
+    with visit.reading() as connection:
+        proposal = find_one(connection, number)
+        listed = proposal and find_list(proposal, find_done(connection, proposal, number))
+    if not listed:
+        raise PageError.not_found(f"list in proposal {number}")
+    return Download(visit, listed.export, "proposal", number, listed.shop, has_prose=True)
 
 
 def _explain(command: str) -> str:
@@ -86,6 +115,11 @@ def await_outcome(operator: Operator, number: int) -> Proposal | None:
         return None
 
 
+def has_changed(visit: Visit, number: int) -> bool:
+    with visit.reading() as connection:
+        return has_logged_action(connection, number)
+
+
 def approve(visit: Visit) -> Response:
     number, operator = _number(visit), visit.act()
     visit.require_enforced_logins()
@@ -98,7 +132,10 @@ def approve(visit: Visit) -> Response:
         return show_proposal(visit, str(refusal), HTTPStatus.CONFLICT)
     # Otherwise the proposal's page says that it is refused, or not executed yet.
     if (outcome := await_outcome(operator, number)) and outcome.state == ProposalState.DONE:
-        visit.session.notice = f"Proposal {number} is approved and executed."
+        is_changed = has_changed(visit, number)
+        result = " and executed" if is_changed else ", but it has changed nothing"
+        is_warning = bool(outcome.complained) or not is_changed
+        visit.session.notify(f"Proposal {number} is approved{result}.", is_warning=is_warning)
     if outcome and outcome.state == ProposalState.PROPOSED:
         return show_proposal(visit, "nothing was approved, and the proposal stays open.", HTTPStatus.CONFLICT)
     return redirect(link_to("proposal", None, str(number)))
@@ -124,13 +161,14 @@ def reject(visit: Visit) -> Response:
         visit.act().reject(number, why=visit.form.get("why", "").strip())
     except CommandFailed as refusal:
         return show_proposal(visit, str(refusal), HTTPStatus.CONFLICT)
-    visit.session.notice = f"Proposal {number} is rejected."
+    visit.session.notify(f"Proposal {number} is rejected.")
     return redirect(link_to("proposal", None, str(number)))
 
 
 ROUTES: Final = (
     page("/approvals", show_proposals),
     page("/proposal", show_proposal),
+    page("/proposal/list.csv", download_list),
     page("/proposal/approve", approve, "POST"),
     page("/proposal/account", check_account, "POST"),
     page("/proposal/reject", reject, "POST"),

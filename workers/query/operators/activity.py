@@ -5,13 +5,26 @@ from datetime import datetime
 from typing import Final
 from uuid import UUID
 
-from sqlalchemy import Boolean, Connection, RowMapping, and_, case, func, literal_column, or_, select, text
+from sqlalchemy import (
+    Boolean,
+    ColumnElement,
+    Connection,
+    RowMapping,
+    and_,
+    case,
+    func,
+    literal_column,
+    or_,
+    select,
+    text,
+)
 
 from accounting.audit.checkpoints import find_newest_mark, read_mark
 from infra.postgres.states import ProposalState, RecordState
 from infra.postgres.tables import operator_actions, proposals, recorded_messages
-from workers.query.listing.filters import equal_to
+from ledger.ids import ShopId
 from workers.query.listing.paging import Page, read_page
+from workers.shops.store import is_shop
 
 _P, _A, _M = proposals.c, operator_actions.c, recorded_messages.c
 _IS_LIVE: Final = _P.expires_at > func.statement_timestamp()
@@ -71,10 +84,32 @@ def find_actions(
             _A.proposal_id,
         ),
         approver.label("approver"),
-    ).where(*equal_to((_A.subject, subject)))
+    )
+    if subject is not None:
+        query = query.where(_is_about(connection, subject))
     if operator is not None:
         query = query.where(or_(_A.operator == operator, approver == operator))
     return read_page(connection, query, ("action_id",), after, descending=True)
+
+
+def _is_about(connection: Connection, subject: str) -> ColumnElement[bool]:
+    """Match a subject's actions, also those that are logged under other words or under another record."""
+    if not is_shop(connection, ShopId(subject)):
+        return _A.subject.in_([subject, f"seller {subject}"])
+    return or_(
+        _A.subject.in_([subject, f"shop {subject} as a whole", f"each seller of {subject}"]),
+        # These are logged under their bank credit, and a provider under its name.
+        and_(
+            _A.action.in_(["balances_carried_over", "deposit_booked"]), _A.details["shop"].astext == subject
+        ),
+        and_(_A.action == "provider_added", _A.details["after"]["shop_id"].astext == subject),
+    )
+
+
+def has_logged_action(connection: Connection, proposal_id: int) -> bool:
+    """Return whether a request has changed anything. No index applies, so it is not for a page's rows."""
+    latest = select(_A.action_id).where(_A.proposal_id == proposal_id).order_by(_A.action_id.desc())
+    return connection.scalar(latest.limit(1)) is not None
 
 
 @dataclass(frozen=True, slots=True)
