@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from datetime import datetime
 from enum import Enum
-from typing import Any, ClassVar, Self
+from typing import Any, ClassVar, Final, Self
 
 from pydantic import BaseModel, ConfigDict, ValidationError, model_validator
 from pydantic_core import ErrorDetails
@@ -31,6 +31,8 @@ from schemas.fields import format_rfc3339
 Content = Mapping[str, Any]
 # Labels and their values, for people.
 Facts = list[tuple[str, str]]
+# The label of a fact that speaks against approving; the console highlights it.
+WARNING: Final = "Warning"
 
 
 class Rule(Enum):
@@ -56,6 +58,8 @@ class BaseCommand(BaseModel):
     """What approving does, for a proposal's title and the approver's button; required under dual control."""
     form: ClassVar[Form]
     """Its form in the console, if any. The console serves each `Form` in the class's own body."""
+    confirms_warnings: ClassVar[bool] = False
+    """Whether an operator on a terminal is shown its `WARNING` facts, and asked, before agreeing to it."""
     defined: ClassVar[dict[str, type["BaseCommand"]]] = {}
     """The commands that have been imported, by name."""
 

@@ -27,6 +27,7 @@ from holdfast.console.sessions import Session, Sessions
 from holdfast.web_protection import Exposure
 from infra.settings import Settings
 from workers.payout.withdrawals.facts import describe_account
+from workers.payout.withdrawals.reviews.decisions import NEEDS_THE_KEY, summarize
 from workers.query.listing.paging import BadCursor, plan_for_pages
 from workers.query.operators.logins import SessionLogin
 from workers.query.trace.reasons import explain
@@ -42,7 +43,7 @@ _FILTERS: Final = (
     *(formats.money, formats.number, formats.moment, formats.age, formats.duration, formats.counted),
     *(formats.words, formats.capitalized, formats.masked, formats.with_code, formats.labelled),
     formats.without_accounts,
-    *(formats.label, formats.tone, formats.grouped, explain, describe_account),
+    *(formats.label, formats.tone, formats.grouped, explain, describe_account, summarize),
 )
 _TEMPLATES: Final = Environment(
     loader=PackageLoader("holdfast.console"),
@@ -54,7 +55,7 @@ _TEMPLATES: Final = Environment(
     auto_reload=False,
 )
 _TEMPLATES.filters.update({function.__name__: function for function in _FILTERS})
-_TEMPLATES.globals.update(url=formats.url, link_to=formats.link_to)
+_TEMPLATES.globals.update(url=formats.url, link_to=formats.link_to, NEEDS_THE_KEY=NEEDS_THE_KEY)
 
 
 class Console:

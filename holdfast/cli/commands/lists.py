@@ -31,7 +31,7 @@ from holdfast.environment import Environment
 from infra.postgres.engine import lift_time_outs
 from ledger.ids import ShopId
 from schemas.reasons import Reason
-from workers.payout.withdrawals.decisions import NAME_MISMATCH
+from workers.payout.withdrawals.reviews.decisions import NEEDS_THE_KEY, NOT_CHECKED
 from workers.query.listing.lists import ByTime, Selection
 from workers.query.receipts.suspense import SuspenseEntry, SuspenseFilter, find_suspense, sum_suspense
 from workers.query.records.disputes import DISPUTES, Dispute
@@ -189,6 +189,8 @@ def list_withdrawals(
         )
     else:
         _print_withdrawals(rows, pending=pending)
+        if any(row.warnings is not None for row in rows):
+            print_line(f"not checked here: {NEEDS_THE_KEY}. The first `withdrawal approve` checks these")
         print_paging_hint(len(rows), limit=limit, offset=offset)
 
 
@@ -212,6 +214,8 @@ def _describe_withdrawal(withdrawal: WithdrawalStatus) -> dict[str, object]:
         "proposed": withdrawal.proposed,
         "proposed_by": withdrawal.proposed_by,
         "proposed_why": withdrawal.proposed_why,
+        "warnings": [one.cause for one in withdrawal.warnings or ()],
+        "not_checked": [] if withdrawal.warnings is None else NOT_CHECKED,
     }
 
 
@@ -219,7 +223,7 @@ def _print_withdrawals(rows: list[WithdrawalStatus], *, pending: bool) -> None:
     def status(row: WithdrawalStatus) -> tuple[str, ...]:
         if pending:
             return _waits_for(row), f"{row.proposed_by}: {row.proposed}" if row.proposed else ""
-        return (_with_reason(row.state, row.pending_reason or row.reason),)
+        return (_with_reason(row.state, _causes(row) or row.pending_reason or row.reason),)
 
     print_table(
         (
@@ -258,11 +262,14 @@ def print_paging_hint(shown: int, *, limit: int | None, offset: int) -> None:
 
 def _waits_for(row: WithdrawalStatus) -> str:
     if row.awaits_unfreezing:
-        return "the end of the seller's freeze"
-    if row.pending_reason == Reason.OVER_LIMIT:
-        causes = dict.fromkeys([row.over_limit, *([NAME_MISMATCH] if row.name_mismatch else [])])
-        return f"review ({', '.join(map(str, causes))})"
-    return f"{row.until:%Y-%m-%d %H:%M:%S} UTC"
+        what = "the end of the seller's freeze"
+    else:
+        what = "review" if row.pending_reason == Reason.OVER_LIMIT else f"{row.until:%Y-%m-%d %H:%M:%S} UTC"
+    return _with_reason(what, _causes(row))
+
+
+def _causes(row: WithdrawalStatus) -> str:
+    return ", ".join(one.cause for one in row.warnings or ())
 
 
 class LineKind(StrEnum):

@@ -1,6 +1,7 @@
 """`holdfast seller`: inspect sellers, and manage their lockouts and limits."""
 
 from dataclasses import asdict
+from datetime import datetime
 from functools import partial
 from typing import Annotated, Any
 
@@ -20,6 +21,7 @@ from holdfast.cli.options import (
     ShopArgument,
     currency_code,
     external_id,
+    parse_instant,
 )
 from holdfast.cli.output import Printed, print_json, print_line, print_table
 from holdfast.cli.running import add_command, submitting
@@ -29,7 +31,7 @@ from infra.postgres.engine import lift_time_outs, read_now
 from ledger.ids import SellerId
 from workers.escrow.clawbacks.store import find_clawbacks, find_owed
 from workers.escrow.credits.commands import CreditSeller
-from workers.payout.destinations.store import find_seller
+from workers.payout.destinations.store import find_added_since, find_seller
 from workers.payout.erasure.commands import EraseSeller
 from workers.payout.passwords.commands import ResetPassword, UnlockSeller
 from workers.payout.passwords.reset_request_store import find_latest
@@ -47,6 +49,7 @@ from workers.payout.verification.name_commands import CompareNames
 from workers.payout.verification.store import find_verdict, find_verification
 from workers.payout.withdrawals.facts import describe_account, describe_verdict
 from workers.payout.withdrawals.limit_commands import ChangeSellerLimits
+from workers.payout.withdrawals.reviews.decisions import utc
 from workers.payout.withdrawals.seller_payout_commands import (
     AddSellerDestination,
     ApproveSellerPayout,
@@ -280,6 +283,34 @@ def export_seller(
         sections = {name: decrypted[name] if name in decrypted else read(name) for name in SECTIONS}
         for part in json_chunks(head, {"balances": balances} | sections):
             output.write(part)
+
+
+@destination_app.command("list")
+@example("acme --since 2027-01-15")
+def list_added_accounts(
+    shop: ShopArgument,
+    since: Annotated[
+        datetime,
+        typer.Option(
+            "--since", help="From this time on (RFC 3339 or a date).", parser=parse_instant, metavar="TIME"
+        ),
+    ],
+    *,
+    json: JsonOption = False,
+) -> None:
+    """List the accounts that a shop's sellers have added since a time, even removed ones, oldest first."""
+    with Environment(Resource.DATABASE).reading() as connection:
+        if not is_shop(connection, shop):
+            raise unknown("shop", shop)
+        lift_time_outs(connection)
+        rows = find_added_since(connection, shop, since)
+    if json:
+        print_json([row._asdict() for row in rows])
+    elif not rows:
+        print_line(f"no seller of {shop} has added an account since {utc(since)}")
+    else:
+        columns = ("seller", "destination", "account", "added (UTC)", "removed (UTC)", "enrolled (UTC)")
+        print_table((*columns, "frozen"), rows)
 
 
 @app.command("frozen")

@@ -18,8 +18,9 @@ from holdfast.environment import Environment
 from ledger.card_cases import NOTICE_EXPIRY_DAYS
 from ledger.ids import OrderId, ShopId
 from ledger.waiting import Why
+from workers.payout.withdrawals.reviews.decisions import NEEDS_THE_KEY
 from workers.query.records.order_details import OrderDetails, read_order_details
-from workers.query.records.status import Delay, OrderStatus
+from workers.query.records.status import Delay, OrderStatus, WithdrawalStatus
 from workers.query.trace.bank_trail import BankTrail, trace_entry, trace_transfer
 from workers.query.trace.notices import CardPayment, find_card_payments, trace_early_notices
 from workers.query.trace.order_history import trace_order
@@ -141,6 +142,10 @@ def _print_status(subject: str, history: History) -> None:
             reasons = (explain_delay(delay), "see `holdfast releases status`")
         cause = history.deferred or ": ".join(filter(None, reasons))
         print_line(f"{subject} is {status.state}" + (f"; it waits: {cause}" if cause else ""))
+    if isinstance(status, WithdrawalStatus) and status.warnings is not None:
+        for one in status.warnings:
+            print_line(f"warning: {one.sentence}")
+        print_line(f"not checked here: {NEEDS_THE_KEY}")
 
 
 def _find_card_payment(connection: Connection, shop: ShopId, id_: str) -> CardPayment:

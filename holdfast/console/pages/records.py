@@ -8,13 +8,14 @@ from starlette.responses import Response
 from holdfast.console.formats import label, words
 from holdfast.console.headlines import headline, payout_state
 from holdfast.console.web import PageError, Visit, page
-from ledger.ids import OrderId, ShopId
+from ledger.ids import OrderId, SellerId, ShopId
+from workers.payout.withdrawals.facts import read_warning_facts
 from workers.query.listing.lists import Selection
 from workers.query.receipts.suspense import SuspenseFilter, sum_suspense
 from workers.query.records.kept import find_kept
 from workers.query.records.order_details import OrderDetails, read_order_details
 from workers.query.records.refunds import REFUNDS
-from workers.query.records.status import OrderStatus
+from workers.query.records.status import OrderStatus, WithdrawalStatus
 from workers.query.trace.bank_trail import trace_entry, trace_transfer
 from workers.query.trace.order_history import trace_order
 from workers.query.trace.timeline import History, TimelineEntry
@@ -39,7 +40,10 @@ def show_withdrawal(visit: Visit) -> Response:
     shop, id_ = ShopId(visit.need("shop")), visit.need("id")
     with visit.reading() as connection:
         history = trace_withdrawal(connection, shop, id_, outbox=False)
-    return _show_history(visit, "withdrawal", history)
+        status, warnings = history.status, []
+        if isinstance(status, WithdrawalStatus) and status.warnings is not None:
+            warnings = read_warning_facts(connection, shop, id_, SellerId(status.seller_id))
+    return _show_history(visit, "withdrawal", history, warnings=warnings)
 
 
 def show_shop_payout(visit: Visit) -> Response:

@@ -37,15 +37,23 @@ def find_refused(connection: Connection, vault: Vault, keys: Iterable[Destinatio
 
 
 def find_shared_accounts(
-    connection: Connection, vault: Vault, shop_id: ShopId, given: Collection[tuple[SellerId, str]]
+    connection: Connection,
+    vault: Vault,
+    shop_id: ShopId,
+    given: Collection[tuple[SellerId, str]],
+    *,
+    by_ending: bool = False,
 ) -> list[set[tuple[SellerId, str]]]:
     """
     Return the groups of (seller, destination) in which several sellers have one account number.
 
     It compares the given destinations, and those of the shop's other ones that have the same mask.
+    `by_ending` takes all that end in the same two characters instead, so it also finds an IBAN's national
+    form. That decrypts about 1 % of the shop's accounts for each given one.
     """
     by_number: dict[tuple[str, str], set[tuple[SellerId, str]]] = defaultdict(set)
-    for seller, destination, encrypted in store.find_with_same_masks(connection, shop_id, given):
+    similar = store.find_with_same_masks(connection, shop_id, given, by_ending=by_ending)
+    for seller, destination, encrypted in similar:
         by_number[_read_number(vault, (shop_id, seller, destination), encrypted)].add((seller, destination))
     return [group for group in by_number.values() if len({seller for seller, _ in group}) > 1]
 

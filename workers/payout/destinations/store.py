@@ -149,14 +149,15 @@ def find_with_refused(connection: Connection, key: DestinationKey) -> list[Encry
 
 
 def find_with_same_masks(
-    connection: Connection, shop_id: ShopId, given: Collection[tuple[SellerId, str]]
+    connection: Connection, shop_id: ShopId, given: Collection[tuple[SellerId, str]], *, by_ending: bool
 ) -> list[tuple[SellerId, str, bytes]]:
     """Return seller, id and ciphertext of each destination, even a removed one, with a given one's mask."""
+    mask = "right(masked, 2)" if by_ending else "masked"
     rows = connection.execute(
-        text("""
+        text(f"""
             SELECT seller_id, destination_id, details_encrypted FROM destinations
-            WHERE shop_id = :shop AND seller_id <> '' AND details_encrypted <> '' AND (masked IN (
-                SELECT (SELECT masked FROM destinations
+            WHERE shop_id = :shop AND seller_id <> '' AND details_encrypted <> '' AND ({mask} IN (
+                SELECT (SELECT {mask} FROM destinations
                         WHERE (shop_id, seller_id, destination_id) = (:shop, given.seller, given.id))
                 FROM unnest(CAST(:sellers AS text[]), CAST(:ids AS text[])) AS given(seller, id)
             )) IS TRUE  -- A hashed subplan: with stale statistics, a join could be quadratic.
@@ -209,6 +210,34 @@ def list_destinations(
         .order_by(d.added_at, d.destination_id)
     )
     return [row._asdict() for row in connection.execute(query)]
+
+
+class AddedAccount(NamedTuple):
+    """A seller's destination, masked, with the seller's enrolment."""
+
+    seller: SellerId
+    destination_id: str
+    destination: str
+    added_at: datetime
+    removed_at: datetime | None
+    enrolled_at: datetime | None
+    frozen: bool
+
+
+def find_added_since(connection: Connection, shop_id: ShopId, since: datetime) -> list[AddedAccount]:
+    """Return the accounts that a shop's sellers got from this time on, even removed ones, oldest first."""
+    rows = connection.execute(
+        text("""
+            SELECT seller_id, destination_id, masked, added_at, removed_at, enrolled_at,
+                   EXISTS (SELECT FROM seller_freezes
+                           WHERE (shop_id, seller_id) = (d.shop_id, d.seller_id) AND ended_at IS NULL)
+            FROM destinations AS d LEFT JOIN sellers USING (shop_id, seller_id)
+            WHERE shop_id = :shop AND seller_id <> '' AND added_at >= :since
+            ORDER BY added_at, seller_id, destination_id
+        """),
+        {"shop": shop_id, "since": since},
+    )
+    return [AddedAccount(*row) for row in rows]
 
 
 def find_active_shops(connection: Connection, shop_ids: Iterable[str]) -> set[str]:

@@ -204,6 +204,23 @@ def awaits_first_review_sql(destination: str) -> str:
                 AND r.cancelled_at IS NULL) AS reset)"""
 
 
+def undecided_reset_at_sql(seller: str) -> str:
+    """
+    Return SQL for a seller's latest request or proposal of a reset that operators have not decided.
+
+    It counts even if a password change or time has ended it, since a thief can bring about both. A decision
+    counts only for the request that it names, or that was open at the time.
+    """
+    whose = f"(shop_id, seller_id) = ({seller}.shop_id, {seller}.seller_id)"
+    return f"""greatest(
+        (SELECT max(requested_at) FROM reset_requests AS asked
+         WHERE {whose} AND NOT is_declined AND NOT EXISTS (
+             SELECT FROM password_resets WHERE {whose} AND (
+                 decided_at = asked.ended_at OR event_id = asked.event_id AND cancelled_at IS NOT NULL))),
+        (SELECT max(proposed_at) FROM password_resets
+         WHERE {whose} AND decided_at IS NULL AND cancelled_at IS NULL))"""
+
+
 def find_proposals(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> list[dict[str, Any]]:
     """Return the proposed resets that await a checker, the latest first."""
     agreed = is_agreed_sql(

@@ -1,6 +1,7 @@
 """Operator actions: review or resolve a withdrawal, or import a payout that was lost in a restore."""
 
-from dataclasses import asdict, dataclass
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, replace
 from typing import Annotated, Any, ClassVar
 from uuid import UUID
 
@@ -22,11 +23,13 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.ids import SellerId, ShopId
+from ledger.names import is_same_person
 from ledger.states import TransferState, WithdrawalState
 from schemas.outgoing import WithdrawalAccepted
 from schemas.reasons import Reason
 from workers.messages import CheckTransfer
 from workers.payout.destinations import store as seller_store
+from workers.payout.destinations.accounts import find_shared_accounts
 from workers.payout.gate.decisions import GateVerdict
 from workers.payout.gate.store import find_open_transfer
 from workers.payout.ids import (
@@ -60,6 +63,15 @@ from workers.payout.withdrawals.processing import (
     resume_approved,
 )
 from workers.payout.withdrawals.refusals import Refusal, refuse_account
+from workers.payout.withdrawals.reviews.checks import check_accounts
+from workers.payout.withdrawals.reviews.decisions import (
+    NEEDS_THE_KEY,
+    ReviewWarning,
+    find_unseen,
+    find_warnings,
+)
+from workers.payout.withdrawals.reviews.proposed import Findings, read_proposed_warnings
+from workers.payout.withdrawals.reviews.store import read_review_facts
 from workers.recovery.restore_reconciliation import may_have_been_paid
 from workers.refusals import Refused
 from workers.runtime.errors import CannotImport
@@ -83,14 +95,24 @@ class _ReviewWithdrawal(Command):
         return read_withdrawal_facts(connection, self.shop, self.withdrawal)
 
     def execute(self, context: Context) -> Result:
+        return self._review(context, self._lock(context.work.connection))
+
+    def _review(
+        self,
+        context: Context,
+        pending: store.PendingWithdrawal,
+        findings: Mapping[str, object] | None = None,
+        *,
+        is_draft_void: bool = False,
+    ) -> Result:
+        """Propose or decide the verdict on a locked withdrawal; `findings` are logged and returned."""
         work, by, verdict = context.work, context.operator, self.verdict
-        pending = self._lock(work.connection)
         withdrawal, draft, is_accepted = pending.withdrawal, pending.proposal, pending.transfer is not None
         if is_accepted and verdict is Verdict.REJECT:
             context.require_finalized(Gate.PROMISES, "would send a rejected payout")
         subject, state, refusal = f"{self.shop}/{self.withdrawal}", "proposed", None
         is_same = draft and draft.verdict is verdict and self._has_same_scope(work.connection, subject)
-        maker = context.first_approver(draft.proposed_by) if draft and is_same else None
+        maker = context.first_approver(draft.proposed_by) if draft and is_same and not is_draft_void else None
         first = None if maker is None else Proposal(verdict, maker)
         details = {
             "verdict": verdict,
@@ -98,38 +120,27 @@ class _ReviewWithdrawal(Command):
             "payout_id": withdrawal.payout_id,
             "amount": withdrawal.amount_minor,
             "currency": withdrawal.currency,
+            **(findings or {}),
         } | ({"amount_only": True} if self._is_amount_only else {})
         action = f"{verdict} with --amount-only" if self._is_amount_only else verdict
+        review: dict[str, Any] = {"why": self.why, "now": work.now, "is_accepted": is_accepted}
         match decide_review(first, verdict=verdict, by=by):
             case ReviewStep.ALREADY_PROPOSED:
                 text = f"{by} has already decided; it needs a second operator to {action}"
             case ReviewStep.PROPOSED:
-                store.write_proposal(
-                    work.connection,
-                    withdrawal.payout_id,
-                    Proposal(verdict, by),
-                    why=self.why,
-                    now=work.now,
-                    is_accepted=is_accepted,
-                )
+                store.write_proposal(work.connection, withdrawal.payout_id, Proposal(verdict, by), **review)
                 context.record("withdrawal_reviewed", subject, details)
                 text = f"{by} proposed to {action}; it needs a second operator"
             case ReviewStep.DECIDED:
-                store.mark_decided_by(
-                    work.connection,
-                    withdrawal.payout_id,
-                    by=by,
-                    why=self.why,
-                    now=work.now,
-                    is_accepted=is_accepted,
-                )
+                store.mark_decided_by(work.connection, withdrawal.payout_id, by=by, **review)
                 state = "approved" if verdict is Verdict.APPROVE else "rejected"
                 text = f"{state}; {self._apply(work, pending)}"
                 if verdict is Verdict.REJECT:
                     refusal = Refusal() if self._is_amount_only else refuse_account(work, withdrawal)
                 context.record(f"withdrawal_{state}", subject, details)
         amount = money(withdrawal.amount_minor, withdrawal.currency)
-        data = {"shop": self.shop, "withdrawal": self.withdrawal, "verdict": verdict, "state": state}
+        outcome = {"shop": self.shop, "withdrawal": self.withdrawal, "verdict": verdict, "state": state}
+        data = {**outcome, **(findings or {})}
         text = f"withdrawal {self.withdrawal} of shop {self.shop} for {amount}: {text}"
         return Result(data, text) if refusal is None else refusal.add_to(data, text)
 
@@ -173,6 +184,9 @@ class ApproveWithdrawal(_ReviewWithdrawal):
     """
     Approve a withdrawal that is in manual review. Two operators must each run this.
 
+    Each run prints the withdrawal's warnings, and on a terminal asks first. If one arises after the first
+    operator's run, the approval must be proposed again.
+
     If the seller's password or bank account is new, the payout still waits until the cooling-off period ends.
     """
 
@@ -181,6 +195,48 @@ class ApproveWithdrawal(_ReviewWithdrawal):
     button = "pay the withdrawal"
     form = Form("Approve a withdrawal", "It is paid despite its review.", name="approve-withdrawal")
     verdict = Verdict.APPROVE
+    confirms_warnings = True
+
+    def execute(self, context: Context) -> Result:
+        pending, findings = self._lock_and_check(context)
+        unseen = self._find_unseen(context, pending, findings)
+        result = self._review(context, pending, findings.as_details(), is_draft_void=bool(unseen))
+        lines = [f"warning: {one.sentence}" for one in findings.warnings]
+        if not findings.has_checked_account:
+            lines.append(f"not checked without operators' logins: {NEEDS_THE_KEY}")
+        return replace(result, text=[str(result.text), *lines])
+
+    def _lock_and_check(self, context: Context) -> tuple[store.PendingWithdrawal, Findings]:
+        connection, checks = context.work.connection, None
+        if context.session.request is None:
+            # The operator's own process runs this, and may lack the encryption key.
+            pending = self._lock(connection)
+        else:
+            vault, found = context.session.vault, _find_withdrawal(connection, self.shop, self.withdrawal)
+            shared = find_shared_accounts(
+                connection, vault, self.shop, {(found.seller_id, found.destination_id)}, by_ending=True
+            )
+            pending = self._lock(connection)
+            [checks] = check_accounts(connection, vault, [pending.withdrawal.destination], shared).values()
+        [facts] = read_review_facts(connection, [pending.withdrawal.payout_id]).values()
+        return pending, Findings(find_warnings(facts, checks), has_checked_account=checks is not None)
+
+    def _find_unseen(
+        self, context: Context, pending: store.PendingWithdrawal, findings: Findings
+    ) -> list[ReviewWarning]:
+        """Return the warnings that void the draft, so that this run proposes anew; refuse to approve it."""
+        if pending.proposal is None or pending.proposal.verdict is not Verdict.APPROVE:
+            return []
+        proposed = read_proposed_warnings(context.connection, self.shop, self.withdrawal)
+        unseen, request = find_unseen(findings.warnings, proposed.warnings), context.session.request
+        maker = None if request is None else request.first_approver
+        if unseen and request and maker and not is_same_person(maker, context.operator):
+            raise CommandFailed(
+                f"withdrawal {self.withdrawal} is not approved, because {maker} has not seen this warning:"
+                f" {'; '.join(one.sentence for one in unseen)}. To pay it nevertheless, run `holdfast"
+                f" proposal reject {request.proposal_id}` if that is still open, and propose it again"
+            )
+        return unseen
 
     def _lock(self, connection: Connection) -> store.PendingWithdrawal:
         pending = super()._lock(connection)

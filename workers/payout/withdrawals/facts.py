@@ -1,12 +1,11 @@
 """The current state of a withdrawal and its seller, for the operators who review it."""
 
 from collections.abc import Mapping
-from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Any
 
 from sqlalchemy import Connection
 
-from accounting.actions.command import Facts
+from accounting.actions.command import WARNING, Facts
 from accounting.actions.result import command_line
 from accounting.amounts import money
 from accounting.journal.balances import read_seller_balances
@@ -15,24 +14,26 @@ from ledger.ids import SellerId, ShopId
 from workers.payout.destinations.store import find_seller
 from workers.payout.gate.reports import is_unsent
 from workers.payout.gate.store import find_open_transfer
-from workers.payout.ids import end_to_end_id_of
+from workers.payout.ids import end_to_end_id_of, payout_id_of
 from workers.payout.pauses.freeze_store import find_freeze
 from workers.payout.verification.store import find_verdict, find_verification
 from workers.payout.withdrawals import store
-from workers.payout.withdrawals.decisions import ACCOUNT_REFUSED, NAME_MISMATCH, NEW_AFTER_RESET, Limits
+from workers.payout.withdrawals.decisions import Limits
 from workers.payout.withdrawals.limit_store import find_limits_of
-
-_NEW_AFTER_RESET = "not paid before the password reset; an approval also allows later withdrawals to it"
-# Why a withdrawal is in review, for the causes other than a limit or a changed password.
-_REVIEW_CAUSES: Final = {
-    NAME_MISMATCH: "because of the account's holder",
-    ACCOUNT_REFUSED: "because operators rejected another payout to this account",
-    NEW_AFTER_RESET: "because the seller's password was reset",
-}
+from workers.payout.withdrawals.reviews.decisions import (
+    LIMITS,
+    NEEDS_THE_KEY,
+    Cause,
+    ReviewWarning,
+    find_unseen,
+)
+from workers.payout.withdrawals.reviews.decisions import utc as utc  # noqa: PLC0414 - other subjects use it
+from workers.payout.withdrawals.reviews.proposed import read_proposed_warnings
+from workers.payout.withdrawals.reviews.store import is_approval_proposed, read_warnings
 
 
 def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id: str) -> Facts:
-    """Return a withdrawal's amount, seller, destination and limits; nothing if it does not exist."""
+    """Return a withdrawal's warnings, amount, seller, destination and limits; nothing if it is unknown."""
     row = store.find_withdrawal(connection, shop_id, withdrawal_id)
     if row is None:
         return []
@@ -40,12 +41,11 @@ def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id
     owed = [
         balance for balance in read_seller_balances(connection, shop_id, {row.seller_id}) if balance.owed > 0
     ]
-    state = _describe_state(connection, row)
+    state = _describe_waiting(connection, row)
     return [
+        *(read_warning_facts(connection, shop_id, withdrawal_id, row.seller_id) if state else []),
         ("Amount", money(row.amount_minor, row.currency)),
-        ("Withdrawal", state),
-        *([_describe_mismatch(shop_id, row.seller_id)] if row.mismatched_verdict else []),
-        *([("Account", _NEW_AFTER_RESET)] if store.is_new_after_reset(connection, row.payout_id) else []),
+        ("Withdrawal", state or f"no longer waits: it is {row.state}"),
         *([("Cooling-off ends", utc(row.pending_until))] if row.pending_until else []),
         *read_seller_facts(connection, shop_id, row.seller_id, row.destination_id),
         ("Seller's limits", _describe_limits(of_seller, row.currency)),
@@ -54,25 +54,48 @@ def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id
     ]
 
 
-def _describe_state(connection: Connection, withdrawal: store.StoredWithdrawal) -> str:
+def _describe_waiting(connection: Connection, withdrawal: store.StoredWithdrawal) -> str | None:
     transfer = find_open_transfer(connection, end_to_end_id_of(withdrawal.payout_id))
     if transfer is not None and is_unsent(transfer):
         return "accepted, and not sent yet" + "; in review" * transfer.in_review
     if withdrawal.state != "pending":
-        return f"no longer waits: it is {withdrawal.state}"
+        return None
     # The column `over_limit` holds every cause of a review.
-    cause = withdrawal.over_limit
-    if cause == store.PASSWORD_CHANGED:
-        return "in review, because the password was changed after the request"
-    if cause is None or withdrawal.pending_reason != "over_limit":
-        return "pending"
-    over_limit = f"because it is over the limit {cause.replace('_', ' ')}"
-    return f"in review, {_REVIEW_CAUSES.get(cause, over_limit)}"
+    return "in review" if withdrawal.over_limit and withdrawal.pending_reason == "over_limit" else "pending"
+
+
+def read_warning_facts(
+    connection: Connection, shop_id: ShopId, withdrawal_id: str, seller_id: SellerId
+) -> Facts:
+    """Return an unsent withdrawal's current warnings, and those that a proposal to approve it has found."""
+    payout_id = payout_id_of(shop_id, withdrawal_id)
+    is_proposed = is_approval_proposed(connection, shop_id, withdrawal_id)
+    proposed = read_proposed_warnings(connection, shop_id, withdrawal_id) if is_proposed else None
+    current = read_warnings(connection, [payout_id])[payout_id]
+    earlier = proposed.warnings if proposed else []
+    warnings = {one.cause: one for one in (*earlier, *current)}
+    facts = [
+        _as_fact(warnings[cause], is_current=warnings[cause] in current)
+        for cause in Cause
+        if cause in warnings
+    ]
+    if Cause.NAME_MISMATCH in warnings:
+        facts.append(_describe_mismatch(shop_id, seller_id))
+    if proposed and find_unseen(current, earlier):
+        facts.append(("Proposal", "a warning is newer than the proposal, so it must be proposed again"))
+    if not (proposed and proposed.has_checked_account):
+        facts.append(("Not checked yet", f"{NEEDS_THE_KEY}. A proposal to approve it checks these"))
+    return facts
+
+
+def _as_fact(warning: ReviewWarning, *, is_current: bool) -> tuple[str, str]:
+    label = "Limit" if warning.cause in LIMITS else WARNING
+    return label, warning.sentence if is_current else f"found with the proposal: {warning.sentence}"
 
 
 def _describe_mismatch(shop_id: ShopId, seller_id: SellerId) -> tuple[str, str]:
     return "Account holder", (
-        "not the verified name; an approval also allows later withdrawals to this account."
+        "not the verified name; an approval may also allow later withdrawals to this account."
         f" `{command_line('seller names', shop_id, seller_id)}` shows both names"
     )
 
@@ -136,11 +159,6 @@ def describe_verdict(verdict: Mapping[str, Any] | None) -> str:
         verdict["reference"] and f"reference {verdict['reference']}",
     ]
     return ", ".join(filter(None, parts))
-
-
-def utc(instant: datetime) -> str:
-    """Format a time to the second."""
-    return f"{instant.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
 
 
 def _describe_limits(limits: Limits, currency: str) -> str:

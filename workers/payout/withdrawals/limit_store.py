@@ -40,7 +40,7 @@ def lock_spending(connection: Connection, keys: Iterable[SellerCurrency], *, now
     Days are UTC days. A withdrawal awaiting review counts only once it is approved.
     """
     ordered = sorted(set(keys))
-    of_shops = _find_shop_limits(connection, ordered)
+    of_shops = find_shop_limits(connection, ordered)
     if of_shops:
         # Usage is read afterwards in separate statements, so it includes the previous lock holder's writes.
         lock_names(
@@ -62,7 +62,7 @@ def plan_withdrawals(
     conditions = find_conditions(connection, keys, now=now)
     ordered = [*conditions]
     available = read_available(connection, ordered)
-    spending = _read_spending(connection, ordered, _find_shop_limits(connection, ordered), now)
+    spending = _read_spending(connection, ordered, find_shop_limits(connection, ordered), now)
     used_by_shops = dict(spending.used_by_shops)
     planned: dict[SellerCurrency, int] = {}
     for key, applying in conditions.items():
@@ -115,7 +115,7 @@ def find_limits_of(connection: Connection, key: SellerCurrency) -> tuple[Limits,
     """Return the limits of a seller and of the whole shop, without locks."""
     return (
         find_seller_limits(connection, [key]).get(key, Limits()),
-        _find_shop_limits(connection, [key]).get((key.shop_id, key.currency), Limits()),
+        find_shop_limits(connection, [key]).get((key.shop_id, key.currency), Limits()),
     )
 
 
@@ -127,7 +127,7 @@ def _limits_of(row: Row[Any]) -> Limits:
     )
 
 
-def _find_shop_limits(connection: Connection, keys: Sequence[SellerCurrency]) -> dict[ShopCurrency, Limits]:
+def find_shop_limits(connection: Connection, keys: Sequence[SellerCurrency]) -> dict[ShopCurrency, Limits]:
     return {
         (row.shop_id, row.currency): _limits_of(row)
         for row in connection.execute(

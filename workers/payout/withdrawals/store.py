@@ -266,12 +266,6 @@ def find_changes(
     }
 
 
-def is_new_after_reset(connection: Connection, payout_id: UUID) -> bool:
-    """Return whether a withdrawal's account needs its first review since a password reset."""
-    query = f"SELECT {awaits_first_review_sql('w')} FROM withdrawals AS w WHERE payout_id = :id"
-    return bool(connection.scalar(text(query), {"id": payout_id}))
-
-
 def mark_accepted(connection: Connection, payout_ids: Sequence[UUID], *, now: datetime) -> None:
     """Accept locked withdrawals; those that waited keep the time at which their funds were reserved."""
     connection.execute(

@@ -5,6 +5,7 @@ from dataclasses import asdict, dataclass, field
 from datetime import datetime
 from enum import StrEnum
 from typing import Any, Final
+from uuid import UUID
 
 from sqlalchemy import Connection, DateTime, Text, column, select, text
 from sqlalchemy.types import NullType
@@ -28,6 +29,8 @@ from banks.iso20022.payments.upload_store import is_unknown_sql, pending_files_s
 from infra.postgres.references import comparable_sql
 from workers.payout.gate.store import AWAITS_REVIEW
 from workers.payout.passwords.reset_request_store import is_open_sql
+from workers.payout.withdrawals.reviews.decisions import summarize
+from workers.payout.withdrawals.reviews.store import read_warnings
 from workers.query.listing.paging import Page, read_page
 from workers.query.records.disputes import lacks_line_sql
 from workers.query.shops.deposits import MissingDeposit, find_missing_deposits
@@ -246,13 +249,7 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         "payout_id",
         what="'withdrawal'",
         id="withdrawal_id",
-        detail="""'seller ' || seller_id
-                  || CASE WHEN over_limit IN ('password_changed', 'name_mismatch', 'account_refused',
-                                              'new_after_reset')
-                          THEN ': ' ELSE ': limit ' END
-                  || replace(over_limit, '_', ' ')
-                  || CASE WHEN mismatched_verdict IS NOT NULL AND over_limit <> 'name_mismatch'
-                          THEN ', name mismatch' ELSE '' END""",
+        detail="'seller ' || seller_id",
         target=_object(shop="shop_id", withdrawal="withdrawal_id"),
         **_MONEY,
     )
@@ -263,7 +260,7 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         "key",
         what="'withdrawal'",
         id="reference",
-        detail="'seller ' || seller_id || ': accepted, and held for review'",
+        detail="'seller ' || seller_id || ', accepted and held for review'",
         target=_object(shop="shop_id", withdrawal="reference"),
         **_MONEY,
     ),
@@ -544,4 +541,14 @@ def find_cases(
     cases = text(_CASES[kind]).bindparams(**overdue.values(_CASES[kind]))
     table = cases.columns(column("since", DateTime(timezone=True)), column("key", Text), *others)
     found = read_page(connection, select(table.subquery("cases")), ("since", "key"), after)
-    return Page(found.items, found.next)
+    return Page(
+        _add_warnings(connection, found.items) if kind is TaskKind.REVIEWS else found.items, found.next
+    )
+
+
+def _add_warnings(connection: Connection, cases: Sequence[Mapping[Any, Any]]) -> list[Mapping[Any, Any]]:
+    warnings = read_warnings(connection, [UUID(case["key"]) for case in cases])
+    causes = {str(payout_id): summarize(its) for payout_id, its in warnings.items()}
+    return [
+        {**case, "detail": f"{case['detail']}: {causes[case['key']]}".removesuffix(": ")} for case in cases
+    ]

@@ -5,7 +5,7 @@ Serves both operators and platforms. Read-only and lock-free, with a few queries
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from datetime import datetime
 from enum import StrEnum
 from typing import Any, Final
@@ -44,6 +44,8 @@ from workers.escrow.interruptions.store import cause_sql, due_at_sql
 from workers.payout.gate.decisions import GateReason, Stage
 from workers.payout.gate.store import AWAITS_REVIEW, gate_sql
 from workers.payout.pauses.freeze_store import awaits_unfreezing_sql
+from workers.payout.withdrawals.reviews.decisions import ReviewWarning
+from workers.payout.withdrawals.reviews.store import read_warnings
 from workers.payout.withdrawals.store import reported_reason_sql
 from workers.query.listing.filters import by_ids_sql, by_names_sql
 from workers.query.listing.lists import Selection
@@ -220,6 +222,8 @@ class WithdrawalStatus:
     proposed: str | None = None
     proposed_by: str | None = None
     proposed_why: str | None = None
+    # Of one that is pending or in review, without the checks that need the encryption key; else None.
+    warnings: Sequence[ReviewWarning] | None = None
 
 
 def _names(keys: Iterable[tuple[str, str]]) -> dict[str, object]:
@@ -452,8 +456,21 @@ def _read_withdrawals(
     ids = [row.end_to_end_id for row in found if row.transfer in OPEN_STATES]
     stops = connection.execute(_STOPS, {"ids": text_array(ids)}).all() if ids else ()
     gate = {stop.end_to_end_id: stop for stop in stops}
-    return [
+    statuses = [
         _withdrawal_status(row, gate.get(row.end_to_end_id), for_operators=for_operators) for row in found
+    ]
+    if not for_operators:
+        return statuses
+    in_review = {stop.end_to_end_id for stop in stops if stop.awaits_review}
+    waiting = [
+        one.payout_id
+        for one in statuses
+        if one.state == WithdrawalState.PENDING or one.end_to_end_id in in_review
+    ]
+    warnings = read_warnings(connection, waiting)
+    return [
+        replace(one, warnings=warnings[one.payout_id]) if one.payout_id in warnings else one
+        for one in statuses
     ]
 
 

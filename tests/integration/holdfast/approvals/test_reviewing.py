@@ -86,7 +86,7 @@ def test_a_seller_payout_outlasts_its_notice_period_and_an_early_approval(staff)
 
 
 def test_an_approver_is_asked_again_when_the_password_changes(staff):
-    world, _, number, _ = proposed(staff, "withdrawal approve")
+    world, maker, number, _ = proposed(staff, "withdrawal approve")
     seller = staff.harness.value("SELECT seller_id FROM withdrawals WHERE shop_id = :s", s=world.shop)
     ben = staff.browser(staff.ben)
     shown = ben.get(f"/proposal?id={number}")
@@ -107,9 +107,12 @@ def test_an_approver_is_asked_again_when_the_password_changes(staff):
     )
     again = ben.approve(number, staff.ben.password, digest=value_of(shown, "digest"))
     assert (again.status_code, staff.state_of(number)) == (409, "proposed")
-    for fact in ("the facts have changed", "Password changed 20", "d-2 added 20"):
+    for fact in ("the facts have changed", "Password changed 20", "d-2 added 20", "proposed again"):
         assert fact in text_of(again)
     ben.approve(number, staff.ben.password, digest=value_of(again, "digest"))
+    assert staff.state_of(number) == "refused"
+    number, _ = staff.propose(staff.ada, *maker, *WHY)
+    ben.approve(number, staff.ben.password)
     assert staff.state_of(number) == "done"
 
 

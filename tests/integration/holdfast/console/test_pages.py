@@ -86,7 +86,8 @@ def test_the_overview_says_what_is_owed_whether_it_is_at_the_bank_and_what_to_do
     assert sorted(re.findall(r"\bo-\d+", unpaid)) == ["o-2000", "o-2001"]
     for task in ("1 Review withdrawals", "3 Match bank entries", "1 Check bank files", "1 Replay or discard"):
         assert task in text
-    assert "Withdrawal w-90 seller s-1: limit per withdrawal 1,500.00 EUR" in ada.read("/todo?kind=reviews")
+    reviews = ada.read("/todo?kind=reviews")
+    assert "Withdrawal w-90 seller s-1: limit per withdrawal, seller limit 1,500.00 EUR" in reviews
 
 
 def test_the_bank_check_is_only_as_recent_as_its_oldest_client_account(office, ada):

@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final, TypedDict
 from sqlalchemy import Connection
 
 from accounting.actions import fields
-from accounting.actions.command import Command, Facts
+from accounting.actions.command import WARNING, Command, Facts
 from accounting.actions.context import Context
 from accounting.actions.fields import Option
 from accounting.actions.form import Form
@@ -14,11 +14,15 @@ from accounting.actions.policy import Approval, Policy, Resource
 from accounting.actions.result import Result, Table
 from accounting.amounts import money
 from accounting.errors import NotYet
+from infra.postgres.engine import read_now
 from workers.payout.destinations.accounts import find_shared_accounts
 from workers.payout.destinations.store import find_active_shops
 from workers.payout.withdrawals.batches import store
-from workers.payout.withdrawals.batches.selection import lock_and_select
+from workers.payout.withdrawals.batches.decisions import Mentioned
+from workers.payout.withdrawals.batches.selection import Selection, lock_and_select
 from workers.payout.withdrawals.processing import resume_approved
+from workers.payout.withdrawals.reviews.decisions import RECENT, Cause, ReviewWarning, name_sellers, utc
+from workers.payout.withdrawals.reviews.store import find_key_revoked_at
 from workers.payout.withdrawals.store import PendingWithdrawal
 
 # A freeze or a pause waits for the batch's transaction, so that must stay short.
@@ -43,9 +47,9 @@ class ApproveWithdrawalBatch(Command):
     """
     Approve a shop's withdrawals that wait only for the shop's limit. Needs two operators.
 
-    Any that has another cause for review, or whose seller is frozen or in debt, is left out and named. The
-    proposal fixes the list, of at most 2,000 withdrawals. The approval checks each one again, and adds none.
-    Cooling-off periods still apply.
+    Any that has another cause for review, or whose seller is frozen, in debt or has asked for a password
+    reset, is left out and named. The proposal fixes the list, of at most 2,000 withdrawals. The approval
+    checks each one again, and adds none. Cooling-off periods still apply.
     """
 
     policy = Policy(
@@ -57,14 +61,19 @@ class ApproveWithdrawalBatch(Command):
     example = "acme --currency EUR --why 'ticket 4711'"
     button = "pay these withdrawals"
     form = Form("Approve withdrawals over the shop's limit")
+    confirms_warnings = True
 
     shop: fields.ShopArgument
     currency: Annotated[fields.Currency, Option(help="The currency of the withdrawals (ISO 4217).")]
     why: fields.RequiredWhyOption
 
-    def facts(self, connection: Connection) -> Facts:  # noqa: ARG002 - the base class's signature
-        # A refusal that leaves the proposal open replaces its warning, but not this.
-        return [("To rule out first", "false enrolments, which the shop's limit guards against")]
+    def facts(self, connection: Connection) -> Facts:
+        # A refusal that leaves the proposal open replaces its warning, but not these.
+        facts = [("To rule out first", "false enrolments, which the shop's limit guards against")]
+        revoked_at = find_key_revoked_at(connection, self.shop)
+        if revoked_at is not None and revoked_at > read_now(connection) - RECENT:
+            facts.insert(0, (WARNING, ReviewWarning(Cause.KEY_REVOKED, utc(revoked_at)).sentence))
+        return facts
 
     def execute(self, context: Context) -> Result:
         self._require_no_stop(context)
@@ -72,15 +81,13 @@ class ApproveWithdrawalBatch(Command):
             found = store.find_in_review(
                 context.connection, self.shop, self.currency, limit=MAX_WITHDRAWALS + 1
             )
-            approvable, batch = self._select(context, found[:MAX_WITHDRAWALS])
-            warnings = [_FALSE_ENROLMENTS] if approvable else []
+            selection, batch = self._select(context, found[:MAX_WITHDRAWALS], None)
+            warnings = _warn_of_selection(selection)
             if len(found) > MAX_WITHDRAWALS:
                 warnings.append(f"only {MAX_WITHDRAWALS:,} withdrawals were examined: propose the rest later")
         else:
-            proposed = context.approved_effect[0]["details"]["batch"]
-            approvable, batch = self._select(context, [store.Listed(**one) for one in proposed["approved"]])
-            warnings = _report_shrinkage(batch)
-            batch["left_out"] += proposed["left_out"]
+            selection, batch, warnings = self._select_again(context, context.approved_effect[0]["details"])
+        approvable = selection.approvable
         totals = {
             "withdrawals": len(approvable),
             "amount": sum(one.withdrawal.amount_minor for one in approvable),
@@ -90,22 +97,36 @@ class ApproveWithdrawalBatch(Command):
         if approvable:
             # The approval takes its list from `batch`, and the approver's page shows it.
             details = totals | {"left_out": len(batch["left_out"]), "batch": batch}
+            if revocation := selection.find(Cause.KEY_REVOKED):
+                details["key_revoked_at"] = max(revocation.values()).detail
             context.record("withdrawal_batch_approved", self.shop, details)
         data = {"shop": self.shop, **totals, **batch}
         return Result(data, self._describe(data), warning="; ".join(warnings) or None)
 
+    def _select_again(
+        self, context: Context, details: Mapping[str, Any]
+    ) -> tuple[Selection, Batch, list[str]]:
+        """Check a proposal's list again; also return a warning about what has dropped out of it."""
+        proposed = details["batch"]
+        sharing = {seller for group in proposed["shared_accounts"] for seller in group}
+        listed = [store.Listed(**one) for one in proposed["approved"]]
+        selection, batch = self._select(context, listed, Mentioned(sharing, details.get("key_revoked_at")))
+        warnings = _report_shrinkage(batch)
+        batch["left_out"] += proposed["left_out"]
+        return selection, batch, warnings
+
     def _select(
-        self, context: Context, listed: Sequence[store.Listed]
-    ) -> tuple[list[PendingWithdrawal], Batch]:
+        self, context: Context, listed: Sequence[store.Listed], mentioned: Mentioned | None
+    ) -> tuple[Selection, Batch]:
         connection, vault = context.connection, context.session.vault
-        # Before any lock, because it searches all of the shop's accounts.
         shared = find_shared_accounts(
             connection, vault, self.shop, {(one.seller, one.destination) for one in listed}
         )
-        approvable, left_out = lock_and_select(connection, vault, self.shop, listed)
+        selection = lock_and_select(connection, vault, self.shop, listed, shared=shared, mentioned=mentioned)
+        left_out = selection.left_out
         approved = [one for one in listed if one.withdrawal not in left_out]
         paid_accounts = {(one.seller, one.destination) for one in approved}
-        return approvable, Batch(
+        return selection, Batch(
             approved=[one._asdict() for one in approved],
             left_out=[
                 one._asdict() | {"reasons": left_out[one.withdrawal]}
@@ -160,6 +181,14 @@ class ApproveWithdrawalBatch(Command):
             f"these sellers share an account number: {', '.join(one)}" for one in data["shared_accounts"]
         ]
         return [summary, *shared, *([left_out] if rows else [])]
+
+
+def _warn_of_selection(selection: Selection) -> list[str]:
+    """Return the warnings about the approvable withdrawals, apart from shared accounts, which are listed."""
+    warnings = [one.sentence for one in set(selection.find(Cause.KEY_REVOKED).values())]
+    if sellers := selection.find(Cause.PASSWORD_RESET):
+        warnings.append(f"operators recently reset the password of {name_sellers(sellers)}")
+    return [*warnings, _FALSE_ENROLMENTS] if selection.approvable else []
 
 
 def _report_shrinkage(batch: Batch) -> list[str]:

@@ -2,30 +2,48 @@
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
-from enum import StrEnum
+from typing import Final
 
 from workers.payout.withdrawals.decisions import Limits, Usage, find_exceeded
+from workers.payout.withdrawals.reviews.decisions import STORED_LIMITS, Cause, ReviewFacts, ReviewWarning
+
+# A batch's reasons to leave a withdrawal out, besides its warnings. Proposals store them, and JSON has them.
+# An operator has proposed an approval for its seller, which may have replaced a proposed rejection.
+REVIEW_BEGUN: Final = "review_begun"
+# It was approved, rejected or cancelled after the batch was proposed.
+NO_LONGER_IN_REVIEW: Final = "no_longer_in_review"
+# The warnings that a batch may approve. Any other leaves the withdrawal out.
+_ALLOWED: Final = STORED_LIMITS | {
+    Cause.SHOP_LIMIT,
+    Cause.PASSWORD_RESET,
+    Cause.SHARED_ACCOUNT,
+    Cause.KEY_REVOKED,
+}
 
 
-class Exclusion(StrEnum):
-    """Why a batch leaves a withdrawal out. Proposals store the values, and JSON output has them."""
+@dataclass(frozen=True, slots=True)
+class Mentioned:
+    """What a batch's proposal has warned of: the sellers who share an account, and a revocation's time."""
 
-    SELLER_LIMIT = "seller_limit"
-    NAME_MISMATCH = "name_mismatch"
-    NOT_VERIFIED = "not_verified"
-    ACCOUNT_REFUSED = "account_refused"
-    ACCOUNT_REMOVED = "account_removed"
-    PASSWORD_CHANGED = "password_changed"  # noqa: S105 - a cause, not a secret
-    """The password was changed or reset after the request, or a change is being checked."""
-    NEW_AFTER_RESET = "new_after_reset"
-    REJECTION_PROPOSED = "rejection_proposed"
-    """An operator has proposed to reject this or another withdrawal of the seller."""
-    REVIEW_BEGUN = "review_begun"
-    """The same for an approval, since one operator can replace a proposed rejection with it."""
-    FROZEN = "frozen"
-    DEBT = "debt"
-    NO_LONGER_IN_REVIEW = "no_longer_in_review"
-    """It was approved, rejected or cancelled after the batch was proposed."""
+    sharing: Collection[str]
+    key_revoked_at: str | None
+
+    def lacks(self, seller_id: str, warning: ReviewWarning) -> bool:
+        if warning.cause is Cause.SHARED_ACCOUNT:
+            return seller_id not in self.sharing
+        return warning.cause is Cause.KEY_REVOKED and warning.detail != self.key_revoked_at
+
+
+def find_reasons(
+    seller_id: str, facts: ReviewFacts, warnings: Iterable[ReviewWarning], mentioned: Mentioned | None
+) -> set[str]:
+    """Return why a batch must leave one withdrawal out; `mentioned` is None until there is a proposal."""
+    reasons = {
+        one.cause.value
+        for one in warnings
+        if one.cause not in _ALLOWED or (mentioned is not None and mentioned.lacks(seller_id, one))
+    }
+    return reasons | {REVIEW_BEGUN} if facts.has_review and not facts.is_rejection_proposed else reasons
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,11 +56,11 @@ class Candidate:
     seller_limits: Limits
     seller_usage: Usage
     """What counts against those limits on the day and in the hour of this withdrawal, without the batch."""
-    exclusions: Collection[Exclusion]
-    """All but `SELLER_LIMIT`, which depends on the rest of the batch."""
+    exclusions: Collection[str]
+    """The reasons that do not depend on the rest of the batch."""
 
 
-def find_exclusions(candidates: Iterable[Candidate]) -> dict[str, list[Exclusion]]:
+def find_exclusions(candidates: Iterable[Candidate]) -> dict[str, list[str]]:
     """
     Return the ids of the withdrawals to leave out, with every reason. Pass one currency's, the oldest first.
 
@@ -50,13 +68,13 @@ def find_exclusions(candidates: Iterable[Candidate]) -> dict[str, list[Exclusion
     daily limit of 100.00 and withdrawals of 60.00, 50.00 and 40.00, the batch leaves out the 50.00.
     """
     taken: dict[str, Usage] = {}
-    left_out: dict[str, list[Exclusion]] = {}
+    left_out: dict[str, list[str]] = {}
     for candidate in candidates:
         in_batch, others = taken.get(candidate.seller_id, Usage()), candidate.seller_usage
         usage = Usage(others.day_minor + in_batch.day_minor, others.hour_count + in_batch.hour_count)
         reasons = set(candidate.exclusions)
         if find_exceeded(candidate.seller_limits, usage, candidate.amount_minor):
-            reasons.add(Exclusion.SELLER_LIMIT)
+            reasons.add(Cause.SELLER_LIMIT)
         if reasons:
             left_out[candidate.withdrawal_id] = sorted(reasons)
         else:

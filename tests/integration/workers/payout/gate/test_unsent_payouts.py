@@ -99,7 +99,7 @@ def test_a_second_reset_needs_a_second_review(market):
     market.withdraw()
     STOPS["pause"].make(market)
     market.reset_password()
-    assert "still waits: paused" in market.by_two(market.review(ApproveWithdrawal)).text
+    assert "still waits: paused" in market.by_two(market.review(ApproveWithdrawal)).text[0]
     market.harness.send_seller_requests(market.platform.enrols(market.seller, password="the second password"))
     market.reset_password()
     STOPS["pause"].lift(market)

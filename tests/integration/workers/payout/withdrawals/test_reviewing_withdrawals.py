@@ -131,7 +131,7 @@ def test_two_concurrent_approvals_pay_once(
 
     def approve(by: str) -> str:
         try:
-            return execute(harness, command, operator=by).text
+            return execute(harness, command, operator=by).text[0]
         except CommandFailed as failed:
             return str(failed)
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from workers.payout.withdrawals.batches.decisions import Candidate, Exclusion, find_exclusions
+from workers.payout.withdrawals.batches.decisions import Candidate, find_exclusions
 from workers.payout.withdrawals.decisions import Limits, Usage
 
 DAILY = Limits(per_day_minor=100)
@@ -26,9 +26,9 @@ def test_a_sellers_limits_count_the_batch_so_far(limits, usage, amounts, left_ou
 def test_another_seller_and_a_withdrawal_that_is_left_out_use_up_nothing():
     candidates = [
         Candidate("w-1", "bob", 100, DAILY, Usage(), ()),
-        Candidate("w-2", "ann", 100, DAILY, Usage(), [Exclusion.ACCOUNT_REFUSED]),
+        Candidate("w-2", "ann", 100, DAILY, Usage(), ["account_refused"]),
         Candidate("w-3", "ann", 100, DAILY, Usage(), ()),
-        Candidate("w-4", "ann", 1, DAILY, Usage(), [Exclusion.NAME_MISMATCH]),
+        Candidate("w-4", "ann", 1, DAILY, Usage(), ["name_mismatch"]),
     ]
     assert find_exclusions(candidates) == {
         "w-2": ["account_refused"],

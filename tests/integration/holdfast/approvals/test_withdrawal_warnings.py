@@ -1,0 +1,254 @@
+"""Whatever a thief does, every list, page and approval shows all of a withdrawal's warnings."""
+
+import re
+from datetime import UTC, datetime
+from itertools import count
+from pathlib import Path
+
+import pytest
+
+from tests.integration.command_support.command_runs import a_public_key
+from tests.integration.holdfast.approvals.cases import World
+from tests.integration.holdfast.approvals.staff import Terminal
+from tests.integration.workers.payout.withdrawals.withdrawal_support import (
+    NEW_PASSWORD,
+    set_limits,
+)
+from tests.workflow_support.events import PASSWORD
+
+WHY = ("--why", "ticket 1")
+THIEFS = {"type": "iban", "iban": "GB82WEST12345698765432", "holder_name": "Eve Stranger"}
+NATIONAL = {"type": "bank_account", "country": "GB", "bank_code": "123456", "holder_name": "Eve Stranger"}
+_NUMBERS = count(10_000_000)
+
+
+class Shop(World):
+    """Its daily limit is 250.00. Each seller has 900.00, and an account number of their own."""
+
+    def __init__(self, staff):
+        super().__init__(staff, "")
+        set_limits(self.harness, self.shop, scope="shop", per_day=25_000)
+
+    def send(self, event):
+        assert "seller.rejected" not in {one.type for one in self.harness.send_seller_requests(event)}
+        return event.envelope.id
+
+    def enrol(self, seller, account=None):
+        self.send(self.platform.enrols(seller, destination=account or NATIONAL | a_number()))
+        self.harness.released_order(self.shop, splits={seller: 100_000})
+
+    def withdraw(self, seller, amount=90_000, **more):
+        self.harness.seller_withdraws(
+            self.platform.withdraws(seller, amount, withdrawal_id=f"w-{seller}", **more)
+        )
+
+    def run(self, who, *arguments, **how):
+        return self.staff.run(getattr(self.staff, who), *arguments, **how)
+
+    def by_two(self, *arguments):
+        _, approval = self.staff.propose(self.staff.ada, *arguments, *WHY)
+        ran = self.staff.run_printed(self.staff.ben, approval)
+        assert ran.exit_code == 0, ran.err
+        return ran
+
+    def approve(self, who, seller, *more, **how):
+        return self.run(who, "withdrawal", "approve", self.shop, f"w-{seller}", *WHY, *more, **how)
+
+    def propose(self, seller):
+        return self.staff.propose(self.staff.ada, "withdrawal", "approve", self.shop, f"w-{seller}", *WHY)[0]
+
+    def propose_batch(self):
+        batch = ("withdrawal", "approve-batch", self.shop, "--currency", "CNY", *WHY)
+        return self.staff.propose(self.staff.ada, *batch)[0]
+
+    def left_out(self, number):
+        outcome = self.run("ben", "proposal", "approve", number, "--json").json
+        return {one["seller"]: one["reasons"] for one in outcome["left_out"]}
+
+    def reset(self, seller):
+        event = self.send(self.platform.requests_reset(seller))
+        self.by_two(
+            "seller", "reset-password", self.shop, seller, "--event", event, "--identity-check", "call"
+        )
+        self.send(self.platform.sets_password(seller, NEW_PASSWORD))
+
+    def add_a_key(self):
+        added = self.run(
+            "ada", "shop", "key", "add", self.shop, "--scope", "sellers", "--ed25519", a_public_key()
+        )
+        return re.search(r"has the key (\S+)", added.out)[1]
+
+    def forget_findings(self, number):
+        """Make a proposal one of release 0.9.0, which recorded no warnings."""
+        with self.harness.engine.begin() as connection:
+            connection.exec_driver_sql("SET LOCAL session_replication_role = replica")
+            connection.exec_driver_sql(
+                f"UPDATE operator_actions SET details = details - 'warnings' WHERE proposal_id = {number}"
+            )
+
+    def cleared(self):
+        """Return the sellers whose withdrawal is accepted, or waits for nothing but its cooling-off."""
+        query = """SELECT seller_id FROM withdrawals WHERE shop_id = :shop
+                   AND (state = 'accepted' OR state = 'pending' AND pending_reason = 'cooling_off')"""
+        return {seller for (seller,) in self.harness.execute(query, shop=self.shop)}
+
+
+def a_number():
+    return {"account_number": str(next(_NUMBERS))}
+
+
+@pytest.fixture
+def shop(staff):
+    shop = Shop(staff)
+    shop.enrol("ann")
+    return shop
+
+
+def a_thief_uses_a_reset(shop):
+    shop.reset("ann")
+    theirs = {"password": NEW_PASSWORD, "destination_id": "thief"}
+    shop.send(shop.platform.enrols("ann", destination=THIEFS, **theirs))
+    shop.withdraw("ann", **theirs)
+
+
+def test_a_limit_does_not_hide_a_reset(shop, staff):
+    a_thief_uses_a_reset(shop)
+    listing = ("withdrawal", "list", "--shop", shop.shop)
+    printed = shop.run("sam", *listing).out
+    assert "review (new_after_reset, password_reset, per_day)" in printed
+    assert "not checked here: shared account numbers" in printed
+    [listed] = shop.run("sam", *listing, "--json").json
+    assert (listed["over_limit"], listed["reason"]) == ("per_day", "over_limit")
+    assert listed["warnings"] == ["new_after_reset", "password_reset", "per_day"]
+    for path in ("/todo?kind=reviews", f"/withdrawals?shop={shop.shop}", f"/seller?shop={shop.shop}&id=ann"):
+        page = staff.browser(staff.ben).read(path).lower()
+        assert "new after reset, password reset, limit per day" in page, path
+        assert "not checked here" in page, path
+
+    warning = "not paid before the password reset"
+    assert warning in staff.browser(staff.ben).read(f"/withdrawal?shop={shop.shop}&id=w-ann")
+    assert warning in shop.run("sam", "trace", "--shop", shop.shop, "--withdrawal", "w-ann").out
+    assert warning in shop.approve("ada", "ann").out
+    assert warning in shop.approve("ben", "ann").out
+
+
+def test_on_a_terminal_nobody_approves_before_seeing_the_warnings(shop):
+    a_thief_uses_a_reset(shop)
+    declined = [shop.approve("ada", "ann", stream=Terminal)]
+    number = shop.propose("ann")
+    declined.append(shop.approve("ben", "ann", stream=Terminal))
+    declined.append(shop.run("ben", "proposal", "approve", number, stream=Terminal, stdin="n\n"))
+    assert [(one.exit_code, "not paid before the" in one.err) for one in declined] == [(1, True)] * 3
+    assert shop.cleared() == set()
+    shop.run("ben", "proposal", "approve", number, stream=Terminal, stdin="y\n")
+    assert shop.cleared() == {"ann"}
+
+
+def test_a_password_change_does_not_hide_the_limit(shop):
+    shop.withdraw("ann")
+    shop.send(shop.platform.changes_password("ann", old=PASSWORD, new=NEW_PASSWORD))
+    [listed] = shop.run("sam", "withdrawal", "list", "--shop", shop.shop, "--json").json
+    assert listed["warnings"] == ["password_changed", "shop_limit"]
+
+
+@pytest.mark.parametrize("form", [THIEFS, NATIONAL | {"account_number": "98765432"}])
+def test_a_single_review_names_the_other_seller_of_an_account(shop, staff, form):
+    shop.enrol("bob", THIEFS)
+    shop.enrol("cat", form)
+    shop.enrol("dan", NATIONAL | {"account_number": "11115432"})
+    shop.send(shop.platform.removes_destination("cat", "d-1"))
+    shop.withdraw("bob")
+    warning = "another seller has the same account number (cat)"
+    proposed = shop.approve("ada", "bob").out
+    number = re.search(r"proposal approve (\d+)", proposed)[1]
+    assert warning in proposed
+    assert warning in shop.run("ben", "proposal", "show", number).out
+    assert warning in staff.browser(staff.ben).read(f"/proposal?id={number}")
+    assert shop.approve("ben", "bob", "--json").json["warnings"] == ["shared_account (cat)", "per_day"]
+    assert shop.cleared() == {"bob"}
+
+
+@pytest.mark.parametrize("is_by_number", [False, True])
+def test_a_warning_after_the_proposal_needs_both_operators_again(shop, staff, is_by_number):
+    shop.withdraw("ann")
+    number = shop.propose("ann")
+    shop.send(shop.platform.requests_reset("ann"))
+    refused = shop.run("ben", "proposal", "approve", number) if is_by_number else shop.approve("ben", "ann")
+    assert (refused.exit_code, shop.cleared()) == (1, set())
+    assert "a password reset was requested" in refused.err
+    staff.run_printed(staff.ben, re.search("`(holdfast .*)`", refused.err)[1])
+    assert "a password reset was requested" in shop.approve("ben", "ann").out
+    assert shop.cleared() == set()
+    shop.approve("ada", "ann")
+    assert (shop.cleared(), staff.unapproved()) == ({"ann"}, set())
+
+
+def test_a_proposal_of_the_last_release_is_approved_unless_it_hid_a_warning(shop):
+    shop.enrol("bob")
+    shop.withdraw("bob")
+    a_thief_uses_a_reset(shop)
+    for seller in ("ann", "bob"):
+        shop.forget_findings(shop.propose(seller))
+        shop.approve("ben", seller)
+    assert shop.cleared() == {"bob"}
+    shop.propose("ann")
+    shop.approve("ben", "ann")
+    assert shop.cleared() == {"ann", "bob"}
+
+
+def test_a_batch_leaves_out_what_has_a_warning_that_its_proposal_lacked(shop):
+    shop.enrol("bob", THIEFS)
+    shop.enrol("cat")
+    for seller in ("ann", "bob", "cat"):
+        shop.withdraw(seller)
+    number = shop.propose_batch()
+    shop.send(shop.platform.requests_reset("ann"))
+    shop.enrol("dan", THIEFS)
+    assert shop.left_out(number) == {"ann": ["reset_requested"], "bob": ["shared_account"]}
+    assert shop.cleared() == {"cat"}
+
+
+def test_a_batch_mentions_a_revocation_and_is_not_approved_across_one(shop, staff):
+    shop.withdraw("ann")
+    number = shop.propose_batch()
+    assert shop.run("sam", "shop", "key", "revoke", shop.shop, shop.add_a_key(), *WHY).exit_code == 0
+    assert "a key of the shop was revoked" in shop.run("ben", "proposal", "show", number).out
+    assert (shop.left_out(number), shop.cleared()) == ({"ann": ["key_revoked"]}, set())
+
+    proposed = shop.run("ada", "withdrawal", "approve-batch", shop.shop, "--currency", "CNY", *WHY)
+    assert "a key of the shop was revoked" in proposed.err
+    assert (shop.left_out(proposed.json["proposal"]), shop.cleared()) == ({}, {"ann"})
+
+
+def test_the_runbook_for_a_stolen_shop_key_keeps_the_money_from_the_thief(shop, staff):
+    theft = datetime.now(UTC).isoformat()
+    for seller, account in (("bob", None), ("eve", THIEFS), ("fay", THIEFS)):
+        shop.enrol(seller, account)
+        shop.withdraw(seller)
+    shop.send(shop.platform.removes_destination("fay", "d-1"))
+
+    runbook = (Path(__file__).parents[4] / "docs" / "runbook.md").read_text(encoding="utf-8")
+    section = runbook.partition("### A shop's key was stolen")[2].partition("\n### ")[0]
+    steps = re.findall(r"\$ (holdfast .*)", section.replace("acme", shop.shop).replace("s-7", "eve"))
+    pause, revoke, listing, freeze, reject, remove, resume = steps
+    for step in (pause, revoke.replace("KEY_ID", shop.add_a_key())):
+        assert staff.run_printed(staff.sam, step).exit_code == 0
+    listed = staff.run_printed(staff.sam, listing.replace("2027-01-15", theft) + " --json").json
+    assert [(one["seller"], one["removed_at"] is None) for one in listed] == [
+        ("bob", True),
+        ("eve", True),
+        ("fay", False),
+    ]
+    assert "GB82…5432" in staff.run_printed(staff.sam, listing.replace("2027-01-15", theft)).out
+    assert staff.run_printed(staff.sam, freeze).exit_code == 0
+    assert (shop.left_out(shop.propose_batch()), shop.cleared()) == ({"eve": ["frozen"]}, {"bob"})
+    for step in (reject.replace("w-1", "w-eve"), remove, resume):
+        ran = staff.run_printed(staff.ada, step)
+        if approval := re.search(r"holdfast proposal approve \d+", ran.out):
+            ran = staff.run_printed(staff.ben, approval[0])
+        assert ran.exit_code == 0, (step, ran.err)
+    assert shop.cleared() == {"bob"}
+    assert (
+        shop.run("sam", "seller", "show", shop.shop, "eve", "--json").json["balances"]["CNY"]["available"]
+        == 90_000
+    )

@@ -1,0 +1,90 @@
+"""No stored cause hides a warning, and no warning expires while its withdrawal waits."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from workers.payout.withdrawals.batches.decisions import find_reasons
+from workers.payout.withdrawals.decisions import Limits, Usage
+from workers.payout.withdrawals.reviews.decisions import (
+    AccountChecks,
+    Cause,
+    ReviewFacts,
+    ReviewWarning,
+    find_unseen,
+    find_warnings,
+)
+
+NOW = datetime(2027, 3, 1, tzinfo=UTC)
+STORED = ("per_withdrawal", "per_day", "per_hour", "name_mismatch", "account_refused", "new_after_reset")
+STORED += ("password_changed",)
+FACTS = {
+    "reset_requested": {"reset_requested_at": NOW},
+    "new_after_reset": {"is_new_after_reset": True},
+    "password_reset": {"reset_at": NOW},
+    "password_changed": {"password_replaced_at": NOW},
+    "key_revoked": {"key_revoked_at": NOW},
+    "name_mismatch": {"had_name_mismatch": True},
+    "account_refused": {"is_refused": True},
+    "rejection_proposed": {"is_rejection_proposed": True},
+    "account_removed": {"is_removed": True},
+    "not_verified": {"is_unverified": True},
+    "frozen": {"is_frozen": True},
+    "debt": {"has_debt": True},
+    "seller_limit": {"seller_limits": Limits(per_day_minor=100), "seller_usage": Usage(11)},
+    "shop_limit": {"shop_limits": Limits(per_withdrawal_minor=89)},
+}
+
+
+def facts(**given):
+    return ReviewFacts(**{"amount_minor": 90, "requested_at": NOW, "now": NOW} | given)
+
+
+def causes(*arguments):
+    return {one.cause for one in find_warnings(*arguments)}
+
+
+@pytest.mark.parametrize("stored", STORED)
+def test_the_stored_cause_hides_nothing(stored):
+    for cause, given in FACTS.items():
+        assert causes(facts(stored_cause=stored, **given)) == {stored, cause}
+    checks = AccountChecks(is_name_mismatch=True, is_refused=True, shared_with=["bob"])
+    found = causes(facts(stored_cause=stored), checks)
+    assert found == {stored, "name_mismatch", "account_refused", "shared_account"}
+
+
+def test_every_cause_arises_has_a_sentence_and_survives_the_action_log():
+    assert {*FACTS, *STORED, "shared_account"} == set(Cause)
+    for cause in Cause:
+        for warning in (ReviewWarning(cause), ReviewWarning(cause, "a (b), c")):
+            assert (ReviewWarning.from_label(warning.label), bool(warning.sentence)) == (warning, True)
+
+
+@pytest.mark.parametrize("cause", ["reset_requested", "password_reset", "key_revoked"])
+@pytest.mark.parametrize(
+    ("days_ago", "waited_days", "is_shown"), [(29, 0, True), (30, 0, False), (40, 41, True), (40, 39, False)]
+)
+def test_a_recent_event_is_of_the_last_30_days_or_of_the_wait(cause, days_ago, waited_days, is_shown):
+    given = dict.fromkeys(FACTS[cause], NOW - timedelta(days=days_ago))
+    found = causes(facts(requested_at=NOW - timedelta(days=waited_days), **given))
+    assert found == ({cause} if is_shown else set())
+
+
+def test_a_second_password_change_voids_a_proposal_but_a_limit_or_a_stop_does_not():
+    seen = find_warnings(facts(password_replaced_at=NOW - timedelta(hours=1)))
+    later = facts(**FACTS["password_changed"], **FACTS["seller_limit"], **FACTS["frozen"])
+    assert find_unseen(seen, seen) == []
+    assert [one.label for one in find_unseen(find_warnings(later), seen)] == [
+        "password_changed (2027-03-01 00:00:00 UTC)"
+    ]
+
+
+def test_many_sellers_of_one_account_are_counted():
+    [warning] = find_warnings(facts(), AccountChecks(shared_with="abcdefghijkl"))
+    assert warning.detail == "a, b, c, d, e, f, g, h, i, j and 2 more"
+
+
+def test_a_batch_approves_only_limits_and_what_it_mentions():
+    approved = {cause for cause in Cause if not find_reasons("ann", facts(), [ReviewWarning(cause)], None)}
+    limits = {"per_withdrawal", "per_day", "per_hour", "shop_limit"}
+    assert approved == limits | {"password_reset", "shared_account", "key_revoked"}

@@ -1,0 +1,1 @@
+"""The warnings that operators see before they approve a withdrawal."""
