@@ -15,6 +15,7 @@ from holdfast_client.errors import (
 from holdfast_client.event_types import AnyEvent
 from holdfast_client.events import Event, SellerLink
 from holdfast_client.keys import SigningKey, generate_key
+from holdfast_client.notices import adyen_notice, stripe_notice
 from holdfast_client.publisher import Publisher
 from holdfast_client.references import creditor_reference
 from holdfast_client.store import EventStore, SqliteStore
@@ -37,6 +38,8 @@ __all__ = [
     "SigningKey",
     "SqliteStore",
     "Unavailable",
+    "adyen_notice",
     "creditor_reference",
     "generate_key",
+    "stripe_notice",
 ]

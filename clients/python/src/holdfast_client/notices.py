@@ -1,0 +1,126 @@
+"""
+Turns a card provider's webhook into the data of `notice.reported`. The caller has verified its signature.
+
+The data depends only on the webhook, and Holdfast recognizes a notice by its content. So publish it with the
+default event id: a repeat changes nothing, and two webhooks of one case cannot conflict.
+"""
+
+import hashlib
+import re
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import Any
+
+from holdfast_client.outages import log
+
+# How many more decimals the provider gives a currency than ISO 4217 does.
+_STRIPE_EXTRA_DIGITS = {"ISK": 2, "UGX": 2, "MGA": -2}
+_ADYEN_EXTRA_DIGITS = {"CLP": 2, "ISK": 2, "CVE": -2, "IDR": -2}
+
+# Any other status of a dispute is open.
+_STRIPE_OUTCOMES = {"lost": "lost", "won": "won", "prevented": "ended", "warning_closed": "ended"}
+_ADYEN_FINAL_STATUSES = {"Lost": "lost", "Accepted": "lost", "Won": "won"}
+# What each event means if its `disputeStatus` is not final, or is missing, as it is in Brazil.
+_ADYEN_DISPUTE_EVENTS = {
+    "NOTIFICATION_OF_CHARGEBACK": "open",
+    "CHARGEBACK": "open",
+    "CHARGEBACK_REVERSED": "open",
+    "PREARBITRATION_ISSUER_WITHDRAWN": "open",
+    "DISPUTE_DEFENSE_PERIOD_ENDED": "ended",
+    "SECOND_CHARGEBACK": "lost",
+    "PREARBITRATION_LOST": "lost",
+    "SCHEME_ARBITRATION_LOST": "lost",
+    "PREARBITRATION_WON": "won",
+    "SCHEME_ARBITRATION_WON": "won",
+    "ISSUER_RESPONSE_TIMEFRAME_EXPIRED": "won",
+}
+_ADYEN_REFUND_EVENTS = {
+    "REFUND": "refunded",
+    "CANCEL_OR_REFUND": "refunded",
+    "REFUND_FAILED": "failed",
+    "REFUNDED_REVERSED": "failed",
+}
+
+
+def stripe_notice(event: Mapping[str, Any], *, provider: str) -> dict[str, Any] | None:
+    """
+    Return the notice for a Stripe event, or None if it concerns no refund or dispute of a PaymentIntent.
+
+    Args:
+        event: the webhook's parsed JSON body.
+        provider: the provider's name in Holdfast, as in the order.
+    """
+    is_refund = event["type"].startswith(("refund.", "charge.refund."))
+    if not (is_refund or event["type"].startswith("charge.dispute.")):
+        return None
+    # The object's status decides, so it does not matter which event carries it.
+    case = event["data"]["object"]
+    if not case.get("payment_intent"):
+        return None
+    if is_refund:
+        kind, outcome = "refund", "failed" if case["status"] in {"failed", "canceled"} else "refunded"
+    else:
+        kind = "inquiry" if case["status"].startswith("warning_") else "dispute"
+        outcome = _STRIPE_OUTCOMES.get(case["status"], "open")
+    return {
+        "provider": provider,
+        "provider_reference": case["payment_intent"],
+        "case_id": _fit_id(case["id"]),
+        "kind": kind,
+        "outcome": outcome,
+        **_to_iso_money(case["amount"], case["currency"], _STRIPE_EXTRA_DIGITS),
+        "occurred_at": datetime.fromtimestamp(event["created"], UTC).isoformat(),
+    }
+
+
+def adyen_notice(item: Mapping[str, Any], *, provider: str) -> dict[str, Any] | None:
+    """
+    Return the notice for an item of an Adyen webhook, or None if it reports no refund or dispute.
+
+    An item without `originalReference` names no payment. It also gives None, and is logged as an error.
+
+    Args:
+        item: one `NotificationRequestItem` of a standard webhook's parsed JSON body.
+        provider: the provider's name in Holdfast, as in the order.
+    """
+    code, more = item["eventCode"], item.get("additionalData") or {}
+    is_cancellation = code == "CANCEL_OR_REFUND" and more.get("modification.action") == "cancel"
+    if item["success"] not in {"true", True} or is_cancellation:
+        return None
+    if code in _ADYEN_REFUND_EVENTS:
+        kind, outcome = "refund", _ADYEN_REFUND_EVENTS[code]
+    elif code in _ADYEN_DISPUTE_EVENTS:
+        kind = "dispute"
+        outcome = _ADYEN_FINAL_STATUSES.get(more.get("disputeStatus", ""), _ADYEN_DISPUTE_EVENTS[code])
+    else:
+        return None
+    if not item.get("originalReference"):
+        # Raising would make Adyen repeat this webhook, and hold back later ones.
+        log.error(
+            "Adyen's %s %r has no originalReference, so it gives no notice. Enable that field at Adyen",
+            code,
+            item["pspReference"],
+        )
+        return None
+    return {
+        "provider": provider,
+        "provider_reference": item["originalReference"],
+        "case_id": _fit_id(item["pspReference"]),
+        "kind": kind,
+        "outcome": outcome,
+        **_to_iso_money(item["amount"]["value"], item["amount"]["currency"], _ADYEN_EXTRA_DIGITS),
+        "occurred_at": item["eventDate"],
+    }
+
+
+def _fit_id(id_: str) -> str:
+    """Return the provider's id, or its SHA-256 in hex if Holdfast would not accept it."""
+    return id_ if re.fullmatch(r"[ -~]{1,64}", id_) else hashlib.sha256(id_.encode()).hexdigest()
+
+
+def _to_iso_money(amount: int, currency: str, extra_digits: Mapping[str, int]) -> dict[str, Any]:
+    """Return `amount` and `currency` by ISO 4217. A fraction of its minor unit is dropped, down to 1."""
+    currency = currency.upper()
+    extra = extra_digits.get(currency, 0)
+    minor = max(1, amount // 10**extra) if extra > 0 else amount * 10**-extra
+    return {"amount": minor, "currency": currency}
