@@ -7,11 +7,11 @@ from typing import Annotated
 from pydantic import BaseModel, Field
 from sqlalchemy import Connection, Row
 
-from examples.webshop.cards import CURRENCY, receive
-from examples.webshop.database import insert_new, lock_payment, orders
-from examples.webshop.outbox import send_once
-from examples.webshop.providers import Notice
+from examples.webshop.database import insert_new, orders
+from examples.webshop.outbox import Conflict, send_once
 from holdfast_client import HoldfastError, Publisher
+
+CURRENCY = "EUR"
 
 Id = Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9_.-]{0,39}$")]
 Cents = Annotated[int, Field(strict=True, gt=0, le=10**9)]
@@ -35,20 +35,19 @@ class Cart(BaseModel):
     card: Card | None = None
 
 
-class OrderExists(Exception):
-    """Another order has this id or this card payment."""
+def list_parts(cents: dict[str, int]) -> list[dict[str, object]]:
+    return [{"seller_id": seller, "amount": amount} for seller, amount in cents.items()]
 
 
 def place_order(db: Connection, cart: Cart, bank_reference: str) -> None:
-    """Store an order together with its `order.paid`, and apply the webhooks that came before it."""
-    early = lock_payment(db, cart.card.provider_reference).early_notices if cart.card else []
+    """Store an order together with its `order.paid`."""
     row = cart.model_dump(exclude={"card"}) | {
         "provider_reference": cart.card and cart.card.provider_reference
     }
     if not insert_new(db, orders, **row):
         known = db.execute(orders.select().filter_by(order_id=cart.order_id)).mappings().first()
         if known is None or any(known[name] != value for name, value in row.items()):
-            raise OrderExists("another order has this order_id or provider_reference")
+            raise Conflict("another order has this order_id or provider_reference")
         return
     data = {
         "order_id": cart.order_id,
@@ -56,14 +55,12 @@ def place_order(db: Connection, cart: Cart, bank_reference: str) -> None:
         "amount": sum(cart.splits.values()),
         "currency": CURRENCY,
         "paid_at": datetime.now(UTC).isoformat(),
-        "splits": [{"seller_id": seller, "amount": amount} for seller, amount in cart.splits.items()],
+        "splits": list_parts(cart.splits),
         "bank_reference": bank_reference,
     }
     send_once(
         db, cart.order_id, "order.paid", cart.order_id, data | (cart.card.model_dump() if cart.card else {})
     )
-    for notice in early:
-        receive(db, Notice(**notice))
 
 
 def ask_where_to_pay(publisher: Publisher, paid: Row) -> object:

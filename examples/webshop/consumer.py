@@ -8,16 +8,10 @@ from sqlalchemy import Connection, Engine
 
 from examples.books import Books
 from examples.webshop import cards, outbox, shipping
-from examples.webshop.database import (
-    ACCOUNTS,
-    connect,
-    entries,
-    handled_events,
-    insert,
-    insert_new,
-    lock_order,
-)
+from examples.webshop.database import ACCOUNTS, connect, entries, handled_events, insert, insert_new
 from holdfast_client import Consumer, Event
+
+log = logging.getLogger(__name__)
 
 
 def handle(engine: Engine, event: Event) -> None:
@@ -25,16 +19,16 @@ def handle(engine: Engine, event: Event) -> None:
     with engine.begin() as db:
         if not insert_new(db, handled_events, event_id=event.id):
             return
-        order = "order_id" in event.data and lock_order(db, order_id=event.data["order_id"])
         keep_books(db, event)
-        if event.type in {"order.funded", "order.unfunded"}:
-            shipping.record_funding(db, event)
-        elif event.answer_to:
-            rejection = event.data["reason"] if event.type.endswith(".rejected") else None
-            if order_id := outbox.record_answer(db, event.answer_to, rejection):
-                cards.send_next_events(db, order_id)
-        if order:
-            shipping.update_shipments(db, order.order_id)
+        rejection = event.data["reason"] if event.type.endswith(".rejected") else None
+        if event.answer_to:
+            outbox.record_answer(db, event.answer_to, rejection)
+        if rejection or "warning" in event.data:
+            log.warning("%s: %s", event.type, event.data)
+        if event.type == "order.held":
+            cards.cancel_if_due(db, event.data["order_id"])
+        if event.type in {"order.held", "order.funded"}:
+            shipping.list_parcels(db, event.data["order_id"], is_funded=event.type == "order.funded")
 
 
 def keep_books(db: Connection, event: Event) -> None:
@@ -46,7 +40,6 @@ def keep_books(db: Connection, event: Event) -> None:
         if not (seller_id and currency):  # a rejection may name neither
             continue
         row = {"sequence": event.data.get("sequence", 0)} | {account: adds[account] for account in ACCOUNTS}
-        row["order_id"] = None if event.type == "credit.accepted" else event.data.get("order_id")
         new = insert(db, entries).values(seller_id=seller_id, currency=currency, source=source, **row)
         is_later = entries.c.sequence < row["sequence"]
         db.execute(new.on_conflict_do_update(index_elements=entries.primary_key, set_=row, where=is_later))

@@ -1,7 +1,6 @@
 """The shop's own database: SQLite for a first try, PostgreSQL for several hosts. Run this module once."""
 
 import os
-from collections.abc import Sequence
 
 from sqlalchemy import (
     JSON,
@@ -12,7 +11,6 @@ from sqlalchemy import (
     Double,
     Engine,
     Index,
-    Integer,
     MetaData,
     Row,
     Table,
@@ -33,20 +31,15 @@ orders = Table(
     # Each seller's part, in cents.
     Column("splits", JSON, nullable=False),
     Column("provider_reference", Text, unique=True),
-    # The sellers of the items that the buyer last complained about.
+    # The sellers whose items the buyer has complained about since the last card dispute began.
     Column("complaint", JSON, nullable=False, default=[]),
-    # The provider has cancelled the card payment.
-    Column("is_cancelled", Boolean, nullable=False, default=False),
-    # Both from the latest `order.funded` or `order.unfunded`.
-    Column("is_funded", Boolean, nullable=False, default=False),
-    Column("sequence", BigInteger, nullable=False, default=0),
 )
 shipments = Table(
     "shipments",
     metadata,
     Column("order_id", Text, primary_key=True),
     Column("seller_id", Text, primary_key=True),
-    # The warehouse sets this before it sends the parcel. Until then, a refund can remove the row.
+    # The warehouse sets this before it sends the parcel.
     Column("is_sent", Boolean, nullable=False, default=False),
 )
 outbox = Table(
@@ -54,7 +47,8 @@ outbox = Table(
     metadata,
     # The event's type and business id, such as "order.paid o-1".
     Column("key", Text, primary_key=True),
-    Column("order_id", Text, nullable=False),
+    # Empty for a notice whose payment has no order yet.
+    Column("order_id", Text, nullable=False, index=True),
     Column("type", Text, nullable=False),
     Column("data", JSON, nullable=False),
     Column("event_id", Text, nullable=False, unique=True),
@@ -72,38 +66,15 @@ entries = Table(
     Column("seller_id", Text, primary_key=True),
     Column("currency", Text, primary_key=True),
     Column("source", Text, primary_key=True),
-    # The order whose price it concerns.
-    Column("order_id", Text, index=True),
     Column("sequence", BigInteger, nullable=False),
     *(Column(account, BigInteger, nullable=False) for account in ACCOUNTS),
 )
-payments = Table(
-    "payments",
+card_payments = Table(
+    "card_payments",
     metadata,
     Column("provider_reference", Text, primary_key=True),
-    # The webhooks that came while no order had this card payment.
-    Column("early_notices", JSON, nullable=False, default=[]),
-)
-# A refund, dispute or inquiry at the card provider, under the provider's id.
-cases = Table(
-    "cases",
-    metadata,
-    Column("case_id", Text, primary_key=True),
-    Column("order_id", Text, nullable=False, index=True),
-    Column("kind", Text, nullable=False),
-    # Its own id, or that of the failed refund which it repeats.
-    Column("request_id", Text, nullable=False),
-    # The sellers who bear it, each with the most that they can bear. The sellers never change.
-    Column("limits", JSON, nullable=False),
-    # False while a refund is known only from its failure.
-    Column("is_made", Boolean, nullable=False, default=False),
-    Column("outcome", Text, nullable=False, default="open"),
-    Column("outcome_at", Double, nullable=False, default=0),
-    Column("amount", BigInteger, nullable=False),
-    # Rises when the amount changes or a win is overturned, because an assignment cannot be changed.
-    Column("round", Integer, nullable=False, default=1),
-    # Pairs of a round and an amount that no longer apply.
-    Column("superseded", JSON, nullable=False, default=[]),
+    # The provider has cancelled it, perhaps before its order came.
+    Column("is_cancelled", Boolean, nullable=False, default=False),
 )
 
 
@@ -124,21 +95,10 @@ def insert_new(db: Connection, table: Table, **row: object) -> bool:
 
 
 def lock_order(db: Connection, **key: str) -> Row | None:
-    """Lock and return an order, so that its webhooks and answers are handled one at a time."""
+    """Lock and return an order, so that its requests and webhooks are handled one at a time."""
     # SQLite has no SELECT FOR UPDATE.
     statement = orders.update().filter_by(**key).values(buyer_id=orders.c.buyer_id).returning(orders)
     return db.execute(statement).first()
-
-
-def lock_payment(db: Connection, provider_reference: str) -> Row:
-    """Lock and return a card payment, so that its checkout and a webhook cannot miss each other."""
-    key = {"provider_reference": provider_reference}
-    statement = insert(db, payments).values(key).on_conflict_do_update(index_elements=list(key), set_=key)
-    return db.execute(statement.returning(payments)).one()
-
-
-def find_cases(db: Connection, order_id: str) -> Sequence[Row]:
-    return db.execute(cases.select().filter_by(order_id=order_id)).all()
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ from typing import Any
 
 from sqlalchemy import Connection, Engine, Row, select
 
-from examples.webshop.database import insert_new, lock_order, outbox
+from examples.webshop.database import insert_new, outbox
 from holdfast_client import Publisher
 
 ACCEPTED = "accepted"
@@ -25,6 +25,10 @@ RETRY_SECONDS = 60
 SECRETS = {"password", "old_password", "new_password", "destination", "holder_name"}
 
 log = logging.getLogger(__name__)
+
+
+class Conflict(Exception):
+    """A request contradicts an earlier one, or comes before the answer that it needs."""
 
 
 def send_once(db: Connection, order_id: str, type_: str, id_: str, data: dict[str, Any]) -> str | None:
@@ -48,28 +52,26 @@ def find_event(db: Connection, type_: str, id_: str) -> Row | None:
     return db.execute(outbox.select().filter_by(key=f"{type_} {id_}")).first()
 
 
-def record_answer(db: Connection, event_id: str, rejection: str | None) -> str | None:
-    """Record the answer to one of the shop's events; return its order, which is then locked."""
+def is_accepted(db: Connection, type_: str, id_: str) -> bool:
+    event = find_event(db, type_, id_)
+    return event is not None and event.answer == ACCEPTED
+
+
+def record_answer(db: Connection, event_id: str, rejection: str | None) -> None:
     sent = db.execute(outbox.select().filter_by(event_id=event_id, answer=None)).first()
     if sent is None:
-        return None
-    lock_order(db, order_id=sent.order_id)
-    if rejection:
-        log.warning("Holdfast rejected %s: %s", sent.key, rejection)
+        return
     if rejection and _may_succeed_later(sent.type, rejection):
         # The old event id would get the same rejection again.
         change = {"event_id": str(uuid.uuid4()), "send_at": time.time() + RETRY_SECONDS}
     else:
         change = {"answer": rejection or ACCEPTED, "send_at": None}
     db.execute(outbox.update().filter_by(event_id=event_id).values(change))
-    return sent.order_id
 
 
 def _may_succeed_later(type_: str, reason: str) -> bool:
-    """Follow "Idempotency" in docs/reference/contract.md: most rejections use up the business id."""
-    if type_ in {"dispute.resolved", "loss.assigned", "loss.withdrawn", "order.cancelled"}:
-        return reason not in {"already_resolved", "conflicting_duplicate"}
-    return (type_, reason) in {("order.paid", "shop_suspended"), ("dispute.opened", "unknown_order")}
+    """Follow "Idempotency" in docs/reference/contract.md: a rejected refund has used up its id."""
+    return reason in {"shop_suspended", "unknown_order"} and type_ != "refund.requested"
 
 
 def publish_due(engine: Engine, publisher: Publisher) -> int:

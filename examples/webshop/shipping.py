@@ -1,29 +1,33 @@
-"""Keeps the warehouse's list. `order.funded` is not enough: it also comes for an order that is refunded."""
+"""Lists the warehouse's parcels, and asks Holdfast which of them the buyer still pays for."""
 
-from sqlalchemy import Connection, func, select
+import logging
 
-from examples.webshop.database import entries, find_cases, insert_new, lock_order, orders, shipments
-from examples.webshop.shares import left_after
-from holdfast_client import Event
+from sqlalchemy import Connection
 
+from examples.webshop.database import insert_new, orders, outbox, shipments
+from holdfast_client import HoldfastError, Publisher
 
-def record_funding(db: Connection, event: Event) -> None:
-    """Keep the latest of an order's `order.funded` and `order.unfunded`."""
-    is_funded = event.type == "order.funded" or event.data["remaining"] > 0
-    sequence = event.data.get("sequence", 0)
-    order = orders.update().filter_by(order_id=event.data["order_id"]).where(orders.c.sequence <= sequence)
-    db.execute(order.values(is_funded=is_funded, sequence=sequence))
+log = logging.getLogger(__name__)
 
 
-def update_shipments(db: Connection, order_id: str) -> None:
-    """List each seller's part that the buyer still pays for, and remove the others unless they are sent."""
-    order, due = lock_order(db, order_id=order_id), set()
-    if order.is_funded and not order.is_cancelled:
-        price = func.sum(entries.c.held + entries.c.available + entries.c.commission - entries.c.owed)
-        sellers = select(entries.c.seller_id).filter_by(order_id=order_id).group_by(entries.c.seller_id)
-        # The books lack a webhook that Holdfast has yet to book, and the cases one that never came.
-        due = set(db.scalars(sellers.having(price > 0))) & left_after(order, find_cases(db, order_id)).keys()
-    unsent = shipments.delete().filter_by(order_id=order_id, is_sent=False)
-    db.execute(unsent.where(shipments.c.seller_id.not_in(due)))
-    for seller_id in due:
-        insert_new(db, shipments, order_id=order_id, seller_id=seller_id)
+def list_parcels(db: Connection, order_id: str, *, is_funded: bool) -> None:
+    """List each seller's part, once. A card is charged already, so only a transfer must be funded first."""
+    order = db.execute(orders.select().filter_by(order_id=order_id)).first()
+    if order and (is_funded or order.provider_reference):
+        for seller_id in sorted(order.splits):
+            insert_new(db, shipments, order_id=order_id, seller_id=seller_id)
+
+
+def has_unanswered_events(db: Connection, order_id: str) -> bool:
+    """Return whether Holdfast's status of an order may still lack a refund, complaint or webhook."""
+    return db.execute(outbox.select().filter_by(order_id=order_id, answer=None)).first() is not None
+
+
+def ask_what_ships(publisher: Publisher, order_id: str) -> list[str] | None:
+    """Return the sellers whose parts may leave now; None if Holdfast does not answer."""
+    try:
+        status = publisher.request("order.status_requested", {"order_id": order_id})
+    except (HoldfastError, ValueError) as error:
+        log.warning("No status of order %s: %s", order_id, error)
+        return None
+    return sorted(hold["seller_id"] for hold in status.data["holds"] if hold["kept"] > 0)

@@ -4,12 +4,12 @@ import json
 import logging
 import os
 import threading
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 
 import uvicorn
-from pydantic import TypeAdapter, ValidationError
-from sqlalchemy import Connection, Engine, func, select
+from pydantic import ValidationError
+from sqlalchemy import Connection, Engine, Row, func, select
 from starlette.applications import Starlette
 from starlette.concurrency import run_in_threadpool
 from starlette.exceptions import HTTPException
@@ -17,12 +17,13 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse
 from starlette.routing import Route
 
-from examples.webshop import cards, outbox, providers
-from examples.webshop.checkout import Cart, OrderExists, ask_where_to_pay, place_order
-from examples.webshop.database import ACCOUNTS, connect, entries, lock_order, orders, shipments
-from holdfast_client import HoldfastError, Publisher
+from examples.webshop import after_sales, cards, outbox, providers, shipping
+from examples.webshop.after_sales import PARTS, SOME_PARTS, Complaint
+from examples.webshop.checkout import Cart, ask_where_to_pay, place_order
+from examples.webshop.database import ACCOUNTS, connect, entries, lock_order
+from holdfast_client import HoldfastError, Publisher, adyen_notice, stripe_notice
 
-ERRORS = {ValidationError: 400, json.JSONDecodeError: 400, OrderExists: 409}
+ERRORS = {ValidationError: 400, json.JSONDecodeError: 400, outbox.Conflict: 409}
 
 
 def check_out(db: Connection, request: Request, body: bytes) -> object:
@@ -43,18 +44,42 @@ def show_order(db: Connection, request: Request, _body: bytes) -> object:
     paid = outbox.find_event(db, "order.paid", request.path_params["id"])
     if paid is None:
         raise HTTPException(404, "no such order")
-    sellers = sorted(db.scalars(select(shipments.c.seller_id).filter_by(order_id=paid.order_id)))
-    return {"order_id": paid.order_id, "holdfast": paid.answer or "pending", "ships": sellers}
+    is_current = paid.answer == outbox.ACCEPTED and not shipping.has_unanswered_events(db, paid.order_id)
+    db.close()
+    ships = shipping.ask_what_ships(request.app.state.publisher, paid.order_id) if is_current else None
+    return {"order_id": paid.order_id, "holdfast": paid.answer or "pending", "ships": ships}
+
+
+def _lock(db: Connection, request: Request, sellers: Iterable[str]) -> Row:
+    """Return the request's order, which Holdfast has accepted and which has these sellers."""
+    order = lock_order(db, order_id=request.path_params["id"])
+    if order is None or not order.splits.keys() >= set(sellers):
+        raise HTTPException(404, "no such order, or it has no such seller")
+    if not outbox.is_accepted(db, "order.paid", order.order_id):
+        raise outbox.Conflict("Holdfast has not accepted this order")
+    return order
 
 
 def complain(db: Connection, request: Request, body: bytes) -> object:
-    """Record whose items a buyer complains about. They bear the next card refund or dispute."""
-    sellers = TypeAdapter(list[str]).validate_json(body)
-    order = lock_order(db, order_id=request.path_params["id"])
-    if order is None or not set(sellers) <= order.splits.keys():
-        raise HTTPException(404, "no such order, or it has no such seller")
-    db.execute(orders.update().filter_by(order_id=order.order_id).values(complaint=sellers))
-    return sellers
+    complaint = Complaint.model_validate_json(body)
+    order = _lock(db, request, complaint.sellers)
+    return {"holdfast": after_sales.complain(db, order, request.path_params["name"], complaint)}
+
+
+def resolve(db: Connection, request: Request, body: bytes) -> object:
+    order = _lock(db, request, cents := PARTS.validate_json(body))
+    return {"holdfast": after_sales.resolve(db, order, request.path_params["name"], cents)}
+
+
+def refund(db: Connection, request: Request, body: bytes) -> object:
+    order = _lock(db, request, cents := SOME_PARTS.validate_json(body))
+    return {"holdfast": after_sales.refund(db, order, request.path_params["name"], cents)}
+
+
+def name_sellers(db: Connection, request: Request, body: bytes) -> object:
+    order = _lock(db, request, cents := SOME_PARTS.validate_json(body))
+    cards.name_sellers(db, order, request.path_params["name"], cents)
+    return {}
 
 
 def show_balances(db: Connection, request: Request, _body: bytes) -> object:
@@ -79,8 +104,11 @@ def receive_stripe(db: Connection, request: Request, body: bytes) -> object:
     secret = os.environ.get("STRIPE_WEBHOOK_SECRET")
     if not (secret and providers.is_from_stripe(body, request.headers.get("Stripe-Signature"), secret)):
         raise HTTPException(401, "the signature does not match STRIPE_WEBHOOK_SECRET")
-    if notice := providers.read_stripe(json.loads(body)):
-        cards.receive(db, notice)
+    event = json.loads(body)
+    if notice := stripe_notice(event, provider=os.environ["STRIPE_PROVIDER"]):
+        cards.report(db, notice)
+    elif payment := providers.cancelled_at_stripe(event):
+        cards.cancel(db, payment)
     return {}
 
 
@@ -93,8 +121,11 @@ def receive_adyen(db: Connection, _request: Request, body: bytes) -> object:
         raise HTTPException(400, "the body is not a standard webhook of Adyen") from None
     if not is_signed:
         raise HTTPException(401, "the signature does not match ADYEN_HMAC_KEY")
-    for notice in filter(None, map(providers.read_adyen, items)):
-        cards.receive(db, notice)
+    for item in items:
+        if notice := adyen_notice(item, provider=os.environ["ADYEN_PROVIDER"]):
+            cards.report(db, notice)
+        elif payment := providers.cancelled_at_adyen(item):
+            cards.cancel(db, payment)
     return {}
 
 
@@ -125,7 +156,10 @@ def create_app(engine: Engine, publisher: Publisher) -> Starlette:
     routes = [
         route("POST", "/orders", check_out),
         route("GET", "/orders/{id}", show_order),
-        route("PUT", "/orders/{id}/complaint", complain),
+        route("PUT", "/orders/{id}/complaints/{name}", complain),
+        route("PUT", "/orders/{id}/complaints/{name}/resolution", resolve),
+        route("PUT", "/orders/{id}/refunds/{name}", refund),
+        route("PUT", "/orders/{id}/cases/{name}", name_sellers),
         route("GET", "/sellers/{id}", show_balances),
         route("POST", "/sellers/{id}/link", link_to_payouts),
         route("POST", "/webhooks/stripe", receive_stripe),

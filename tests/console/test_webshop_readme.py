@@ -6,13 +6,11 @@ import re
 import subprocess
 from contextlib import ExitStack
 
-import httpx
 import pytest
 
 from holdfast.sandbox.installation import Installation
 from holdfast.sandbox.ports import choose_ports
 from tests.console.seller_browser import Phone
-from tests.integration.webshop.webhooks import post_stripe
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import PASSWORD
 from tests.workflow_support.system import CHECKOUT
@@ -57,33 +55,36 @@ def enrol_and_withdraw(phone, amount):
 
 
 @pytest.mark.timeout(900)
-def test_a_copy_takes_a_card_order_and_a_transfer_to_a_sellers_payout(tmp_path, open_tab):
+def test_a_copy_takes_orders_to_a_payout_and_a_refund_and_disputes_to_their_ends(tmp_path, open_tab):
     (checkout := tmp_path / "holdfast").mkdir()
     for name in ("examples", "clients"):
         (checkout / name).symlink_to(CHECKOUT / name)
     port = str(choose_ports(tmp_path / "ports.json", ["web"])["web"])
     readme = (CHECKOUT / "examples/webshop/README.md").read_text().replace("8100", port)
-    *commands, order, balances, link = re.findall(r"^\$ (.*(?:\n {4}.*)*)", readme, re.MULTILINE)
+    steps = re.findall(r"^\$ (.*(?:\n {4}.*)*)(?:\n({.*))?", readme, re.MULTILINE)
     variables = {name: value for name, value in os.environ.items() if not re.match("HOLDFAST_|PYTHON", name)}
     caller = {"PATH": os.environ["PATH"], "HOLDFAST_PROTECTION_DAY_SECONDS": "3"}
     installation = Installation(checkout / ".local", caller=caller)
     with ExitStack() as leaving:
         leaving.callback(installation.down)
         installation.up()
-        shell = Shell(checkout, variables | {"PORT": port, "STRIPE_WEBHOOK_SECRET": "c0ffee"}, leaving)
+        shell = Shell(checkout, variables | {"PORT": port}, leaving)
 
         def wait_for(command, text):
             wait_until(lambda: text in shell.type(command), text, log=shell.log.read_text)
 
-        [pay_to] = [json.loads(one)["pay_to"] for one in map(shell.type, commands) if "pay_to" in one]
+        printed = {
+            command: (wait_for(command, text) if text else shell.type(command)) for command, text in steps
+        }
+        pay_to = next(json.loads(one)["pay_to"] for one in printed.values() if "pay_to" in (one or ""))
         assert (pay_to["iban"], pay_to["amount"]) == ("NL41MOCK0000000001", 1_000)
-        wait_for(order, readme.partition(order)[2].split()[0])
-        wait_for(balances, '"available":6300')
-        phone = Phone(open_tab, *json.loads(shell.type(link))["url"].split("/#"))
+        sellers = f"curl --noproxy '*' 127.0.0.1:{port}/sellers"
+        phone = Phone(open_tab, *json.loads(shell.type(f"{sellers}/A/link -X POST"))["url"].split("/#"))
         enrol_and_withdraw(phone, "63")
-        wait_for(balances, '"paid_out":6300')
+        wait_for(f"{sellers}/A", '"paid_out":6300,"owed":0')
         phone.tab.close()
-        with httpx.Client(base_url=f"http://127.0.0.1:{port}", trust_env=False) as http:
-            assert post_stripe(http, "pi_unknown", "c0ffee").status_code == 200
+        wait_for(f"{sellers}/C", '"held":0,"available":4500')
+        for refund_id in ("o-3:r-1", "o-3:c-1"):
+            wait_for("holdfast refund list --shop webshop --state settled", refund_id)
         assert "Traceback" not in shell.log.read_text()
         shell.type("holdfast audit --full")

@@ -1,35 +1,19 @@
 """The routes of examples/webshop, on SQLite and without a broker."""
 
-import asyncio
 import json
 
-import httpx
 import pytest
 from sqlalchemy import create_engine
 
-from examples.webshop import database
+from examples.webshop import database, outbox
 from examples.webshop.web import create_app
 from holdfast_client import Publisher, generate_key
-from tests.integration.webshop.webhooks import post_adyen, post_stripe
+from tests.integration.webshop.running_shop import InProcess
+from tests.integration.webshop.webhooks import SECRET, Adyen, Stripe
 from tests.workflow_support.system import CHECKOUT
 
 CART = {"order_id": "o-1", "buyer_id": "b-1", "splits": {"A": 6_000, "B": 4_000}}
 CARD = {"card": {"provider": "acme-cards", "provider_reference": "pay1"}}
-
-
-class InProcess(httpx.Client):
-    """Calls the app without a socket."""
-
-    def __init__(self, app):
-        super().__init__(base_url="http://shop", trust_env=False)
-        self.app = app
-
-    def send(self, request, **_):
-        async def call():
-            async with httpx.AsyncClient(transport=httpx.ASGITransport(self.app)) as client:
-                return await client.send(request)
-
-        return asyncio.run(call())
 
 
 @pytest.fixture
@@ -56,27 +40,51 @@ def test_a_repeated_checkout_orders_once_and_a_changed_one_is_refused(http):
     [event] = rows(http, database.outbox)
     reference = event.data["bank_reference"]
     assert first == again == {"order_id": "o-1", "payment_reference": reference, "pay_to": None}
-    assert http.get("/orders/o-1").json() == {"order_id": "o-1", "holdfast": "pending", "ships": []}
+    assert http.get("/orders/o-1").json() == {"order_id": "o-1", "holdfast": "pending", "ships": None}
     assert http.post("/orders", json=CART | {"splits": {"A": 1}}).status_code == 409
     bad = http.post("/orders", json=CART | {"splits": {"A": 60.0}})
     assert (bad.status_code, "splits.A" in bad.text) == (400, True)
-    assert http.put("/orders/o-1/complaint", json=["C"]).status_code == 404
+
+
+def test_a_bad_request_about_an_order_is_refused_and_sends_nothing(http):
+    http.post("/orders", json=CART).raise_for_status()
+    assert http.put("/orders/o-1/refunds/r", json={"A": 1}).status_code == 409
+    with http.app.state.engine.begin() as db:
+        outbox.record_answer(db, rows(http, database.outbox)[0].event_id, None)
+    assert http.get("/orders/o-1").json() == {"order_id": "o-1", "holdfast": "accepted", "ships": None}
+    for _ in range(2):
+        assert http.put("/orders/o-1/refunds/r", json={"A": 1}).json() == {"holdfast": "pending"}
+    for path, body, status, text in [
+        ("o-1/refunds/r", {"A": 2}, 409, "other content"),
+        ("o-1/refunds/s", {}, 400, "at least 1"),
+        ("o-1/refunds/s", {"A": 0}, 400, "greater than 0"),
+        ("o-1/refunds/" + "s" * 21, {"A": 1}, 400, "at most 20"),
+        ("o-2/refunds/s", {"A": 1}, 404, "no such order"),
+        ("o-1/complaints/c", {"sellers": ["C"], "reason": "broken"}, 404, "no such seller"),
+        ("o-1/complaints/c", {"sellers": ["A"]}, 400, "reason"),
+        ("o-1/complaints/c", {"sellers": ["A"], "reason": "a\0b"}, 400, "reason"),
+        ("o-1/complaints/c/resolution", {}, 409, "not accepted this complaint"),
+        ("o-1/cases/dp_1", {"A": 1}, 409, "no webhook"),
+    ]:
+        response = http.put(f"/orders/{path}", json=body)
+        assert (response.status_code, text in response.text) == (status, True), response.text
+    assert [one.type for one in rows(http, database.outbox)] == ["order.paid", "refund.requested"]
 
 
 @pytest.mark.parametrize(
-    ("post", "variable"), [(post_stripe, "STRIPE_WEBHOOK_SECRET"), (post_adyen, "ADYEN_HMAC_KEY")]
+    ("webhook", "secret", "provider"),
+    [
+        (Stripe("charge.dispute.closed", "lost"), "STRIPE_WEBHOOK_SECRET", "STRIPE_PROVIDER"),
+        (Adyen("CHARGEBACK", "Lost"), "ADYEN_HMAC_KEY", "ADYEN_PROVIDER"),
+    ],
 )
-def test_only_a_signed_webhook_is_accepted(http, monkeypatch, post, variable):
-    http.post("/orders", json=CART | CARD).raise_for_status()
-    http.put("/orders/o-1/complaint", json=["A"]).raise_for_status()
-    monkeypatch.setenv(variable, "")
-    assert post(http, "pay1", "").status_code == 401
-    monkeypatch.setenv(variable, "c0ffee")
-    assert post(http, "pay1", "decaf0").status_code == 401
-    assert post(http, "pay2", "c0ffee").status_code == 200
-    assert rows(http, database.cases) == []
-    assert post(http, "pay1", "c0ffee").status_code == 200
-    assert [(one.outcome, one.limits) for one in rows(http, database.cases)] == [("lost", {"A": 6_000})]
-    late = {"order_id": "o-2", "card": CARD["card"] | {"provider_reference": "pay2"}}
-    http.post("/orders", json=CART | late).raise_for_status()
-    assert [one.order_id for one in rows(http, database.cases)] == ["o-1", "o-2"]
+def test_only_a_signed_webhook_is_accepted(http, monkeypatch, webhook, secret, provider):
+    monkeypatch.setenv(provider, "acme-cards")
+    monkeypatch.setenv(secret, "")
+    assert webhook.post(http, "pay1", secret="").status_code == 401
+    monkeypatch.setenv(secret, SECRET)
+    assert webhook.post(http, "pay1", secret="decaf0").status_code == 401
+    assert rows(http, database.outbox) == []
+    assert webhook.post(http, "pay1").status_code == 200
+    [event] = rows(http, database.outbox)
+    assert event.data.items() >= (CARD["card"] | {"outcome": "lost", "amount": 6_000}).items()

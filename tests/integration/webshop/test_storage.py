@@ -1,20 +1,18 @@
 """What examples/webshop stores in its own database, and what it must not."""
 
-from dataclasses import replace
 from functools import partial
 
 import pytest
 
-from examples.webshop import cards, database, outbox
+from examples.webshop import cards, consumer, database, outbox
 from examples.webshop.checkout import Cart, place_order
-from holdfast_client import Refused, Unavailable
+from holdfast_client import Event, Refused, Unavailable, stripe_notice
 from tests.integration.webshop.webhooks import Stripe
 from tests.workflow_support.races import while_paused
 
 CART = Cart(
     order_id="o-1", buyer_id="b", splits={"A": 6_000}, card={"provider": "p", "provider_reference": "pi"}
 )
-REFUND = Stripe("refund.created", "succeeded").notice("pi", 1)
 
 
 @pytest.fixture
@@ -65,15 +63,21 @@ def test_an_event_that_cannot_be_published_is_logged_and_retried_and_stops_no_ot
     assert sorted(broker.published) == ["a", "c", "e"]
 
 
-def test_a_webhook_during_its_checkout_is_not_lost(engine):
-    check_out = partial(commit, engine, place_order, CART, "REF")
-    receive = partial(commit, engine, cards.receive, REFUND)
-    while_paused(engine, "examples.webshop.checkout.send_once", check_out, receive)
-    assert [case.amount for case in commit(engine, database.find_cases, "o-1")] == [6_000]
-
-
-def test_a_webhook_in_another_currency_is_accepted_and_logged(engine, caplog):
+def test_a_cancellation_during_its_orders_answer_is_not_lost(engine):
     commit(engine, place_order, CART, "REF")
-    commit(engine, cards.receive, replace(REFUND, currency="USD"))
-    assert commit(engine, database.find_cases, "o-1") == []
-    assert "order o-1 is not in EUR" in caplog.text
+    held = {"order_id": "o-1", "event_id": commit(engine, outbox.find_event, "order.paid", "o-1").event_id}
+    answer = Event({"id": "e-1", "type": "order.held", "data": held | {"holds": []}})
+    handle, cancel = partial(consumer.handle, engine, answer), partial(commit, engine, cards.cancel, "pi")
+    while_paused(engine, "examples.webshop.shipping.list_parcels", handle, cancel)
+    assert commit(engine, outbox.find_event, "order.cancelled", "o-1")
+
+
+def test_two_first_webhooks_of_a_case_are_both_stored(engine):
+    notices = [
+        stripe_notice(Stripe("charge.dispute.updated", status).body("pi", 1), provider="p")
+        for status in ("needs_response", "won")
+    ]
+    reports = (partial(commit, engine, cards.report, notice) for notice in notices)
+    while_paused(engine, "examples.webshop.cards.send_once", *reports)
+    with engine.connect() as db:
+        assert sorted(one.data["outcome"] for one in db.execute(database.outbox.select())) == ["open", "won"]

@@ -1,4 +1,4 @@
-"""Webhooks of Stripe and Adyen, with only the fields that the example reads."""
+"""Webhooks of Stripe and Adyen, with only the fields that the client and the example read."""
 
 import base64
 import hmac
@@ -7,9 +7,8 @@ import time
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from examples.webshop import providers
-
 DAY_SECONDS = 86_400
+SECRET = "c0ffee"
 
 
 @dataclass(frozen=True)
@@ -31,8 +30,10 @@ class Stripe:
             "data": {"object": subject},
         }
 
-    def notice(self, payment, day):
-        return providers.read_stripe(self.body(payment, day))
+    def post(self, http, payment, day=1, secret=SECRET):
+        body, now = json.dumps(self.body(payment, day)), int(time.time())
+        mac = hmac.digest(secret.encode(), f"{now}.{body}".encode(), "sha256").hex()
+        return http.post("/webhooks/stripe", content=body, headers={"Stripe-Signature": f"t={now},v1={mac}"})
 
 
 @dataclass(frozen=True)
@@ -57,19 +58,9 @@ class Adyen:
             "success": self.success,
         }
 
-    def notice(self, payment, day):
-        return providers.read_adyen(self.body(payment, day))
-
-
-def post_stripe(http, payment, secret):
-    body, now = json.dumps(Stripe("charge.dispute.closed", "lost").body(payment, 1)), int(time.time())
-    mac = hmac.digest(secret.encode(), f"{now}.{body}".encode(), "sha256").hex()
-    return http.post("/webhooks/stripe", content=body, headers={"Stripe-Signature": f"t={now},v1={mac}"})
-
-
-def post_adyen(http, payment, secret):
-    item = Adyen("CHARGEBACK", "Lost").body(payment, 1)
-    signed = f"{payment}-1:{payment}:Acme:order:6000:EUR:CHARGEBACK:true"
-    mac = hmac.digest(bytes.fromhex(secret), signed.encode(), "sha256")
-    item["additionalData"]["hmacSignature"] = base64.b64encode(mac).decode()
-    return http.post("/webhooks/adyen", json={"notificationItems": [{"NotificationRequestItem": item}]})
+    def post(self, http, payment, day=1, secret=SECRET):
+        item = self.body(payment, day)
+        signed = f"{payment}-1:{payment}:Acme:order:{self.amount}:EUR:{self.code}:{self.success}"
+        mac = hmac.digest(bytes.fromhex(secret), signed.encode(), "sha256")
+        item["additionalData"]["hmacSignature"] = base64.b64encode(mac).decode()
+        return http.post("/webhooks/adyen", json={"notificationItems": [{"NotificationRequestItem": item}]})
