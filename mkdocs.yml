@@ -157,6 +157,7 @@ nav:
           - reference/events.md
           - reference/reasons.md
           - reference/seller-rules.md
+          - reference/card-events.md
       - Installation:
           - reference/commands.md
           - reference/settings.md
