@@ -32,7 +32,7 @@ class Shell:
             self.leaving.callback(process.kill)
             wait_until(lambda: "Uvicorn running" in self.log.read_text(), "it runs", log=self.log.read_text)
             return ""
-        script = f"set -e\n{command}\nprintf '\\0'; env -0"
+        script = f"set -ae\n{command}\nprintf '\\0'; env -0"
         ran = subprocess.run(["bash", "-c", script], check=False, capture_output=True, text=True, **place)
         assert ran.returncode == 0, command + ran.stdout + ran.stderr
         printed, *variables, _ = ran.stdout.split("\0")
