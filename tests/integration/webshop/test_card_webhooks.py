@@ -143,7 +143,9 @@ def test_only_the_seller_of_the_item_bears_what_its_buyer_gets_back(shop, story)
     assert money == {"available": kept, "fees": kept // 9, "bank_cash": -kept - kept // 9}
     assert shop.harness.execute("SELECT FROM disputes WHERE state = 'open'") == []
     assert {row.answer for row in shop.rows(database.outbox)} == {"accepted"}
-    assert {shop.ships(run) for run in runs} == {"AB" if story.a_keeps else "B"}
+    # Nothing shows that an ended dispute's line will never come, so its part does not ship.
+    a_ships = story.a_keeps and PREVENTED not in story.webhooks
+    assert {shop.ships(run) for run in runs} == {"AB" if a_ships else "B"}
 
 
 @dataclass(frozen=True)
