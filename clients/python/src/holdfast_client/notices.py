@@ -18,7 +18,14 @@ _STRIPE_EXTRA_DIGITS = {"ISK": 2, "UGX": 2, "MGA": -2}
 _ADYEN_EXTRA_DIGITS = {"CLP": 2, "ISK": 2, "CVE": -2, "IDR": -2}
 
 # Any other status of a dispute is open.
-_STRIPE_OUTCOMES = {"lost": "lost", "won": "won", "prevented": "ended", "warning_closed": "ended"}
+_STRIPE_OUTCOMES = {
+    "lost": "lost",
+    "won": "won",
+    "prevented": "ended",
+    "warning_closed": "ended",
+    # Only in older API versions. The refund has webhooks of its own.
+    "charge_refunded": "ended",
+}
 _ADYEN_FINAL_STATUSES = {"Lost": "lost", "Accepted": "lost", "Won": "won"}
 # What each event means if its `disputeStatus` is not final, or is missing, as it is in Brazil.
 _ADYEN_DISPUTE_EVENTS = {

@@ -26,7 +26,10 @@ MEANINGS = {
         *(Adyen("CHARGEBACK", "Undefended"), Adyen("CHARGEBACK_REVERSED", "Pending")),
         *map(Adyen, ["NOTIFICATION_OF_CHARGEBACK", "PREARBITRATION_ISSUER_WITHDRAWN"]),
     ],
-    "dispute ended": [replace(DISPUTE, status="prevented"), Adyen("DISPUTE_DEFENSE_PERIOD_ENDED")],
+    "dispute ended": [
+        *(replace(DISPUTE, status=status) for status in ("prevented", "charge_refunded")),
+        Adyen("DISPUTE_DEFENSE_PERIOD_ENDED"),
+    ],
     "dispute lost": [
         *(DISPUTE, Adyen("CHARGEBACK", "Accepted"), Adyen("DISPUTE_DEFENSE_PERIOD_ENDED", "Lost")),
         *map(Adyen, ["SECOND_CHARGEBACK", "PREARBITRATION_LOST", "SCHEME_ARBITRATION_LOST"]),
