@@ -65,6 +65,10 @@ _SYMBOLS: Final[dict[str, tuple[str, ...]]] = {
     **dict.fromkeys(("DKK", "ISK", "NOK", "SEK"), ("kr.", "kr")),
     **dict.fromkeys(("ARS", "AUD", "CAD", "CLP", "COP", "MXN", "NZD", "SGD", "UYU"), ("$",)),
 }
+# $.50 is 0.50, and release 0.9 read it so after these symbols and a currency's code. After any other, the
+# point may belong to the symbol, as in Rs.500.
+_BEFORE_A_FRACTION: Final = frozenset({"€", "£", "R$", "US$", "$", "zł", "z³", "¥", "￥", "kr.", "kr"})
+_FRACTION: Final = re.compile(r"\s*[.,]")
 # The codec in which spreadsheets save CSV in a currency's country, and its usual name.
 _ENCODINGS: Final = {
     "CNY": ("gb18030", "GBK"),
@@ -226,7 +230,9 @@ def _without_symbol(amount: str, currency: str) -> str:
     elif amount.startswith(("-", "\u2212")):
         sign, amount = "-", amount[1:]
     for symbol in (currency, *_SYMBOLS.get(currency, ())):
-        amount = amount.removeprefix(symbol).removesuffix(symbol).strip()
+        is_ambiguous = amount.startswith(symbol) and _FRACTION.match(amount, len(symbol))
+        if not is_ambiguous or symbol == currency or symbol in _BEFORE_A_FRACTION:
+            amount = amount.removeprefix(symbol).removesuffix(symbol).strip()
     return sign + amount
 
 

@@ -39,6 +39,9 @@ def test_a_list_is_read_as_spreadsheets_save_it(content):
         ("PLN", "12,50 zł", 1_250),
         ("SEK", "12,50 kr", 1_250),
         ("DKK", "kr.50", 5_000),
+        ("USD", "$.50", 50),
+        ("EUR", "EUR .50", 50),
+        ("INR", "Rs.500", 50_000),
         ("INR", "1,25,000.00", 12_500_000),
         ("INR", "1,25,000", 12_500_000),
         ("INR", "₹ 12,34,56,789.50", 12_345_678_950),
@@ -75,6 +78,10 @@ def test_amounts_are_in_the_major_units_of_their_currency(currency, cell, minor)
         ("a;1,25,000;INR\nb;1,25;INR", r"mixes decimal points and commas \(1,25,000 in line 2, 1,25 in"),
         ("a;₹1,25;INR", "line 2: amount ₹1,25 would have a decimal comma"),
         ("a;12,50;INR\nb;₹45,000;INR", "line 3: amount ₹45,000 would have a decimal comma"),
+        *(
+            (f"a;{row}", "^line 2: amount .* is not a plain number$")
+            for row in ("₹.500;INR", "₹ .500/-;INR", "₨.500;PKR", "Rs .500;INR", "RM.50;MYR", "RM,50;MYR")
+        ),
         ("a;₹1.250;INR", "may have decimals or a thousands separator"),
         ("a;? 1,25,000.00;INR", "is not a plain number; .*save it as CSV in UTF-8"),
         ("a;;EUR", "line 2: amount is empty"),
