@@ -21,9 +21,13 @@ _KEYS: Final = (
     *("version", "service_level", "non_sepa", "plain_accounts", "characters", "guess_readings"),
     *("address", "require_addresses", "require_domestic_addresses"),
 )
-# The refusals that another enrolment can avoid, beginning with the one that `choose_route` checks last.
+# The refusals that have a remedy of their own, beginning with the one that `choose_route` checks last.
 _PROBLEMS: Final = {
     schemes.NO_CREDITOR_ADDRESS: "address: Field required for this account, with a town in Latin letters",
+    schemes.NO_DEBTOR_ADDRESS: (
+        "{field}: payouts cannot reach this country until the operator sets payments.address"
+        " in the bank's profile"
+    ),
     schemes.UNKNOWN_CLEARING_SYSTEM: (
         "bank_code: Input should be a BIC in the account's country; payouts cannot use this bank code"
     ),
@@ -39,12 +43,19 @@ class Routing(BaseModel, frozen=True):
     # Since when the payout worker has used the connector with these, and when it was last seen to.
     since: datetime
     polled_at: datetime
+    # The record that this one has replaced, without its own predecessor.
+    previous: "Routing | None" = None
 
-    def is_in_force(self, at: datetime) -> bool:
-        return self.since <= at < self.polled_at + _LAPSE
+    def find_problem(self, destination: IbanDestination | BankAccountDestination, at: datetime) -> str | None:
+        """Return `FIELD: problem` if none of the accounts could pay this destination at that time."""
+        if at >= self.since:
+            return self._find_problem(destination) if at < self.polled_at + _LAPSE else None
+        # After a restore, `since` is later than a change in the lost period, so either may have applied.
+        if self.previous and self._find_problem(destination):
+            return self.previous.find_problem(destination, at)
+        return None
 
-    def find_problem(self, destination: IbanDestination | BankAccountDestination) -> str | None:
-        """Return `FIELD: problem` if none of the accounts could pay this destination."""
+    def _find_problem(self, destination: IbanDestination | BankAccountDestination) -> str | None:
         payee = schemes.make_payee(destination, destination.address, self.terms)
         if isinstance(payee, schemes.Refusal):
             return "type: Input should be iban; payouts need an IBAN"
@@ -52,10 +63,11 @@ class Routing(BaseModel, frozen=True):
         if any(isinstance(route, schemes.Route) for route in routes):
             return None
         field = "iban" if isinstance(destination, IbanDestination) else "country"
-        return next(
+        problem = next(
             (problem for reason, problem in _PROBLEMS.items() if schemes.Refusal(reason) in routes),
-            f"{field}: payouts cannot reach this country; use an account in another",
+            "{field}: payouts cannot reach this country; use an account in another",
         )
+        return problem.format(field=field)
 
 
 def renew_routing(
@@ -79,8 +91,9 @@ def renew_routing(
         terms=Payments(initiating_party="A", **{key: getattr(profile.payments, key) for key in _KEYS}),
         since=now,
         polled_at=polled_at,
+        previous=recorded.model_copy(update={"previous": None}) if recorded else None,
     )
     rules = {"accounts", "terms"}
     if recorded and recorded.model_dump(include=rules) == renewed.model_dump(include=rules):
-        return renewed.model_copy(update={"since": recorded.since})
+        return renewed.model_copy(update={"since": recorded.since, "previous": recorded.previous})
     return renewed

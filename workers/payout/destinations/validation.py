@@ -25,6 +25,6 @@ def check_new_destination(
     """
     is_finalized = Gate.DESTINATION_DETAILS.is_open(connection)
     problem = find_destination_problem(destination, is_finalized=is_finalized)
-    if problem is None and (routing := find_routing(connection)) and routing.is_in_force(requested_at):
-        problem = routing.find_problem(destination)
+    if problem is None and (routing := find_routing(connection)):
+        problem = routing.find_problem(destination, requested_at)
     return None if problem is None or store.find_destinations(connection, [key]) else problem

@@ -182,6 +182,33 @@ def test_a_replay_keeps_an_account_that_the_profile_could_pay_at_the_time(bank, 
     assert enrol(shop, WITH_BIC) is not None
 
 
+def test_a_replay_refuses_an_account_again_although_the_profile_has_changed(bank, shop):
+    bank.last_ran(2 * HOUR)
+    [euros, *_] = bank.profile.accounts
+    bank.restart(
+        accounts=(euros, euros.model_copy(update={"id": "123", "currency": "USD", "bic": "CHASUS33"}))
+    )
+    for _ in range(2):
+        bank.run()
+    assert enrol(shop, BRAZILIAN, seller="s-1", password="a mistyped one", replayed_from=HOUR) is not None
+    assert enrol(shop, WITH_BIC, seller="s-1", replayed_from=HOUR) is None
+    assert enrol(shop, BRAZILIAN, replayed_from=3 * HOUR) is None
+
+
+def test_a_replay_keeps_an_account_that_only_the_changed_profile_can_pay(bank, shop):
+    bank.change(plain_accounts=False)
+    bank.last_ran(2 * HOUR)
+    bank.change(plain_accounts=True)
+    bank.run()
+    assert enrol(shop, WITH_BIC, replayed_from=HOUR) is None
+
+
+def test_a_refusal_for_the_profiles_missing_address_names_that_setting(bank, shop):
+    bank.change(address=None)
+    bank.run()
+    assert "until the operator sets payments.address" in enrol(shop, SWISS)
+
+
 def test_operators_cannot_add_such_an_account_either(set_up, bank, shop, tmp_path):
     bank.run()
 
