@@ -10,7 +10,7 @@ from pydantic import BaseModel, Field, TypeAdapter
 from sqlalchemy import Connection, Row
 
 from examples.webshop.checkout import Cents, Id, list_parts
-from examples.webshop.database import orders, outbox
+from examples.webshop.database import outbox
 from examples.webshop.outbox import ACCEPTED, Conflict, find_event, is_accepted, send_once
 
 # What the buyer gets back from each seller.
@@ -27,9 +27,6 @@ class Complaint(BaseModel):
 def complain(db: Connection, order: Row, name: str, complaint: Complaint) -> str:
     """Open a dispute, which freezes these sellers' money unless it is released."""
     id_ = _id_of(order, name)
-    if find_event(db, "dispute.opened", id_) is None:
-        sellers = sorted(complaint.sellers.union(order.complaint))
-        db.execute(orders.update().filter_by(order_id=order.order_id).values(complaint=sellers))
     data = {"dispute_id": id_, "order_id": order.order_id, "reason": complaint.reason}
     return _send(db, order, "dispute.opened", id_, data | {"seller_ids": sorted(complaint.sellers)})
 

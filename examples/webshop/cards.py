@@ -1,5 +1,6 @@
 """Passes a card provider's webhooks on to Holdfast, as docs/shops/card-webhooks.md describes."""
 
+import logging
 import uuid
 from datetime import datetime, timedelta
 from typing import Any
@@ -7,25 +8,23 @@ from typing import Any
 from sqlalchemy import Connection, Row, func, select
 
 from examples.webshop.checkout import list_parts
-from examples.webshop.database import card_payments, insert, lock_order, orders, outbox
-from examples.webshop.outbox import Conflict, find_event, is_accepted, send_once
+from examples.webshop.database import card_payments, insert, orders, outbox
+from examples.webshop.outbox import NOTICE, Conflict, as_new, find_event, is_accepted, send_once
 
-NOTICE = "notice.reported"
+log = logging.getLogger(__name__)
 
 
 def report(db: Connection, notice: dict[str, Any]) -> None:
     """Store a webhook's notice. Holdfast copes with repeats, with any order, and with an unknown payment."""
-    _lock_payment(db, notice["provider_reference"])
-    order = lock_order(db, provider_reference=notice["provider_reference"])
+    payment = notice["provider_reference"]
+    _lock_payment(db, payment)
     id_ = f"{notice['kind']} {notice['case_id']}"
     if find_event(db, NOTICE, id_):
         id_ += f" {uuid.uuid4()}"
-    elif order and order.complaint and notice["kind"] == "dispute":
-        # A buyer who complains and then goes to their bank disputes the same items. Holdfast fits the
-        # shares to the amount, and keeps them for the case's later notices.
-        notice = notice | {"shares": list_parts({seller: order.splits[seller] for seller in order.complaint})}
-        db.execute(orders.update().filter_by(order_id=order.order_id).values(complaint=[]))
-    send_once(db, order.order_id if order else "", NOTICE, id_, notice)
+    if order_id := db.scalar(select(orders.c.order_id).filter_by(provider_reference=payment)):
+        send_once(db, order_id, NOTICE, id_, notice | _provider_of(db, order_id))
+    else:
+        send_once(db, f"payment {payment}", NOTICE, id_, notice)
 
 
 def name_sellers(db: Connection, order: Row, case_id: str, cents: dict[str, int]) -> None:
@@ -44,14 +43,34 @@ def name_sellers(db: Connection, order: Row, case_id: str, cents: dict[str, int]
 def cancel(db: Connection, provider_reference: str) -> None:
     """Record that a payment was never captured. Its order may come later."""
     _lock_payment(db, provider_reference, is_cancelled=True)
-    if order_id := db.scalar(select(orders.c.order_id).filter_by(provider_reference=provider_reference)):
-        cancel_if_due(db, order_id)
-
-
-def cancel_if_due(db: Connection, order_id: str) -> None:
-    payment = db.scalar(select(orders.c.provider_reference).filter_by(order_id=order_id))
-    if payment and _lock_payment(db, payment).is_cancelled and is_accepted(db, "order.paid", order_id):
+    order_id = db.scalar(select(orders.c.order_id).filter_by(provider_reference=provider_reference))
+    if order_id and is_accepted(db, "order.paid", order_id):
         send_once(db, order_id, "order.cancelled", order_id, {"order_id": order_id})
+
+
+def record_failed_capture(db: Connection, provider_reference: str) -> None:
+    """The provider may capture it again, so this cancels nothing. The order ships once it is funded."""
+    _lock_payment(db, provider_reference, has_failed_capture=True)
+    log.warning("The capture of payment %s has failed", provider_reference)
+
+
+def catch_up(db: Connection, order_id: str) -> None:
+    """Pass on the webhooks that came before an order's `order.held`."""
+    payment = db.scalar(select(orders.c.provider_reference).filter_by(order_id=order_id))
+    if payment is None:
+        return
+    if _lock_payment(db, payment).is_cancelled:
+        cancel(db, payment)
+    # Only the answer to a notice of a held order shows that the order's status includes it.
+    is_early = outbox.c.order_id.in_([order_id, f"payment {payment}"])
+    for notice in db.execute(outbox.select().where(is_early).filter_by(type=NOTICE)).all():
+        change = {"order_id": order_id, "data": notice.data | _provider_of(db, order_id)}
+        db.execute(outbox.update().filter_by(key=notice.key).values(change | as_new()))
+
+
+def _provider_of(db: Connection, order_id: str) -> dict[str, str]:
+    """Holdfast finds an order by the provider that the order names, whatever the shop's settings say."""
+    return {"provider": find_event(db, "order.paid", order_id).data["provider"]}
 
 
 def _lock_payment(db: Connection, provider_reference: str, **change: bool) -> Row:

@@ -26,7 +26,7 @@ def handle(engine: Engine, event: Event) -> None:
         if rejection or "warning" in event.data:
             log.warning("%s: %s", event.type, event.data)
         if event.type == "order.held":
-            cards.cancel_if_due(db, event.data["order_id"])
+            cards.catch_up(db, event.data["order_id"])
         if event.type in {"order.held", "order.funded"}:
             shipping.list_parcels(db, event.data["order_id"], is_funded=event.type == "order.funded")
 

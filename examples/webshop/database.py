@@ -16,6 +16,7 @@ from sqlalchemy import (
     Table,
     Text,
     create_engine,
+    false,
     text,
 )
 from sqlalchemy.dialects import postgresql, sqlite
@@ -31,8 +32,6 @@ orders = Table(
     # Each seller's part, in cents.
     Column("splits", JSON, nullable=False),
     Column("provider_reference", Text, unique=True),
-    # The sellers whose items the buyer has complained about since the last card dispute began.
-    Column("complaint", JSON, nullable=False, default=[]),
 )
 shipments = Table(
     "shipments",
@@ -47,7 +46,7 @@ outbox = Table(
     metadata,
     # The event's type and business id, such as "order.paid o-1".
     Column("key", Text, primary_key=True),
-    # Empty for a notice whose payment has no order yet.
+    # For a notice whose payment has no order yet, that payment, such as "payment pi_1".
     Column("order_id", Text, nullable=False, index=True),
     Column("type", Text, nullable=False),
     Column("data", JSON, nullable=False),
@@ -75,6 +74,7 @@ card_payments = Table(
     Column("provider_reference", Text, primary_key=True),
     # The provider has cancelled it, perhaps before its order came.
     Column("is_cancelled", Boolean, nullable=False, default=False),
+    Column("has_failed_capture", Boolean, nullable=False, server_default=false()),
 )
 
 
@@ -94,11 +94,11 @@ def insert_new(db: Connection, table: Table, **row: object) -> bool:
     return db.execute(statement, row).first() is not None
 
 
-def lock_order(db: Connection, **key: str) -> Row | None:
-    """Lock and return an order, so that its requests and webhooks are handled one at a time."""
+def lock_order(db: Connection, order_id: str) -> Row | None:
+    """Lock and return an order, so that its requests are handled one at a time."""
     # SQLite has no SELECT FOR UPDATE.
-    statement = orders.update().filter_by(**key).values(buyer_id=orders.c.buyer_id).returning(orders)
-    return db.execute(statement).first()
+    statement = orders.update().filter_by(order_id=order_id).values(buyer_id=orders.c.buyer_id)
+    return db.execute(statement.returning(orders)).first()
 
 
 if __name__ == "__main__":

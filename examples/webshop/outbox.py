@@ -17,6 +17,7 @@ from examples.webshop.database import insert_new, outbox
 from holdfast_client import Publisher
 
 ACCEPTED = "accepted"
+NOTICE = "notice.reported"
 POLL_SECONDS = 0.2
 # Another process takes an event over if this one has not published it by then.
 LEASE_SECONDS = 10
@@ -61,17 +62,24 @@ def record_answer(db: Connection, event_id: str, rejection: str | None) -> None:
     sent = db.execute(outbox.select().filter_by(event_id=event_id, answer=None)).first()
     if sent is None:
         return
-    if rejection and _may_succeed_later(sent.type, rejection):
-        # The old event id would get the same rejection again.
-        change = {"event_id": str(uuid.uuid4()), "send_at": time.time() + RETRY_SECONDS}
+    if rejection and _should_retry(db, sent, rejection):
+        change = as_new(delay_seconds=RETRY_SECONDS)
     else:
         change = {"answer": rejection or ACCEPTED, "send_at": None}
     db.execute(outbox.update().filter_by(event_id=event_id).values(change))
 
 
-def _may_succeed_later(type_: str, reason: str) -> bool:
+def as_new(delay_seconds: float = 0) -> dict[str, Any]:
+    """Return the columns that send an event again. Its old event id would get the old answer."""
+    return {"event_id": str(uuid.uuid4()), "send_at": time.time() + delay_seconds, "answer": None}
+
+
+def _should_retry(db: Connection, sent: Row, reason: str) -> bool:
     """Follow "Idempotency" in docs/reference/contract.md: a rejected refund has used up its id."""
-    return reason in {"shop_suspended", "unknown_order"} and type_ != "refund.requested"
+    if sent.type == NOTICE:
+        # The provider will not repeat it, and its order must not ship without it.
+        return is_accepted(db, "order.paid", sent.order_id)
+    return reason in {"shop_suspended", "unknown_order"} and sent.type != "refund.requested"
 
 
 def publish_due(engine: Engine, publisher: Publisher) -> int:

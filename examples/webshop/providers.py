@@ -1,4 +1,4 @@
-"""Verifies Stripe's and Adyen's webhooks, and recognizes a payment that is cancelled before its capture."""
+"""Verifies Stripe's and Adyen's webhooks, and recognizes a payment that is cancelled or not captured."""
 
 import base64
 import hmac
@@ -34,3 +34,10 @@ def cancelled_at_adyen(item: dict[str, Any]) -> str | None:
     code, action = item["eventCode"], item.get("additionalData", {}).get("modification.action")
     cancels = code in {"CANCELLATION", "TECHNICAL_CANCEL"} or (code, action) == ("CANCEL_OR_REFUND", "cancel")
     return item.get("originalReference") if cancels and item["success"] == "true" else None
+
+
+def not_captured_at_adyen(item: dict[str, Any]) -> str | None:
+    has_failed = item["eventCode"] == "CAPTURE_FAILED" or (
+        item["eventCode"] == "CAPTURE" and item["success"] != "true"
+    )
+    return item.get("originalReference") if has_failed else None

@@ -45,14 +45,17 @@ def show_order(db: Connection, request: Request, _body: bytes) -> object:
     if paid is None:
         raise HTTPException(404, "no such order")
     is_current = paid.answer == outbox.ACCEPTED and not shipping.has_unanswered_events(db, paid.order_id)
+    needs_funding = shipping.has_failed_capture(db, paid.data.get("provider_reference"))
     db.close()
-    ships = shipping.ask_what_ships(request.app.state.publisher, paid.order_id) if is_current else None
+    ships, publisher = None, request.app.state.publisher
+    if is_current:
+        ships = shipping.ask_what_ships(publisher, paid.order_id, needs_funding=needs_funding)
     return {"order_id": paid.order_id, "holdfast": paid.answer or "pending", "ships": ships}
 
 
 def _lock(db: Connection, request: Request, sellers: Iterable[str]) -> Row:
     """Return the request's order, which Holdfast has accepted and which has these sellers."""
-    order = lock_order(db, order_id=request.path_params["id"])
+    order = lock_order(db, request.path_params["id"])
     if order is None or not order.splits.keys() >= set(sellers):
         raise HTTPException(404, "no such order, or it has no such seller")
     if not outbox.is_accepted(db, "order.paid", order.order_id):
@@ -126,6 +129,8 @@ def receive_adyen(db: Connection, _request: Request, body: bytes) -> object:
             cards.report(db, notice)
         elif payment := providers.cancelled_at_adyen(item):
             cards.cancel(db, payment)
+        elif payment := providers.not_captured_at_adyen(item):
+            cards.record_failed_capture(db, payment)
     return {}
 
 

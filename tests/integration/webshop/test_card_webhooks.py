@@ -5,8 +5,11 @@ Each cart has an item of A for 60.00 and one of B for 40.00, and the commission 
 advance together, so that the engine handles them in batches.
 """
 
+import os
+import time
 from dataclasses import dataclass, replace
 from itertools import permutations, product
+from unittest.mock import patch
 
 import pytest
 
@@ -271,22 +274,72 @@ def test_only_the_parts_that_the_buyer_still_pays_for_ship(shop):
     assert len(shop.rows(database.shipments)) == 2 * len(runs)
 
 
-def test_a_complaint_names_the_sellers_of_the_next_dispute_alone(shop):
-    shop.sell(order := Order(), escalated := Order())
-    shop.release(order, escalated)
+def test_a_complaint_does_not_decide_who_bears_a_later_card_dispute(shop):
+    shop.sell(order := Order())
     shop.complain(order, "A")
-    shop.deliver(order, replace(CREATED, amount=3_000))
-    shop.complain(order, "B")
-    shop.deliver(order, replace(LOST, amount=3_000), day=2)
-    shop.deliver(order, replace(CREATED, amount=3_000))
-    shop.deliver(order, replace(LOST, amount=1_000, case="2"))
-    shop.complain(escalated, "B")
-    shop.deliver(escalated, replace(INQUIRY, amount=10_000))
-    shop.deliver(escalated, replace(LOST, amount=4_000), day=2)
     shop.exchange()
-    shop.report([order, escalated], "chargeback", -4_000)
-    assert shop.of(order) == ((0, 2_700), (0, 2_700))
-    assert shop.of(escalated) == ((0, 5_400), (0, 0))
+    shop.put(order, "complaints/A/resolution", {})
+    shop.deliver(order, replace(LOST, amount=4_000))
+    shop.exchange()
+    shop.report([order], "chargeback", -4_000)
+    assert shop.of(order) == ((3_600, 0), (2_400, 0))
+    shop.put(order, f"cases/{order.id}-1", B)
+    shop.exchange()
+    shop.release(order)
+    assert (shop.of(order), shop.ships(order)) == (((0, 5_400), (0, 0)), "A")
+
+
+def test_a_refund_counts_although_the_providers_name_is_mistyped(shop):
+    early, late = Order(), Order()
+    shop.sell(late)
+    with patch.dict(os.environ, STRIPE_PROVIDER="mistyped"):
+        for order in (early, late):
+            shop.deliver(order, replace(REFUNDED, amount=10_000))
+        shop.exchange()
+        # A payment that may never get an order is not retried.
+        assert {row.send_at for row in shop.rows(database.outbox)} == {None}
+        shop.sell(early)
+    shop.release(early, late)
+    assert [(shop.ships(one), shop.of(one)) for one in (early, late)] == [("", ((6_000, 0), (4_000, 0)))] * 2
+
+
+def test_nothing_ships_until_a_rejected_notice_is_accepted(shop):
+    shop.sell(order := Order())
+    shop.deliver(order, replace(REFUNDED, amount=10_000))
+    publish = shop.publish
+
+    def publish_from_the_future(type_, data, **more):
+        publish(type_, data | {"occurred_at": "2099-01-01T00:00:00Z"}, **more)
+
+    with patch.object(shop, "publish", publish_from_the_future):
+        shop.exchange()
+    assert shop.ships(order) is None
+    with shop.engine.begin() as db:
+        db.execute(database.outbox.update().filter_by(answer=None).values(send_at=0))
+    shop.exchange()
+    assert shop.ships(order) == ""
+
+
+def test_a_notice_that_its_order_overtakes_still_stops_the_parcels(shop):
+    shop.deliver(order := Order(), replace(REFUNDED, amount=10_000))
+    # Its publication has failed, and its lease has yet to end.
+    with shop.engine.begin() as db:
+        db.execute(database.outbox.update().values(send_at=time.time() + 3_600))
+    shop.check_out(order)
+    shop.exchange()
+    assert shop.ships(order) == ""
+
+
+def test_after_a_failed_capture_an_order_ships_only_once_it_is_funded(shop):
+    early, refused, captured = orders = [Order() for _ in range(3)]
+    shop.deliver(early, Adyen("CAPTURE_FAILED"))
+    shop.check_out(*orders)
+    shop.exchange()
+    shop.deliver(refused, Adyen("CAPTURE", success="false"))
+    shop.deliver(captured, Adyen("CAPTURE"))
+    assert [shop.ships(order) for order in orders] == ["", "", "AB"]
+    shop.report(orders, "payment", 10_000)
+    assert [shop.ships(order) for order in orders] == ["AB"] * 3
 
 
 def test_staff_name_a_cases_sellers_and_can_change_their_mind(shop):
