@@ -27,6 +27,8 @@ from workers.query.listing.paging import Page, read_page
 from workers.shops.store import is_shop
 
 _P, _A, _M = proposals.c, operator_actions.c, recorded_messages.c
+# Far more than are logged between a request's commit and the page that reports it.
+_LATEST_ACTIONS: Final = 10_000
 _IS_LIVE: Final = _P.expires_at > func.statement_timestamp()
 # As text, so that the planner sees that the index of open proposals applies.
 _IS_OPEN: Final = literal_column("(state IN ('given', 'proposed', 'approved'))", Boolean)
@@ -107,9 +109,10 @@ def _is_about(connection: Connection, subject: str) -> ColumnElement[bool]:
 
 
 def has_logged_action(connection: Connection, proposal_id: int) -> bool:
-    """Return whether a request has changed anything. No index applies, so it is not for a page's rows."""
-    latest = select(_A.action_id).where(_A.proposal_id == proposal_id).order_by(_A.action_id.desc())
-    return connection.scalar(latest.limit(1)) is not None
+    """Return whether a request that has just finished has changed anything."""
+    # No index has the proposal, so only the end of the log is read.
+    latest = select(_A.proposal_id).order_by(_A.action_id.desc()).limit(_LATEST_ACTIONS).subquery()
+    return connection.scalar(select(latest).where(latest.c.proposal_id == proposal_id).limit(1)) is not None
 
 
 @dataclass(frozen=True, slots=True)

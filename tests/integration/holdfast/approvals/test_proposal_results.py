@@ -5,11 +5,13 @@ import re
 from datetime import UTC, datetime, timedelta
 
 from httpx import Response
+from sqlalchemy import text
 
 from tests.integration.holdfast.approvals.cases import World
 from tests.integration.holdfast.approvals.test_withdrawal_batches import WHY, a_rush, freeze
 from tests.integration.holdfast.console.office import download, text_of
 from tests.workflow_support.events import fresh
+from workers.query.operators.activity import has_logged_action
 
 
 def propose_batch(world):
@@ -90,6 +92,21 @@ def test_another_command_that_changes_nothing_is_not_reported_as_done(staff):
     assert is_green(staff.browser(staff.ben).approve(first, staff.ben.password))
     page = staff.browser(staff.ada).approve(second, staff.ada.password)
     assert f'class="note warn" role="status">Proposal {second} is approved, but it has changed' in page.text
+
+
+def test_whether_a_request_changed_anything_is_read_from_the_end_of_the_log(staff):
+    rows_read = text("""SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables
+                        WHERE relid = CAST('operator_actions' AS regclass)""")
+    # It is rolled back.
+    with staff.harness.engine.connect() as connection:
+        connection.exec_driver_sql("SET LOCAL session_replication_role = replica")
+        connection.exec_driver_sql("""
+            INSERT INTO operator_actions (operator, action, subject, reason, details, proposal_id)
+            SELECT 'ada', 'noted', 'x', '', '{}', number FROM generate_series(1, 30000) AS number
+        """)
+        before = connection.scalar(rows_read)
+        assert [has_logged_action(connection, number) for number in (30_000, 30_001)] == [True, False]
+        assert connection.scalar(rows_read) - before < 15_000
 
 
 def test_a_batchs_download_has_every_withdrawal_with_its_enrolment_and_masked_account(staff):
