@@ -17,7 +17,6 @@ from holdfast.approvals.commands import (
 )
 from holdfast.approvals.describe import describe_approval
 from holdfast.cli.command_line import example
-from holdfast.cli.confirming import confirm_proposal
 from holdfast.cli.options import JsonOption, LimitOption, WhyOption
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.cli.running import OperatorOption, connected, print_outcome
@@ -155,7 +154,6 @@ def approve(
     """
     with connected() as me:
         me.own_name(operator)
-        confirm_proposal(me, proposal)
         me.approve(proposal, why=why, as_json=json)
         found = me.wait(proposal)
         if found.state == ProposalState.PROPOSED:

@@ -35,7 +35,7 @@ from workers.payout.destinations.store import find_added_since, find_seller
 from workers.payout.erasure.commands import EraseSeller
 from workers.payout.passwords.commands import ResetPassword, UnlockSeller
 from workers.payout.passwords.reset_request_store import find_latest
-from workers.payout.passwords.reset_store import find_proposals
+from workers.payout.passwords.reset_store import find_proposals, find_undecided
 from workers.payout.pauses.freeze_store import find_frozen_sellers
 from workers.payout.schedules.decisions import Schedule
 from workers.payout.schedules.store import list_schedules
@@ -150,6 +150,8 @@ def show_seller(shop: ShopArgument, seller: SellerArgument, *, json: JsonOption 
         request = find_latest(connection, shop, seller)
         if request is not None and request.is_open(read_now(connection)):
             found["password_reset_requested"] = request.event_id
+        if undecided := find_undecided(connection, shop, seller):
+            found["password_resets_undecided"] = list(map(asdict, undecided))
         found["owed"] = find_owed(connection, shop, seller)
         found["frozen"] = next(iter(find_frozen_sellers(connection, shop, seller)), None)
         found["verification"] = find_verification(connection, shop, seller)
@@ -210,6 +212,12 @@ def _print_resets(found: dict[str, Any]) -> None:
         print_line("a password reset was not used in time; no password works until a new one")
     if "password_reset_requested" in found:
         print_line(f"requests a password reset, with event {found['password_reset_requested']}")
+    for one in found.get("password_resets_undecided", ()):
+        if one["event_id"] != found.get("password_reset_requested"):
+            print_line(
+                f"undecided request for a password reset: event {one['event_id']},"
+                f" {one['at']:%Y-%m-%d %H:%M:%S} UTC" + ", refused" * one["is_refused"]
+            )
     for proposal in found["password_resets_proposed"]:
         print_line(f"{proposal['proposed_by']} proposed a password reset, for event {proposal['event_id']}")
 

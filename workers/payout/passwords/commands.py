@@ -92,6 +92,9 @@ class ResetPassword(Command):
 
     After a reset with --identity-check, payouts to an account that was not paid before it go to manual
     review, until operators approve one.
+
+    A request that was refused, or has ended undecided, keeps the seller out of batches of withdrawals. Once
+    the shop has confirmed that the seller controls the account, decline it with --cancel and its --event.
     """
 
     policy = Policy(
@@ -99,7 +102,11 @@ class ResetPassword(Command):
         Approval.TWO_CALLS,
         area=Area.SENDERS,
         second_call=SecondCall(
-            "password reset", ("shop", "seller", "event"), "password_reset_proposed", "seller reset-password"
+            "password reset",
+            ("shop", "seller", "event"),
+            "password_reset_proposed",
+            "seller reset-password",
+            switches=("cancel",),
         ),
     )
     example = "acme s-1 --event db67953b-786a-452c-8f31-d3e686b53ce9 --why 'ticket 4711'"
@@ -126,13 +133,17 @@ class ResetPassword(Command):
         ),
     ] = None
     cancel: Annotated[
-        bool, Option(help="Decline a request, or cancel an unfinished reset. Needs one operator.")
+        bool,
+        Option(
+            help="Decline the open request, or cancel an unfinished reset. With --event, decline only that"
+            " request, even if it has ended. Needs one operator."
+        ),
     ] = False
     why: fields.RequiredReasonOption
 
     def check(self) -> None:
-        if self.cancel == (self.event is not None):
-            raise BadUsage("give either --event ID or --cancel")
+        if not self.cancel and self.event is None:
+            raise BadUsage("give --event ID, --cancel, or both")
 
     def facts(self, connection: Connection) -> Facts:
         request = find_latest(connection, self.shop, self.seller)
@@ -143,6 +154,10 @@ class ResetPassword(Command):
         return [
             *read_seller_facts(connection, self.shop, self.seller),
             *([("Last request for a reset", utc(request.requested_at))] if request else []),
+            *(
+                ("Undecided request", f"event {one.event_id}, {utc(one.at)}" + ", refused" * one.is_refused)
+                for one in store.find_undecided(connection, self.shop, self.seller)
+            ),
             ("Available", available or "nothing"),
         ]
 
@@ -155,6 +170,8 @@ class ResetPassword(Command):
         now = read_now(connection)
         if self.event is None:
             return self._cancel(context, now)
+        if self.cancel:
+            return self._decline(context, self.event, now)
         reset = self._find_proposal(connection, self.event, lockout, now)
         maker = None if reset is None else context.first_approver(reset.proposed_by)
         if self.identity_check is not None:
@@ -185,12 +202,32 @@ class ResetPassword(Command):
 
     def _cancel(self, context: Context, now: datetime) -> Result:
         if not (ended := store.cancel_resets(context.connection, self.shop, self.seller, now=now)):
-            return self._result("none", "no reset is proposed or open; nothing is changed")
+            return self._report_undecided(context, "none", "no reset is proposed or open; nothing is changed")
         context.record("password_reset_cancelled", self._subject, {"ended": ended})
         seller = find_seller(context.connection, self.shop, self.seller)
         is_valid = seller is not None and not seller["password_reset_lapsed"]
         old = "is valid" if is_valid else "stays invalid, because an earlier reset has lapsed"
-        return self._result("cancelled", f"the reset is cancelled; the old password {old}")
+        return self._report_undecided(context, "cancelled", f"the reset is cancelled; the old password {old}")
+
+    def _decline(self, context: Context, event: str, now: datetime) -> Result:
+        connection = context.connection
+        if event in {one.event_id for one in store.find_undecided(connection, self.shop, self.seller)}:
+            store.decline_reset(connection, self.shop, self.seller, event, now=now)
+            # Not `password_reset_cancelled`, from which a replay concludes that an approved reset is void.
+            context.record("password_reset_declined", self._subject, {"event_id": event})
+            return self._report_undecided(context, "cancelled", f"request {event} is declined")
+        raise CommandFailed(
+            f"event {event}: it is not an undecided request of this seller; `holdfast seller show` names"
+            " those. To undo an approved reset, give --cancel without --event"
+        )
+
+    def _report_undecided(self, context: Context, state: str, text: str) -> Result:
+        if undecided := store.find_undecided(context.connection, self.shop, self.seller):
+            text += (
+                f". Still undecided: {', '.join(one.event_id for one in undecided)}. If the shop confirms"
+                " that the seller controls the account, decline each with --cancel --event ID"
+            )
+        return self._result(state, text)
 
     def _propose(self, context: Context, event: str, now: datetime) -> Result:
         connection, by, check = context.connection, context.operator, self.identity_check

@@ -105,6 +105,8 @@ class RequestLimit:
 # Each request takes two operators' time, and anybody with a seller's login at the shop can send one.
 SELLER_REQUESTS = RequestLimit(3, timedelta(days=30))
 SHOP_REQUESTS = RequestLimit(50, timedelta(days=1))
+# A stored, undecided refusal stands for the seller's further ones in this time, so a flood stores little.
+REFUSAL_COVERS = timedelta(days=1)
 
 
 @dataclass(frozen=True, slots=True)

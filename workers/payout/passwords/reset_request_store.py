@@ -5,7 +5,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
-from sqlalchemy import Connection, func, insert, select, update
+from sqlalchemy import Connection, func, select, update
+from sqlalchemy.dialects.postgresql import insert
 
 from infra.postgres.advisory_locks import lock_names
 from infra.postgres.tables import reset_requests
@@ -13,6 +14,12 @@ from ledger.ids import SellerId, ShopId
 from workers.payout.passwords.decisions import REQUEST_MAX_AGE, SELLER_REQUESTS, SHOP_REQUESTS, RecentRequests
 
 _R: Final = reset_requests.c
+_WAS_ACCEPTED: Final = _R.ended_at.is_distinct_from(_R.requested_at)
+
+
+def is_refused_sql(request: str) -> str:
+    """Return the SQL condition that a request was refused on arrival: it ended at the time it was made."""
+    return f"{request}.ended_at IS NOT DISTINCT FROM {request}.requested_at"
 
 
 def is_open_sql(request: str) -> str:
@@ -44,7 +51,8 @@ def lock_shops(connection: Connection, shop_ids: Iterable[str]) -> None:
 
 
 def find_latest(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> Request | None:
-    query = select(_R.event_id, _R.requested_at, _R.ended_at, _R.is_declined)
+    """Return a seller's latest request that was not refused on arrival."""
+    query = select(_R.event_id, _R.requested_at, _R.ended_at, _R.is_declined).where(_WAS_ACCEPTED)
     query = query.filter_by(shop_id=shop_id, seller_id=seller_id).order_by(_R.requested_at.desc()).limit(1)
     row = connection.execute(query).first()
     return None if row is None else Request(*row)
@@ -55,7 +63,7 @@ def count_recent(
 ) -> RecentRequests:
     def count(since: datetime, **whose: str) -> int:
         query = select(func.count()).select_from(reset_requests).filter_by(shop_id=shop_id, **whose)
-        return connection.execute(query.where(_R.requested_at > since)).scalar_one()
+        return connection.execute(query.where(_R.requested_at > since, _WAS_ACCEPTED)).scalar_one()
 
     latest = find_latest(connection, shop_id, seller_id)
     return RecentRequests(
@@ -70,6 +78,22 @@ def insert_request(
 ) -> None:
     row = {"shop_id": shop_id, "event_id": event_id, "seller_id": seller_id, "requested_at": now}
     connection.execute(insert(reset_requests).values(row))
+
+
+def insert_refused(
+    connection: Connection, shop_id: ShopId, seller_id: SellerId, event_id: str, *, now: datetime
+) -> None:
+    """Store a refused request, which only warns reviewers. It is never open, and counts towards no limit."""
+    row = {"shop_id": shop_id, "event_id": event_id, "seller_id": seller_id, "requested_at": now}
+    connection.execute(insert(reset_requests).values(**row, ended_at=now).on_conflict_do_nothing())
+
+
+def decline_request(
+    connection: Connection, shop_id: ShopId, seller_id: SellerId, event_id: str, *, now: datetime
+) -> None:
+    """Decline one request of a locked seller, whether or not it has ended."""
+    statement = update(reset_requests).filter_by(shop_id=shop_id, seller_id=seller_id, event_id=event_id)
+    connection.execute(statement.values(ended_at=func.coalesce(_R.ended_at, now), is_declined=True))
 
 
 def end_requests(

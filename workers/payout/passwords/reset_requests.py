@@ -7,13 +7,14 @@ from uuid import UUID
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.ingress import InboundEvent
 from infra.postgres.deployment import Gate
-from ledger.ids import SellerId
+from ledger.ids import SellerId, ShopId
 from schemas.outgoing import SellerResetPending
 from schemas.reasons import Reason
 from schemas.seller_reset_requested import SellerResetRequested
 from workers.payout.destinations.store import find_active_shops
 from workers.payout.passwords import reset_request_store as store
-from workers.payout.passwords.decisions import REQUEST_MAX_AGE, refuse_reset_request
+from workers.payout.passwords.decisions import REFUSAL_COVERS, REQUEST_MAX_AGE, refuse_reset_request
+from workers.payout.passwords.reset_store import find_undecided
 from workers.payout.passwords.store import find_sellers
 from workers.refusals import Refused
 from workers.runtime.intake import Rejection, refuse
@@ -44,6 +45,8 @@ def book_reset_requests(
     active = find_active_shops(connection, shops)
     sellers = find_sellers(connection, (key for _, key in requests))
     is_finalized = Gate.PROMISES.is_open(connection)
+    # An older worker would take a refused request for the seller's latest, and count it towards the limits.
+    keeps_refused = Gate.RELEASE_0_10.is_open(connection)
     for event, key in requests:
         refused = refuse_reset_request(
             store.count_recent(connection, *key, now=work.now),
@@ -51,6 +54,8 @@ def book_reset_requests(
             seller_known=key in sellers,
         ) or (None if is_finalized else _NOT_FINALIZED)
         if refused is not None:
+            if keeps_refused and key in sellers:
+                _keep_refused(work, *key, event.envelope.id)
             refuse(work, event, answer_id(event), refused.reason, refused.detail, rejection=rejection)
             continue
         store.insert_request(connection, *key, event.envelope.id, now=work.now)
@@ -58,3 +63,10 @@ def book_reset_requests(
             seller_id=key[1], event_id=event.envelope.id, expires_at=work.now + REQUEST_MAX_AGE
         )
         work.emit(answer_id(event), event.shop_id, answer)
+
+
+def _keep_refused(work: UnitOfWork, shop_id: ShopId, seller_id: SellerId, event_id: str) -> None:
+    """A thief can cause the refusal of the owner's request, so reviewers must still be warned of it."""
+    undecided = find_undecided(work.connection, shop_id, seller_id)
+    if not any(one.is_refused and one.at > work.now - REFUSAL_COVERS for one in undecided):
+        store.insert_refused(work.connection, shop_id, seller_id, event_id, now=work.now)

@@ -12,7 +12,8 @@ from sqlalchemy.dialects.postgresql import insert
 from accounting.actions.store import is_agreed_sql
 from infra.postgres.tables import password_resets, sellers
 from ledger.ids import SellerId, ShopId, new_id
-from workers.payout.passwords.reset_request_store import end_requests
+from workers.payout.passwords.decisions import REQUEST_MAX_AGE
+from workers.payout.passwords.reset_request_store import decline_request, end_requests, is_refused_sql
 
 # Long enough for a seller to choose a password, short enough not to be forgotten.
 OPEN_FOR = timedelta(hours=72)
@@ -156,16 +157,18 @@ def cancel_resets(connection: Connection, shop_id: ShopId, seller_id: SellerId, 
     """
     Cancel the requested, proposed or open resets of a seller (row locked); return how many.
 
-    The old password is valid again, unless an earlier reset of it has lapsed.
+    The old password is valid again, unless an earlier reset of it has lapsed. A proposal that a password
+    change or time has ended stays undecided: it may be the owner's, and the cancellation meant for a thief's.
     """
-    values = {"shop": shop_id, "seller": seller_id, "now": now}
+    values = {"shop": shop_id, "seller": seller_id, "now": now, "oldest": now - REQUEST_MAX_AGE}
     cancelled = connection.execute(
         text("""
             UPDATE password_resets AS r SET cancelled_at = :now
             FROM sellers AS s
             WHERE (s.shop_id, s.seller_id) = (:shop, :seller)
               AND (r.shop_id, r.seller_id) = (s.shop_id, s.seller_id) AND r.cancelled_at IS NULL
-              AND (r.decided_at IS NULL OR (r.valid_until > :now AND s.password_changed_at < r.decided_at))
+              AND (r.decided_at IS NULL AND r.proposed_at > greatest(s.password_changed_at, :oldest)
+                   OR r.valid_until > :now AND s.password_changed_at < r.decided_at)
         """),
         values,
     ).rowcount
@@ -180,6 +183,15 @@ def cancel_resets(connection: Connection, shop_id: ShopId, seller_id: SellerId, 
         values,
     )
     return max(cancelled, end_requests(connection, shop_id, seller_id, now=now, is_declined=True))
+
+
+def decline_reset(
+    connection: Connection, shop_id: ShopId, seller_id: SellerId, event_id: str, *, now: datetime
+) -> None:
+    """Decline one undecided event of a seller (row locked): its request, and its proposal."""
+    decline_request(connection, shop_id, seller_id, event_id, now=now)
+    proposal = update(password_resets).filter_by(shop_id=shop_id, seller_id=seller_id, event_id=event_id)
+    connection.execute(proposal.filter_by(decided_at=None).values(cancelled_at=now))
 
 
 def awaits_first_review_sql(destination: str) -> str:
@@ -204,21 +216,49 @@ def awaits_first_review_sql(destination: str) -> str:
                 AND r.cancelled_at IS NULL) AS reset)"""
 
 
-def undecided_reset_at_sql(seller: str) -> str:
+def undecided_resets_sql(seller: str) -> str:
     """
-    Return SQL for a seller's latest request or proposal of a reset that operators have not decided.
+    Return a query for a seller's requests and proposals of a reset that operators have not decided.
 
-    It counts even if a password change or time has ended it, since a thief can bring about both. A decision
-    counts only for the request that it names, or that was open at the time.
+    One counts even if it was refused, or a password change or time has ended it: a thief can cause all three.
+    An approved reset decides the request that was open, and those refused in the week before, unless it is
+    cancelled. A proposal that was only cancelled along with another event's request is not decided.
     """
     whose = f"(shop_id, seller_id) = ({seller}.shop_id, {seller}.seller_id)"
-    return f"""greatest(
-        (SELECT max(requested_at) FROM reset_requests AS asked
-         WHERE {whose} AND NOT is_declined AND NOT EXISTS (
-             SELECT FROM password_resets WHERE {whose} AND (
-                 decided_at = asked.ended_at OR event_id = asked.event_id AND cancelled_at IS NOT NULL))),
-        (SELECT max(proposed_at) FROM password_resets
-         WHERE {whose} AND decided_at IS NULL AND cancelled_at IS NULL))"""
+    return f"""
+        SELECT event_id, requested_at AS at, {is_refused_sql("asked")} AS is_refused
+        FROM reset_requests AS asked
+        WHERE {whose} AND NOT is_declined AND NOT EXISTS (
+            SELECT FROM password_resets WHERE {whose} AND (
+                decided_at = asked.ended_at
+                OR {is_refused_sql("asked")} AND cancelled_at IS NULL AND decided_at > asked.requested_at
+                   AND decided_at < asked.requested_at + make_interval(days => {REQUEST_MAX_AGE.days})))
+        UNION ALL
+        SELECT event_id, proposed_at, false FROM password_resets AS proposed
+        WHERE {whose} AND decided_at IS NULL AND (cancelled_at IS NULL OR EXISTS (
+            SELECT FROM reset_requests
+            WHERE {whose} AND is_declined AND ended_at = proposed.cancelled_at
+              AND event_id <> proposed.event_id))"""
+
+
+@dataclass(frozen=True, slots=True)
+class Undecided:
+    """An event that warns reviewers, with the time of its request or of its later proposal."""
+
+    event_id: str
+    at: datetime
+    is_refused: bool
+
+
+def find_undecided(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> list[Undecided]:
+    """Return a seller's events of `undecided_resets_sql`, the latest first."""
+    query = text(f"""
+        SELECT event_id, max(at), bool_or(is_refused)
+        FROM (SELECT CAST(:shop AS text) AS shop_id, CAST(:seller AS text) AS seller_id) AS seller,
+             LATERAL ({undecided_resets_sql("seller")}) AS undecided
+        GROUP BY event_id ORDER BY 2 DESC, 1
+    """)
+    return [Undecided(*row) for row in connection.execute(query, {"shop": shop_id, "seller": seller_id})]
 
 
 def find_proposals(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> list[dict[str, Any]]:

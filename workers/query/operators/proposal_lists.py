@@ -36,6 +36,8 @@ class BatchList:
     withdrawals: list[Record]
     proposed_minor: int | None
     """None if a team of one has approved it without a proposal."""
+    warnings: Mapping[str, Sequence[str]]
+    """By withdrawal id."""
 
     @property
     def left_out(self) -> list[Record]:
@@ -57,12 +59,13 @@ class BatchList:
             return one | {
                 "currency": self.currency,
                 "reasons": ", ".join(one["reasons"]),
+                "warnings": "; ".join(self.warnings.get(one["withdrawal"], ())),
                 "enrolled_at": enrolled.get(one["seller"]),
                 "account": account and account.masked,
                 "account_added_at": account and account.added_at,
             }
 
-        columns = ("withdrawal", "seller", "amount", "currency", "status", "reasons")
+        columns = ("withdrawal", "seller", "amount", "currency", "status", "reasons", "warnings")
         columns_now = ("enrolled_at", "account", "account_added_at")
         return Export((*columns, *columns_now), ("amount",), map(complete, self.withdrawals))
 
@@ -125,7 +128,8 @@ def find_list(proposal: Mapping[str, Any], done: Actions | None) -> BatchList | 
         *(one | {"status": _LEFT_OUT} for one in details["batch"]["left_out"]),
     ]
     proposed_minor = proposed[0]["details"]["amount"] if proposed else None
-    return BatchList(action["subject"], details["currency"], withdrawals, proposed_minor)
+    warnings = details["batch"].get("warnings", {})
+    return BatchList(action["subject"], details["currency"], withdrawals, proposed_minor, warnings)
 
 
 def _read_enrolments(

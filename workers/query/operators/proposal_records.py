@@ -13,7 +13,7 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, Table, func, select
 
-from accounting.actions.command import Facts
+from accounting.actions.command import WARNING, Facts
 from accounting.actions.store import find_actions
 from accounting.amounts import money
 from banks.iso20022.payments.file_store import find_bank_file, find_missing_files, find_origin
@@ -29,6 +29,7 @@ from workers.escrow.interruptions.decisions import ALL_SHOPS
 from workers.payout.destinations.store import list_destinations
 from workers.payout.pauses.freeze_store import find_freeze
 from workers.payout.pauses.store import find_pauses
+from workers.payout.withdrawals.batches.decisions import find_resets
 from workers.payout.withdrawals.facts import read_seller_facts, utc
 from workers.query.receipts.settlements import find_open_lines, find_settlements
 from workers.query.sellers.seller_figures import read_seller_figures
@@ -515,6 +516,9 @@ def _withdrawal_batch(about: _Proposal) -> Iterator[Record]:
         text = f"{money(one['amount'], details['currency'])} to seller {one['seller']}"
         return one["withdrawal"], "; ".join([text, *map(_words, one.get("reasons", ()))])
 
+    if resets := sorted(find_resets(batch).items()):
+        warnings = ((WARNING, f"seller {seller}: {one.sentence}") for seller, one in resets)
+        yield _record("Recent password resets", *warnings)
     largest = sorted(batch["approved"], key=lambda one: -one["amount"])[:_LARGEST_SHOWN]
     yield _record("Largest withdrawals", *map(describe, largest))
     shared = [(f"{len(sellers):,} sellers", ", ".join(sellers)) for sellers in batch["shared_accounts"]]

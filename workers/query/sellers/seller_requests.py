@@ -1,7 +1,8 @@
 """
 A seller's latest requests about their password, passkey, destinations and schedules, for support.
 
-A request that is rejected on arrival, as during a lockout, is not stored. Withdrawals have their own list.
+A request that is rejected on arrival, as during a lockout, is not stored, except for some requests for a
+reset. Withdrawals have their own list.
 """
 
 import json
@@ -17,7 +18,7 @@ from infra.messaging.outbox import find_events
 from ledger.ids import SellerId, ShopId
 from ledger.states import AttemptState, Purpose
 from workers.payout.passwords.repeats import rejection_id
-from workers.payout.passwords.reset_request_store import is_open_sql
+from workers.payout.passwords.reset_request_store import is_open_sql, is_refused_sql
 
 # The condition on `purpose` is the predicate of `password_attempts_of_seller_idx`.
 _ATTEMPTS: Final = text("""
@@ -29,7 +30,8 @@ _ATTEMPTS: Final = text("""
 """)
 _RESETS: Final = text(f"""
     SELECT event_id, 'password_reset' AS kind, requested_at, ended_at AS decided_at,
-           CASE WHEN is_declined THEN 'declined' WHEN ended_at IS NOT NULL THEN 'closed'
+           CASE WHEN is_declined THEN 'declined' WHEN {is_refused_sql("r")} THEN 'rejected'
+                WHEN ended_at IS NOT NULL THEN 'closed'
                 WHEN {is_open_sql("r")} THEN 'open' ELSE 'expired' END AS outcome
     FROM reset_requests AS r WHERE (shop_id, seller_id) = (:shop, :seller)
     ORDER BY requested_at DESC LIMIT :limit

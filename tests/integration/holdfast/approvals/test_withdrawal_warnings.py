@@ -10,11 +10,13 @@ import pytest
 from tests.integration.command_support.command_runs import a_public_key
 from tests.integration.holdfast.approvals.cases import World
 from tests.integration.holdfast.approvals.staff import Terminal
+from tests.integration.holdfast.console.office import download
 from tests.integration.workers.payout.withdrawals.withdrawal_support import (
     NEW_PASSWORD,
     set_limits,
 )
 from tests.workflow_support.events import PASSWORD
+from workers.payout.withdrawals.reviews import decisions
 
 WHY = ("--why", "ticket 1")
 THIEFS = {"type": "iban", "iban": "GB82WEST12345698765432", "holder_name": "Eve Stranger"}
@@ -132,16 +134,85 @@ def test_a_limit_does_not_hide_a_reset(shop, staff):
     assert warning in shop.approve("ben", "ann").out
 
 
-def test_on_a_terminal_nobody_approves_before_seeing_the_warnings(shop):
+def test_a_script_on_a_terminal_gets_the_warnings_and_no_question(shop):
+    shop.enrol("bob")
     a_thief_uses_a_reset(shop)
-    declined = [shop.approve("ada", "ann", stream=Terminal)]
-    number = shop.propose("ann")
-    declined.append(shop.approve("ben", "ann", stream=Terminal))
-    declined.append(shop.run("ben", "proposal", "approve", number, stream=Terminal, stdin="n\n"))
-    assert [(one.exit_code, "not paid before the" in one.err) for one in declined] == [(1, True)] * 3
-    assert shop.cleared() == set()
-    shop.run("ben", "proposal", "approve", number, stream=Terminal, stdin="y\n")
-    assert shop.cleared() == {"ann"}
+    shop.withdraw("bob")
+    assert shop.run("sam", "shop", "key", "revoke", shop.shop, shop.add_a_key(), *WHY).exit_code == 0
+
+    def script(who, *arguments):
+        ran = shop.run(who, *arguments, stream=Terminal)
+        assert (ran.exit_code, "[y/N]" in ran.err) == (0, False), ran.err
+        return ran.out + ran.err
+
+    for command, warning, cleared in (
+        (("approve", shop.shop, "w-ann"), "not paid before the", {"ann"}),
+        (("approve-batch", shop.shop, "--currency", "CNY"), "a key of the shop was revoked", {"ann", "bob"}),
+    ):
+        proposed = script("ada", "withdrawal", *command, *WHY)
+        number = re.search(r"proposal approve (\d+)", proposed)[1]
+        assert warning in proposed
+        assert warning in script("ben", "proposal", "show", number)
+        script("ben", "proposal", "approve", number)
+        assert shop.cleared() == cleared
+
+
+def test_declining_a_proposed_request_by_its_event_rejects_the_proposal(shop, staff):
+    event, refused = shop.send(shop.platform.requests_reset("ann")), shop.platform.requests_reset("ann")
+    shop.harness.send_seller_requests(refused)
+    reset = ("seller", "reset-password", shop.shop, "ann", *WHY)
+    number, _ = staff.propose(staff.ada, *reset, "--event", event, "--identity-check", "call")
+    assert refused.envelope.id in shop.run("ben", "proposal", "show", number).out
+    assert shop.run("ben", *reset, "--event", event, "--cancel").exit_code == 0
+    assert (staff.state_of(number), staff.unapproved()) == ("rejected", set())
+
+    shown = shop.run("sam", "seller", "show", shop.shop, "ann").out
+    assert (event in shown, refused.envelope.id in shown) == (False, True)
+    page = staff.browser(staff.sam).read(f"/seller?shop={shop.shop}&id=ann")
+    assert "Reset password Rejected" in page
+    shop.withdraw("ann")
+    assert shop.run("ben", *reset, "--event", refused.envelope.id, "--cancel", audited=True).exit_code == 0
+    assert (shop.left_out(shop.propose_batch()), shop.cleared()) == ({}, {"ann"})
+
+
+def reset_without_a_check(shop, seller):
+    shop.harness.send_seller_requests(enrolment := shop.platform.enrols(seller, password=NEW_PASSWORD))
+    shop.by_two("seller", "reset-password", shop.shop, seller, "--event", enrolment.envelope.id)
+    shop.send(shop.platform.sets_password(seller, NEW_PASSWORD))
+    shop.withdraw(seller, password=NEW_PASSWORD)
+
+
+def test_a_batch_names_every_reset_even_after_an_approval_that_came_too_early(shop, staff, monkeypatch):
+    monkeypatch.setattr(decisions, "_SELLERS_NAMED", 1)
+    shop.enrol("bob")
+    for seller in ("ann", "bob"):
+        reset_without_a_check(shop, seller)
+    number, ben = shop.propose_batch(), staff.browser(staff.ben)
+    assert shop.run("ada", "shop", "suspend", shop.shop, *WHY).exit_code == 0
+    assert "stays open" in shop.run("ben", "proposal", "approve", number).err
+    assert shop.run("ada", "shop", "resume", shop.shop, *WHY).exit_code == 0
+
+    warnings = [f"seller {seller}: operators reset the password" for seller in ("ann", "bob")]
+    shown = [ben.read(f"/proposal?id={number}"), shop.run("ben", "proposal", "show", number).out]
+    rows = download(ben, f"/proposal/list.csv?id={number}")
+    shown.append(shop.run("ben", "proposal", "approve", number).out)
+    assert [[one in text for one in warnings] for text in shown] == [[True, True]] * 3
+    assert [one["warnings"].partition(" ")[0] for one in rows] == ["password_reset"] * 2
+    assert shop.cleared() == {"ann", "bob"}
+
+
+def test_a_batch_of_the_last_release_leaves_out_a_reset_that_it_did_not_mention(shop):
+    shop.enrol("bob")
+    shop.withdraw("bob")
+    reset_without_a_check(shop, "ann")
+    number = shop.propose_batch()
+    with shop.harness.engine.begin() as connection:
+        connection.exec_driver_sql("SET LOCAL session_replication_role = replica")
+        connection.exec_driver_sql(
+            "UPDATE proposals SET effect = effect #- '{0,details,batch,warnings}'"
+            f" WHERE proposal_id = {number}"
+        )
+    assert (shop.left_out(number), shop.cleared()) == ({"ann": ["password_reset"]}, {"bob"})
 
 
 def test_a_password_change_does_not_hide_the_limit(shop):

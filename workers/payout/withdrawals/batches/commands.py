@@ -18,10 +18,17 @@ from infra.postgres.engine import read_now
 from workers.payout.destinations.accounts import find_shared_accounts
 from workers.payout.destinations.store import find_active_shops
 from workers.payout.withdrawals.batches import store
-from workers.payout.withdrawals.batches.decisions import Mentioned
+from workers.payout.withdrawals.batches.decisions import Mentioned, find_resets
 from workers.payout.withdrawals.batches.selection import Selection, lock_and_select
 from workers.payout.withdrawals.processing import resume_approved
-from workers.payout.withdrawals.reviews.decisions import RECENT, Cause, ReviewWarning, name_sellers, utc
+from workers.payout.withdrawals.reviews.decisions import (
+    LIMITS,
+    RECENT,
+    Cause,
+    ReviewWarning,
+    name_sellers,
+    utc,
+)
 from workers.payout.withdrawals.reviews.store import find_key_revoked_at
 from workers.payout.withdrawals.store import PendingWithdrawal
 
@@ -41,6 +48,8 @@ class Batch(TypedDict):
     """These also have `reasons`."""
     shared_accounts: list[list[str]]
     """For each shared account number, its sellers. The number itself must stay out of the action log."""
+    warnings: dict[str, list[str]]
+    """By id, the warnings besides limits of each approved withdrawal that has any."""
 
 
 class ApproveWithdrawalBatch(Command):
@@ -61,7 +70,6 @@ class ApproveWithdrawalBatch(Command):
     example = "acme --currency EUR --why 'ticket 4711'"
     button = "pay these withdrawals"
     form = Form("Approve withdrawals over the shop's limit")
-    confirms_warnings = True
 
     shop: fields.ShopArgument
     currency: Annotated[fields.Currency, Option(help="The currency of the withdrawals (ISO 4217).")]
@@ -110,7 +118,8 @@ class ApproveWithdrawalBatch(Command):
         proposed = details["batch"]
         sharing = {seller for group in proposed["shared_accounts"] for seller in group}
         listed = [store.Listed(**one) for one in proposed["approved"]]
-        selection, batch = self._select(context, listed, Mentioned(sharing, details.get("key_revoked_at")))
+        mentioned = Mentioned(sharing, find_resets(proposed), details.get("key_revoked_at"))
+        selection, batch = self._select(context, listed, mentioned)
         warnings = _report_shrinkage(batch)
         batch["left_out"] += proposed["left_out"]
         return selection, batch, warnings
@@ -136,6 +145,11 @@ class ApproveWithdrawalBatch(Command):
             shared_accounts=[
                 sorted({seller for seller, _ in group}) for group in shared if group & paid_accounts
             ],
+            warnings={
+                name: labels
+                for name, its in selection.warnings.items()
+                if (labels := [one.label for one in its if one.cause not in LIMITS])
+            },
         )
 
     def _require_no_stop(self, context: Context) -> None:
@@ -180,14 +194,17 @@ class ApproveWithdrawalBatch(Command):
         shared = [
             f"these sellers share an account number: {', '.join(one)}" for one in data["shared_accounts"]
         ]
-        return [summary, *shared, *([left_out] if rows else [])]
+        resets = [f"warning: seller {seller}: {one.sentence}" for seller, one in find_resets(data).items()]
+        return [summary, *resets, *shared, *([left_out] if rows else [])]
 
 
 def _warn_of_selection(selection: Selection) -> list[str]:
-    """Return the warnings about the approvable withdrawals, apart from shared accounts, which are listed."""
+    """Summarize the warnings about the approvable withdrawals. The proposal's records name every seller."""
     warnings = [one.sentence for one in set(selection.find(Cause.KEY_REVOKED).values())]
     if sellers := selection.find(Cause.PASSWORD_RESET):
         warnings.append(f"operators recently reset the password of {name_sellers(sellers)}")
+    if sellers := selection.find(Cause.SHARED_ACCOUNT):
+        warnings.append(f"another seller has the account number of {name_sellers(sellers)}")
     return [*warnings, _FALSE_ENROLMENTS] if selection.approvable else []
 
 

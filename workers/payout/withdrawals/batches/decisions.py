@@ -1,8 +1,8 @@
 """Which withdrawals in review a batch may approve: pure rules."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from workers.payout.withdrawals.decisions import Limits, Usage, find_exceeded
 from workers.payout.withdrawals.reviews.decisions import STORED_LIMITS, Cause, ReviewFacts, ReviewWarning
@@ -23,15 +23,28 @@ _ALLOWED: Final = STORED_LIMITS | {
 
 @dataclass(frozen=True, slots=True)
 class Mentioned:
-    """What a batch's proposal has warned of: the sellers who share an account, and a revocation's time."""
+    """What a batch's proposal has warned of: sellers with a shared account or a reset, and a revocation."""
 
     sharing: Collection[str]
+    reset: Collection[str]
     key_revoked_at: str | None
 
     def lacks(self, seller_id: str, warning: ReviewWarning) -> bool:
         if warning.cause is Cause.SHARED_ACCOUNT:
             return seller_id not in self.sharing
+        if warning.cause is Cause.PASSWORD_RESET:
+            return seller_id not in self.reset
         return warning.cause is Cause.KEY_REVOKED and warning.detail != self.key_revoked_at
+
+
+def find_resets(batch: Mapping[str, Any]) -> dict[str, ReviewWarning]:
+    """Return a stored batch's warnings of a password reset, by seller. Release 0.9 stored none."""
+    return {
+        one["seller"]: warning
+        for one in batch["approved"]
+        for warning in map(ReviewWarning.from_label, batch.get("warnings", {}).get(one["withdrawal"], ()))
+        if warning.cause is Cause.PASSWORD_RESET
+    }
 
 
 def find_reasons(

@@ -15,7 +15,7 @@ from ledger.ids import ShopId
 from ledger.states import Purpose
 from workers.payout.earlier_events_store import find_open_attempts
 from workers.payout.ids import payout_id_of
-from workers.payout.passwords.reset_store import awaits_first_review_sql, undecided_reset_at_sql
+from workers.payout.passwords.reset_store import awaits_first_review_sql, undecided_resets_sql
 from workers.payout.verification.store import find_unverified
 from workers.payout.withdrawals.decisions import Limit, Limits, Usage
 from workers.payout.withdrawals.limit_store import (
@@ -40,7 +40,7 @@ _FACTS: Final = text(f"""
            CAST(w.reserved_at AT TIME ZONE 'UTC' AS date) AS day, used.day_minor, used.hour_count,
            statement_timestamp() AS now, w.over_limit AS stored_cause,
            w.mismatched_verdict IS NOT NULL AS had_name_mismatch,
-           {undecided_reset_at_sql("w")} AS reset_requested_at,
+           (SELECT max(at) FROM ({undecided_resets_sql("w")}) AS undecided) AS reset_requested_at,
            (SELECT max(decided_at) FROM password_resets
             WHERE {_OF_SELLER} AND cancelled_at IS NULL) AS reset_at,
            {awaits_first_review_sql("w")} AS is_new_after_reset,

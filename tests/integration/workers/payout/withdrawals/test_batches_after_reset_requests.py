@@ -1,11 +1,16 @@
 """A batch does not pay a seller whose request for a reset is undecided, whatever a thief does next."""
 
+from dataclasses import replace
+
 import pytest
 
+from accounting.errors import CommandFailed
 from tests.integration.workers.payout.verification.verification_support import run
 from tests.integration.workers.payout.withdrawals.test_batch_approval import Shop
 from tests.integration.workers.payout.withdrawals.withdrawal_support import NEW_PASSWORD
 from tests.workflow_support.events import PASSWORD
+from tests.workflow_support.harness import unfinalized
+from workers.payout.passwords import decisions
 from workers.payout.passwords.commands import ResetPassword
 from workers.payout.withdrawals.commands import ApproveWithdrawal
 
@@ -23,10 +28,33 @@ def ask(shop, seller, *, days_ago=0):
         days=days_ago,
         event=request.envelope.id,
     )
+    return request.envelope.id
 
 
-def decline(shop, seller):
-    run(shop.harness, ResetPassword(shop=shop.id, seller=seller, cancel=True, why="x"))
+def ask_in_vain(shop, seller):
+    answers = shop.harness.send_seller_requests(request := shop.platform.requests_reset(seller))
+    assert "seller.rejected" in {one.type for one in answers}
+    return request.envelope.id
+
+
+def decline(shop, seller, event=None):
+    return run(shop.harness, ResetPassword(shop=shop.id, seller=seller, event=event, cancel=True, why="x"))
+
+
+def agree(shop, seller, event, *operators):
+    reset = ResetPassword(shop=shop.id, seller=seller, event=event, identity_check="a call", why="x")
+    for operator in operators:
+        run(shop.harness, reset, operator=operator)
+
+
+def enrol_in_vain(shop, seller):
+    shop.harness.send_seller_requests(enrolment := shop.platform.enrols(seller, password="the owner's own"))
+    return enrolment.envelope.id
+
+
+def stored(shop):
+    query = "SELECT event_id FROM reset_requests WHERE shop_id = :shop ORDER BY requested_at"
+    return [event for (event,) in shop.harness.execute(query, shop=shop.id)]
 
 
 def change_password(shop, seller):
@@ -64,7 +92,97 @@ def test_a_proposed_reset_counts_without_a_request_until_it_is_cancelled(shop):
     name = shop.withdraw(seller, password=NEW_PASSWORD)
     assert (shop.left_out(), shop.paid()) == ({name: ["reset_requested"]}, [])
     decline(shop, seller)
+    assert (shop.left_out(), shop.paid()) == ({name: ["reset_requested"]}, [])
+    decline(shop, seller, enrolment.envelope.id)
     assert (shop.left_out(), shop.paid()) == ({}, [6_000])
+
+
+@pytest.mark.parametrize("cause", ["an_open_request", "the_sellers_limit", "the_shops_limit"])
+def test_a_thief_who_has_the_owners_request_refused_is_not_paid(shop, monkeypatch, cause):
+    seller = shop.seller()
+    if cause == "an_open_request":
+        ask(shop, seller)
+    elif cause == "the_sellers_limit":
+        for _ in range(decisions.SELLER_REQUESTS.count):
+            ask(shop, seller)
+            decline(shop, seller)
+    else:
+        monkeypatch.setattr(decisions, "SHOP_REQUESTS", replace(decisions.SHOP_REQUESTS, count=1))
+        ask(shop, shop.seller())
+    owners = ask_in_vain(shop, seller)
+    assert owners in decline(shop, seller).text
+    name = shop.withdraw(seller)
+    assert (shop.left_out(), shop.paid()) == ({name: ["reset_requested"]}, [])
+    decline(shop, seller, owners)
+    assert (shop.left_out(), shop.paid()) == ({}, [6_000])
+
+
+def test_one_refusal_a_day_is_stored_and_uses_up_no_limit(shop):
+    first = ask(shop, seller := shop.seller())
+    refused = [ask_in_vain(shop, seller) for _ in range(3)]
+    ask_in_vain(shop, "nobody")
+    assert stored(shop) == [first, refused[0]]
+    decline(shop, seller, refused[0])
+    after_the_decision = ask_in_vain(shop, seller)
+    shop.harness.execute(
+        "UPDATE reset_requests SET requested_at = requested_at - interval '25 hours',"
+        " ended_at = ended_at - interval '25 hours' WHERE shop_id = :shop",
+        shop=shop.id,
+    )
+    next_day = ask_in_vain(shop, seller)
+    assert stored(shop) == [first, refused[0], after_the_decision, next_day]
+    decline(shop, seller)
+    ask(shop, seller)
+
+
+def test_no_refusal_is_stored_beside_older_workers(shop):
+    first = ask(shop, seller := shop.seller())
+    with unfinalized(shop.harness.engine, "0138"):
+        ask_in_vain(shop, seller)
+    assert stored(shop) == [first]
+
+
+def test_an_approved_reset_decides_a_refused_request_unless_it_is_cancelled(shop):
+    honest, robbed = shop.seller(), shop.seller()
+    for seller in (honest, robbed):
+        event = ask(shop, seller)
+        ask_in_vain(shop, seller)
+        agree(shop, seller, event, "ada", "ben")
+    shop.send(shop.platform.sets_password(honest, NEW_PASSWORD))
+    decline(shop, robbed)
+    names = [shop.withdraw(honest, password=NEW_PASSWORD), shop.withdraw(robbed)]
+    assert shop.left_out() == {names[0]: ["new_after_reset"], names[1]: ["reset_requested"]}
+
+
+@pytest.mark.parametrize(("owner_asks", "is_changed"), [(ask, True), (enrol_in_vain, False)])
+def test_declining_the_thiefs_request_does_not_decide_the_owners_proposed_one(shop, owner_asks, is_changed):
+    owners = owner_asks(shop, seller := shop.seller())
+    agree(shop, seller, owners, "ada")
+    if is_changed:
+        change_password(shop, seller)
+    ask(shop, seller)
+    for _ in range(2):
+        decline(shop, seller)
+    with pytest.raises(CommandFailed):
+        agree(shop, seller, owners, "ben")
+    name = shop.withdraw(seller, password=NEW_PASSWORD if is_changed else PASSWORD)
+    assert (shop.left_out(), shop.paid()) == ({name: ["reset_requested"]}, [])
+    decline(shop, seller, owners)
+    assert (shop.left_out(), shop.paid()) == ({}, [6_000])
+
+
+def test_a_request_that_has_ended_is_declined_by_its_event(shop):
+    remembers, waits = shop.seller(), shop.seller()
+    events = {remembers: ask(shop, remembers), waits: ask(shop, waits, days_ago=8)}
+    change_password(shop, remembers)
+    shop.withdraw(remembers, 2_000, password=NEW_PASSWORD)
+    name = shop.withdraw(waits, 3_000)
+    with pytest.raises(CommandFailed, match="not an undecided request of this seller"):
+        decline(shop, remembers, events[waits])
+    decline(shop, remembers, events[remembers])
+    assert (shop.left_out(), shop.paid()) == ({name: ["reset_requested"]}, [2_000])
+    decline(shop, waits, events[waits])
+    assert (shop.left_out(), shop.paid()) == ({}, [2_000, 3_000])
 
 
 def test_a_request_stops_nothing_else(shop):
