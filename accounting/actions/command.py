@@ -58,6 +58,8 @@ class BaseCommand(BaseModel):
     """What approving does, for a proposal's title and the approver's button; required under dual control."""
     form: ClassVar[Form]
     """Its form in the console, if any. The console serves each `Form` in the class's own body."""
+    confirms_warnings: ClassVar[bool] = False
+    """Whether an operator on a terminal is shown its `WARNING` facts, and asked, before agreeing to it."""
     defined: ClassVar[dict[str, type["BaseCommand"]]] = {}
     """The commands that have been imported, by name."""
 

@@ -1,20 +1,21 @@
-"""On a terminal, confirms an amount that was typed as a bare integer: `100` is 1.00 EUR, not 100.00 EUR."""
+"""Questions before a command is submitted, which are asked only on a terminal."""
 
 import sys
 from collections.abc import Mapping
 
-from accounting.actions.command import BaseCommand, Command
+from accounting.actions.command import WARNING, BaseCommand, Command, Facts
 from accounting.actions.policy import Area
 from accounting.amounts import Amount, money
 from accounting.errors import CommandFailed
 from holdfast.approvals.api import Operator
+from holdfast.approvals.catalogue import all_commands
 from infra.documents import printable
 from schemas.currencies import CURRENCY_DIGITS
 
 
 def confirm_bare_amounts(me: Operator, command: BaseCommand) -> None:
     """
-    Ask before a command moves an amount given in minor units. Scripts, which have no terminal, are not asked.
+    Ask before a command moves an amount given in minor units: `100` is 1.00 EUR, not 100.00 EUR.
 
     Raises:
         CommandFailed: the operator does not confirm.
@@ -30,12 +31,38 @@ def confirm_bare_amounts(me: Operator, command: BaseCommand) -> None:
         f"{label}{one.minor} is {money(one.minor, currency) if currency else 'in minor units, such as cents'}"
         for label, one in bare.items()
     )
-    sys.stderr.write(printable(f"The amount {shown}. Continue? [y/N] "))
-    sys.stderr.flush()
-    if sys.stdin.readline().strip().lower() not in {"y", "yes"}:
+    if not _agrees(f"The amount {shown}. Continue?"):
         raise CommandFailed(
             f"nothing was changed; give major units with their currency: '100.00 {currency or 'EUR'}'"
         )
+
+
+def confirm_warnings(me: Operator, command: BaseCommand) -> None:
+    """Show the warnings of a command that `confirms_warnings`; raise `CommandFailed` unless confirmed."""
+    if command.confirms_warnings and _is_terminal():
+        _confirm(me.facts(command))
+
+
+def confirm_proposal(me: Operator, number: int) -> None:
+    """Do the same for the command of an open proposal."""
+    if _is_terminal():
+        kind = all_commands().get(me.preview(number).proposal["command"])
+        if kind is not None and kind.confirms_warnings:
+            preview = me.review(number)
+            _confirm([*preview.facts, *(fact for record in preview.records for fact in record.facts)])
+
+
+def _confirm(facts: Facts) -> None:
+    warnings = [printable(f"warning: {text}") + "\n" for label, text in facts if label == WARNING]
+    sys.stderr.writelines(warnings)
+    if warnings and not _agrees("Approve nevertheless?"):
+        raise CommandFailed("nothing was approved; a script is not asked if it gives --json")
+
+
+def _agrees(question: str) -> bool:
+    sys.stderr.write(printable(f"{question} [y/N] "))
+    sys.stderr.flush()
+    return sys.stdin.readline().strip().lower() in {"y", "yes"}
 
 
 def _amounts(command: BaseCommand) -> dict[str, Amount]:

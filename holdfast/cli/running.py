@@ -21,7 +21,7 @@ from accounting.errors import CommandFailed
 from holdfast.approvals.api import Operator, require_distinct
 from holdfast.approvals.describe import describe_approval, describe_pending
 from holdfast.cli.command_line import example
-from holdfast.cli.confirming import confirm_bare_amounts
+from holdfast.cli.confirming import confirm_bare_amounts, confirm_warnings
 from holdfast.cli.options import (
     STANDARD_INPUT,
     JsonOption,
@@ -107,6 +107,8 @@ def run(
                 " with `holdfast proposal approve`"
             )
         confirm_bare_amounts(me, command)
+        if not json:
+            confirm_warnings(me, command)
         outcome = me.submit(command, name=operator, approver=second_operator, as_json=json)
         if isinstance(outcome, Result):
             return print_result(outcome, as_json=json)

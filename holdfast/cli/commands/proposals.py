@@ -17,6 +17,7 @@ from holdfast.approvals.commands import (
 )
 from holdfast.approvals.describe import describe_approval
 from holdfast.cli.command_line import example
+from holdfast.cli.confirming import confirm_proposal
 from holdfast.cli.options import JsonOption, LimitOption, WhyOption
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.cli.running import OperatorOption, connected, print_outcome
@@ -150,10 +151,13 @@ def approve(
     """
     Approve another operator's proposal. It is validated again, then executed.
 
-    Prints the output of the proposed command.
+    Prints the output of the proposed command. On a terminal, and without --json, it first asks about the
+    warnings of withdrawals.
     """
     with connected() as me:
         me.own_name(operator)
+        if not json:
+            confirm_proposal(me, proposal)
         me.approve(proposal, why=why, as_json=json)
         found = me.wait(proposal)
         if found.state == ProposalState.PROPOSED:

@@ -184,8 +184,8 @@ class ApproveWithdrawal(_ReviewWithdrawal):
     """
     Approve a withdrawal that is in manual review. Two operators must each run this.
 
-    Each run prints the withdrawal's warnings. The second one pays, so read them first in `holdfast proposal
-    show`. If one arises after the first operator's run, the approval must be proposed again.
+    Each run prints the withdrawal's warnings. On a terminal, and without --json, it asks about them first. If
+    one arises after the first operator's run, the approval must be proposed again.
 
     If the seller's password or bank account is new, the payout still waits until the cooling-off period ends.
     """
@@ -195,6 +195,7 @@ class ApproveWithdrawal(_ReviewWithdrawal):
     button = "pay the withdrawal"
     form = Form("Approve a withdrawal", "It is paid despite its review.", name="approve-withdrawal")
     verdict = Verdict.APPROVE
+    confirms_warnings = True
 
     def execute(self, context: Context) -> Result:
         pending, findings = self._lock_and_check(context)

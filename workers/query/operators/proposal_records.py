@@ -521,7 +521,10 @@ def _withdrawal_batch(about: _Proposal) -> Iterator[Record]:
         yield _record("Recent password resets", *warnings)
     largest = sorted(batch["approved"], key=lambda one: -one["amount"])[:_LARGEST_SHOWN]
     yield _record("Largest withdrawals", *map(describe, largest))
-    shared = [(f"{len(sellers):,} sellers", ", ".join(sellers)) for sellers in batch["shared_accounts"]]
+    shared = [
+        (WARNING, f"these sellers share an account number: {', '.join(sellers)}")
+        for sellers in batch["shared_accounts"]
+    ]
     yield _record("Account numbers that several sellers share", *shared or [("Found", "none")])
     if batch["left_out"]:
         yield _record("Left out, and still in review", *map(describe, batch["left_out"]))

@@ -134,27 +134,36 @@ def test_a_limit_does_not_hide_a_reset(shop, staff):
     assert warning in shop.approve("ben", "ann").out
 
 
-def test_a_script_on_a_terminal_gets_the_warnings_and_no_question(shop):
-    shop.enrol("bob")
+def test_on_a_terminal_nobody_approves_before_seeing_the_warnings(shop):
     a_thief_uses_a_reset(shop)
-    shop.withdraw("bob")
-    assert shop.run("sam", "shop", "key", "revoke", shop.shop, shop.add_a_key(), *WHY).exit_code == 0
+    declined = [shop.approve("ada", "ann", stream=Terminal)]
+    number = shop.propose("ann")
+    declined.append(shop.approve("ben", "ann", stream=Terminal))
+    declined.append(shop.run("ben", "proposal", "approve", number, stream=Terminal, stdin="n\n"))
+    assert [(one.exit_code, "not paid before the" in one.err) for one in declined] == [(1, True)] * 3
+    assert shop.cleared() == set()
+    shop.run("ben", "proposal", "approve", number, stream=Terminal, stdin="y\n")
+    assert shop.cleared() == {"ann"}
 
-    def script(who, *arguments):
-        ran = shop.run(who, *arguments, stream=Terminal)
-        assert (ran.exit_code, "[y/N]" in ran.err) == (0, False), ran.err
-        return ran.out + ran.err
 
-    for command, warning, cleared in (
-        (("approve", shop.shop, "w-ann"), "not paid before the", {"ann"}),
-        (("approve-batch", shop.shop, "--currency", "CNY"), "a key of the shop was revoked", {"ann", "bob"}),
-    ):
-        proposed = script("ada", "withdrawal", *command, *WHY)
-        number = re.search(r"proposal approve (\d+)", proposed)[1]
-        assert warning in proposed
-        assert warning in script("ben", "proposal", "show", number)
-        script("ben", "proposal", "approve", number)
-        assert shop.cleared() == cleared
+def test_on_a_terminal_a_batch_asks_about_its_resets_and_shared_accounts(shop):
+    for seller in ("bob", "cy"):
+        shop.enrol(seller, THIEFS)
+        shop.withdraw(seller)
+    reset_without_a_check(shop, "ann")
+    declined = shop.run("ben", "proposal", "approve", shop.propose_batch(), stream=Terminal)
+    assert "seller ann: operators reset the password" in declined.err
+    assert "share an account number: bob, cy" in declined.err
+    assert (declined.exit_code, shop.cleared()) == (1, set())
+
+
+def test_a_script_on_a_terminal_is_not_asked_with_json(shop):
+    a_thief_uses_a_reset(shop)
+    proposed = shop.approve("ada", "ann", "--json", stream=Terminal)
+    assert "password_reset" in str(proposed.json["warnings"])
+    [waiting] = [one for one in shop.run("ben", "proposal", "list", "--json").json if shop.shop in str(one)]
+    approved = shop.run("ben", "proposal", "approve", waiting["proposal"], "--json", stream=Terminal)
+    assert (proposed.err, approved.err, shop.cleared()) == ("", "", {"ann"})
 
 
 def test_declining_a_proposed_request_by_its_event_rejects_the_proposal(shop, staff):

@@ -70,6 +70,7 @@ class ApproveWithdrawalBatch(Command):
     example = "acme --currency EUR --why 'ticket 4711'"
     button = "pay these withdrawals"
     form = Form("Approve withdrawals over the shop's limit")
+    confirms_warnings = True
 
     shop: fields.ShopArgument
     currency: Annotated[fields.Currency, Option(help="The currency of the withdrawals (ISO 4217).")]
