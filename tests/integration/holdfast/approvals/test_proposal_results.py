@@ -7,8 +7,8 @@ from datetime import UTC, datetime, timedelta
 from httpx import Response
 from sqlalchemy import text
 
+from tests.integration.holdfast.approvals.batches import WHY, a_rush, freeze
 from tests.integration.holdfast.approvals.cases import World
-from tests.integration.holdfast.approvals.test_withdrawal_batches import WHY, a_rush, freeze
 from tests.integration.holdfast.console.office import download, text_of
 from tests.workflow_support.events import fresh
 from workers.query.operators.activity import has_logged_action

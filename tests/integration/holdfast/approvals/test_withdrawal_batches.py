@@ -1,34 +1,7 @@
 """The proposal of a batch of withdrawals fixes its list, and shows its approver what to check."""
 
-from tests.integration.holdfast.approvals.cases import World
+from tests.integration.holdfast.approvals.batches import WHY, a_rush, accepted, freeze, withdraw
 from tests.integration.holdfast.console.office import value_of
-from tests.integration.workers.payout.withdrawals.withdrawal_support import set_limits
-
-WHY = ("--why", "ticket 1")
-
-
-def a_rush(staff, **amounts):
-    """Return a world and the sellers of these withdrawals, which are all over the shop's limit."""
-    world = World(staff, "")
-    set_limits(staff.harness, world.shop, scope="shop", per_day=1_000)
-    return world, {name: withdraw(world, name, amount) for name, amount in amounts.items()}
-
-
-def withdraw(world, name, amount):
-    world.harness.seller_withdraws(
-        world.platform.withdraws(seller := world.seller(), amount, withdrawal_id=name)
-    )
-    return seller
-
-
-def accepted(world):
-    query = "SELECT withdrawal_id FROM withdrawals JOIN transfers USING (payout_id) WHERE shop_id = :shop"
-    return {name for (name,) in world.harness.execute(query, shop=world.shop)}
-
-
-def freeze(world, seller):
-    ran = world.staff.run(world.staff.sam, "seller", "freeze", world.shop, seller, "--reason", "review", *WHY)
-    assert ran.exit_code == 0, ran.err
 
 
 def test_the_list_shrinks_and_never_grows(staff):
@@ -64,9 +37,9 @@ def test_the_console_proposes_it_and_the_approver_sees_what_to_check(staff):
     page, printed = ben.read(f"/proposal?id={number}"), staff.run(staff.ben, "proposal", "show", number).out
     assert all(fact in page for fact in ("Withdrawals 2", "Amount 80.00 CNY"))
     assert all(fact in printed for fact in ("withdrawals=2", "amount=80.00 CNY"))
-    for shown in (page, " ".join(printed.replace(":", "").split())):
+    for shown in (" ".join(one.replace(":", "").split()) for one in (page, printed)):
         assert f"Largest withdrawals large 60.00 CNY to seller {sellers['large']} small 20.00" in shown
-        assert f"share 3 sellers {', '.join(sorted(sellers.values()))}" in shown
+        assert f"these sellers share an account number {', '.join(sorted(sellers.values()))}" in shown
         assert f"out 40.00 CNY to seller {sellers['out']}; frozen" in shown
         assert "guards against false enrolments" in shown
 

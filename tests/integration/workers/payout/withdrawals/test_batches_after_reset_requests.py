@@ -6,7 +6,7 @@ import pytest
 
 from accounting.errors import CommandFailed
 from tests.integration.workers.payout.verification.verification_support import run
-from tests.integration.workers.payout.withdrawals.test_batch_approval import Shop
+from tests.integration.workers.payout.withdrawals.batch_support import Shop
 from tests.integration.workers.payout.withdrawals.withdrawal_support import NEW_PASSWORD
 from tests.workflow_support.events import PASSWORD
 from tests.workflow_support.harness import unfinalized
