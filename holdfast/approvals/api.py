@@ -56,6 +56,8 @@ class Preview:
     """The current state of what an open proposal is about; see `BaseCommand.facts`."""
     records: Sequence["Record"] = ()
     """The entries, orders and so on that an open proposal names. They are not part of the digest."""
+    done: Sequence[Mapping[Any, Any]] | None = None
+    """The actions of an executed batch, which may have shrunk since its dry run. None for any other."""
 
     @property
     def title(self) -> str:
@@ -69,13 +71,22 @@ class Preview:
     @property
     def changes(self) -> list[str]:
         """One line for each change, with old and new values and formatted amounts."""
-        return describe_effect(self.proposal["effect"])
+        if self.done is None:
+            return describe_effect(self.proposal["effect"])
+        return describe_effect(self.done) or ["nothing was changed"]
 
     @property
     def digest(self) -> str:
         """A hash of the proposal as displayed, so that `Operator.approve` can detect a later change."""
         shown = [self.proposal[key] for key in ("proposal", "command", "content", "effect", "proposed_login")]
         return sha256(json.dumps([shown, self.facts], sort_keys=True).encode()).hexdigest()
+
+
+def _with_result(connection: Connection, preview: Preview) -> Preview:
+    # Imported late, like the records.
+    from workers.query.operators.proposal_lists import find_done  # noqa: PLC0415
+
+    return replace(preview, done=find_done(connection, preview.proposal, preview.proposal["proposal"]))
 
 
 def require_distinct(name: str | None, approver: str | None) -> None:
@@ -203,9 +214,8 @@ class Operator:
     def proposals(self, *, waiting_only: bool = True, limit: int = 100) -> list[Preview]:
         """Return the proposals that await approval, or all of them, the latest first."""
         with self._connect() as connection:
-            return list(
-                map(Preview, store.find_proposals(connection, waiting_only=waiting_only, limit=limit))
-            )
+            found = store.find_proposals(connection, waiting_only=waiting_only, limit=limit)
+            return [_with_result(connection, Preview(one)) for one in found]
 
     def preview(self, number: int) -> Preview:
         """Return what a proposal would change, for its approver to review."""
@@ -220,14 +230,14 @@ class Operator:
         return Preview(found, self.facts(command))
 
     def review(self, number: int) -> Preview:
-        """Return a proposal's preview, and while it is open also the records that it names."""
+        """Return a proposal's preview, with the records that it names while it is open, or its result."""
         # Imported late: it reads from every subject, and each command imports this module.
         from workers.query.operators.proposal_records import read_records  # noqa: PLC0415
 
         preview = self.preview(number)
-        if preview.proposal["state"] != ProposalState.PROPOSED:
-            return preview
         with self._connect() as connection:
+            if preview.proposal["state"] != ProposalState.PROPOSED:
+                return _with_result(connection, preview)
             return replace(preview, records=read_records(connection, preview.proposal))
 
     def facts(self, command: BaseCommand) -> Facts:

@@ -60,10 +60,9 @@ def show_proposal(
 ) -> Response:
     number = _number(visit)
     preview = visit.act().review(number)
-    proposal = preview.proposal
+    proposal, done = preview.proposal, preview.done
+    listed = find_list(proposal, done)
     with visit.reading() as connection:
-        done = find_done(connection, proposal, number)
-        listed = find_list(proposal, done)
         # A batch that found nothing to propose has no list. Only its output says what it left out.
         empty_batch = find_proposal(connection, number) if done is not None and listed is None else None
     return visit.render(

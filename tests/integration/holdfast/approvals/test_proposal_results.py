@@ -58,7 +58,9 @@ def test_a_batch_that_shrank_shows_what_was_approved_and_all_that_were_left_out(
     assert f"goes {sellers['goes']} Frozen 70.00 CNY" in page
     assert f"early {sellers['early']} Frozen 40.00 CNY" in page
     history = ben.read("/approvals?state=decided").partition(f"#{number} ")[2].partition(" ago")[0]
-    assert ("60.00 CNY" in history, "130.00" in history) == (True, False)
+    printed = [staff.run(staff.ben, "proposal", *one).out for one in (("show", number), ("list", "--all"))]
+    for shown in (history, *printed):
+        assert ("60.00 CNY" in shown, "130.00" in shown) == (True, False)
     assert {one["withdrawal"]: (one["status"], one["reasons"]) for one in whole_list(ben, number)} == {
         "stays": ("approved", ""),
         "goes": ("left_out", "frozen"),

@@ -210,6 +210,6 @@ def _warn_of_selection(selection: Selection) -> list[str]:
 
 
 def _report_shrinkage(batch: Batch) -> list[str]:
-    """The console shows an executed proposal's preview and its warning, but not its output."""
+    """Name what has dropped out in the warning, which is stored even if nothing is approved."""
     named = ", ".join(f"{one['withdrawal']} ({', '.join(one['reasons'])})" for one in batch["left_out"])
     return [f"left out since the proposal: {named}"] if named else []
