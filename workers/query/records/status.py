@@ -45,7 +45,6 @@ from workers.payout.gate.decisions import GateReason, Stage
 from workers.payout.gate.store import AWAITS_REVIEW, gate_sql
 from workers.payout.pauses.freeze_store import awaits_unfreezing_sql
 from workers.payout.withdrawals.reviews.decisions import ReviewWarning
-from workers.payout.withdrawals.reviews.store import read_warnings
 from workers.payout.withdrawals.store import reported_reason_sql
 from workers.query.listing.filters import by_ids_sql, by_names_sql
 from workers.query.listing.lists import Selection
@@ -461,6 +460,9 @@ def _read_withdrawals(
     ]
     if not for_operators:
         return statuses
+    # Imported late: it loads the broker's client and the schemas, which a list of orders does not need.
+    from workers.payout.withdrawals.reviews.store import read_warnings  # noqa: PLC0415
+
     in_review = {stop.end_to_end_id for stop in stops if stop.awaits_review}
     waiting = [
         one.payout_id
