@@ -18,11 +18,13 @@ DOCS = Path(__file__).parents[3] / "docs"
 PAGES = sorted(DOCS.rglob("*.md"))
 
 _BLOCK = re.compile(r"^ *```sql\n(.*?)^ *```", re.MULTILINE | re.DOTALL)
+# Such a block is not for Holdfast's database.
+_OF_THE_EXAMPLE = "-- In the example shop's database"
 _SPAN = re.compile(r"(?<!`)`((?:SELECT|WITH|INSERT INTO|UPDATE|DELETE FROM) [^`]+)`(?!`)")
 
 
 def _statements(page: str) -> Iterator[str]:
-    for block in _BLOCK.findall(page):
+    for block in (block for block in _BLOCK.findall(page) if _OF_THE_EXAMPLE not in block):
         yield from filter(None, map(str.strip, block.split(";")))
     yield from (span.strip().rstrip(";") for span in _SPAN.findall(re.sub(r"(?s)```.*?```", "", page)))
 
