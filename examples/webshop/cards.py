@@ -32,10 +32,10 @@ def name_sellers(db: Connection, order: Row, case_id: str, cents: dict[str, int]
     first = find_event(db, NOTICE, f"refund {case_id}") or find_event(db, NOTICE, f"dispute {case_id}")
     if first is None or first.data["provider_reference"] != order.provider_reference:
         raise Conflict("no webhook has reported this refund or dispute of the order")
-    # An earlier time leaves the case's outcome and amount as they are. A different one each time keeps
-    # Holdfast from taking a return to former sellers for a repeat.
-    seconds = db.scalar(select(func.count()).select_from(outbox).filter_by(order_id=order.order_id))
-    earlier = datetime.fromisoformat(first.data["occurred_at"]) - timedelta(seconds=seconds)
+    # An earlier time than the webhook's leaves the case's outcome and amount as they are. A later one than
+    # the last correction's replaces that.
+    count = db.scalar(select(func.count()).select_from(outbox).filter_by(order_id=order.order_id))
+    earlier = datetime.fromisoformat(first.data["occurred_at"]) + timedelta(seconds=-1, microseconds=count)
     change = {"occurred_at": earlier.isoformat(), "amount": sum(cents.values()), "shares": list_parts(cents)}
     send_once(db, order.order_id, NOTICE, str(uuid.uuid4()), first.data | change)
 

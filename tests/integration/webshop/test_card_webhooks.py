@@ -356,6 +356,17 @@ def test_staff_name_a_cases_sellers_and_can_change_their_mind(shop):
         assert shop.of(order) == tuple((minor, 0) for minor in held)
 
 
+def test_staff_can_correct_a_division_among_the_same_sellers(shop):
+    shop.sell(order := Order())
+    shop.deliver(order, replace(LOST, amount=5_000))
+    for cents in ({"A": 4_000, "B": 1_000}, {"A": 1_000, "B": 4_000}):
+        shop.put(order, f"cases/{order.id}-1", cents)
+        shop.exchange()
+    shop.report([order], "chargeback", -5_000)
+    shop.release(order)
+    assert (shop.of(order), shop.ships(order)) == (((0, 4_500), (0, 0)), "A")
+
+
 def test_a_reversal_before_the_capture_cancels_the_order(shop):
     webhooks = [
         Adyen("CANCEL_OR_REFUND", amount=10_000, action="cancel"),
