@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 from enum import StrEnum
 from typing import Final
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from ledger.ids import SellerId
 from ledger.money import share_out
@@ -125,6 +125,30 @@ def find_undeclared(cases: Sequence[Case], declared_minor: int) -> dict[str, int
         declared_minor -= own_minor
         undeclared[case.case_id] = case.amount_minor - own_minor
     return undeclared
+
+
+def reduce_lines(
+    cases: Sequence[Case], lines: Deductions, loss_minor: int, declared_minor: Mapping[SellerId, int]
+) -> Deductions:
+    """
+    Reduce all of an order's lines to its loss: what declared refunds and assignments leave over.
+
+    Those take refund lines first, except the lines that cases with shares need. Of a chargeback of 20.00 and
+    a refund of 20.00 whose case names B, a resolution of 20.00 for A takes the chargeback. One for B takes
+    the refund, because that case may report it.
+    """
+    named, unnamed_minor, disputed_minor = Counter[SellerId](), 0, 0
+    for case in list_standing(cases):
+        if case.is_refund:
+            named.update(dict(case.shares))
+            unnamed_minor += 0 if case.shares else case.amount_minor
+        elif case.shares:
+            disputed_minor += case.amount_minor
+    # The named refunds that cannot be the shop's own: by their sellers, or by the sum of the lines.
+    foreign_minor = max((named - Counter(declared_minor)).total(), lines.refunds_minor - lines.declared_minor)
+    needed_minor = min(named.total(), foreign_minor, max(0, lines.refunds_minor - unnamed_minor))
+    minor = max(0, min(lines.chargebacks_minor, loss_minor, max(loss_minor - needed_minor, disputed_minor)))
+    return structs.replace(lines, refunds_minor=loss_minor - minor, chargebacks_minor=minor)
 
 
 def attribute_loss(

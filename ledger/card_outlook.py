@@ -23,8 +23,9 @@ class Outlook(Struct, frozen=True, gc=False):
 
     # Each seller's split, less declared refunds.
     rooms_minor: Mapping[SellerId, int]
-    # What `refund.requested` has declared for each seller. A resolution may end as a chargeback instead.
+    # What `refund.requested` and resolutions have declared. A resolution may end as a chargeback instead.
     requested_minor: Mapping[SellerId, int]
+    resolved_minor: Mapping[SellerId, int]
 
 
 def decide_kept(totals: Totals, outlook: Outlook) -> dict[SellerId, int]:
@@ -32,7 +33,9 @@ def decide_kept(totals: Totals, outlook: Outlook) -> dict[SellerId, int]:
     rooms_minor = outlook.rooms_minor
     shares = {share.seller_id: share for share in totals.shares}
     for seller_id in {id_ for case in totals.cases for id_, _ in case.shares} - shares.keys():
-        shares[seller_id] = Share(seller_id, rooms_minor[seller_id], 0, 0)
+        room_minor = rooms_minor[seller_id]
+        split_minor = room_minor + outlook.requested_minor[seller_id] + outlook.resolved_minor[seller_id]
+        shares[seller_id] = Share(seller_id, room_minor, 0, 0, split_minor=split_minor)
     refunds_minor, chargebacks_minor = _project_lines(totals, outlook)
     projected = structs.replace(
         totals,
@@ -52,7 +55,7 @@ def _project_lines(totals: Totals, outlook: Outlook) -> tuple[int, int]:
         [case for case in totals.cases if case.is_refund],
         booked_minor=totals.deducted_minor - totals.charged_back_minor + max(0, short_minor),
         reversed_minor=totals.refund_reversed_minor,
-        unreported_minor=_find_unreported(totals.cases, outlook.requested_minor),
+        unreported_minor=_find_unreported(totals, outlook),
     )
     chargebacks_minor, more_chargebacks_minor = _compare(
         [case for case in totals.cases if not case.is_refund],
@@ -83,11 +86,24 @@ def _compare(
     return expected_minor + estimated_minor, more_minor - estimated_minor
 
 
-def _find_unreported(cases: Sequence[Case], requested_minor: Mapping[SellerId, int]) -> int:
-    """Return the requested refunds that no case can stand for: one that names B is no refund of A's."""
-    named, unnamed_minor = Counter[SellerId](), 0
-    for case in list_standing(cases):
-        if case.is_refund and not case.is_estimate:
-            named.update(dict(case.shares))
-            unnamed_minor += case.amount_minor - sum(minor for _, minor in case.shares)
-    return max(0, (Counter(requested_minor) - named).total() - unnamed_minor)
+def _find_unreported(totals: Totals, outlook: Outlook) -> int:
+    """
+    Return what the shop has declared or assigned, and no case can stand for: one that names B is not A's.
+
+    These take their lines before the cases do, so without those lines a case would seem smaller than it is.
+    """
+    standing = [case for case in list_standing(totals.cases) if not case.is_estimate]
+    refunds, refunds_minor = _sum_shares([case for case in standing if case.is_refund])
+    disputes, disputes_minor = _sum_shares([case for case in standing if not case.is_refund])
+    requested = Counter(outlook.requested_minor)
+    # Negative as far as refunds without shares are left over. What the shop paid another way gets no line.
+    requested_minor = max(0, (requested - refunds).total() - totals.reimbursed_minor) - refunds_minor
+    other_minor = (Counter(outlook.resolved_minor) - (refunds - requested) - disputes).total()
+    other_minor += totals.assigned_minor if refunds or disputes else 0
+    return max(0, requested_minor + max(0, other_minor - disputes_minor))
+
+
+def _sum_shares(cases: Sequence[Case]) -> tuple[Counter[SellerId], int]:
+    """Return what some cases name for each seller, and what they leave to nobody."""
+    named = sum((Counter(dict(case.shares)) for case in cases), Counter[SellerId]())
+    return named, sum(case.amount_minor for case in cases) - named.total()

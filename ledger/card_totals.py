@@ -26,7 +26,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from msgspec import Struct
 
-from ledger.card_cases import Case, Deductions, attribute_loss
+from ledger.card_cases import Case, Deductions, attribute_loss, reduce_lines
 from ledger.ids import SellerId
 from ledger.money import share_out
 
@@ -43,6 +43,11 @@ class Share(Struct, frozen=True, gc=False):
     disputed_minor: int = 0
     # For each won dispute: what awaited reversal, and the order's `reversed_minor` once that has arrived.
     won: tuple[tuple[int, int], ...] = ()
+    split_minor: int = 0
+
+    @property
+    def declared_minor(self) -> int:
+        return max(0, self.split_minor - self.room_minor)
 
     def awaited_minor(self, reversed_minor: int) -> int:
         """Return what the provider has yet to reverse of the seller's won disputes."""
@@ -78,6 +83,11 @@ class Totals(Struct, frozen=True, gc=False):
     def is_paid(self) -> bool:
         excused_minor = self.declared_minor if self.may_be_short else 0
         return self.paid_minor >= max(1, self.amount_minor - excused_minor) and not self.is_cancelled
+
+    @property
+    def assigned_minor(self) -> int:
+        """What assignments and won disputes take of the deductions before any case does."""
+        return sum(one.standing_minor + one.awaited_minor(self.reversed_minor) for one in self.shares)
 
 
 class Position(Struct, frozen=True, gc=False):
@@ -188,10 +198,8 @@ def _limits(totals: Totals) -> list[tuple[int, ...]]:
     of_cases: Mapping[SellerId, int] = {}
     if totals.cases:
         rooms = {share.seller_id: share.room_minor - share.standing_minor for share in totals.shares}
-        assigned_minor = sum(
-            one.standing_minor + one.awaited_minor(totals.reversed_minor) for one in totals.shares
-        )
-        of_cases = attribute_loss(totals.cases, rooms, find_deductions(totals, assigned_minor=assigned_minor))
+        deductions = find_deductions(totals, assigned_minor=totals.assigned_minor)
+        of_cases = attribute_loss(totals.cases, rooms, deductions)
     return [
         (share.standing_minor, minor, *_dispute_limits(share, minor), share.withdrawn_minor)
         for share in totals.shares
@@ -213,14 +221,16 @@ def find_deductions(
     loss_minor = max(
         0, totals.deducted_minor - max(0, counted_minor + totals.declared_minor) - assigned_minor
     )
-    chargebacks_minor = max(0, min(totals.charged_back_minor, loss_minor))
-    return Deductions(
-        refunds_minor=loss_minor - chargebacks_minor,
-        chargebacks_minor=chargebacks_minor,
+    lines = Deductions(
+        # What a short payment lacks counts as refunded.
+        refunds_minor=totals.deducted_minor - totals.charged_back_minor + max(0, -more_minor),
+        chargebacks_minor=totals.charged_back_minor,
         declared_minor=totals.declared_minor + totals.reimbursed_minor + max(0, more_minor),
         refund_reversals_minor=totals.refund_reversed_minor,
         chargeback_reversals_minor=totals.reversed_minor,
     )
+    declared = {share.seller_id: share.declared_minor for share in totals.shares}
+    return reduce_lines(totals.cases, lines, loss_minor, declared)
 
 
 def _dispute_limits(share: Share, awaited_minor: int) -> tuple[int, int]:

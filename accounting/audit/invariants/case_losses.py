@@ -45,14 +45,38 @@ def _in_turn(available: str, wanted: str) -> str:
     return f"least(greatest({available} - ({before}), 0), {wanted})"
 
 
-def borne_through_cases_sql(cases: str, rooms: str, deductions: Mapping[str, str]) -> str:
+def _reduced_lines_sql(rooms: str, lines: Mapping[str, str], loss: str) -> str:
+    """SQL for `ledger.card_cases.reduce_lines` of the table `cases`."""
+    refunds = lines["refunds_minor"]
+    return f"""
+        SELECT {loss} - of_chargebacks AS of_refunds, of_chargebacks
+        FROM (SELECT coalesce(sum(amount_minor) FILTER (WHERE is_refund AND shares = '[]'), 0) AS unnamed,
+                     coalesce(sum(amount_minor) FILTER (WHERE NOT is_refund AND shares <> '[]'), 0)
+                         AS disputed
+              FROM cases WHERE stands) AS standing
+        CROSS JOIN (
+            SELECT coalesce(sum(minor), 0) AS minor,
+                   coalesce(sum(greatest(minor - declared, 0)), 0) AS undeclared
+            FROM (SELECT share ->> 0 AS seller_id, sum(CAST(share ->> 1 AS bigint)) AS minor
+                  FROM cases CROSS JOIN jsonb_array_elements(shares) AS share
+                  WHERE stands AND is_refund GROUP BY 1) AS of_seller
+            JOIN ({rooms}) AS rooms USING (seller_id)
+        ) AS refunded
+        CROSS JOIN least(refunded.minor, greatest(undeclared, {refunds} - ({lines["declared_minor"]})),
+                         greatest({refunds} - standing.unnamed, 0)) AS needed
+        CROSS JOIN greatest(least({lines["chargebacks_minor"]}, {loss},
+                                  greatest({loss} - needed, standing.disputed)), 0) AS of_chargebacks
+    """
+
+
+def borne_through_cases_sql(cases: str, rooms: str, deductions: Mapping[str, str], loss: str) -> str:
     """
     SQL for the rows (`seller_id`, `minor`) of the sellers whom some cases name.
 
-    `cases` selects the stored cases as `card_case`, and `rooms` each seller's `seller_id` and `room`.
-    `deductions` has an expression for each field of `Deductions`.
+    `cases` selects the stored cases as `card_case`, and `rooms` each seller's `seller_id`, `room` and
+    `declared`. `deductions` has an expression for each field of `Deductions`, before it is reduced to `loss`.
     """
-    refunds, chargebacks = deductions["refunds_minor"], deductions["chargebacks_minor"]
+    refunds, chargebacks = "(SELECT of_refunds FROM reduced)", "(SELECT of_chargebacks FROM reduced)"
     awaited = f"""sum({_REVERSED}) OVER (PARTITION BY is_refund) - CASE WHEN is_refund
         THEN {deductions["refund_reversals_minor"]} ELSE {deductions["chargeback_reversals_minor"]} END"""
     of_further_chargebacks = f"""
@@ -79,7 +103,7 @@ def borne_through_cases_sql(cases: str, rooms: str, deductions: Mapping[str, str
             CROSS JOIN LATERAL (
                 SELECT CASE WHEN kind <> 'inquiry' THEN array_position({_STANDING}, outcome) END AS rank
             ) AS ranked
-        ), undeclared AS (
+        ), reduced AS ({_reduced_lines_sql(rooms, deductions, loss)}), undeclared AS (
             SELECT *, amount_minor * CAST(stands AS int) + {_in_turn(awaited, _REVERSED)}
                       - {_in_turn(deductions["declared_minor"], _UNNAMED)} AS wanted
             FROM cases

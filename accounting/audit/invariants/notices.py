@@ -149,11 +149,16 @@ _IS_IGNORED: Final = f"""({_OTHER_BEGINNING} IS NOT NULL AND NOT EXISTS (
     SELECT FROM losses
     WHERE (shop_id, order_id, loss_id) = (p.shop_id, p.order_id, c.case_id) AND card_case IS NOT NULL
     {FENCE}))"""
+# An assignment with the case's id says whose money is frozen instead.
+_IS_ASSIGNED: Final = f"""EXISTS (
+    SELECT FROM losses
+    WHERE (shop_id, order_id, loss_id) = (p.shop_id, p.order_id, c.case_id) AND shares IS NOT NULL {FENCE})"""
 
 _FREEZES_FOLLOW_THEIR_CASES: Final = f"""
     SELECT 'freeze ' || c.shop_id || '/' || c.dispute_id AS example,
            NOT starts_with(c.dispute_id, left(c.case_id, 55) || '~')
-           OR (c.state = 'open' AND versions.may_freeze IS NOT TRUE OR versions.is_ended_early IS TRUE)
+           OR (c.state = 'open' AND versions.may_freeze IS NOT TRUE
+               OR versions.is_ended_early IS TRUE AND NOT {_IS_ASSIGNED})
               AND NOT {_IS_IGNORED} AS broken
     FROM disputes AS c JOIN payments AS p USING (shop_id, order_id)
     CROSS JOIN LATERAL (

@@ -145,24 +145,24 @@ _CASES: Final = """
     FROM losses AS l
     WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id) AND l.booked_card_case IS NOT NULL
 """
-_UNASSIGNED: Final = "greatest(lost.minor - (SELECT sum(standing + won) FROM of_holds), 0)"
-_CHARGEBACKS: Final = f"greatest(least(lines.charged_back, {_UNASSIGNED}), 0)"
 _THROUGH_CASES: Final = borne_through_cases_sql(
     _CASES,
-    "SELECT seller_id, room - standing AS room FROM of_holds",
+    "SELECT seller_id, room - standing AS room, split - room AS declared FROM of_holds",
     {
-        "refunds_minor": f"({_UNASSIGNED} - {_CHARGEBACKS})",
-        "chargebacks_minor": _CHARGEBACKS,
+        "refunds_minor": "(lines.deducted - lines.charged_back + greatest(p.amount_minor - lines.paid, 0))",
+        "chargebacks_minor": "lines.charged_back",
         "declared_minor": "asked.declared + asked.reimbursed + greatest(lines.paid - p.amount_minor, 0)",
         "refund_reversals_minor": "lines.refund_reversed",
         "chargeback_reversals_minor": "lines.reversed",
     },
+    "greatest(lost.minor - (SELECT sum(standing + won) FROM of_holds), 0)",
 )
 # For each hold `h` of the order `p`: what falls on its seller's shares of `lost.minor`, before rounding,
 # what the hold has left after refunds, and what it bears.
 _OF_SELLERS: Final = f"""
     WITH of_holds AS (
-        SELECT h.seller_id, room, own.*, h.taken_back_minor + clawed.minor AS borne, clawed.by_operators
+        SELECT h.seller_id, h.amount_minor AS split, room, own.*, h.taken_back_minor + clawed.minor AS borne,
+               clawed.by_operators
         FROM holds AS h
         CROSS JOIN LATERAL (
             SELECT h.amount_minor - coalesce(sum(part.amount_minor - part.cancelled_minor), 0) AS room

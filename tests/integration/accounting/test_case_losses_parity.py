@@ -11,21 +11,25 @@ from sqlalchemy import text
 
 from accounting.audit.invariants.case_losses import borne_through_cases_sql
 from accounting.audit.invariants.notices import case_sql
-from ledger.card_cases import Case, CaseKind, CaseOutcome, Deductions, attribute_loss
+from ledger.card_cases import Case, CaseKind, CaseOutcome, Deductions, attribute_loss, reduce_lines
 from schemas.notices import OUTCOMES_OF_KIND
 from workers.escrow.notices.decisions import Notice, decide_cases
 
 # Their order differs between collations.
 SELLERS, CASE_IDS = ("B", "a", "c"), ("B", "Z", "a", "c", "d")
+SUMS = ("loss_minor", *Deductions.__struct_fields__)
 BORNE = borne_through_cases_sql(
     "SELECT jsonb_array_elements(given.cases) AS card_case",
-    "SELECT key AS seller_id, CAST(value AS bigint) AS room FROM jsonb_each(given.rooms)",
+    "SELECT key AS seller_id, CAST(value AS bigint) AS room,"
+    " CAST(given.declared -> key AS bigint) AS declared FROM jsonb_each(given.rooms)",
     {name: f"given.{name}" for name in Deductions.__struct_fields__},
+    "given.loss_minor",
 )
 OF_EACH = f"""
     SELECT (SELECT json_object_agg(seller_id, minor) FROM ({BORNE}) AS borne)
     FROM jsonb_to_recordset(CAST(:given AS jsonb)) AS given(
-        place int, cases jsonb, rooms jsonb, refunds_minor bigint, chargebacks_minor bigint,
+        place int, cases jsonb, rooms jsonb, declared jsonb,
+        loss_minor bigint, refunds_minor bigint, chargebacks_minor bigint,
         declared_minor bigint, refund_reversals_minor bigint, chargeback_reversals_minor bigint)
     ORDER BY place
 """
@@ -54,21 +58,26 @@ def draw_order(chance):
     most = chance.choice((5, 100, 10**14))
     cases = [draw_case(chance, id_, most) for id_ in CASE_IDS if chance.random() < 0.6]
     rooms = {id_: chance.randrange(-most, 3 * most) for id_ in SELLERS}
-    names = Deductions.__struct_fields__
-    return cases, rooms, {name: chance.choice((0, 1, 4)) * chance.randrange(most) for name in names}
+    declared = {id_: chance.choice((0, chance.randrange(most))) for id_ in SELLERS}
+    return cases, rooms, declared, {name: chance.choice((0, 1, 4)) * chance.randrange(most) for name in SUMS}
+
+
+def attribute(cases, rooms, declared, sums):
+    loss = sums.pop("loss_minor")
+    return attribute_loss(cases, rooms, reduce_lines(cases, Deductions(**sums), loss, declared))
 
 
 def test_the_audit_attributes_a_loss_as_the_ledger_does(engine):
     chance = random.Random(1)  # noqa: S311
     orders = [draw_order(chance) for _ in range(2_000)]
     given = [
-        {"place": place, "cases": to_builtins(cases), "rooms": rooms} | sums
-        for place, (cases, rooms, sums) in enumerate(orders)
+        {"place": place, "cases": to_builtins(cases), "rooms": rooms, "declared": declared} | sums
+        for place, (cases, rooms, declared, sums) in enumerate(orders)
     ]
     with engine.connect() as connection:
         found = connection.scalars(text(OF_EACH), {"given": json.dumps(given)}).all()
-    for (cases, rooms, sums), borne in zip(orders, found, strict=True):
-        assert Counter(borne) == attribute_loss(cases, rooms, Deductions(**sums)), (cases, rooms, sums)
+    for (*order, sums), borne in zip(orders, found, strict=True):
+        assert Counter(borne) == attribute(*order, dict(sums)), (order, sums)
 
 
 def draw_notice(chance, second, most):

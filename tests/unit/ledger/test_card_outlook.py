@@ -4,7 +4,7 @@ import pytest
 
 from ledger.card_cases import Case, CaseKind, CaseOutcome
 from ledger.card_outlook import Outlook, decide_kept
-from ledger.card_totals import Totals
+from ledger.card_totals import Share, Totals
 
 
 def case(state, minor, *, is_estimate=False, **shares):
@@ -12,19 +12,24 @@ def case(state, minor, *, is_estimate=False, **shares):
     return Case(state, CaseKind(kind), CaseOutcome(outcome), minor, 0, tuple(shares.items()), is_estimate)
 
 
-def kept(cases, *, paid=100, refunds=0, chargebacks=0, won=0, failed=0, requested=(0, 0), resolved=(0, 0)):
+def kept(cases, *, paid=100, refunds=0, chargebacks=0, won=0, failed=0, **of_shop):
+    requested, resolved = (of_shop.pop(name, (0, 0)) for name in ("requested", "resolved"))
+    assigned_to_a, reimbursed = (of_shop.pop(name, 0) for name in ("assigned_to_a", "reimbursed"))
+    assert not of_shop
+    rooms = {"A": 60 - requested[0] - resolved[0], "B": 40 - requested[1] - resolved[1]}
     totals = Totals(
         amount_minor=100,
         paid_minor=paid,
-        declared_minor=sum(requested) + sum(resolved),
+        declared_minor=sum(requested) + sum(resolved) - reimbursed,
+        reimbursed_minor=reimbursed,
         deducted_minor=refunds + chargebacks - won - failed,
+        shares=(Share("A", rooms["A"], assigned_to_a, 0),) if assigned_to_a else (),
         reversed_minor=won,
         charged_back_minor=chargebacks - won,
         refund_reversed_minor=failed,
         cases=tuple(cases),
     )
-    rooms = {"A": 60 - requested[0] - resolved[0], "B": 40 - requested[1] - resolved[1]}
-    outlook = Outlook(rooms, dict(zip("AB", requested, strict=True)))
+    outlook = Outlook(rooms, *(dict(zip("AB", one, strict=True)) for one in (requested, resolved)))
     return tuple(decide_kept(totals, outlook).values())
 
 
@@ -67,6 +72,26 @@ STORIES = {
         [case("dispute lost", 40)],
         [{"resolved": (0, 40)}, {"resolved": (0, 40), "chargebacks": 40}],
         (60, 0),
+    ),
+    "another seller's resolution": (
+        [REFUND_B],
+        [{"resolved": (10, 0)} | more for more in ({}, {"refunds": 40}, {"refunds": 40, "chargebacks": 10})],
+        (50, 0),
+    ),
+    "another seller's assigned loss": (
+        [REFUND_B],
+        [{"assigned_to_a": 60} | more for more in ({}, {"refunds": 60}, {"refunds": 40, "chargebacks": 60})],
+        (0, 0),
+    ),
+    "an assignment is the case without shares": (
+        [case("dispute lost", 20), REFUND_B],
+        [{"assigned_to_a": 20} | more for more in ({}, {"chargebacks": 20})],
+        (40, 0),
+    ),
+    "its own refund has failed, and is paid another way": (
+        [case("refund failed", 60)],
+        [{"requested": (60, 0), "reimbursed": 60, "refunds": 60, "failed": 60}],
+        (0, 40),
     ),
     "a surplus's refund": ([OWN], [{"paid": 120}, {"paid": 120, "refunds": 20}], (60, 40)),
     "refunded, and charged back too": (

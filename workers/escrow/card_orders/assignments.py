@@ -16,7 +16,7 @@ from schemas.outgoing import LossAccepted, LossRejected
 from schemas.reasons import Reason
 from workers.escrow.card_orders import store
 from workers.escrow.card_orders.decisions import refuse_loss
-from workers.escrow.card_orders.rebooking import rebook_orders
+from workers.escrow.card_orders.rebooking import rebook_orders, request_case_update
 from workers.escrow.clawbacks.part_store import find_adjustable_holds
 from workers.escrow.disputes.store import Order, lock_orders
 from workers.escrow.disputes.working_set import NotHeldYet
@@ -115,6 +115,8 @@ def _record(work: UnitOfWork, order: Order, data: LossEvent, event_id: str | Non
         return refused
     store.write_loss(work.connection, order.shop_id, order.order_id, data.loss_id, **values)
     store.mark_waiting(work.connection, order.shop_id, order.order_id, now=work.now)
+    if order.has_cases:
+        request_case_update(work, order.payment_id)
     answer_id = _accepted_id(order.shop_id, data)
     accepted = LossAccepted(
         loss_id=data.loss_id,

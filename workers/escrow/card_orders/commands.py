@@ -28,7 +28,7 @@ from schemas.losses import LossAssigned, LossShare, LossWithdrawn
 from workers.escrow.card_orders import store
 from workers.escrow.card_orders.assignments import LossEvent, Recorded, record_loss
 from workers.escrow.card_orders.losses import Losses
-from workers.escrow.card_orders.rebooking import rebook_orders
+from workers.escrow.card_orders.rebooking import rebook_orders, request_case_update
 from workers.escrow.clawbacks.booking import make_clawbacks, return_clawbacks
 from workers.escrow.clawbacks.part_store import AdjustableHold
 from workers.escrow.clawbacks.sharing import put_back, return_to_hold
@@ -93,6 +93,9 @@ class CancelRefund(RefundCommand):
         card_store.write_ended(work.connection, parts)
         card_store.write_open(work.connection, parts, now=work.now)
         booking.finish()
+        if order.requested_cases:
+            # A notice that stood for this refund now lacks its line. Queued before any release.
+            request_case_update(work, order.payment_id)
         losses.save(were_ended)
         resume_orders(work, [order.payment_id])
         emit_refund_failed(work, order, parts[0], cause_id, RefundState.CANCELLED.value)

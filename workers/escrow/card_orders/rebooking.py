@@ -10,6 +10,7 @@ shop can be paid 21.60, and the overdue scan retries it.
 
 from collections.abc import Collection
 from typing import Final
+from uuid import UUID
 
 from msgspec import structs
 
@@ -35,11 +36,16 @@ from workers.payment.settlements.store import find_orders
 _REASON: Final = "loss_assigned"
 
 
+def request_case_update(work: UnitOfWork, payment_id: UUID) -> None:
+    """Have an order's cases freeze what they must after a change that is no notice."""
+    work.command(ESCROW_RELEASE, UpdateCases(payment_ids=(payment_id,)))
+
+
 def request_rebooking(work: UnitOfWork, order: Order) -> None:
     """Have a locked card order booked again if its new refund may have changed more than its reserve."""
     if order.has_cases:
         # The refund's notice may have come first, and frozen the order.
-        work.command(ESCROW_RELEASE, UpdateCases(payment_ids=(order.payment_id,)))
+        request_case_update(work, order.payment_id)
     if not order.has_card_difference:
         return
     if store.mark_waiting(work.connection, order.shop_id, order.order_id, now=work.now) or not order.funded:

@@ -5,9 +5,9 @@ from datetime import datetime
 from typing import Final
 from uuid import UUID
 
-from sqlalchemy import Connection, select, update
+from sqlalchemy import Connection, exists, select, update
 
-from infra.postgres.tables import disputes
+from infra.postgres.tables import card_notices, disputes
 from ledger.states import DisputeState
 from workers.escrow.disputes.store import Order, mark_resolved
 
@@ -40,6 +40,15 @@ def find_freezes(connection: Connection, order: Order) -> list[CaseFreeze]:
         )
         for row in connection.execute(query.where(disputes.c.case_id.is_not(None)))
     ]
+
+
+def has_later_notice(connection: Connection, dispute_key: UUID, *, than: datetime) -> bool:
+    """Return whether a dispute is a freeze whose case has a notice that the shop sent after this time."""
+    d, n = disputes.c, card_notices.c
+    of_case = (n.shop_id == d.shop_id) & (n.order_id == d.order_id) & (n.case_id == d.case_id)
+    return bool(
+        connection.scalar(select(exists().where(d.dispute_key == dispute_key, of_case, n.sent_at > than)))
+    )
 
 
 def find_shop_dispute_ids(connection: Connection, order: Order) -> list[str]:

@@ -5,6 +5,7 @@ Each of them locks the hold's row first, as a release does, so each cent goes to
 """
 
 from collections.abc import Sequence
+from datetime import UTC, datetime
 from functools import partial
 
 import structlog
@@ -24,7 +25,7 @@ from schemas.outgoing import DisputeAccepted
 from schemas.reasons import Reason
 from workers.escrow.card_orders.disputes import find_named_sellers, record_opening, record_resolution
 from workers.escrow.card_orders.takeover import holds_to_refund
-from workers.escrow.disputes import store
+from workers.escrow.disputes import case_store, store
 from workers.escrow.disputes.decisions import (
     decide_dispute,
     decide_resolution,
@@ -338,7 +339,9 @@ def _resolve_dispute(
     named = find_named_sellers(work, order, data.dispute_id)
     asked = {SellerId(refund.seller_id): refund.amount for refund in data.refunds}
     decision, excess = decide_resolution(holds_to_refund(work, working_set, order), hold_ids, named, asked)
-    decision = refuse_unsupported_fees(work, data) or decision
+    decision = (
+        refuse_unsupported_fees(work, data) or _refuse_overtaken(work, event, data, dispute) or decision
+    )
     if isinstance(decision, Refused):
         _reject_resolution(work, event, decision)
         return True
@@ -358,6 +361,18 @@ def _resolve_dispute(
         ),
     )
     return True
+
+
+def _refuse_overtaken(
+    work: UnitOfWork, event: InboundEvent, data: DisputeResolved, dispute: store.Dispute
+) -> Refused | None:
+    """A case's next notice freezes again. If it has overtaken a replayed resolution, the freeze must stay."""
+    if data.refunds or not (event.is_replayed and event.message):
+        return None
+    signed_at = datetime.fromtimestamp(event.message.timestamp, UTC)
+    if case_store.has_later_notice(work.connection, dispute.dispute_key, than=signed_at):
+        return Refused(Reason.ALREADY_RESOLVED, "dispute_id: a later notice of its case has frozen it again")
+    return None
 
 
 def _reject_resolution(work: UnitOfWork, event: InboundEvent, refused: Refused) -> None:

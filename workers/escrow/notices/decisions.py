@@ -4,11 +4,14 @@ Pure rules for notices: what a case's notices add up to, and which held money it
 A notice never declares a refund; only the provider's report deducts. `ledger.card_cases` says who bears it.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Final
+
+from msgspec import structs
 
 from ledger.card_cases import (
     Case,
@@ -144,16 +147,22 @@ def find_freezing(
     Return the cases that freeze held money: open ones, and lost or refunded ones that lack their line.
 
     The shop's own refund is already reserved, so its notice freezes nothing, and its line counts for no other
-    case. The other lines count for the cases of their kind, the oldest first. `refunded_minor` is what the
-    shop has declared for each seller.
+    case. The other lines count for the cases of their kind, in the order in which these bear them. An
+    assignment takes its line before a case with shares does; one without may be that same loss.
+    `refunded_minor` is what the shop has declared for each seller.
     """
     expected, surplus_minor = _find_expected(cases, totals, refunded_minor)
-    left = _count_lines(cases, expected, find_deductions(totals, surplus_minor=surplus_minor))
-    freezing = [case for case in cases if case.outcome is _O.OPEN]
-    for case in sorted(cases, key=lambda case: (case.occurred_at_us, case.case_id)):
-        if expected.get(case.case_id) and case.outcome is not _O.ENDED:
-            left[case.kind] -= 1 if case.is_estimate else expected[case.case_id]
-            if left[case.kind] < 0 and case.outcome is not _O.OPEN:
+    deductions = partial(
+        find_deductions, structs.replace(totals, cases=tuple(cases)), surplus_minor=surplus_minor
+    )
+    of_unnamed = _count_lines(cases, expected, deductions())
+    of_named = _count_lines(cases, expected, deductions(assigned_minor=totals.assigned_minor))
+    freezing, needed = [case for case in cases if case.outcome is _O.OPEN], Counter[CaseKind]()
+    for case in list_standing(cases):
+        if expected[case.case_id] and case.outcome is not _O.ENDED:
+            needed[case.kind] += 1 if case.is_estimate else expected[case.case_id]
+            lines = of_named if case.shares else of_unnamed
+            if needed[case.kind] > lines[case.kind] and case.outcome is not _O.OPEN:
                 freezing.append(case)
     return freezing
 
@@ -194,7 +203,13 @@ def _count_lines(
     return {kind: minor + sum(spare.values()) - spare[kind] for kind, minor in booked.items()}
 
 
-def find_exposed_sellers(case: Case, splits_minor: Mapping[SellerId, int]) -> set[SellerId]:
-    """Return who may bear a case: its sellers, or all if their shares leave a part of it to nobody."""
-    is_named = sum(minor for _, minor in case.shares) == case.amount_minor
-    return {seller_id for seller_id, _ in case.shares} if is_named else set(splits_minor)
+def find_exposed_sellers(
+    case: Case, splits_minor: Mapping[SellerId, int], assigned_minor: Mapping[SellerId, int] | None = None
+) -> set[SellerId]:
+    """
+    Return who may bear a case: its sellers, or all if their shares leave a part of it to nobody.
+
+    `assigned_minor` is the assignment that has replaced its shares.
+    """
+    shares = assigned_minor or dict(case.shares)
+    return set(shares if sum(shares.values()) >= case.amount_minor else splits_minor)

@@ -7,16 +7,20 @@ case freezes nothing until its next notice.
 """
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Literal
 from uuid import UUID
 
+from msgspec import structs
+
 from accounting.journal.unit_of_work import UnitOfWork
 from ledger.card_cases import Case, CaseOutcome
+from ledger.card_totals import Totals
 from ledger.event_ids import dispute_answer_id
 from ledger.ids import SellerId, key_id
 from ledger.states import DisputeState, HoldState
 from schemas.outgoing import DisputeAccepted
+from workers.escrow.card_orders.store import Loss
 from workers.escrow.disputes import case_store, store
 from workers.escrow.disputes.case_store import CaseFreeze
 from workers.escrow.disputes.decisions import ProtectedHold
@@ -31,21 +35,16 @@ _ENDED = frozenset({HoldState.RELEASED, HoldState.CANCELLED})
 _ID_PREFIX, _ID_SUFFIX = 55, 8
 
 
-def update_freezes(work: UnitOfWork, order: store.Order, notices: Sequence[Notice]) -> None:
-    """Bring the freezes of a locked order in line with its notices. One that waits can only add to them."""
+def update_freezes(
+    work: UnitOfWork, order: store.Order, notices: Sequence[Notice], losses: Mapping[str, Loss]
+) -> None:
+    """Bring the freezes of a locked order in line with its notices and its losses."""
     connection = work.connection
     working_set = WorkingSet({}, {}, store.lock_holds_of(connection, [order.payment_id]), {})
     # An emptied hold counts: a reversal, or a refund's cancellation, fills it again.
     holds = [hold for hold in working_set.holds_of(order) if hold.state not in _ENDED]
-    refunded = {hold.seller_id: hold.refunded_minor - hold.taken_back_minor for hold in holds}
-    splits = {hold.seller_id: hold.amount_minor for hold in working_set.holds_of(order)}
-    totals = find_orders(connection, [order.payment_id])[order.payment_id].totals
-    freezing: dict[str, Case] = {}
-    sellers: dict[str, set[SellerId]] = defaultdict(set)
-    for counted in (notices, [notice for notice in notices if notice.is_applied]):
-        for case in find_freezing(decide_cases(counted, splits, order.currency), totals, refunded):
-            freezing[case.case_id] = case
-            sellers[case.case_id] |= find_exposed_sellers(case, splits)
+    totals = find_orders(connection, [order.payment_id])[order.payment_id].requested_totals
+    freezing, sellers = _find_freezing(order, working_set.holds_of(order), notices, losses, totals)
     freezes = case_store.find_freezes(connection, order)
     ended: list[CaseFreeze] = []
     for case_id, last in {notice.case_id: notice for notice in notices}.items():
@@ -70,6 +69,39 @@ def update_freezes(work: UnitOfWork, order: store.Order, notices: Sequence[Notic
         unfreeze_holds(work, working_set, order, freeze.dispute_key, freeze.dispute_id)
         _emit_change(work, order, freeze.dispute_id, "resolved")
     write_refunded(connection, list(working_set.changed.values()))
+
+
+def _find_freezing(
+    order: store.Order,
+    holds: Collection[ProtectedHold],
+    notices: Sequence[Notice],
+    losses: Mapping[str, Loss],
+    totals: Totals,
+) -> tuple[dict[str, Case], dict[str, set[SellerId]]]:
+    """Return the cases that freeze, and their sellers, by id. A notice that waits can only add to them."""
+    refunded = {
+        hold.seller_id: hold.refunded_minor - hold.taken_back_minor
+        for hold in holds
+        if hold.state not in _ENDED
+    }
+    splits = {hold.seller_id: hold.amount_minor for hold in holds}
+    # An assignment or a withdrawal with a case's id replaces its shares.
+    replaced = {
+        id_: None if loss.is_withdrawn else loss.shares
+        for id_, loss in losses.items()
+        if loss.shares or loss.is_withdrawn
+    }
+    freezing: dict[str, Case] = {}
+    sellers: dict[str, set[SellerId]] = defaultdict(set)
+    for counted in (notices, [notice for notice in notices if notice.is_applied]):
+        cases = [
+            structs.replace(case, shares=()) if case.case_id in replaced else case
+            for case in decide_cases(counted, splits, order.currency)
+        ]
+        for case in find_freezing(cases, totals, refunded):
+            freezing[case.case_id] = case
+            sellers[case.case_id] |= find_exposed_sellers(case, splits, replaced.get(case.case_id))
+    return freezing, sellers
 
 
 def _open(

@@ -6,8 +6,9 @@ suspended shop's notices freeze at once, like its disputes, and do nothing else 
 If the key of a waiting notice is revoked meanwhile, that is all it ever does.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from datetime import UTC, datetime
+from fractions import Fraction
 from functools import partial
 from typing import Final
 from uuid import UUID
@@ -16,6 +17,7 @@ from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.messaging.ingress import InboundEvent
 from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import ESCROW_RELEASE, PAYMENT_INTAKE
+from ledger.card_cases import CaseKind
 from ledger.ids import SellerId, key_id
 from schemas.notices import NoticeReported
 from schemas.outgoing import NoticeAccepted, NoticeRejected
@@ -136,7 +138,7 @@ def _update_orders(work: UnitOfWork, keys: Sequence[OrderKey]) -> dict[OrderKey,
     if is_finalized:
         rebook_orders(work, [one.order for one in cases.values() if one.write_cases()])
         for one in cases.values():
-            update_freezes(work, one.order, one.notices)
+            update_freezes(work, one.order, one.notices, one.losses)
     return cases
 
 
@@ -144,20 +146,21 @@ class _OrderCases:
     """A locked order with its notices. Creating it attaches early ones, and applies those that may be."""
 
     def __init__(
-        self, work: UnitOfWork, order: Order, holds: Iterable[ProtectedHold], *, is_finalized: bool
+        self, work: UnitOfWork, order: Order, holds: Collection[ProtectedHold], *, is_finalized: bool
     ) -> None:
         self._work, self.order, self._is_finalized = work, order, is_finalized
         self._splits_minor = {hold.seller_id: hold.amount_minor for hold in holds}
+        self._refunded_ids = {hold.seller_id for hold in holds if hold.refunded_minor > hold.taken_back_minor}
         connection = work.connection
         store.attach_notices(connection, order)
         self._is_active = store.is_shop_active(connection, order.shop_id)
         if is_finalized and self._is_active:
             store.mark_applied(connection, order, now=work.now)
-        self._losses = loss_store.find_losses(connection, order.shop_id, order.order_id)
+        self.losses = loss_store.find_losses(connection, order.shop_id, order.order_id)
         # A suspended shop's case has only its freeze.
         known_ids = {freeze.case_id for freeze in case_store.find_freezes(connection, order)}
-        known_ids.update(id_ for id_, loss in self._losses.items() if loss.case)
-        other_ids = {id_ for id_, loss in self._losses.items() if loss.case is None}
+        known_ids.update(id_ for id_, loss in self.losses.items() if loss.case)
+        other_ids = {id_ for id_, loss in self.losses.items() if loss.case is None}
         other_ids.update(case_store.find_shop_dispute_ids(connection, order))
         notices = store.find_notices(connection, order.shop_id, order.order_id)
         new_ids = {notice.case_id for notice in notices} - known_ids
@@ -173,7 +176,7 @@ class _OrderCases:
         changed = [
             case
             for case in decide_cases(applied, self._splits_minor, order.currency)
-            if case.case_id not in self._losses or self._losses[case.case_id].case != case
+            if case.case_id not in self.losses or self.losses[case.case_id].case != case
         ]
         for case in changed:
             loss_store.write_case(work.connection, order.shop_id, order.order_id, case)
@@ -185,25 +188,37 @@ class _OrderCases:
         """Return what a shop would not expect of its accepted notice."""
         if data.case_id in self._ignored_ids:
             return "case_id: the case began with `dispute.opened` or `loss.assigned`, and must end that way"
-        warnings, loss = [], self._losses.get(data.case_id)
+        warnings = []
         if not self._is_finalized:
             warnings.append("the notice has no effect until Holdfast's upgrade is finalized")
         elif not self._is_active:
             warnings.append("the shop is suspended, so the notice can only freeze until it is resumed")
-        if stranger := find_stranger([share.seller_id for share in data.shares or ()], self._splits_minor):
-            warnings.append(f"shares: {stranger} is not a seller of this order, so the shares are ignored")
-        elif data.shares and loss and (loss.shares or loss.is_withdrawn):
-            warnings.append("shares: the `loss.assigned` or `loss.withdrawn` with this id replaces them")
-        elif data.shares and self._find_named(data.case_id) != {one.seller_id for one in data.shares}:
-            warnings.append("shares: a later notice has replaced them, and a repeat changes nothing")
+        if data.shares and (problem := self._check_shares(data)):
+            warnings.append(f"shares: {problem}")
         if data.currency != self.order.currency:
             warnings.append(f"currency: the order is in {self.order.currency}, so the amount is ignored")
         return "; ".join(warnings) or None
 
-    def _find_named(self, case_id: str) -> set[SellerId]:
-        notices = [notice for notice in self.notices if notice.case_id == case_id]
+    def _check_shares(self, data: NoticeReported) -> str | None:
+        shares = {SellerId(share.seller_id): share.amount for share in data.shares or ()}
+        if stranger := find_stranger(shares, self._splits_minor):
+            return f"{stranger} is not a seller of this order, so the shares are ignored"
+        if (loss := self.losses.get(data.case_id)) and (loss.shares or loss.is_withdrawn):
+            return "the `loss.assigned` or `loss.withdrawn` with this id replaces them"
+        notices = [notice for notice in self.notices if notice.case_id == data.case_id]
         naming = find_naming_notice(notices, self._splits_minor)
-        return set(naming.shares if naming else ())
+        if naming is None or _proportions(naming.shares) != _proportions(shares):
+            return "a later notice has replaced them, and a repeat changes nothing"
+        if data.kind == CaseKind.REFUND and (refunded := self._refunded_ids & shares.keys()):
+            return (
+                f"{min(refunded)} has a declared refund. If this notice reports it, send `loss.withdrawn`"
+                " with the case's id, or that seller may bear another refund too"
+            )
+        return None
+
+
+def _proportions(shares: Mapping[SellerId, int]) -> dict[SellerId, Fraction]:
+    return {seller_id: Fraction(minor, sum(shares.values())) for seller_id, minor in shares.items()}
 
 
 def _answer_id(event: InboundEvent) -> UUID:

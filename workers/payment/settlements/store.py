@@ -511,7 +511,7 @@ _REFUNDS_OF_PAYMENT: Final = f"""
 """
 # For each named seller: the split less refunds, and their part of each loss, as booked and as requested.
 _SHARES_OF_PAYMENT: Final = f"""
-    SELECT json_agg(json_build_array(h.seller_id, h.amount_minor - (
+    SELECT json_agg(json_build_array(h.seller_id, h.amount_minor, h.amount_minor - (
                SELECT coalesce(sum(part.amount_minor - part.cancelled_minor), 0)
                FROM refunds AS r JOIN refund_parts AS part USING (refund_key)
                WHERE (r.shop_id, r.order_id, part.hold_id) = (p.shop_id, p.order_id, h.hold_id)
@@ -636,7 +636,12 @@ def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
 
 
 def _share(
-    seller_id: SellerId, room_minor: int, parts: Sequence[tuple[bool, str, int, int]], *, is_booked: bool
+    seller_id: SellerId,
+    split_minor: int,
+    room_minor: int,
+    parts: Sequence[tuple[bool, str, int, int]],
+    *,
+    is_booked: bool,
 ) -> Share:
     own = [part[1:] for part in parts if part[0] == is_booked]
     return Share(
@@ -646,6 +651,7 @@ def _share(
         withdrawn_minor=sum(minor for kind, minor, _ in own if kind == "withdrawn"),
         disputed_minor=max((minor for kind, minor, _ in own if kind == "open"), default=0),
         won=tuple(sorted((minor, until_minor) for kind, minor, until_minor in own if kind == "won")),
+        split_minor=split_minor,
     )
 
 

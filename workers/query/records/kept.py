@@ -82,8 +82,12 @@ def _read_booked(order: OrderStatus, of_hold: Mapping[UUID, Row[Any]]) -> dict[S
 def _project(
     order: OrderStatus, card: CardOrder, cases: Sequence[Case], of_hold: Mapping[UUID, Row[Any]]
 ) -> dict[SellerId, int]:
+    requested = {hold.seller_id: of_hold[hold.hold_id].requested_minor for hold in order.holds}
     outlook = Outlook(
         rooms_minor={hold.seller_id: hold.amount_minor - hold.refunded_minor for hold in order.holds},
-        requested_minor={hold.seller_id: of_hold[hold.hold_id].requested_minor for hold in order.holds},
+        requested_minor=requested,
+        resolved_minor={
+            one.seller_id: max(0, one.refunded_minor - requested[one.seller_id]) for one in order.holds
+        },
     )
     return decide_kept(structs.replace(card.requested_totals, cases=tuple(cases)), outlook)

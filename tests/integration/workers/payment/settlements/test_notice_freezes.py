@@ -1,9 +1,13 @@
 """What a notice does while its case lasts. The cart is A 60.00 and B 40.00, and commission is 10 %."""
 
+import time
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import patch
 
 import pytest
+from msgspec import structs
 
+from ledger.card_cases import reduce_lines
 from tests.integration.workers.payment.settlements.card_support import (
     emitted,
     of,
@@ -14,7 +18,7 @@ from tests.integration.workers.payment.settlements.card_support import (
 )
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import audit_findings, line, notice_reported
-from tests.workflow_support.events import order_paid, register_signers
+from tests.workflow_support.events import an_event, order_paid, register_signers
 from tests.workflow_support.harness import unfinalized
 from workers.escrow.card_orders.commands import AssignLoss, CancelRefund, WithdrawLoss
 from workers.escrow.intake import receive_escrow_events
@@ -124,8 +128,8 @@ def test_the_notice_of_the_shops_own_refund_freezes_only_until_its_request(shop,
 
 def test_the_overdue_scan_ends_a_freeze_whose_command_was_lost(shop, order, monkeypatch):
     shop.notify(order, "r", "refund refunded", 3_000)
-    with monkeypatch.context() as patch:
-        patch.setattr("tests.workflow_support.harness.update_cases", lambda *_: None)
+    with monkeypatch.context() as lost:
+        lost.setattr("tests.workflow_support.harness.update_cases", lambda *_: None)
         shop.settle(line("refund", order, -3_000))
     assert frozen(shop) == "ab"
     scan(shop)
@@ -221,6 +225,104 @@ def test_a_notice_cannot_undo_what_operators_have_assigned_to_its_case(shop, ord
     shop.command(AssignLoss(shop=shop.id, loss="x", order=order["order_id"], parts=["b=4000"], why="ticket"))
     shop.notify(order, "x", "dispute lost", 4_000, shares={"a": 4_000}, minute=1)
     assert (has(shop), "replaces" in answer(shop)["warning"]) == ([6_000, 0], True)
+
+
+def test_the_freeze_follows_an_assignment_until_the_line_is_booked(shop, order):
+    shop.notify(order, "x", "dispute open", 4_000, shares={"a": 4_000})
+    shop.command(AssignLoss(shop=shop.id, loss="x", order=order["order_id"], parts=["b=4000"], why="ticket"))
+    shop.harness.run()
+    assert (frozen(shop), audit_findings(shop.harness.engine)) == ("b", {})
+    shop.notify(order, "x", "dispute lost", 4_000, minute=1)
+    shop.release(order)
+    assert (of(shop, "a"), of(shop, "b")) == ({"available": 5_400}, {"held": 4_000})
+    shop.settle(line("chargeback", order, -4_000))
+    assert (frozen(shop), has(shop)) == ("", [5_400, 0])
+
+
+def test_an_assigned_losses_line_ends_no_other_cases_freeze(shop, order):
+    shop.assign(order, "old", B)
+    shop.settle(line("refund", order, -4_000))
+    shop.notify(order, "r", "refund refunded", 4_000, shares={"a": 4_000})
+    shop.release(order)
+    assert of(shop, "a") == {"held": 6_000}
+    shop.settle(line("refund", order, -4_000))
+    assert (of(shop, "a"), has(shop)) == ({"available": 1_800}, [1_800, 0])
+
+
+def test_a_line_ends_the_freeze_of_the_case_whose_sellers_bear_it(shop, order):
+    shop.notify(order, "r1", "refund refunded", 4_000)
+    shop.notify(order, "r2", "refund refunded", 4_000, shares=B, minute=1)
+    shop.settle(line("refund", order, -4_000))
+    shop.release(order)
+    assert of(shop, "a") == {"held": 6_000}
+    shop.settle(line("refund", order, -4_000))
+    assert (of(shop, "a"), has(shop)) == ({"available": 1_800}, [1_800, 0])
+
+
+def test_a_notice_freezes_once_the_refund_that_it_stood_for_is_cancelled(shop, order):
+    refund_id = request(shop, order, {"a": 3_000})
+    shop.notify(order, "r", "refund refunded", 3_000)
+    shop.command(CancelRefund(shop=shop.id, refund=refund_id, why="declared in error"))
+    shop.harness.run()
+    shop.release(order)
+    assert (frozen(shop), has(shop)) == ("ab", [6_000, 4_000])
+
+
+def test_shares_for_the_shops_own_refund_get_a_warning_whose_remedy_works(shop, order):
+    request(shop, order, {"b": 2_000})
+    shop.notify(order, "own", "refund refunded", 2_000, shares={"b": 2_000})
+    assert "send `loss.withdrawn`" in answer(shop)["warning"]
+    shop.notify(order, "r", "refund refunded", 2_000, shares={"a": 2_000}, minute=1)
+    assert "warning" not in answer(shop)
+    shop.settle(line("refund", order, -2_000), line("refund", order, -2_000))
+    send(shop, "loss.withdrawn", loss_id="own", order_id=order["order_id"])
+    assert (frozen(shop), has(shop)) == ("", [4_000, 2_000])
+
+
+def test_a_division_that_a_later_notice_outranks_gets_a_warning(shop, order):
+    shop.notify(order, "x", "dispute lost", 5_000, shares={"a": 4_000, "b": 1_000}, minute=1)
+    shop.notify(order, "x", "dispute open", 2_500, shares={"a": 2_000, "b": 500})
+    assert "warning" not in answer(shop)
+    shop.notify(order, "x", "dispute lost", 5_000, shares={"a": 1_000, "b": 4_000})
+    assert "a later notice has replaced them" in answer(shop)["warning"]
+
+
+@pytest.mark.parametrize("is_overtaken", [False, True])
+def test_a_replayed_resolution_does_not_end_the_freeze_of_a_later_notice(shop, order, is_overtaken):
+    with patch("time.time", return_value=time.time() - 3_600):
+        first = notice_reported(shop.id, order, "x", "inquiry open", 6_000, shares=A)
+    first = structs.replace(first, is_replayed=True)
+    later = notice_reported(shop.id, order, "x", "dispute open", 6_000, shares=A, minute=5)
+    shop.harness.send_buyer_requests(later if is_overtaken else first)
+    resolution = {"dispute_id": emitted(shop, "hold.frozen")[0]["dispute_id"], "refunds": []}
+    with patch("time.time", return_value=time.time() - 1_800):
+        resolved = an_event(f"/shops/{shop.id}", "dispute.resolved", resolution)
+    shop.harness.send_buyer_requests(structs.replace(resolved, is_replayed=True))
+    assert frozen(shop) == "a" * is_overtaken
+    shop.harness.send_buyer_requests(first if is_overtaken else later)
+    shop.release(order)
+    assert (of(shop, "a"), of(shop, "b")) == ({"held": 6_000}, {"available": 3_600})
+
+
+def test_a_declared_refund_that_is_charged_back_instead_takes_no_other_sellers_line(shop, order):
+    request(shop, order, {"a": 2_000})
+    shop.notify(order, "x", "dispute lost", 2_000)
+    shop.notify(order, "r", "refund refunded", 4_000, shares=B)
+    shop.settle(line("chargeback", order, -2_000), line("refund", order, -4_000))
+    # The shop may still pay its refund, and the chargeback then falls on A.
+    assert (has(shop), frozen(shop)) == ([4_000, 0], "a")
+
+
+def test_a_later_notice_corrects_a_division_that_took_refund_lines_first(shop, order):
+    """The upgrade notes give this remedy."""
+    with patch("ledger.card_totals.reduce_lines", lambda _cases, *given: reduce_lines((), *given)):
+        shop.notify(order, "x", "dispute lost", 2_000)
+        shop.assign(order, "x", {"a": 2_000})
+        shop.notify(order, "r", "refund refunded", 4_000, shares=B)
+        shop.settle(line("chargeback", order, -2_000), line("refund", order, -4_000))
+    assert order["order_id"] in str(audit_findings(shop.harness.engine))
+    shop.notify(order, "r", "refund refunded", 4_000, minute=1)
+    assert (has(shop), frozen(shop), audit_findings(shop.harness.engine)) == ([4_000, 0], "", {})
 
 
 def test_operators_can_withdraw_a_false_case(shop, order):

@@ -129,6 +129,14 @@ STORIES = {
         ],
         *({"a": 4_500, "b": 0}, 2_000),
     ),
+    **{
+        f"dispute {id_} is assigned, beside a refund": (
+            *(CART, [PAID, *lost(id_, 2_000), ("assign", {"a": 2_000}), *refund("r", 4_000, B)]),
+            *({"a": 3_600, "b": 0}, 0),
+        )
+        # The first has the assignment's id.
+        for id_ in ("loss", "x")
+    },
     "out of stock, and captured in part": (
         *(CART, [("payment", 6_000), ("request", B), *case("r", ("refund refunded", 4_000, None))]),
         *({"a": 5_400, "b": 0}, 0),
@@ -148,7 +156,11 @@ def draw_story(chance):
         shares, half = {seller: minor}, minor // 2
         facts += {
             "own": [("request", shares), *refund(id_, minor)],
-            "assigned": [("assign", shares), (chance.choice(("refund", "chargeback")), minor)],
+            # With or without its notices.
+            "assigned": [
+                ("assign", shares),
+                *chance.choice((refund, lost))(id_, minor)[: chance.choice((1, 3))],
+            ],
             "less": [
                 *(("chargeback", minor), ("chargeback_reversal", half)),
                 *case(id_, ("dispute open", minor, shares), ("dispute lost", half, None)),

@@ -77,6 +77,25 @@ def test_a_suspended_shops_notice_counts_while_it_waits(shop, kept):
     assert kept(shop, order) == [0, 4_000]
 
 
+def test_a_notice_that_waits_makes_nothing_ship(shop, kept):
+    order = shop.order(splits=CART)
+    shop.notify(order, "re", "refund refunded", 6_000, shares=A)
+    shop.harness.execute("UPDATE shops SET state = 'suspended' WHERE shop_id = :id", id=shop.id)
+    shop.notify(order, "re", "refund refunded", 6_000, shares={"b": 4_000}, minute=1)
+    assert kept(shop, order) == [0, 4_000]
+    shop.notify(order, "re", "refund failed", 6_000, minute=2)
+    assert kept(shop, order) == [0, 4_000]
+
+
+def test_a_resolution_hides_no_other_sellers_refund(shop, kept):
+    order = shop.order(splits=CART)
+    shop.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1", seller_ids=["a"]))
+    resolution = {"dispute_id": "d-1", "refunds": [{"seller_id": "a", "amount": 1_000}]}
+    shop.harness.send_buyer_requests(an_event(f"/shops/{shop.id}", "dispute.resolved", resolution))
+    shop.notify(order, "re", "refund refunded", 4_000, shares={"b": 4_000})
+    assert kept(shop, order) == [5_000, 0]
+
+
 def test_a_buyers_dispute_stops_its_part_beside_a_case(shop, kept):
     order = shop.order(splits=CART)
     shop.notify(order, "re", "refund refunded", 5_000, shares={"a": 3_000, "b": 2_000})

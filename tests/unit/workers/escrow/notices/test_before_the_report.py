@@ -1,0 +1,108 @@
+"""
+Random cases on a cart of A 60.00 and B 40.00, with every notice but only some of their lines.
+
+What each seller must end with is plain arithmetic. The freezes and `kept` must not wait for the report.
+"""
+
+import random
+from collections import Counter
+from itertools import combinations
+
+import pytest
+
+from ledger.card_cases import Case, CaseKind, CaseOutcome
+from ledger.card_outlook import Outlook, decide_kept
+from ledger.card_totals import Share, Totals, decide_position, divide_chargeback
+from workers.escrow.notices.decisions import find_exposed_sellers, find_freezing
+
+CART = {"A": 60_00, "B": 40_00}
+KINDS = ("own", "resolved", "assigned", "assigned case", *2 * ("refunded", "lost"))
+
+
+class Story:
+    """Each event takes 10.00 or 20.00 of one seller, and has one line."""
+
+    def __init__(self, chance):
+        self.cases, self.lines, self.ends_with, self.replaced = [], [], dict(CART), {}
+        self.requested, self.resolved, self.assigned = Counter(), Counter(), Counter()
+        for id_, kind in zip("wxyz", chance.sample(KINDS, chance.randint(2, 4)), strict=False):
+            seller, minor = chance.choice("AB"), chance.choice((10_00, 20_00))
+            if minor <= self.ends_with[seller]:
+                self.ends_with[seller] -= minor
+                self._add(id_, kind, seller, minor, chance)
+
+    def _add(self, id_, kind, seller, minor, chance):
+        is_refund = kind in {"own", "refunded"} or (kind != "lost" and chance.random() < 0.5)
+        self.lines.append((is_refund, minor))
+        of_shop = {"own": self.requested, "resolved": self.resolved}.get(kind, self.assigned)
+        if kind not in {"refunded", "lost"}:
+            of_shop[seller] += minor
+        if kind == "assigned case":
+            self.replaced[id_] = {seller: minor}
+        if kind not in {"resolved", "assigned"}:
+            state = ("refund", "refunded") if is_refund else ("dispute", "lost")
+            shares = ((seller, minor),) if kind in {"refunded", "lost"} else ()
+            at = chance.randrange(4)
+            self.cases.append(Case(id_, CaseKind(state[0]), CaseOutcome(state[1]), minor, at, shares))
+
+    @property
+    def declared(self):
+        return self.requested + self.resolved
+
+    @property
+    def rooms(self):
+        return {id_: minor - self.declared[id_] for id_, minor in CART.items()}
+
+    @property
+    def named(self):
+        return sum((Counter(dict(case.shares)) for case in self.cases), Counter())
+
+    def totals(self, lines):
+        return Totals(
+            amount_minor=100_00,
+            paid_minor=100_00,
+            declared_minor=self.declared.total(),
+            deducted_minor=sum(minor for _, minor in lines),
+            charged_back_minor=sum(minor for is_refund, minor in lines if not is_refund),
+            shares=tuple(
+                Share(id_, room, self.assigned[id_], 0, split_minor=CART[id_])
+                for id_, room in self.rooms.items()
+            ),
+            cases=tuple(self.cases),
+        )
+
+    def has(self, totals):
+        borne = divide_chargeback(totals, decide_position(totals), self.rooms)
+        return {id_: room - borne[id_] for id_, room in self.rooms.items()}
+
+    def frozen(self, totals):
+        freezing = find_freezing(self.cases, totals, self.declared)
+        return {
+            id_ for one in freezing for id_ in find_exposed_sellers(one, CART, self.replaced.get(one.case_id))
+        }
+
+    def kept(self, totals):
+        return decide_kept(totals, Outlook(self.rooms, self.requested, self.resolved))
+
+
+@pytest.fixture(scope="module")
+def stories():
+    chance = random.Random(1)  # noqa: S311
+    return [Story(chance) for _ in range(1_000)]
+
+
+def test_with_all_lines_each_seller_bears_their_own_and_nothing_is_frozen(stories):
+    # A case that names a resolution's seller may report that resolution, so such a story has two readings.
+    for story in (story for story in stories if not story.named & story.resolved):
+        totals = story.totals(story.lines)
+        found = story.has(totals), story.kept(totals), story.frozen(totals)
+        assert found == (story.ends_with, story.ends_with, set()), vars(story)
+
+
+def test_while_lines_are_missing_a_named_seller_neither_ships_nor_gets_their_share(stories):
+    for story in (story for story in stories if story.named and not story.named & story.declared):
+        for lines in (one for size in range(len(story.lines)) for one in combinations(story.lines, size)):
+            totals = story.totals(lines)
+            assert story.kept(totals) == story.ends_with, (vars(story), lines)
+            for id_ in CART.keys() - story.frozen(totals):
+                assert story.has(totals)[id_] <= story.rooms[id_] - story.named[id_], (vars(story), lines)
