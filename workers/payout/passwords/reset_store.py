@@ -222,23 +222,23 @@ def undecided_resets_sql(seller: str) -> str:
 
     One counts even if it was refused, or a password change or time has ended it: a thief can cause all three.
     An approved reset decides the request that was open, and those refused in the week before, unless it is
-    cancelled. A proposal that was only cancelled along with another event's request is not decided.
+    cancelled. A proposal or reset that was only cancelled with another event's request decides nothing.
     """
     whose = f"(shop_id, seller_id) = ({seller}.shop_id, {seller}.seller_id)"
+    went_with_another = f"""EXISTS (
+        SELECT FROM reset_requests
+        WHERE {whose} AND is_declined AND ended_at = reset.cancelled_at AND event_id <> reset.event_id)"""
     return f"""
         SELECT event_id, requested_at AS at, {is_refused_sql("asked")} AS is_refused
         FROM reset_requests AS asked
         WHERE {whose} AND NOT is_declined AND NOT EXISTS (
-            SELECT FROM password_resets WHERE {whose} AND (
-                decided_at = asked.ended_at
+            SELECT FROM password_resets AS reset WHERE {whose} AND (
+                decided_at = asked.ended_at AND NOT {went_with_another}
                 OR {is_refused_sql("asked")} AND cancelled_at IS NULL AND decided_at > asked.requested_at
                    AND decided_at < asked.requested_at + make_interval(days => {REQUEST_MAX_AGE.days})))
         UNION ALL
-        SELECT event_id, proposed_at, false FROM password_resets AS proposed
-        WHERE {whose} AND decided_at IS NULL AND (cancelled_at IS NULL OR EXISTS (
-            SELECT FROM reset_requests
-            WHERE {whose} AND is_declined AND ended_at = proposed.cancelled_at
-              AND event_id <> proposed.event_id))"""
+        SELECT event_id, proposed_at, false FROM password_resets AS reset
+        WHERE {whose} AND decided_at IS NULL AND (cancelled_at IS NULL OR {went_with_another})"""
 
 
 @dataclass(frozen=True, slots=True)

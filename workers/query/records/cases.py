@@ -95,17 +95,9 @@ def _notice(row: Row[Any]) -> Notice:
 
 
 def _decide(order: Row[Any], notices: list[Notice]) -> list[Case]:
-    """
-    Leave out the cases that began with other events. An assignment replaces its case's shares.
-
-    A notice that waits may come from a stolen key. It counts only if the buyer gets more back by it.
-    """
-    applied = [notice for notice in notices if notice.is_applied]
-    cases = {case.case_id: case for case in decide_cases(notices, order.splits, order.currency)}
-    for case in decide_cases(applied, order.splits, order.currency):
-        cases[case.case_id] = max(case, cases[case.case_id], key=lambda one: one.stands * one.amount_minor)
+    """Leave out the cases that began with other events. An assignment replaces its case's shares."""
     return [
         structs.replace(case, shares=()) if case.case_id in order.assigned else case
-        for case in cases.values()
+        for case in decide_cases(notices, order.splits, order.currency)
         if case.case_id in order.known or not began_with_other_events(case.case_id, order.other_ids)
     ]

@@ -171,6 +171,17 @@ def test_declining_the_thiefs_request_does_not_decide_the_owners_proposed_one(sh
     assert (shop.left_out(), shop.paid()) == ({}, [6_000])
 
 
+def test_declining_the_thiefs_request_does_not_decide_the_owners_approved_one(shop):
+    owners = ask(shop, seller := shop.seller())
+    agree(shop, seller, owners, "ada", "ben")
+    ask(shop, seller)
+    assert owners in decline(shop, seller).text
+    name = shop.withdraw(seller)
+    assert (shop.left_out(), shop.paid()) == ({name: ["reset_requested"]}, [])
+    decline(shop, seller, owners)
+    assert (shop.left_out(), shop.paid()) == ({}, [6_000])
+
+
 def test_a_request_that_has_ended_is_declined_by_its_event(shop):
     remembers, waits = shop.seller(), shop.seller()
     events = {remembers: ask(shop, remembers), waits: ask(shop, waits, days_ago=8)}
