@@ -68,6 +68,8 @@ _SYMBOLS: Final[dict[str, tuple[str, ...]]] = {
 # $.50 is 0.50, and release 0.9 read it so after these symbols and a currency's code. After any other, the
 # point may belong to the symbol, as in Rs.500.
 _BEFORE_A_FRACTION: Final = frozenset({"€", "£", "R$", "US$", "$", "zł", "z³", "¥", "￥", "kr.", "kr"})
+# People write INR.500 as they write Rs.500.
+_CODES_WITH_A_POINT: Final = frozenset({"IDR", "INR", "LKR", "NPR", "PKR"})
 _FRACTION: Final = re.compile(r"\s*[.,]")
 # The codec in which spreadsheets save CSV in a currency's country, and its usual name.
 _ENCODINGS: Final = {
@@ -231,7 +233,7 @@ def _without_symbol(amount: str, currency: str) -> str:
         sign, amount = "-", amount[1:]
     for symbol in (currency, *_SYMBOLS.get(currency, ())):
         is_ambiguous = amount.startswith(symbol) and _FRACTION.match(amount, len(symbol))
-        if not is_ambiguous or symbol == currency or symbol in _BEFORE_A_FRACTION:
+        if not is_ambiguous or symbol in {currency} - _CODES_WITH_A_POINT or symbol in _BEFORE_A_FRACTION:
             amount = amount.removeprefix(symbol).removesuffix(symbol).strip()
     return sign + amount
 

@@ -82,6 +82,7 @@ def test_amounts_are_in_the_major_units_of_their_currency(currency, cell, minor)
             (f"a;{row}", "^line 2: amount .* is not a plain number$")
             for row in ("₹.500;INR", "₹ .500/-;INR", "₨.500;PKR", "Rs .500;INR", "RM.50;MYR", "RM,50;MYR")
         ),
+        ("a;INR.500;INR", "^line 2: amount .* is not a plain number$"),
         ("a;₹1.250;INR", "may have decimals or a thousands separator"),
         ("a;? 1,25,000.00;INR", "is not a plain number; .*save it as CSV in UTF-8"),
         ("a;;EUR", "line 2: amount is empty"),
