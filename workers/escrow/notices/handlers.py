@@ -17,7 +17,7 @@ from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.messaging.ingress import InboundEvent
 from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import ESCROW_RELEASE, PAYMENT_INTAKE
-from ledger.card_cases import CaseKind
+from ledger.card_cases import CaseKind, CaseOutcome
 from ledger.ids import SellerId, key_id
 from schemas.notices import NoticeReported
 from schemas.outgoing import NoticeAccepted, NoticeRejected
@@ -195,6 +195,14 @@ class _OrderCases:
             warnings.append("the shop is suspended, so the notice can only freeze until it is resumed")
         if data.shares and (problem := self._check_shares(data)):
             warnings.append(f"shares: {problem}")
+        loss, is_reversed = (
+            self.losses.get(data.case_id),
+            data.outcome in {CaseOutcome.WON, CaseOutcome.FAILED},
+        )
+        if is_reversed and loss and loss.shares and not loss.is_withdrawn:
+            warnings.append(
+                "outcome: the `loss.assigned` with this id stands until you send `loss.withdrawn`"
+            )
         if data.currency != self.order.currency:
             warnings.append(f"currency: the order is in {self.order.currency}, so the amount is ignored")
         return "; ".join(warnings) or None

@@ -90,4 +90,7 @@ def _project(
             one.seller_id: max(0, one.refunded_minor - requested[one.seller_id]) for one in order.holds
         },
     )
-    return decide_kept(structs.replace(card.requested_totals, cases=tuple(cases)), outlook)
+    applied = decide_kept(card.requested_totals, outlook)
+    reported = decide_kept(structs.replace(card.requested_totals, cases=tuple(cases)), outlook)
+    # A notice that waits may come from a stolen key, so it can only lower an amount.
+    return {seller_id: min(minor, applied[seller_id]) for seller_id, minor in reported.items()}

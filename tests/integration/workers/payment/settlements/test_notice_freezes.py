@@ -225,6 +225,8 @@ def test_a_notice_cannot_undo_what_operators_have_assigned_to_its_case(shop, ord
     shop.command(AssignLoss(shop=shop.id, loss="x", order=order["order_id"], parts=["b=4000"], why="ticket"))
     shop.notify(order, "x", "dispute lost", 4_000, shares={"a": 4_000}, minute=1)
     assert (has(shop), "replaces" in answer(shop)["warning"]) == ([6_000, 0], True)
+    shop.notify(order, "x", "dispute won", 4_000, minute=2)
+    assert "stands until you send `loss.withdrawn`" in answer(shop)["warning"]
 
 
 def test_the_freeze_follows_an_assignment_until_the_line_is_booked(shop, order):

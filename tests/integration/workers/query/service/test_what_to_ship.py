@@ -81,8 +81,8 @@ def test_a_notice_that_waits_makes_nothing_ship(shop, kept):
     order = shop.order(splits=CART)
     shop.notify(order, "re", "refund refunded", 6_000, shares=A)
     shop.harness.execute("UPDATE shops SET state = 'suspended' WHERE shop_id = :id", id=shop.id)
-    shop.notify(order, "re", "refund refunded", 6_000, shares={"b": 4_000}, minute=1)
-    assert kept(shop, order) == [0, 4_000]
+    shop.notify(order, "re", "refund refunded", 6_001, shares={"b": 4_000}, minute=1)
+    assert kept(shop, order) == [0, 0]
     shop.notify(order, "re", "refund failed", 6_000, minute=2)
     assert kept(shop, order) == [0, 4_000]
 
