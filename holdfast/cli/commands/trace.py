@@ -144,7 +144,7 @@ def _print_status(subject: str, history: History) -> None:
         print_line(f"{subject} is {status.state}" + (f"; it waits: {cause}" if cause else ""))
     if isinstance(status, WithdrawalStatus) and status.warnings is not None:
         for one in status.warnings:
-            print_line(f"warning: {one.sentence}")
+            print_line(f"warning: {one.message}")
         print_line(f"not checked here: {NEEDS_THE_KEY}")
 
 

@@ -81,7 +81,7 @@ def show_proposal(
         explanation=_explain(proposal["command"]),
         options=as_pairs(proposal["content"]),
         changes=[describe_action(action) for action in proposal["effect"] or ()],
-        done=done and [describe_action(action) for action in done],
+        done=None if done is None else [describe_action(action) for action in done],
         has_list=listed is not None,
         batch=listed if isinstance(listed, BatchList) else None,
         output=(empty_batch.printed or "").splitlines() if empty_batch else [],

@@ -217,7 +217,7 @@ class _OrderCases:
         naming = find_naming_notice(notices, self._splits_minor)
         if naming is None or _proportions(naming.shares) != _proportions(shares):
             return "a later notice has replaced them, and a repeat changes nothing"
-        if data.kind == CaseKind.REFUND and (refunded := self._refunded_ids & shares.keys()):
+        if CaseKind(data.kind) is CaseKind.REFUND and (refunded := self._refunded_ids & shares.keys()):
             return (
                 f"{min(refunded)} has a declared refund. If this notice reports it, send `loss.withdrawn`"
                 " with the case's id, or that seller may bear another refund too"

@@ -90,7 +90,7 @@ def read_warning_facts(
 
 def _as_fact(warning: ReviewWarning, *, is_current: bool) -> tuple[str, str]:
     label = "Limit" if warning.cause in LIMITS else WARNING
-    return label, warning.sentence if is_current else f"found with the proposal: {warning.sentence}"
+    return label, warning.message if is_current else f"found with the proposal: {warning.message}"
 
 
 def _describe_mismatch(shop_id: ShopId, seller_id: SellerId) -> tuple[str, str]:

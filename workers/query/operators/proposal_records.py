@@ -517,7 +517,7 @@ def _withdrawal_batch(about: _Proposal) -> Iterator[Record]:
         return one["withdrawal"], "; ".join([text, *map(_words, one.get("reasons", ()))])
 
     if resets := sorted(find_resets(batch).items()):
-        warnings = ((WARNING, f"seller {seller}: {one.sentence}") for seller, one in resets)
+        warnings = ((WARNING, f"seller {seller}: {one.message}") for seller, one in resets)
         yield _record("Recent password resets", *warnings)
     largest = sorted(batch["approved"], key=lambda one: -one["amount"])[:_LARGEST_SHOWN]
     yield _record("Largest withdrawals", *map(describe, largest))

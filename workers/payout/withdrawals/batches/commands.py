@@ -81,7 +81,7 @@ class ApproveWithdrawalBatch(Command):
         facts = [("To rule out first", "false enrolments, which the shop's limit guards against")]
         revoked_at = find_key_revoked_at(connection, self.shop)
         if revoked_at is not None and revoked_at > read_now(connection) - RECENT:
-            facts.insert(0, (WARNING, ReviewWarning(Cause.KEY_REVOKED, utc(revoked_at)).sentence))
+            facts.insert(0, (WARNING, ReviewWarning(Cause.KEY_REVOKED, utc(revoked_at)).message))
         return facts
 
     def execute(self, context: Context) -> Result:
@@ -195,13 +195,13 @@ class ApproveWithdrawalBatch(Command):
         shared = [
             f"these sellers share an account number: {', '.join(one)}" for one in data["shared_accounts"]
         ]
-        resets = [f"warning: seller {seller}: {one.sentence}" for seller, one in find_resets(data).items()]
+        resets = [f"warning: seller {seller}: {one.message}" for seller, one in find_resets(data).items()]
         return [summary, *resets, *shared, *([left_out] if rows else [])]
 
 
 def _warn_of_selection(selection: Selection) -> list[str]:
     """Summarize the warnings about the approvable withdrawals. The proposal's records name every seller."""
-    warnings = [one.sentence for one in set(selection.find(Cause.KEY_REVOKED).values())]
+    warnings = [one.message for one in set(selection.find(Cause.KEY_REVOKED).values())]
     if sellers := selection.find(Cause.PASSWORD_RESET):
         warnings.append(f"operators recently reset the password of {name_sellers(sellers)}")
     if sellers := selection.find(Cause.SHARED_ACCOUNT):

@@ -41,7 +41,7 @@ class Cause(StrEnum):
     SHOP_LIMIT = "shop_limit"
 
 
-_SENTENCES: Final = {
+_MESSAGES: Final = {
     Cause.RESET_REQUESTED: "a password reset was requested, and operators have neither approved nor declined"
     " it; the seller may have lost control of their login or password",
     Cause.NEW_AFTER_RESET: "the account was not paid before the password reset; an approval also allows later"
@@ -84,8 +84,8 @@ class ReviewWarning(NamedTuple):
         return self._with_detail(self.cause.value)
 
     @property
-    def sentence(self) -> str:
-        return self._with_detail(_SENTENCES[self.cause])
+    def message(self) -> str:
+        return self._with_detail(_MESSAGES[self.cause])
 
     @classmethod
     def from_label(cls, label: str) -> Self:

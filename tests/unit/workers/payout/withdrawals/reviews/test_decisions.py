@@ -53,11 +53,11 @@ def test_the_stored_cause_hides_nothing(stored):
     assert found == {stored, "name_mismatch", "account_refused", "shared_account"}
 
 
-def test_every_cause_arises_has_a_sentence_and_survives_the_action_log():
+def test_every_cause_arises_has_a_message_and_survives_the_action_log():
     assert {*FACTS, *STORED, "shared_account"} == set(Cause)
     for cause in Cause:
         for warning in (ReviewWarning(cause), ReviewWarning(cause, "a (b), c")):
-            assert (ReviewWarning.from_label(warning.label), bool(warning.sentence)) == (warning, True)
+            assert (ReviewWarning.from_label(warning.label), bool(warning.message)) == (warning, True)
 
 
 @pytest.mark.parametrize("cause", ["reset_requested", "password_reset", "key_revoked"])
