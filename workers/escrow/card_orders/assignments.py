@@ -110,7 +110,7 @@ def _record(work: UnitOfWork, order: Order, data: LossEvent, event_id: str | Non
     if not holds:
         raise NotHeldYet(f"order {order.order_id} is received but not held yet")
     splits = {hold.key.seller_id: hold.amount_minor for hold in holds}
-    others = sum(bool(loss.shares or loss.is_withdrawn) for loss in losses.values())
+    others = sum(loss.is_assigned_or_withdrawn for loss in losses.values())
     if refused := refuse_loss(shares, splits, other_losses=others):
         return refused
     store.write_loss(work.connection, order.shop_id, order.order_id, data.loss_id, **values)

@@ -46,6 +46,15 @@ class Loss:
     dispute_shares: list[DisputeShare] | None
     case: Case | None
 
+    @property
+    def is_assigned_or_withdrawn(self) -> bool:
+        """Either replaces the shares of the case with this id."""
+        return bool(self.shares) or self.is_withdrawn
+
+    @property
+    def standing_shares(self) -> Mapping[SellerId, int] | None:
+        return None if self.is_withdrawn else self.shares
+
 
 def find_losses(connection: Connection, shop_id: ShopId, order_id: str) -> dict[str, Loss]:
     """Return an order's losses by id."""

@@ -85,12 +85,7 @@ def _find_freezing(
         if hold.state not in _ENDED
     }
     splits = {hold.seller_id: hold.amount_minor for hold in holds}
-    # An assignment or a withdrawal with a case's id replaces its shares.
-    replaced = {
-        id_: None if loss.is_withdrawn else loss.shares
-        for id_, loss in losses.items()
-        if loss.shares or loss.is_withdrawn
-    }
+    replaced = {id_: loss.standing_shares for id_, loss in losses.items() if loss.is_assigned_or_withdrawn}
     freezing: dict[str, Case] = {}
     sellers: dict[str, set[SellerId]] = defaultdict(set)
     for counted in (notices, [notice for notice in notices if notice.is_applied]):

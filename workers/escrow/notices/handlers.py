@@ -195,11 +195,8 @@ class _OrderCases:
             warnings.append("the shop is suspended, so the notice can only freeze until it is resumed")
         if data.shares and (problem := self._check_shares(data)):
             warnings.append(f"shares: {problem}")
-        loss, is_reversed = (
-            self.losses.get(data.case_id),
-            data.outcome in {CaseOutcome.WON, CaseOutcome.FAILED},
-        )
-        if is_reversed and loss and loss.shares and not loss.is_withdrawn:
+        loss = self.losses.get(data.case_id)
+        if data.outcome in {CaseOutcome.WON, CaseOutcome.FAILED} and loss and loss.standing_shares:
             warnings.append(
                 "outcome: the `loss.assigned` with this id stands until you send `loss.withdrawn`"
             )
@@ -211,7 +208,7 @@ class _OrderCases:
         shares = {SellerId(share.seller_id): share.amount for share in data.shares or ()}
         if stranger := find_stranger(shares, self._splits_minor):
             return f"{stranger} is not a seller of this order, so the shares are ignored"
-        if (loss := self.losses.get(data.case_id)) and (loss.shares or loss.is_withdrawn):
+        if (loss := self.losses.get(data.case_id)) and loss.is_assigned_or_withdrawn:
             return "the `loss.assigned` or `loss.withdrawn` with this id replaces them"
         notices = [notice for notice in self.notices if notice.case_id == data.case_id]
         naming = find_naming_notice(notices, self._splits_minor)

@@ -31,6 +31,7 @@ from workers.payout.pauses.freeze_store import find_freeze
 from workers.payout.pauses.store import find_pauses
 from workers.payout.withdrawals.batches.decisions import find_resets
 from workers.payout.withdrawals.facts import read_seller_facts, utc
+from workers.query.operators.proposal_lists import BATCH
 from workers.query.receipts.settlements import find_open_lines, find_settlements
 from workers.query.sellers.seller_figures import read_seller_figures
 from workers.query.shops.balances import find_open_disputes, read_shop_balances
@@ -507,7 +508,7 @@ def _carried_balances(about: _Proposal) -> Iterator[Record]:
 
 def _withdrawal_batch(about: _Proposal) -> Iterator[Record]:
     """These are as of the proposal, since only `approvals` can decrypt accounts and names."""
-    if about.command != "withdrawal approve-batch":
+    if about.command != BATCH:
         return
     details = about.effect[0]["details"]
     batch = details["batch"]

@@ -91,6 +91,8 @@ def _project(
         },
     )
     applied = decide_kept(card.requested_totals, outlook)
+    if tuple(cases) == card.requested_cases:
+        return applied
     reported = decide_kept(structs.replace(card.requested_totals, cases=tuple(cases)), outlook)
     # A notice that waits may come from a stolen key, so it can only lower an amount.
     return {seller_id: min(minor, applied[seller_id]) for seller_id, minor in reported.items()}
