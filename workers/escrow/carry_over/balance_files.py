@@ -106,9 +106,10 @@ def read_balances(content: bytes) -> BalanceList:
     """
     Read a file that names each seller once, with an amount in major units, all in one currency.
 
-    Balances of 0 are skipped. Never refuse a file that an earlier release has read: it may be in a pending
-    proposal, or be repeated after a restore. Warn of it in `find_doubts` instead. For the same reason, the
-    encoding of the currency's country is tried only for a file that cannot be read otherwise.
+    Balances of 0 are skipped. Refuse a file that an earlier release has read only if it misread an amount, as
+    0.50 for `INR.500`: the file may be in a pending proposal, or be repeated after a restore. Warn of a
+    doubtful id in `find_doubts` instead. For the same reason, the encoding of the currency's country is tried
+    only for a file that cannot be read otherwise.
 
     Raises:
         BadBalanceFile: it does not, or a number or an id may not be what its author meant.
