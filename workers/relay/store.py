@@ -68,6 +68,12 @@ def _is_late_sql(row: str) -> str:
              ELSE :grace END)"""
 
 
+def _is_recent_sql(time: str) -> str:
+    """SQL for whether a time is within the grace period. One far ahead is from a clock since set back."""
+    return f"""coalesce({time} > statement_timestamp() - make_interval(secs => :grace)
+                        AND {time} <= statement_timestamp() + interval '2 minutes', false)"""
+
+
 def try_reconciler_lock(connection: Connection) -> bool:
     """Try to take the overdue scan's advisory lock, held until the transaction ends."""
     return bool(
@@ -91,7 +97,7 @@ def find_overdue_holds(
 
     Excluded: holds that wait for the bank's credit (which triggers their release) or for their shop's
     releases without a credit to fall, holds that a replay has not reached or that an interruption delays,
-    and those just rescheduled.
+    and those just rescheduled or funded, whose command may be on its way.
     """
     return [
         row.hold_id
@@ -105,10 +111,7 @@ def find_overdue_holds(
                   AND h.release_at < statement_timestamp() - make_interval(secs => :grace)
                   AND {due_at_sql("h")} <= least(
                       statement_timestamp() - make_interval(secs => :grace), CAST(:reached AS timestamptz))
-                  AND (h.rearmed_at IS NULL
-                       OR h.rearmed_at < statement_timestamp() - make_interval(secs => :grace)
-                       -- Recorded while the clock was ahead; it has since been set back.
-                       OR h.rearmed_at > statement_timestamp() + interval '2 minutes')
+                  AND NOT {_is_recent_sql("h.rearmed_at")} AND NOT {_is_recent_sql("p.funded_at")}
                 ORDER BY h.release_at LIMIT :limit
             """),
             {
@@ -123,7 +126,12 @@ def find_overdue_holds(
 
 
 def find_stuck_attempts(connection: Connection, *, grace_seconds: float, limit: int) -> list[UUID]:
-    """Return password attempts that have been undecided for a while."""
+    """
+    Return password attempts that have been undecided for a while.
+
+    Returns none while a worker checks one that is just as late. The others may be in commands that it has
+    received, which a queue's depth omits.
+    """
     return [
         row.attempt_id
         for row in connection.execute(
@@ -132,6 +140,10 @@ def find_stuck_attempts(connection: Connection, *, grace_seconds: float, limit: 
                 WHERE state IN ('waiting', 'counted') AND NOT {waits_for_replay("a")}
                   AND coalesce(counted_at, requested_at)
                       < statement_timestamp() - make_interval(secs => :grace)
+                  AND NOT EXISTS (
+                      SELECT FROM password_attempts
+                      WHERE state = 'counted' AND {_is_recent_sql("counted_at")}
+                        AND requested_at < statement_timestamp() - make_interval(secs => :grace))
                 ORDER BY requested_at LIMIT :limit
             """),
             {"grace": grace_seconds, "limit": limit},

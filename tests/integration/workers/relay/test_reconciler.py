@@ -16,6 +16,7 @@ from infra.rabbitmq.topology import ESCROW_HOLD, ESCROW_RELEASE, PAYOUT_BANK, PA
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
 from tests.workflow_support.harness import Harness
 from workers.payment.orders import handlers as payment
+from workers.payout.passwords import handlers as passwords
 from workers.relay import store
 from workers.relay.reconciler import sweep
 from workers.relay.store import find_unheld_payments
@@ -96,7 +97,7 @@ def test_a_failing_job_stops_neither_earlier_nor_later_ones(harness: Harness) ->
     assert {"hold.released", "payout.settled"} <= {emitted.type for emitted in harness.emitted}
 
 
-def test_recently_re_enqueued_work_is_left_alone(harness: Harness) -> None:
+def test_a_hold_that_is_just_funded_or_re_enqueued_is_left_alone(harness: Harness) -> None:
     """Its command may still be on its way: twice would be the beginning of a storm."""
     a_due_hold_without_timer(harness, harness.a_shop())
     harness.commands = []
@@ -104,8 +105,25 @@ def test_recently_re_enqueued_work_is_left_alone(harness: Harness) -> None:
         "UPDATE holds SET held_at = held_at - interval '1 minute',"
         " release_at = release_at - interval '1 minute' WHERE state = 'held'"
     )
+    assert found(harness, grace_seconds=15) == {}
+    harness.execute("UPDATE payments SET funded_at = funded_at - interval '1 minute'")
     assert found(harness, grace_seconds=15) == {"overdue_holds": 1}
     assert found(harness, grace_seconds=15) == {}
+    harness.run()
+
+
+def test_attempts_are_left_alone_while_a_worker_checks_one_that_is_as_late(harness: Harness) -> None:
+    for _ in range(2):
+        a_password_nobody_checks(harness, harness.a_shop())
+        checks, harness.commands = harness.commands, []
+    is_open = "state IN ('waiting', 'counted')"
+    earlier = "UPDATE password_attempts SET {0} = {0} - interval '1 minute' WHERE " + is_open
+    harness.execute(earlier.format("requested_at"))
+    with mock.patch.object(passwords, "_check", side_effect=SystemExit), pytest.raises(SystemExit):
+        harness.handle(*checks)
+    assert found(harness, grace_seconds=15) == {}
+    harness.execute(earlier.format("counted_at"))
+    assert found(harness, grace_seconds=15) == {"resting_attempts": 2}
     harness.run()
 
 

@@ -78,6 +78,12 @@ def move_earlier(harness: Harness, hold_id: Any, by: str) -> None:
         id=hold_id,
         by=by,
     )
+    harness.execute(
+        "UPDATE payments SET funded_at = funded_at - CAST(:by AS interval)"
+        " WHERE payment_id = (SELECT payment_id FROM holds WHERE hold_id = :id)",
+        id=hold_id,
+        by=by,
+    )
 
 
 def ring(harness: Harness, hold_id: Any) -> str:
