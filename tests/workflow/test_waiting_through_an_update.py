@@ -7,11 +7,10 @@ from typing import Any
 import psycopg
 import pytest
 
+from tests.integration.changing.releases import RELEASES
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import Amqp, Message, fresh, now
 from tests.workflow_support.system import System, sql
-
-RELEASES = sorted((Path(__file__).parents[1] / "integration" / "changing").glob("release_*"))
 
 
 @pytest.mark.matrix(keep=2)

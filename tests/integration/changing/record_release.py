@@ -38,6 +38,7 @@ from tests.integration.changing.record_filed_reports import record_daily_checks,
 from tests.integration.changing.transcripts import Transcript, save, written_down
 from tests.unit.schemas.schema_examples import an_event, parse_and_validate, valid_data
 from tests.workflow_support.banks import PENDING, REJECTED, SETTLED, ScriptedBank
+from tests.workflow_support.cards import notice_reported
 from tests.workflow_support.events import (
     WRONG_PASSWORD,
     bank_credited,
@@ -49,6 +50,7 @@ from tests.workflow_support.events import (
     fresh,
     order_data,
     order_paid,
+    order_postponed,
     refund_requested,
 )
 from tests.workflow_support.harness import DAY_SECONDS, Harness, database_engine
@@ -70,6 +72,8 @@ def work(engine: Engine) -> Transcript:
         _withdrawals(harness, shop, bank)
         _recourse(harness, shop)
         _passkeys(harness)
+        _notices(harness)
+        _postponements(harness)
         _relay(harness, engine)
         harness.close()
     return transcript
@@ -149,6 +153,32 @@ def _passkeys(harness: Harness) -> None:
     harness.send_seller_requests(platform.sets_passkey("s-1", Device(), signed_by=first))
 
 
+def _notices(harness: Harness) -> None:
+    shop, provider = harness.a_shop(), fresh("psp")
+    harness.execute(
+        "INSERT INTO providers (provider, shop_id, format) VALUES (:provider, :shop, 'generic')",
+        provider=provider,
+        shop=shop,
+    )
+    order = order_data(splits={"s-1": 6_000, "s-2": 4_000}, provider=provider, provider_reference=fresh("pi"))
+    harness.send_buyer_requests(notice_reported(shop, order, "re-1", "refund refunded", 1_000))
+    harness.send_orders(order_paid(shop, order))
+    for minute, state in enumerate(("dispute open", "dispute won")):
+        notice = notice_reported(shop, order, "dp-1", state, 4_000, shares={"s-2": 4_000}, minute=minute)
+        harness.send_buyer_requests(notice)
+    assert harness.value("SELECT count(*) FROM card_notices") == 3
+
+
+def _postponements(harness: Harness) -> None:
+    shop, order = harness.a_shop(), order_data()
+    harness.execute(
+        "UPDATE shops SET period_starts = 'delivery', postpone_days = 90 WHERE shop_id = :shop", shop=shop
+    )
+    harness.send_orders(order_paid(shop, order))
+    harness.send_buyer_requests(order_postponed(shop, order, datetime.now(UTC) + timedelta(days=60)))
+    assert "postponement.accepted" in {event.type for event in harness.emitted}
+
+
 def _recourse(harness: Harness, shop: str) -> None:
     disputed, refunded, taken_back = order_data(), order_data(), order_data()
     for order in (disputed, refunded, taken_back):
@@ -158,6 +188,7 @@ def _recourse(harness: Harness, shop: str) -> None:
     harness.send_buyer_requests(dispute_opened(shop, disputed, dispute_id=dispute_id))
     harness.send_buyer_requests(dispute_resolved(shop, dispute_id, {"s-1": 4_000}))
     harness.send_buyer_requests(refund_requested(shop, refunded, {"s-1": 2_500}))
+    harness.send_buyer_requests(refund_requested(shop, refunded, {"s-1": (500, 0)}))
     harness.send_buyer_requests(refund_requested(shop, order_data(), {"s-1": 1}))
     harness.fire_timers("check_refund")
     for order in (disputed, refunded, taken_back):

@@ -8,14 +8,13 @@ from collections import Counter
 from contextlib import contextmanager
 from datetime import datetime, timedelta
 from decimal import Decimal
-from pathlib import Path
 
 import pytest
 
-from tests.integration.changing import daily_checks, filed_reports
+from tests.integration.changing import daily_checks, filed_reports, releases
 from tests.workflow_support.harness import database_engine
 
-RELEASES = sorted(path.parent for path in Path(__file__).parent.glob(f"release_*/{filed_reports.REPORTS}"))
+RELEASES = [folder for folder in releases.RELEASES if (folder / filed_reports.REPORTS).exists()]
 WITH_DAILY_CHECKS = [folder for folder in RELEASES if folder.name != "release_0_7_1"]
 # Figures that releases have added. A period that was closed without one has none of it.
 ADDED_FIGURES = {"carried_over"}

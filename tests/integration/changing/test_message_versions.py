@@ -1,7 +1,6 @@
 """Messages outlive releases: in queues, in delay lanes for days, and in the programs of shops."""
 
 import json
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -10,9 +9,8 @@ from infra.messaging.commands import decode_command
 from schemas.envelope import SINGLE_CONTENT_TYPE, parse_message
 from schemas.inbound import InvalidData, validate_data
 from schemas.outgoing import OUTGOING
+from tests.integration.changing.releases import RELEASES
 from workers.messages import COMMANDS
-
-RELEASES = sorted(Path(__file__).parent.glob("release_*"))
 
 
 @pytest.fixture(params=RELEASES, ids=lambda path: path.name)

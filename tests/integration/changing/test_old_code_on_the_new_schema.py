@@ -18,12 +18,12 @@ from accounting.audit.run import run_audit
 from infra.messaging.outbox import CommandRow
 from infra.postgres.migrate import migrate
 from tests.integration.changing.record_release import work
+from tests.integration.changing.releases import RELEASES
 from tests.integration.changing.transcripts import Transcript, Use, load, save
 from tests.workflow_support.banks import SETTLED, ScriptedBank
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.harness import Harness, database_engine
 
-RELEASES = sorted(Path(__file__).parent.glob("release_*"))
 # How many rows these touch depends on the time of day, not on the schema.
 _BY_THE_CLOCK = re.compile(
     r"(clock|statement)_timestamp\(\)|now\(\)|pg_(snapshot|current)_x|\bseal\b|sweep_marks"

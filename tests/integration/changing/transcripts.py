@@ -11,13 +11,14 @@ import json
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
 from uuid import UUID
 
 from psycopg import Binary
+from psycopg.types.json import Json, Jsonb
 from sqlalchemy import Connection, Engine, event
 
 from infra.postgres.arrays import ByteaArray, JsonArray, UuidArray
@@ -99,7 +100,10 @@ def _use(texts: list[str], number: int, values: dict[str, Any], rows: int) -> Us
 _WRITERS: dict[type, tuple[str, Callable[[Any], Any]]] = {
     UUID: ("uuid", str),
     datetime: ("time", datetime.isoformat),
+    timedelta: ("seconds", timedelta.total_seconds),
     Decimal: ("decimal", str),
+    Json: ("json", lambda value: value.obj),
+    Jsonb: ("jsonb", lambda value: value.obj),
     **{type_: (kind, lambda value: base64.b64encode(value).decode()) for kind, type_ in _PACKED.items()},
     dict: ("dict", lambda value: {name: _plain(inner) for name, inner in value.items()}),
 }
@@ -122,7 +126,10 @@ def _plain(value: Any) -> Any:
 _TYPES = {
     "uuid": UUID,
     "time": datetime.fromisoformat,
+    "seconds": lambda seconds: timedelta(seconds=seconds),
     "decimal": Decimal,
+    "json": Json,
+    "jsonb": Jsonb,
     **{kind: lambda text, type_=type_: type_(base64.b64decode(text)) for kind, type_ in _PACKED.items()},
     "dict": lambda inner: {name: _typed(value) for name, value in inner.items()},
 }
