@@ -241,6 +241,16 @@ def test_the_freeze_follows_an_assignment_until_the_line_is_booked(shop, order):
     assert (frozen(shop), has(shop)) == ("", [5_400, 0])
 
 
+def test_assigning_the_other_case_too_corrects_the_division_beside_an_assignment(shop, order):
+    shop.notify(order, "x", "dispute lost", 2_000)
+    shop.assign(order, "x", {"a": 2_000})
+    shop.notify(order, "y", "dispute ended", 4_000, shares=B, minute=1)
+    shop.settle(line("chargeback", order, -2_000), line("chargeback", order, -4_000))
+    assert has(shop) == [2_667, 1_333], "the manual's example of this limit"
+    shop.assign(order, "y", B)
+    assert (frozen(shop), has(shop)) == ("", [4_000, 0])
+
+
 def test_an_assigned_losses_line_ends_no_other_cases_freeze(shop, order):
     shop.assign(order, "old", B)
     shop.settle(line("refund", order, -4_000))
