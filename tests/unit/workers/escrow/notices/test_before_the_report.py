@@ -6,9 +6,11 @@ What each seller must end with is plain arithmetic. The freezes and `kept` must 
 
 import random
 from collections import Counter
+from copy import deepcopy
 from itertools import combinations
 
 import pytest
+from msgspec import structs
 
 from ledger.card_cases import Case, CaseKind, CaseOutcome
 from ledger.card_outlook import Outlook, decide_kept
@@ -44,6 +46,13 @@ class Story:
             shares = ((seller, minor),) if kind in {"refunded", "lost"} else ()
             at = chance.randrange(4)
             self.cases.append(Case(id_, CaseKind(state[0]), CaseOutcome(state[1]), minor, at, shares))
+
+    def assign_named_cases(self):
+        for at, case in enumerate(self.cases):
+            if shares := dict(case.shares):
+                self.assigned += shares
+                self.replaced[case.case_id] = shares
+                self.cases[at] = structs.replace(case, shares=())
 
     @property
     def declared(self):
@@ -94,6 +103,16 @@ def stories():
 def test_with_all_lines_each_seller_bears_their_own_and_nothing_is_frozen(stories):
     # A case that names a resolution's seller may report that resolution, so such a story has two readings.
     for story in (story for story in stories if not story.named & story.resolved):
+        totals = story.totals(story.lines)
+        found = story.has(totals), story.kept(totals), story.frozen(totals)
+        assert found == (story.ends_with, story.ends_with, set()), vars(story)
+
+
+def test_assigning_every_named_case_corrects_the_division_beside_a_resolution(stories):
+    resolved = deepcopy([story for story in stories if story.named and story.resolved])
+    assert any(story.has(story.totals(story.lines)) != story.ends_with for story in resolved)
+    for story in resolved:
+        story.assign_named_cases()
         totals = story.totals(story.lines)
         found = story.has(totals), story.kept(totals), story.frozen(totals)
         assert found == (story.ends_with, story.ends_with, set()), vars(story)
