@@ -1,5 +1,6 @@
 """The faults. Where Holdfast can work without a killed server, it must do so before the server returns."""
 
+import math
 import time
 from collections.abc import Callable
 from functools import partial
@@ -7,12 +8,16 @@ from functools import partial
 from infra.rabbitmq.leases import USABLE_SECONDS, lease_seconds
 from infra.rabbitmq.session import LEADER_SECONDS
 from tests.cluster.deployment import COPIES, DAY_SECONDS, Deployment, stop_cleanly
-from tests.cluster.pauses import Waits
+from tests.cluster.pauses import Step, Waits
 from tests.workflow_support.broker_nodes import CLUSTER_REQUEUE_SECONDS
 from tests.workflow_support.child_processes import PATIENCE_SECONDS, wait_until
 
 # Long enough for orders, a withdrawal and the relay's checkpoints to reach COMMIT.
 _WITHOUT_REPLICATION_SECONDS = 3
+# RabbitMQ's `dead_letter_worker_publisher_confirm_timeout`: a lost node can stall a delay queue this long.
+_TIMER_STALL_SECONDS = 180
+# Two rounds of the overdue scan, which releases the holds of a stalled delay queue.
+_PUNCTUAL_SECONDS = 10
 _LEASE_SECONDS = lease_seconds(CLUSTER_REQUEUE_SECONDS)
 
 
@@ -28,6 +33,18 @@ class Faults:
         """Wait until the backlog is gone, all processes consume, and each step has succeeded once more."""
         self._wait_for_steps(patience=patience)
         self._deployment.wait_until_all_consume()
+
+    def wait_for_timers(self) -> None:
+        """Wait until releases are on time again, so that an earlier fault's delay counts for no later one."""
+
+        def is_punctual() -> bool:
+            now = time.time()
+            longest = self._waits.longest(now - _PUNCTUAL_SECONDS, now)
+            return longest.get(Step.RELEASE, math.inf) <= ROUTINE_SECONDS
+
+        wait_until(
+            is_punctual, what="releases are on time", patience=_TIMER_STALL_SECONDS + 30, poll_seconds=0.5
+        )
 
     def _wait_for_steps(self, *, patience: float) -> None:
         """Allow a day more than `patience`, for the wait after an outage."""

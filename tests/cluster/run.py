@@ -131,6 +131,8 @@ class _Run:
 
     def _survive(self, description: str, inject: Callable[[Faults], None], *, is_routine: bool) -> None:
         """Inject a fault between a proposal and its approval, wait for recovery, and audit."""
+        if is_routine:
+            self._faults.wait_for_timers()
         began, earlier_outages = time.time(), self._deployment.count_outages()
         shop = fresh("shop")
         _holdfast(self._ada, "shop", "add", shop, "--protection-days", "5", "--why", description)
