@@ -59,6 +59,8 @@ class Case(Struct, frozen=True, gc=False):
     shares: tuple[tuple[SellerId, int], ...] = ()
     # The provider stated another currency, so the report will have another amount.
     is_estimate: bool = False
+    # What is assigned under its id, once `deduct_assignments` has taken that off `amount_minor`.
+    assigned_minor: int = 0
 
     @property
     def is_refund(self) -> bool:
@@ -85,6 +87,25 @@ class Deductions(Struct, frozen=True, gc=False):
     # The reversal lines, which the first two already allow for.
     refund_reversals_minor: int
     chargeback_reversals_minor: int
+
+
+def deduct_assignments(cases: Sequence[Case], assigned_minor: Mapping[str, int]) -> tuple[Case, ...]:
+    """
+    Return the cases less what is assigned under their ids, because an assignment takes its lines first.
+
+    If 20.00 of a dispute of 30.00 is assigned, the case takes only the other 10.00. An assignment replaces an
+    amount in another currency. A won or failed case keeps its amount, against which reversals are counted.
+    """
+    return tuple(
+        structs.replace(
+            case,
+            amount_minor=0 if case.is_estimate else max(0, case.amount_minor - minor),
+            assigned_minor=minor,
+        )
+        if case.stands and (minor := assigned_minor.get(case.case_id))
+        else case
+        for case in cases
+    )
 
 
 def list_standing(cases: Sequence[Case]) -> list[Case]:
@@ -135,8 +156,11 @@ def reduce_lines(
 
     Those take refund lines first, except the lines that cases with shares need. Of a chargeback of 20.00 and
     a refund of 20.00 whose case names B, a resolution of 20.00 for A takes the chargeback. One for B takes
-    the refund, because that case may report it.
+    the refund, because that case may report it. A case's own assignment takes lines of that case's kind.
     """
+    refunds_minor = lines.refunds_minor - sum(one.assigned_minor for one in cases if one.is_refund)
+    chargebacks_minor = lines.chargebacks_minor
+    chargebacks_minor -= sum(one.assigned_minor for one in cases if not one.is_refund)
     named, unnamed_minor, disputed_minor = Counter[SellerId](), 0, 0
     for case in list_standing(cases):
         if case.is_refund:
@@ -145,9 +169,9 @@ def reduce_lines(
         elif case.shares:
             disputed_minor += case.amount_minor
     # The named refunds that cannot be the shop's own: by their sellers, or by the sum of the lines.
-    foreign_minor = max((named - Counter(declared_minor)).total(), lines.refunds_minor - lines.declared_minor)
-    needed_minor = min(named.total(), foreign_minor, max(0, lines.refunds_minor - unnamed_minor))
-    minor = max(0, min(lines.chargebacks_minor, loss_minor, max(loss_minor - needed_minor, disputed_minor)))
+    foreign_minor = max((named - Counter(declared_minor)).total(), refunds_minor - lines.declared_minor)
+    needed_minor = min(named.total(), foreign_minor, max(0, refunds_minor - unnamed_minor))
+    minor = max(0, min(chargebacks_minor, loss_minor, max(loss_minor - needed_minor, disputed_minor)))
     return structs.replace(lines, refunds_minor=loss_minor - minor, chargebacks_minor=minor)
 
 

@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct, structs
 
-from ledger.card_cases import Case, list_standing
+from ledger.card_cases import Case, deduct_assignments, list_standing
 from ledger.card_totals import Share, Totals, decide_position, divide_chargeback
 from ledger.ids import SellerId
 
@@ -26,10 +26,16 @@ class Outlook(Struct, frozen=True, gc=False):
     # What `refund.requested` and resolutions have declared. A resolution may end as a chargeback instead.
     requested_minor: Mapping[SellerId, int]
     resolved_minor: Mapping[SellerId, int]
+    # What is assigned under each case's id.
+    assigned_minor: Mapping[str, int]
 
 
 def decide_kept(totals: Totals, outlook: Outlook) -> dict[SellerId, int]:
-    """Return what the buyer still pays for each seller's part. An unfunded order counts as paid."""
+    """
+    Return what the buyer still pays for each seller's part. An unfunded order counts as paid.
+
+    The cases of `totals` have their whole amounts, which the report will deduct.
+    """
     rooms_minor = outlook.rooms_minor
     shares = {share.seller_id: share for share in totals.shares}
     for seller_id in {id_ for case in totals.cases for id_, _ in case.shares} - shares.keys():
@@ -43,6 +49,7 @@ def decide_kept(totals: Totals, outlook: Outlook) -> dict[SellerId, int]:
         deducted_minor=refunds_minor + chargebacks_minor,
         charged_back_minor=chargebacks_minor,
         shares=tuple(shares[id_] for id_ in sorted(shares)),
+        cases=deduct_assignments(totals.cases, outlook.assigned_minor),
     )
     borne = divide_chargeback(projected, decide_position(projected), rooms_minor)
     return {seller_id: minor - borne[seller_id] for seller_id, minor in rooms_minor.items()}

@@ -47,12 +47,15 @@ def _in_turn(available: str, wanted: str) -> str:
 
 def _reduced_lines_sql(rooms: str, lines: Mapping[str, str], loss: str) -> str:
     """SQL for `ledger.card_cases.reduce_lines` of the table `cases`."""
-    refunds = lines["refunds_minor"]
+    refunds = f"({lines['refunds_minor']} - standing.assigned_refunds)"
+    chargebacks = f"{lines['chargebacks_minor']} - standing.assigned_chargebacks"
     return f"""
         SELECT {loss} - of_chargebacks AS of_refunds, of_chargebacks
         FROM (SELECT coalesce(sum(amount_minor) FILTER (WHERE is_refund AND shares = '[]'), 0) AS unnamed,
                      coalesce(sum(amount_minor) FILTER (WHERE NOT is_refund AND shares <> '[]'), 0)
-                         AS disputed
+                         AS disputed,
+                     coalesce(sum(assigned_minor) FILTER (WHERE is_refund), 0) AS assigned_refunds,
+                     coalesce(sum(assigned_minor) FILTER (WHERE NOT is_refund), 0) AS assigned_chargebacks
               FROM cases WHERE stands) AS standing
         CROSS JOIN (
             SELECT coalesce(sum(minor), 0) AS minor,
@@ -64,7 +67,7 @@ def _reduced_lines_sql(rooms: str, lines: Mapping[str, str], loss: str) -> str:
         ) AS refunded
         CROSS JOIN least(refunded.minor, greatest(undeclared, {refunds} - ({lines["declared_minor"]})),
                          greatest({refunds} - standing.unnamed, 0)) AS needed
-        CROSS JOIN greatest(least({lines["chargebacks_minor"]}, {loss},
+        CROSS JOIN greatest(least({chargebacks}, {loss},
                                   greatest({loss} - needed, standing.disputed)), 0) AS of_chargebacks
     """
 
@@ -89,7 +92,8 @@ def borne_through_cases_sql(cases: str, rooms: str, deductions: Mapping[str, str
     """
     return f"""
         WITH cases AS (
-            SELECT kind = 'refund' AS is_refund, amount_minor, coalesce(shares, '[]') AS shares,
+            SELECT kind = 'refund' AS is_refund, amount_minor, assigned_minor,
+                   coalesce(shares, '[]') AS shares,
                    rank IS NOT NULL AS stands, outcome IN ('won', 'failed') AS is_reversed,
                    row_number() OVER (
                        ORDER BY rank IS NULL, outcome = 'ended',
@@ -99,7 +103,7 @@ def borne_through_cases_sql(cases: str, rooms: str, deductions: Mapping[str, str
             FROM ({cases}) AS stored
             CROSS JOIN jsonb_to_record(card_case) AS one(
                 case_id text, kind text, outcome text, amount_minor bigint, occurred_at_us bigint,
-                shares jsonb)
+                shares jsonb, assigned_minor bigint)
             CROSS JOIN LATERAL (
                 SELECT CASE WHEN kind <> 'inquiry' THEN array_position({_STANDING}, outcome) END AS rank
             ) AS ranked

@@ -87,6 +87,18 @@ _OTHER_BEGINNING: Final = """(
     WHERE starts_with(id || '-', c.case_id || '-')
 )"""
 
+# The case of the loss `l` as `ledger.card_cases.deduct_assignments` returns it; null if that changes nothing.
+_UNASSIGNED: Final = """(
+    SELECT l.card_case || jsonb_build_object(
+               'amount_minor', CASE WHEN CAST(l.card_case ->> 'is_estimate' AS boolean) THEN 0
+                   ELSE greatest(CAST(l.card_case ->> 'amount_minor' AS bigint) - sum(amount), 0) END,
+               'assigned_minor', sum(amount))
+    FROM json_to_recordset(l.shares) AS assigned(amount bigint)
+    HAVING count(*) > 0 AND l.withdrawn_at IS NULL AND l.card_case ->> 'kind' <> 'inquiry'
+       AND l.card_case ->> 'outcome' NOT IN ('won', 'failed')
+)"""
+
+# Release 0.10.0 books an assigned case with its whole amount, so both amounts pass.
 # While a case waits for cover, an earlier version of it is booked. That too has only what notices have said.
 _CASES_FOLLOW_THEIR_NOTICES: Final = f"""
     SELECT 'case ' || concat_ws('/', p.shop_id, p.order_id, c.case_id) AS example,
@@ -94,7 +106,8 @@ _CASES_FOLLOW_THEIR_NOTICES: Final = f"""
                 THEN l.booked_card_case IS NOT NULL
                      OR ({_OTHER_BEGINNING} <= reported.first_applied_at + {OVERLAP}) IS NOT TRUE
                 ELSE l.card_case IS DISTINCT FROM ({case_sql(_APPLIED, _SPLITS, "p.currency")})
-                     OR l.booked_card_case IS DISTINCT FROM l.card_case AND (
+                     OR l.booked_card_case IS DISTINCT FROM l.card_case
+                     AND (l.booked_card_case = {_UNASSIGNED}) IS NOT TRUE AND (
                          l.waits_since IS NULL OR l.booked_card_case IS NOT NULL AND NOT (
                              reported.has_booked_outcome AND reported.sellers @> array(
                                  SELECT share ->> 0

@@ -203,6 +203,7 @@ losses = Table(
     Column("dispute_shares", JSON, nullable=True),
     Column("booked_dispute_shares", JSON, nullable=True),
     # The `ledger.card_cases.Case` that follows from the notices with this id: as requested, and as booked.
+    # The booked amount leaves out what is assigned under this id.
     Column("card_case", JSONB, nullable=True),
     Column("booked_card_case", JSONB, nullable=True),
     CheckConstraint("booked_as IN ('standing', 'withdrawn')", name="booked_as"),

@@ -11,7 +11,15 @@ from sqlalchemy import text
 
 from accounting.audit.invariants.case_losses import borne_through_cases_sql
 from accounting.audit.invariants.notices import case_sql
-from ledger.card_cases import Case, CaseKind, CaseOutcome, Deductions, attribute_loss, reduce_lines
+from ledger.card_cases import (
+    Case,
+    CaseKind,
+    CaseOutcome,
+    Deductions,
+    attribute_loss,
+    deduct_assignments,
+    reduce_lines,
+)
 from schemas.notices import OUTCOMES_OF_KIND
 from workers.escrow.notices.decisions import Notice, decide_cases
 
@@ -57,6 +65,9 @@ def draw_case(chance, case_id, most):
 def draw_order(chance):
     most = chance.choice((5, 100, 10**14))
     cases = [draw_case(chance, id_, most) for id_ in CASE_IDS if chance.random() < 0.6]
+    cases = deduct_assignments(
+        cases, {id_: chance.choice((0, 0, chance.randrange(most))) for id_ in CASE_IDS}
+    )
     rooms = {id_: chance.randrange(-most, 3 * most) for id_ in SELLERS}
     declared = {id_: chance.choice((0, chance.randrange(most))) for id_ in SELLERS}
     return cases, rooms, declared, {name: chance.choice((0, 1, 4)) * chance.randrange(most) for name in SUMS}

@@ -29,7 +29,7 @@ def kept(cases, *, paid=100, refunds=0, chargebacks=0, won=0, failed=0, **of_sho
         refund_reversed_minor=failed,
         cases=tuple(cases),
     )
-    outlook = Outlook(rooms, *(dict(zip("AB", one, strict=True)) for one in (requested, resolved)))
+    outlook = Outlook(rooms, *(dict(zip("AB", one, strict=True)) for one in (requested, resolved)), {})
     return tuple(decide_kept(totals, outlook).values())
 
 

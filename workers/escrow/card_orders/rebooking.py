@@ -73,7 +73,7 @@ def rebook_orders(work: UnitOfWork, orders: Collection[Order]) -> None:
         if not order.follows_totals:
             continue
         if rebooking.book(order, is_requested=True):
-            store.mark_booked(connection, order.shop_id, order.order_id)
+            store.mark_booked(connection, order.shop_id, order.order_id, order.requested_totals.cases)
         elif order.requested_totals != order.totals:
             # What a refund has changed need not wait with them.
             rebooking.book(order, is_requested=False)

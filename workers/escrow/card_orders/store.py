@@ -1,5 +1,6 @@
 """SQL for assigned and disputed losses. The caller has locked the order of each row that it writes."""
 
+import json
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from datetime import datetime
@@ -82,7 +83,9 @@ def write_loss(
 
 
 def write_case(connection: Connection, shop_id: ShopId, order_id: OrderId, case: Case) -> None:
-    write_loss(connection, shop_id, order_id, case.case_id, card_case=to_builtins(case))
+    """Store a case as its notices state it. Only `mark_booked` adds what is assigned of it."""
+    stated = {name: value for name, value in to_builtins(case).items() if name != "assigned_minor"}
+    write_loss(connection, shop_id, order_id, case.case_id, card_case=stated)
 
 
 def mark_waiting(connection: Connection, shop_id: ShopId, order_id: OrderId, *, now: datetime) -> bool:
@@ -102,16 +105,21 @@ def write_cover(connection: Connection, shop_id: ShopId, order_id: OrderId, cove
     )
 
 
-def mark_booked(connection: Connection, shop_id: ShopId, order_id: OrderId) -> None:
-    """Put all that is stored about an order's losses in force."""
+def mark_booked(connection: Connection, shop_id: ShopId, order_id: OrderId, cases: Collection[Case]) -> None:
+    """Put all that is stored about an order's losses in force. `cases` have their assignments deducted."""
+    amounts = {
+        case.case_id: {"amount_minor": case.amount_minor, "assigned_minor": case.assigned_minor}
+        for case in cases
+        if case.assigned_minor
+    }
     connection.execute(
         text(f"""
             UPDATE losses SET waits_since = NULL, cover_minor = NULL, booked_dispute_shares = dispute_shares,
-                booked_card_case = card_case,
+                booked_card_case = card_case || coalesce(CAST(:amounts AS jsonb) -> loss_id, '{{}}'),
                 booked_as = CASE WHEN withdrawn_at IS NULL THEN 'standing' ELSE 'withdrawn' END
             WHERE {_OF_ORDER}
         """),
-        {"shop": shop_id, "order": order_id},
+        {"shop": shop_id, "order": order_id, "amounts": json.dumps(amounts)},
     )
 
 

@@ -8,7 +8,6 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from functools import partial
 from typing import Final
 
 from msgspec import structs
@@ -18,6 +17,7 @@ from ledger.card_cases import (
     CaseKind,
     CaseOutcome,
     Deductions,
+    deduct_assignments,
     find_undeclared,
     find_unreversed,
     list_standing,
@@ -141,7 +141,10 @@ def _rank(notice: Notice) -> tuple[bool, bool, datetime, int, int, str]:
 
 
 def find_freezing(
-    cases: Sequence[Case], totals: Totals, refunded_minor: Mapping[SellerId, int]
+    cases: Sequence[Case],
+    totals: Totals,
+    refunded_minor: Mapping[SellerId, int],
+    assigned_minor: Mapping[str, int],
 ) -> list[Case]:
     """
     Return the cases that freeze held money: open ones, and lost or refunded ones that lack their line.
@@ -149,14 +152,17 @@ def find_freezing(
     The shop's own refund is already reserved, so its notice freezes nothing, and its line counts for no other
     case. The other lines count for the cases of their kind, in the order in which these bear them. An
     assignment takes its line before a case with shares does; one without may be that same loss.
-    `refunded_minor` is what the shop has declared for each seller.
+    `refunded_minor` is what the shop has declared for each seller, and `assigned_minor` what it has assigned
+    under each case's id.
     """
     expected, surplus_minor = _find_expected(cases, totals, refunded_minor)
-    deductions = partial(
-        find_deductions, structs.replace(totals, cases=tuple(cases)), surplus_minor=surplus_minor
+    deductions = find_deductions(structs.replace(totals, cases=tuple(cases)), surplus_minor=surplus_minor)
+    unassigned = find_deductions(
+        structs.replace(totals, cases=deduct_assignments(cases, assigned_minor)),
+        surplus_minor=surplus_minor,
+        assigned_minor=totals.assigned_minor,
     )
-    of_unnamed = _count_lines(cases, expected, deductions())
-    of_named = _count_lines(cases, expected, deductions(assigned_minor=totals.assigned_minor))
+    of_unnamed, of_named = (_count_lines(cases, expected, one) for one in (deductions, unassigned))
     freezing, needed = [case for case in cases if case.outcome is _O.OPEN], Counter[CaseKind]()
     for case in list_standing(cases):
         if expected[case.case_id] and case.outcome is not _O.ENDED:
@@ -200,6 +206,9 @@ def _count_lines(
         kind: max(0, minor - sum(expected.get(case.case_id, 0) for case in cases if case.kind is kind))
         for kind, minor in booked.items()
     }
+    # A failed refund takes its line before a dispute may.
+    failed_minor = sum(find_unreversed(cases, CaseKind.REFUND, deductions.refund_reversals_minor).values())
+    spare[CaseKind.REFUND] = max(0, spare[CaseKind.REFUND] - failed_minor)
     return {kind: minor + sum(spare.values()) - spare[kind] for kind, minor in booked.items()}
 
 

@@ -86,6 +86,7 @@ def _find_freezing(
     }
     splits = {hold.seller_id: hold.amount_minor for hold in holds}
     replaced = {id_: loss.standing_shares for id_, loss in losses.items() if loss.is_assigned_or_withdrawn}
+    assigned = {id_: sum(shares.values()) for id_, shares in replaced.items() if shares}
     freezing: dict[str, Case] = {}
     sellers: dict[str, set[SellerId]] = defaultdict(set)
     for counted in (notices, [notice for notice in notices if notice.is_applied]):
@@ -93,7 +94,7 @@ def _find_freezing(
             structs.replace(case, shares=()) if case.case_id in replaced else case
             for case in decide_cases(counted, splits, order.currency)
         ]
-        for case in find_freezing(cases, totals, refunded):
+        for case in find_freezing(cases, totals, refunded, assigned):
             freezing[case.case_id] = case
             sellers[case.case_id] |= find_exposed_sellers(case, splits, replaced.get(case.case_id))
     return freezing, sellers

@@ -12,7 +12,7 @@ from uuid import UUID
 
 from msgspec import Struct, structs
 
-from ledger.card_cases import Case
+from ledger.card_cases import Case, deduct_assignments
 from ledger.card_totals import Position, Share, Totals, decide_position
 from ledger.ids import OrderId, SellerId, ShopId
 from schemas.provider_settled import SIGN_OF_KIND, LineKind
@@ -53,10 +53,13 @@ class CardOrder(Struct, frozen=True, gc=False):
     # The shares of `totals` once the assignments, withdrawals and disputes that wait for cover are booked.
     requested_shares: tuple[Share, ...] = ()
     requested_cases: tuple[Case, ...] = ()
+    # What is assigned under each case's id, and not withdrawn. The cases of `totals` are booked without it.
+    assigned_minor: Mapping[str, int] = {}
 
     @property
     def requested_totals(self) -> Totals:
-        return structs.replace(self.totals, shares=self.requested_shares, cases=self.requested_cases)
+        cases = deduct_assignments(self.requested_cases, self.assigned_minor)
+        return structs.replace(self.totals, shares=self.requested_shares, cases=cases)
 
     @property
     def is_paid(self) -> bool:

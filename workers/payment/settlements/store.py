@@ -543,13 +543,15 @@ _SHARES_OF_PAYMENT: Final = f"""
         SELECT * FROM holds WHERE (payment_id, seller_id) = (p.payment_id, named.seller_id) {FENCE}
     ) AS h
 """
-# Each case as booked and as requested. An assignment or a withdrawal with its id removes its shares.
+# Each case as booked and as requested, and its standing assignment. An assignment or a withdrawal with its id
+# removes its shares.
 _CASES_OF_PAYMENT: Final = """
     SELECT json_agg(json_build_array(
                CASE WHEN booked_as = 'withdrawn' OR booked_as = 'standing' AND shares IS NOT NULL
                     THEN booked_card_case - 'shares' ELSE booked_card_case END,
                CASE WHEN withdrawn_at IS NOT NULL OR shares IS NOT NULL
-                    THEN card_case - 'shares' ELSE card_case END) ORDER BY loss_id)
+                    THEN card_case - 'shares' ELSE card_case END,
+               CASE WHEN withdrawn_at IS NULL THEN shares END) ORDER BY loss_id)
     FROM losses AS l WHERE (l.shop_id, l.order_id) = (p.shop_id, p.order_id) AND card_case IS NOT NULL
 """
 _ORDERS: Final = f"""
@@ -609,7 +611,7 @@ def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
         is_cancelled=row.is_cancelled,
         shares=shares,
         may_be_short=row.may_be_short,
-        cases=tuple(convert(booked, Case) for booked, _ in row.cases or () if booked),
+        cases=tuple(convert(booked, Case) for booked, _, _ in row.cases or () if booked),
     )
     if applied:
         totals = add_lines(totals, ((kind, gross_minor) for _, kind, gross_minor in applied))
@@ -631,7 +633,12 @@ def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
         taken_from_refunds_minor=taken_minor,
         applied=applied,
         requested_shares=requested,
-        requested_cases=tuple(convert(case, Case) for _, case in row.cases or ()),
+        requested_cases=tuple(convert(case, Case) for _, case, _ in row.cases or ()),
+        assigned_minor={
+            case["case_id"]: sum(share["amount"] for share in assigned)
+            for _, case, assigned in row.cases or ()
+            if assigned
+        },
     )
 
 

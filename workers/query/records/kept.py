@@ -89,8 +89,9 @@ def _project(
         resolved_minor={
             one.seller_id: max(0, one.refunded_minor - requested[one.seller_id]) for one in order.holds
         },
+        assigned_minor=card.assigned_minor,
     )
-    applied = decide_kept(card.requested_totals, outlook)
+    applied = decide_kept(structs.replace(card.requested_totals, cases=card.requested_cases), outlook)
     if tuple(cases) == card.requested_cases:
         return applied
     reported = decide_kept(structs.replace(card.requested_totals, cases=tuple(cases)), outlook)

@@ -151,6 +151,11 @@ FORGERIES = {
     "sellers of an earlier notice": (_case("moved", _OF_A), CASES, "/moved"),
     "outcome of a waiting notice": (_case("suspended", '{"outcome": "won"}'), CASES, "/suspended"),
     "booked sellers": (_case("lost", _OF_A, _BOOKED), CASES, "/lost"),
+    "booked amount": (_case("lost", '{"amount_minor": 0}', _BOOKED), CASES, "/lost"),
+    "booked amount of an assigned case": (
+        _case("assigned", '{"amount_minor": 1}', _BOOKED),
+        *(CASES, "/assigned"),
+    ),
     "booked outcome while waiting": (_case("waits", '{"outcome": "won"}', _BOOKED), CASES, "/waits"),
     "booked sellers while waiting": (_case("waits", '{"shares": [["c", 1]]}', _BOOKED), CASES, "/waits"),
     "case deleted": ("DELETE FROM losses WHERE loss_id = 'open'", CASES, "/open"),

@@ -18,7 +18,13 @@ from tests.integration.workers.payment.settlements.card_support import (
 )
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import audit_findings, line, notice_reported
-from tests.workflow_support.events import an_event, order_paid, register_signers
+from tests.workflow_support.events import (
+    an_event,
+    dispute_opened,
+    dispute_resolved,
+    order_paid,
+    register_signers,
+)
 from tests.workflow_support.harness import unfinalized
 from workers.escrow.card_orders.commands import AssignLoss, CancelRefund, WithdrawLoss
 from workers.escrow.intake import receive_escrow_events
@@ -60,6 +66,11 @@ def answer(shop):
 
 def set_state(shop, state):
     shop.harness.execute("UPDATE shops SET state = :state WHERE shop_id = :id", state=state, id=shop.id)
+
+
+def booking_assigned_cases_whole():
+    """Book as release 0.10.0 does."""
+    return patch("workers.payment.settlements.order_decisions.deduct_assignments", lambda cases, _: cases)
 
 
 def test_a_lost_dispute_stays_frozen_until_its_line_is_booked(shop, order):
@@ -241,14 +252,73 @@ def test_the_freeze_follows_an_assignment_until_the_line_is_booked(shop, order):
     assert (frozen(shop), has(shop)) == ("", [5_400, 0])
 
 
-def test_assigning_the_other_case_too_corrects_the_division_beside_an_assignment(shop, order):
+def test_an_assigned_dispute_takes_no_line_of_a_refund_beside_a_resolution(shop, order):
+    shop.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="own"))
+    shop.harness.send_buyer_requests(dispute_resolved(shop.id, "own", {"a": 2_000}))
+    shop.notify(order, "r", "refund refunded", 1_000, shares={"a": 1_000})
+    shop.notify(order, "x", "dispute lost", 1_000)
+    shop.assign(order, "x", {"b": 1_000})
+    shop.settle(line("chargeback", order, -3_000), line("refund", order, -1_000))
+    assert (frozen(shop), has(shop)) == ("", [3_000, 3_000])
+
+
+def test_an_assigned_dispute_takes_a_chargeback_and_not_a_refund_without_a_notice(shop, order):
     shop.notify(order, "x", "dispute lost", 2_000)
     shop.assign(order, "x", {"a": 2_000})
-    shop.notify(order, "y", "dispute ended", 4_000, shares=B, minute=1)
-    shop.settle(line("chargeback", order, -2_000), line("chargeback", order, -4_000))
-    assert has(shop) == [2_667, 1_333], "the manual's example of this limit"
-    shop.assign(order, "y", B)
+    shop.notify(order, "y", "dispute lost", 2_000, shares={"b": 2_000})
+    shop.settle(line("chargeback", order, -4_000), line("refund", order, -1_500))
+    assert (frozen(shop), has(shop)) == ("", [3_000, 1_500])
+
+
+def test_naming_a_refund_corrects_the_division_beside_a_resolved_chargeback(shop, order):
+    """The manual gives this limit and its remedy."""
+    shop.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="own"))
+    shop.harness.send_buyer_requests(dispute_resolved(shop.id, "own", {"a": 2_000}))
+    shop.notify(order, "x", "dispute lost", 1_000, shares={"b": 1_000})
+    shop.notify(order, "r", "refund refunded", 2_000)
+    shop.settle(line("chargeback", order, -3_000), line("refund", order, -2_000))
+    assert has(shop) == [4_000, 1_000]
+    shop.notify(order, "r", "refund refunded", 2_000, shares={"a": 2_000})
+    assert (frozen(shop), has(shop)) == ("", [2_000, 3_000])
+
+
+def test_a_reversal_corrects_the_division_of_a_failed_refund_beside_an_assigned_chargeback(shop, order):
+    """The manual gives this limit."""
+    shop.assign(order, "x", {"a": 2_000})
+    shop.notify(order, "r", "refund failed", 2_000, shares={"b": 2_000})
+    shop.settle(line("chargeback", order, -2_000), line("refund", order, -2_000))
+    assert has(shop) == [3_000, 3_000]
+    shop.settle(line("refund_reversal", order, 2_000))
+    assert has(shop) == [4_000, 4_000]
+
+
+def test_a_case_in_another_currency_has_the_amount_of_its_assignment(shop, order):
+    shop.notify(order, "x", "dispute lost", 2_200, currency="USD")
+    shop.assign(order, "x", {"a": 2_000})
+    shop.notify(order, "y", "dispute ended", 4_000, shares=B)
+    shop.settle(line("chargeback", order, -6_000))
     assert (frozen(shop), has(shop)) == ("", [4_000, 0])
+
+
+def test_a_case_counts_in_full_again_once_its_assignment_is_withdrawn(shop, order):
+    shop.notify(order, "x", "dispute lost", 2_000)
+    shop.assign(order, "x", {"a": 2_000})
+    shop.notify(order, "y", "dispute ended", 4_000, shares=B)
+    shop.withdraw(order, "x")
+    shop.settle(line("chargeback", order, -2_000))
+    assert has(shop) == [4_000, 4_000]
+
+
+def test_a_later_notice_corrects_a_division_that_counted_an_assigned_case_twice(shop, order):
+    """The upgrade notes give this remedy for an order that 0.10.0 has booked."""
+    with booking_assigned_cases_whole():
+        shop.notify(order, "x", "dispute lost", 2_000)
+        shop.assign(order, "x", {"a": 2_000})
+        shop.notify(order, "y", "dispute ended", 4_000, shares=B)
+        shop.settle(line("chargeback", order, -6_000))
+    assert (has(shop), audit_findings(shop.harness.engine)) == ([2_667, 1_333], {})
+    shop.notify(order, "y", "dispute ended", 4_000, minute=1)
+    assert (has(shop), audit_findings(shop.harness.engine)) == ([4_000, 0], {})
 
 
 def test_an_assigned_losses_line_ends_no_other_cases_freeze(shop, order):
@@ -259,6 +329,15 @@ def test_an_assigned_losses_line_ends_no_other_cases_freeze(shop, order):
     assert of(shop, "a") == {"held": 6_000}
     shop.settle(line("refund", order, -4_000))
     assert (of(shop, "a"), has(shop)) == ({"available": 1_800}, [1_800, 0])
+
+
+def test_a_failed_refunds_line_ends_no_disputes_freeze(shop, order):
+    shop.notify(order, "r", "refund failed", 2_000, shares={"b": 2_000})
+    shop.notify(order, "x", "dispute lost", 2_000, shares={"a": 2_000})
+    shop.settle(line("refund", order, -2_000))
+    assert (frozen(shop), has(shop)) == ("a", [6_000, 2_000])
+    shop.settle(line("chargeback", order, -2_000))
+    assert (frozen(shop), has(shop)) == ("", [4_000, 2_000])
 
 
 def test_a_line_ends_the_freeze_of_the_case_whose_sellers_bear_it(shop, order):
@@ -327,7 +406,10 @@ def test_a_declared_refund_that_is_charged_back_instead_takes_no_other_sellers_l
 
 def test_a_later_notice_corrects_a_division_that_took_refund_lines_first(shop, order):
     """The upgrade notes give this remedy."""
-    with patch("ledger.card_totals.reduce_lines", lambda _cases, *given: reduce_lines((), *given)):
+    with (
+        booking_assigned_cases_whole(),
+        patch("ledger.card_totals.reduce_lines", lambda _cases, *given: reduce_lines((), *given)),
+    ):
         shop.notify(order, "x", "dispute lost", 2_000)
         shop.assign(order, "x", {"a": 2_000})
         shop.notify(order, "r", "refund refunded", 4_000, shares=B)

@@ -33,6 +33,10 @@ def lost(case_id, amount, shares=None):
     ]
 
 
+def ended(case_id, amount, shares):
+    return [("chargeback", amount), *case(case_id, ("dispute ended", amount, shares))]
+
+
 def won(case_id, amount, shares=None):
     notices = case(case_id, ("dispute open", amount, shares), ("dispute won", amount, shares))
     return [("chargeback", amount), ("chargeback_reversal", amount), *notices]
@@ -137,6 +141,22 @@ STORIES = {
         # The first has the assignment's id.
         for id_ in ("loss", "x")
     },
+    "an assigned dispute beside an ended one": (
+        *(CART, [PAID, *lost("loss", 2_000), ("assign", {"a": 2_000}), *ended("y", 4_000, B)]),
+        *({"a": 3_600, "b": 0}, 0),
+    ),
+    "an assigned dispute beside a won one without its reversal": (
+        CART,
+        [
+            *(PAID, *lost("loss", 2_000), ("assign", {"a": 2_000}), ("chargeback", 4_000)),
+            *case("y", ("dispute won", 4_000, B)),
+        ],
+        *({"a": 3_600, "b": 0}, 0),
+    ),
+    "a dispute is assigned in part, beside an ended one": (
+        *(CART, [PAID, *lost("loss", 3_000), ("assign", {"a": 2_000}), *ended("y", 3_000, {"b": 3_000})]),
+        *({"a": 2_880, "b": 720}, 0),
+    ),
     "out of stock, and captured in part": (
         *(CART, [("payment", 6_000), ("request", B), *case("r", ("refund refunded", 4_000, None))]),
         *({"a": 5_400, "b": 0}, 0),

@@ -87,6 +87,17 @@ def test_a_notice_that_waits_makes_nothing_ship(shop, kept):
     assert kept(shop, order) == [0, 4_000]
 
 
+def test_an_assigned_case_counts_once_before_and_after_its_line(shop, kept):
+    order = shop.order(splits=CART)
+    shop.settle(line("payment", order))
+    shop.notify(order, "dp_1", "dispute lost", 2_000)
+    shop.assign(order, "dp_1", {"a": 2_000})
+    assert kept(shop, order) == [4_000, 4_000]
+    shop.notify(order, "dp_2", "dispute ended", 4_000, shares={"b": 4_000})
+    shop.settle(line("chargeback", order, -6_000))
+    assert kept(shop, order) == [4_000, 0]
+
+
 def test_a_resolution_hides_no_other_sellers_refund(shop, kept):
     order = shop.order(splits=CART)
     shop.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1", seller_ids=["a"]))

@@ -6,13 +6,12 @@ What each seller must end with is plain arithmetic. The freezes and `kept` must 
 
 import random
 from collections import Counter
-from copy import deepcopy
 from itertools import combinations
 
 import pytest
 from msgspec import structs
 
-from ledger.card_cases import Case, CaseKind, CaseOutcome
+from ledger.card_cases import Case, CaseKind, CaseOutcome, deduct_assignments
 from ledger.card_outlook import Outlook, decide_kept
 from ledger.card_totals import Share, Totals, decide_position, divide_chargeback
 from workers.escrow.notices.decisions import find_exposed_sellers, find_freezing
@@ -47,12 +46,9 @@ class Story:
             at = chance.randrange(4)
             self.cases.append(Case(id_, CaseKind(state[0]), CaseOutcome(state[1]), minor, at, shares))
 
-    def assign_named_cases(self):
-        for at, case in enumerate(self.cases):
-            if shares := dict(case.shares):
-                self.assigned += shares
-                self.replaced[case.case_id] = shares
-                self.cases[at] = structs.replace(case, shares=())
+    @property
+    def assigned_to_cases(self):
+        return {id_: sum(shares.values()) for id_, shares in self.replaced.items()}
 
     @property
     def declared(self):
@@ -81,17 +77,18 @@ class Story:
         )
 
     def has(self, totals):
+        totals = structs.replace(totals, cases=deduct_assignments(totals.cases, self.assigned_to_cases))
         borne = divide_chargeback(totals, decide_position(totals), self.rooms)
         return {id_: room - borne[id_] for id_, room in self.rooms.items()}
 
     def frozen(self, totals):
-        freezing = find_freezing(self.cases, totals, self.declared)
+        freezing = find_freezing(self.cases, totals, self.declared, self.assigned_to_cases)
         return {
             id_ for one in freezing for id_ in find_exposed_sellers(one, CART, self.replaced.get(one.case_id))
         }
 
     def kept(self, totals):
-        return decide_kept(totals, Outlook(self.rooms, self.requested, self.resolved))
+        return decide_kept(totals, Outlook(self.rooms, self.requested, self.resolved, self.assigned_to_cases))
 
 
 @pytest.fixture(scope="module")
@@ -101,18 +98,7 @@ def stories():
 
 
 def test_with_all_lines_each_seller_bears_their_own_and_nothing_is_frozen(stories):
-    # A case that names a resolution's seller may report that resolution, so such a story has two readings.
-    for story in (story for story in stories if not story.named & story.resolved):
-        totals = story.totals(story.lines)
-        found = story.has(totals), story.kept(totals), story.frozen(totals)
-        assert found == (story.ends_with, story.ends_with, set()), vars(story)
-
-
-def test_assigning_every_named_case_corrects_the_division_beside_a_resolution(stories):
-    resolved = deepcopy([story for story in stories if story.named and story.resolved])
-    assert any(story.has(story.totals(story.lines)) != story.ends_with for story in resolved)
-    for story in resolved:
-        story.assign_named_cases()
+    for story in stories:
         totals = story.totals(story.lines)
         found = story.has(totals), story.kept(totals), story.frozen(totals)
         assert found == (story.ends_with, story.ends_with, set()), vars(story)

@@ -131,7 +131,7 @@ WON = notice("dispute won", 0, 60_00, case="won")
     ],
 )
 def test_a_case_freezes_while_it_is_open_or_lacks_its_line(notices, booked, frozen):
-    freezing = find_freezing(decide_cases(notices, CART, "EUR"), booked, {"B": booked.declared_minor})
+    freezing = find_freezing(decide_cases(notices, CART, "EUR"), booked, {"B": booked.declared_minor}, {})
     assert [case.case_id for case in freezing] == frozen.split()
 
 
