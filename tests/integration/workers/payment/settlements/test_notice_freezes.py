@@ -270,6 +270,21 @@ def test_an_assigned_dispute_takes_a_chargeback_and_not_a_refund_without_a_notic
     assert (frozen(shop), has(shop)) == ("", [3_000, 1_500])
 
 
+@pytest.mark.parametrize(("is_notice_first", "left"), [(True, [3_200, 800]), (False, [4_000, 0])])
+def test_sellers_share_the_rest_of_an_assigned_dispute_if_its_notice_came_first(
+    shop, order, is_notice_first, left
+):
+    """A later notice is ignored, so the rest exceeds all cases and falls on the disputed seller."""
+    if is_notice_first:
+        shop.notify(order, "x", "dispute open", 3_000)
+    shop.assign(order, "x", {"a": 2_000})
+    shop.notify(order, "x", "dispute lost", 3_000, minute=1)
+    assert bool(answer(shop).get("warning")) is not is_notice_first
+    shop.notify(order, "y", "dispute ended", 3_000, shares={"b": 3_000})
+    shop.settle(line("chargeback", order, -6_000))
+    assert (frozen(shop), has(shop)) == ("", left)
+
+
 def test_naming_a_refund_corrects_the_division_beside_a_resolved_chargeback(shop, order):
     """The manual gives this limit and its remedy."""
     shop.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="own"))

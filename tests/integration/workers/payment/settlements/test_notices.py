@@ -153,10 +153,6 @@ STORIES = {
         ],
         *({"a": 3_600, "b": 0}, 0),
     ),
-    "a dispute is assigned in part, beside an ended one": (
-        *(CART, [PAID, *lost("loss", 3_000), ("assign", {"a": 2_000}), *ended("y", 3_000, {"b": 3_000})]),
-        *({"a": 2_880, "b": 720}, 0),
-    ),
     "out of stock, and captured in part": (
         *(CART, [("payment", 6_000), ("request", B), *case("r", ("refund refunded", 4_000, None))]),
         *({"a": 5_400, "b": 0}, 0),
