@@ -1,6 +1,6 @@
 """Operators' commands after a database restore: replay, import lost transfers, and resume payouts."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from typing import Annotated
 from uuid import UUID
@@ -27,13 +27,14 @@ from workers.payout.pauses.commands import describe_remaining_stops, submit_wait
 from workers.payout.withdrawals import commands as payouts
 from workers.recovery import store
 from workers.recovery.data_loss_store import declare_loss, end_losses, find_losses
-from workers.recovery.decisions import concerns_payouts
+from workers.recovery.decisions import Decision, concerns_payouts
 from workers.recovery.high_water_store import find_server
 from workers.recovery.replay.store import ask_for_replay, give_up_replay
 from workers.recovery.restore_reconciliation import (
     describe_unresolved_loss,
     fetch_transfers,
     find_decisions,
+    find_decisions_without_bank,
     require_no_doubt,
 )
 
@@ -97,8 +98,9 @@ class ResumeAfterDataLoss(Command):
     Resume the payouts that Holdfast stopped when it detected data loss in the database.
 
     Run `recover replay` and `recover report` first. A second operator is needed unless the replay was
-    complete and the database has every transfer that the bank made, with its outcome. Nobody can
-    resume while payments are in doubt.
+    complete and the database has every transfer that the bank made, with its outcome. Each finding that is
+    left is overridden: it is printed and recorded in the action log. So is a bank that did not answer. Nobody
+    can resume while payments are in doubt.
     """
 
     policy = Policy("recover resume", Approval.OWNER, "resuming payouts")
@@ -108,39 +110,76 @@ class ResumeAfterDataLoss(Command):
 
     _has_losses: bool = False
     _unresolved: str | None = None
+    _findings: Sequence[Decision] = ()
+    # Why the bank's transfers were not compared.
+    _bank_error: str | None = None
 
     def prepare(self, session: Session) -> None:
         with session.engine.connect() as connection:
             losses = find_losses(connection)
         self._has_losses = bool(losses)
         self._unresolved = describe_unresolved_loss(losses)
-        if losses and session.approver is None and self._unresolved is None:
-            _, decisions = find_decisions(session.engine, partial(fetch_transfers, session.settings))
-            if left := sum(map(concerns_payouts, decisions)):
-                self._unresolved = f"{left} discrepancies need a decision (see `holdfast recover report`)"
+        is_refused = session.approver is None and self._unresolved is not None
+        if not losses or is_refused:
+            return
+        try:
+            _, self._findings = find_decisions(session.engine, partial(fetch_transfers, session.settings))
+        except CommandFailed as error:
+            if session.approver is None:
+                raise
+            self._bank_error = str(error)
+            self._findings = find_decisions_without_bank(session.engine)
+        if left := sum(map(concerns_payouts, self._findings)):
+            self._unresolved = f"{left} discrepancies need a decision (see `holdfast recover report`)"
 
     def required_approval(self, context: Context) -> str | None:  # noqa: ARG002 - decided in `prepare`
         return self._unresolved and f"{self._unresolved}; resuming payouts"
 
     def execute(self, context: Context) -> Result:
+        overrides = {
+            "overridden": [
+                {"what": finding.what, "subject": finding.subject, "detail": finding.detail}
+                for finding in self._findings
+            ],
+            "bank_error": self._bank_error,
+        }
         # A loss that was detected since `prepare` has not been examined, so it must stay open.
         if not self._has_losses:
             return Result(
-                {"losses": 0, "submitted": 0}, "there is no unresolved data loss; nothing is changed"
+                {"losses": 0, "submitted": 0, **overrides},
+                "there is no unresolved data loss; nothing is changed",
             )
         require_no_doubt(context.connection, "payouts cannot resume")
         ended = end_losses(
             context.work.connection, by=context.operator, second=context.approver, why=self.why
         )
         counts = submit_waiting(context.work, None)
-        context.record("forgetting_ended", "all shops", {"losses": ended, **counts})
+        context.record("forgetting_ended", "all shops", {"losses": ended, **counts, **overrides})
         submitted = sum(counts.values())
         return Result(
-            {"losses": ended, "submitted": submitted},
+            {"losses": ended, "submitted": submitted, **overrides},
             [
+                *self._describe_overrides(),
                 f"{ended} data losses are resolved: {submitted} payouts and refunds go to the bank now",
                 *describe_remaining_stops(context.connection),
             ],
+            warning=self._warning,
+        )
+
+    def _describe_overrides(self) -> Iterator[str]:
+        if self._bank_error is not None:
+            yield f"overridden: the bank did not answer, so no transfer was compared: {self._bank_error}"
+        for finding in self._findings:
+            detail = "; ".join(finding.detail.splitlines())
+            yield f"overridden: {finding.what} {finding.subject}: {detail}"
+
+    @property
+    def _warning(self) -> str | None:
+        if self._bank_error is None and not any(map(concerns_payouts, self._findings)):
+            return None
+        return (
+            "the data loss was ended without a clean report, so money may be paid twice. If you did not"
+            " intend that, run `holdfast payouts pause` now, and then `holdfast recover report`"
         )
 
 

@@ -149,6 +149,16 @@ def find_decisions(engine: Engine, listing: Callable[[], list[ListedTransfer]]) 
     return len(listed), decisions
 
 
+def find_decisions_without_bank(engine: Engine) -> list[Decision]:
+    """Return the discrepancies that the database alone shows, apart from payments in doubt."""
+    with _snapshot(engine) as connection:
+        others = list(_other_decisions(connection))
+        recalled = find_recalled_payments(connection)
+        findings = find_open_findings(connection)
+    displaced = [to_decision(finding, None) for finding in findings]
+    return [*others, *displaced, *_payee_decisions(recalled, findings)]
+
+
 def _payee_decisions(recalled: Sequence[RecalledPayment], findings: Sequence[Finding]) -> Iterator[Decision]:
     """Yield a decision for each open transfer that may have the id of a lost one."""
     reported = {one.lost.transfer_id for one in findings if one.is_transfer_taken}

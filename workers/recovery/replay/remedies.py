@@ -57,8 +57,8 @@ NOT_VERIFIED: Final = Decision(
 )
 
 
-def to_decision(finding: Finding, at_bank: Mapping[str, ListedTransfer]) -> Decision:
-    """Describe a finding; `at_bank` has the bank's transfers by their end-to-end ids."""
+def to_decision(finding: Finding, at_bank: Mapping[str, ListedTransfer] | None) -> Decision:
+    """Describe a finding; `at_bank` has the bank's transfers by their end-to-end ids, if it has answered."""
     subject = f"{finding.sender} {finding.lost.event_id}"
     if finding.kind is FindingKind.UNCHECKED:
         detail = f"the replay could not repeat {finding.lost}, so the seller may lack a passkey"
@@ -66,11 +66,11 @@ def to_decision(finding: Finding, at_bank: Mapping[str, ListedTransfer]) -> Deci
     newer = f"newer, with its {finding.key}: {finding.later}"
     cause = newer if finding.gate_refusal is None else f"rejected in the replay: {finding.gate_refusal}"
     detail = f"lost: {finding.lost}\n{cause}"
-    transfer = at_bank.get(finding.lost.transfer_id or "")
+    transfer = (at_bank or {}).get(finding.lost.transfer_id or "")
     if transfer is not None and transfer.status is not BankStatus.REJECTED:
         amount = money(transfer.amount_minor, transfer.currency)
         detail += f"\nthe bank has its transfer {transfer.end_to_end_id} of {amount}, {transfer.status}"
-    elif finding.lost.transfer_id is not None:
+    elif finding.lost.transfer_id is not None and at_bank is not None:
         detail += "\nthe bank lists no payment for it"
     return Decision(DiscrepancyKind.EVENT_DISPLACED, subject, detail, _remedy(finding))
 

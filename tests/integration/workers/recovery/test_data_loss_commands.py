@@ -12,8 +12,9 @@ from tests.integration.command_support.command_runs import Holdfast
 from tests.integration.command_support.data_losses import record_a_loss
 from tests.integration.workers.payout.withdrawals.withdrawal_support import a_cooling_withdrawal, money
 from tests.workflow_support.banks import ScriptedBank
-from tests.workflow_support.events import SellersPlatform, order_data, order_paid
+from tests.workflow_support.events import SellersPlatform, bank_credited, credit_data, order_data, order_paid
 from tests.workflow_support.harness import Harness
+from workers.payout.bank import BankUnavailable
 from workers.payout.instructions import BankStatus, ListedTransfer
 from workers.recovery import commands, restore_reconciliation
 from workers.recovery.data_loss_store import find_open_loss, mark_replayed
@@ -237,6 +238,53 @@ def test_one_operator_is_enough_where_all_was_replayed_and_nothing_is_unknown(
         row = connection.execute(text("SELECT state, ended_by, ended_by_second FROM forgotten")).one()
     assert tuple(row) == ("ended", "ada", None)
     assert "nothing is changed" in set_up(*alone).out
+
+
+def recorded_resume(harness):
+    return harness.value(
+        "SELECT details FROM operator_actions WHERE action = 'forgetting_ended'"
+        " ORDER BY action_id DESC LIMIT 1"
+    )
+
+
+def test_resuming_prints_and_records_each_finding_that_it_overrides(set_up, harness, forget, listing):
+    forget()
+    lost = ["e" * 32, "f" * 32]
+    listing.listed = [ListedTransfer(1, id_, BankStatus.SETTLED, 20_000, "EUR") for id_ in lost]
+    findings = set_up("recover", "report", "--json").json["decisions"]
+    ran = set_up("recover", "resume", *WHY, *TWO)
+    assert (ran.exit_code, "holdfast payouts pause" in ran.err) == (0, True)
+    for id_ in lost:
+        assert f"overridden: transfer_unknown_to_us {id_}: 200.00 EUR, settled at the bank\n" in ran.out
+    assert ran.out.count("overridden: ") == len(findings)
+    recorded = recorded_resume(harness)
+    assert recorded["bank_error"] is None
+    assert recorded["overridden"] == [
+        {name: finding[name] for name in ("what", "subject", "detail")} for finding in findings
+    ]
+
+
+@pytest.mark.parametrize(("cause", "exit_code_alone"), [("no answer", 1), ("set HOLDFAST_BANK_URL", 2)])
+def test_resuming_without_the_bank_says_so_and_lists_what_the_database_shows(
+    set_up, harness, forget, listing, monkeypatch, *, cause, exit_code_alone
+):
+    def fail(_bank):
+        raise BankUnavailable(cause)
+
+    monkeypatch.setattr(restore_reconciliation, "list_transfers", fail)
+    if "HOLDFAST_BANK_URL" in cause:
+        monkeypatch.delenv("HOLDFAST_BANK_URL")
+    credit = credit_data(order_data())
+    harness.send_bank_events(bank_credited(credit))
+    with harness.engine.begin() as connection:
+        mark_replayed(connection, forget(), by="relay")
+    assert set_up("recover", "resume", *WHY, "--operator", "ada").exit_code == exit_code_alone
+    ran = set_up("recover", "resume", *WHY, *TWO)
+    assert ran.exit_code == 0
+    assert f"overridden: the bank did not answer, so no transfer was compared: {cause}" in ran.out
+    assert f"overridden: credit_without_order {credit['bank_reference']}" in ran.out
+    assert "transfer_unknown_to_bank" not in ran.out
+    assert recorded_resume(harness)["bank_error"].startswith(cause)
 
 
 def test_a_withdrawal_that_the_bank_paid_in_the_lost_period_cannot_be_rejected(
