@@ -37,6 +37,8 @@ class Backup:
     bank_folders: Sequence[Path] = ()
     """Left out of the secrets' archive: a file that is restored into `out` would be sent again."""
     script: str = SCRIPT
+    profile: Path | None = None
+    """The connector's profile. Each run reads its `keep_done_days`, so that an edit takes effect."""
 
 
 def read_backup(storage: Path, env_dir: Path | None) -> Backup:
@@ -70,6 +72,7 @@ def read_backup(storage: Path, env_dir: Path | None) -> Backup:
     outermost = sorted(one for one in secrets if secrets.isdisjoint(one.parents))
     return replace(
         backup,
+        profile=plain_path(path, str(path)),
         done=plain_path(folders.done, str(path)),
         kept=plain_path(folders.kept, str(path)),
         bank_secrets=[plain_path(one, str(path)) for one in outermost],
