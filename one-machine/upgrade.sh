@@ -1,0 +1,298 @@
+# holdfast-machine upgrade: steps 1 to 3 and 5 of docs/operate/upgrade.md, for the commit that the clone has checked out.
+# It reads no setting, because a machine that was set up by hand has none.
+# shellcheck shell=bash disable=SC2154
+
+# shellcheck source=one-machine/alerts.sh
+. "$script_dir/alerts.sh"
+# shellcheck source=one-machine/rehearse.sh
+. "$script_dir/rehearse.sh"
+
+units_dir=/etc/systemd/system
+previous_dir=/opt/holdfast/previous
+environment_mib=2048
+ready_seconds=300
+# The backup's units have time limits of their own, of up to 20 hours.
+backup_seconds=86400
+
+main() {
+    require_no_arguments "$@"
+    require_running_installation
+    local commit
+    commit=$(clone_commit)
+    if runs_commit "$commit"; then
+        echo "This machine already runs commit $commit. For a newer one, first update $source_dir with git."
+    else
+        upgrade_to "$commit"
+    fi
+    check_installation
+    echo "$("$venv/bin/holdfast" --version) runs, from commit $commit. Open shells keep the old release, so log in again."
+    if [ -d $previous_dir/systemd ]; then
+        echo "You can still roll back: see docs/operate/roll-back.md. Once you trust the release, run: $script finalize"
+    fi
+    has_alerts || echo "This script has set up no alerts here. To get them, see \"One machine\" in docs/operate/upgrade.md."
+}
+
+upgrade_to() {
+    local commit=$1 installed_version
+    refuse_older_commit "$commit"
+    refuse_unpublished_commit "$commit"
+    require_disk $environment_mib /opt/holdfast
+    installed_version=$(version_in "$(environment_of holdfast-audit.service)")
+
+    if ! is_done "commit-$commit"; then
+        show "Backing up the database and the files"
+        back_up
+    fi
+    # Many commits have one version number.
+    venv=/opt/holdfast/venv-${commit:0:12}
+    show "Installing commit $commit into $venv"
+    build_environment "$commit"
+    refuse_older_version "$installed_version"
+    show "Checking that the new release accepts the settings and the bank's profile"
+    try_deployment_files
+
+    # An upgrade that follows an unfinished one keeps its way back.
+    step previous "Keeping the running release's units in $previous_dir" keep_previous_release
+    step "commit-$commit" "Putting the commit into the backup" archive_commit "$commit"
+
+    # The rest looks at the machine and not at the progress, because a rollback may have come between two runs.
+    show "Migrating"
+    as_administrator init --out "$config_dir"
+    update_shell_profile
+    show "Backing up the secrets that the migration may have added"
+    run_backup_job holdfast-backup-files
+    show "Checking the broker's users"
+    verify_broker_users
+    show "Installing the new units"
+    install_units
+    replace_processes
+    show "Installing the new backup script, and backing up"
+    install_backup_script
+    if has_alerts; then
+        show "Reloading the alert rules, and updating the monthly rehearsal"
+        reload_alerts
+        set_up_monthly_rehearsal
+    fi
+    show "Backing up the changed files"
+    run_backup_job holdfast-backup-files
+    sync --file-system /etc /opt
+    forget_progress
+}
+
+# --- Refusals, which change nothing ---
+
+require_running_installation() {
+    require_debian_12
+    require_installation
+    # A machine that was set up by hand may have given `deploy write` another --backup-to.
+    storage=$(sed -n 's/^RequiresMountsFor=//p' $units_dir/holdfast-backup.service 2>/dev/null) ||
+        fail "this machine has no backup, and $verb needs one. Switch it on: see docs/operate/backup.md."
+    require_own_storage
+    systemctl --quiet is-active holdfast.target ||
+        fail "Holdfast is stopped, and $verb needs it running. Run \`systemctl start holdfast.target\`;" \
+            "if no money may move, first have an operator pause payouts and releases."
+}
+
+# A restore installs the recorded commit, which must know every migration that the database has had.
+refuse_older_commit() {
+    [ -e "$commit_file" ] || return 0
+    local installed_commit
+    installed_commit=$(cat "$commit_file")
+    if [ "$1" != "$installed_commit" ] && in_clone merge-base --is-ancestor "$1" "$installed_commit" 2>/dev/null; then
+        fail "commit $1 is older than the installed $installed_commit." \
+            "Check out a newer one in $source_dir, or see docs/operate/roll-back.md."
+    fi
+}
+
+refuse_older_version() {
+    local new_version
+    new_version=$(version_in "$venv")
+    dpkg --compare-versions "$new_version" ge "$1" ||
+        fail "release $new_version is older than the installed $1." \
+            "Check out a newer one in $source_dir, or see docs/operate/roll-back.md."
+}
+
+refuse_unpublished_commit() {
+    [ -n "$(in_clone for-each-ref --count=1 --contains "$1" refs/remotes refs/tags)" ] ||
+        fail "commit $1 is only in $source_dir, so a restore could not install it. Push it, or check out a published one."
+}
+
+# --- What is installed and what runs ---
+
+# environment_of UNIT_FILE: prints the environment that it starts.
+environment_of() { grep -oPm1 '^ExecStart=\K.*(?=/bin/holdfast )' "$units_dir/$1"; }
+
+version_in() { "$1/bin/holdfast" --version | awk '{ print $NF }'; }
+
+# A rollback returns the processes to the old environment, and leaves the jobs in the new one.
+is_rolled_back() { [ "$(environment_of holdfast-relay@.service)" != "$(environment_of holdfast-audit.service)" ]; }
+
+runs_commit() {
+    [ "$(cat "$commit_file" 2>/dev/null)" = "$1" ] && ! is_unfinished upgrade && ! is_rolled_back
+}
+
+# Prints the unit of each process that runs or is enabled. holdfast-fetch@ is a scheduled job.
+list_processes() {
+    local units unit state
+    units=$(systemctl list-units --all --plain --no-legend 'holdfast-*@*.service')
+    while read -r unit _ state _; do
+        [[ -n $unit && $unit != holdfast-fetch@* ]] || continue
+        if [[ $state != inactive && $state != failed ]] || systemctl --quiet is-enabled "$unit"; then
+            echo "$unit"
+        fi
+    done <<< "$units"
+}
+
+main_pid_of() { systemctl show --property MainPID --value "$1"; }
+
+runs_new_release() { grep -qsF "$venv/bin/" "/proc/$(main_pid_of "$1")/cmdline"; }
+
+is_ready() {
+    local variables port address
+    if ! runs_new_release "$1"; then
+        echo "It is $(systemctl is-active "$1"), and no process of $venv. See \`journalctl -u $1\`."
+        return 1
+    fi
+    variables=$(tr '\0' '\n' < "/proc/$(main_pid_of "$1")/environ") || return
+    port=$(sed -n 's/^HOLDFAST_METRICS_PORT=//p' <<< "$variables")
+    address=$(sed -n 's/^HOLDFAST_METRICS_ADDRESS=//p' <<< "$variables")
+    # A process without this port cannot be asked.
+    [ "${port:-0}" != 0 ] || return 0
+    [[ $address != *:* ]] || address="[$address]"
+    curl --silent --show-error --fail-with-body --max-time 5 --noproxy '*' "http://${address:-127.0.0.1}:$port/readyz"
+}
+
+wait_until_ready() {
+    local unit
+    for unit in "$@"; do
+        wait_until $ready_seconds "$unit is ready" is_ready "$unit"
+    done
+}
+
+# --- Steps ---
+
+# run_backup_job NAME: returns after a run of that service which began after this call.
+run_backup_job() {
+    if [ "$(systemctl is-active "$1")" = activating ]; then
+        # This only waits for the timer's run, which may have missed the latest change.
+        limited $backup_seconds systemctl start "$1" || true
+    fi
+    if ! limited $backup_seconds systemctl start "$1"; then
+        journalctl --sync
+        journalctl --unit "$1" --lines 15 --no-pager >&2
+        fail "$1.service failed; its log is above."
+    fi
+}
+
+back_up() {
+    run_backup_job holdfast-backup
+    run_backup_job holdfast-backup-files
+}
+
+build_environment() {
+    # A restore may have built it, without this marker.
+    if [ -e "$venv/complete" ] || grep -qsF "=$venv/bin/" $units_dir/holdfast*.service; then
+        echo "It is already installed."
+        return
+    fi
+    install_release "$1" "$venv"
+    sync --file-system "$venv"
+    write_file "$venv/complete" 644 <<< "$1"
+}
+
+try_deployment_files() {
+    local trial_dir=$progress_root/trial
+    rm -rf "$trial_dir"
+    "$venv/bin/holdfast" deploy write "$trial_dir" --env-dir "$config_dir" --backup-to "$storage" > /dev/null
+    rm -rf "$trial_dir"
+}
+
+keep_previous_release() {
+    rm -rf $previous_dir
+    install -d $previous_dir/systemd
+    cp $units_dir/holdfast-*@.service $previous_dir/systemd/
+    # Scheduled jobs are not rolled back.
+    rm -f $previous_dir/systemd/holdfast-fetch@.service
+    # `deploy write` overwrites edits to these.
+    [ ! -d "$deploy_dir" ] || cp -a "$deploy_dir" $previous_dir/deploy
+}
+
+# From the migration on, only this commit can restore the database. Every backup script archives $config_dir.
+archive_commit() {
+    record_commit "$1"
+    run_backup_job holdfast-backup-files
+}
+
+# Changes only the environment, since the file may have been edited.
+update_shell_profile() {
+    local file=/etc/profile.d/holdfast.sh environment='/opt/holdfast/[^/:[:space:]]+/bin' updated
+    if grep -qsE "$environment" $file; then
+        updated=$(sed -E "s#$environment#$venv/bin#g" $file)
+        write_file $file 644 <<< "$updated"
+    else
+        write_shell_profile
+    fi
+}
+
+# Only the broker's administrator can see other users' permissions.
+verify_broker_users() (
+    local password
+    set -a
+    # shellcheck source=/dev/null
+    . "$config_dir/settings.env"
+    # shellcheck source=/dev/null
+    . "$config_dir/set-up.env"
+    set +a
+    password=$(cat "$config_dir/admin.password")
+    HOLDFAST_BROKER_MANAGEMENT_URL=http://admin:$password@127.0.0.1:15672 limited 600 "$venv/bin/holdfast" topology verify
+)
+
+# Prints a process's place in the order of "Replace the workers".
+group_of() {
+    case ${1#holdfast-} in
+        approvals@*) echo approvals ;;
+        relay@*) echo relays ;;
+        bank@* | webhooks@* | api@* | sellers@* | console@*) echo "optional processes" ;;
+        *) echo workers ;;
+    esac
+}
+
+replace_processes() {
+    local units group unit members outdated
+    units=$(list_processes)
+    for group in approvals workers relays "optional processes"; do
+        show "Replacing the $group"
+        members=()
+        outdated=()
+        for unit in $units; do
+            [ "$(group_of "$unit")" = "$group" ] || continue
+            members+=("$unit")
+            runs_new_release "$unit" || outdated+=("$unit")
+        done
+        if [ ${#outdated[@]} != 0 ]; then
+            # systemd refuses to start a unit that has failed too often.
+            systemctl reset-failed "${outdated[@]}"
+            limited $ready_seconds systemctl restart "${outdated[@]}"
+        fi
+        wait_until_ready "${members[@]}"
+    done
+}
+
+# It restarts the connector, so it must not come before that one's turn.
+install_backup_script() {
+    local units
+    limited $backup_seconds "$deploy_dir/backup/holdfast-backup" start
+    mapfile -t units < <(list_processes)
+    wait_until_ready "${units[@]}"
+}
+
+check_installation() {
+    show "Checking the topology"
+    as_owner topology verify
+    show "Checking the installation"
+    as_owner doctor
+    show "Auditing the ledger"
+    as_owner audit --full
+    # shellcheck disable=SC2034
+    current_step=
+}
