@@ -138,7 +138,8 @@ def _file_name(pattern: str) -> str:
 def _copy_command(arguments: tuple[str, ...]) -> tuple[str, ...]:
     if not any("{path}" in one for one in arguments[1:]) or any("\0" in one for one in arguments):
         raise ValueError(
-            'must be a program and arguments with {path}: ["rclone", "copyto", "{path}", "a:b/{name}"]'
+            "must be a program and arguments with {path}:"
+            ' ["rclone", "copyto", "--ignore-times", "{path}", "a:b/{name}"]'
         )
     return arguments
 

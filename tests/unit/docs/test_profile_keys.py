@@ -29,3 +29,13 @@ def test_every_key_is_listed_with_its_default(section):
         else:
             written = tomllib.loads(f"value = {listed[key].strip('`')}")["value"]
             assert TypeAdapter(field.annotation).validate_python(written) == field.default, key
+
+
+def test_each_suggested_rclone_command_copies_a_file_of_unchanged_size():
+    """A `started` record can be as long as the `not_started` one that it replaces."""
+    with pytest.raises(ValueError, match="rclone") as refusal:
+        TypeAdapter(profile.Folders.model_fields["copy_command"].annotation).validate_python(["true"])
+    manual = (Path(__file__).parents[3] / "docs/operate/connector.md").read_text()
+    for text in (str(refusal.value), manual):
+        [command] = re.findall(r'\["rclone".*?\]', text)
+        assert '"--ignore-times"' in command

@@ -376,6 +376,23 @@ def test_a_copy_that_lacks_a_file_of_the_journal_is_no_proof(site):
     assert not site.start()
 
 
+def test_a_rolled_back_copy_without_its_marker_is_in_doubt_in_every_restore(site):
+    site.start_copying()
+    written(site.connector, A)
+    snapshot = shutil.copytree(site.copy, site.folder / "snapshot")
+    file = written(site.connector, B)
+    shutil.rmtree(site.copy)
+    snapshot.rename(site.copy)
+    (site.copy / "restored-from-copy").unlink()
+    site.lose()
+    for _ in range(2):
+        site.restore(site.copy)
+        assert not site.start()
+        site.connector.write()
+    site.confirm(row(file, B))
+    assert site.repeat_and_pay(A, B) == [A, B]
+
+
 def test_a_partly_restored_copy_is_no_proof(site):
     site.start_copying()
     written(site.connector, A)
