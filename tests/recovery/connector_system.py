@@ -219,7 +219,7 @@ class Site:
         )
         return ("recover", "import", "payout", *named, *BY_TWO)
 
-    def check_books(self, *, findings=(), **paid):
+    def check_books(self, **paid):
         """Pay each seller the rest, which any repeated payment would precede. All must then be settled."""
         assert self.available() == {seller: SALES - paid[seller[-1]] for seller in ACCOUNTS}
         before = len(self.files())
@@ -234,5 +234,5 @@ class Site:
         assert self.paid() == dict.fromkeys(ACCOUNTS, SALES)
         assert sql(self.system, "SELECT sum(amount_minor) FROM bank_debits") == [(2 * SALES,)]
         is_ok, found = report(self.system)
-        assert (is_ok, tuple(found)) == (not findings, findings), found
+        assert is_ok, found
         assert self.system.broken_promises() == []

@@ -198,4 +198,6 @@ def test_a_lost_payout_whose_withdrawal_id_nobody_knows_is_charged_to_its_seller
     site.deliver(statement)
     [(debit,)] = site.wait(lambda: sql(system, "SELECT statement_line FROM bank_debits"), "its debit")
     system.holdfast("book", "write-off", "sim", debit, *BY_TWO)
-    site.check_books(a=20_000, b=0, findings=("transfer_unknown_to_us",))
+    site.await_findings()
+    assert "written off" in site.refuses(*site.import_payout("w-1", "s-a"))
+    site.check_books(a=20_000, b=0)

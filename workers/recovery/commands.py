@@ -27,7 +27,7 @@ from workers.payout.pauses.commands import describe_remaining_stops, submit_wait
 from workers.payout.withdrawals import commands as payouts
 from workers.recovery import store
 from workers.recovery.data_loss_store import declare_loss, end_losses, find_losses
-from workers.recovery.decisions import Decision, concerns_payouts
+from workers.recovery.decisions import Decision, concerns_payouts, is_among
 from workers.recovery.high_water_store import find_server
 from workers.recovery.replay.store import ask_for_replay, give_up_replay
 from workers.recovery.restore_reconciliation import (
@@ -239,6 +239,14 @@ class _ImportTransfer(Command):
             )
         self._at_bank = found
 
+    def _refuse_if_written_off(self, context: Context) -> None:
+        """The write-off has booked the money that left, and a clawback may have charged its seller."""
+        if is_among(self._at_bank, store.find_written_off(context.connection)):
+            raise CommandFailed(
+                f"transfer {self._at_bank.end_to_end_id} cannot be imported: its debit was written off, so it"
+                " would be booked twice. If its seller has not been charged yet, use `holdfast clawback add`"
+            )
+
     def _above_limit(self, context: Context, parts: Mapping[SellerId, int]) -> str | None:
         context.require_shop(self.shop)
         return context.above_limit(BoundKind.ADOPTIONS, self.shop, parts, self._at_bank.currency)
@@ -313,6 +321,8 @@ class ImportPayout(_ImportTransfer):
             transfer.amount_minor,
             transfer.currency,
         )
+        if not store.is_payout_imported(context.connection, self.payout_id):
+            self._refuse_if_written_off(context)
         imported = payouts.adopt_payout(context.work, lost)
         if not imported.again:
             details = {"payout_id": self.payout_id, "seller": self.seller, "owed": imported.advanced_minor}
@@ -369,6 +379,8 @@ class ImportRefund(_ImportTransfer):
         lost = refunds.LostRefund(
             self.shop, self.refund, self.order, parts, transfer.amount_minor, transfer.currency, fees
         )
+        if not store.is_refund_known(context.connection, self.refund_key):
+            self._refuse_if_written_off(context)
         is_new = refunds.adopt_refund(context.work, lost)
         if is_new:
             details = {

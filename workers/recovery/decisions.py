@@ -101,7 +101,9 @@ _REPUBLISH = (
     "have the shop publish the withdrawal or refund again, once its money is there; it will not be paid"
     " twice. If no shop does, run `holdfast recover import`. If operators made it, repeat their return,"
     " retry or approval, or their shop payout with the same reference; a newly proposed seller payout would"
-    " be paid twice"
+    " be paid twice. If nobody knows a payout's withdrawal id, cover its amount with `holdfast book funding`,"
+    " charge it to its seller once with `holdfast clawback add`, and book its debit with `holdfast book"
+    " write-off`. It is listed until then: after the clawback, do not import it"
 )
 _BOOK_REJECTED = (
     "it was republished too early or too late, and its rejection is final. For a payout, run"
@@ -124,15 +126,19 @@ def compare_transfers(
     """
     Compare the database's transfers with every transfer that the bank has received.
 
-    `written_off` has the end-to-end id, amount and currency of refunds whose debit operators wrote off.
+    `written_off` has the end-to-end id, amount and currency of the debits that operators wrote off. That
+    books a transfer which the database lacks or has refused, so it is no longer a discrepancy.
     """
     ours = {transfer.end_to_end_id: transfer for transfer in known}
     theirs = {transfer.end_to_end_id: transfer for transfer in listed}
     for transfer in listed:
         mine = ours.get(transfer.end_to_end_id)
+        is_written_off = is_among(transfer, written_off)
         if mine is None or mine.state == SET_ASIDE:
+            # One that is set aside will still be booked as a withdrawal.
+            is_booked = mine is None and is_written_off
             # A rejected one moved no money.
-            if transfer.status is not BankStatus.REJECTED:
+            if transfer.status is not BankStatus.REJECTED and not is_booked:
                 yield Decision(
                     DiscrepancyKind.UNKNOWN_TO_US,
                     transfer.end_to_end_id,
@@ -141,8 +147,7 @@ def compare_transfers(
                 )
         elif mine.state in {"rejected", "cancelled"}:
             # A refusal need not know the currency.
-            debit = (transfer.end_to_end_id, transfer.amount_minor, transfer.currency)
-            if transfer.status not in _NOTHING_LEFT and debit not in written_off:
+            if transfer.status not in _NOTHING_LEFT and not is_written_off:
                 yield Decision(
                     DiscrepancyKind.PAID_THOUGH_REFUSED,
                     transfer.end_to_end_id,
@@ -173,6 +178,11 @@ def compare_transfers(
                 f"{money(transfer_.amount_minor, transfer_.currency)}, {transfer_.state} here",
                 "ask the bank: either it has lost the transfer, or Holdfast is connected to a different bank",
             )
+
+
+def is_among(transfer: ListedTransfer, debits: Collection[tuple[str, int, str]]) -> bool:
+    """Return whether one of the debits has this transfer's end-to-end id, amount and currency."""
+    return (transfer.end_to_end_id, transfer.amount_minor, transfer.currency) in debits
 
 
 def _differs_in_amount(mine: KnownTransfer, theirs: ListedTransfer) -> bool:

@@ -138,11 +138,10 @@ def find_open_credits(connection: Connection) -> list[OpenCredit]:
 
 
 def find_written_off(connection: Connection) -> set[tuple[str, int, str]]:
-    """Return the end-to-end id, amount and currency of each refund whose debit operators wrote off."""
+    """Return the end-to-end id, amount and currency of each transfer whose debit operators wrote off."""
     query = text("""
         SELECT end_to_end_id, amount_minor, currency FROM bank_debits
-        WHERE booked_as = 'write_off' AND end_to_end_id IN (
-            SELECT replace(refund_key::text, '-', '') FROM refunds WHERE state = 'rejected')
+        WHERE booked_as = 'write_off' AND end_to_end_id IS NOT NULL
     """)
     return {(row.end_to_end_id, row.amount_minor, row.currency) for row in connection.execute(query)}
 

@@ -433,9 +433,16 @@ class _BookEntry(_EntryCommand):
         if not booked.again:
             context.record("line_booked", self.subject, details | {"line_id": booked.line_id})
         amount, way = money(booked.amount_minor, booked.currency), "received" if booked.is_credit else "paid"
+        warning = None
+        if category is BookedAs.WRITE_OFF and booked.transfer_id is not None:
+            warning = (
+                f"this is the debit of transfer {booked.transfer_id}. A write-off charges no seller and rules"
+                " out an import: if a seller owes this money, `holdfast clawback add` must charge it, once"
+            )
         return Result(
             details | {"bank": self.bank, "statement_line": self.line, "again": booked.again},
             f"{amount} {way} is booked as {category.replace('_', ' ')}",
+            warning=warning,
         )
 
 

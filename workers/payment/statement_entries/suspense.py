@@ -504,6 +504,8 @@ class BookedEntry:
     currency: str
     is_credit: bool
     again: bool = False
+    # The end-to-end id, if the entry is the debit of an outgoing transfer.
+    transfer_id: str | None = None
 
 
 def book_entry(work: UnitOfWork, *, bank_id: str, statement_line: str, as_: BookedAs) -> BookedEntry:
@@ -517,7 +519,14 @@ def book_entry(work: UnitOfWork, *, bank_id: str, statement_line: str, as_: Book
     if row is None:
         raise CommandFailed(f"bank {bank_id} has reported no statement entry {statement_line}")
     is_credit = row.is_credit
-    booked = BookedEntry(row.line_id, row.amount_minor, row.currency, is_credit, again=row.booked_as == as_)
+    booked = BookedEntry(
+        row.line_id,
+        row.amount_minor,
+        row.currency,
+        is_credit,
+        again=row.booked_as == as_,
+        transfer_id=row.transfer_id,
+    )
     if booked.again:
         return booked
     if row.booked_as is not None or not row.in_suspense:

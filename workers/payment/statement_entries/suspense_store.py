@@ -139,6 +139,8 @@ class StoredEntry(NamedTuple):
     booked_as: str | None
     in_suspense: bool
     is_credit: bool
+    # The end-to-end id, if the entry is the debit of an outgoing transfer.
+    transfer_id: str | None
 
 
 def lock_entry(connection: Connection, bank_id: str, statement_line: str) -> StoredEntry | None:
@@ -151,7 +153,8 @@ def lock_entry(connection: Connection, bank_id: str, statement_line: str) -> Sto
         row = connection.execute(
             text(f"""
                 SELECT {id_} AS line_id, {minor} AS amount_minor, currency, booked_as,
-                       {in_suspense} AS in_suspense, {table == "bank_credits"} AS is_credit
+                       {in_suspense} AS in_suspense, {table == "bank_credits"} AS is_credit,
+                       CASE kind WHEN 'transfer' THEN end_to_end_id END AS transfer_id
                 FROM {table} WHERE (bank_id, statement_line) = (:bank, :line) FOR UPDATE
             """),
             {"bank": bank_id, "line": statement_line},

@@ -118,3 +118,17 @@ def test_a_lost_transfer_is_booked_again_and_its_debit_leaves_suspense(set_up, m
     harness.run()
     assert booked_as() == "transfer"
     books_are_right(set_up)
+
+
+@pytest.mark.parametrize("lose", [lose_a_payout, lose_a_refund])
+def test_a_transfer_whose_debit_is_written_off_cannot_be_imported(set_up, make_harness, bank, lose):
+    harness = make_harness(bank)
+    id_, command = lose(harness, bank, harness.a_shop())
+    debit = debit_data(order_data(), amount=4_000, end_to_end_id=id_, kind="transfer")
+    harness.send_bank_events(bank_debited(debit))
+    assert set_up("book", "write-off", "sim", debit["statement_line"], *BY_TWO).exit_code == 0
+    postings = harness.value("SELECT count(*) FROM postings")
+    refused = set_up(*command, *BY_TWO)
+    assert (refused.exit_code, "written off" in refused.err) == (1, True)
+    assert harness.value("SELECT count(*) FROM postings") == postings
+    assert reported(set_up, bank) == {}
