@@ -47,6 +47,8 @@ begin() {
     trap 'exit 143' TERM
     trap finish EXIT
     venv=$(installed_venv)
+    # A machine that was set up by hand may mount its storage elsewhere.
+    storage=$(grep -soPm1 '^RequiresMountsFor=\K.*' /etc/systemd/system/holdfast-backup.service || echo "$storage")
 }
 
 finish() {
@@ -258,8 +260,9 @@ require_own_storage() {
 }
 
 require_installation() {
-    [ -e $config_dir/set-up.env ] && [ -x "$venv/bin/holdfast" ] ||
+    if [ ! -e $config_dir/set-up.env ] || [ ! -x "$venv/bin/holdfast" ]; then
         fail "Holdfast is not installed on this machine. Run install or restore first."
+    fi
     local other_verb
     for other_verb in install restore; do
         ! is_unfinished $other_verb || fail "$other_verb has not finished on this machine. Run it again first."
@@ -275,7 +278,7 @@ require_empty_machine() {
 
 list_existing_data() {
     local path
-    for path in "$config_dir"/*.env "$progress_root"/{install,restore}/*.done /etc/systemd/system/holdfast* /var/lib/holdfast-kept/*/* \
+    for path in "$config_dir"/set-up.env "$progress_root"/{install,restore}/*.done /etc/systemd/system/holdfast* /var/lib/holdfast-kept/*/* \
         /etc/rabbitmq/rabbitmq.conf /etc/postgresql/*/*; do
         [ ! -e "$path" ] || [ "$path" = /etc/postgresql/15/main ] || echo "$path"
     done
@@ -329,9 +332,10 @@ install_release() {
 
 record_commit() { write_file $commit_file 644 <<< "$1"; }
 
-# Prints the environment that the units start, or else the one of a new installation.
+# Prints the environment of the scheduled jobs, or else that of a new installation. After a rollback, the
+# processes run an older one.
 installed_venv() {
-    grep -soPm1 '^ExecStart=\K.*(?=/bin/holdfast )' /etc/systemd/system/holdfast-relay@.service || echo /opt/holdfast/venv
+    grep -soPm1 '^ExecStart=\K.*(?=/bin/holdfast )' /etc/systemd/system/holdfast-audit.service || echo /opt/holdfast/venv
 }
 
 # Puts $venv on the PATH of operators' shells.
@@ -342,7 +346,7 @@ write_shell_profile() {
 
 # Writes the deployment files of $venv's release, and installs its units. Restarts nothing.
 install_units() {
-    "$venv/bin/holdfast" deploy write $deploy_dir --env-dir $config_dir --backup-to $storage --force
+    "$venv/bin/holdfast" deploy write $deploy_dir --env-dir $config_dir --backup-to "$storage" --force >/dev/null
     cp $deploy_dir/systemd/holdfast* /etc/systemd/system/
     systemctl daemon-reload
 }

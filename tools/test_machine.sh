@@ -41,9 +41,11 @@ if ! cmp -s requirements/production.lock "$root/wheels/production.lock" || ! cmp
         apt-get update -qq
         apt-get install -y -qq --no-install-recommends systemd systemd-sysv dbus python3-venv python-is-python3 \
             postgresql rabbitmq-server docker.io iptables prometheus gpg gpg-agent curl iproute2 procps \
-            containernetworking-plugins dnsmasq-base pgbackrest caddy age rsync git sudo nfs-common
+            containernetworking-plugins dnsmasq-base pgbackrest caddy age rsync git sudo nfs-common \
+            prometheus-alertmanager locales openssh-server
         apt-get clean
-        systemctl disable docker.service docker.socket containerd prometheus rabbitmq-server postgresql caddy
+        systemctl disable docker.service docker.socket containerd prometheus prometheus-alertmanager rabbitmq-server \
+            postgresql caddy ssh
         python3 -m venv /tmp/venv
         /tmp/venv/bin/pip download --quiet --require-hashes --no-deps -r /tmp/production.lock --dest /wheels
         /tmp/venv/bin/pip download --quiet hatchling --dest /wheels

@@ -1,5 +1,6 @@
 """The shop, its sellers and the bank of `check_one_machine.py`, whose records outlive Holdfast's machine."""
 
+import copy
 import json
 from datetime import UTC, datetime
 from decimal import Decimal
@@ -7,7 +8,7 @@ from decimal import Decimal
 from banks.iso20022.formats.pain001 import read_payment_file
 from tests.manual.guide_reader import page_request
 from tests.manual.machine import PATIENCE_SECONDS
-from tests.manual.root_shell import read_commands
+from tests.manual.root_shell import DOMAIN, IBAN, read_commands
 from tests.workflow_support import iso_files
 from tests.workflow_support.child_processes import wait_until
 
@@ -28,11 +29,12 @@ class World:
         self.events, self.received, self.destinations = [], [], {}
         self._statements, self._balance, self._cursor = [], Decimal(0), ""
         self._link, self._order, self._instructions, self._feed = read_commands(
-            "one-machine.md", "7. Pay a seller"
+            "one-machine.md", "6. Pay a seller"
         )
 
     def _curl(self, command):
-        done = self.shell.machine.attempt(f"DOMAIN=example.com; {command} --silent --fail-with-body")
+        command = command.replace("example.com", DOMAIN)
+        done = self.shell.machine.attempt(f"{command} --silent --fail-with-body")
         return json.loads(done.stdout) if done.returncode == 0 else None
 
     def _wait(self, met, what):
@@ -44,6 +46,14 @@ class World:
 
     def point_to(self, shell):
         self.shell, self._cursor, self.events = shell, "", []
+
+    def fork(self):
+        """Return a world with the same past, in which something else happens from now on."""
+        world = copy.copy(self)
+        world.events = list(self.events)
+        world.received = list(self.received)
+        world._statements = list(self._statements)
+        return world
 
     def wait_for_event(self, type_, **data):
         def find():
@@ -58,9 +68,9 @@ class World:
 
     def _ask_on_the_page(self, seller, type_, id_field, data, **secret):
         token = self._call(self._link.replace("s-1", seller))["url"].partition("#")[2]
-        keys = self._call("curl https://escrow.$DOMAIN/v1/keys")["keys"]
+        keys = self._call("curl https://escrow.example.com/v1/keys")["keys"]
         sent = page_request(keys, type_, id_field, data, secret, seller_id=seller)
-        request = f"curl https://payouts.$DOMAIN/api/requests -H 'Authorization: Bearer {token}'"
+        request = f"curl https://payouts.example.com/api/requests -H 'Authorization: Bearer {token}'"
         # The shop's events have the answer too.
         self._call(f"{request} --json '{json.dumps(sent)}'")
         return sent["id"]
@@ -111,7 +121,9 @@ class World:
         entry = iso_files.Entry("12.50", direction, day=day, servicer_reference=f"E-{number}", **details)
         balances = f"{opening:.2f}", f"{self._balance:.2f}"
         self._statements.append(
-            iso_files.statement([entry], *balances, day=day, sequence=number, message_id=f"M-{number}")
+            iso_files.statement(
+                [entry], *balances, account=IBAN, day=day, sequence=number, message_id=f"M-{number}"
+            )
         )
         self.deliver_statements(number)
 

@@ -1,6 +1,7 @@
 """Root's shell on an empty machine, into which a reader types the commands of the pages for one machine."""
 
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -10,21 +11,75 @@ from contextlib import contextmanager
 from tests.integration.holdfast.deploy.install_page import PAGES
 from tests.manual.machine import CHECKOUT, ROOT, Machine
 
+SCRIPT = "/opt/holdfast/source/one-machine/holdfast-machine"
+# The script refuses the example's domain and IBAN. Caddy is its own authority for names in .local.
+DOMAIN = "market.local"
+IBAN = "DE02370501980001802057"
+HEARTBEAT_URL = "http://127.0.0.1:8099/heartbeat?machine=1&status=up"
+PASSWORDS = "adas-own-pass-phrase\n" * 2 + "bens-own-pass-phrase\n" * 2
+_EXAMPLE_IBAN = "DE02120300000000202051"
+_COMMIT_OF_0_10 = "949f66c3"
+
+_EDIT_SETTINGS = f"""sed -i -e '/^DOMAIN=/c DOMAIN={DOMAIN}' -e '/^HEARTBEAT_URL=/c HEARTBEAT_URL={HEARTBEAT_URL}' \\
+    -e '/^ALERT_WEBHOOK_URL=/c ALERT_WEBHOOK_URL=http://127.0.0.1:8099/alerts' /etc/holdfast/machine.conf"""
+_EDIT_PROFILE = rf"""sed -i -e 's/{_EXAMPLE_IBAN}/{IBAN}/; s/^write_at = .*/every_seconds = 2/' \
+    -e '/^\[statements\]/a every_business_day = false' /var/lib/holdfast-bank/profile.toml"""
+_SHORTEN_THE_DAYS = r"""
+mkdir -p /etc/holdfast
+printf 'HOLDFAST_PROTECTION_DAY_SECONDS=5\nHOLDFAST_COOLING_OFF_SECONDS=86400\n' > /etc/holdfast/settings.env
+"""
 # What a reader would put in, and the stand-ins for the network.
 _OURS = {
-    "REPOSITORY_URL": "/repository",
+    _EXAMPLE_IBAN: IBAN,
+    "REPOSITORY_URL": "--quiet /repository",
+    "git nfs-common nano": "git nfs-common",
     "storage.example.com:/holdfast /mnt/backup nfs4 _netdev,nofail": "/storage /mnt/backup none bind",
-    "'admin off'": "'admin off' local_certs skip_install_trust",
-    "https://heartbeat.example.com/holdfast": "http://127.0.0.1:8099/",
+    "nano /etc/holdfast/machine.conf": _EDIT_SETTINGS,
+    "nano /var/lib/holdfast-bank/profile.toml": _EDIT_PROFILE,
     # With the short day, an order would expire within minutes.
     "--protection-days 3": "--protection-days 3 --unpaid-days 0",
 }
-_PREPARE = """
-echo 127.0.0.1 localhost $HOSTNAME {escrow,payouts}.example.com > /etc/hosts
+_OURS_FOR_0_10 = {
+    "git clone": "git clone --branch previous",
+    "DOMAIN=example.com": f"DOMAIN={DOMAIN}",
+    "https://heartbeat.example.com/holdfast": "http://127.0.0.1:8099/heartbeat",
+}
+# The heartbeat service and the alerts' receiver. Read them with `journalctl -u heartbeat`.
+_RECEIVER = """
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+class Receiver(BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200)
+        self.end_headers()
+
+    def do_POST(self):
+        print(self.rfile.read(int(self.headers["Content-Length"])).decode(), flush=True)
+        self.do_GET()
+
+HTTPServer(("127.0.0.1", 8099), Receiver).serve_forever()
+"""
+_PREPARE = rf"""
+echo 127.0.0.1 localhost $HOSTNAME {{escrow,payouts}}.{DOMAIN} > /etc/hosts
 : > /etc/resolv.conf
-ln -s /var/lib/caddy/.local/share/caddy/pki/authorities/local/root.crt ca.pem
-touch /run/variables
-systemd-run --unit=heartbeat python3 -m http.server --bind 127.0.0.1 --directory /media 8099
+authority=/var/lib/caddy/.local/share/caddy/pki/authorities/local
+mkdir -p $authority
+openssl ecparam -name prime256v1 -genkey -noout -out $authority/root.key
+openssl req -x509 -key $authority/root.key -subj /CN=ca -days 90 -addext keyUsage=critical,keyCertSign -out ca.pem
+cp ca.pem $authority/root.crt
+chown -R caddy: /var/lib/caddy
+cat ca.pem >> /etc/ssl/certs/ca-certificates.crt
+cat > /usr/local/lib/receiver.py
+printf '[Service]\nExecStart=python3 /usr/local/lib/receiver.py\n[Install]\nWantedBy=multi-user.target\n' \
+    > /etc/systemd/system/heartbeat.service
+systemctl enable --now heartbeat ssh
+"""
+# A machine that is not in English has such a cluster.
+_USE_A_GERMAN_LOCALE = """
+echo de_DE.UTF-8 UTF-8 >> /etc/locale.gen
+locale-gen
+pg_dropcluster 15 main
+pg_createcluster --locale de_DE.UTF-8 --lc-messages C 15 main
 """
 
 
@@ -33,54 +88,87 @@ def read_commands(page, heading=""):
     text = (PAGES / page).read_text(encoding="utf-8")
     if heading:
         text = text.split(f"\n## {heading}\n")[1].partition("\n## ")[0]
+    return _find_commands(text)
+
+
+def _find_commands(text):
     blocks = "".join(re.findall(r"```console\n(.*?)```", text, re.DOTALL))
     return [command.strip() for command in re.split(r"(?m)^\$ ", blocks)[1:]]
 
 
-def make_repository(folder):
-    """
-    Commit the working tree, without production's refusal of a short day.
+def read_set_up():
+    """Return the page's commands up to the shop's requests, which `World` sends."""
+    requests = read_commands("one-machine.md", "6. Pay a seller")
+    return read_commands("one-machine.md")[: -len(requests)]
 
-    A test cannot wait three days, and the audit finds backdated orders. All other production checks stay.
-    """
-    listing = ["git", "ls-files", "--cached", "--others", "--exclude-standard"]
-    for name in subprocess.check_output(listing, cwd=CHECKOUT, text=True).splitlines():
-        if (CHECKOUT / name).is_file():
-            (folder / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(CHECKOUT / name, folder / name)
+
+def _git(folder, *arguments):
+    identity = ["-c", "user.name=test", "-c", "user.email=test@example.com"]
+    return subprocess.check_output(["git", *identity, *arguments], cwd=folder, text=True).strip()
+
+
+def _commit_with_short_days(folder):
+    """A test cannot wait three days, and the audit finds backdated orders. Other production checks stay."""
     settings = folder / "infra" / "settings.py"
     before, after = settings.read_text().split("if self.protection_day_seconds != DAY_SECONDS:")
     settings.write_text(f"{before}if False:{after}")
-    commit = (
-        "git init -q && git add -A && git -c user.name=test -c user.email=test@example.com commit -qm test"
-    )
-    subprocess.run(["sh", "-c", commit], cwd=folder, check=True)
+    _git(folder, "add", "--all")
+    _git(folder, "commit", "--quiet", "--message=test")
+    return _git(folder, "rev-parse", "--short=8", "HEAD")
+
+
+def make_repository(folder):
+    """Commit 0.10.1 as the branch `previous`, and the working tree on top of it as `main`."""
+    folder.mkdir(parents=True, exist_ok=True)
+    _git(folder, "init", "--quiet", "--initial-branch=previous")
+    release = subprocess.check_output(["git", "archive", _COMMIT_OF_0_10], cwd=CHECKOUT)
+    subprocess.run(["tar", "--extract"], input=release, cwd=folder, check=True)
+    previous = _commit_with_short_days(folder)
+    _git(folder, "switch", "--quiet", "--create", "main")
+    _git(folder, "rm", "--quiet", "-r", ".")
+    for name in _git(CHECKOUT, "ls-files", "--cached", "--others", "--exclude-standard").splitlines():
+        if (CHECKOUT / name).is_file():
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(CHECKOUT / name, folder / name)
+    # A restore finds a release's commit there.
+    changelog = folder / "CHANGELOG.md"
+    changelog.write_text(changelog.read_text().replace(_COMMIT_OF_0_10, previous))
+    _commit_with_short_days(folder)
 
 
 class RootShell:
     """Keeps exported variables between commands, and types each command of a page once, in order."""
 
     def __init__(self, machine):
-        self.machine, self.values, self.left = machine, dict(_OURS), deque()
+        self.machine = machine
+        self.values = dict(_OURS)
+        self.left = deque()
 
     def open_page(self, commands):
         assert not self.left, f"never typed: {self.left}"
         self.left = deque(commands)
 
-    def type(self, command, given="", exit_code=0):
+    def fill_in(self, command):
         for theirs, ours in self.values.items():
             command = command.replace(theirs, ours)
-        done = self.machine.attempt(
-            f"exec 2>&1; . /run/variables; trap 'export -p > /run/variables' EXIT\n{command}", given.encode()
-        )
+        return command
+
+    def type(self, command, given="", exit_code=0):
+        command = self.fill_in(command)
+        session = "exec 2>&1; touch /run/variables; . /run/variables; trap 'export -p > /run/variables' EXIT"
+        done = self.machine.attempt(f"{session}\n{command}", given.encode())
         printed = done.stdout.decode()
-        sys.stdout.write(f"$ {command}\n{printed[-1500:]}")
+        sys.stdout.write(f"$ {command}\n{printed[-3000:]}")
         assert done.returncode == exit_code, f"{command}\n{printed}\n{self.machine.read_log()}"
-        if command.startswith("apt-get"):
+        if command.startswith("apt-get") and "postgresql" in command:
             # The packages are preloaded, so do what their installation does.
             self.machine.run("systemctl enable --now postgresql rabbitmq-server caddy")
         if proposal := re.search(r"proposal approve \d+", printed):
             self.values["proposal approve N"] = proposal[0]
+        if bank_key := re.search(r"bank key add hausbank --ed25519 (\S+)", printed):
+            self.values["BANK_PUBLIC_KEY"] = bank_key[1]
+        if since := re.search(r"events replay --shop acme (--since \S+)", printed):
+            self.values["--since SINCE"] = since[1]
         return printed
 
     def type_up_to(self, words):
@@ -93,6 +181,29 @@ class RootShell:
         self.type_up_to(words)
         return self.type(self.left.popleft(), **options)
 
+    def type_the_rest(self):
+        while self.left:
+            self.type(self.left.popleft())
+
+    def kill(self, command, when, given=""):
+        """Kill the command and its children once the shell condition holds. Its output is in /run/output."""
+        printed = self.machine.run(
+            f"""
+            cat > /run/input
+            : > /run/output
+            setsid bash -c {shlex.quote(command)} < /run/input > /run/output 2>&1 &
+            until {when}; do
+                kill -0 $! || {{ cat /run/output; exit 1; }}
+                sleep 0.05
+            done
+            kill -KILL -- -$!
+            cat /run/output
+            """,
+            given.encode(),
+        )
+        sys.stdout.write(f"killed when {when}:\n{printed[-1500:]}")
+        return printed
+
 
 @contextmanager
 def empty_machine(folder, repository, storage):
@@ -102,7 +213,48 @@ def empty_machine(folder, repository, storage):
     machine = Machine(folder, [f"--bind-ro={repository}:/repository", f"--bind={storage}:/storage"])
     try:
         machine.boot()
-        machine.run(_PREPARE)
+        machine.run(_PREPARE, _RECEIVER.encode())
         yield RootShell(machine)
     finally:
         machine.power_off()
+
+
+def find_backup_key(printed):
+    return re.findall(r"AGE-SECRET-KEY-\w+", printed)[-1]
+
+
+def prepare_to_install(shell):
+    """Type the page for one machine up to the script."""
+    shell.open_page(read_set_up())
+    shell.type_up_to("holdfast-machine install")
+    shell.machine.run(_SHORTEN_THE_DAYS)
+
+
+def go_live(shell):
+    """Type that page until the bank and the shop are registered; return the backup key."""
+    prepare_to_install(shell)
+    printed = shell.type_through("holdfast-machine install", given=f"stored\n{PASSWORDS}")
+    shell.type_the_rest()
+    shell.type(". /etc/profile.d/holdfast.sh")
+    return find_backup_key(printed)
+
+
+def go_live_as_0_10(shell):
+    """The same with the page and the programs of 0.10.1, whose clone is on the branch `previous`."""
+    page = _git(CHECKOUT, "show", f"{_COMMIT_OF_0_10}:docs/operate/one-machine.md")
+    shell.values |= _OURS_FOR_0_10
+    shell.machine.run(_USE_A_GERMAN_LOCALE)
+    shell.open_page(_find_commands(page.partition("\n## 7. ")[0]))
+    shell.type_up_to("bank profile check")
+    shell.machine.run(_EDIT_PROFILE + _SHORTEN_THE_DAYS)
+    shell.type_through("holdfast init", given=PASSWORDS)
+    key = find_backup_key(shell.type_through("age-keygen"))
+    shell.type_the_rest()
+    shell.values = dict(_OURS)
+    return key
+
+
+def restore(shell, key, answer="no"):
+    """Type the restore's page through the script, and leave the rest open; return what the script prints."""
+    shell.open_page(read_commands("restore.md", "Restore on an empty machine"))
+    return shell.type_through("holdfast-machine restore", given=f"{answer}\n{key}\n")

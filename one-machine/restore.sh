@@ -1,0 +1,352 @@
+# holdfast-machine restore: brings an installation back on an empty machine, with releases and payouts paused.
+# shellcheck shell=bash disable=SC2154
+
+# shellcheck source=one-machine/servers.sh
+. "$script_dir/servers.sh"
+# shellcheck source=one-machine/alerts.sh
+. "$script_dir/alerts.sh"
+# shellcheck source=one-machine/rehearse.sh
+. "$script_dir/rehearse.sh"
+
+# Tells the connector that `kept` has every payment file that the bank may have.
+copy_marker=restored-from-copy
+secrets_tar=$progress_dir/secrets.tar
+replay_seconds=86400
+loss_reason="the machine was lost"
+
+main() {
+    require_no_arguments "$@"
+    if is_done finished; then
+        echo "This machine is already restored, so nothing was changed. Skip what you have done of this list."
+        print_remaining_work
+        return
+    fi
+    is_done checks || require_suitable_machine
+    if is_done take-over; then
+        require_own_storage
+    else
+        require_backup
+        ask_about_storage
+    fi
+    is_done secrets || ask_backup_key
+    mark_done checks
+
+    # Holdfast may have paid since it was started, so nothing that replaces data is reachable afterwards.
+    if ! is_done restored; then
+        restore_files
+        restore_servers
+        mark_done restored
+    fi
+    show "Starting Holdfast"
+    start_servers
+    start_holdfast
+    # The recovery need not wait for a failing receiver or heartbeat service.
+    at_exit print_remaining_work
+    rm -f "$secrets_tar"
+    step backup "Making a new backup" start_backup
+    if [ -e "$settings_file" ]; then
+        step alerts "Setting up the alerts" restore_alerts
+    fi
+    mark_done finished
+}
+
+restore_files() {
+    step packages "Installing Debian's packages" install_servers
+    step secrets "Decrypting the newest secrets" decrypt_secrets
+    step files "Restoring the secrets and the servers' settings" unpack_secrets
+    venv=$(installed_venv)
+    step release "Installing the release that made the backup" install_backup_release
+    step take-over "Taking over the storage" take_over_storage
+    step kept "Restoring the connector's files" restore_bank_files
+}
+
+restore_servers() {
+    step replay "Restoring the database" restore_database
+    step promote "Ending the database's recovery" promote_database
+    show "Starting the servers"
+    start_servers
+    step broker "Rebuilding the broker" rebuild_broker
+    step operators "Restoring the operators' accounts" restore_operators
+    step units "Installing the systemd units" restore_units
+    step declare "Declaring the loss, and pausing releases and payouts" declare_loss
+}
+
+# --- The storage ---
+
+require_backup() {
+    require_storage
+    if [ ! -d "$storage/secrets" ] || [ -z "$(newest_secrets)" ] || [ ! -e "$storage/database/backup/holdfast/backup.info" ]; then
+        fail "$storage has no backup of Holdfast. Mount the old machine's storage there."
+    fi
+    [ -w "$storage" ] || fail "root cannot write to $storage, which becomes this machine's backup. Mount it writable."
+}
+
+ask_about_storage() {
+    local last_write answer
+    # An interrupted restore has written `owner`.
+    last_write=$(limited 1800 find "$storage" -type f ! -path "$storage/owner" -printf '%T@\n' | sort -n | tail -1)
+    last_write=${last_write%.*}
+    cat <<END
+The storage's owner: $(cat "$storage/owner" 2>/dev/null || echo nobody)
+Its last write:      $(date -u -d "@$last_write" +%FT%TZ), $((($(date +%s) - last_write) / 60)) minutes ago
+
+A running machine writes every minute. If yours ran after that time, this storage may lack payments
+that the bank has got, and a wrong "no" pays them twice.
+
+END
+    ask answer "Was this storage ever rolled back, failed over, copied or replaced? (yes, no or unknown) "
+    case ${answer,,} in
+        no) ;;
+        yes | unknown)
+            delete_copy_marker
+            mark_done distrust
+            echo "Payments will be in doubt until the bank's list is confirmed."
+            echo "Taking over a copy does not shut out the old machine: destroy it, and have the bank revoke its access."
+            ;;
+        *) fail "the answer must be yes, no or unknown. Nothing was changed; run restore again." ;;
+    esac
+}
+
+# On the storage itself, so that no later restore can trust it either.
+delete_copy_marker() {
+    [ -d "$storage/kept" ] || return 0
+    rm -f "$storage/kept/$copy_marker"
+    sync "$storage/kept"
+}
+
+take_over_storage() {
+    # A reboot has started the empty cluster.
+    systemctl stop postgresql@15-main
+    require_room_for_database
+    limited 3600 /usr/local/sbin/holdfast-backup take-over
+    if is_done distrust; then
+        # An old machine that still ran could write it again until now.
+        delete_copy_marker
+    fi
+    if [ "$(newest_secrets)" != "$(recall archive)" ]; then
+        rm "$progress_dir"/{secrets,files,release}.done
+        fail "the storage has got other secrets since they were decrypted, so the old machine may still run. Shut it down."
+    fi
+}
+
+require_room_for_database() {
+    local size_mib
+    size_mib=$(limited 600 pgbackrest --stanza=holdfast --output=json info | python3 -c '
+import json, sys
+backups = json.load(sys.stdin)[0]["backup"]
+print(backups[-1]["info"]["size"] // 2**20 if backups else "")')
+    [ -n "$size_mib" ] || fail "pgBackRest finds no backup of the database in $storage/database. See \`pgbackrest info\`."
+    require_disk $((size_mib + min_disk_mib))
+}
+
+# --- Files and programs ---
+
+decrypt_secrets() {
+    local archive
+    archive=$(newest_secrets)
+    install -m 600 /dev/null "$secrets_tar"
+    limited 600 age --decrypt --identity <(echo "$backup_key") "$archive" > "$secrets_tar" ||
+        fail "the backup key does not open $archive. Use the newest key of this installation."
+    remember archive "$archive"
+}
+
+unpack_secrets() {
+    local old_storage
+    # A reboot has started them with the packages' settings.
+    systemctl stop postgresql@15-main rabbitmq-server epmd.socket epmd
+    old_storage=$(tar --extract --to-stdout --file "$secrets_tar" etc/systemd/system/holdfast-backup.service |
+        sed -n 's/^RequiresMountsFor=//p')
+    if [ "$old_storage" != "$storage" ]; then
+        limited 60 mountpoint -q "$old_storage" || fail "the old machine had its storage at $old_storage. Mount it there too."
+        storage=$old_storage
+    fi
+    tar --extract --file "$secrets_tar" --directory /
+    systemctl daemon-reload
+}
+
+install_backup_release() {
+    local release commit
+    if [ -e "$commit_file" ]; then
+        commit=$(cat "$commit_file")
+    else
+        # The backup of 0.10 names only a release.
+        release=$(cat "$storage/release")
+        commit=$(sed -n "/^## ${release#holdfast }\$/,/^## /s/.*, commit \`\([0-9a-f]*\)\`.*/\1/p" "$source_dir/CHANGELOG.md")
+        [ -n "$commit" ] || fail "$source_dir/CHANGELOG.md names no commit for $release. Check out the newest release there."
+    fi
+    commit=$(in_clone rev-parse --verify --quiet "$commit^{commit}") ||
+        fail "$source_dir lacks the commit that made the backup. Fetch the whole history of the repository that the old machine used."
+    echo "commit $commit"
+    install_release "$commit" "$venv"
+    remember commit "$commit"
+}
+
+restore_bank_files() {
+    local folders kept_dir done_dir
+    folders=$(list_bank_folders kept 'done')
+    kept_dir=${folders%$'\n'*}
+    done_dir=${folders#*$'\n'}
+    limited 86400 rsync --archive --mkpath --fsync --delete "$storage/kept/" "$kept_dir/"
+    limited 86400 rsync --archive --mkpath --fsync "$storage/done/" "$done_dir/"
+    create_bank_folders
+    [ -e "$kept_dir/$copy_marker" ] || mark_done distrust
+}
+
+# --- The database ---
+
+# Replays the archive as a standby, which writes nothing. So this can be repeated until the time is recorded.
+restore_database() {
+    local restored_to
+    systemctl stop postgresql@15-main
+    # Without this file pgBackRest takes the folder of an interrupted restore for a stranger's.
+    [ -e "$cluster_dir/PG_VERSION" ] || find "$cluster_dir" -mindepth 1 -delete
+    limited $replay_seconds runuser -u postgres -- pgbackrest --stanza=holdfast restore --delta --type=standby
+    create_locales
+    start_database
+    wait_for_database "PostgreSQL has replayed the archive" \
+        "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'RecoveryRetrieveRetryInterval')"
+    restored_to=$(sql postgres -c "
+        SELECT to_char(coalesce(pg_last_xact_replay_timestamp(), checkpoint_time) AT TIME ZONE 'UTC', 'YYYY-MM-DD\"T\"HH24:MI:SS.US\"Z\"')
+        FROM pg_control_checkpoint()")
+    remember restored_to "$restored_to"
+    echo "restored to $restored_to"
+}
+
+promote_database() {
+    start_database
+    wait_for_database "PostgreSQL accepts connections" "SELECT true"
+    sql postgres -c "SELECT pg_promote(wait => false) WHERE pg_is_in_recovery()" >/dev/null
+    wait_for_database "PostgreSQL accepts writes" "SELECT NOT pg_is_in_recovery()"
+}
+
+# A long recovery outlasts the unit's patience, so `wait_for_database` decides.
+start_database() { limited 600 systemctl start postgresql@15-main || true; }
+
+# wait_for_database WHAT CONDITION: ends early, with the server's log, if the server stops.
+wait_for_database() {
+    local deadline=$((SECONDS + replay_seconds))
+    until [ "$(sql postgres -c "$2" 2>/dev/null)" = t ]; do
+        if ! pg_ctlcluster 15 main status &>/dev/null || [ $SECONDS -ge $deadline ]; then
+            tail -n 15 /var/log/postgresql/postgresql-15-main.log >&2 || true
+            fail "waited in vain until $1. The end of its log is above."
+        fi
+        sleep 1
+    done
+}
+
+# PostgreSQL needs the locales of its settings to start, and those in pg_database (file 1262) to connect.
+create_locales() {
+    local pattern='[a-z]{2,3}_[A-Z]{2}(\.[A-Za-z0-9-]+)?(@[a-z]+)?' names name supported
+    names=$({
+        grep -rhsE '^\s*lc_' /etc/postgresql/15/main "$cluster_dir/postgresql.auto.conf" | sed 's/#.*//'
+        tr -c '[:print:]' '\n' < "$cluster_dir/global/1262"
+    } | grep -oE "$pattern" | sort -u) || true
+    for name in $names; do
+        supported=$(awk -v name="${name/.utf8/.UTF-8}" '$1 == name' /usr/share/i18n/SUPPORTED)
+        [ -n "$supported" ] || continue
+        echo "creating the locale $name"
+        grep -qxF "$supported" /etc/locale.gen || echo "$supported" >> /etc/locale.gen
+        limited 600 locale-gen --keep-existing >/dev/null
+    done
+}
+
+# --- Holdfast ---
+
+# `init` gives the empty broker its users with their old passwords, and completes an interrupted migration.
+rebuild_broker() {
+    add_broker_administrator
+    as_administrator init --out "$config_dir" --json >/dev/null
+    limited 300 systemctl restart caddy
+}
+
+list_operators() { sql holdfast -c "SELECT login FROM operators WHERE removed_at IS NULL ORDER BY operator_id"; }
+
+restore_operators() {
+    local operators operator keys
+    operators=$(list_operators)
+    while read -r operator; do
+        # Such an operator only ever used the console, or a password.
+        [[ $operator =~ ^[a-z][a-z0-9_-]{0,31}$ ]] || continue
+        add_operator_account "$operator"
+        keys=$config_dir/operator-keys/$operator
+        [ -s "$keys" ] || continue
+        # shellcheck disable=SC2016 # The operator's shell expands it.
+        runuser -u "$operator" -- sh -c 'umask 077 && mkdir -p "$HOME/.ssh" && cat > "$HOME/.ssh/authorized_keys"' < "$keys"
+    done <<< "$operators"
+}
+
+# During an upgrade or a rollback, the archive's units and scripts name other environments than the installed one.
+restore_units() {
+    record_commit "$(recall commit)"
+    write_shell_profile
+    install_units
+    enable_units
+    install -m 755 "$deploy_dir/backup/holdfast-backup" /usr/local/sbin/holdfast-backup
+}
+
+declare_loss() {
+    local restored_to since
+    restored_to=$(recall restored_to)
+    # The lost broker may have held older messages.
+    since=$(date -u -d "$restored_to - 1 day" +%FT%TZ)
+    remember since "$since"
+    as_owner recover declare --since "$restored_to" --why "$loss_reason" --operator root
+    as_owner payouts pause --why "$loss_reason" --operator root
+    # Releases would overtake lost disputes and refunds.
+    as_owner releases pause --why "$loss_reason" --operator root
+    sql holdfast --single-transaction \
+        -c "UPDATE connector.lines SET told_at = NULL WHERE told_at > '$since'" \
+        -c "UPDATE connector.statements SET told_at = NULL WHERE told_at > '$since'" \
+        -c "UPDATE connector.settlement_parts SET published_at = NULL WHERE published_at > '$since'"
+}
+
+restore_alerts() {
+    read_settings
+    require_alert_settings
+    chmod 600 "$settings_file"
+    write_heartbeat_url
+    start_alerts
+}
+
+print_remaining_work() {
+    local operators shops shop since
+    mapfile -t operators < <(list_operators)
+    shops=$(sql holdfast -c "SELECT shop_id FROM shops ORDER BY shop_id")
+    since=$(recall since)
+    local as_operator="sudo -iu ${operators[0]}"
+    cat <<END
+
+The database is restored to $(recall restored_to). The restore has paused releases and payouts.
+What remains is explained in docs/operate/restore.md#4-repeat-what-was-lost:
+
+END
+    if is_done distrust; then
+        cat <<END
+- Payments are in doubt, and no statement is read. Have the bank revoke the old machine's access, and
+  confirm its list of received files: docs/operate/lost-connector.md#end-the-doubt
+END
+    fi
+    cat <<END
+- Set up the bank's client, and have it fetch all statements and status reports since $since.
+- Send each shop its events again, and have it resend its own since that time:
+END
+    for shop in $shops; do
+        echo "    $as_operator holdfast events replay --shop $shop --since $since"
+    done
+    cat <<END
+- Have operators repeat their lost actions, first revocations and pauses. Then resume releases:
+    $as_operator holdfast releases resume --why "shops have resent their events"
+- Repeat sellers' requests, and import each payout that the report lists:
+    set -a; . $config_dir/settings.env; . $config_dir/set-up.env; set +a; PATH=\$PATH:$venv/bin
+    holdfast recover report
+- With both operators' agreement, end the loss and resume payouts:
+    holdfast recover report && holdfast audit --full && holdfast recover resume --operator ${operators[0]} --second-operator ${operators[1]:-NAME} --why "all transfers are known"
+    $as_operator holdfast payouts resume --why "all transfers are known"
+- Repeat lost erasures, and run holdfast doctor.
+END
+    if [ ! -e "$settings_file" ]; then
+        echo "- This installation has no alerts. Copy $script_dir/machine.conf to $config_dir, edit it, and run \`$script install\`."
+    fi
+    echo
+    echo "An operator's command that needs approval prints the command with which another one approves it."
+}

@@ -1,0 +1,102 @@
+# What `install` and `restore` both do to an empty machine.
+# shellcheck shell=bash disable=SC2154
+
+require_suitable_machine() {
+    require_debian_12
+    require_memory
+    require_disk "$min_disk_mib"
+    require_empty_machine
+}
+
+install_servers() {
+    install_packages postgresql rabbitmq-server caddy pgbackrest age rsync python3-venv git curl sudo openssl locales
+    # The packages start their servers, and RabbitMQ's defaults listen on every address.
+    systemctl stop postgresql@15-main rabbitmq-server epmd.socket epmd
+    # NFS 4 does not need it.
+    systemctl mask --quiet --now rpcbind.socket rpcbind
+    id holdfast-bank &>/dev/null || useradd --system holdfast-bank
+}
+
+start_servers() {
+    systemctl daemon-reload
+    systemctl enable --quiet postgresql rabbitmq-server caddy
+    limited 600 systemctl start postgresql postgresql@15-main epmd.socket rabbitmq-server
+    wait_until 300 "PostgreSQL accepts connections" pg_isready
+}
+
+add_broker_administrator() {
+    local users
+    users=$(limited 300 rabbitmqctl list_users --silent | cut -f 1)
+    if grep -qx guest <<< "$users"; then
+        limited 300 rabbitmqctl --quiet delete_user guest
+    fi
+    if ! grep -qx admin <<< "$users"; then
+        limited 300 rabbitmqctl --quiet add_user admin < "$config_dir/admin.password"
+    fi
+    limited 300 rabbitmqctl --quiet set_user_tags admin administrator
+}
+
+# PostgreSQL recognizes an operator by the Linux account.
+add_operator_account() { id "$1" &>/dev/null || useradd --create-home --shell /bin/bash "$1"; }
+
+# list_bank_folders NAME...: prints paths from the [folders] of the connector's profile.
+list_bank_folders() {
+    "$venv/bin/python" - "$config_dir" "$@" <<'END'
+import sys
+from pathlib import Path
+
+from holdfast.deploy.host import find_profile
+from holdfast.deploy.secret_files import SecretFiles
+
+_path, profile = find_profile(SecretFiles(Path(sys.argv[1])))
+for name in sys.argv[2:]:
+    print(getattr(profile.folders, name))
+END
+}
+
+create_bank_folders() {
+    list_bank_folders incoming out 'done' refused kept |
+        xargs --delimiter='\n' install -d -m 750 -o holdfast-bank -g holdfast-bank /srv/hausbank
+}
+
+start_backup() {
+    local started_at
+    started_at=$(date +%s)
+    limited 86400 "$deploy_dir/backup/holdfast-backup" start && return
+    journalctl --unit 'holdfast-backup*' --since "@$started_at" --lines 20 --no-pager --quiet >&2
+    fail "the first backup failed."
+}
+
+# Enables each process, unless the operator has already chosen its instances.
+enable_units() {
+    local process
+    systemctl enable --quiet holdfast-{audit,reconcile,evidence}.timer
+    for process in payment bank-events escrow payout query relay exporter approvals bank webhooks console api sellers; do
+        compgen -G "/etc/systemd/system/holdfast.target.wants/holdfast-$process@*" >/dev/null ||
+            systemctl enable --quiet "holdfast-$process@1"
+    done
+}
+
+start_holdfast() {
+    systemctl enable --quiet holdfast.target
+    limited 600 systemctl start holdfast.target
+    wait_until 600 "all of Holdfast's processes run" is_holdfast_running
+}
+
+is_holdfast_running() {
+    local unit
+    for unit in /etc/systemd/system/holdfast.target.wants/*@*.service; do
+        unit=${unit##*/}
+        systemctl is-active --quiet "$unit" || { echo "See: journalctl --unit $unit"; return 1; }
+    done
+    curl --fail --silent --show-error --max-time 10 --output /dev/null http://127.0.0.1:8470/v1/keys
+}
+
+start_alerts() {
+    set_up_alerts
+    set_up_monthly_rehearsal
+    send_test_alert
+    # This archives the new files, and sends the heartbeat.
+    limited 3600 systemctl start holdfast-backup-files ||
+        fail "the backup of the settings, or the heartbeat, has failed. See: journalctl --unit holdfast-backup-files"
+}
