@@ -329,7 +329,7 @@ look_for_servers() {
 }
 look_for_servers
 unpack_root=$(programs unpack-root)
-wrapped=(bin/promtool bin/prometheus sbin/pgbouncer sbin/sshd bin/curl bin/gpg-agent bin/gpg bin/hledger)
+wrapped=(bin/promtool bin/prometheus sbin/pgbouncer sbin/sshd bin/curl bin/gpg-agent bin/gpg bin/hledger bin/shellcheck)
 # A wrapper (see below) whose program was deleted must not count as there.
 for program in "${wrapped[@]}"; do
     if [ ! -x "$unpack_root/usr/$program" ]; then rm -f "$tools/${program#*/}"; fi
@@ -352,6 +352,8 @@ if [ "$purpose" = dev ] && ! has_pooler; then packages+=(pgbouncer); fi
 if [ "$purpose" = dev ] && ! command -v curl >/dev/null; then packages+=(curl); fi
 # hledger imports the journal.
 if [ "$purpose" = dev ] && ! command -v hledger >/dev/null; then packages+=(hledger); fi
+# ShellCheck lints the scripts that run as root on a user's machine.
+if [ "$purpose" = dev ] && ! command -v shellcheck >/dev/null; then packages+=(shellcheck); fi
 # The bank connector's PGP is tested with GnuPG on one side and OpenPGP.js, from npm, on the other.
 if [ "$purpose" = dev ] && ! has_gnupg; then packages+=(gpg gpg-agent); fi
 # Its SFTP is tested against OpenSSH's server.
