@@ -20,15 +20,13 @@ main() {
     local commit
     commit=$(clone_commit)
     if runs_commit "$commit"; then
+        at_exit print_way_back
         echo "This machine already runs commit $commit. For a newer one, first update $source_dir with git."
     else
         upgrade_to "$commit"
     fi
     check_installation
     echo "$("$venv/bin/holdfast" --version) runs, from commit $commit. Open shells keep the old release, so log in again."
-    if [ -d $previous_dir/systemd ]; then
-        echo "You can still roll back: see docs/operate/roll-back.md. Once you trust the release, run: $script finalize"
-    fi
     has_alerts || echo "This script has set up no alerts here. To get them, see \"One machine\" in docs/operate/upgrade.md."
 }
 
@@ -37,7 +35,7 @@ upgrade_to() {
     refuse_older_commit "$commit"
     refuse_unpublished_commit "$commit"
     require_disk $environment_mib /opt/holdfast
-    installed_version=$(version_in "$(environment_of holdfast-audit.service)")
+    installed_version=$(version_in "$venv")
 
     if ! is_done "commit-$commit"; then
         show "Backing up the database and the files"
@@ -53,6 +51,7 @@ upgrade_to() {
 
     # An upgrade that follows an unfinished one keeps its way back.
     step previous "Keeping the running release's units in $previous_dir" keep_previous_release
+    at_exit print_way_back
     step "commit-$commit" "Putting the commit into the backup" archive_commit "$commit"
 
     # The rest looks at the machine and not at the progress, because a rollback may have come between two runs.
@@ -79,13 +78,18 @@ upgrade_to() {
     forget_progress
 }
 
+print_way_back() {
+    [ -d $previous_dir/systemd ] || return 0
+    echo "You can still roll back: see docs/operate/roll-back.md."
+    is_unfinished upgrade || echo "Once you trust the release, run: $script finalize"
+}
+
 # --- Refusals, which change nothing ---
 
 require_running_installation() {
     require_debian_12
     require_installation
-    # A machine that was set up by hand may have given `deploy write` another --backup-to.
-    storage=$(sed -n 's/^RequiresMountsFor=//p' $units_dir/holdfast-backup.service 2>/dev/null) ||
+    [ -e $units_dir/holdfast-backup.service ] ||
         fail "this machine has no backup, and $verb needs one. Switch it on: see docs/operate/backup.md."
     require_own_storage
     systemctl --quiet is-active holdfast.target ||
