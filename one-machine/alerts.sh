@@ -145,10 +145,11 @@ END
 }
 
 write_alertmanager_file() {
+    local verdict
     print_alertmanager_file | write_file $monitoring_dir/alertmanager.new 640 prometheus
     # The file in use stays if Alertmanager would refuse the new one.
-    amtool check-config $monitoring_dir/alertmanager.new >&2 ||
-        fail "Alertmanager refuses the receivers in $settings_file. Correct them, and run $verb again."
+    verdict=$(amtool check-config $monitoring_dir/alertmanager.new 2>&1) ||
+        fail "Alertmanager refuses the receivers in $settings_file: ${verdict%%$'\n'*}. Correct them, and run $verb again."
     mv -f $monitoring_dir/alertmanager.new $monitoring_dir/alertmanager.yml
 }
 

@@ -68,15 +68,15 @@ def read_backup(storage: Path, env_dir: Path | None) -> Backup:
         )
     exchanged = folders.out, folders.incoming, folders.done, folders.refused, folders.kept
     # An archive holds only the link of a symbolic link, so it needs the target too.
-    secrets = {place for one in (BANK_STATE, path, *_find_keys(profile)) for place in (one, one.resolve())}
-    outermost = sorted(one for one in secrets if secrets.isdisjoint(one.parents))
+    secrets = {place for link in (BANK_STATE, path, *_find_keys(profile)) for place in (link, link.resolve())}
+    outermost = sorted(secret for secret in secrets if secrets.isdisjoint(secret.parents))
     return replace(
         backup,
         profile=plain_path(path, str(path)),
         done=plain_path(folders.done, str(path)),
         kept=plain_path(folders.kept, str(path)),
-        bank_secrets=[plain_path(one, str(path)) for one in outermost],
-        bank_folders=[plain_path(one.resolve(), str(path)) for one in exchanged],
+        bank_secrets=[plain_path(secret, str(path)) for secret in outermost],
+        bank_folders=[plain_path(folder.resolve(), str(path)) for folder in exchanged],
     )
 
 

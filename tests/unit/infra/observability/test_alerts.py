@@ -226,4 +226,18 @@ def test_alert_leads_to_its_own_section_of_the_runbook(alert: Alert) -> None:
 
 def test_the_runbook_names_only_alerts_that_exist() -> None:
     named = set(re.findall(r"`(Holdfast[A-Z]\w+)`", RUNBOOK.read_text(encoding="utf-8")))
-    assert named == {alert.id for alert in alerts()}
+    assert named == {alert.id for alert in alerts()} | {read_rehearsal_alert()["name"]}
+
+
+def read_rehearsal_alert() -> re.Match[str]:
+    """The monthly rehearsal has no metrics, and sends its alert to Alertmanager itself."""
+    script = (CHECKOUT / "one-machine/rehearsal/holdfast-rehearsal").read_text(encoding="utf-8")
+    pattern = r"alert add (?P<name>\w+) severity=(?P<severity>\w+).*?\$runbook#(?P<anchor>[\w-]+)"
+    found = re.search(pattern, script, re.DOTALL)
+    assert found is not None
+    return found
+
+
+def test_the_rehearsals_alert_leads_to_its_own_section_of_the_runbook() -> None:
+    alert = read_rehearsal_alert()
+    assert sections()[alert["anchor"]].lstrip().startswith(f"`{alert['name']}`, {alert['severity']}.")

@@ -1,0 +1,128 @@
+"""The rules of `holdfast-backup`, with folders and a PostgreSQL server of the test's own."""
+
+import os
+import shutil
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+from holdfast.deploy.backup import Backup
+from holdfast.deploy.host import Host
+from holdfast.deploy.manifests import render_files
+from tests.workflow_support.postgres_pair import Member
+
+pytestmark = pytest.mark.system
+
+GERMAN = (Path(__file__).parents[4] / "examples/banks/german.toml").read_text()
+DAY_SECONDS = 86400
+# A test has neither a mount nor the machine's users.
+_WITHOUT_ROOT = """
+mountpoint() { :; }
+chown() { :; }
+as_connector() { "$@"; }
+"""
+
+
+class Script:
+    """The script's functions, for an installation in `folder`."""
+
+    def __init__(self, folder):
+        self.folder = folder
+        self.storage = folder / "storage"
+        self.done = folder / "done"
+        self.profile = folder / "profile.toml"
+        for path in (self.storage / "done", self.done, folder / "state"):
+            path.mkdir(parents=True)
+        backup = Backup(self.storage, "holdfast", "public", "5432", done=self.done, profile=self.profile)
+        host = Host(folder, programs=Path(sys.executable).parent)
+        script = render_files(host=host, backup=backup)["backup/holdfast-backup"]
+        self._functions = script.rpartition("\ncase ")[0]
+
+    def call(self, commands):
+        paths = f"state={self.folder}/state; cluster_file={self.folder}/cluster.conf"
+        script = f"{self._functions}\n{paths}{_WITHOUT_ROOT}{commands}"
+        return subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=False)
+
+
+@pytest.fixture
+def script(tmp_path):
+    return Script(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("setting", "deleted"),
+    [("keep_done_days = 40", {"old and absent.xml"}), ("", set()), ("keep_done_days = 1", set())],
+    ids=["set", "unset", "invalid"],
+)
+def test_the_storage_loses_only_statements_that_retention_may_have_deleted(script, setting, deleted):
+    script.profile.write_text(f"{GERMAN}{setting}\n")
+    ages_days = {"old and absent.xml": 40.1, "young and absent.xml": 39.9, "old and present.xml": 400}
+    for name, age_days in ages_days.items():
+        written_at = time.time() - age_days * DAY_SECONDS
+        (script.storage / "done" / name).touch()
+        os.utime(script.storage / "done" / name, (written_at, written_at))
+    (script.done / "old and present.xml").touch()
+    assert script.call("delete_expired_statements").returncode == 0
+    assert {path.name for path in (script.storage / "done").iterdir()} == ages_days.keys() - deleted
+
+
+@pytest.fixture
+def server(script):
+    server = Member(script.folder / "postgres", settings={"fsync": "off"})
+    try:
+        server.start()
+        server.wait_until_ready()
+        (script.folder / "cluster.conf").write_text(f"pg1-path={server.run('SHOW data_directory')}\n")
+        yield server
+    finally:
+        server.stop()
+        shutil.rmtree(server.folder, ignore_errors=True)
+
+
+def test_only_a_database_on_an_older_timeline_may_not_take_over(script, server):
+    archives = script.storage / "database/archive/holdfast"
+    data_folder = Path(server.run("SHOW data_directory"))
+
+    def may_take_over():
+        (script.storage / "owner").write_text("another machine")
+        done = script.call("take_over")
+        is_owner = (script.storage / "owner").read_text() != "another machine"
+        assert (done.returncode == 0, "timeline" not in done.stderr) == (is_owner, is_owner), done.stderr
+        return is_owner
+
+    (archives / "15-1/0000000100000000").mkdir(parents=True)
+    (archives / "15-1/0000000A.history").touch()
+    assert may_take_over(), "an empty machine may restore"
+    server.create_database("holdfast")
+    assert not may_take_over()
+    server.stop()
+    assert not may_take_over()
+    (data_folder / "recovery.signal").touch()
+    assert may_take_over(), "an unfinished restore will follow the newest timeline"
+    (data_folder / "recovery.signal").unlink()
+    (archives / "16-2/0000000100000000").mkdir(parents=True)
+    assert may_take_over(), "a major upgrade begins with timeline 1 again"
+
+
+def test_a_failed_delivery_counts_until_one_succeeds(script):
+    def is_delivering(*, attempts, failed, started=1):
+        (script.folder / "metrics").write_text(
+            f'alertmanager_notification_requests_failed_total{{integration="email"}} {failed}\n'
+            f'alertmanager_notification_requests_total{{integration="email"}} {attempts}\n'
+            f'alertmanager_notification_requests_total{{integration="webhook"}} {attempts}\n'
+            f"process_start_time_seconds {started}e+09\n"
+        )
+        done = script.call(f"fetch() {{ cat {script.folder}/metrics; }}; check_deliveries email")
+        assert done.stderr == ""
+        return done.returncode == 0
+
+    assert is_delivering(attempts=0, failed=0)
+    assert is_delivering(attempts=3, failed=1), "a retry has succeeded"
+    assert not is_delivering(attempts=4, failed=2)
+    assert not is_delivering(attempts=4, failed=2), "nothing shows that it works again"
+    assert not is_delivering(attempts=0, failed=0, started=2), "nor does a restart"
+    assert is_delivering(attempts=1, failed=0, started=2)
+    assert not is_delivering(attempts=1, failed=1, started=3)

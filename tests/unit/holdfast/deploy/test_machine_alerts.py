@@ -1,0 +1,54 @@
+"""What `one-machine/alerts.sh` derives from the settings. `make test-one-machine` runs the real programs."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+
+pytestmark = pytest.mark.system
+
+ALERTS = Path(__file__).parents[4] / "one-machine/alerts.sh"
+EMAIL = {
+    "ALERT_EMAIL_TO": "ada@shop.test, ben@shop.test",
+    "ALERT_EMAIL_FROM": "Holdfast <holdfast@shop.test>",
+    "SMTP_RELAY": "smtp.shop.test:587",
+    "SMTP_USER": "no",
+    "SMTP_PASSWORD": 'it\'s "$HOME" & `id` \\n: #1',
+}
+
+
+def call(command, **settings):
+    script = f". {ALERTS}; read_api_host() {{ echo escrow.shop.test; }}; {command}"
+    return subprocess.check_output(["bash", "-ec", script], env=settings, text=True)
+
+
+def read_receiver(**settings):
+    configuration = yaml.safe_load(call("print_alertmanager_file", **settings))
+    receivers = {receiver.pop("name"): receiver for receiver in configuration["receivers"]}
+    return receivers[configuration["route"]["receiver"]]
+
+
+def test_a_webhook_keeps_its_query():
+    url = "https://pager.shop.test/hook?key=1&team=2#3"
+    assert read_receiver(ALERT_WEBHOOK_URL=url) == {"webhook_configs": [{"url": url, "send_resolved": True}]}
+
+
+def test_a_relay_gets_its_login_as_written_and_only_over_tls():
+    [[relay]] = read_receiver(**EMAIL).values()
+    assert [relay[name] for name in ("to", "from", "smarthost", "auth_username", "auth_password")] == [
+        *EMAIL.values()
+    ]
+    assert relay["require_tls"] is True
+
+
+@pytest.mark.parametrize(
+    ("url", "address"),
+    [
+        ("https://pager.test?to=a@b:1", "pager.test:443"),
+        ("http://user:1@pager.test/a:2", "pager.test:80"),
+        ("https://[::1]:8443/", "[::1]:8443"),
+    ],
+)
+def test_the_heartbeat_checks_the_webhooks_own_port(url, address):
+    assert call('read_url_address "$URL"', URL=url) == f"{address}\n"
