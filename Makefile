@@ -202,10 +202,10 @@ test-systemd: ## manual: follow the deploy guide to a payout under systemd, rebo
 	tools/test_machine.sh .local/machine
 	$(bin)/pytest tests/manual/check_systemd.py
 
-test-one-machine: ## manual: follow the page for one machine to a payout, lose the machine, and restore it from its backup (as test-systemd)
+test-one-machine: ## manual: install, alert, rehearse, upgrade and restore one machine, by typing its pages (as test-systemd)
 	@$(set_up) dev
 	tools/test_machine.sh .local/machine
-	$(bin)/pytest -rP --show-capture=stdout tests/manual/check_one_machine.py
+	$(bin)/pytest -rP --show-capture=stdout tests/manual/check_one_machine*.py
 
 test-compose: ## manual: follow the deploy guide with Docker and the Compose file, on images built locally (also needs docker-compose)
 	@$(set_up) dev

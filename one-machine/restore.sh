@@ -259,20 +259,22 @@ rebuild_broker() {
     limited 300 systemctl restart caddy
 }
 
-list_operators() { sql holdfast -c "SELECT login FROM operators WHERE removed_at IS NULL ORDER BY operator_id"; }
+# Prints the logins that can be Linux accounts. Other operators use a password.
+list_operators() {
+    sql holdfast -c "
+        SELECT login FROM operators WHERE removed_at IS NULL AND login ~ '^[a-z][a-z0-9._-]{0,31}$' ORDER BY operator_id"
+}
 
 restore_operators() {
     local operators operator keys
     operators=$(list_operators)
-    while read -r operator; do
-        # Such an operator only ever used the console, or a password.
-        [[ $operator =~ ^[a-z][a-z0-9_-]{0,31}$ ]] || continue
+    for operator in $operators; do
         add_operator_account "$operator"
         keys=$config_dir/operator-keys/$operator
         [ -s "$keys" ] || continue
         # shellcheck disable=SC2016 # The operator's shell expands it.
         runuser -u "$operator" -- sh -c 'umask 077 && mkdir -p "$HOME/.ssh" && cat > "$HOME/.ssh/authorized_keys"' < "$keys"
-    done <<< "$operators"
+    done
 }
 
 # During an upgrade or a rollback, the archive's units and scripts name other environments than the installed one.
@@ -290,14 +292,23 @@ declare_loss() {
     # The lost broker may have held older messages.
     since=$(date -u -d "$restored_to - 1 day" +%FT%TZ)
     remember since "$since"
-    as_owner recover declare --since "$restored_to" --why "$loss_reason" --operator root
-    as_owner payouts pause --why "$loss_reason" --operator root
+    as_owner recover declare --since "$restored_to" --why "$loss_reason"
+    pause payouts
     # Releases would overtake lost disputes and refunds.
-    as_owner releases pause --why "$loss_reason" --operator root
+    pause releases
     sql holdfast --single-transaction \
         -c "UPDATE connector.lines SET told_at = NULL WHERE told_at > '$since'" \
         -c "UPDATE connector.statements SET told_at = NULL WHERE told_at > '$since'" \
         -c "UPDATE connector.settlement_parts SET published_at = NULL WHERE published_at > '$since'"
+}
+
+# Only an operator's login may pause, so the reason says who really did.
+pause() {
+    local operators
+    mapfile -t operators < <(list_operators)
+    [ ${#operators[@]} != 0 ] || fail "cannot pause $1: no operator has a login that could be a Linux account. Add one."
+    HOLDFAST_DATABASE_URL='postgresql:///holdfast?host=/run/postgresql' \
+        limited 600 runuser -u "${operators[0]}" -- "$venv/bin/holdfast" "$1" pause --why "holdfast-machine restore: $loss_reason"
 }
 
 restore_alerts() {

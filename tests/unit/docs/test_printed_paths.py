@@ -26,7 +26,7 @@ _PATH = re.compile(rb"(?<![\w/.-])docs/[\w/.-]*\w")
 def test_every_named_path_of_the_manual_exists():
     files = [
         file
-        for folder in (*PACKAGES, "examples", "clients/python/src", "tools", "bench")
+        for folder in (*PACKAGES, "examples", "clients/python/src", "tools", "bench", "one-machine")
         for file in (CHECKOUT / folder).rglob("*")
         if file.suffix in _SUFFIXES and "node_modules" not in file.parts
     ]
