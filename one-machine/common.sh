@@ -41,7 +41,7 @@ begin() {
     # Child processes inherit the lock, so a second run cannot overtake those of a killed one.
     exec 9>/run/holdfast-machine.lock
     flock --wait 5 9 || fail "another run, or a program that it started, is still working. Run this again when it has ended."
-    trap 'failure="\`$BASH_COMMAND\` exited with $? (${BASH_SOURCE[0]##*/}, line $LINENO)"' ERR
+    trap 'failure="a command exited with $? (${BASH_SOURCE[0]##*/}, line $LINENO)"' ERR
     trap 'exit 129' HUP
     trap 'exit 130' INT
     trap 'exit 143' TERM
@@ -141,7 +141,7 @@ wait_until() {
     local deadline=$((SECONDS + limit_seconds))
     shift 2
     until output=$("$@" 2>&1); do
-        [ "$SECONDS" -lt "$deadline" ] || fail "waited $limit_seconds seconds in vain until $what. ${output: -1000}"
+        [ "$SECONDS" -lt "$deadline" ] || fail "waited $limit_seconds seconds in vain until $what. $(tail -c 1000 <<< "$output")"
         sleep 1
     done
 }
@@ -278,7 +278,7 @@ require_empty_machine() {
 
 list_existing_data() {
     local path
-    for path in "$config_dir"/set-up.env "$progress_root"/{install,restore}/*.done /etc/systemd/system/holdfast* /var/lib/holdfast-kept/*/* \
+    for path in "$config_dir"/set-up.env "$progress_root"/{install,restore}/checks.done /etc/systemd/system/holdfast* /var/lib/holdfast-kept/*/* \
         /etc/rabbitmq/rabbitmq.conf /etc/postgresql/*/*; do
         [ ! -e "$path" ] || [ "$path" = /etc/postgresql/15/main ] || echo "$path"
     done

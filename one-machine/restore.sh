@@ -29,7 +29,6 @@ main() {
         ask_about_storage
     fi
     is_done secrets || ask_backup_key
-    mark_done checks
 
     # Holdfast may have paid since it was started, so nothing that replaces data is reachable afterwards.
     if ! is_done restored; then
@@ -95,16 +94,15 @@ that the bank has got, and a wrong "no" pays them twice.
 
 END
     ask answer "Was this storage ever rolled back, failed over, copied or replaced? (yes, no or unknown) "
-    case ${answer,,} in
-        no) ;;
-        yes | unknown)
-            delete_copy_marker
-            mark_done distrust
-            echo "Payments will be in doubt until the bank's list is confirmed."
-            echo "Taking over a copy does not shut out the old machine: destroy it, and have the bank revoke its access."
-            ;;
-        *) fail "the answer must be yes, no or unknown. Nothing was changed; run restore again." ;;
-    esac
+    answer=${answer,,}
+    [[ $answer =~ ^(yes|no|unknown)$ ]] || fail "the answer must be yes, no or unknown. Nothing was changed; run restore again."
+    mark_done checks
+    if [ "$answer" != no ]; then
+        mark_done distrust
+        delete_copy_marker
+        echo "Payments will be in doubt until the bank's list is confirmed."
+        echo "Taking over a copy does not shut out the old machine: destroy it, and have the bank revoke its access."
+    fi
 }
 
 # On the storage itself, so that no later restore can trust it either.
@@ -351,8 +349,8 @@ END
     set -a; . $config_dir/settings.env; . $config_dir/set-up.env; set +a; PATH=\$PATH:$venv/bin
     holdfast recover report
 - With both operators' agreement, end the loss and resume payouts:
-    holdfast recover report && holdfast audit --full && holdfast recover resume --operator ${operators[0]} --second-operator ${operators[1]:-NAME} --why "all transfers are known"
-    $as_operator holdfast payouts resume --why "all transfers are known"
+    holdfast recover report && holdfast recover resume --operator ${operators[0]} --second-operator ${operators[1]:-NAME} --why "all transfers are known"
+    holdfast audit --full && $as_operator holdfast payouts resume --why "all transfers are known"
 - Repeat lost erasures, and run holdfast doctor.
 END
     if [ ! -e "$settings_file" ]; then

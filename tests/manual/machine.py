@@ -71,6 +71,12 @@ def issuing(name, *hosts, days=60):
     )
 
 
+def _find_own_cgroup():
+    mounts = subprocess.check_output(["findmnt", "-nt", "cgroup2", "-o", "TARGET"], text=True)
+    own = Path("/proc/self/cgroup").read_text().partition("0::/")[2].strip()
+    return Path(mounts.splitlines()[0]) / own
+
+
 class Machine:
     """The machine, and a root shell on it."""
 
@@ -78,6 +84,9 @@ class Machine:
         self.password = secrets.token_hex(12)
         self._folder, self._options = folder, options
         self._nspawn = self._init = None
+        self._name = f"holdfast-{os.getpid()}-{next(_NUMBERS)}"
+        # Otherwise the units of two machines would share control groups, and stop each other's processes.
+        self._cgroup = _find_own_cgroup() / self._name
 
     def boot(self):
         for name in ("changes", "work", "root"):
@@ -86,15 +95,18 @@ class Machine:
             "systemd-nspawn",
             "--boot",
             "--directory=root",
-            f"--machine=holdfast-{os.getpid()}-{next(_NUMBERS)}",
+            f"--machine={self._name}",
             "--private-network",
         ]
         nspawn += ["--register=no", "--keep-unit", "--link-journal=no", "--resolv-conf=off", *self._options]
         overlay = f"mount -t overlay -o lowerdir={ROOT},upperdir=changes,workdir=work overlay root"
+        self._remove_cgroup()
+        self._cgroup.mkdir()
+        joining = f"echo $$ > {self._cgroup}/cgroup.procs"
         console = self._folder / "console.log"
         with console.open("a") as output:
             self._nspawn = subprocess.Popen(
-                ["unshare", "--mount", "sh", "-c", f"{overlay} && exec {shlex.join(nspawn)}"],
+                ["unshare", "--mount", "sh", "-c", f"{joining} && {overlay} && exec {shlex.join(nspawn)}"],
                 cwd=self._folder,
                 env=os.environ | {"SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1"},
                 stdin=subprocess.DEVNULL,
@@ -130,6 +142,11 @@ class Machine:
         if self._nspawn is not None:
             self._nspawn.send_signal(signal.SIGTERM)
             self._nspawn.wait(PATIENCE_SECONDS)
+        self._remove_cgroup()
+
+    def _remove_cgroup(self):
+        for folder, _folders, _files in os.walk(self._cgroup, topdown=False):
+            Path(folder).rmdir()
 
     def attempt(self, script, given=b""):
         assert self._nspawn.poll() is None, "the machine has stopped"

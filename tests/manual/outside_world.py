@@ -28,6 +28,7 @@ class World:
         self.shell, self._folder = shell, folder
         self.events, self.received, self.destinations = [], [], {}
         self._statements, self._balance, self._cursor = [], Decimal(0), ""
+        self._files = []
         self._link, self._order, self._instructions, self._feed = read_commands(
             "one-machine.md", "6. Pay a seller"
         )
@@ -53,6 +54,7 @@ class World:
         world.events = list(self.events)
         world.received = list(self.received)
         world._statements = list(self._statements)
+        world._files = list(self._files)
         return world
 
     def wait_for_event(self, type_, **data):
@@ -94,9 +96,19 @@ class World:
         machine, payments = self.shell.machine, []
         for name in machine.attempt(f"ls {_FOLDER}/out/*.xml").stdout.decode().split():
             (file := self._folder / "payment.xml").write_text(machine.run(f"cat {name}; rm {name}"))
-            payments += read_payment_file(file).payments
+            received_file = read_payment_file(file)
+            self._files.append(received_file)
+            payments += received_file.payments
         self.received += payments
         return payments
+
+    def list_received_files(self):
+        """Return the bank's answer in the format of `holdfast bank files confirm`."""
+        rows = ["file,end_to_end_id,amount,currency,account"]
+        for file in self._files:
+            [payment] = file.payments
+            rows.append(f"{file.message_id},{payment.end_to_end_id},12.50,EUR,{payment.payee_account}")
+        return "\n".join(rows) + "\n"
 
     def wait_for_payment(self):
         [payment] = self._wait(self.collect, "a payment file")
@@ -106,6 +118,7 @@ class World:
         withdrawal_id = self.withdraw(seller)
         self.debit(self.wait_for_payment())
         self.wait_for_event("payout.settled", withdrawal_id=withdrawal_id)
+        return withdrawal_id
 
     def buy(self, order_id, seller):
         self.order(order_id, seller)

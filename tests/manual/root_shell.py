@@ -20,7 +20,8 @@ PASSWORDS = "adas-own-pass-phrase\n" * 2 + "bens-own-pass-phrase\n" * 2
 _EXAMPLE_IBAN = "DE02120300000000202051"
 _COMMIT_OF_0_10 = "949f66c3"
 
-_EDIT_SETTINGS = f"""sed -i -e '/^DOMAIN=/c DOMAIN={DOMAIN}' -e '/^HEARTBEAT_URL=/c HEARTBEAT_URL={HEARTBEAT_URL}' \\
+_EDIT_SETTINGS = f"""sed -i -e '/^DOMAIN=/c DOMAIN={DOMAIN}' \\
+    -e '/^HEARTBEAT_URL=/c HEARTBEAT_URL={HEARTBEAT_URL}' \\
     -e '/^ALERT_WEBHOOK_URL=/c ALERT_WEBHOOK_URL=http://127.0.0.1:8099/alerts' /etc/holdfast/machine.conf"""
 _EDIT_PROFILE = rf"""sed -i -e 's/{_EXAMPLE_IBAN}/{IBAN}/; s/^write_at = .*/every_seconds = 2/' \
     -e '/^\[statements\]/a every_business_day = false' /var/lib/holdfast-bank/profile.toml"""
@@ -65,7 +66,8 @@ echo 127.0.0.1 localhost $HOSTNAME {{escrow,payouts}}.{DOMAIN} > /etc/hosts
 authority=/var/lib/caddy/.local/share/caddy/pki/authorities/local
 mkdir -p $authority
 openssl ecparam -name prime256v1 -genkey -noout -out $authority/root.key
-openssl req -x509 -key $authority/root.key -subj /CN=ca -days 90 -addext keyUsage=critical,keyCertSign -out ca.pem
+openssl req -x509 -key $authority/root.key -subj /CN=ca -days 90 \
+    -addext keyUsage=critical,keyCertSign -out ca.pem
 cp ca.pem $authority/root.crt
 chown -R caddy: /var/lib/caddy
 cat ca.pem >> /etc/ssl/certs/ca-certificates.crt
