@@ -25,10 +25,11 @@ set_up_alerts() {
         write_file $monitoring_dir/alertmanager.yml 644 <<< '{route: {receiver: nobody}, receivers: [{name: nobody}]}'
     install_packages prometheus prometheus-alertmanager
     write_alertmanager_file
-    promtool check config $monitoring_dir/prometheus.yml > /dev/null
     enable_broker_metrics
-    systemctl enable --quiet prometheus prometheus-alertmanager
-    limited 300 systemctl restart prometheus-alertmanager prometheus
+    start_monitor prometheus-alertmanager $alertmanager_address
+    # Unlike a signal, this returns only when the new receivers are in use.
+    fetch_local $alertmanager_address/-/reload --request POST
+    load_rules
     wait_until 300 "Prometheus sends its heartbeat to Alertmanager (journalctl -u 'prometheus*')" has_heartbeat_alert
     write_alerts_file
 }
@@ -37,11 +38,7 @@ set_up_alerts() {
 reload_alerts() {
     has_alerts || return 0
     write_prometheus_files
-    promtool check config $monitoring_dir/prometheus.yml > /dev/null
-    # Unlike a restart, a reload does not begin the rules' delays again.
-    local since=$EPOCHSECONDS
-    limited 300 systemctl reload-or-restart prometheus
-    wait_until 300 "Prometheus has loaded the rules (journalctl -u prometheus)" has_loaded_rules "$since"
+    load_rules
 }
 
 # Fails unless each receiver of machine.conf accepts it.
@@ -86,11 +83,33 @@ ExecStart=/usr/bin/$*
 END
 }
 
+# start_monitor PROGRAM ADDRESS: restarts it only if it runs another command than its unit's. A restart would
+# begin the rules' delays again, and make Alertmanager forget what is firing.
+start_monitor() {
+    local process command=
+    systemctl enable --quiet "$1"
+    process=$(systemctl show --property=MainPID --value "$1")
+    [ "$process" = 0 ] || command=$(tr '\0' ' ' < "/proc/$process/cmdline")
+    if [ -z "$command" ] || ! grep -qxF "ExecStart=${command% }" "/etc/systemd/system/$1.service.d/holdfast.conf"; then
+        limited 300 systemctl restart "$1"
+    fi
+    wait_until 300 "$1 is ready (journalctl -u $1)" fetch_local "$2/-/ready"
+}
+
+load_rules() {
+    local since=$EPOCHSECONDS
+    promtool check config $monitoring_dir/prometheus.yml > /dev/null
+    start_monitor prometheus $prometheus_address
+    systemctl reload prometheus
+    wait_until 300 "Prometheus has loaded the rules (journalctl -u prometheus)" has_loaded_rules "$since"
+}
+
 write_prometheus_files() {
+    local configuration runbook=file://$source_dir/docs/runbook.md
+    configuration=$(sed "s|^\( *holdfast_runbook:\).*|\1 $runbook|" "$deploy_dir/monitoring/prometheus-host.yml")
     install -d -m 755 /etc/prometheus $monitoring_dir
     rsync --recursive --delete --fsync --perms --chmod=D755,F644 "$deploy_dir/monitoring/alerts/" $monitoring_dir/alerts/
-    sed "s|^\( *holdfast_runbook:\).*|\1 file://$source_dir/docs/runbook.md|" "$deploy_dir/monitoring/prometheus-host.yml" |
-        write_file $monitoring_dir/prometheus.yml 644
+    write_file $monitoring_dir/prometheus.yml 644 <<< "$configuration"
 }
 
 yaml_string() { printf "'%s'" "${1//\'/\'\'}"; }
@@ -197,7 +216,8 @@ RELAY_ADDRESS=${SMTP_RELAY@Q}
 END
 }
 
-fetch_local() { curl -fsS -m 10 --noproxy '*' "http://$1"; }
+# fetch_local ADDRESS/PATH [OPTION OF curl]...
+fetch_local() { curl -fsS -m 30 --noproxy '*' "http://$1" "${@:2}"; }
 
 has_heartbeat_alert() {
     [[ $(fetch_local "$alertmanager_address/api/v2/alerts?filter=alertname=HoldfastHeartbeat") == *HoldfastHeartbeat* ]]

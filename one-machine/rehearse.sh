@@ -21,8 +21,12 @@ set_up_monthly_rehearsal() {
 compare_secrets() {
     local archive
     # The first command may only join a run that began before the last change.
-    limited 3600 systemctl start holdfast-backup-files || true
-    limited 3600 systemctl start holdfast-backup-files
+    limited 3600 systemctl start holdfast-backup-files 2> /dev/null || true
+    if ! limited 3600 systemctl start holdfast-backup-files; then
+        [ "$(systemctl show --property=ExecMainStatus --value holdfast-backup-files)" = 75 ] ||
+            fail "the backup of the files has failed. See: journalctl -u holdfast-backup-files"
+        echo "The backup is in order, but the heartbeat service does not answer. Going on."
+    fi
     archive=$(newest_secrets)
     age --decrypt -i <(echo "$backup_key") "$archive" > /dev/null ||
         fail "that key does not open $archive. Try the other stored copy. If no key does, nothing can be restored:" \

@@ -110,11 +110,11 @@ def back_up(machine):
     machine.run("systemctl stop holdfast-backup-files.timer holdfast-backup-files")
     machine.run(f"truncate --size=0 {RECEIVED}/heartbeats")
     log = machine.run("""
-        cursor=$(journalctl --sync; journalctl --lines=0 --show-cursor | sed -n 's/^-- cursor: //p')
+        since=$EPOCHREALTIME
         systemctl reset-failed holdfast-backup-files || true
         systemctl start holdfast-backup-files
         journalctl --sync
-        journalctl --identifier=holdfast-backup --after-cursor="$cursor" --output=cat
+        journalctl --identifier=holdfast-backup --since="@$since" --output=cat
     """)
     causes = "\n".join(line for line in log.splitlines() if "the heartbeat is withheld" in line)
     assert read_received(machine, "heartbeats") == ([] if causes else [HEARTBEAT_PATH]), log

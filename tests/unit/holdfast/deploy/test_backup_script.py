@@ -100,9 +100,10 @@ def test_only_a_database_on_an_older_timeline_may_not_take_over(script, server):
     assert not may_take_over()
     server.stop()
     assert not may_take_over()
-    (data_folder / "recovery.signal").touch()
-    assert may_take_over(), "an unfinished restore will follow the newest timeline"
-    (data_folder / "recovery.signal").unlink()
+    for signal_file in (data_folder / "recovery.signal", data_folder / "standby.signal"):
+        signal_file.touch()
+        assert may_take_over(), "an unfinished restore will follow the newest timeline"
+        signal_file.unlink()
     (archives / "16-2/0000000100000000").mkdir(parents=True)
     assert may_take_over(), "a major upgrade begins with timeline 1 again"
 
