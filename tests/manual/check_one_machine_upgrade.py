@@ -1,0 +1,266 @@
+"""
+A machine that was set up by 0.10.1's page upgrades, rolls back and restores: `make test-one-machine`.
+
+The file's name keeps it out of other runs. The first upgrade is to another version number, and the second to
+another commit of that version.
+"""
+
+import re
+import subprocess
+import sys
+from itertools import pairwise
+from typing import NamedTuple
+
+import pytest
+
+from tests.manual.outside_world import ACCOUNTS, World
+from tests.manual.root_shell import (
+    SCRIPT,
+    empty_machine,
+    go_live_as_0_10,
+    make_repository,
+    read_commands,
+    restore,
+)
+
+pytestmark = pytest.mark.timeout(3600)
+
+PULL, UPGRADE, FINALIZE = read_commands("upgrade.md", "One machine")
+ROLL_BACK = [
+    *read_commands("roll-back.md", "One machine"),
+    *read_commands("roll-back.md", "Check the rollback"),
+]
+OLD_RELEASE = "holdfast 0.10.1\n"
+NEW_VERSION = "99.0.0"
+NEW_RELEASE = f"holdfast {NEW_VERSION}\n"
+OLD_ENVIRONMENT = "/opt/holdfast/venv"
+ORDER_OF_REPLACEMENT = (
+    ("approvals",),
+    ("payment", "bank-events", "escrow", "payout", "query", "exporter"),
+    ("relay",),
+    ("bank", "webhooks", "api", "sellers", "console"),
+)
+_EDIT_FILES = """
+echo '# Our own note.' | tee -a /var/lib/holdfast-bank/profile.toml /etc/profile.d/holdfast.sh
+echo '# Our own note.' >> /opt/holdfast/deploy/monitoring/alerts/money.yaml
+"""
+_ADDED_RULE = """
+groups:
+  - name: added
+    rules:
+      - {alert: AddedByTheUpgrade, expr: vector(0) > 1}
+"""
+
+
+class Release(NamedTuple):
+    commit: str
+
+    @property
+    def environment(self):
+        return f"/opt/holdfast/venv-{self.commit[:12]}"
+
+
+def test_a_machine_of_0_10_upgrades_and_each_of_its_storages_restores(tmp_path):
+    repository = tmp_path / "repository"
+    storage = tmp_path / "storage"
+    make_repository(repository)
+    storage.mkdir()
+    with empty_machine(tmp_path / "machine", repository, storage) as shell:
+        world = World(shell, tmp_path)
+        key = go_live_as_0_10(shell)
+        payment = begin_to_trade(world)
+        copy_storage(storage, tmp_path / "before")
+
+        first = publish_new_version(repository)
+        shell.type(PULL)
+        check_refusals(shell)
+        kill_at_the_migration(shell, key, first)
+        copy_storage(storage, tmp_path / "during")
+        finish_the_upgrade(shell, key, first)
+        world.debit(payment)
+        world.buy("o-2", "s-2")
+
+        roll_back(shell)
+        add_alerts(shell)
+        second = publish_new_rule(repository)
+        upgrade_again(shell, key, second)
+        finalize(shell, first)
+        finish_trading(world)
+
+    check_restore(tmp_path, "before", key, OLD_RELEASE)
+    assert check_restore(tmp_path, "during", key, NEW_RELEASE) == first.commit
+    sys.stdout.write(f"\ncommands: {len(read_commands('upgrade.md', 'One machine'))} to upgrade\n")
+
+
+def publish(repository):
+    """Commit on `main`, and bring the branch that the machine follows there."""
+    identity = "-c user.name=test -c user.email=test@example.com"
+    script = f"git add -A && git {identity} commit -qm next && git branch -qf previous && git rev-parse HEAD"
+    return Release(subprocess.check_output(["sh", "-c", script], cwd=repository, text=True).strip())
+
+
+def publish_new_version(repository):
+    project = repository / "pyproject.toml"
+    project.write_text(re.sub(r"(?m)^version = .*", f'version = "{NEW_VERSION}"', project.read_text()))
+    return publish(repository)
+
+
+def publish_new_rule(repository):
+    (repository / "holdfast/deploy/files/monitoring/alerts/added.yaml").write_text(_ADDED_RULE)
+    return publish(repository)
+
+
+def copy_storage(storage, copy):
+    """Copy the files that exist now. One that the machine is writing may be gone a moment later."""
+    copied = subprocess.run(["cp", "--archive", storage, copy], capture_output=True, text=True, check=False)
+    assert all("No such file" in line for line in copied.stderr.splitlines()), copied.stderr
+
+
+def log_in_again(shell):
+    shell.machine.run("rm /run/variables")
+    shell.type(". /etc/profile.d/holdfast.sh")
+
+
+def read_archived_commit(shell, key):
+    newest = '"$(ls /storage/secrets/* | tail -1)"'
+    return shell.machine.run(f"age -d -i - {newest} | tar -xO etc/holdfast/commit", key.encode()).strip()
+
+
+def read_environments(shell):
+    """Return the environments from which Holdfast's processes run."""
+    return set(re.findall(r"(?m)^(/opt/holdfast/[^/]+)/bin/", shell.machine.run("ps -eo args")))
+
+
+def read_start_time(shell, process):
+    show = f"systemctl show -P ExecMainStartTimestampMonotonic holdfast-{process}@1"
+    return int(shell.machine.run(show))
+
+
+def begin_to_trade(world):
+    """Leave a payout at the bank, and an order unfunded; return the payout."""
+    world.enrol("s-1")
+    world.enrol("s-2")
+    world.buy("o-1", "s-1")
+    world.order("o-2", "s-2")
+    world.wait_for_event("hold.released", order_id="o-1")
+    world.withdraw("s-1")
+    payment = world.wait_for_payment()
+    world.shell.machine.run(_EDIT_FILES)
+    # The first command may only join a run of the timer.
+    world.shell.machine.run("systemctl start holdfast-backup-files; systemctl start holdfast-backup-files")
+    return payment
+
+
+def check_refusals(shell):
+    machine = shell.machine
+    git = "git -C /opt/holdfast/source -c user.name=test -c user.email=test@example.com"
+    machine.run(f"{git} commit --quiet --allow-empty --message=local")
+    assert "a restore could not install it" in shell.type(UPGRADE, exit_code=1)
+    machine.run(f"{git} reset --quiet --hard HEAD~")
+
+    machine.run("mv /etc/holdfast/backup.recipients /root")
+    assert "holdfast-backup-files.service failed" in shell.type(UPGRADE, exit_code=1)
+    machine.run("mv /root/backup.recipients /etc/holdfast")
+    machine.run('test ! -e /etc/holdfast/commit; test "$(ls -d /opt/holdfast/venv*)" = /opt/holdfast/venv')
+
+
+def kill_at_the_migration(shell, key, release):
+    backups = "ls -d /storage/database/backup/holdfast/2* | wc -l"
+    backups_before = int(shell.machine.run(backups))
+    shell.kill(UPGRADE, when=f"test -e {release.environment}/bin/pip")
+    assert int(shell.machine.run(backups)) > backups_before
+    shell.kill(UPGRADE, when="pgrep -f '/bin/holdfas[t] init'")
+    assert read_archived_commit(shell, key) == release.commit
+    assert shell.machine.run("cat /storage/release") == OLD_RELEASE
+    assert read_environments(shell) == {OLD_ENVIRONMENT}
+
+
+def finish_the_upgrade(shell, key, release):
+    machine = shell.machine
+    profile = machine.run("cat /var/lib/holdfast-bank/profile.toml")
+    shell.kill(UPGRADE, when="grep -q 'Replacing the relays' /run/output")
+    assert read_environments(shell) == {OLD_ENVIRONMENT, release.environment}
+    assert "upgrade has not finished" in shell.type(FINALIZE, exit_code=1)
+
+    assert "You can still roll back" in shell.type(UPGRADE)
+    check_upgraded(shell, key, release)
+    start_times = [[read_start_time(shell, process) for process in group] for group in ORDER_OF_REPLACEMENT]
+    for earlier, later in pairwise(start_times):
+        assert max(earlier) < min(later)
+    assert machine.run("cat /var/lib/holdfast-bank/profile.toml") == profile
+    machine.run("grep 'Our own' /etc/profile.d/holdfast.sh")
+    machine.run("grep 'Our own' /opt/holdfast/previous/deploy/monitoring/alerts/money.yaml")
+
+
+def check_upgraded(shell, key, release):
+    assert read_environments(shell) == {release.environment}
+    assert shell.machine.run("cat /storage/release") == NEW_RELEASE
+    assert read_archived_commit(shell, key) == release.commit
+    assert shell.machine.run("sudo -iu ada which holdfast") == f"{release.environment}/bin/holdfast\n"
+
+
+def roll_back(shell):
+    shell.open_page(ROLL_BACK)
+    shell.type_through("systemctl restart")
+    # The health ports of all processes.
+    shell.machine.wait_for("for port in {9464..9476}; do curl -f 127.0.0.1:$port/readyz; done")
+    log_in_again(shell)
+    shell.type_the_rest()
+    assert read_environments(shell) == {OLD_ENVIRONMENT}
+    assert "was rolled back" in shell.type(FINALIZE, exit_code=1)
+
+
+def add_alerts(shell):
+    [edit_settings] = read_commands("one-machine.md", "2. Edit the settings")
+    shell.type(edit_settings)
+    shell.type(f"{SCRIPT} install")
+    shell.machine.wait_for("journalctl -u heartbeat | grep HoldfastTestAlert")
+
+
+def upgrade_again(shell, key, release):
+    shell.type(PULL)
+    shell.type(UPGRADE)
+    check_upgraded(shell, key, release)
+    assert "AddedByTheUpgrade" in shell.machine.run("curl -f 127.0.0.1:9090/api/v1/rules")
+    shell.machine.run(f"grep {OLD_ENVIRONMENT}/bin /opt/holdfast/previous/systemd/holdfast-relay@.service")
+
+    shell.machine.run("git -C /opt/holdfast/source checkout --quiet HEAD~")
+    assert "is older than the installed" in shell.type(UPGRADE, exit_code=1)
+    shell.machine.run("git -C /opt/holdfast/source checkout --quiet previous")
+
+
+def finalize(shell, older):
+    machine = shell.machine
+    machine.run(
+        f"systemd-run --unit=old-job -p Type=exec {older.environment}/bin/python -m http.server -b 127.0.0.1"
+    )
+    assert "an older release still runs" in shell.type(FINALIZE, exit_code=1)
+    machine.run("systemctl stop old-job")
+
+    shell.kill(FINALIZE, when="pgrep -f '/bin/holdfas[t] migrate'")
+    shell.kill(FINALIZE, when="grep -q 'Backing up' /run/output")
+    assert "The upgrade is final" in shell.type(FINALIZE)
+    assert "No such file" in shell.type(ROLL_BACK[0], exit_code=1)
+    machine.run(f"rm -r {OLD_ENVIRONMENT} {older.environment}; systemctl start holdfast-backup-files")
+
+
+def finish_trading(world):
+    world.wait_for_event("payout.settled", seller_id="s-1")
+    world.wait_for_event("hold.released", order_id="o-2")
+    world.pay_out("s-2")
+    paid = [(payment.payee_account, payment.amount_minor) for payment in world.received]
+    assert paid == [(ACCOUNTS["s-1"], 1250), (ACCOUNTS["s-2"], 1250)]
+    world.shell.machine.run("systemctl start holdfast-audit")
+
+
+def check_restore(folder, storage_name, key, release):
+    """Restore a copy of the storage on an empty machine; return the commit that it has installed."""
+    with empty_machine(
+        folder / f"from-{storage_name}", folder / "repository", folder / storage_name
+    ) as shell:
+        restore(shell, key, answer="yes")
+        assert shell.machine.run("sudo -iu ada holdfast --version") == release
+        assert shell.machine.run("cat /storage/release") == release
+        assert shell.machine.sql("SELECT order_id FROM payments ORDER BY 1") == "o-1\no-2\n"
+        assert shell.machine.sql("SELECT seller_id FROM withdrawals") == "s-1\n"
+        return shell.machine.run("cat /etc/holdfast/commit").strip()
