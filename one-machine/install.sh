@@ -154,6 +154,8 @@ prometheus.tcp.ip = 127.0.0.1
 distribution.listener.interface = 127.0.0.1
 max_message_size = 4194304
 END
+    # Its syslog client opens a UDP port, even if it is not used.
+    write_file /etc/rabbitmq/advanced.config 644 <<< '[{syslog, [{protocol, {rfc3164, udp, [{ip, {127,0,0,1}}]}}]}].'
     # A reboot since the packages' installation has started it with the defaults.
     systemctl daemon-reload
     systemctl stop rabbitmq-server epmd.socket epmd

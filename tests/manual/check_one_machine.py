@@ -370,6 +370,7 @@ def recover_from_snapshot(world, shell, key, payouts):
     """Two payouts have left since the snapshot, whose marker says that it has all."""
     shell.machine.run("test -e /storage/kept/restored-from-copy")
     assert "Payments are in doubt" in restore(shell, key, answer="yes")
+    shell.machine.run("test ! -e /var/lib/holdfast-kept/hausbank/restored-from-copy")
     world.point_to(shell)
     [owners_shell] = [command for command in RESTORE if "set-up.env" in command]
     shell.type(owners_shell)
