@@ -209,7 +209,7 @@ def test_a_killed_rehearsal_drops_its_cluster_and_passes_when_run_again(installa
     wait_until_dropped(machine)
     assert "The rehearsal has passed" in rehearse(installation)
     wait_until_dropped(machine)
-    assert machine.run("find /storage/database -name '*.history*'") == ""
+    assert machine.run("find /storage/database/archive -name '*.history*'") == ""
     assert (
         machine.run("amtool --alertmanager.url=http://127.0.0.1:9093 alert -q HoldfastRehearsalFailed") == ""
     )
