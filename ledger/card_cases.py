@@ -1,14 +1,17 @@
 """
 Which of a card order's deductions belong to which case: a refund or dispute that the provider has announced.
 
-A report's line names no case, but it is either a refund or a chargeback. So each case takes from the lines of
-its own kind, and its sellers bear what it takes. With splits of 60.00 for A and 40.00 for B:
+Lines are matched by their kind, refund or chargeback, and not by the provider's id. Each case takes from the
+lines of its own kind, and its sellers bear what it takes. With splits of 60.00 for A and 40.00 for B:
 
     A's item is disputed and B's is refunded; the report has a refund of 40.00: B bears 40.00, and A nothing
     A's dispute is won; the report has its chargeback but no reversal yet: A bears 60.00
     the same with the reversal, and a refund of 30.00 that names nobody: all sellers share the 30.00
 
 Nothing here depends on a case's earlier outcomes, so a notice that never came changes nothing.
+
+Booking, freezing and `kept` share two steps: `match_declared` says which notices report what the shop has
+declared, and `match_lines` says which lines a case takes.
 """
 
 from collections import Counter
@@ -89,6 +92,35 @@ class Deductions(Struct, frozen=True, gc=False):
     chargeback_reversals_minor: int
 
 
+class ExpectedLine(Struct, frozen=True, gc=False):
+    """A deduction that the provider's report should have; minor units."""
+
+    # None if nobody asks what it has taken.
+    case_id: str | None
+    is_refund: bool
+    amount_minor: int
+    # A report may list a standing case under the other kind. A won or failed one may have no line at all, so
+    # it takes none of the other kind.
+    may_be_other_kind: bool
+
+
+class LineMatch(Struct, frozen=True, gc=False):
+    """What each case has taken of an order's lines, by case id, and what none has taken; minor units."""
+
+    taken_minor: Counter[str]
+    spare_refunds_minor: int
+    spare_chargebacks_minor: int
+
+
+class DeclaredMatch(Struct, frozen=True, gc=False):
+    """How far some cases report what the shop has declared itself; minor units."""
+
+    # The part of each case that is declared, by case id.
+    declared_minor: Counter[str]
+    # What is declared for each seller beyond the shares that name them.
+    unreported_minor: Counter[SellerId]
+
+
 def deduct_assignments(cases: Sequence[Case], assigned_minor: Mapping[str, int]) -> tuple[Case, ...]:
     """
     Return the cases less what is assigned under their ids, because an assignment takes its lines first.
@@ -134,18 +166,75 @@ def find_unreversed(cases: Sequence[Case], kind: CaseKind, reversals_minor: int)
     return unreversed
 
 
+def match_declared(
+    cases: Sequence[Case], of_sellers_minor: Mapping[SellerId, int], *, total_minor: int | None = None
+) -> DeclaredMatch:
+    """
+    Decide which cases are the shop's own refunds: one that names nobody may be anyone's, and one that names B
+    only B's. With 30.00 declared for A, a case of 20.00 is declared unless it names B.
+
+    Args:
+        cases: in the order in which they are matched, except that those without shares come first.
+        of_sellers_minor: what is declared for each seller. Without it, only cases without shares match.
+        total_minor: the most that all cases match. Without it, only cases with shares match.
+    """
+    unreported = Counter(of_sellers_minor)
+    unmatched_minor = unreported.total() if total_minor is None else total_minor
+    declared = Counter[str]()
+    if total_minor is not None:
+        for case in cases:
+            if not case.shares:
+                declared[case.case_id] = min(case.amount_minor, unmatched_minor)
+                unmatched_minor -= declared[case.case_id]
+    for case in cases:
+        for seller_id, share_minor in case.shares:
+            matched_minor = min(share_minor, unreported[seller_id], unmatched_minor)
+            declared[case.case_id] += matched_minor
+            unreported[seller_id] -= matched_minor
+            unmatched_minor -= matched_minor
+    return DeclaredMatch(declared_minor=declared, unreported_minor=unreported)
+
+
+def match_lines(expected: Sequence[ExpectedLine], *, refunds_minor: int, chargebacks_minor: int) -> LineMatch:
+    """
+    Give each expected line, in turn, the lines of its own kind; then what it lacks from the other kind.
+
+    A refund of 30.00 and a dispute of 20.00 meet refund lines of 10.00 and chargebacks of 35.00. The dispute
+    takes 20.00, and the refund 10.00 and then the other 15.00.
+    """
+    spare_minor = {CaseKind.REFUND: refunds_minor, CaseKind.DISPUTE: chargebacks_minor}
+    taken = Counter[str]()
+
+    def take(line: ExpectedLine, wanted_minor: int, *, from_refunds: bool) -> int:
+        kind = CaseKind.REFUND if from_refunds else CaseKind.DISPUTE
+        taken_minor = min(spare_minor[kind], wanted_minor)
+        spare_minor[kind] -= taken_minor
+        if line.case_id is not None:
+            taken[line.case_id] += taken_minor
+        return taken_minor
+
+    of_own_kind = [take(line, line.amount_minor, from_refunds=line.is_refund) for line in expected]
+    for line, taken_minor in zip(expected, of_own_kind, strict=True):
+        if line.may_be_other_kind:
+            take(line, line.amount_minor - taken_minor, from_refunds=not line.is_refund)
+    return LineMatch(
+        taken_minor=taken,
+        spare_refunds_minor=spare_minor[CaseKind.REFUND],
+        spare_chargebacks_minor=spare_minor[CaseKind.DISPUTE],
+    )
+
+
 def find_undeclared(cases: Sequence[Case], declared_minor: int) -> dict[str, int]:
     """
     Return the amount of each standing case that is not the shop's own refund, by case id.
 
     The notices of a declared refund, or of a surplus, name no sellers. `declared_minor` is the sum of both.
     """
-    undeclared = {}
-    for case in list_standing(cases):
-        own_minor = min(case.amount_minor, declared_minor) if case.is_refund and not case.shares else 0
-        declared_minor -= own_minor
-        undeclared[case.case_id] = case.amount_minor - own_minor
-    return undeclared
+    standing = list_standing(cases)
+    refunds = [case for case in standing if case.is_refund]
+    # A case with shares may be a second refund of the same seller, who must then bear its line.
+    declared = match_declared(refunds, of_sellers_minor={}, total_minor=declared_minor).declared_minor
+    return {case.case_id: case.amount_minor - declared[case.case_id] for case in standing}
 
 
 def reduce_lines(
@@ -158,21 +247,49 @@ def reduce_lines(
     a refund of 20.00 whose case names B, a resolution of 20.00 for A takes the chargeback. One for B takes
     the refund, because that case may report it. A case's own assignment takes lines of that case's kind.
     """
-    refunds_minor = lines.refunds_minor - sum(one.assigned_minor for one in cases if one.is_refund)
-    chargebacks_minor = lines.chargebacks_minor
-    chargebacks_minor -= sum(one.assigned_minor for one in cases if not one.is_refund)
-    named, unnamed_minor, disputed_minor = Counter[SellerId](), 0, 0
-    for case in list_standing(cases):
-        if case.is_refund:
-            named.update(dict(case.shares))
-            unnamed_minor += 0 if case.shares else case.amount_minor
-        elif case.shares:
-            disputed_minor += case.amount_minor
+    assigned_refunds_minor = sum(case.assigned_minor for case in cases if case.is_refund)
+    assigned_disputes_minor = sum(case.assigned_minor for case in cases if not case.is_refund)
+    refunds_minor = lines.refunds_minor - assigned_refunds_minor
+    chargebacks_minor = lines.chargebacks_minor - assigned_disputes_minor
+
+    standing = list_standing(cases)
+    refunds = [case for case in standing if case.is_refund]
+    named_minor = sum(share_minor for case in refunds for _, share_minor in case.shares)
+    unnamed_minor = sum(case.amount_minor for case in refunds if not case.shares)
+    disputed_minor = sum(case.amount_minor for case in standing if case.shares and not case.is_refund)
+
     # The named refunds that cannot be the shop's own: by their sellers, or by the sum of the lines.
-    foreign_minor = max((named - Counter(declared_minor)).total(), refunds_minor - lines.declared_minor)
-    needed_minor = min(named.total(), foreign_minor, max(0, refunds_minor - unnamed_minor))
-    minor = max(0, min(chargebacks_minor, loss_minor, max(loss_minor - needed_minor, disputed_minor)))
-    return structs.replace(lines, refunds_minor=loss_minor - minor, chargebacks_minor=minor)
+    undeclared_minor = named_minor - match_declared(refunds, declared_minor).declared_minor.total()
+    foreign_minor = max(undeclared_minor, refunds_minor - lines.declared_minor)
+    available_minor = max(0, refunds_minor - unnamed_minor)
+    needed_refunds_minor = min(named_minor, foreign_minor, available_minor)
+
+    needed_chargebacks_minor = max(loss_minor - needed_refunds_minor, disputed_minor)
+    charged_back_minor = max(0, min(chargebacks_minor, loss_minor, needed_chargebacks_minor))
+    return structs.replace(
+        lines, refunds_minor=loss_minor - charged_back_minor, chargebacks_minor=charged_back_minor
+    )
+
+
+def match_cases(cases: Sequence[Case], deductions: Deductions) -> LineMatch:
+    """
+    Return the lines that each case's sellers bear.
+
+    1. Standing cases take from the lines of their own kind.
+    2. Won and failed cases do the same, as far as their reversal is still to come.
+    3. Standing cases take what they lack from the other kind, under which a report may list them.
+    """
+    by_id = {case.case_id: case for case in cases}
+    wanted = find_undeclared(cases, deductions.declared_minor)
+    wanted |= find_unreversed(cases, CaseKind.REFUND, deductions.refund_reversals_minor)
+    wanted |= find_unreversed(cases, CaseKind.DISPUTE, deductions.chargeback_reversals_minor)
+    expected = [
+        ExpectedLine(case_id, by_id[case_id].is_refund, wanted_minor, may_be_other_kind=by_id[case_id].stands)
+        for case_id, wanted_minor in wanted.items()
+    ]
+    return match_lines(
+        expected, refunds_minor=deductions.refunds_minor, chargebacks_minor=deductions.chargebacks_minor
+    )
 
 
 def attribute_loss(
@@ -181,31 +298,22 @@ def attribute_loss(
     """
     Return what the cases' sellers bear of the refunds and chargebacks that the shop has not declared.
 
-    1. Standing cases take from the lines of their own kind.
-    2. Won and failed cases do the same, as far as their reversal is still to come.
-    3. Standing cases take what they lack from the other kind, under which a report may list them.
-    4. Further chargebacks fall on the sellers of standing disputes, up to `rooms_minor`, which is what each
-       has left after refunds. A dispute of 60.00 that is lost with 20.00 may be deducted in full.
+    Each case's sellers bear what it takes in `match_cases`. Further chargebacks fall on the sellers of
+    standing disputes, up to `rooms_minor`, which is what each has left after refunds. A dispute of 60.00 that
+    is lost with 20.00 may be deducted in full.
     """
-    left = {True: deductions.refunds_minor, False: deductions.chargebacks_minor}
-    by_id, standing = {case.case_id: case for case in cases}, list_standing(cases)
-    wanted = find_undeclared(cases, deductions.declared_minor)
-    wanted |= find_unreversed(cases, CaseKind.REFUND, deductions.refund_reversals_minor)
-    wanted |= find_unreversed(cases, CaseKind.DISPUTE, deductions.chargeback_reversals_minor)
-    taken = Counter[str]()
-    for case, from_refunds in (
-        *((by_id[case_id], by_id[case_id].is_refund) for case_id in wanted),
-        *((case, not case.is_refund) for case in standing),
-    ):
-        minor = min(left[from_refunds], wanted[case.case_id] - taken[case.case_id])
-        left[from_refunds] -= minor
-        taken[case.case_id] += minor
+    match = match_cases(cases, deductions)
     borne = Counter[SellerId]()
+    disputed_ids = set[SellerId]()
     for case in cases:
-        named = [minor for _, minor in case.shares]
-        parts = share_out(min(taken[case.case_id], sum(named)), named)
-        borne.update({seller_id: minor for (seller_id, _), minor in zip(case.shares, parts, strict=True)})
-    disputed = sorted({id_ for case in standing if not case.is_refund for id_, _ in case.shares})
-    spare = [max(0, rooms_minor[id_] - borne[id_]) for id_ in disputed]
-    borne.update(dict(zip(disputed, share_out(min(left[False], sum(spare)), spare), strict=True)))
+        shares = dict(case.shares)
+        taken_minor = min(match.taken_minor[case.case_id], sum(shares.values()))
+        borne.update(dict(zip(shares, share_out(taken_minor, list(shares.values())), strict=True)))
+        if case.stands and not case.is_refund:
+            disputed_ids.update(shares)
+    unused = {
+        seller_id: max(0, rooms_minor[seller_id] - borne[seller_id]) for seller_id in sorted(disputed_ids)
+    }
+    further_minor = min(match.spare_chargebacks_minor, sum(unused.values()))
+    borne.update(dict(zip(unused, share_out(further_minor, list(unused.values())), strict=True)))
     return borne

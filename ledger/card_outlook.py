@@ -5,17 +5,30 @@ The report is projected, and `ledger.card_totals` divides it. With splits of 60.
 
     A's item is disputed, and no line is booked: the buyer pays A nothing, and B 40.00
     that dispute is won, and its chargeback is not reversed yet: A 60.00, and B 40.00
+    that dispute is lost, its chargeback is booked, and 20.00 of it is returned: A 20.00, and B 40.00
     the shop has declared a refund of 20.00 for A, and reported its webhook: A 40.00, and B 40.00
 """
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from msgspec import Struct, structs
 
-from ledger.card_cases import Case, deduct_assignments, list_standing
+from ledger.card_cases import (
+    Case,
+    CaseKind,
+    CaseOutcome,
+    ExpectedLine,
+    deduct_assignments,
+    find_unreversed,
+    list_standing,
+    match_declared,
+    match_lines,
+)
 from ledger.card_totals import Share, Totals, decide_position, divide_chargeback
 from ledger.ids import SellerId
+from ledger.money import share_out
 
 
 class Outlook(Struct, frozen=True, gc=False):
@@ -34,63 +47,168 @@ def decide_kept(totals: Totals, outlook: Outlook) -> dict[SellerId, int]:
     """
     Return what the buyer still pays for each seller's part. An unfunded order counts as paid.
 
-    The cases of `totals` have their whole amounts, which the report will deduct.
+    The cases of `totals` have their whole amounts, which the report will deduct. A part that the provider has
+    returned of a dispute counts only once that dispute's sellers have nothing more to bear.
     """
+    if returned_minor := _find_returned(totals):
+        kept = _divide(_project(totals, outlook, returned_minor=returned_minor), outlook)
+        if _find_disputed_sellers(totals, outlook) <= _compare_with_booked(kept, totals, outlook):
+            return kept
+    return _divide(_project(totals, outlook, returned_minor=0), outlook)
+
+
+def find_fully_charged_sellers(totals: Totals, outlook: Outlook) -> set[SellerId]:
+    """
+    Return the sellers who have nothing more to bear: the booked lines leave them no more than `decide_kept`.
+
+    While the chargebacks add up to less than the disputes, a line is missing, and no seller is returned. The
+    cases of `totals` have their whole amounts.
+    """
+    if not totals.is_paid or _sum_chargebacks(totals) < _sum_disputes(totals):
+        return set()
+    return _compare_with_booked(decide_kept(totals, outlook), totals, outlook)
+
+
+def _compare_with_booked(kept: Mapping[SellerId, int], totals: Totals, outlook: Outlook) -> set[SellerId]:
+    """
+    Return the sellers whom the booked lines leave no more than they will keep.
+
+    None is certain while a requested refund awaits its line, since it takes a chargeback in its place.
+    """
+    requested_minor = sum(outlook.requested_minor.values()) - totals.reimbursed_minor
+    if requested_minor - _find_failed_requests(totals, outlook).total() > _sum_refunds(totals):
+        return set()
+    booked = _divide(totals, outlook)
+    return {seller_id for seller_id, kept_minor in kept.items() if booked[seller_id] <= kept_minor}
+
+
+def _divide(totals: Totals, outlook: Outlook) -> dict[SellerId, int]:
+    """Return what the lines of `totals` leave each seller."""
     rooms_minor = outlook.rooms_minor
     shares = {share.seller_id: share for share in totals.shares}
-    for seller_id in {id_ for case in totals.cases for id_, _ in case.shares} - shares.keys():
+    # A notice that waits may name a seller who has no share yet.
+    for seller_id in _sum_shares(totals.cases).keys() - shares.keys():
         room_minor = rooms_minor[seller_id]
         split_minor = room_minor + outlook.requested_minor[seller_id] + outlook.resolved_minor[seller_id]
-        shares[seller_id] = Share(seller_id, room_minor, 0, 0, split_minor=split_minor)
-    refunds_minor, chargebacks_minor = _project_lines(totals, outlook)
-    projected = structs.replace(
+        shares[seller_id] = Share(
+            seller_id, room_minor, standing_minor=0, withdrawn_minor=0, split_minor=split_minor
+        )
+    divided = structs.replace(
+        totals,
+        shares=tuple(shares[seller_id] for seller_id in sorted(shares)),
+        cases=deduct_assignments(totals.cases, outlook.assigned_minor),
+    )
+    borne = divide_chargeback(divided, decide_position(divided), rooms_minor)
+    return {seller_id: room_minor - borne[seller_id] for seller_id, room_minor in rooms_minor.items()}
+
+
+def _sum_refunds(totals: Totals) -> int:
+    """Return the refund lines, less their reversals. What a short payment lacks counts as refunded."""
+    short_minor = max(0, totals.amount_minor - totals.paid_minor) if totals.is_paid else 0
+    return totals.deducted_minor - totals.charged_back_minor + short_minor
+
+
+def _sum_chargebacks(totals: Totals) -> int:
+    """Return the chargeback lines, also those that are reversed."""
+    return totals.charged_back_minor + totals.reversed_minor
+
+
+def _sum_disputes(totals: Totals) -> int:
+    return sum(case.amount_minor for case in totals.cases if case.kind is CaseKind.DISPUTE)
+
+
+def _list_standing_disputes(totals: Totals) -> list[Case]:
+    return [case for case in totals.cases if case.stands and not case.is_refund]
+
+
+def _find_returned(totals: Totals) -> int:
+    """
+    Return what the provider has given back of disputes that are over and not won; 0 in any doubt.
+
+    Stripe reports a partly won dispute as lost with its whole amount, and reverses a part of its chargeback.
+    """
+    disputes = _list_standing_disputes(totals)
+    if _sum_chargebacks(totals) != _sum_disputes(totals):
+        return 0
+    if any(case.is_estimate or case.outcome is CaseOutcome.OPEN for case in disputes):
+        return 0
+    if any(totals.reversed_minor >= case.amount_minor for case in disputes):
+        # That one may have been reversed in full, and then a second chargeback is coming.
+        return 0
+    if len({frozenset(dict(case.shares)) for case in disputes}) != 1:
+        # Nothing shows whose money was returned.
+        return 0
+    won_minor = _sum_disputes(totals) - sum(case.amount_minor for case in disputes)
+    return max(0, totals.reversed_minor - won_minor)
+
+
+def _find_disputed_sellers(totals: Totals, outlook: Outlook) -> set[SellerId]:
+    """Return who may bear the standing disputes: all sellers, if a part of one names nobody."""
+    disputes = _list_standing_disputes(totals)
+    return set(outlook.rooms_minor if _sum_unnamed(disputes) else _sum_shares(disputes))
+
+
+def _project(totals: Totals, outlook: Outlook, *, returned_minor: int) -> Totals:
+    """Return the totals that the report will have: what the cases announce, and the lines beyond that."""
+    booked_refunds_minor = _sum_refunds(totals)
+    refunds = _expect_lines(
+        totals.cases,
+        CaseKind.REFUND,
+        other_minor=_find_unreported(totals, outlook),
+        booked_minor=booked_refunds_minor,
+        reversals_minor=totals.refund_reversed_minor,
+    )
+    chargebacks = _expect_lines(
+        totals.cases,
+        CaseKind.DISPUTE,
+        other_minor=-returned_minor,
+        booked_minor=totals.charged_back_minor,
+        reversals_minor=totals.reversed_minor,
+    )
+    match = match_lines(
+        [*refunds, *chargebacks],
+        refunds_minor=booked_refunds_minor,
+        chargebacks_minor=totals.charged_back_minor,
+    )
+    refunds_minor = refunds.lasting_minor + match.spare_refunds_minor
+    chargebacks_minor = chargebacks.lasting_minor + match.spare_chargebacks_minor
+    return structs.replace(
         totals,
         paid_minor=max(totals.paid_minor, totals.amount_minor),
         deducted_minor=refunds_minor + chargebacks_minor,
         charged_back_minor=chargebacks_minor,
-        shares=tuple(shares[id_] for id_ in sorted(shares)),
-        cases=deduct_assignments(totals.cases, outlook.assigned_minor),
-    )
-    borne = divide_chargeback(projected, decide_position(projected), rooms_minor)
-    return {seller_id: minor - borne[seller_id] for seller_id, minor in rooms_minor.items()}
-
-
-def _project_lines(totals: Totals, outlook: Outlook) -> tuple[int, int]:
-    """Return the refunds and the chargebacks that the report will have, less their reversals."""
-    short_minor = totals.amount_minor - totals.paid_minor if totals.is_paid else 0
-    refunds_minor, more_refunds_minor = _compare(
-        [case for case in totals.cases if case.is_refund],
-        booked_minor=totals.deducted_minor - totals.charged_back_minor + max(0, short_minor),
-        reversed_minor=totals.refund_reversed_minor,
-        unreported_minor=_find_unreported(totals, outlook),
-    )
-    chargebacks_minor, more_chargebacks_minor = _compare(
-        [case for case in totals.cases if not case.is_refund],
-        booked_minor=totals.charged_back_minor,
-        reversed_minor=totals.reversed_minor,
-    )
-    # A report may list a case under the other kind, so one kind's further lines may be what the other lacks.
-    return (
-        refunds_minor + max(0, more_refunds_minor + min(0, more_chargebacks_minor)),
-        chargebacks_minor + max(0, more_chargebacks_minor + min(0, more_refunds_minor)),
     )
 
 
-def _compare(
-    cases: Sequence[Case], *, booked_minor: int, reversed_minor: int, unreported_minor: int = 0
-) -> tuple[int, int]:
-    """Return what the cases of one kind announce, and their lines less that, which may be negative."""
-    standing = list_standing(cases)
-    expected_minor = unreported_minor + sum(case.amount_minor for case in standing if not case.is_estimate)
-    more_minor = booked_minor - expected_minor
-    if more_minor > 0:
-        awaited_minor = sum(case.amount_minor for case in cases if case.is_reversed) - reversed_minor
-        more_minor -= min(more_minor, max(0, awaited_minor))
-    if more_minor > 0:
+class _LinesOfKind(NamedTuple):
+    """The lines that the cases of one kind announce, in the order in which they take booked ones."""
+
+    standing: ExpectedLine
+    unreversed: ExpectedLine
+    estimated: ExpectedLine
+
+    @property
+    def lasting_minor(self) -> int:
+        return self.standing.amount_minor + self.estimated.amount_minor
+
+
+def _expect_lines(
+    cases: Sequence[Case], kind: CaseKind, *, other_minor: int, booked_minor: int, reversals_minor: int
+) -> _LinesOfKind:
+    """`other_minor` is what the lines will have beyond the standing cases, and may be negative."""
+    standing = [case for case in cases if case.stands and case.kind is kind]
+    standing_minor = other_minor + sum(case.amount_minor for case in standing if not case.is_estimate)
+    unreversed_minor = sum(find_unreversed(cases, kind, reversals_minor).values())
+    estimated_minor = 0
+    if booked_minor <= standing_minor + unreversed_minor:
         # An amount in another currency counts only until a line states it.
-        return expected_minor, more_minor
-    estimated_minor = sum(case.amount_minor for case in standing if case.is_estimate)
-    return expected_minor + estimated_minor, more_minor - estimated_minor
+        estimated_minor = sum(case.amount_minor for case in standing if case.is_estimate)
+    is_refund = kind is CaseKind.REFUND
+    return _LinesOfKind(
+        standing=ExpectedLine(None, is_refund, standing_minor, may_be_other_kind=True),
+        unreversed=ExpectedLine(None, is_refund, unreversed_minor, may_be_other_kind=False),
+        estimated=ExpectedLine(None, is_refund, estimated_minor, may_be_other_kind=True),
+    )
 
 
 def _find_unreported(totals: Totals, outlook: Outlook) -> int:
@@ -98,19 +216,47 @@ def _find_unreported(totals: Totals, outlook: Outlook) -> int:
     Return what the shop has declared or assigned, and no case can stand for: one that names B is not A's.
 
     These take their lines before the cases do, so without those lines a case would seem smaller than it is.
+    A request is paid as a refund. A resolution may end as a chargeback, and so may a request that has failed.
     """
     standing = [case for case in list_standing(totals.cases) if not case.is_estimate]
-    refunds, refunds_minor = _sum_shares([case for case in standing if case.is_refund])
-    disputes, disputes_minor = _sum_shares([case for case in standing if not case.is_refund])
-    requested = Counter(outlook.requested_minor)
-    # Negative as far as refunds without shares are left over. What the shop paid another way gets no line.
-    requested_minor = max(0, (requested - refunds).total() - totals.reimbursed_minor) - refunds_minor
-    other_minor = (Counter(outlook.resolved_minor) - (refunds - requested) - disputes).total()
-    other_minor += totals.assigned_minor if refunds or disputes else 0
-    return max(0, requested_minor + max(0, other_minor - disputes_minor))
+    refunds = [case for case in standing if case.is_refund]
+    disputes = [case for case in standing if not case.is_refund]
+    declared = Counter(outlook.requested_minor) + Counter(outlook.resolved_minor)
+    of_any_kind = Counter(outlook.resolved_minor) + _find_failed_requests(totals, outlook)
+
+    # A seller's refund cases report their requests first.
+    unreported = match_declared(refunds, declared).unreported_minor
+    of_any_kind &= unreported
+    # What the shop paid another way gets no line.
+    requested_minor = max(0, (unreported - of_any_kind).total() - totals.reimbursed_minor)
+
+    other_minor = match_declared(disputes, of_any_kind).unreported_minor.total()
+    if _sum_shares(standing).total():
+        other_minor += totals.assigned_minor
+    other_minor = max(0, other_minor - _sum_unnamed(disputes))
+    return max(0, requested_minor + other_minor - _sum_unnamed(refunds))
 
 
-def _sum_shares(cases: Sequence[Case]) -> tuple[Counter[SellerId], int]:
-    """Return what some cases name for each seller, and what they leave to nobody."""
-    named = sum((Counter(dict(case.shares)) for case in cases), Counter[SellerId]())
-    return named, sum(case.amount_minor for case in cases) - named.total()
+def _find_failed_requests(totals: Totals, outlook: Outlook) -> Counter[SellerId]:
+    """Return how much of each seller's requested refunds has failed. A case without shares is divided."""
+    if totals.reimbursed_minor:
+        # The failed refund may be the one that the shop has paid another way.
+        return Counter()
+    failed = [case for case in totals.cases if case.outcome is CaseOutcome.FAILED and not case.is_estimate]
+    others = match_declared(failed, outlook.requested_minor).unreported_minor
+    unnamed_minor = min(_sum_unnamed(failed), others.total())
+    unnamed = Counter(dict(zip(others, share_out(unnamed_minor, list(others.values())), strict=True)))
+    return Counter(outlook.requested_minor) - others + unnamed
+
+
+def _sum_shares(cases: Sequence[Case]) -> Counter[SellerId]:
+    """Return what some cases name for each seller, also where that is 0."""
+    named = Counter[SellerId]()
+    for case in cases:
+        named.update(dict(case.shares))
+    return named
+
+
+def _sum_unnamed(cases: Sequence[Case]) -> int:
+    """Return what some cases leave to nobody."""
+    return sum(case.amount_minor for case in cases) - _sum_shares(cases).total()

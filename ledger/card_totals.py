@@ -24,9 +24,9 @@ The cases that a shop reports in notices name sellers too; see `ledger.card_case
 
 from collections.abc import Collection, Mapping, Sequence
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
-from ledger.card_cases import Case, Deductions, attribute_loss, reduce_lines
+from ledger.card_cases import Case, Deductions, attribute_loss, match_cases, reduce_lines
 from ledger.ids import SellerId
 from ledger.money import share_out
 
@@ -171,21 +171,32 @@ def divide_awaited(
     """
     Return the entry of `Share.won` for each seller of a dispute that is won now.
 
-    `unexplained_minor` is the unreversed chargebacks that no resolution or standing share explains. Other
-    disputes come first, so that a closed inquiry does not keep their chargeback.
+    `unexplained_minor` is the unreversed chargebacks that no resolution or standing share explains. Notices'
+    cases and other disputes come first, so that a rejected complaint does not keep their chargeback.
     """
-    awaited_minor = sum(one.awaited_minor(totals.reversed_minor) for one in totals.shares)
-    others_minor = sum(one.disputed_minor for one in totals.shares if one.seller_id not in seller_ids)
-    named = [one for one in totals.shares if one.seller_id in seller_ids]
+    awaited_minor = sum(share.awaited_minor(totals.reversed_minor) for share in totals.shares)
+    others_minor = sum(share.disputed_minor for share in totals.shares if share.seller_id not in seller_ids)
+    spare_minor = _find_spare_chargebacks(totals, max(0, unexplained_minor - awaited_minor))
+    named = [share for share in totals.shares if share.seller_id in seller_ids]
     parts = _fill_in_turn(
-        max(0, unexplained_minor - awaited_minor - others_minor),
-        [_dispute_limits(one, one.awaited_minor(totals.reversed_minor)) for one in named],
+        max(0, spare_minor - others_minor),
+        [_dispute_limits(share, share.awaited_minor(totals.reversed_minor)) for share in named],
     )
-    until_minor, won = totals.reversed_minor + awaited_minor, dict.fromkeys(seller_ids, (0, 0))
-    for one, minor in zip(named, parts, strict=True):
-        until_minor += minor
-        won[one.seller_id] = minor, until_minor
+    until_minor = totals.reversed_minor + awaited_minor
+    won = dict.fromkeys(seller_ids, (0, 0))
+    for share, part_minor in zip(named, parts, strict=True):
+        until_minor += part_minor
+        won[share.seller_id] = part_minor, until_minor
     return won
+
+
+def _find_spare_chargebacks(totals: Totals, chargebacks_minor: int) -> int:
+    """Return what an order's cases leave of some chargebacks. A dispute in another currency may be all."""
+    if any(case.is_estimate and case.stands and not case.is_refund for case in totals.cases):
+        return 0
+    deductions = find_deductions(totals, assigned_minor=totals.assigned_minor)
+    deductions = structs.replace(deductions, chargebacks_minor=chargebacks_minor)
+    return match_cases(totals.cases, deductions).spare_chargebacks_minor
 
 
 def _assign(loss_minor: int, totals: Totals) -> list[int]:

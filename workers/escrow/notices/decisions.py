@@ -4,7 +4,7 @@ Pure rules for notices: what a case's notices add up to, and which held money it
 A notice never declares a refund; only the provider's report deducts. `ledger.card_cases` says who bears it.
 """
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -17,11 +17,14 @@ from ledger.card_cases import (
     CaseKind,
     CaseOutcome,
     Deductions,
+    ExpectedLine,
     deduct_assignments,
-    find_undeclared,
     find_unreversed,
     list_standing,
+    match_declared,
+    match_lines,
 )
+from ledger.card_outlook import Outlook, find_fully_charged_sellers
 from ledger.card_totals import Totals, find_deductions
 from ledger.ids import SellerId
 from ledger.money import share_out
@@ -140,76 +143,96 @@ def _rank(notice: Notice) -> tuple[bool, bool, datetime, int, int, str]:
     )
 
 
-def find_freezing(
-    cases: Sequence[Case],
-    totals: Totals,
-    refunded_minor: Mapping[SellerId, int],
-    assigned_minor: Mapping[str, int],
+def find_freezing(totals: Totals, outlook: Outlook, refunded_minor: Mapping[SellerId, int]) -> list[Case]:
+    """
+    Return the cases that freeze held money: open ones, and lost or refunded ones that may cost more yet.
+
+    A lost or refunded case stops freezing when it has its line. A lost dispute also does when its chargeback
+    is booked and its sellers have nothing more to bear, as after 60.00 is charged back and 20.00 returned.
+
+    The cases of `totals` have their whole amounts. `refunded_minor` is what the shop has declared for each
+    seller whose money is still held.
+    """
+    open_cases = [case for case in totals.cases if case.outcome is _O.OPEN]
+    lacking = _find_lacking_lines(totals, outlook, refunded_minor)
+    charged_ids = find_fully_charged_sellers(totals, outlook) if lacking else set()
+    return open_cases + [
+        case
+        for case in lacking
+        if case.is_refund or find_exposed_sellers(case, outlook.rooms_minor) - charged_ids
+    ]
+
+
+def _find_lacking_lines(
+    totals: Totals, outlook: Outlook, refunded_minor: Mapping[SellerId, int]
 ) -> list[Case]:
     """
-    Return the cases that freeze held money: open ones, and lost or refunded ones that lack their line.
+    Return the lost and refunded cases for which the booked lines do not reach.
 
-    The shop's own refund is already reserved, so its notice freezes nothing, and its line counts for no other
-    case. The other lines count for the cases of their kind, in the order in which these bear them. An
-    assignment takes its line before a case with shares does; one without may be that same loss.
-    `refunded_minor` is what the shop has declared for each seller, and `assigned_minor` what it has assigned
-    under each case's id.
+    The shop's own refund is already reserved, so its notice needs no line, and its line counts for no other
+    case. An assignment takes its line before a case with shares does; one without may be that same loss.
     """
-    expected, surplus_minor = _find_expected(cases, totals, refunded_minor)
-    deductions = find_deductions(structs.replace(totals, cases=tuple(cases)), surplus_minor=surplus_minor)
-    unassigned = find_deductions(
-        structs.replace(totals, cases=deduct_assignments(cases, assigned_minor)),
+    undeclared, surplus_minor = _find_undeclared(totals, refunded_minor)
+    of_unnamed = find_deductions(totals, surplus_minor=surplus_minor)
+    of_named = find_deductions(
+        structs.replace(totals, cases=deduct_assignments(totals.cases, outlook.assigned_minor)),
         surplus_minor=surplus_minor,
         assigned_minor=totals.assigned_minor,
     )
-    of_unnamed, of_named = (_count_lines(cases, expected, one) for one in (deductions, unassigned))
-    freezing, needed = [case for case in cases if case.outcome is _O.OPEN], Counter[CaseKind]()
-    for case in list_standing(cases):
-        if expected[case.case_id] and case.outcome is not _O.ENDED:
-            needed[case.kind] += 1 if case.is_estimate else expected[case.case_id]
-            lines = of_named if case.shares else of_unnamed
-            if needed[case.kind] > lines[case.kind] and case.outcome is not _O.OPEN:
-                freezing.append(case)
-    return freezing
+    lacking_unnamed_ids = _find_unmatched(totals.cases, undeclared, of_unnamed)
+    lacking_named_ids = _find_unmatched(totals.cases, undeclared, of_named)
+    return [
+        case
+        for case in list_standing(totals.cases)
+        if case.outcome in {_O.LOST, _O.REFUNDED}
+        and case.case_id in (lacking_named_ids if case.shares else lacking_unnamed_ids)
+    ]
 
 
-def _find_expected(
-    cases: Sequence[Case], totals: Totals, refunded_minor: Mapping[SellerId, int]
-) -> tuple[dict[str, int], int]:
+def _find_undeclared(totals: Totals, refunded_minor: Mapping[SellerId, int]) -> tuple[dict[str, int], int]:
     """Return what each standing case adds to the shop's own refunds, and how much surplus these include."""
-    standing = list_standing(cases)
-    expected = find_undeclared(cases, find_deductions(totals).declared_minor)
-    # Negative as far as the notices without shares stand for the surplus too.
-    unmatched_minor = totals.declared_minor + totals.reimbursed_minor
-    unmatched_minor -= sum(case.amount_minor - expected[case.case_id] for case in standing)
-    for case in (case for case in standing if case.is_refund):
-        # The notice of a declared refund may name its sellers too.
-        declared_minor = sum(min(minor, refunded_minor.get(id_, 0)) for id_, minor in case.shares)
-        own_minor = max(0, min(declared_minor, unmatched_minor))
-        unmatched_minor -= own_minor
-        expected[case.case_id] -= own_minor
-        if case.is_estimate and expected[case.case_id] < case.amount_minor:
-            expected[case.case_id] = 0
-    return expected, max(0, -unmatched_minor)
+    standing = list_standing(totals.cases)
+    refunds = [case for case in standing if case.is_refund]
+    # Unlike in booking, a case with shares counts too: otherwise its freeze would wait for a second line.
+    declared = match_declared(refunds, refunded_minor, total_minor=find_deductions(totals).declared_minor)
+    undeclared = {}
+    for case in standing:
+        declared_minor = declared.declared_minor[case.case_id]
+        undeclared[case.case_id] = (
+            0 if case.is_estimate and declared_minor else case.amount_minor - declared_minor
+        )
+    surplus_minor = declared.declared_minor.total() - totals.declared_minor - totals.reimbursed_minor
+    return undeclared, max(0, surplus_minor)
 
 
-def _count_lines(
-    cases: Sequence[Case], expected: Mapping[str, int], deductions: Deductions
-) -> dict[CaseKind, int]:
-    """Return the deductions that count for each kind: its own, and what the other's cases leave over."""
+def _find_unmatched(cases: Sequence[Case], undeclared: Mapping[str, int], deductions: Deductions) -> set[str]:
+    """Return the ids of the standing cases that lack a line. In doubt, a line counts as another case's."""
     chargebacks_minor = deductions.chargebacks_minor
-    for minor in find_unreversed(cases, CaseKind.DISPUTE, deductions.chargeback_reversals_minor).values():
-        # A won dispute that exceeds the chargebacks was not deducted.
-        chargebacks_minor -= minor if minor <= chargebacks_minor else 0
-    booked = {CaseKind.REFUND: deductions.refunds_minor, CaseKind.DISPUTE: chargebacks_minor}
-    spare = {
-        kind: max(0, minor - sum(expected.get(case.case_id, 0) for case in cases if case.kind is kind))
-        for kind, minor in booked.items()
-    }
-    # A failed refund takes its line before a dispute may.
+    for won_minor in find_unreversed(cases, CaseKind.DISPUTE, deductions.chargeback_reversals_minor).values():
+        # A won dispute takes its line first, unless it exceeds the chargebacks and so was not deducted.
+        if won_minor <= chargebacks_minor:
+            chargebacks_minor -= won_minor
+    needed: dict[str, ExpectedLine] = {}
+    # These only keep lines from the cases of the other kind.
+    reserved: list[ExpectedLine] = []
+    for case in list_standing(cases):
+        amount_minor = undeclared[case.case_id]
+        # Any line is enough for an amount in another currency.
+        needed_minor = min(amount_minor, 1) if case.is_estimate else amount_minor
+        needed[case.case_id] = ExpectedLine(
+            case.case_id, case.is_refund, needed_minor, may_be_other_kind=True
+        )
+        reserved.append(
+            ExpectedLine(None, case.is_refund, amount_minor - needed_minor, may_be_other_kind=False)
+        )
     failed_minor = sum(find_unreversed(cases, CaseKind.REFUND, deductions.refund_reversals_minor).values())
-    spare[CaseKind.REFUND] = max(0, spare[CaseKind.REFUND] - failed_minor)
-    return {kind: minor + sum(spare.values()) - spare[kind] for kind, minor in booked.items()}
+    reserved.append(ExpectedLine(None, is_refund=True, amount_minor=failed_minor, may_be_other_kind=False))
+    match = match_lines(
+        [*needed.values(), *reserved],
+        refunds_minor=deductions.refunds_minor,
+        chargebacks_minor=chargebacks_minor,
+    )
+    return {case_id for case_id, line in needed.items() if match.taken_minor[case_id] < line.amount_minor}
 
 
 def find_exposed_sellers(

@@ -12,10 +12,10 @@ from typing import Literal
 from uuid import UUID
 
 from msgspec import structs
+from sqlalchemy import Connection
 
 from accounting.journal.unit_of_work import UnitOfWork
 from ledger.card_cases import Case, CaseOutcome
-from ledger.card_totals import Totals
 from ledger.event_ids import dispute_answer_id
 from ledger.ids import SellerId, key_id
 from ledger.states import DisputeState, HoldState
@@ -28,7 +28,7 @@ from workers.escrow.disputes.freezing import freeze_holds, unfreeze_holds
 from workers.escrow.disputes.working_set import WorkingSet
 from workers.escrow.holds.store import write_refunded
 from workers.escrow.notices.decisions import Notice, decide_cases, find_exposed_sellers, find_freezing
-from workers.payment.settlements.store import find_orders
+from workers.payment.settlements.store import find_orders, find_outlooks
 
 _ENDED = frozenset({HoldState.RELEASED, HoldState.CANCELLED})
 # With its suffix, a freeze's id is as long as a dispute's may be.
@@ -43,8 +43,7 @@ def update_freezes(
     working_set = WorkingSet({}, {}, store.lock_holds_of(connection, [order.payment_id]), {})
     # An emptied hold counts: a reversal, or a refund's cancellation, fills it again.
     holds = [hold for hold in working_set.holds_of(order) if hold.state not in _ENDED]
-    totals = find_orders(connection, [order.payment_id])[order.payment_id].requested_totals
-    freezing, sellers = _find_freezing(order, working_set.holds_of(order), notices, losses, totals)
+    freezing, sellers = _find_freezing(connection, order, working_set.holds_of(order), notices, losses)
     freezes = case_store.find_freezes(connection, order)
     ended: list[CaseFreeze] = []
     for case_id, last in {notice.case_id: notice for notice in notices}.items():
@@ -72,13 +71,16 @@ def update_freezes(
 
 
 def _find_freezing(
+    connection: Connection,
     order: store.Order,
     holds: Collection[ProtectedHold],
     notices: Sequence[Notice],
     losses: Mapping[str, Loss],
-    totals: Totals,
 ) -> tuple[dict[str, Case], dict[str, set[SellerId]]]:
     """Return the cases that freeze, and their sellers, by id. A notice that waits can only add to them."""
+    cards = find_orders(connection, [order.payment_id])
+    card = cards[order.payment_id]
+    outlook = find_outlooks(connection, cards)[order.payment_id]
     refunded = {
         hold.seller_id: hold.refunded_minor - hold.taken_back_minor
         for hold in holds
@@ -86,7 +88,6 @@ def _find_freezing(
     }
     splits = {hold.seller_id: hold.amount_minor for hold in holds}
     replaced = {id_: loss.standing_shares for id_, loss in losses.items() if loss.is_assigned_or_withdrawn}
-    assigned = {id_: sum(shares.values()) for id_, shares in replaced.items() if shares}
     freezing: dict[str, Case] = {}
     sellers: dict[str, set[SellerId]] = defaultdict(set)
     for counted in (notices, [notice for notice in notices if notice.is_applied]):
@@ -94,7 +95,7 @@ def _find_freezing(
             structs.replace(case, shares=()) if case.case_id in replaced else case
             for case in decide_cases(counted, splits, order.currency)
         ]
-        for case in find_freezing(cases, totals, refunded, assigned):
+        for case in find_freezing(card.with_cases(cases), outlook, refunded):
             freezing[case.case_id] = case
             sellers[case.case_id] |= find_exposed_sellers(case, splits, replaced.get(case.case_id))
     return freezing, sellers

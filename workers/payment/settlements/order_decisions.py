@@ -58,8 +58,12 @@ class CardOrder(Struct, frozen=True, gc=False):
 
     @property
     def requested_totals(self) -> Totals:
-        cases = deduct_assignments(self.requested_cases, self.assigned_minor)
-        return structs.replace(self.totals, shares=self.requested_shares, cases=cases)
+        """The totals to book, whose cases are reduced by their assignments."""
+        return self.with_cases(deduct_assignments(self.requested_cases, self.assigned_minor))
+
+    def with_cases(self, cases: Iterable[Case]) -> Totals:
+        """Return its totals with the requested shares, and with these cases as they are."""
+        return structs.replace(self.totals, shares=self.requested_shares, cases=tuple(cases))
 
     @property
     def is_paid(self) -> bool:

@@ -1,5 +1,6 @@
 """SQL for payment providers, their settlements and lines, and what the lines moved on orders."""
 
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import asdict
 from datetime import datetime
@@ -38,6 +39,7 @@ from infra.postgres.references import comparable_sql
 from infra.postgres.sweep_marks import Window
 from infra.postgres.tables import card_adjustments, card_movements, providers, settlement_lines, settlements
 from ledger.card_cases import Case
+from ledger.card_outlook import Outlook
 from ledger.card_totals import Position, Share, Totals, decide_position
 from ledger.ids import SellerId, ShopId
 from ledger.states import LineState
@@ -659,6 +661,41 @@ def _share(
         disputed_minor=max((minor for kind, minor, _ in own if kind == "open"), default=0),
         won=tuple(sorted((minor, until_minor) for kind, minor, until_minor in own if kind == "won")),
         split_minor=split_minor,
+    )
+
+
+_DECLARED_OF_HOLDS: Final = f"""
+    SELECT h.payment_id, h.seller_id, h.amount_minor, declared.requested_minor, declared.resolved_minor
+    FROM ({lookup_sql("holds", "*", {"payment_id": _IDS})}) AS h
+    CROSS JOIN LATERAL (
+        SELECT CAST(coalesce(sum(minor) FILTER (WHERE origin = 'refund'), 0) AS bigint) AS requested_minor,
+               CAST(coalesce(sum(minor) FILTER (WHERE origin <> 'refund'), 0) AS bigint) AS resolved_minor
+        FROM (SELECT * FROM refunds WHERE (shop_id, order_id) = (h.shop_id, h.order_id) {FENCE}) AS r
+        CROSS JOIN LATERAL (
+            SELECT amount_minor - cancelled_minor AS minor FROM refund_parts
+            WHERE (refund_key, hold_id) = (r.refund_key, h.hold_id) {FENCE}
+        ) AS part
+    ) AS declared
+    ORDER BY h.seller_id
+"""
+
+
+def find_outlooks(connection: Connection, orders: Mapping[UUID, CardOrder]) -> dict[UUID, Outlook]:
+    """Return what each of these orders needs, beside its totals, to project its report; by payment id."""
+    holds_of: dict[UUID, list[Row[Any]]] = defaultdict(list)
+    for hold in connection.execute(text(_DECLARED_OF_HOLDS), {"ids": uuid_array(orders)}):
+        holds_of[hold.payment_id].append(hold)
+    return {payment_id: _outlook(order, holds_of[payment_id]) for payment_id, order in orders.items()}
+
+
+def _outlook(order: CardOrder, holds: Sequence[Row[Any]]) -> Outlook:
+    return Outlook(
+        rooms_minor={
+            hold.seller_id: hold.amount_minor - hold.requested_minor - hold.resolved_minor for hold in holds
+        },
+        requested_minor={hold.seller_id: hold.requested_minor for hold in holds},
+        resolved_minor={hold.seller_id: hold.resolved_minor for hold in holds},
+        assigned_minor=order.assigned_minor,
     )
 
 

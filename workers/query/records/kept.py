@@ -4,7 +4,6 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 from uuid import UUID
 
-from msgspec import structs
 from sqlalchemy import Connection, Row, text
 
 from infra.postgres.arrays import uuid_array
@@ -14,7 +13,7 @@ from ledger.ids import SellerId
 from ledger.states import HoldState
 from ledger.waiting import OrderState
 from workers.payment.settlements.order_decisions import CardOrder
-from workers.payment.settlements.store import find_orders
+from workers.payment.settlements.store import find_orders, find_outlooks
 from workers.query.listing.filters import by_ids_sql
 from workers.query.records.cases import find_cases
 from workers.query.records.status import OrderStatus
@@ -26,9 +25,6 @@ _HOLDS: Final = text(f"""
                SELECT CAST(coalesce(sum(amount_minor + fee_minor), 0) AS bigint) FROM claims
                WHERE hold_id = h.hold_id AND cause = 'chargeback' AND returned_at IS NULL
            ) AS charged_back_minor,
-           (SELECT CAST(coalesce(sum(part.amount_minor - part.cancelled_minor), 0) AS bigint)
-            FROM refunds JOIN refund_parts AS part USING (refund_key)
-            WHERE {_OF_ORDER} AND origin = 'refund' AND part.hold_id = h.hold_id) AS requested_minor,
            h.state = 'frozen' AND EXISTS (
                SELECT FROM disputes AS d JOIN dispute_holds AS named USING (dispute_key)
                WHERE {_OF_ORDER} AND d.state = 'open' AND d.case_id IS NULL AND named.hold_id = h.hold_id
@@ -41,23 +37,26 @@ def find_kept(connection: Connection, orders: Collection[OrderStatus]) -> dict[U
     """
     Return the amount for each hold, in minor units.
 
-    Orders without a notice or a partial chargeback need no query, and any number of others need five.
+    Orders without a notice or a partial chargeback need no query, and any number of others need six.
     """
     reduced = [order.payment_id for order in orders if order.has_notices or order.has_partial_chargeback]
     facts = connection.execute(_HOLDS, {"ids": uuid_array(reduced)}).all() if reduced else ()
     of_hold = {row.hold_id: row for row in facts}
     projected = [
-        one.payment_id for one in orders if one.provider and (one.has_notices or one.awaits_allocation)
+        order.payment_id
+        for order in orders
+        if order.provider and (order.has_notices or order.awaits_allocation)
     ]
     cards = find_orders(connection, projected) if projected else {}
     cases = find_cases(connection, cards) if cards else {}
+    outlooks = find_outlooks(connection, cards) if cards else {}
     kept: dict[UUID, int] = {}
     for order in orders:
         card = cards.get(order.payment_id)
         if order.state is OrderState.CANCELLED or not order.holds:
             amounts: Mapping[SellerId, int] = {}
         elif card and (card.totals.is_paid or not order.is_charged_back):
-            amounts = _project(order, card, cases.get(order.payment_id, ()), of_hold)
+            amounts = _project(card, cases.get(order.payment_id, ()), outlooks[order.payment_id])
         else:
             amounts = _read_booked(order, of_hold)
         for hold in order.holds:
@@ -79,21 +78,10 @@ def _read_booked(order: OrderStatus, of_hold: Mapping[UUID, Row[Any]]) -> dict[S
     }
 
 
-def _project(
-    order: OrderStatus, card: CardOrder, cases: Sequence[Case], of_hold: Mapping[UUID, Row[Any]]
-) -> dict[SellerId, int]:
-    requested = {hold.seller_id: of_hold[hold.hold_id].requested_minor for hold in order.holds}
-    outlook = Outlook(
-        rooms_minor={hold.seller_id: hold.amount_minor - hold.refunded_minor for hold in order.holds},
-        requested_minor=requested,
-        resolved_minor={
-            one.seller_id: max(0, one.refunded_minor - requested[one.seller_id]) for one in order.holds
-        },
-        assigned_minor=card.assigned_minor,
-    )
-    applied = decide_kept(structs.replace(card.requested_totals, cases=card.requested_cases), outlook)
+def _project(card: CardOrder, cases: Sequence[Case], outlook: Outlook) -> dict[SellerId, int]:
+    applied = decide_kept(card.with_cases(card.requested_cases), outlook)
     if tuple(cases) == card.requested_cases:
         return applied
-    reported = decide_kept(structs.replace(card.requested_totals, cases=tuple(cases)), outlook)
+    reported = decide_kept(card.with_cases(cases), outlook)
     # A notice that waits may come from a stolen key, so it can only lower an amount.
     return {seller_id: min(minor, applied[seller_id]) for seller_id, minor in reported.items()}

@@ -59,6 +59,10 @@ class Story:
         return {id_: minor - self.declared[id_] for id_, minor in CART.items()}
 
     @property
+    def outlook(self):
+        return Outlook(self.rooms, self.requested, self.resolved, self.assigned_to_cases)
+
+    @property
     def named(self):
         return sum((Counter(dict(case.shares)) for case in self.cases), Counter())
 
@@ -82,13 +86,13 @@ class Story:
         return {id_: room - borne[id_] for id_, room in self.rooms.items()}
 
     def frozen(self, totals):
-        freezing = find_freezing(self.cases, totals, self.declared, self.assigned_to_cases)
+        freezing = find_freezing(totals, self.outlook, self.declared)
         return {
             id_ for one in freezing for id_ in find_exposed_sellers(one, CART, self.replaced.get(one.case_id))
         }
 
     def kept(self, totals):
-        return decide_kept(totals, Outlook(self.rooms, self.requested, self.resolved, self.assigned_to_cases))
+        return decide_kept(totals, self.outlook)
 
 
 @pytest.fixture(scope="module")

@@ -4,8 +4,10 @@ from datetime import UTC, datetime, timedelta
 from itertools import permutations
 
 import pytest
+from msgspec import structs
 
 from ledger.card_cases import CaseKind, CaseOutcome
+from ledger.card_outlook import Outlook
 from ledger.card_totals import Totals
 from workers.escrow.notices.decisions import (
     MAX_NOTICES_PER_PAYMENT,
@@ -131,7 +133,12 @@ WON = notice("dispute won", 0, 60_00, case="won")
     ],
 )
 def test_a_case_freezes_while_it_is_open_or_lacks_its_line(notices, booked, frozen):
-    freezing = find_freezing(decide_cases(notices, CART, "EUR"), booked, {"B": booked.declared_minor}, {})
+    cases = decide_cases(notices, CART, "EUR")
+    requested = {"A": 0, "B": booked.declared_minor + booked.reimbursed_minor}
+    outlook = Outlook({"A": 60_00, "B": 40_00 - requested["B"]}, requested, {"A": 0, "B": 0}, {})
+    freezing = find_freezing(
+        structs.replace(booked, cases=tuple(cases)), outlook, {"B": booked.declared_minor}
+    )
     assert [case.case_id for case in freezing] == frozen.split()
 
 

@@ -1,0 +1,273 @@
+"""
+Lost disputes and complaints, by messages and Stripe's report files: who ends with the money.
+
+The cart is A 60.00 and B 40.00, and commission is 10 %.
+"""
+
+import re
+from itertools import permutations
+from pathlib import Path
+from unittest.mock import patch
+
+import pytest
+
+from banks.settlements.reports import as_events, read_settlements, recognise
+from tests.integration.workers.payment.settlements.card_support import emitted, of, request, send
+from tests.workflow_support.books import find_violations
+from tests.workflow_support.cards import CardShop, audit_findings, provider_settled
+from tests.workflow_support.events import dispute_opened, dispute_resolved, fresh
+from workers.payment.settlements.commands import AddProvider
+from workers.query.records.kept import find_kept
+from workers.query.records.status import find_order_statuses
+
+A = {"a": 6_000}
+B = {"b": 4_000}
+UPGRADE_NOTES = Path(__file__).parents[5] / "docs/operate/upgrade-notes.md"
+HEADER = (
+    "automatic_payout_id,balance_transaction_id,reporting_category,payment_intent_id,gross,fee,net,currency"
+)
+
+
+class Cart:
+    """A paid order of a new shop, whose provider reports in Stripe's format."""
+
+    def __init__(self, harness, folder):
+        self.folder = folder
+        self.shop = CardShop(harness, fee_bps=1_000)
+        self.shop.provider = fresh("stripe")
+        self.shop.command(AddProvider(name=self.shop.provider, shop=self.shop.id, format="stripe"))
+        self.shop.deposit(20_000)
+        self.order = self.shop.order(splits=A | B)
+        self.report("charge", 10_000)
+
+    def report(self, category, minor):
+        payout_id = fresh("po")
+        amount = f"{minor / 100:.2f}"
+        row = [payout_id, fresh("txn"), category, self.order["provider_reference"], amount, "0.00", amount]
+        path = self.folder / f"{self.shop.provider}_{payout_id}.csv"
+        path.write_text(f"{HEADER}\n{','.join(row)},{self.shop.currency}\n")
+        [settlement] = read_settlements(recognise(path), path.name)
+        self.shop.harness.send_bank_events(*(provider_settled(data) for _, data in as_events(settlement)))
+        self.shop.entry(minor, f"PAYOUT {payout_id}")
+
+    def notify(self, case_id, state, minor, shares=None, minute=0):
+        self.shop.notify(self.order, case_id, state, minor, shares=shares, minute=minute)
+
+    def request(self, parts):
+        request(self.shop, self.order, parts)
+
+    def complain(self):
+        complaint = dispute_opened(self.shop.id, self.order, dispute_id="complaint", seller_ids=["a"])
+        self.shop.harness.send_buyer_requests(complaint)
+
+    def resolve(self, parts=None):
+        self.shop.harness.send_buyer_requests(dispute_resolved(self.shop.id, "complaint", parts))
+
+    def assign(self, case_id, shares):
+        self.shop.assign(self.order, case_id, shares)
+
+    def play(self, steps):
+        for name, *arguments in steps:
+            getattr(self, name)(*arguments)
+
+    @property
+    def freezes(self):
+        query = "SELECT dispute_id FROM disputes WHERE shop_id = :shop AND state = 'open'"
+        return [row.dispute_id for row in self.shop.harness.execute(query, shop=self.shop.id)]
+
+    @property
+    def kept(self):
+        with self.shop.harness.engine.connect() as connection:
+            [status] = find_order_statuses(connection, [(self.shop.id, self.order["order_id"])]).values()
+            kept = find_kept(connection, [status])
+        return [kept[hold.hold_id] for hold in status.holds]
+
+    def release(self):
+        """Return what A and B can withdraw after the protection period."""
+        self.shop.release(self.order)
+        return [self.shop.has("a"), self.shop.has("b")]
+
+
+@pytest.fixture
+def new_cart(harness, tmp_path):
+    yield lambda: Cart(harness, tmp_path)
+    assert [event.data for event in harness.emitted if "rejected" in event.type] == []
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _audited(engine):
+    yield
+    assert (audit_findings(engine), find_violations(engine)) == ({}, {})
+
+
+def lost(minor, shares=None):
+    return "notify", "dp", "dispute lost", minor, shares, 1
+
+
+def opened(minor, shares=None):
+    return "notify", "dp", "dispute open", minor, shares
+
+
+def chargeback(minor):
+    return "report", "dispute", -minor
+
+
+def reversal(minor):
+    return "report", "dispute_reversal", minor
+
+
+COMPLAINT = ("complain",)
+REJECTION = ("resolve",)
+# What happens first; what follows in any order; what the buyer pays for A and B; what they can withdraw.
+HISTORIES = {
+    "a part is returned": (
+        [chargeback(6_000)],
+        [lost(6_000, A), reversal(2_000)],
+        [2_000, 4_000],
+        [1_800, 3_600],
+    ),
+    "a part of an unnamed dispute is returned": (
+        [chargeback(4_000)],
+        [lost(4_000), reversal(50)],
+        [3_630, 2_420],
+        [3_267, 2_178],
+    ),
+    "a refund fails because of the dispute": (
+        [("request", A)],
+        [("notify", "re", "refund failed", 6_000), lost(6_000), chargeback(6_000)],
+        [0, 4_000],
+        [0, 3_600],
+    ),
+    "a complaint is resolved with its chargeback": (
+        [COMPLAINT],
+        [("resolve", A), lost(6_000), chargeback(6_000)],
+        [0, 4_000],
+        [0, 3_600],
+    ),
+    "a refunded part is disputed too, and returned": (
+        [("request", {"a": 2_000}), ("notify", "re", "refund refunded", 2_000), chargeback(10_000)],
+        [("report", "refund", -2_000), lost(10_000), reversal(2_000)],
+        [0, 0],
+        [0, 0],
+    ),
+    "a complaint is rejected beside another seller's dispute": (
+        [COMPLAINT, opened(4_000, B)],
+        [chargeback(4_000), lost(4_000), REJECTION],
+        [6_000, 0],
+        [5_400, 0],
+    ),
+    "a complaint is closed because it became a dispute": (
+        [COMPLAINT, opened(3_000, {"a": 3_000})],
+        [chargeback(3_000), REJECTION, lost(3_000)],
+        [3_000, 4_000],
+        [2_700, 3_600],
+    ),
+}
+
+
+@pytest.mark.parametrize("is_every_order", [False, pytest.param(True, marks=pytest.mark.release)])
+@pytest.mark.parametrize(("first", "then", "kept", "paid"), HISTORIES.values(), ids=HISTORIES)
+def test_no_freeze_remains_and_each_seller_bears_their_own(
+    new_cart, first, then, kept, paid, *, is_every_order
+):
+    for steps in permutations(then) if is_every_order else [then]:
+        cart = new_cart()
+        cart.play([*first, *steps])
+        assert (cart.freezes, cart.kept, cart.release()) == ([], kept, paid), steps
+
+
+# What keeps the freeze, what ends it, and what A and B can withdraw before and after that.
+DOUBTS = {
+    "a second chargeback is coming": (
+        [chargeback(6_000), reversal(6_000), lost(6_000, A)],
+        [chargeback(6_000)],
+        [0, 3_600],
+        [0, 3_600],
+    ),
+    "a declared refund has taken the chargeback": (
+        [("request", {"a": 4_000}), chargeback(4_000), lost(4_000, B)],
+        [("report", "refund", -4_000)],
+        [1_800, 0],
+        [1_800, 0],
+    ),
+    "the only line is a declared refund's": (
+        [("request", {"a": 4_000}), ("report", "refund", -4_000), lost(4_000, B)],
+        [chargeback(4_000)],
+        [1_800, 0],
+        [1_800, 0],
+    ),
+    "a return may be of either dispute": (
+        [
+            ("notify", "first", "dispute lost", 6_000, A),
+            lost(4_000, B),
+            chargeback(6_000),
+            chargeback(4_000),
+            reversal(2_000),
+        ],
+        [("notify", "first", "dispute lost", 4_000, None, 1)],
+        [0, 0],
+        [1_800, 0],
+    ),
+}
+
+
+@pytest.mark.matrix(keep=2)
+@pytest.mark.parametrize(("doubt", "end", "meanwhile", "paid"), DOUBTS.values(), ids=DOUBTS)
+def test_in_doubt_a_freeze_stays(new_cart, doubt, end, meanwhile, paid):
+    cart = new_cart()
+    cart.play(doubt)
+    assert (cart.release(), len(cart.freezes)) == (meanwhile, 1)
+    cart.play(end)
+    assert (cart.release(), cart.freezes) == (paid, [])
+
+
+def test_an_assignment_corrects_a_first_notice_that_follows_the_line_and_the_rejection(new_cart):
+    """The manual gives this limit and its remedy."""
+    cart = new_cart()
+    cart.play([COMPLAINT, chargeback(4_000), REJECTION, lost(4_000, B)])
+    assert of(cart.shop, "a") == {"held": 2_000}
+    cart.assign("dp", B)
+    assert (cart.freezes, cart.release()) == ([], [5_400, 0])
+
+
+def test_an_assignment_corrects_a_refund_beside_a_declared_refund_that_was_charged_back(new_cart):
+    """The manual gives this limit and its remedy."""
+    cart = new_cart()
+    cart.play([("request", {"a": 3_000}), lost(3_000, {"a": 3_000}), chargeback(3_000)])
+    cart.play([("notify", "re", "refund refunded", 2_000, {"b": 2_000}), ("report", "refund", -2_000)])
+    assert [of(cart.shop, seller)["held"] for seller in "ab"] == [1_000, 4_000]
+    cart.assign("re", {"b": 2_000})
+    for freeze_id in cart.freezes:
+        send(cart.shop, "dispute.resolved", dispute_id=freeze_id, refunds=[])
+    assert cart.release() == [2_700, 1_800]
+
+
+def test_the_upgrade_notes_find_and_correct_a_chargeback_that_a_complaint_has_taken(new_cart):
+    blocks = re.findall(r"```sql\n(.+?)```", UPGRADE_NOTES.read_text(), re.DOTALL)
+    [query] = [block for block in blocks if "dispute_shares" in block]
+    right = new_cart()
+    wrong = new_cart()
+    history = [COMPLAINT, lost(4_000, B), chargeback(4_000), REJECTION]
+    right.play(history)
+    # As in release 0.10.1.
+    with patch("ledger.card_totals._find_spare_chargebacks", lambda _totals, minor: minor):
+        wrong.play(history)
+    harness = wrong.shop.harness
+    assert (wrong.release(), audit_findings(harness.engine)) == ([1_800, 3_600], {})
+
+    def listed():
+        return [tuple(row) for row in harness.execute(query) if row.shop_id in {right.shop.id, wrong.shop.id}]
+
+    assert listed() == [(wrong.shop.id, wrong.order["order_id"], "complaint", "dp")]
+    wrong.assign("dp", B)
+    assert (wrong.release(), listed()) == ([5_400, 0], [])
+
+
+def test_a_repeated_notice_ends_a_freeze_that_0_10_1_has_left(new_cart):
+    """The upgrade notes give this remedy."""
+    cart = new_cart()
+    with patch("workers.escrow.notices.decisions.find_fully_charged_sellers", lambda *_: set()):
+        cart.play([chargeback(6_000), reversal(2_000), lost(6_000, A)])
+    assert emitted(cart.shop, "hold.frozen")[0]["dispute_id"] in cart.freezes
+    cart.play([lost(6_000, A)])
+    assert (cart.freezes, cart.release()) == ([], [1_800, 3_600])

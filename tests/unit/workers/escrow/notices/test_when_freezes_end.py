@@ -1,0 +1,204 @@
+"""
+Rough histories on a cart of A 60.00 and B 40.00, with every notice and any of their lines booked so far.
+
+A seller has more to bear if the lines that are still to come leave them less than they have now.
+"""
+
+import random
+from collections import Counter
+from itertools import product
+
+import pytest
+
+from ledger.card_cases import Case, CaseKind, CaseOutcome
+from ledger.card_outlook import Outlook, decide_kept
+from ledger.card_totals import Share, Totals, decide_position, divide_chargeback
+from tests.unit.workers.escrow.notices import freezing_of_0_10_1
+from workers.escrow.notices.decisions import find_exposed_sellers, find_freezing
+from workers.payment.settlements.order_decisions import add_lines
+
+CART = {"A": 60_00, "B": 40_00}
+LOST = ("dispute lost", "chargeback")
+OWN_REFUND = ("own refunded", "refund")
+# What the shop declares; then each case's last notice, followed by its lines in the provider's order.
+INCIDENTS = {
+    "lost": (None, [LOST]),
+    "partly returned": (None, [(*LOST, "return")]),
+    "second chargeback": (None, [(*LOST, "chargeback_reversal", "chargeback")]),
+    "won": (None, [("dispute won", "chargeback", "chargeback_reversal")]),
+    "dashboard refund": (None, [("refund refunded", "refund")]),
+    "failed dashboard refund": (None, [("refund failed", "refund", "refund_reversal")]),
+    "requested refund": ("request", [OWN_REFUND]),
+    "requested refund without a notice": ("request", [(None, "refund")]),
+    "disputed before its refund": ("request", [("own failed", "refund", "refund_reversal"), LOST]),
+    "complaint refunded": ("resolution", [OWN_REFUND]),
+    "complaint charged back": ("resolution", [LOST]),
+}
+
+
+class History:
+    """Incidents that each concern a part of one seller's items."""
+
+    def __init__(self):
+        self.cases = []
+        self.lines_of_cases = []
+        self.requested = Counter()
+        self.resolved = Counter()
+
+    def add(self, incident, seller, minor, *, is_named=True, returned=0):
+        declaration, cases = INCIDENTS[incident]
+        if declaration:
+            {"request": self.requested, "resolution": self.resolved}[declaration][seller] += minor
+        lines = {
+            "chargeback": ("chargeback", -minor),
+            "chargeback_reversal": ("chargeback_reversal", minor),
+            "return": ("chargeback_reversal", returned),
+            "refund": ("refund", -minor),
+            "refund_reversal": ("refund_reversal", minor),
+        }
+        for state, *names in cases:
+            self.lines_of_cases.append([lines[name] for name in names])
+            if state:
+                self._notify(*state.split(), minor, ((seller, minor),) if is_named else ())
+        return self
+
+    def _notify(self, kind, outcome, minor, shares):
+        if kind == "own":
+            # The guide has a shop report its own refunds without shares.
+            kind = "refund"
+            shares = ()
+        number = len(self.cases)
+        self.cases.append(Case(f"case-{number}", CaseKind(kind), CaseOutcome(outcome), minor, number, shares))
+
+    @property
+    def declared(self):
+        return self.requested + self.resolved
+
+    @property
+    def outlook(self):
+        rooms = {seller: split - self.declared[seller] for seller, split in CART.items()}
+        return Outlook(rooms, self.requested, self.resolved, {})
+
+    def after(self, *counts):
+        """Return the totals once so many lines of each case are booked; by default all."""
+        rooms = self.outlook.rooms_minor
+        totals = Totals(
+            amount_minor=100_00,
+            paid_minor=100_00,
+            declared_minor=self.declared.total(),
+            deducted_minor=0,
+            shares=tuple(Share(seller, rooms[seller], 0, 0, split_minor=CART[seller]) for seller in CART),
+            cases=tuple(self.cases),
+        )
+        for lines, count in zip(self.lines_of_cases, counts or self._counts, strict=True):
+            totals = add_lines(totals, lines[:count])
+        return totals
+
+    @property
+    def _counts(self):
+        return [len(lines) for lines in self.lines_of_cases]
+
+    def states(self):
+        return [self.after(*counts) for counts in product(*(range(count + 1) for count in self._counts))]
+
+    def has(self, totals):
+        rooms = self.outlook.rooms_minor
+        borne = divide_chargeback(totals, decide_position(totals), rooms)
+        return {seller: room - borne[seller] for seller, room in rooms.items()}
+
+    def kept(self, totals):
+        return decide_kept(totals, self.outlook)
+
+    def frozen(self, totals):
+        return sellers_of(find_freezing(totals, self.outlook, self.declared))
+
+    def frozen_by_0_10_1(self, totals):
+        return sellers_of(freezing_of_0_10_1.find_freezing(totals, self.declared, {}))
+
+
+def sellers_of(cases):
+    return {seller for case in cases for seller in find_exposed_sellers(case, CART)}
+
+
+def draw_history(chance):
+    history = History()
+    untouched = dict(CART)
+    incidents = chance.choices(list(INCIDENTS), k=chance.randint(1, 3))
+    if {"dashboard refund", "failed dashboard refund", "complaint refunded"} & set(incidents):
+        # The manual's limit: such a refund's notice and line would pass for those of the request.
+        incidents = [incident.removesuffix(" without a notice") for incident in incidents]
+    for incident in incidents:
+        seller = chance.choice("AB")
+        minor = chance.choice((10_00, 20_00, 30_00, CART[seller]))
+        if minor <= untouched[seller]:
+            untouched[seller] -= minor
+            returned = chance.choice((50, minor // 2, minor - 1))
+            history.add(incident, seller, minor, is_named=chance.random() < 0.7, returned=returned)
+    return history
+
+
+@pytest.mark.parametrize("count", [200, pytest.param(5_000, marks=pytest.mark.release)])
+def test_no_freeze_ends_sooner_than_in_0_10_1_while_its_sellers_have_more_to_bear(count):
+    chance = random.Random(count)  # noqa: S311
+    ended_sooner = 0
+    for history in (draw_history(chance) for _ in range(count)):
+        ends_with = history.has(history.after())
+        for totals in history.states():
+            for seller in history.frozen_by_0_10_1(totals) - history.frozen(totals):
+                assert history.has(totals)[seller] <= ends_with[seller], (vars(history), totals)
+                ended_sooner += 1
+    assert ended_sooner > count / 10
+
+
+@pytest.mark.parametrize("incident", INCIDENTS)
+@pytest.mark.parametrize("is_named", [True, False])
+@pytest.mark.parametrize("is_alone", [True, False])
+def test_with_all_its_lines_an_incident_freezes_nothing_and_kept_is_true(incident, is_named, is_alone):
+    history = History().add(incident, "A", 30_00, is_named=is_named, returned=10_00)
+    if not is_alone:
+        history.add("complaint refunded", "B", 20_00)
+    totals = history.after()
+    assert (history.frozen(totals), history.kept(totals)) == (set(), history.has(totals))
+
+
+def test_a_seller_stays_frozen_if_another_sellers_declared_chargeback_has_taken_their_line():
+    history = History().add("complaint charged back", "A", 30_00).add("dashboard refund", "B", 20_00)
+    assert (history.frozen(history.after()), history.has(history.after())) == (
+        {"B"},
+        {"A": 10_00, "B": 40_00},
+    )
+
+
+def test_a_dispute_that_is_reversed_in_full_awaits_its_second_chargeback():
+    history = History().add("second chargeback", "A", 60_00)
+    assert (history.frozen(history.after(2)), history.kept(history.after(2))) == ({"A"}, {"A": 0, "B": 40_00})
+
+
+def test_a_full_reversal_is_not_taken_for_that_of_a_won_dispute_and_a_return():
+    history = History().add("won", "B", 20_00).add("second chargeback", "A", 30_00)
+    assert history.frozen(history.after(1, 2)) == {"A"}
+
+
+def test_a_return_ends_no_freeze_if_it_may_be_another_sellers():
+    history = History().add("partly returned", "A", 60_00, returned=20_00).add("lost", "B", 40_00)
+    assert (history.frozen(history.after()), history.kept(history.after())) == ({"B"}, {"A": 0, "B": 0})
+
+
+@pytest.mark.parametrize("incident", ["requested refund", "requested refund without a notice"])
+@pytest.mark.parametrize("is_named", [True, False])
+def test_a_chargeback_that_a_requested_refund_has_absorbed_ends_no_freeze(incident, is_named):
+    history = History().add(incident, "A", 40_00).add("lost", "B", 40_00, is_named=is_named)
+    assert "B" in history.frozen(history.after(0, 1))
+    assert "B" in history.frozen(history.after(1, 0))
+
+
+def test_a_resolution_does_not_pass_for_the_dispute_while_a_request_awaits_its_line():
+    history = History().add("requested refund without a notice", "A", 60_00)
+    history.add("lost", "B", 10_00, is_named=False).add("complaint refunded", "B", 10_00)
+    assert "B" in history.frozen(history.after(0, 1, 0))
+
+
+def test_kept_counts_a_return_only_when_the_freeze_ends():
+    history = History().add("requested refund", "B", 10_00).add("partly returned", "A", 60_00, returned=20_00)
+    assert (history.frozen(history.after(0, 2)), history.kept(history.after(0, 2))["A"]) == ({"A"}, 0)
+    assert (history.frozen(history.after()), history.kept(history.after())["A"]) == (set(), 20_00)
