@@ -39,6 +39,11 @@ def share_out_sql(rows: str) -> str:
     """
 
 
+def standing_rank_sql(*, kind: str, outcome: str) -> str:
+    """SQL for how certain a standing case's deduction is, from 1; null if the case does not stand."""
+    return f"CASE WHEN {kind} <> 'inquiry' THEN array_position({_STANDING}, {outcome}) END"
+
+
 def _in_turn(available: str, wanted: str) -> str:
     """SQL for what a case gets of `available` after the earlier cases of its kind have had theirs."""
     before = f"sum({wanted}) OVER (PARTITION BY is_refund ORDER BY turn) - ({wanted})"
@@ -104,9 +109,7 @@ def borne_through_cases_sql(cases: str, rooms: str, deductions: Mapping[str, str
             CROSS JOIN jsonb_to_record(card_case) AS one(
                 case_id text, kind text, outcome text, amount_minor bigint, occurred_at_us bigint,
                 shares jsonb, assigned_minor bigint)
-            CROSS JOIN LATERAL (
-                SELECT CASE WHEN kind <> 'inquiry' THEN array_position({_STANDING}, outcome) END AS rank
-            ) AS ranked
+            CROSS JOIN LATERAL (SELECT {standing_rank_sql(kind="kind", outcome="outcome")} AS rank) AS ranked
         ), reduced AS ({_reduced_lines_sql(rooms, deductions, loss)}), undeclared AS (
             SELECT *, amount_minor * CAST(stands AS int) + {_in_turn(awaited, _REVERSED)}
                       - {_in_turn(deductions["declared_minor"], _UNNAMED)} AS wanted

@@ -7,7 +7,7 @@ The rule of `workers.escrow.notices.decisions.decide_cases` is stated again here
 
 from typing import Final
 
-from accounting.audit.invariants.case_losses import share_out_sql
+from accounting.audit.invariants.case_losses import share_out_sql, standing_rank_sql
 from accounting.audit.invariants.check import OVERLAP, Check
 from accounting.audit.invariants.conditions import is_ended_by_case_sql
 from infra.postgres.lookups import FENCE
@@ -87,16 +87,20 @@ _OTHER_BEGINNING: Final = """(
     WHERE starts_with(id || '-', c.case_id || '-')
 )"""
 
-# The case of the loss `l` as `ledger.card_cases.deduct_assignments` returns it; null if that changes nothing.
-_UNASSIGNED: Final = """(
-    SELECT l.card_case || jsonb_build_object(
-               'amount_minor', CASE WHEN CAST(l.card_case ->> 'is_estimate' AS boolean) THEN 0
-                   ELSE greatest(CAST(l.card_case ->> 'amount_minor' AS bigint) - sum(amount), 0) END,
-               'assigned_minor', sum(amount))
-    FROM json_to_recordset(l.shares) AS assigned(amount bigint)
-    HAVING count(*) > 0 AND l.withdrawn_at IS NULL AND l.card_case ->> 'kind' <> 'inquiry'
-       AND l.card_case ->> 'outcome' NOT IN ('won', 'failed')
-)"""
+
+def unassigned_case_sql(loss: str) -> str:
+    """SQL for a loss's case as `ledger.card_cases.deduct_assignments` returns it; null if it is unchanged."""
+    case = f"{loss}.card_case"
+    rank = standing_rank_sql(kind=f"{case} ->> 'kind'", outcome=f"{case} ->> 'outcome'")
+    return f"""(
+        SELECT {case} || jsonb_build_object(
+                   'amount_minor', CASE WHEN CAST({case} ->> 'is_estimate' AS boolean) THEN 0
+                       ELSE greatest(CAST({case} ->> 'amount_minor' AS bigint) - sum(amount), 0) END,
+                   'assigned_minor', sum(amount))
+        FROM json_to_recordset({loss}.shares) AS assigned(amount bigint)
+        HAVING count(*) > 0 AND {loss}.withdrawn_at IS NULL AND {rank} IS NOT NULL
+    )"""
+
 
 # Release 0.10.0 books an assigned case with its whole amount, so both amounts pass.
 # While a case waits for cover, an earlier version of it is booked. That too has only what notices have said.
@@ -107,7 +111,7 @@ _CASES_FOLLOW_THEIR_NOTICES: Final = f"""
                      OR ({_OTHER_BEGINNING} <= reported.first_applied_at + {OVERLAP}) IS NOT TRUE
                 ELSE l.card_case IS DISTINCT FROM ({case_sql(_APPLIED, _SPLITS, "p.currency")})
                      OR l.booked_card_case IS DISTINCT FROM l.card_case
-                     AND (l.booked_card_case = {_UNASSIGNED}) IS NOT TRUE AND (
+                     AND (l.booked_card_case = {unassigned_case_sql("l")}) IS NOT TRUE AND (
                          l.waits_since IS NULL OR l.booked_card_case IS NOT NULL AND NOT (
                              reported.has_booked_outcome AND reported.sellers @> array(
                                  SELECT share ->> 0

@@ -6,11 +6,11 @@ from collections import Counter
 from dataclasses import asdict
 from datetime import UTC, datetime, timedelta
 
-from msgspec import convert, to_builtins
+from msgspec import convert, structs, to_builtins
 from sqlalchemy import text
 
 from accounting.audit.invariants.case_losses import borne_through_cases_sql
-from accounting.audit.invariants.notices import case_sql
+from accounting.audit.invariants.notices import case_sql, unassigned_case_sql
 from ledger.card_cases import (
     Case,
     CaseKind,
@@ -51,6 +51,12 @@ CASE_OF_EACH = f"""
     FROM json_to_recordset(CAST(:given AS json)) AS given(place int, notices json, splits jsonb)
     ORDER BY place
 """
+UNASSIGNED_OF_EACH = f"""
+    SELECT coalesce({unassigned_case_sql("given")}, given.card_case)
+    FROM json_to_recordset(CAST(:given AS json))
+        AS given(place int, card_case jsonb, shares json, withdrawn_at timestamptz)
+    ORDER BY place
+"""
 START = datetime(2026, 1, 5, tzinfo=UTC)
 
 
@@ -89,6 +95,28 @@ def test_the_audit_attributes_a_loss_as_the_ledger_does(engine):
         found = connection.scalars(text(OF_EACH), {"given": json.dumps(given)}).all()
     for (*order, sums), borne in zip(orders, found, strict=True):
         assert Counter(borne) == attribute(*order, dict(sums)), (order, sums)
+
+
+def test_the_audit_deducts_an_assignment_as_the_ledger_does(engine):
+    chance = random.Random(1)  # noqa: S311
+    given = []
+    expected = []
+    for place in range(500):
+        case = structs.replace(draw_case(chance, "x", 100), is_estimate=chance.random() < 0.2)
+        amounts = [chance.randrange(1, 100) for _ in range(chance.randrange(3))]
+        is_withdrawn = chance.random() < 0.2
+        given.append(
+            {
+                "place": place,
+                "card_case": to_builtins(case),
+                "shares": [{"amount": minor} for minor in amounts] or None,
+                "withdrawn_at": START.isoformat() if is_withdrawn else None,
+            }
+        )
+        expected += deduct_assignments([case], {} if is_withdrawn else {"x": sum(amounts)})
+    with engine.connect() as connection:
+        found = connection.scalars(text(UNASSIGNED_OF_EACH), {"given": json.dumps(given)}).all()
+    assert [convert(case, Case) for case in found] == expected
 
 
 def draw_notice(chance, second, most):
