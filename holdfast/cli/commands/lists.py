@@ -117,12 +117,18 @@ def list_disputes(
                 *(row.opened_at, row.shop_id, row.dispute_id, row.order_id),
                 _with_reason(row.state, "overdue" if row.is_overdue else row.reason),
                 ", ".join(f"{one}: {money(minor, row.currency or '')}" for one, minor in row.frozen.items()),
-                _with_reason(row.complaint, "awaits its line" if row.awaits_line_since else None),
+                _with_reason(row.complaint, _explain_freeze(row)),
             )
             for row in rows
         ],
     )
     print_paging_hint(len(rows), limit=limit, offset=offset)
+
+
+def _explain_freeze(dispute: Dispute) -> str | None:
+    if dispute.has_deduction:
+        return "the booked lines do not cover it"
+    return "awaits its line" if dispute.awaits_line_since else None
 
 
 def _describe_dispute(dispute: Dispute) -> dict[str, object]:

@@ -106,8 +106,8 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     ),
     TaskKind.CARD_REFUNDS: _Wording(
         "Follow up card refunds and chargebacks",
-        "No provider has reported them after 14 days. Ask the shop to make a refund. For a frozen card case,"
-        " ask it to send the case's latest notice, or to resolve the freeze.",
+        "The providers' reports do not cover them after 14 days. Ask the shop to make a refund. For a frozen"
+        " card case, ask it to send the case's latest notice, or to resolve the freeze.",
         forms={None: {"refund-settle": "Settle by hand", "refund-cancel": "Cancel"}, "freeze": {}},
     ),
     TaskKind.WON_DISPUTES: _Wording(

@@ -278,7 +278,7 @@ GAUGES = (
     Gauge(
         "holdfast_card_items_overdue",
         "Overdue steps of card payments. Label what: refunds (in no provider's report after 14 days),"
-        " cases (lost or refunded by a notice, and still frozen without a line after 14 days), settlements"
+        " cases (lost or refunded by a notice, and still frozen after 14 days), settlements"
         " (without a bank entry after 5 days), lines (of a settlement, not booked after a day). Normal: 0.",
         ("what",),
         f"""

@@ -32,7 +32,7 @@ from workers.payout.passwords.reset_request_store import is_open_sql
 from workers.payout.withdrawals.reviews.decisions import summarize
 from workers.payout.withdrawals.reviews.store import read_warnings
 from workers.query.listing.paging import Page, read_page
-from workers.query.records.disputes import lacks_line_sql
+from workers.query.records.disputes import has_deduction_sql, lacks_line_sql
 from workers.query.shops.deposits import MissingDeposit, find_missing_deposits
 
 # Counts stop here, so that a flood of one kind does not slow down the list of all kinds.
@@ -297,7 +297,9 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         what="'order'",
         shop="shop_id",
         id="order_id",
-        detail="'card case ' || case_id || ', frozen as ' || dispute_id",
+        detail=f"""'card case ' || case_id || ', frozen as ' || dispute_id
+            || CASE WHEN {has_deduction_sql("d")}
+               THEN '; the booked lines do not cover it' ELSE '; no line is booked' END""",
         variant="'freeze'",
         target=_object(shop="shop_id", dispute="dispute_id"),
     ),

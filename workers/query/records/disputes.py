@@ -10,6 +10,7 @@ from sqlalchemy import Connection, text
 
 from accounting.facts import left_of_hold_sql
 from infra.postgres.arrays import uuid_array
+from infra.postgres.lookups import FENCE, filter_sql
 from ledger.ids import OrderId, SellerId, ShopId
 from ledger.states import DisputeState
 from workers.query.listing.filters import by_ids_sql, in_any_shop_sql
@@ -18,10 +19,22 @@ from workers.query.listing.lists import Filter, Index, Listing, Selection
 DISPUTE_STATES: Final = (*DisputeState, "overdue")
 _IS_OVERDUE: Final = "(d.state = 'open' AND d.opened_at < now() - make_interval(secs => :overdue_seconds))"
 _DISPUTED: Final = "FROM dispute_holds JOIN holds AS h USING (hold_id) WHERE dispute_key = d.dispute_key"
+
+
+def has_deduction_sql(dispute: str) -> str:
+    """A freeze awaits a line although its order has a booked refund or chargeback."""
+    return f"""({dispute}.state = 'open' AND {dispute}.awaits_line_since IS NOT NULL AND EXISTS (
+        SELECT FROM payments AS paid JOIN settlement_lines AS line
+            ON (line.provider, line.order_reference) = (paid.provider, paid.provider_reference)
+        WHERE (paid.shop_id, paid.order_id) = ({dispute}.shop_id, {dispute}.order_id)
+          AND {filter_sql("line.state = 'applied' AND line.kind IN ('refund', 'chargeback')")} {FENCE}))"""
+
+
 _RECORDS: Final = text(f"""
     SELECT d.dispute_key, d.opened_at, d.shop_id, d.dispute_id, d.order_id, d.state, d.complaint, d.reason,
            d.resolved_at, {_IS_OVERDUE} IS TRUE AS is_overdue, d.case_id,
            CASE WHEN d.state = 'open' THEN d.awaits_line_since END AS awaits_line_since,
+           {has_deduction_sql("d")} AS has_deduction,
            ARRAY(SELECT h.seller_id {_DISPUTED} ORDER BY 1) AS seller_ids,
            (SELECT coalesce(jsonb_object_agg(h.seller_id, {left_of_hold_sql("h")}), '{{}}') {_DISPUTED}
             AND h.state = 'frozen' AND d.state = 'open' AND {left_of_hold_sql("h")} > 0) AS frozen,
@@ -51,6 +64,8 @@ class Dispute:
     is_overdue: bool
     case_id: str | None
     awaits_line_since: datetime | None
+    # It awaits a line although the order has a booked refund or chargeback.
+    has_deduction: bool
     seller_ids: Sequence[SellerId]
     frozen: Mapping[SellerId, int]
     currency: str | None
@@ -65,7 +80,7 @@ class Dispute:
 
 
 def lacks_line_sql(dispute: str) -> str:
-    """The freeze of a lost or refunded card case has waited 14 days for its line in the provider's report."""
+    """The freeze of a lost or refunded card case has waited 14 days for booked lines that cover it."""
     since = f"{dispute}.awaits_line_since"
     return f"({dispute}.state = 'open' AND {since} < statement_timestamp() - interval '14 days')"
 

@@ -37,6 +37,7 @@ from ledger.ids import (
 from ledger.postings import PostingKind
 from ledger.references import comparable
 from ledger.states import PaymentState
+from workers.query.records.disputes import has_deduction_sql
 from workers.query.records.order_content import OPTIONAL_CONTENT, REQUIRED_CONTENT
 from workers.query.records.status import find_order_statuses
 from workers.query.trace.bank_trail import find_files
@@ -50,7 +51,7 @@ _OPTIONAL: Final = frozenset(
     {"cancelled_at", "split_fee_minor", "delivery_days", "delivered_at", "refund_days"}
     | {*OPTIONAL_CONTENT, "starts_at_funding", "period_started_at", "is_provider_refund"}
     | {"named_minor", "named_fee_minor", "restored_fee_minor"}
-    | {"postponed_until", "postponed_by", "case_id", "awaits_line_since", "ended_by_case"}
+    | {"postponed_until", "postponed_by", "case_id", "awaits_line_since", "ended_by_case", "has_deduction"}
 )
 
 _PAYMENTS: Final = f"""
@@ -137,9 +138,10 @@ _LOSSES: Final = """
       AND (shared.sellers IS NOT NULL OR coalesce(l.withdrawn_at, l.waits_since) IS NOT NULL)
     ORDER BY l.assigned_at, l.loss_id
 """
-_DISPUTES: Final = """
+_DISPUTES: Final = f"""
     SELECT dispute_key, dispute_id, event_id, complaint, state, reason, opened_at, resolved_at, case_id,
-           awaits_line_since, nullif(resolution_hash = '', false) AS ended_by_case
+           awaits_line_since, nullif(resolution_hash = '', false) AS ended_by_case,
+           nullif({has_deduction_sql("disputes")}, false) AS has_deduction
     FROM disputes WHERE shop_id = :shop AND order_id = :order ORDER BY opened_at
 """
 _REFUNDS: Final = """

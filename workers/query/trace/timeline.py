@@ -215,6 +215,8 @@ class History:
 def _explain_freeze(dispute: Row) -> str:
     if "case_id" not in dispute:
         return WAITS[Why.DISPUTED]
+    if "has_deduction" in dispute:
+        return f"the order's booked lines do not cover card case {dispute['case_id']}"
     if "awaits_line_since" in dispute:
         return f"card case {dispute['case_id']} has no booked line in the provider's reports yet"
     return f"card case {dispute['case_id']} is open"

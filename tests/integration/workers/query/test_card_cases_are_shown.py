@@ -68,6 +68,28 @@ def test_a_freeze_without_a_line_is_overdue_until_one_of_the_remedies_ends_it(se
     assert audit_findings(shop.harness.engine) == {}
 
 
+def test_a_freeze_whose_chargeback_is_booked_is_not_said_to_lack_a_line(set_up, shop):
+    order = shop.order(splits=CART)
+    shop.settle(line("payment", order))
+    shop.notify(order, "dp_1", "dispute lost", 6_000, shares=A)
+    age(shop, 15)
+
+    def explanations():
+        with shop.harness.engine.connect() as connection:
+            [task] = find_cases(connection, TaskKind.CARD_REFUNDS, Overdue(0, 0), None).items
+        listed = set_up("dispute", "list", "--shop", shop.id).out
+        trace = set_up("trace", "--shop", shop.id, "--case", "dp_1").out
+        return task.detail, listed, trace
+
+    missing = "no line is booked", "awaits its line", "has no booked line"
+    assert all(phrase in text for phrase, text in zip(missing, explanations(), strict=True))
+    shop.settle(line("chargeback", order, -6_000), line("chargeback_reversal", order, 6_000))
+    for phrase, text in zip(missing, explanations(), strict=True):
+        assert (phrase in text, "booked lines do not cover" in text) == (False, True)
+    shop.settle(line("chargeback", order, -6_000))
+    assert overdue(shop) == 0
+
+
 def test_trace_follows_a_case_from_before_its_order_to_its_line(set_up, shop):
     def trace(id_, *more):
         return set_up("trace", "--shop", shop.id, "--case", id_, *more)
