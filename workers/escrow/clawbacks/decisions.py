@@ -54,11 +54,11 @@ class ReleasedShare:
         """
         Return how much of an amount that is clawed back comes from the shop's fee.
 
-        The fee that the shop keeps is the fee on the remaining amount.
+        The shop keeps the fee on what the buyer still pays for, which an operators' clawback does not lower.
+        The fee also pays what exceeds the seller's part. Of 100.00 at 10 %, after operators have taken 40.00,
+        it gives 3.00 of 30.00, and 8.00 of 58.00.
         """
-        # Once a fee is named, an operators' clawback must not make the shop return more than it named.
-        before_minor = self._kept_minor if self.commission.is_named else self.left_minor
-        surplus_minor = self.fee_minor - self.commission.on(max(0, before_minor - amount_minor))
+        surplus_minor = self.fee_minor - self.commission.on(max(0, self._kept_minor - amount_minor))
         lacking_minor = amount_minor - max(0, self.seller_minor)
         return min(amount_minor, self.fee_minor, max(0, surplus_minor, lacking_minor))
 

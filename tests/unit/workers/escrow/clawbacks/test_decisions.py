@@ -46,3 +46,24 @@ def test_the_fee_and_the_seller_give_a_share_together(amount: int, bps: int, dat
     fee = ReleasedShare(left, fee_left, Commission(amount, bps)).fee_in(share)
     assert 0 <= fee <= fee_left
     assert 0 <= share - fee <= left
+
+
+@pytest.mark.parametrize(("share", "fee"), [(30_00, 3_00), (55_00, 5_50), (58_00, 8_00), (60_00, 10_00)])
+def test_after_a_manual_clawback_the_fee_gives_its_rate_or_what_the_seller_lacks(
+    share: int, fee: int
+) -> None:
+    assert ReleasedShare(50_00, 10_00, Commission(100_00, 1_000), manual_minor=40_00).fee_in(share) == fee
+
+
+@given(st.integers(1, 10**12), st.integers(0, 10_000), st.data())
+def test_a_manual_clawback_changes_the_fee_only_if_the_seller_lacks_money(
+    amount: int, bps: int, data: st.DataObject
+) -> None:
+    fee = fee_minor(amount, bps)
+    # A clawback before the release, and then a refund, can exceed the seller's part.
+    manual = data.draw(st.integers(0, amount))
+    untouched = ReleasedShare(amount - fee, fee, Commission(amount, bps))
+    clawed_back = ReleasedShare(amount - fee - manual, fee, untouched.commission, manual_minor=manual)
+    share = data.draw(st.integers(0, clawed_back.left_minor))
+    from_seller = share - clawed_back.fee_in(share)
+    assert from_seller == min(share - untouched.fee_in(share), max(0, clawed_back.seller_minor))

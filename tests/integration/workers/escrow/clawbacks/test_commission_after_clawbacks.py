@@ -1,0 +1,195 @@
+"""An operators' clawback of an order leaves its commission alone. Each order is 100.00 at 10 %."""
+
+import itertools
+import random
+
+import pytest
+
+from accounting.errors import CommandFailed
+from tests.integration.workers.escrow.disputes.fee_support import (
+    assert_all_agree,
+    move,
+    new_shop,
+    play,
+    refund,
+    sell,
+)
+from tests.integration.workers.payment.settlements.card_support import emitted, payable, sellers_of
+from workers.escrow.card_orders.commands import CancelRefund
+from workers.escrow.clawbacks.commands import AddClawback, UndoClawback
+from workers.escrow.clawbacks.decisions import ReleasedShare
+
+GOODS = (100_00, 10_00)
+RELEASE, CLAWBACK, UNDO = ("release",), ("clawback", 40_00), ("undo",)
+CHARGEBACK, REVERSAL = ("chargeback", 30_00), ("chargeback_reversal", 30_00)
+# What happens to an order besides its release; then what the seller and the shop end with.
+STORIES = [
+    ([CLAWBACK, ("request", 30_00)], 23_00, 7_00),
+    ([CLAWBACK, CHARGEBACK], 23_00, 7_00),
+    ([CLAWBACK, ("request", 30_00), UNDO], 63_00, 7_00),
+    ([CLAWBACK, CHARGEBACK, UNDO], 63_00, 7_00),
+    ([CLAWBACK, CHARGEBACK, ("request", 20_00), UNDO], 45_00, 5_00),
+    ([CLAWBACK, CHARGEBACK, ("request", 20_00), REVERSAL, UNDO], 72_00, 8_00),
+]
+
+
+def claw_back(shop, order, amount_minor):
+    id_ = order["order_id"]
+    amount = {"amount": amount_minor, "currency": shop.currency}
+    shop.command(AddClawback(shop=shop.id, seller=id_, order=id_, name=id_, why="fine", **amount))
+
+
+def undo(shop, order):
+    shop.command(UndoClawback(shop=shop.id, claim=order["order_id"], why="a mistake"))
+
+
+def play_with_operators(shop, runs):
+    for step in range(max(len(facts) for _, facts in runs)):
+        now = [(order, facts[step]) for order, facts in runs if step < len(facts)]
+        for order, (kind, *values) in now:
+            if kind == "clawback":
+                claw_back(shop, order, *values)
+            elif kind == "undo":
+                undo(shop, order)
+        play(shop, [(order, [fact]) for order, fact in now])
+
+
+def with_lines(facts, *, by_card):
+    """Add the provider's line after each refund request."""
+    for kind, *values in facts:
+        yield kind, *values
+        if by_card and kind == "request":
+            yield "refund", *values
+
+
+def sequences(facts, *, by_card):
+    """Return the facts and the release in each possible order, beginning with the order given."""
+    pairs = [pair for pair in ((CLAWBACK, UNDO), (CHARGEBACK, REVERSAL)) if pair[1] in facts]
+    return [
+        sequence
+        for sequence in itertools.permutations([RELEASE, *with_lines(facts, by_card=by_card)])
+        if all(sequence.index(first) < sequence.index(second) for first, second in pairs)
+    ]
+
+
+def released_order(shop):
+    [order] = sell(shop, [GOODS])
+    shop.release(order)
+    return order
+
+
+def seller_and_fees(shop, order):
+    return shop.has(order["order_id"]), shop.balances().get("fees", 0)
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("most", [1, pytest.param(60, marks=pytest.mark.release)])
+@pytest.mark.parametrize("by_card", [False, True])
+def test_seller_and_shop_end_with_the_same_money_in_any_order(harness, by_card, most):
+    shop = new_shop(harness, by_card=by_card)
+    chance = random.Random(1)  # noqa: S311
+    runs = []
+    for facts, seller_minor, fee_minor in STORIES:
+        given, *others = sequences(facts, by_card=by_card)
+        chosen = [given, *chance.sample(others, min(most, len(others)))]
+        runs += [(sequence, seller_minor, fee_minor) for sequence in chosen]
+    orders = sell(shop, *([GOODS] for _ in runs))
+    play_with_operators(shop, [(order, facts) for order, (facts, *_) in zip(orders, runs, strict=True)])
+
+    assert emitted(shop, "refund.rejected") == []
+    sellers = sellers_of(shop)
+    for order, (facts, seller_minor, _) in zip(orders, runs, strict=True):
+        has = [sellers[order["order_id"]][account] for account in ("available", "held", "receivable")]
+        assert has == [seller_minor, 0, 0], facts
+    assert shop.balances()["fees"] == sum(fee_minor for *_, fee_minor in runs)
+    assert_all_agree(shop)
+
+
+@pytest.mark.parametrize("by_card", [False, True])
+def test_the_commission_pays_what_the_clawback_leaves_the_seller_short_of(harness, by_card):
+    """The seller has 50.00 left of the order, and would bear 52.20. Undoing returns only the clawback."""
+    shop = new_shop(harness, by_card=by_card)
+    order = released_order(shop)
+    claw_back(shop, order, 40_00)
+    move(shop, [("chargeback", order, 58_00)])
+    assert seller_and_fees(shop, order) == (0, 2_00)
+    undo(shop, order)
+    assert (*seller_and_fees(shop, order), shop.surplus()) == (40_00, 2_00, 0)
+    move(shop, [("chargeback_reversal", order, 58_00)])
+    assert (*seller_and_fees(shop, order), shop.surplus()) == (90_00, 10_00, 0)
+    assert_all_agree(shop)
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("by_card", [False, True])
+def test_a_clawback_that_covers_a_chargeback_stays(harness, by_card):
+    shop = new_shop(harness, by_card=by_card)
+    order = released_order(shop)
+    claw_back(shop, order, 40_00)
+    move(shop, [("chargeback", order, 30_00)])
+    move(shop, [("chargeback", order, 40_00)])
+    with pytest.raises(CommandFailed, match="the clawback covers the chargeback"):
+        undo(shop, order)
+    assert (*seller_and_fees(shop, order), shop.surplus()) == (0, 0, 0)
+    assert_all_agree(shop)
+
+
+def test_the_commission_does_not_pay_for_a_seller_who_has_withdrawn(harness):
+    shop = new_shop(harness, by_card=False)
+    order = released_order(shop)
+    claw_back(shop, order, 40_00)
+    shop.enrol(order["order_id"])
+    shop.pay_out(order["order_id"], 25_00)
+    [answer] = harness.send_buyer_requests(refund(shop, order, 30_00))
+    assert (answer.type, answer.data["reason"]) == ("refund.rejected", "insufficient_funds")
+    move(shop, [("chargeback", order, 30_00)])
+    [_, debit] = emitted(shop, "seller.debited")
+    assert (debit["amount"], debit["fee_returned"], debit["owed"]) == (27_00, 3_00, 2_00)
+    undo(shop, order)
+    assert (shop.has(order["order_id"]), payable(shop), shop.surplus()) == (38_00, 7_00, 0)
+    assert_all_agree(shop)
+
+
+def test_a_partly_cancelled_refund_returns_the_commission_on_its_paid_part(harness):
+    shop = new_shop(harness, by_card=True)
+    order = released_order(shop)
+    claw_back(shop, order, 40_00)
+    harness.send_buyer_requests(refund(shop, order, 30_00, refund_id="r-1"))
+    move(shop, [("refund", order, 10_00)])
+    shop.command(CancelRefund(shop=shop.id, refund="r-1", why="unpaid"))
+    assert (*seller_and_fees(shop, order), shop.surplus()) == (41_00, 9_00, 0)
+    assert_all_agree(shop)
+
+
+# Whether it is a card order, what 0.10.1 booked, and what follows; then what seller and shop end with.
+UPGRADES = {
+    "nothing follows": (False, [CHARGEBACK], [], (67_00, 3_00)),
+    "a reversal": (False, [CHARGEBACK], [REVERSAL], (90_00, 10_00)),
+    "a refund recovers some commission": (False, [CHARGEBACK], [("request", 10_00)], (57_00, 3_00)),
+    # A limit: 81.00 and 9.00 would be right, but a reversal restores the commission as it was booked.
+    "that refund and a reversal": (False, [CHARGEBACK], [("request", 10_00), REVERSAL], (80_00, 10_00)),
+    "a partial reversal": (True, [CHARGEBACK], [("chargeback_reversal", 10_00)], (72_00, 8_00)),
+    "a refund takes it over": (True, [("refund", 30_00)], [("request", 30_00)], (63_00, 7_00)),
+    "a cancellation": (True, [("request", 30_00), ("refund", 10_00)], [("cancel",)], (81_00, 9_00)),
+}
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("history", UPGRADES)
+def test_a_division_of_0_10_1_stays_until_it_is_reversed(harness, monkeypatch, history):
+    """That release took 7.00 of the commission for 30.00."""
+    by_card, booked, later, ends_with = UPGRADES[history]
+    shop = new_shop(harness, by_card=by_card)
+    order = released_order(shop)
+    claw_back(shop, order, 40_00)
+    with monkeypatch.context() as released:
+        released.setattr(ReleasedShare, "fee_in", lambda *_: 7_00)
+        play(shop, [(order, booked)])
+    assert seller_and_fees(shop, order) == (27_00, 3_00)
+    assert_all_agree(shop)
+    if later == [("cancel",)]:
+        [accepted] = emitted(shop, "refund.accepted")
+        shop.command(CancelRefund(shop=shop.id, refund=accepted["refund_id"], why="unpaid"))
+    play_with_operators(shop, [(order, [*later, UNDO])])
+    assert (*seller_and_fees(shop, order), shop.surplus()) == (*ends_with, 0)
+    assert_all_agree(shop)
