@@ -8,9 +8,12 @@ import stripe
 
 
 def is_from_stripe(body: bytes, signature: str | None, secret: str) -> bool:
+    """Check only the signature: `construct_event` also raises for a thin event that Stripe has signed."""
     try:
-        stripe.Webhook.construct_event(body, signature, secret)
-    except (stripe.SignatureVerificationError, ValueError):
+        stripe.WebhookSignature.verify_header(
+            body.decode(), signature, secret, stripe.Webhook.DEFAULT_TOLERANCE
+        )
+    except (stripe.SignatureVerificationError, UnicodeDecodeError):
         return False
     return True
 

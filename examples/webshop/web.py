@@ -108,6 +108,9 @@ def receive_stripe(db: Connection, request: Request, body: bytes) -> object:
     if not (secret and providers.is_from_stripe(body, request.headers.get("Stripe-Signature"), secret)):
         raise HTTPException(401, "the signature does not match STRIPE_WEBHOOK_SECRET")
     event = json.loads(body)
+    if event.get("object") == "v2.core.event":
+        # All of them, since a thin cancellation would be missed too.
+        raise HTTPException(400, "this is a thin event: choose snapshot events for this endpoint at Stripe")
     if notice := stripe_notice(event, provider=os.environ["STRIPE_PROVIDER"]):
         cards.report(db, notice)
     elif payment := providers.cancelled_at_stripe(event):

@@ -9,7 +9,7 @@ from examples.webshop import database, outbox
 from examples.webshop.web import create_app
 from holdfast_client import Publisher, generate_key
 from tests.integration.webshop.running_shop import InProcess
-from tests.integration.webshop.webhooks import SECRET, Adyen, Stripe
+from tests.integration.webshop.webhooks import SECRET, Adyen, Stripe, ThinStripe
 from tests.workflow_support.system import CHECKOUT
 
 CART = {"order_id": "o-1", "buyer_id": "b-1", "splits": {"A": 6_000, "B": 4_000}}
@@ -88,3 +88,17 @@ def test_only_a_signed_webhook_is_accepted(http, monkeypatch, webhook, secret, p
     assert webhook.post(http, "pay1").status_code == 200
     [event] = rows(http, database.outbox)
     assert event.data.items() >= (CARD["card"] | {"outcome": "lost", "amount": 6_000}).items()
+
+
+def test_an_old_signature_of_stripe_is_refused(http, monkeypatch):
+    monkeypatch.setenv("STRIPE_WEBHOOK_SECRET", SECRET)
+    assert Stripe("charge.dispute.closed", "lost").post(http, "pay1", age_seconds=600).status_code == 401
+
+
+@pytest.mark.parametrize("event_type", ["v1.charge.dispute.created", "v1.payment_intent.canceled"])
+def test_a_thin_event_is_refused_with_its_cause(http, monkeypatch, event_type):
+    monkeypatch.setenv("STRIPE_WEBHOOK_SECRET", SECRET)
+    assert ThinStripe(event_type).post(http, "pay1", secret="decaf0").status_code == 401
+    response = ThinStripe(event_type).post(http, "pay1")
+    assert response.status_code == 400
+    assert "choose snapshot events" in response.text

@@ -30,10 +30,30 @@ class Stripe:
             "data": {"object": subject},
         }
 
-    def post(self, http, payment, day=1, secret=SECRET):
-        body, now = json.dumps(self.body(payment, day)), int(time.time())
-        mac = hmac.digest(secret.encode(), f"{now}.{body}".encode(), "sha256").hex()
-        return http.post("/webhooks/stripe", content=body, headers={"Stripe-Signature": f"t={now},v1={mac}"})
+    def signed(self, payment, day=1, secret=SECRET, age_seconds=0):
+        """Return the request's body and its `Stripe-Signature`."""
+        body = json.dumps(self.body(payment, day))
+        signed_at = int(time.time()) - age_seconds
+        mac = hmac.digest(secret.encode(), f"{signed_at}.{body}".encode(), "sha256").hex()
+        return body, f"t={signed_at},v1={mac}"
+
+    def post(self, http, payment, day=1, secret=SECRET, age_seconds=0):
+        body, signature = self.signed(payment, day, secret, age_seconds)
+        return http.post("/webhooks/stripe", content=body, headers={"Stripe-Signature": signature})
+
+
+@dataclass(frozen=True)
+class ThinStripe(Stripe):
+    status: None = None
+
+    def body(self, payment, day):
+        return {
+            "id": "evt_1",
+            "object": "v2.core.event",
+            "type": self.type,
+            "created": datetime.fromtimestamp(day * DAY_SECONDS, UTC).isoformat(),
+            "related_object": {"id": f"{payment}-{self.case}", "type": "dispute", "url": "/v1/disputes/1"},
+        }
 
 
 @dataclass(frozen=True)

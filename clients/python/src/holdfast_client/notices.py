@@ -9,7 +9,7 @@ import hashlib
 import re
 from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, Protocol
 
 from holdfast_client.outages import log
 
@@ -17,6 +17,8 @@ from holdfast_client.outages import log
 _STRIPE_EXTRA_DIGITS = {"ISK": 2, "UGX": 2, "MGA": -2}
 _ADYEN_EXTRA_DIGITS = {"CLP": 2, "ISK": 2, "CVE": -2, "IDR": -2}
 
+# Thin events name a refund or dispute, but have neither its amount nor its status.
+_STRIPE_THIN_EVENTS = ("v1.refund.", "v1.charge.refund", "v1.charge.dispute")
 # Any other status of a dispute is open.
 _STRIPE_OUTCOMES = {
     "lost": "lost",
@@ -49,20 +51,36 @@ _ADYEN_REFUND_EVENTS = {
 }
 
 
-def stripe_notice(event: Mapping[str, Any], *, provider: str) -> dict[str, Any] | None:
+class _StripeEvent(Protocol):
+    """A mapping, or an object of Stripe's library, which has no `get`."""
+
+    def __getitem__(self, key: str, /) -> Any: ...  # noqa: ANN401
+
+
+def stripe_notice(event: _StripeEvent, *, provider: str) -> dict[str, Any] | None:
     """
     Return the notice for a Stripe event, or None if it concerns no refund or dispute of a PaymentIntent.
 
     Args:
-        event: the webhook's parsed JSON body.
+        event: what `stripe.Webhook.construct_event` returns, or the webhook's parsed JSON body.
         provider: the provider's name in Holdfast, as in the order.
+
+    Raises:
+        ValueError: it is a thin event of a refund or dispute.
     """
-    is_refund = event["type"].startswith(("refund.", "charge.refund."))
-    if not (is_refund or event["type"].startswith("charge.dispute.")):
+    # The library's object for a thin event has only attributes.
+    event_type = event.type if hasattr(event, "type") else event["type"]
+    if event_type.startswith(_STRIPE_THIN_EVENTS):
+        raise ValueError(
+            f"Stripe's {event_type} gives no notice: it is a thin event, which has no amount or status."
+            " Choose snapshot events for this endpoint at Stripe, with all of refund.* and charge.dispute.*"
+        )
+    is_refund = event_type.startswith(("refund.", "charge.refund."))
+    if not (is_refund or event_type.startswith("charge.dispute.")):
         return None
     # The object's status decides, so it does not matter which event carries it.
     case = event["data"]["object"]
-    if not case.get("payment_intent"):
+    if "payment_intent" not in case or not case["payment_intent"]:
         return None
     if is_refund:
         kind, outcome = "refund", "failed" if case["status"] in {"failed", "canceled"} else "refunded"

@@ -3,11 +3,12 @@
 from dataclasses import replace
 
 import pytest
+import stripe
 
 from holdfast_client import adyen_notice, stripe_notice
 from schemas.inbound import validate_data
 from schemas.notices import NoticeReported
-from tests.integration.webshop.webhooks import Adyen, Stripe
+from tests.integration.webshop.webhooks import SECRET, Adyen, Stripe, ThinStripe
 
 DISPUTE, REFUND = Stripe("charge.dispute.updated", "lost"), Stripe("refund.updated", "succeeded")
 MEANINGS = {
@@ -70,6 +71,51 @@ def test_a_webhook_gives_a_valid_notice(meaning):
 )
 def test_other_webhooks_give_none(webhook):
     assert notice_of(webhook) is None
+
+
+@pytest.mark.parametrize("payment", ["pay", None])
+def test_the_event_of_stripes_library_is_read_like_its_body(payment):
+    webhooks = [webhook for group in MEANINGS.values() for webhook in group if isinstance(webhook, Stripe)]
+    for webhook in (*webhooks, Stripe("charge.refunded", "succeeded")):
+        event = stripe.Webhook.construct_event(*webhook.signed(payment), SECRET)
+        assert stripe_notice(event, provider="acme-cards") == notice_of(webhook, payment)
+
+
+def test_an_event_of_stripes_library_may_lack_the_payment_intent():
+    body = DISPUTE.body("pay", 1)
+    del body["data"]["object"]["payment_intent"]
+    assert stripe_notice(stripe.Event.construct_from(body, None), provider="acme-cards") is None
+
+
+def thin_events(event_type):
+    """Return a thin event as JSON, and as Stripe's library parses it. Nothing is sent to Stripe."""
+    webhook = ThinStripe(event_type)
+    parsed = stripe.StripeClient("unused").parse_event_notification(*webhook.signed("pay"), SECRET)
+    return webhook.body("pay", 1), parsed
+
+
+@pytest.mark.parametrize(
+    "event_type",
+    [
+        "v1.charge.dispute.created",
+        "v1.charge.disputed",
+        "v1.charge.refund.updated",
+        "v1.charge.refunded",
+        "v1.refund.failed",
+    ],
+)
+def test_a_thin_event_of_a_refund_or_dispute_is_an_error(event_type):
+    for event in thin_events(event_type):
+        with pytest.raises(ValueError, match=f"{event_type} gives no notice.*Choose snapshot events"):
+            stripe_notice(event, provider="acme-cards")
+
+
+@pytest.mark.parametrize(
+    "event_type", ["v1.charge.succeeded", "v1.issuing_dispute.created", "v2.core.event_destination.ping"]
+)
+def test_other_thin_events_give_none(event_type):
+    for event in thin_events(event_type):
+        assert stripe_notice(event, provider="acme-cards") is None
 
 
 def test_a_case_without_a_payment_gives_none(caplog):
