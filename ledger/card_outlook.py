@@ -73,13 +73,40 @@ def _compare_with_booked(kept: Mapping[SellerId, int], totals: Totals, outlook: 
     """
     Return the sellers whom the booked lines leave no more than they will keep.
 
-    None is certain while a requested refund awaits its line, since it takes a chargeback in its place.
+    While a line may still come, that is certain only for those who have nothing left.
     """
-    requested_minor = sum(outlook.requested_minor.values()) - totals.reimbursed_minor
-    if requested_minor - _find_failed_requests(totals, outlook).total() > _sum_refunds(totals):
-        return set()
     booked = _divide(totals, outlook)
-    return {seller_id for seller_id, kept_minor in kept.items() if booked[seller_id] <= kept_minor}
+    if _has_estimate(totals) or _awaits_chargeback(totals) or _awaits_declared_refund(totals, outlook):
+        return {seller_id for seller_id, left_minor in booked.items() if not left_minor}
+    return {seller_id for seller_id, left_minor in booked.items() if left_minor <= kept[seller_id]}
+
+
+def _has_estimate(totals: Totals) -> bool:
+    """A case in another currency has an unknown amount, so its line may pass for any other."""
+    return any(case.stands and case.is_estimate for case in totals.cases)
+
+
+def _awaits_chargeback(totals: Totals) -> bool:
+    """A chargeback that is reversed, and not just returned in part, may be followed by a second one."""
+    disputed_minor = sum(case.amount_minor for case in _list_standing_disputes(totals))
+    return totals.charged_back_minor + _find_returned(totals) < disputed_minor
+
+
+def _awaits_declared_refund(totals: Totals, outlook: Outlook) -> bool:
+    """
+    Return whether a declared refund may still get a line. Until then it takes a chargeback in its place.
+
+    A request that has failed gets none. Nor does a resolution beside a chargeback of just its amount.
+    """
+    failed_minor = _find_failed_requests(totals, outlook).total()
+    awaited_minor = totals.declared_minor - failed_minor - _sum_refunds(totals)
+    if awaited_minor <= 0:
+        return False
+    resolved = {*outlook.resolved_minor.values(), sum(outlook.resolved_minor.values())}
+    charged_back = {case.amount_minor for case in _list_standing_disputes(totals)} | {
+        totals.charged_back_minor
+    }
+    return awaited_minor not in resolved & charged_back
 
 
 def _divide(totals: Totals, outlook: Outlook) -> dict[SellerId, int]:
@@ -130,7 +157,7 @@ def _find_returned(totals: Totals) -> int:
     disputes = _list_standing_disputes(totals)
     if _sum_chargebacks(totals) != _sum_disputes(totals):
         return 0
-    if any(case.is_estimate or case.outcome is CaseOutcome.OPEN for case in disputes):
+    if _has_estimate(totals) or any(case.outcome is CaseOutcome.OPEN for case in disputes):
         return 0
     if any(totals.reversed_minor >= case.amount_minor for case in disputes):
         # That one may have been reversed in full, and then a second chargeback is coming.
@@ -239,8 +266,8 @@ def _find_unreported(totals: Totals, outlook: Outlook) -> int:
 
 def _find_failed_requests(totals: Totals, outlook: Outlook) -> Counter[SellerId]:
     """Return how much of each seller's requested refunds has failed. A case without shares is divided."""
-    if totals.reimbursed_minor:
-        # The failed refund may be the one that the shop has paid another way.
+    # The failed refund may be one that the shop has paid another way.
+    if totals.reimbursed_minor or _has_estimate(totals):
         return Counter()
     failed = [case for case in totals.cases if case.outcome is CaseOutcome.FAILED and not case.is_estimate]
     others = match_declared(failed, outlook.requested_minor).unreported_minor

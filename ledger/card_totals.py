@@ -191,12 +191,20 @@ def divide_awaited(
 
 
 def _find_spare_chargebacks(totals: Totals, chargebacks_minor: int) -> int:
-    """Return what an order's cases leave of some chargebacks. A dispute in another currency may be all."""
-    if any(case.is_estimate and case.stands and not case.is_refund for case in totals.cases):
-        return 0
+    """Return what an order's cases leave of some chargebacks; their sellers may bear more than they state."""
     deductions = find_deductions(totals, assigned_minor=totals.assigned_minor)
     deductions = structs.replace(deductions, chargebacks_minor=chargebacks_minor)
-    return match_cases(totals.cases, deductions).spare_chargebacks_minor
+    spare_minor = match_cases(totals.cases, deductions).spare_chargebacks_minor
+    without_spare = structs.replace(deductions, chargebacks_minor=chargebacks_minor - spare_minor)
+    rooms = _rooms_for_cases(totals)
+    further = attribute_loss(totals.cases, rooms, deductions) - attribute_loss(
+        totals.cases, rooms, without_spare
+    )
+    return spare_minor - further.total()
+
+
+def _rooms_for_cases(totals: Totals) -> dict[SellerId, int]:
+    return {share.seller_id: share.room_minor - share.standing_minor for share in totals.shares}
 
 
 def _assign(loss_minor: int, totals: Totals) -> list[int]:
@@ -208,9 +216,8 @@ def _limits(totals: Totals) -> list[tuple[int, ...]]:
     """Return what each share can take, by priority: standing, won or reported, disputed, withdrawn losses."""
     of_cases: Mapping[SellerId, int] = {}
     if totals.cases:
-        rooms = {share.seller_id: share.room_minor - share.standing_minor for share in totals.shares}
         deductions = find_deductions(totals, assigned_minor=totals.assigned_minor)
-        of_cases = attribute_loss(totals.cases, rooms, deductions)
+        of_cases = attribute_loss(totals.cases, _rooms_for_cases(totals), deductions)
     return [
         (share.standing_minor, minor, *_dispute_limits(share, minor), share.withdrawn_minor)
         for share in totals.shares

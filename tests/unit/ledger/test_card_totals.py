@@ -3,7 +3,9 @@
 import itertools
 
 import pytest
+from msgspec import structs
 
+from ledger.card_cases import Case, CaseKind, CaseOutcome
 from ledger.card_totals import Position, Share, Totals, decide_position, divide_awaited, divide_chargeback
 
 AMOUNT = 5
@@ -167,6 +169,24 @@ def test_a_won_dispute_covers_its_chargeback_until_the_reversal(reversals, deduc
 def test_a_won_dispute_awaits_what_no_other_dispute_explains(facts, unexplained, awaited, reversed_by):
     totals, _ = cart(a={"disputed": 60_00}, deducted=unexplained, **facts)
     assert divide_awaited(totals, ["A"], unexplained) == {"A": (awaited, reversed_by)}
+
+
+@pytest.mark.parametrize(
+    ("outcome", "amount", "shares", "charged_back", "awaited"),
+    [
+        (CaseOutcome.LOST, 40_00, {"B": 40_00}, 40_00, 0),
+        (CaseOutcome.OPEN, 40_00, {}, 40_00, 0),
+        (CaseOutcome.WON, 40_00, {"B": 40_00}, 40_00, 0),
+        (CaseOutcome.LOST, 20_00, {"B": 20_00}, 40_00, 0),
+        (CaseOutcome.LOST, 40_00, {"B": 40_00}, 100_00, 60_00),
+        (CaseOutcome.LOST, 20_00, {}, 50_00, 30_00),
+    ],
+)
+def test_a_won_dispute_awaits_nothing_that_a_case_explains(outcome, amount, shares, charged_back, awaited):
+    totals, _ = cart(a={"disputed": 60_00}, b={"standing": 0}, deducted=charged_back)
+    case = Case("dp", CaseKind.DISPUTE, outcome, amount, 0, tuple(shares.items()))
+    totals = structs.replace(totals, charged_back_minor=charged_back, cases=(case,))
+    assert divide_awaited(totals, ["A"], charged_back) == {"A": (awaited, awaited)}
 
 
 def test_sellers_of_one_won_dispute_await_its_reversal_in_turn():

@@ -236,6 +236,7 @@ def test_an_assignment_corrects_a_refund_beside_a_declared_refund_that_was_charg
     cart.play([("request", {"a": 3_000}), lost(3_000, {"a": 3_000}), chargeback(3_000)])
     cart.play([("notify", "re", "refund refunded", 2_000, {"b": 2_000}), ("report", "refund", -2_000)])
     assert [of(cart.shop, seller)["held"] for seller in "ab"] == [1_000, 4_000]
+    assert len(cart.freezes) == 2
     cart.assign("re", {"b": 2_000})
     for freeze_id in cart.freezes:
         send(cart.shop, "dispute.resolved", dispute_id=freeze_id, refunds=[])

@@ -6,7 +6,7 @@ A seller has more to bear if the lines that are still to come leave them less th
 
 import random
 from collections import Counter
-from itertools import product
+from itertools import filterfalse, product
 
 import pytest
 
@@ -32,6 +32,8 @@ INCIDENTS = {
     "requested refund without a notice": ("request", [(None, "refund")]),
     "disputed before its refund": ("request", [("own failed", "refund", "refund_reversal"), LOST]),
     "complaint refunded": ("resolution", [OWN_REFUND]),
+    "complaint refunded without a notice": ("resolution", [(None, "refund")]),
+    "lost in another currency": (None, [("foreign lost", "chargeback")]),
     "complaint charged back": ("resolution", [LOST]),
 }
 
@@ -40,12 +42,14 @@ class History:
     """Incidents that each concern a part of one seller's items."""
 
     def __init__(self):
+        self.incidents = []
         self.cases = []
         self.lines_of_cases = []
         self.requested = Counter()
         self.resolved = Counter()
 
     def add(self, incident, seller, minor, *, is_named=True, returned=0):
+        self.incidents.append(incident)
         declaration, cases = INCIDENTS[incident]
         if declaration:
             {"request": self.requested, "resolution": self.resolved}[declaration][seller] += minor
@@ -63,12 +67,19 @@ class History:
         return self
 
     def _notify(self, kind, outcome, minor, shares):
-        if kind == "own":
+        is_estimate = kind == "foreign"
+        if is_estimate:
+            kind = "dispute"
+            minor = minor if shares else sum(CART.values())
+        elif kind == "own":
             # The guide has a shop report its own refunds without shares.
             kind = "refund"
             shares = ()
         number = len(self.cases)
-        self.cases.append(Case(f"case-{number}", CaseKind(kind), CaseOutcome(outcome), minor, number, shares))
+        case = Case(
+            f"case-{number}", CaseKind(kind), CaseOutcome(outcome), minor, number, shares, is_estimate
+        )
+        self.cases.append(case)
 
     @property
     def declared(self):
@@ -120,16 +131,22 @@ def sellers_of(cases):
     return {seller for case in cases for seller in find_exposed_sellers(case, CART)}
 
 
+def is_ambiguous(history):
+    """The manual's limit: a declared refund has no notice, and another refund's notice can pass for it."""
+    lacks_notice = any(incident.endswith("without a notice") for incident in history.incidents)
+    others = {"dashboard refund", "failed dashboard refund", "complaint refunded"}
+    return lacks_notice and not others.isdisjoint(history.incidents)
+
+
 def draw_history(chance):
     history = History()
     untouched = dict(CART)
-    incidents = chance.choices(list(INCIDENTS), k=chance.randint(1, 3))
-    if {"dashboard refund", "failed dashboard refund", "complaint refunded"} & set(incidents):
-        # The manual's limit: such a refund's notice and line would pass for those of the request.
-        incidents = [incident.removesuffix(" without a notice") for incident in incidents]
-    for incident in incidents:
+    for incident in chance.choices(list(INCIDENTS), k=chance.randint(1, 3)):
         seller = chance.choice("AB")
         minor = chance.choice((10_00, 20_00, 30_00, CART[seller]))
+        if incident == "complaint refunded without a notice":
+            # The manual's other limit: a chargeback of just its amount would pass for it.
+            minor -= 7
         if minor <= untouched[seller]:
             untouched[seller] -= minor
             returned = chance.choice((50, minor // 2, minor - 1))
@@ -141,7 +158,7 @@ def draw_history(chance):
 def test_no_freeze_ends_sooner_than_in_0_10_1_while_its_sellers_have_more_to_bear(count):
     chance = random.Random(count)  # noqa: S311
     ended_sooner = 0
-    for history in (draw_history(chance) for _ in range(count)):
+    for history in filterfalse(is_ambiguous, (draw_history(chance) for _ in range(count))):
         ends_with = history.has(history.after())
         for totals in history.states():
             for seller in history.frozen_by_0_10_1(totals) - history.frozen(totals):
@@ -161,10 +178,10 @@ def test_with_all_its_lines_an_incident_freezes_nothing_and_kept_is_true(inciden
     assert (history.frozen(totals), history.kept(totals)) == (set(), history.has(totals))
 
 
-def test_a_seller_stays_frozen_if_another_sellers_declared_chargeback_has_taken_their_line():
+def test_both_stay_frozen_if_a_declared_chargeback_has_taken_the_other_sellers_line():
     history = History().add("complaint charged back", "A", 30_00).add("dashboard refund", "B", 20_00)
     assert (history.frozen(history.after()), history.has(history.after())) == (
-        {"B"},
+        {"A", "B"},
         {"A": 10_00, "B": 40_00},
     )
 
@@ -196,6 +213,30 @@ def test_a_resolution_does_not_pass_for_the_dispute_while_a_request_awaits_its_l
     history = History().add("requested refund without a notice", "A", 60_00)
     history.add("lost", "B", 10_00, is_named=False).add("complaint refunded", "B", 10_00)
     assert "B" in history.frozen(history.after(0, 1, 0))
+
+
+@pytest.mark.parametrize(("resolved", "disputed", "is_named"), [(20_00, 30_00, True), (30_00, 10_00, False)])
+def test_a_resolution_does_not_pass_for_a_dispute_of_another_amount(resolved, disputed, is_named):
+    history = History().add("complaint refunded without a notice", "A", resolved)
+    history.add("lost", "A", disputed, is_named=is_named)
+    assert "A" in history.frozen(history.after(0, 1))
+
+
+def test_a_chargeback_of_the_whole_order_leaves_no_freeze_beside_a_resolution():
+    history = History().add("lost", "A", 100_00, is_named=False)
+    history.resolved["A"] = 60_00
+    assert history.frozen(history.after()) == set()
+
+
+def test_a_chargeback_in_another_currency_does_not_pass_for_an_awaited_refund():
+    history = History().add("lost in another currency", "A", 20_00).add("complaint refunded", "B", 30_00)
+    assert history.frozen(history.after(1, 0)) == {"A"}
+
+
+def test_a_resolutions_refund_does_not_pass_for_a_second_chargeback():
+    history = History().add("complaint refunded without a notice", "A", 30_00)
+    history.add("second chargeback", "A", 10_00, is_named=False)
+    assert history.frozen(history.after(1, 2)) == {"A", "B"}
 
 
 def test_kept_counts_a_return_only_when_the_freeze_ends():
