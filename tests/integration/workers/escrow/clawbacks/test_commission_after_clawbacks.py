@@ -18,6 +18,7 @@ from tests.integration.workers.payment.settlements.card_support import emitted, 
 from workers.escrow.card_orders.commands import CancelRefund
 from workers.escrow.clawbacks.commands import AddClawback, UndoClawback
 from workers.escrow.clawbacks.decisions import ReleasedShare
+from workers.escrow.credits.commands import CreditSeller
 
 GOODS = (100_00, 10_00)
 RELEASE, CLAWBACK, UNDO = ("release",), ("clawback", 40_00), ("undo",)
@@ -193,3 +194,8 @@ def test_a_division_of_0_10_1_stays_until_it_is_reversed(harness, monkeypatch, h
     play_with_operators(shop, [(order, [*later, UNDO])])
     assert (*seller_and_fees(shop, order), shop.surplus()) == (*ends_with, 0)
     assert_all_agree(shop)
+    if history == "that refund and a reversal":
+        # The upgrade notes give this remedy.
+        credit = {"credit": "c", "amount": 1_00, "currency": shop.currency}
+        shop.command(CreditSeller(shop=shop.id, seller=order["order_id"], why="commission", **credit))
+        assert (*seller_and_fees(shop, order), shop.surplus()) == (81_00, 9_00, 0)
