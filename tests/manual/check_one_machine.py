@@ -19,7 +19,6 @@ from tests.manual.outside_world import ACCOUNTS, World
 from tests.manual.root_shell import (
     DOMAIN,
     HEARTBEAT_URL,
-    IBAN,
     PASSWORDS,
     SCRIPT,
     empty_machine,
@@ -143,7 +142,7 @@ def check_refusals_of_install(shell):
         "two different logins": edited(_SETTINGS, "s/ada ben/ada ada/"),
         "reserved": edited(_SETTINGS, "s/ada ben/ada root/"),
         "is no setting": edited(_SETTINGS, "s/^DOMAIN/DOMIAN/"),
-        "example's IBAN": edited(_PROFILE, f"s/{IBAN}/DE02120300000000202051/"),
+        "example's IBAN": f"mount --bind /opt/holdfast/source/examples/banks/german.toml {_PROFILE}",
         "nothing is mounted": "umount /mnt/backup",
         "storage belongs to another": "mount -t tmpfs none /mnt/backup; touch /mnt/backup/owner",
         "data in PostgreSQL": "cd /var/lib/postgresql/15/main; mount -t tmpfs none base; mkdir base/16384",
