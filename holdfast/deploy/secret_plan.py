@@ -22,7 +22,8 @@ _NO_BROKER: Final = "amqps://unused:never-connects@unused.invalid/"
 _KEY_HOLDERS: Final = [
     process.name for process in (SET_UP, *PROCESSES.values(), AUDIT) if process.has_shared_key
 ]
-_BANK_CLIENTS: Final = [process.name for process in PROCESSES.values() if process.has_bank_url]
+# An interrupted first run may have written only the set-up file.
+_BANK_CLIENTS: Final = [process.name for process in (*PROCESSES.values(), SET_UP) if process.has_bank_url]
 _IRREPLACEABLE: Final = "A key or pepper is never generated again"
 _NEW_PASSWORD: Final = (
     "If a password is lost for good, and no other installation uses its login or broker user, set a new"  # noqa: S105
