@@ -53,7 +53,8 @@ send_test_alert() {
     local since=$EPOCHSECONDS
     # Alertmanager would not repeat an alert with the same labels.
     amtool --alertmanager.url=http://$alertmanager_address alert add HoldfastTestAlert severity=none "test=$EPOCHREALTIME" \
-        --annotation="summary=Alerts from $(hostname) reach you. Nothing is wrong." --end="$(date -u -d '1 minute' +%FT%TZ)"
+        --annotation="summary=Alerts from $(hostname) reach you. Nothing is wrong." \
+        --start="$(date -u +%FT%TZ)" --end="$(date -u -d '1 minute' +%FT%TZ)"
     for integration in "${integrations[@]}"; do
         wait_until 45 "the test alert is delivered by $integration. Check that receiver's settings in $settings_file" \
             has_delivered "$integration" "${delivered_before[$integration]}" "$since"
@@ -175,6 +176,9 @@ write_alertmanager_file() {
 # The plugin listens on every address unless RabbitMQ has read this setting at its start.
 enable_broker_metrics() {
     write_file /etc/rabbitmq/conf.d/holdfast-metrics.conf 644 <<< "prometheus.tcp.ip = ${broker_metrics_address%:*}"
+    # A machine that was set up by hand lacks this. The syslog client opens a UDP port, even if it is not used.
+    [ -e /etc/rabbitmq/advanced.config ] ||
+        write_file /etc/rabbitmq/advanced.config 644 <<< '[{syslog, [{protocol, {rfc3164, udp, [{ip, {127,0,0,1}}]}}]}].'
     limited 300 rabbitmq-plugins --quiet enable --offline rabbitmq_prometheus > /dev/null
     has_broker_metrics || limited 600 systemctl restart rabbitmq-server
     wait_until 120 "RabbitMQ serves its metrics at $broker_metrics_address only" has_broker_metrics

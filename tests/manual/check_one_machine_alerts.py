@@ -54,6 +54,7 @@ mount --bind --mkdir 15/main /run/main
 mount -t tmpfs -o size=1250M tmpfs 15
 mount --bind --mkdir /run/main 15/main
 """
+_LIST_ALERTS = "amtool --alertmanager.url=http://127.0.0.1:9093 alert query"
 _FORGE_A_POSTING = """
 INSERT INTO postings (posting_id, kind, cause_id, shop_id, seller_id, currency, debit, credit,
                       amount_minor, booked_at)
@@ -210,9 +211,7 @@ def test_a_killed_rehearsal_drops_its_cluster_and_passes_when_run_again(installa
     assert "The rehearsal has passed" in rehearse(installation)
     wait_until_dropped(machine)
     assert machine.run("find /storage/database/archive -name '*.history*'") == ""
-    assert (
-        machine.run("amtool --alertmanager.url=http://127.0.0.1:9093 alert -q HoldfastRehearsalFailed") == ""
-    )
+    assert "HoldfastRehearsalFailed" not in machine.run(_LIST_ALERTS)
 
 
 def test_a_stopped_payout_worker_reaches_a_person(machine):
@@ -225,8 +224,8 @@ def test_a_power_cut_leaves_no_scratch_cluster_and_alerts_come_back(installation
     machine.pull_the_plug()
     machine.boot()
     wait_until_dropped(machine)
-    machine.wait_for("amtool --alertmanager.url=http://127.0.0.1:9093 alert | grep HoldfastRehearsalFailed")
-    machine.wait_for("amtool --alertmanager.url=http://127.0.0.1:9093 alert | grep HoldfastHeartbeat")
+    machine.wait_for(f"{_LIST_ALERTS} | grep HoldfastRehearsalFailed")
+    machine.wait_for(f"{_LIST_ALERTS} | grep HoldfastHeartbeat")
 
 
 def test_a_failed_audit_reaches_a_person_and_fails_the_monthly_rehearsal(machine):
