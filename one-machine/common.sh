@@ -39,6 +39,8 @@ begin() {
     # Only questions read the keyboard, on descriptor 3, so that no program swallows an answer.
     exec 3<&0 </dev/null
     # Child processes inherit the lock, so a second run cannot overtake those of a killed one.
+    # Anyone who can open the file could hold the lock.
+    (umask 077 && touch /run/holdfast-machine.lock)
     exec 9>/run/holdfast-machine.lock
     flock --wait 5 9 || fail "another run, or a program that it started, is still working. Run this again when it has ended."
     trap 'failure="a command exited with $? (${BASH_SOURCE[0]##*/}, line $LINENO)"' ERR
@@ -251,11 +253,13 @@ require_storage() {
     limited 60 mountpoint -q $storage || fail "nothing is mounted at $storage, or it does not answer. Mount the storage there."
 }
 
-owns_storage() { cmp -s /var/lib/holdfast-backup/owner $storage/owner; }
+owns_storage() { limited 60 cmp -s /var/lib/holdfast-backup/owner $storage/owner; }
+
+read_storage_owner() { limited 60 cat $storage/owner 2>/dev/null || echo nobody; }
 
 require_own_storage() {
     require_storage
-    owns_storage || fail "this machine does not own $storage, whose owner is $(cat $storage/owner 2>/dev/null || echo nobody)." \
+    owns_storage || fail "this machine does not own $storage, whose owner is $(read_storage_owner)." \
         "Mount this machine's storage, or see docs/operate/restore.md."
 }
 
@@ -282,14 +286,29 @@ list_existing_data() {
         /etc/rabbitmq/rabbitmq.conf /etc/postgresql/*/*; do
         [ ! -e "$path" ] || [ "$path" = /etc/postgresql/15/main ] || echo "$path"
     done
-    # PostgreSQL numbers the databases and tables of users from 16384.
-    if [ -d $cluster_dir/base ]; then
-        find $cluster_dir/{base,pg_tblspc} -printf '%f\n' |
-            awk '/^[0-9]+$/ && $0 + 0 >= 16384 && !found++ { print "data in PostgreSQL" }'
+    if has_database_data; then
+        echo "data in PostgreSQL"
     fi
     if [[ $(dpkg --verify caddy 2>/dev/null) == */etc/caddy/Caddyfile* ]]; then
         echo "an edited /etc/caddy/Caddyfile"
     fi
+}
+
+# PostgreSQL numbers the databases and tables of users from 16384.
+has_database_data() {
+    [ -d $cluster_dir/base ] || return
+    [ -n "$(find $cluster_dir/{base,pg_tblspc} -printf '%f\n' | awk '/^[0-9]+$/ && $0 + 0 >= 16384')" ]
+}
+
+# Someone may have finished by hand what a failed run began, which the recorded progress does not show.
+refuse_to_replace() {
+    fail "$1, so $verb would replace its data. If you have finished the work by hand, delete $progress_dir," \
+        "and do not run $verb again. Otherwise begin again on an empty machine."
+}
+
+refuse_unpublished_commit() {
+    [ -n "$(in_clone for-each-ref --count=1 --contains "$1" refs/remotes refs/tags)" ] ||
+        fail "commit $1 is only in $source_dir, so a restore could not install it. Push it, or check out a published one."
 }
 
 # --- Programs ---
@@ -313,7 +332,7 @@ clone_commit() {
     local changes
     changes=$(in_clone status --porcelain --untracked-files=no -- . ':!one-machine') ||
         fail "git cannot read $source_dir. Run this script from a clone of Holdfast that root owns."
-    [ -z "$changes" ] || fail "$source_dir has changes that are in no commit, so a restore could not install them. Commit or undo them."
+    [ -z "$changes" ] || fail "$source_dir has changes that are in no commit, so a restore could not install them. Commit and push them, or undo them."
     in_clone rev-parse HEAD
 }
 
@@ -375,4 +394,4 @@ as_postgres() { runuser -u postgres -- "$@"; }
 # sql DATABASE [OPTION OF psql]...: as the superuser, printing bare values.
 sql() { PGCONNECT_TIMEOUT=30 as_postgres psql -XqAt -v ON_ERROR_STOP=1 --dbname "$@"; }
 
-newest_secrets() { find $storage/secrets -name '*.tar.age' | sort | tail -1; }
+newest_secrets() { limited 60 find $storage/secrets -name '*.tar.age' | sort | tail -1; }

@@ -22,13 +22,19 @@ main() {
 install_machine() {
     local commit
     is_done checks || require_suitable_machine
+    if ! is_done cluster && { [ -e "$config_dir/set-up.env" ] || has_database_data; }; then
+        refuse_to_replace "this machine has got an installation since install began"
+    fi
     require_settings
     require_installation_settings
     require_profile
     require_unused_storage
     # A later run installs the same commit, whatever the clone has checked out by then.
     commit=$(recall commit)
-    is_done release || commit=$(clone_commit)
+    if ! is_done release; then
+        commit=$(clone_commit)
+        refuse_unpublished_commit "$commit"
+    fi
     mark_done checks
     remember commit "$commit"
     chmod 600 "$settings_file"
@@ -46,7 +52,7 @@ install_machine() {
     step units "Installing the systemd units" set_up_units
     record_commit "$commit"
     write_heartbeat_url
-    step backup "Making the first backup" start_first_backup
+    step backup "Making the first backup" start_backup
     show "Starting Holdfast"
     start_holdfast
     step alerts "Setting up the alerts" start_alerts
@@ -59,6 +65,8 @@ install_machine() {
 apply_settings() {
     require_installation
     require_own_storage
+    grep -q alerts.env /usr/local/sbin/holdfast-backup ||
+        fail "this machine's backup script is too old to watch the alerts. Run upgrade first."
     require_settings
     echo "Holdfast is installed, so this only applies the heartbeat and alert settings of $settings_file."
     chmod 600 "$settings_file"
@@ -225,14 +233,6 @@ set_up_units() {
     write_shell_profile
     install_units
     enable_units
-}
-
-start_first_backup() {
-    # An interrupted run may have claimed the storage without creating its folders.
-    if owns_storage; then
-        "$deploy_dir/backup/holdfast-backup" take-over
-    fi
-    start_backup
 }
 
 # Registering the bank takes two operators, so it is only printed.

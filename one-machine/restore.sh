@@ -12,6 +12,8 @@
 copy_marker=restored-from-copy
 secrets_tar=$progress_dir/secrets.tar
 replay_seconds=86400
+# PostgreSQL asks for a log file again every five seconds.
+retry_seconds=30
 loss_reason="the machine was lost"
 
 main() {
@@ -22,7 +24,9 @@ main() {
         return
     fi
     is_done checks || require_suitable_machine
+    is_done restored || refuse_started_holdfast
     if is_done take-over; then
+        is_done restored || require_unbroken_ownership
         require_own_storage
     else
         require_backup
@@ -70,7 +74,25 @@ restore_servers() {
     step declare "Declaring the loss, and pausing releases and payouts" declare_loss
 }
 
+refuse_started_holdfast() {
+    local processes
+    processes=$(systemctl list-units --state=active,activating --plain --no-legend 'holdfast-*@*.service')
+    # The connector makes that folder when it starts, and the storage has no copy of it.
+    if [ -n "$processes" ] || systemctl --quiet is-enabled holdfast.target 2>/dev/null ||
+        compgen -G '/var/lib/holdfast-kept/*/.local' >/dev/null; then
+        refuse_to_replace "Holdfast has been started on this machine"
+    fi
+}
+
 # --- The storage ---
+
+# The old machine may have taken the storage back and paid, and the restored `kept` would lack those payments.
+require_unbroken_ownership() {
+    require_storage
+    [ "$(read_storage_owner)" = "$(recall owner)" ] ||
+        fail "the storage has had another owner since this restore took it over, so the files here may lack payments." \
+            "Shut out the old machine, and begin again on an empty one."
+}
 
 require_backup() {
     require_storage
@@ -86,7 +108,7 @@ ask_about_storage() {
     last_write=$(limited 1800 find "$storage" -type f ! -path "$storage/owner" -printf '%T@\n' | sort -n | tail -1)
     last_write=${last_write%.*}
     cat <<END
-The storage's owner: $(cat "$storage/owner" 2>/dev/null || echo nobody)
+The storage's owner: $(read_storage_owner)
 Its last write:      $(date -u -d "@$last_write" +%FT%TZ), $((($(date +%s) - last_write) / 60)) minutes ago
 
 A running machine writes every minute. If yours ran after that time, this storage may lack payments
@@ -117,11 +139,12 @@ take_over_storage() {
     systemctl stop postgresql@15-main
     require_room_for_database
     limited 3600 /usr/local/sbin/holdfast-backup take-over
+    remember owner "$(cat /var/lib/holdfast-backup/owner)"
     if is_done distrust; then
         # An old machine that still ran could write it again until now.
         delete_copy_marker
     fi
-    if [ "$(newest_secrets)" != "$(recall archive)" ]; then
+    if [ "$(basename "$(newest_secrets)")" != "$(basename "$(recall archive)")" ]; then
         rm "$progress_dir"/{secrets,files,release}.done
         fail "the storage has got other secrets since they were decrypted, so the old machine may still run. Shut it down."
     fi
@@ -173,7 +196,8 @@ install_backup_release() {
         [ -n "$commit" ] || fail "$source_dir/CHANGELOG.md names no commit for $release. Check out the newest release there."
     fi
     commit=$(in_clone rev-parse --verify --quiet "$commit^{commit}") ||
-        fail "$source_dir lacks the commit that made the backup. Fetch the whole history of the repository that the old machine used."
+        fail "$source_dir lacks the commit that made the backup. Fetch the whole history of the repository that the old machine used." \
+            "If that commit is gone, write a newer one into $commit_file."
     echo "commit $commit"
     install_release "$commit" "$venv"
     remember commit "$commit"
@@ -184,10 +208,16 @@ restore_bank_files() {
     folders=$(list_bank_folders kept 'done')
     kept_dir=${folders%$'\n'*}
     done_dir=${folders#*$'\n'}
+    create_bank_folders
     limited 86400 rsync --archive --mkpath --fsync --delete "$storage/kept/" "$kept_dir/"
     limited 86400 rsync --archive --mkpath --fsync "$storage/done/" "$done_dir/"
     create_bank_folders
     [ -e "$kept_dir/$copy_marker" ] || mark_done distrust
+    if is_done distrust; then
+        # A copy that the old machine had begun may have ended after the take-over.
+        delete_copy_marker
+        rm -f "$kept_dir/$copy_marker"
+    fi
 }
 
 # --- The database ---
@@ -203,6 +233,7 @@ restore_database() {
     start_database
     wait_for_database "PostgreSQL has replayed the archive" \
         "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'RecoveryRetrieveRetryInterval')"
+    require_whole_archive
     restored_to=$(sql postgres -c "
         SELECT to_char(coalesce(pg_last_xact_replay_timestamp(), checkpoint_time) AT TIME ZONE 'UTC', 'YYYY-MM-DD\"T\"HH24:MI:SS.US\"Z\"')
         FROM pg_control_checkpoint()")
@@ -210,7 +241,31 @@ restore_database() {
     echo "restored to $restored_to"
 }
 
+# PostgreSQL takes a log file that it cannot read for the end of the archive, and would drop all later bookings.
+require_whole_archive() {
+    local newest_file newest_number answer deadline=$((SECONDS + retry_seconds))
+    newest_file=$(limited 600 pgbackrest --stanza=holdfast --output=json info |
+        python3 -c 'import json, sys; print(json.load(sys.stdin)[0]["archive"][-1]["max"])')
+    newest_number=$((16#${newest_file:8:8} * 256 + 16#${newest_file:16:8}))
+    # The newest file may hold only the middle of a record.
+    until [ $(($(read_replayed_file_number) + 1)) -ge $newest_number ]; do
+        if [ $SECONDS -ge $deadline ]; then
+            tail -n 15 /var/log/postgresql/postgresql-15-main.log >&2
+            echo "The replay ends at $(sql postgres -c 'SELECT pg_last_xact_replay_timestamp()'), but the archive goes on to $newest_file."
+            echo "A log file is missing or unreadable. If you can repair the storage, stop here and run restore again."
+            ask answer 'Otherwise type "lose them", which drops all later bookings for good: '
+            [ "$answer" = "lose them" ] || fail "the archive is not replayed to its end. Repair the storage."
+            return
+        fi
+        sleep 1
+    done
+}
+
+# The log's files have 16 MiB each.
+read_replayed_file_number() { sql postgres -c "SELECT div(pg_last_wal_replay_lsn() - '0/0', 16777216)"; }
+
 promote_database() {
+    require_unbroken_ownership
     start_database
     wait_for_database "PostgreSQL accepts connections" "SELECT true"
     sql postgres -c "SELECT pg_promote(wait => false) WHERE pg_is_in_recovery()" >/dev/null
@@ -240,7 +295,8 @@ create_locales() {
         tr -c '[:print:]' '\n' < "$cluster_dir/global/1262"
     } | grep -oE "$pattern" | sort -u) || true
     for name in $names; do
-        supported=$(awk -v name="${name/.utf8/.UTF-8}" '$1 == name' /usr/share/i18n/SUPPORTED)
+        supported=$(awk -v name="${name/.utf8/.UTF-8}" \
+            '$1 == name || $1 "." $2 == name { print; exit }' /usr/share/i18n/SUPPORTED)
         [ -n "$supported" ] || continue
         echo "creating the locale $name"
         grep -qxF "$supported" /etc/locale.gen || echo "$supported" >> /etc/locale.gen
@@ -354,7 +410,7 @@ END
 - Repeat lost erasures, and run holdfast doctor.
 END
     if [ ! -e "$settings_file" ]; then
-        echo "- This installation has no alerts. Copy $script_dir/machine.conf to $config_dir, edit it, and run \`$script install\`."
+        echo "- This installation has no alerts. To get them, see \"One machine\" in docs/operate/upgrade.md."
     fi
     echo
     echo "An operator's command that needs approval prints the command with which another one approves it."

@@ -54,9 +54,21 @@ for name in sys.argv[2:]:
 END
 }
 
+# The connector's account can edit the profile, so root gives it no folder outside the usual places.
 create_bank_folders() {
-    list_bank_folders incoming out 'done' refused kept |
-        xargs --delimiter='\n' install -d -m 750 -o holdfast-bank -g holdfast-bank /srv/hausbank
+    local folders folder
+    folders=$(list_bank_folders incoming out 'done' refused kept)
+    while read -r folder; do
+        case $(realpath --canonicalize-missing "$folder") in
+            /srv/* | /var/lib/holdfast-kept/* | /var/lib/holdfast-bank/*)
+                install -d -m 750 -o holdfast-bank -g holdfast-bank "$folder"
+                ;;
+            *)
+                [ "$(stat --dereference --format=%U "$folder" 2>/dev/null)" = holdfast-bank ] ||
+                    fail "the bank's profile names the folder $folder. If that is right, create it for the user holdfast-bank."
+                ;;
+        esac
+    done <<< "/srv/hausbank"$'\n'"$folders"
 }
 
 start_backup() {
@@ -93,10 +105,19 @@ is_holdfast_running() {
 }
 
 start_alerts() {
+    local started_at withheld
     set_up_alerts
     set_up_monthly_rehearsal
     send_test_alert
+    started_at=$(date +%s)
     # This archives the new files, and sends the heartbeat.
     limited 3600 systemctl start holdfast-backup-files ||
         fail "the backup of the settings, or the heartbeat, has failed. See: journalctl --unit holdfast-backup-files"
+    journalctl --sync
+    withheld=$(journalctl --identifier holdfast-backup --since "@$started_at" --output cat --quiet |
+        sed -n '/heartbeat is withheld/p')
+    if [ -n "$withheld" ]; then
+        echo "$withheld" >&2
+        echo "Warning: the heartbeat service has got no request. The machine tries again every five minutes." >&2
+    fi
 }

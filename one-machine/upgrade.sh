@@ -34,6 +34,7 @@ upgrade_to() {
     local commit=$1 installed_version
     refuse_older_commit "$commit"
     refuse_unpublished_commit "$commit"
+    refuse_unknown_schema "$commit"
     require_disk $environment_mib /opt/holdfast
     installed_version=$(version_in "$venv")
 
@@ -116,9 +117,13 @@ refuse_older_version() {
             "Check out a newer one in $source_dir, or see docs/operate/roll-back.md."
 }
 
-refuse_unpublished_commit() {
-    [ -n "$(in_clone for-each-ref --count=1 --contains "$1" refs/remotes refs/tags)" ] ||
-        fail "commit $1 is only in $source_dir, so a restore could not install it. Push it, or check out a published one."
+# A commit of another branch may be newer, and still lack a migration.
+refuse_unknown_schema() {
+    local revision migrations
+    revision=$(sql holdfast -c "SELECT version_num FROM alembic_version")
+    migrations=$(in_clone ls-tree --name-only "$1" infra/postgres/migrations/versions/)
+    [[ $migrations == *"/${revision}_"* ]] ||
+        fail "commit $1 lacks migration $revision, which the database has had. Check out one that has it in $source_dir."
 }
 
 # --- What is installed and what runs ---
@@ -181,11 +186,16 @@ run_backup_job() {
         # This only waits for the timer's run, which may have missed the latest change.
         limited $backup_seconds systemctl start "$1" || true
     fi
-    if ! limited $backup_seconds systemctl start "$1"; then
-        journalctl --sync
-        journalctl --unit "$1" --lines 15 --no-pager >&2
-        fail "$1.service failed; its log is above."
+    if limited $backup_seconds systemctl start "$1"; then
+        return
     fi
+    if [ "$1/$(systemctl show --property=ExecMainStatus --value "$1")" = holdfast-backup-files/75 ]; then
+        echo "The backup is in order, but the heartbeat service does not answer. Going on."
+        return
+    fi
+    journalctl --sync
+    journalctl --unit "$1" --lines 15 --no-pager >&2
+    fail "$1.service failed; its log is above."
 }
 
 back_up() {

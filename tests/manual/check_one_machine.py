@@ -44,6 +44,7 @@ CONFIRM_THE_LIST = re.search(r"holdfast bank files confirm .*", (PAGES / "lost-c
 _SETTINGS = "/etc/holdfast/machine.conf"
 _PROFILE = "/var/lib/holdfast-bank/profile.toml"
 _MARKER = "/mnt/backup/kept/restored-from-copy"
+_GIT = "git -C /opt/holdfast/source -c user.name=test -c user.email=test@example.com"
 _SSH_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl ada"
 _MEMORY = (
     "cat /proc/[0-9]*/smaps_rollup 2>/dev/null | awk '/^Pss:/ { kib += $2 } END { print int(kib / 1024) }'; :"
@@ -127,6 +128,11 @@ def assert_refused(shell, verb, message, *, arrange=":", given=""):
     assert "==>" not in printed
 
 
+def type_arranged(shell, arrange, command):
+    """The command must fail. What is arranged in its mount namespace ends with it."""
+    return shell.type(f"unshare --mount bash -c {shlex.quote(f'{arrange}; {command}')}", exit_code=1)
+
+
 def edited(path, expression):
     return f"sed '{expression}' {path} > /run/edited; mount --bind /run/edited {path}"
 
@@ -150,6 +156,9 @@ def check_refusals_of_install(shell):
     for message, arrange in refusals.items():
         assert_refused(shell, "install", message, arrange=arrange)
     assert_refused(shell, "restore", "has no backup")
+    shell.machine.run(f"{_GIT} commit --quiet --allow-empty --message=local")
+    assert_refused(shell, "install", "a restore could not install it")
+    shell.machine.run(f"{_GIT} reset --quiet --hard HEAD~")
 
 
 def install_with_interruptions(shell):
@@ -157,6 +166,8 @@ def install_with_interruptions(shell):
     install = shell.left[0]
     profile = shell.machine.run(f"cat {_PROFILE}")
     shell.kill(install, when="test -e /opt/holdfast/venv/bin/pip")
+    by_hand = "cd /var/lib/postgresql/15/main; mount -t tmpfs none base; mkdir base/16384"
+    assert "would replace its data" in type_arranged(shell, by_hand, install)
     shell.kill(install, when="grep -q 'Creating the PostgreSQL' /run/output")
     # The connection is lost while the key is on the screen.
     unconfirmed_key = find_backup_key(shell.type(install, exit_code=1))
@@ -292,6 +303,7 @@ def restore_with_interruptions(shell, key):
 
     shell.kill(command, when="test -e /opt/holdfast/venv/bin/pip", given=f"no\n{key}\n")
     shell.kill(command, when="test -e /var/lib/postgresql/15/main/backup.manifest", given="no\n")
+    check_guards_of_a_continued_restore(shell, command)
     shell.kill(command, when="grep -q 'Ending the database' /run/output")
     # PostgreSQL forgets how far it has replayed.
     machine.run("systemctl restart postgresql@15-main")
@@ -310,6 +322,21 @@ def restore_with_interruptions(shell, key):
     check_restored_files(shell)
     check_listeners_and_alerts(shell)
     return datetime.fromisoformat(re.search(r"is restored to (\S+)\. ", printed)[1])
+
+
+def check_guards_of_a_continued_restore(shell, command):
+    machine = shell.machine
+    started_by_hand = "cd /var/lib/holdfast-kept; mount -t tmpfs none hausbank; mkdir hausbank/.local"
+    assert "would replace its data" in type_arranged(shell, started_by_hand, command)
+    # As after the old machine's take-over, and then one by hand on this machine.
+    taken_back = edited("/mnt/backup/owner", "s/since/again since/")
+    taken_back += "; mount --bind /run/edited /var/lib/holdfast-backup/owner"
+    assert "has had another owner" in type_arranged(shell, taken_back, command)
+
+    log_files = machine.run("ls /mnt/backup/database/archive/holdfast/*/*/????????????????????????-*").split()
+    machine.run(f"mv {log_files[-3]} /root/log-file")
+    assert "not replayed to its end" in shell.type(command, given="no\n", exit_code=1)
+    machine.run(f"mv /root/log-file {log_files[-3]}")
 
 
 def check_restored_files(shell):

@@ -158,6 +158,11 @@ def check_refusals(shell):
     assert "a restore could not install it" in shell.type(UPGRADE, exit_code=1)
     machine.run(f"{git} reset --quiet --hard HEAD~")
 
+    machine.run(f"{git} rm --quiet -r infra/postgres/migrations/versions")
+    machine.run(f"{git} commit --quiet --message=other; {git} tag other")
+    assert "lacks migration" in shell.type(UPGRADE, exit_code=1)
+    machine.run(f"{git} tag --delete other; {git} reset --quiet --hard HEAD~")
+
     machine.run("mv /etc/holdfast/backup.recipients /root")
     assert "holdfast-backup-files.service failed" in shell.type(UPGRADE, exit_code=1)
     machine.run("mv /root/backup.recipients /etc/holdfast")
