@@ -130,7 +130,6 @@ def compare_transfers(
     books a transfer which the database lacks or has refused, so it is no longer a discrepancy.
     """
     ours = {transfer.end_to_end_id: transfer for transfer in known}
-    theirs = {transfer.end_to_end_id: transfer for transfer in listed}
     for transfer in listed:
         mine = ours.get(transfer.end_to_end_id)
         is_written_off = is_among(transfer, written_off)
@@ -170,12 +169,19 @@ def compare_transfers(
                 f"{mine.state} here, {transfer.status} at the bank",
                 "ask the bank; keep payouts paused",
             )
-    for transfer_ in known:
-        if transfer_.end_to_end_id not in theirs and transfer_.state not in _NOT_AT_BANK:
+    yield from _find_unknown_to_bank(known, listed)
+
+
+def _find_unknown_to_bank(
+    known: Sequence[KnownTransfer], listed: Sequence[ListedTransfer]
+) -> Iterator[Decision]:
+    listed_ids = {transfer.end_to_end_id for transfer in listed}
+    for transfer in known:
+        if transfer.end_to_end_id not in listed_ids and transfer.state not in _NOT_AT_BANK:
             yield Decision(
                 DiscrepancyKind.UNKNOWN_TO_BANK,
-                transfer_.end_to_end_id,
-                f"{money(transfer_.amount_minor, transfer_.currency)}, {transfer_.state} here",
+                transfer.end_to_end_id,
+                f"{money(transfer.amount_minor, transfer.currency)}, {transfer.state} here",
                 "ask the bank: either it has lost the transfer, or Holdfast is connected to a different bank",
             )
 
