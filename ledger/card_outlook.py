@@ -103,9 +103,8 @@ def _awaits_declared_refund(totals: Totals, outlook: Outlook) -> bool:
     if awaited_minor <= 0:
         return False
     resolved = {*outlook.resolved_minor.values(), sum(outlook.resolved_minor.values())}
-    charged_back = {case.amount_minor for case in _list_standing_disputes(totals)} | {
-        totals.charged_back_minor
-    }
+    charged_back = {case.amount_minor for case in _list_standing_disputes(totals)}
+    charged_back.add(totals.charged_back_minor)
     return awaited_minor not in resolved & charged_back
 
 
