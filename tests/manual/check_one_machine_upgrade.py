@@ -17,6 +17,7 @@ from tests.manual.outside_world import ACCOUNTS, World
 from tests.manual.root_shell import (
     SCRIPT,
     empty_machine,
+    go_live,
     go_live_as_0_10,
     make_repository,
     read_commands,
@@ -90,6 +91,21 @@ def test_a_machine_of_0_10_upgrades_and_each_of_its_storages_restores(tmp_path):
     check_restore(tmp_path, "before", key, OLD_RELEASE)
     assert check_restore(tmp_path, "during", key, NEW_RELEASE) == first.commit
     sys.stdout.write(f"\ncommands: {len(read_commands('upgrade.md', 'One machine'))} to upgrade\n")
+
+
+def test_a_machine_that_the_script_has_installed_upgrades(tmp_path):
+    repository = tmp_path / "repository"
+    storage = tmp_path / "storage"
+    make_repository(repository)
+    storage.mkdir()
+    with empty_machine(tmp_path / "machine", repository, storage) as shell:
+        key = go_live(shell)
+        assert "already runs" in shell.type(UPGRADE)
+        release = publish_new_version(repository)
+        shell.open_page([PULL, UPGRADE, FINALIZE])
+        shell.type_the_rest()
+        check_upgraded(shell, key, release)
+        assert "has passed" in shell.type(f"{SCRIPT} rehearse", given=f"{key}\n")
 
 
 def publish(repository):
