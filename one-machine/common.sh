@@ -307,7 +307,9 @@ refuse_to_replace() {
 }
 
 refuse_unpublished_commit() {
-    [ -n "$(in_clone for-each-ref --count=1 --contains "$1" refs/remotes refs/tags)" ] ||
+    [ -z "$(in_clone for-each-ref --count=1 --contains "$1" refs/remotes)" ] || return 0
+    # A clone cannot tell a published tag from one of its own.
+    [[ $(limited 60 git -C "$source_dir" ls-remote --tags origin) == *"$1"* ]] ||
         fail "commit $1 is only in $source_dir, so a restore could not install it. Push it, or check out a published one."
 }
 

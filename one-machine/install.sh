@@ -122,7 +122,9 @@ require_unused_storage() {
     if is_done checks && owns_storage; then
         return
     fi
-    found=$(limited 60 find "$storage" -mindepth 1 -maxdepth 1 -regextype egrep -regex '.*/(owner|database|secrets|kept)' -print -quit)
+    # An interrupted run may have left these folders empty.
+    found=$(limited 60 find "$storage" -mindepth 1 -maxdepth 1 -regextype egrep \
+        \( -name owner -o -regex '.*/(database|secrets|kept)' ! -empty \) -print -quit)
     [ -z "$found" ] || fail "the storage belongs to another installation: it has $found." \
         "Mount an empty one, or run restore to bring that installation back."
     [ -w "$storage" ] || fail "root cannot write to $storage. Mount it writable; NFS needs no_root_squash."

@@ -26,7 +26,7 @@ main() {
     is_done checks || require_suitable_machine
     is_done restored || refuse_started_holdfast
     if is_done take-over; then
-        is_done restored || require_unbroken_ownership
+        require_unbroken_ownership
         require_own_storage
     else
         require_backup
@@ -58,6 +58,10 @@ restore_files() {
     step secrets "Decrypting the newest secrets" decrypt_secrets
     step files "Restoring the secrets and the servers' settings" unpack_secrets
     venv=$(installed_venv)
+    if is_done release && [ -e "$commit_file" ] && [ "$(cat "$commit_file")" != "$(recall commit)" ]; then
+        # The operator has chosen another commit, such as one that repairs a migration.
+        rm -f "$progress_dir"/{units,broker,release}.done
+    fi
     step release "Installing the release that made the backup" install_backup_release
     step take-over "Taking over the storage" take_over_storage
     step kept "Restoring the connector's files" restore_bank_files
@@ -200,6 +204,8 @@ install_backup_release() {
             "If that commit is gone, write a newer one into $commit_file."
     echo "commit $commit"
     install_release "$commit" "$venv"
+    # The operator may have written a short name there.
+    [ ! -e "$commit_file" ] || record_commit "$commit"
     remember commit "$commit"
 }
 
@@ -247,8 +253,7 @@ require_whole_archive() {
     newest_file=$(limited 600 pgbackrest --stanza=holdfast --output=json info |
         python3 -c 'import json, sys; print(json.load(sys.stdin)[0]["archive"][-1]["max"])')
     newest_number=$((16#${newest_file:8:8} * 256 + 16#${newest_file:16:8}))
-    # The newest file may hold only the middle of a record.
-    until [ $(($(read_replayed_file_number) + 1)) -ge $newest_number ]; do
+    until [ "$(read_replayed_file_number)" -ge $newest_number ]; do
         if [ $SECONDS -ge $deadline ]; then
             tail -n 15 /var/log/postgresql/postgresql-15-main.log >&2
             echo "The replay ends at $(sql postgres -c 'SELECT pg_last_xact_replay_timestamp()'), but the archive goes on to $newest_file."
@@ -261,8 +266,8 @@ require_whole_archive() {
     done
 }
 
-# The log's files have 16 MiB each.
-read_replayed_file_number() { sql postgres -c "SELECT div(pg_last_wal_replay_lsn() - '0/0', 16777216)"; }
+# The file of the last replayed byte; each has 16 MiB. After a whole file, the position is the next one's start.
+read_replayed_file_number() { sql postgres -c "SELECT div(pg_last_wal_replay_lsn() - '0/1', 16777216)"; }
 
 promote_database() {
     require_unbroken_ownership

@@ -53,6 +53,8 @@ upgrade_to() {
     # An upgrade that follows an unfinished one keeps its way back.
     step previous "Keeping the running release's units in $previous_dir" keep_previous_release
     at_exit print_way_back
+    # An upgrade to another commit may have been tried since.
+    [ "$(cat "$commit_file" 2>/dev/null)" = "$commit" ] || rm -f "$progress_dir/commit-$commit.done"
     step "commit-$commit" "Putting the commit into the backup" archive_commit "$commit"
 
     # The rest looks at the machine and not at the progress, because a rollback may have come between two runs.

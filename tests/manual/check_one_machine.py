@@ -156,9 +156,9 @@ def check_refusals_of_install(shell):
     for message, arrange in refusals.items():
         assert_refused(shell, "install", message, arrange=arrange)
     assert_refused(shell, "restore", "has no backup")
-    shell.machine.run(f"{_GIT} commit --quiet --allow-empty --message=local")
+    shell.machine.run(f"{_GIT} commit --quiet --allow-empty --message=local; {_GIT} tag local")
     assert_refused(shell, "install", "a restore could not install it")
-    shell.machine.run(f"{_GIT} reset --quiet --hard HEAD~")
+    shell.machine.run(f"{_GIT} tag --delete local; {_GIT} reset --quiet --hard HEAD~")
 
 
 def install_with_interruptions(shell):
@@ -175,6 +175,8 @@ def install_with_interruptions(shell):
         shell.kill(install, when="test -e /etc/holdfast/set-up.env", given=f"stored\n{PASSWORDS}")
     )
     assert key != unconfirmed_key
+    # As if the first backup had been killed before it owned the storage.
+    shell.machine.run("mkdir -p /mnt/backup/{database,secrets,kept}")
     shell.kill(install, when="test -e /mnt/backup/owner", given=PASSWORDS)
     printed = shell.type_through("holdfast-machine install")
     for command in shell.left:
@@ -309,6 +311,7 @@ def restore_with_interruptions(shell, key):
     machine.run("systemctl restart postgresql@15-main")
     shell.kill(command, when="grep -q 'Declaring the loss' /run/output")
     shell.kill(command, when="systemctl -q is-active holdfast-relay@1")
+    assert "has had another owner" in type_arranged(shell, take_the_storage_back(), command)
     machine.run("echo '# edited' >> /etc/holdfast/settings.env")
     machine.sql("CREATE ROLE created_after_the_start")
     printed = shell.type_through("holdfast-machine restore")
@@ -324,19 +327,30 @@ def restore_with_interruptions(shell, key):
     return datetime.fromisoformat(re.search(r"is restored to (\S+)\. ", printed)[1])
 
 
+def take_the_storage_back():
+    """As after the old machine's take-over, and then one by hand on this machine."""
+    on_the_storage = edited("/mnt/backup/owner", "s/since/again since/")
+    return f"{on_the_storage}; mount --bind /run/edited /var/lib/holdfast-backup/owner"
+
+
 def check_guards_of_a_continued_restore(shell, command):
     machine = shell.machine
     started_by_hand = "cd /var/lib/holdfast-kept; mount -t tmpfs none hausbank; mkdir hausbank/.local"
     assert "would replace its data" in type_arranged(shell, started_by_hand, command)
-    # As after the old machine's take-over, and then one by hand on this machine.
-    taken_back = edited("/mnt/backup/owner", "s/since/again since/")
-    taken_back += "; mount --bind /run/edited /var/lib/holdfast-backup/owner"
-    assert "has had another owner" in type_arranged(shell, taken_back, command)
+    assert "has had another owner" in type_arranged(shell, take_the_storage_back(), command)
 
     log_files = machine.run("ls /mnt/backup/database/archive/holdfast/*/*/????????????????????????-*").split()
-    machine.run(f"mv {log_files[-3]} /root/log-file")
+    machine.run(f"mv {log_files[-2]} /root/log-file")
     assert "not replayed to its end" in shell.type(command, given="no\n", exit_code=1)
-    machine.run(f"mv /root/log-file {log_files[-3]}")
+    machine.run(f"mv /root/log-file {log_files[-2]}")
+
+    # Now the newest file is damaged, and the operator also names the commit to install.
+    machine.run(f"cp -p {log_files[-1]} /root/log-file; truncate --size=100 {log_files[-1]}")
+    machine.run("git -C /repository rev-parse --short HEAD > /etc/holdfast/commit")
+    printed = shell.type(command, given="no\n", exit_code=1)
+    assert "not replayed to its end" in printed
+    assert "that made the backup\ncommit " in printed
+    machine.run(f"mv /root/log-file {log_files[-1]}")
 
 
 def check_restored_files(shell):

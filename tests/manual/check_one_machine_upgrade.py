@@ -102,7 +102,10 @@ def test_a_machine_that_the_script_has_installed_upgrades(tmp_path):
         key = go_live(shell)
         assert "already runs" in shell.type(UPGRADE)
         release = publish_new_version(repository)
+        # The heartbeat service is down meanwhile.
+        shell.machine.run("sed -i s/:8099/:8098/ /etc/holdfast/backup.env")
         shell.open_page([PULL, UPGRADE, FINALIZE])
+        assert "the heartbeat service does not answer" in shell.type_through(UPGRADE)
         shell.type_the_rest()
         check_upgraded(shell, key, release)
         assert "has passed" in shell.type(f"{SCRIPT} rehearse", given=f"{key}\n")
@@ -175,9 +178,9 @@ def check_refusals(shell):
     machine.run(f"{git} reset --quiet --hard HEAD~")
 
     machine.run(f"{git} rm --quiet -r infra/postgres/migrations/versions")
-    machine.run(f"{git} commit --quiet --message=other; {git} tag other")
+    machine.run(f"{git} commit --quiet --message=other; {git} update-ref refs/remotes/origin/other HEAD")
     assert "lacks migration" in shell.type(UPGRADE, exit_code=1)
-    machine.run(f"{git} tag --delete other; {git} reset --quiet --hard HEAD~")
+    machine.run(f"{git} update-ref -d refs/remotes/origin/other; {git} reset --quiet --hard HEAD~")
 
     machine.run("mv /etc/holdfast/backup.recipients /root")
     assert "holdfast-backup-files.service failed" in shell.type(UPGRADE, exit_code=1)
@@ -194,6 +197,8 @@ def kill_at_the_migration(shell, key, release):
     assert read_archived_commit(shell, key) == release.commit
     assert shell.machine.run("cat /storage/release") == OLD_RELEASE
     assert read_environments(shell) == {OLD_ENVIRONMENT}
+    # As after an attempt with another commit. The next run must put this one back into the backup.
+    shell.machine.run("git -C /opt/holdfast/source rev-parse HEAD~ > /etc/holdfast/commit")
 
 
 def finish_the_upgrade(shell, key, release):
