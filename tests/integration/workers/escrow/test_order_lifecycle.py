@@ -433,12 +433,13 @@ def test_refunds_clawbacks_and_chargebacks_share_what_the_seller_received(harnes
         execute(harness, AddClawback(amount=7_201, **clawback))
     execute(harness, AddClawback(amount=3_000, **clawback))
     assert refusal(refund(harness, shop, order, 5_001)) == ("refund.rejected", "not_refundable")
-    assert the(refund(harness, shop, order, 1_000), "seller.debited").data["amount"] == 600
-    assert the(charged_back(harness, order), "seller.debited").data["amount"] == 3_600
+    assert the(refund(harness, shop, order, 1_000), "seller.debited").data["amount"] == 900
+    # The buyer still pays 70.00, of which the shop has 7.00 and the operators have taken 30.00.
+    assert the(charged_back(harness, order), "seller.debited").data["amount"] == 3_300
     assert available(harness, shop) == 9_000
     assert refusal(refund(harness, shop, order, 1)) == ("refund.rejected", "not_refundable")
     credited_again(harness, order)
-    assert available(harness, shop) == 12_600
+    assert available(harness, shop) == 12_300
 
 
 def test_a_chargeback_that_races_a_late_refund_takes_only_the_rest_and_stops_it(harness, clock):
