@@ -25,9 +25,12 @@ from tests.workflow_support.child_processes import wait_until
 _APPROVAL = re.compile(r"holdfast proposal approve \d+")
 
 
-def commands_of(page):
-    """Return a page's commands in their order, each on one line."""
-    blocks = re.findall(r"```console\n(.*?)```", (PAGES / page).read_text(encoding="utf-8"), re.DOTALL)
+def commands_of(page, heading=None):
+    """Return the commands of a page, or of one of its main sections, in their order and each on one line."""
+    text = (PAGES / page).read_text(encoding="utf-8")
+    if heading is not None:
+        text = text.split(f"\n## {heading}\n")[1].partition("\n## ")[0]
+    blocks = re.findall(r"```console\n(.*?)```", text, re.DOTALL)
     return re.findall(r"^ *\$ (.+)", re.sub(r"\\\n\s*", "", "".join(blocks)), re.MULTILINE)
 
 
@@ -37,7 +40,7 @@ class Site:
     def __init__(self, machine):
         self.machine, self.servers, self.folder = machine, machine.servers, machine.folder
         self.values, self._balance, self._statements = {}, Decimal(0), 0
-        self._owner = commands_of("backup.md")[0]
+        self._owner = commands_of("backup.md", "Recover from data loss")[0]
         self._ada = commands_under("Add the bank")[0]
 
     def run(self, command, shell=":", **options):

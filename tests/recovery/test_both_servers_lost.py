@@ -168,7 +168,8 @@ def rebuild_the_broker(site, shop):
 
 def recover(site, shop, lost, commands):
     doctor, first_report, republish, resend_events, resume_releases, resume_payouts = commands
-    _shell, replay, report, carry_over, import_payout, resume, status, audit = commands_of("backup.md")
+    recovery = commands_of("backup.md", "Recover from data loss")
+    _shell, replay, report, carry_over, import_payout, resume, status, audit, _override = recovery
     wait_until(lambda: site.sql("SELECT 1 FROM forgotten"), what="the loss is detected")
     site.as_owner(doctor, exit_code=1)
     assert [what for what, _ in site.findings() if what == "payments_in_doubt"], (
