@@ -43,6 +43,7 @@ RULES = (
 UNIT_TESTS = Path("tests/unit")
 # The tests of a/x.py are in a/test_x.py under UNIT_TESTS, and in these files.
 EXTRA_TESTS = {
+    "ledger/card_outlook.py": ["workers/escrow/notices/test_when_freezes_end.py"],
     "ledger/commission.py": ["ledger/test_named_fees.py"],
     "workers/escrow/clawbacks/decisions.py": ["ledger/test_named_fees.py"],
     "workers/escrow/holds/release_conditions.py": ["workers/escrow/holds/test_decisions.py"],
@@ -59,6 +60,8 @@ _OTHER_COMPARISON: dict[type[ast.cmpop], type[ast.cmpop]] = dict(_PAIRS) | {new:
 _PYTEST_OPTIONS = (
     *("-x", "-q", "--tb=native", "--assert=plain", "--noconftest", "--disable-plugin-autoload"),
     *("-p", "no:cacheprovider", "-p", "timeout", "-p", "hypothesispytest"),
+    "--override-ini=markers=release",
+    "-m=not release",
 )
 # A mutant is in an endless loop once it has used this multiple of the unchanged tests' CPU time, plus 1 s.
 _CPU_FACTOR = 5

@@ -9,9 +9,10 @@ from collections import Counter
 from itertools import filterfalse, product
 
 import pytest
+from msgspec import structs
 
 from ledger.card_cases import Case, CaseKind, CaseOutcome
-from ledger.card_outlook import Outlook, decide_kept
+from ledger.card_outlook import Outlook, decide_kept, find_fully_charged_sellers
 from ledger.card_totals import Share, Totals, decide_position, divide_chargeback
 from tests.unit.workers.escrow.notices import freezing_of_0_10_1
 from workers.escrow.notices.decisions import find_exposed_sellers, find_freezing
@@ -243,3 +244,27 @@ def test_kept_counts_a_return_only_when_the_freeze_ends():
     history = History().add("requested refund", "B", 10_00).add("partly returned", "A", 60_00, returned=20_00)
     assert (history.frozen(history.after(0, 2)), history.kept(history.after(0, 2))["A"]) == ({"A"}, 0)
     assert (history.frozen(history.after()), history.kept(history.after())["A"]) == (set(), 20_00)
+
+
+def test_a_return_counts_for_nothing_while_its_dispute_is_open():
+    history = History().add("partly returned", "A", 60_00, returned=20_00)
+    history.cases = [Case("case-0", CaseKind.DISPUTE, CaseOutcome.OPEN, 60_00, 0, (("A", 60_00),))]
+    assert (history.frozen(history.after()), history.kept(history.after())["A"]) == ({"A"}, 0)
+
+
+def test_the_reversal_of_a_won_dispute_is_no_part_of_a_return():
+    history = History().add("won", "A", 10_00).add("partly returned", "A", 50_00, returned=20_00)
+    assert (history.frozen(history.after()), history.kept(history.after())["A"]) == (set(), 30_00)
+
+
+def test_a_request_that_a_smaller_capture_has_paid_awaits_no_line():
+    history = History().add("partly returned", "A", 60_00, returned=20_00)
+    history.requested["B"] = 20_00
+    totals = structs.replace(history.after(), paid_minor=80_00)
+    assert (history.frozen(totals), history.kept(totals)) == (set(), {"A": 20_00, "B": 20_00})
+
+
+def test_nobody_is_fully_charged_while_a_chargeback_is_missing():
+    history = History().add("requested refund", "A", 60_00).add("lost", "B", 40_00)
+    assert find_fully_charged_sellers(history.after(1, 0), history.outlook) == set()
+    assert find_fully_charged_sellers(history.after(), history.outlook) == {"A", "B"}
