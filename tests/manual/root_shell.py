@@ -8,7 +8,7 @@ import sys
 from collections import deque
 from contextlib import contextmanager
 
-from tests.integration.holdfast.deploy.install_page import PAGES
+from tests.integration.holdfast.deploy.install_page import read_page
 from tests.manual.machine import CHECKOUT, ROOT, Machine
 
 SCRIPT = "/opt/holdfast/source/one-machine/holdfast-machine"
@@ -87,10 +87,7 @@ pg_createcluster --locale de_DE.UTF-8 --lc-messages C 15 main
 
 def read_commands(page, heading=""):
     """Return the commands of a page, or of one of its main sections, as they are printed."""
-    text = (PAGES / page).read_text(encoding="utf-8")
-    if heading:
-        text = text.split(f"\n## {heading}\n")[1].partition("\n## ")[0]
-    return _find_commands(text)
+    return _find_commands(read_page(page, heading))
 
 
 def _find_commands(text):

@@ -17,7 +17,7 @@ from holdfast.cli import app as cli
 from holdfast.deploy.urls import login_of
 from holdfast.sandbox.ports import remembered_ports
 from holdfast.sandbox.programs import find_broker
-from tests.integration.holdfast.deploy.install_page import PAGES, commands_under
+from tests.integration.holdfast.deploy.install_page import commands_under, read_page
 from tests.integration.holdfast.deploy.machine import PASSWORDS
 from tests.workflow_support import iso_files, outsider
 from tests.workflow_support.child_processes import wait_until
@@ -25,12 +25,9 @@ from tests.workflow_support.child_processes import wait_until
 _APPROVAL = re.compile(r"holdfast proposal approve \d+")
 
 
-def commands_of(page, heading=None):
+def commands_of(page, heading=""):
     """Return the commands of a page, or of one of its main sections, in their order and each on one line."""
-    text = (PAGES / page).read_text(encoding="utf-8")
-    if heading is not None:
-        text = text.split(f"\n## {heading}\n")[1].partition("\n## ")[0]
-    blocks = re.findall(r"```console\n(.*?)```", text, re.DOTALL)
+    blocks = re.findall(r"```console\n(.*?)```", read_page(page, heading), re.DOTALL)
     return re.findall(r"^ *\$ (.+)", re.sub(r"\\\n\s*", "", "".join(blocks)), re.MULTILINE)
 
 
