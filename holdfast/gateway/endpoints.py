@@ -25,7 +25,7 @@ from holdfast.gateway.problems import invalid, unauthorized, unavailable
 from holdfast.gateway.reads import ReadRoute
 from holdfast.gateway.references import References
 from holdfast.gateway.resources import Resource
-from holdfast.gateway.responses import cloud_event, json_response, rejection, respond
+from holdfast.gateway.responses import cloud_event, json_response, rejection, respond, respond_published
 from holdfast.gateway.routes import IDEMPOTENCY_HEADER, JSON_TYPE, POSTED
 from holdfast.gateway.sending import DATABASE_SECONDS, Sender
 from infra.failpoints import failpoint
@@ -63,6 +63,8 @@ _SCOPES: Final = {model.TYPE: model.shop_scopes() for model in POSTED.values()}
 _QUERY_THREADS: Final = 2
 
 Read = TypeVar("Read")
+# A message's events, and how far each had come before it was published.
+_Submitted = tuple[Sequence[Sent], Sequence[Progress]]
 
 
 class Gateway:
@@ -92,7 +94,7 @@ class Gateway:
         async with asyncio.timeout(DATABASE_SECONDS):
             await self._access.admit_bearer(bearer, scopes)
 
-        async def submit() -> tuple[Sequence[Sent], Sequence[Progress]]:
+        async def submit() -> _Submitted | None:
             messages.read_media_type(request, JSON_TYPE)
             event_id = messages.read_event_id(request)
             data = await messages.read_body(request, MAX_EVENT_BYTES)
@@ -100,13 +102,12 @@ class Gateway:
                 derived = await self._references.choose(bearer.shop_id, data) if model is OrderPaid else None
                 # The key may have been revoked while a slow client sent the body.
                 now = await self._access.admit_bearer(bearer, scopes)
-            return await self._sender.submit(
-                messages.sign_event(bearer, model.TYPE, event_id, data, now, reference=derived)
-            )
+            submission = messages.sign_event(bearer, model.TYPE, event_id, data, now, reference=derived)
+            return await self._submit(request, submission)
 
         self._request_rate.count(bearer.shop_id)
         with self._in_progress.one(bearer.shop_id):
-            return await self._await_answers(*await submit(), is_batch=False)
+            return await self._respond(await submit(), is_batch=False)
 
     async def post_link(self, request: Request) -> Response:
         """Request a link to the seller page, and return its URL."""
@@ -140,14 +141,14 @@ class Gateway:
         media_type = messages.read_media_type(request, SINGLE_CONTENT_TYPE, BATCH_CONTENT_TYPE)
         with ExitStack() as in_progress:
 
-            async def submit() -> tuple[Sequence[Sent], Sequence[Progress]]:
+            async def submit() -> _Submitted | None:
                 with self._signed_bodies.one() as count:
                     body = await messages.read_body(request, MAX_BODY_BYTES, count)
                     submission = await self._verify(request, body, media_type)
                     in_progress.enter_context(self._in_progress.one(submission.events[0].shop_id))
-                    return await self._sender.submit(submission)
+                    return await self._submit(request, submission)
 
-            return await self._await_answers(*await submit(), is_batch=media_type == BATCH_CONTENT_TYPE)
+            return await self._respond(await submit(), is_batch=media_type == BATCH_CONTENT_TYPE)
 
     async def get_answer(self, model: type[Question], request: Request) -> Response:
         """Answer a query from the read model, without storing the query or its answer."""
@@ -208,9 +209,18 @@ class Gateway:
         message = Outgoing(INBOUND_EXCHANGE, first.type, body, media_type, headers=headers)
         return Submission(message, messages.validate_events(envelopes, media_type))
 
-    async def _await_answers(
-        self, sent: Sequence[Sent], known: Sequence[Progress], *, is_batch: bool
-    ) -> Response:
+    async def _submit(self, request: Request, submission: Submission) -> _Submitted | None:
+        """Publish a message; return what is needed to wait for its answers, unless the shop wants none."""
+        if messages.prefers_async(request):
+            # Also a repeat, so that a worker sends its answer to the shop again.
+            await self._sender.publish(submission)
+            return None
+        return await self._sender.submit(submission)
+
+    async def _respond(self, submitted: _Submitted | None, *, is_batch: bool) -> Response:
+        if submitted is None:
+            return respond_published()
+        sent, known = submitted
         progress = await self._sender.wait(sent, known)
         failpoint("api: before response")
         return respond(sent, known, progress, is_batch=is_batch)

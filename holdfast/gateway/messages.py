@@ -18,7 +18,7 @@ from starlette.requests import Request
 from holdfast.gateway.answers import Sent, sent_of
 from holdfast.gateway.lenient import normalize
 from holdfast.gateway.problems import Problem, invalid
-from holdfast.gateway.routes import IDEMPOTENCY_HEADER, IDEMPOTENCY_KEY_PATTERN
+from holdfast.gateway.routes import IDEMPOTENCY_HEADER, IDEMPOTENCY_KEY_PATTERN, PREFER_HEADER, RESPOND_ASYNC
 from infra.crypto.bearer_keys import BearerKey
 from infra.crypto.signatures import sign_v1a
 from infra.messaging.ingress import InboundEvent
@@ -86,6 +86,12 @@ def read_event_id(request: Request) -> str:
         )
     [key] = given
     return key if _EVENT_ID.fullmatch(key) else hashlib.sha256(key.encode()).hexdigest()
+
+
+def prefers_async(request: Request) -> bool:
+    """Return whether the shop asks for a response that does not wait for the event's answer."""
+    preferences = ",".join(request.headers.getlist(PREFER_HEADER)).split(",")
+    return any(preference.partition(";")[0].strip().lower() == RESPOND_ASYNC for preference in preferences)
 
 
 def read_query(request: Request, model: type[Query], **defaults: str) -> Query:

@@ -11,6 +11,7 @@ from holdfast.gateway.problems import PROBLEM_TYPE
 from holdfast.gateway.reads import READS, ReadRoute
 from holdfast.gateway.resources import OrderDetails, Resource
 from holdfast.gateway.routes import (
+    APPLIED_HEADER,
     EVENTS_PATH,
     IDEMPOTENCY_HEADER,
     IDEMPOTENCY_KEY_PATTERN,
@@ -19,8 +20,10 @@ from holdfast.gateway.routes import (
     LINKS_PATH,
     OPENAPI_PATH,
     POSTED,
+    PREFER_HEADER,
     QUERIED,
     REPLAYED_HEADER,
+    RESPOND_ASYNC,
 )
 from schemas.answers import ANSWERS, OrderStatusReported
 from schemas.envelope import (
@@ -92,6 +95,22 @@ _REPLAYED: Final = {
 }
 _HEADERS_OF: Final = {"422": _REPLAYED, "429": _RETRY_AFTER, "503": _RETRY_AFTER}
 _TEXT: Final = {"type": "string"}
+_PREFER: Final = {
+    "name": PREFER_HEADER,
+    "in": "header",
+    "required": False,
+    "description": (
+        f"With `{RESPOND_ASYNC}`, the response is 202 as soon as the broker has the event. Its answer then"
+        " comes with the shop's other events."
+    ),
+    "schema": _TEXT,
+}
+_APPLIED: Final = {
+    APPLIED_HEADER: {
+        "description": f"Present if the request has `{PREFER_HEADER}: {RESPOND_ASYNC}`.",
+        "schema": {"type": "string", "enum": [RESPOND_ASYNC]},
+    }
+}
 
 
 def openapi_document() -> dict[str, Any]:
@@ -169,8 +188,11 @@ def _responses_to_a_post(description: str, schema: JsonSchema, example: object) 
     return {
         "200": {"description": description, "headers": _REPLAYED, **_content(JSON_TYPE, schema, example)},
         "202": {
-            "description": "The event is stored but not answered yet. Send the same request again.",
-            "headers": _RETRY_AFTER,
+            "description": (
+                "The event is stored but not answered yet. To get its answer, send the same request again,"
+                f" without `{PREFER_HEADER}`."
+            ),
+            "headers": _RETRY_AFTER | _APPLIED,
             **_content(JSON_TYPE, _ref("NotAnswered")),
         },
         **_problems(_PROBLEMS),
@@ -202,7 +224,7 @@ def _posted(model: type[EventData]) -> JsonSchema:
         "operationId": type_.replace(".", "_"),
         "tags": ["requests"],
         **_describe(model),
-        "parameters": [key],
+        "parameters": [key, _PREFER],
         "requestBody": {"required": True, **_content(JSON_TYPE, _ref(_name(type_)), EXAMPLES[type_])},
         "responses": responses,
     }
@@ -314,7 +336,7 @@ def _signed() -> JsonSchema:
             f" {SIGNATURE_SECONDS} seconds. It needs no API key."
         ),
         "security": [],
-        "parameters": _signature_headers("`v1a,<base64>` (Ed25519)"),
+        "parameters": [*_signature_headers("`v1a,<base64>` (Ed25519)"), _PREFER],
         "requestBody": {"required": True, "content": content},
         "responses": _responses_to_a_post(
             "For one event, the same as its own path returns. For a batch, all answers and rejections.",

@@ -11,7 +11,7 @@ from starlette.responses import Response
 
 from holdfast.gateway.answers import Progress, Sent
 from holdfast.gateway.problems import NO_STORE, Problem
-from holdfast.gateway.routes import JSON_TYPE, REPLAYED_HEADER
+from holdfast.gateway.routes import APPLIED_HEADER, JSON_TYPE, REPLAYED_HEADER, RESPOND_ASYNC
 from infra.messaging.outbox import StoredEvent
 from schemas.answers import KEPT_DAYS
 from schemas.envelope import OwnEvent
@@ -20,6 +20,7 @@ from schemas.questions import Question
 from schemas.reasons import Reason
 
 _NOT_ANSWERED: Final = {"detail": "accepted but not answered yet; send the same request again for the answer"}
+_PUBLISHED: Final = {"detail": "accepted; the answer will come with the shop's other events"}
 
 
 def json_response(document: object, headers: Mapping[str, str] | None = None) -> Response:
@@ -53,6 +54,12 @@ def replay_headers(known: Sequence[Progress], progress: Sequence[Progress]) -> d
     pairs = zip(known, progress, strict=True)
     is_replayed = all(before.is_received or after.is_repeat for before, after in pairs)
     return {REPLAYED_HEADER: "true"} if is_replayed else {}
+
+
+def respond_published() -> Response:
+    """Respond to `Prefer: respond-async`, once the broker has confirmed the message."""
+    headers = NO_STORE | {APPLIED_HEADER: RESPOND_ASYNC}
+    return Response(encode(_PUBLISHED), HTTPStatus.ACCEPTED, headers, JSON_TYPE)
 
 
 def respond(

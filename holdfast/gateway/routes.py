@@ -19,6 +19,10 @@ LINKS_PATH: Final = "/v1/seller-links"
 OPENAPI_PATH: Final = "/v1/openapi.json"
 IDEMPOTENCY_HEADER: Final = "Idempotency-Key"
 REPLAYED_HEADER: Final = "Idempotent-Replayed"
+# RFC 7240
+PREFER_HEADER: Final = "Prefer"
+APPLIED_HEADER: Final = "Preference-Applied"
+RESPOND_ASYNC: Final = "respond-async"
 IDEMPOTENCY_KEY_PATTERN: Final = r"^[ -~]{1,255}$"
 JSON_TYPE: Final = "application/json"
 

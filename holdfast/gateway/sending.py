@@ -39,18 +39,21 @@ class Sender:
         async with asyncio.timeout(DATABASE_SECONDS):
             progress = await self._answers.find(sent)
         refuse_expired(sent, progress)
-        if all(one.is_received for one in progress):
-            return sent, progress
+        if not all(known.is_received for known in progress):
+            await self.publish(submission)
+        return sent, progress
+
+    async def publish(self, submission: Submission) -> None:
+        """Publish the message; raises `Problem` unless the broker confirms it."""
         failpoint("api: before publish")
         try:
             async with asyncio.timeout(self._settings.publish_timeout_seconds):
-                outcome = await self._publishers[sent[0].type].submit(submission.message)
+                outcome = await self._publishers[submission.events[0].type].submit(submission.message)
         except TimeoutError:
             outcome = PublishOutcome.UNKNOWN
         if outcome is not PublishOutcome.CONFIRMED:
             raise unavailable("the broker did not confirm the event, which may or may not take effect")
         failpoint("api: confirmed")
-        return sent, progress
 
     async def wait(self, sent: Sequence[Sent], known: Sequence[Progress]) -> list[Progress]:
         """Return the events' progress once all are answered, or after `api_wait_seconds`."""
