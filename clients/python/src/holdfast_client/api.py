@@ -1,9 +1,10 @@
-"""Posts a signed event to the HTTP API, and returns its answer."""
+"""Posts signed events to the HTTP API."""
 
 import ipaddress
 import ssl
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from http import HTTPStatus
 from typing import Any
 
@@ -20,11 +21,13 @@ from holdfast_client.urls import check_login, malformed
 _LONGEST_ATTEMPT_SECONDS = 30
 _SHORTEST_ATTEMPT_SECONDS = 1
 _CONNECT_SECONDS = 5
-_REPEATED = (HTTPStatus.ACCEPTED, HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS)
+_TRY_LATER = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS)
 _NO_ANSWER_ADVICE = (
     "Holdfast may still act on it: send it again with that event_id. `holdfast doctor` shows whether a"
     " worker is stopped or behind"
 )
+
+_Sign = Callable[[Outgoing], dict[str, str]]
 
 
 class Api:
@@ -48,31 +51,47 @@ class Api:
             )
         )
 
-    def request(self, event: Outgoing, sign: Callable[[Outgoing], dict[str, str]], deadline: float) -> Event:
-        """Post the same body, newly signed, until it is answered or `time.monotonic` reaches the deadline."""
-        may_be_accepted, problem, back_off = False, "", pauses()
-        while True:
-            pause = next(back_off)
+    def request(self, event: Outgoing, sign: _Sign, deadline: float) -> Event:
+        """Post an event until it is answered, or `time.monotonic` reaches the deadline."""
+        response = self._send(event, sign, deadline, wants_answer=True)
+        return self._read_answer(event, response)
+
+    def publish(self, event: Outgoing, sign: _Sign, deadline: float) -> None:
+        """Post an event until the broker has confirmed it, or `time.monotonic` reaches the deadline."""
+        response = self._send(event, sign, deadline, wants_answer=False)
+        if response.status_code == HTTPStatus.ACCEPTED and "detail" in _document(response):
+            return
+        # An API before 0.11 ignores the preference, and may respond with the answer.
+        with suppress(Rejected):
+            self._read_answer(event, response)
+
+    def _send(self, event: Outgoing, sign: _Sign, deadline: float, *, wants_answer: bool) -> httpx.Response:
+        """Post the same body, newly signed, until a response is final."""
+        preference = {} if wants_answer else {"Prefer": "respond-async"}
+        may_be_accepted = False
+        problem = ""
+        for back_off in pauses():
+            pause = back_off
             try:
-                response = self._post(event.body, sign(event), deadline)
+                response = self._post(event.body, sign(event) | preference, deadline)
             except httpx.RequestError as error:
                 may_be_accepted |= isinstance(error, httpx.ReadTimeout)
                 problem = f"{self._place} is unavailable: {error!r}"
                 self._outage.failed(problem)
             else:
-                if response.status_code not in _REPEATED and not response.is_server_error:
-                    self._outage.succeeded(self._place)
-                    return self._read_answer(event, response)
-                if response.status_code == HTTPStatus.ACCEPTED:
-                    may_be_accepted = True
-                else:
+                if response.status_code in _TRY_LATER or response.is_server_error:
                     problem = f"{self._place} is unavailable: {_describe(response)}"
                     self._outage.failed(problem)
-                pause = max(pause, _retry_after(response))
+                elif response.status_code == HTTPStatus.ACCEPTED and wants_answer:
+                    may_be_accepted = True
+                else:
+                    self._outage.succeeded(self._place)
+                    return response
+                pause = max(back_off, _retry_after(response))
             if time.monotonic() + pause > deadline:
                 break
             time.sleep(pause)
-        if may_be_accepted:
+        if may_be_accepted and wants_answer:
             raise NoAnswer(event.id, self._timeout_seconds, _NO_ANSWER_ADVICE)
         unavailable = Unavailable(problem)
         unavailable.event_id = event.id
@@ -82,12 +101,12 @@ class Api:
         if (http := self._http.pop()) is not None:
             http.close()
 
-    def _post(self, body: bytes, signature: dict[str, str], deadline: float) -> httpx.Response:
+    def _post(self, body: bytes, headers: dict[str, str], deadline: float) -> httpx.Response:
         seconds = min(max(deadline - time.monotonic(), _SHORTEST_ATTEMPT_SECONDS), _LONGEST_ATTEMPT_SECONDS)
         return self._http.get().post(
             self._url,
             content=body,
-            headers=signature | {"Content-Type": CONTENT_TYPE},
+            headers=headers | {"Content-Type": CONTENT_TYPE},
             timeout=httpx.Timeout(seconds, connect=min(seconds, _CONNECT_SECONDS)),
         )
 

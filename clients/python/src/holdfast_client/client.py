@@ -107,7 +107,7 @@ class Client:
         """
         file = ShopFile.read(path)
         client = cls(
-            file.broker_url,
+            file.require_broker_url(),
             shop=file.shop,
             key=file.find_key() if key is None else key,
             holdfast_keys=file.path,

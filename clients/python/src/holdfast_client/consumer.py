@@ -66,7 +66,7 @@ class Consumer:
     def from_file(cls, path: StrPath, *, prefetch: int = _PREFETCH) -> Self:
         """Return the consumer for the file that `holdfast shop create` writes; see the constructor."""
         file = ShopFile.read(path)
-        return cls(file.broker_url, shop=file.shop, holdfast_keys=file.path, prefetch=prefetch)
+        return cls(file.require_broker_url(), shop=file.shop, holdfast_keys=file.path, prefetch=prefetch)
 
     def run(self, handle: Callable[[AnyEvent], object]) -> None:
         """

@@ -24,6 +24,8 @@ _HMAC_PREFIX = "whsec_"
 _HMAC_BYTES = range(24, 65)
 _SEED_BYTES = 32
 _SHOP_ID = re.compile(r"[a-z0-9-]{1,64}")
+# The seed is in base64 or base64url, with or without its padding.
+_API_KEY = re.compile(r"hf_(?P<shop>[a-z0-9-]{1,64})_(?P<seed>[\w+/-]{43})=?", re.ASCII)
 # No encoding of a key has a dot, and JSON or a URL with a login has one of the excluded characters.
 _PATH_WITH_SUFFIX = re.compile(r'[^{"@=\n]*\.[a-z]{2,8}(-key)?')
 _SHORT_NAME = re.compile(r"[\w.-]{1,24}")
@@ -31,7 +33,11 @@ _NOT_SHOWN = "the given path, which is not shown because it may be a secret"
 
 
 class SigningKey:
-    """A shop's key: a base64 Ed25519 seed of 32 bytes, or an HMAC secret as `whsec_<base64>`."""
+    """
+    A shop's key: a base64 Ed25519 seed of 32 bytes, or an HMAC secret as `whsec_<base64>`.
+
+    An API key, `hf_<shop>_<seed>`, is such a seed too. It then signs, and is never sent.
+    """
 
     def __init__(self, text: str) -> None:
         """
@@ -41,13 +47,18 @@ class SigningKey:
             BadKey: the text is not a key in a supported format.
         """
         text = text.strip()
+        if api_key := _API_KEY.fullmatch(text):
+            text = api_key["seed"].replace("-", "+").replace("_", "/") + "="
         is_hmac = text.startswith(_HMAC_PREFIX)
         try:
             raw = base64.b64decode(text.removeprefix(_HMAC_PREFIX), validate=True)
         except ValueError:
             raw = b""
         if len(raw) not in (_HMAC_BYTES if is_hmac else (_SEED_BYTES,)):
-            raise BadKey("a signing key is 32 bytes in base64, or whsec_ and 24 to 64 bytes in base64")
+            raise BadKey(
+                "a signing key is 32 bytes in base64, an API key (hf_...), or whsec_ and 24 to 64 bytes in"
+                " base64"
+            )
         self._key = raw if is_hmac else Ed25519PrivateKey.from_private_bytes(raw)
 
     @classmethod
@@ -103,10 +114,10 @@ def generate_api_key(shop: str, path: StrPath) -> str:
     seed = base64.urlsafe_b64encode(Ed25519PrivateKey.generate().private_bytes_raw()).rstrip(b"=")
     _create(path, prefix.encode() + seed)
     stored = _read(path, "choose another file").decode("utf-8-sig", errors="replace").strip()
-    if not re.fullmatch(prefix + r"[\w+/-]{43}=?", stored, re.ASCII):
+    api_key = _API_KEY.fullmatch(stored)
+    if api_key is None or api_key["shop"] != shop:
         raise BadKey(f"{path} exists, and holds no API key of the shop {shop}")
-    standard_base64 = stored.removeprefix(prefix).rstrip("=").replace("-", "+").replace("_", "/") + "="
-    return SigningKey(standard_base64).public_key
+    return SigningKey(stored).public_key
 
 
 def _create(path: StrPath, line: bytes) -> None:

@@ -27,7 +27,7 @@ _REQUEST_THREADS = 64
 
 class Publisher:
     """
-    Signs and sends one shop's events. It never reads the shop's queue, and stores nothing.
+    Signs one shop's events, and sends them over AMQP or HTTPS. It reads no queue, and stores nothing.
 
     Threads may share it, and a forked process reconnects by itself. Each method that waits has a twin for
     asyncio, whose name ends in `_async`.
@@ -35,7 +35,7 @@ class Publisher:
 
     def __init__(
         self,
-        broker_url: str,
+        broker_url: str | None,
         *,
         shop: str,
         key: SigningKey | StrPath,
@@ -50,7 +50,8 @@ class Publisher:
 
         Args:
             broker_url: `amqp://` or `amqps://`, with the shop's broker user; `?cacertfile=FILE` names the
-                certificate authorities to trust instead of the system's.
+                certificate authorities to trust instead of the system's. With None, all events go to
+                `api_url`.
             shop: the shop's id.
             key: a `SigningKey`, or the path of its file, which is read only once.
             holdfast_keys: the file from `holdfast keys public --json`; it may be replaced while running.
@@ -60,12 +61,14 @@ class Publisher:
             timeout_seconds: how long each call keeps trying.
 
         Raises:
-            BadKey: a key file is missing or malformed.
-            ValueError: the shop's id, a URL or `cacertfile` is unusable.
+            BadKey: a key file is missing or malformed, or there is no broker and the key is an HMAC secret.
+            ValueError: the shop's id, a URL or `cacertfile` is unusable, or both URLs are missing.
         """
         self._sender = Sender(shop, key, holdfast_keys, partial(derive_reference, reference_prefix, shop))
-        self._broker = Broker(broker_url, timeout_seconds=timeout_seconds)
+        self._broker = None if broker_url is None else Broker(broker_url, timeout_seconds=timeout_seconds)
         self._api = Api(api_url, timeout_seconds=timeout_seconds) if api_url else None
+        if self._broker is None:
+            self._require_api("a shop without broker_url")
         self._page_url = page_url
         self._timeout_seconds = timeout_seconds
         # Not the loop's own executor, and one for each server: slow answers must not delay a checkout.
@@ -87,19 +90,25 @@ class Publisher:
 
         Args:
             path: the shop's file, such as `acme.holdfast.json`.
-            key: a `SigningKey` or a path; by default the file's own key or, as in production, `SHOP.key` in
-                the file's folder.
+            key: a `SigningKey` or a path; by default the file's own key or, as in production, `SHOP.key` or
+                `SHOP.api-key` in the file's folder.
             api_url: by default the file's.
             page_url: by default the file's.
             timeout_seconds: how long each call keeps trying.
         """
         file = ShopFile.read(path)
+        api_url = api_url or file.api_url
+        if file.broker_url is None and not api_url:
+            raise BadKey(
+                f"{file.path} has neither broker_url nor api_url: add the HTTP API's address, such as"
+                ' "api_url": "https://escrow.example.com"'
+            )
         return cls(
             file.broker_url,
             shop=file.shop,
             key=file.find_key() if key is None else key,
             holdfast_keys=file.path,
-            api_url=api_url or file.api_url,
+            api_url=api_url,
             page_url=page_url or file.page_url,
             reference_prefix=file.reference_prefix,
             timeout_seconds=timeout_seconds,
@@ -122,7 +131,8 @@ class Publisher:
         for threads in (self._publish_thread.pop(), self._request_threads.pop()):
             if threads is not None:
                 threads.shutdown()
-        self._broker.close()
+        if self._broker is not None:
+            self._broker.close()
         if self._api is not None:
             self._api.close()
 
@@ -144,10 +154,11 @@ class Publisher:
         event_id: Id | None = None,
     ) -> str:
         """
-        Publish an event; return its id once the broker has confirmed it. The answer goes to the `Consumer`.
+        Publish an event; return its id once the broker has confirmed it. The answer goes to your handler.
 
-        No answer comes if Holdfast does not accept the key, which the broker cannot know. Nor does one come
-        if the id that it would name, such as `order_id`, is missing or malformed; that is logged as an error.
+        Over AMQP, no answer comes if Holdfast does not accept the key, which the broker cannot know. Nor does
+        one come if the id that it would name, such as `order_id`, is missing or malformed; that is logged as
+        an error. Over HTTPS, the API checks both, and this raises instead.
 
         Args:
             type_: an inbound event type, such as `order.paid`.
@@ -158,7 +169,8 @@ class Publisher:
         Raises:
             ValueError: the event is too large, has a malformed `event_id` or a secret in `data`, or lacks a
                 `bank_reference` that cannot be derived.
-            Refused: the broker does not let this user publish it.
+            InvalidData: only over HTTPS: the event violates its schema, so no answer will come.
+            Refused: the broker does not let this user publish it, or the API does not accept the key.
             Unavailable: there was no confirmation in time.
         """
         return self._publish(self._sender.encode(type_, data, secrets, event_id), self._deadline())
@@ -172,7 +184,7 @@ class Publisher:
         event_id: Id | None = None,
     ) -> AnyEvent:
         """
-        Send an event through the HTTP API, and return its answer, which the `Consumer` receives too.
+        Send an event through the HTTP API, and return its answer, which your handler receives too.
 
         The arguments are those of `publish`. For a withdrawal the answer may be `withdrawal.pending`, and for
         a delivery it is the first hold's.
@@ -240,20 +252,27 @@ class Publisher:
         return time.monotonic() + self._timeout_seconds
 
     def _publish(self, event: Outgoing, deadline: float) -> str:
-        return self._sender.publish(event, self._broker, deadline)
+        if self._broker is not None:
+            return self._sender.publish(event, self._broker, deadline)
+        self._require_api("a shop without broker_url").publish(event, self._sender.sign, deadline)
+        return event.id
 
     def _request(self, event: Outgoing, deadline: float) -> AnyEvent:
+        return cast("AnyEvent", self._require_api("an answer").request(event, self._sender.sign, deadline))
+
+    def _require_api(self, needed_for: str) -> Api:
         if self._api is None:
             raise ValueError(
-                "an answer needs the HTTP API's address: add api_url to the shop's file, or pass it to the"
-                " Publisher. Nothing was sent"
+                f"{needed_for} needs the HTTP API's address: add api_url to the shop's file, or pass it to"
+                " the Publisher. Nothing was sent"
             )
         if self._sender.key.is_hmac:
             raise BadKey(
-                "an answer needs an Ed25519 key, because the HTTP API cannot verify an HMAC secret: create"
-                " one with `python -m holdfast_client keygen`, and have it registered. Nothing was sent"
+                f"{needed_for} needs an Ed25519 key, because the HTTP API cannot verify an HMAC secret:"
+                " create one with `python -m holdfast_client keygen`, and have it registered. Nothing was"
+                " sent"
             )
-        return cast("AnyEvent", self._api.request(event, self._sender.sign, deadline))
+        return self._api
 
     async def _in_thread(
         self,

@@ -12,8 +12,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from holdfast_client import BadKey, NoAnswer, Publisher, Refused, SigningKey, Unavailable
-from holdfast_client.keys import HoldfastKeys
+from holdfast_client import BadKey, NoAnswer, Publisher, Refused, SigningKey, Unavailable, generate_key
+from holdfast_client.keys import HoldfastKeys, generate_api_key
 
 KEY = SigningKey(base64.b64encode(bytes([7]) * 32).decode())
 ANSWER = {"id": "a-1", "type": "order.closed", "data": {}}
@@ -60,7 +60,9 @@ def connect(api, tmp_path, monkeypatch):
     (tmp_path / "keys.json").write_text(json.dumps({"keys": jwks}))
     options = {"shop": "acme", "key": KEY, "holdfast_keys": tmp_path / "keys.json", "api_url": api.url}
     with ExitStack() as leaving:
-        yield lambda **changes: leaving.enter_context(Publisher("amqp://unused.invalid", **options | changes))
+        yield lambda broker_url="amqp://unused.invalid", **changes: leaving.enter_context(
+            Publisher(broker_url, **options | changes)
+        )
 
 
 @pytest.mark.system
@@ -98,6 +100,71 @@ def test_response_of_another_server_is_no_answer(response, api, connect):
     api.responses = [response]
     with pytest.raises(Refused, match="check api_url"):
         connect().request(*CANCEL)
+
+
+@pytest.mark.parametrize(
+    "response",
+    [
+        (202, {"detail": "accepted"}),
+        # An older API ignores the preference.
+        (200, ANSWER),
+        (422, {"event": ANSWER | {"type": "cancellation.rejected", "data": {"reason": "unknown_order"}}}),
+    ],
+)
+def test_publish_without_a_broker_returns_once_the_api_has_the_event(response, api, connect):
+    api.responses = [(503, {}), response]
+    assert connect(broker_url=None).publish(*CANCEL, event_id="e-1") == "e-1"
+    assert [headers["prefer"] for _, headers, _ in api.requests] == ["respond-async"] * 2
+
+
+@pytest.mark.parametrize("response", [(200, "<html>"), (202, ""), (204, ""), (301, ""), (422, "<html>")])
+def test_response_of_another_server_is_no_confirmation(response, api, connect):
+    api.responses = [response]
+    with pytest.raises(Refused, match="check api_url"):
+        connect(broker_url=None).publish(*CANCEL)
+
+
+def test_publish_without_a_broker_names_its_event_when_the_api_is_unavailable(api, connect):
+    api.responses = [NO_RESPONSE]
+    with pytest.raises(Unavailable) as error:
+        connect(broker_url=None, timeout_seconds=0).publish(*CANCEL, event_id="e-1")
+    assert error.value.event_id == "e-1"
+
+
+def test_publisher_without_a_broker_needs_an_address_and_an_ed25519_key_at_once(connect):
+    with pytest.raises(ValueError, match="api_url"):
+        connect(broker_url=None, api_url=None)
+    with pytest.raises(BadKey, match="Ed25519"):
+        connect(broker_url=None, key=SigningKey("whsec_" + "A" * 32))
+
+
+@pytest.mark.usefixtures("connect")
+@pytest.mark.parametrize(
+    ("broker", "files", "expected"),
+    [
+        ({}, ["acme.key"], "acme.key"),
+        ({}, ["acme.key", "acme.api-key"], "acme.api-key"),
+        ({"broker_url": "amqp://unused.invalid"}, ["acme.api-key"], "acme.api-key"),
+        ({"broker_url": "amqp://unused.invalid"}, ["acme.key", "acme.api-key"], "acme.key"),
+    ],
+)
+def test_the_key_beside_the_shops_file_signs_and_is_never_sent(broker, files, expected, api, tmp_path):
+    shop_file = tmp_path / "acme.holdfast.json"
+    keys = json.loads((tmp_path / "keys.json").read_text())
+    shop_file.write_text(json.dumps({"shop": "acme", "api_url": api.url} | broker | keys))
+    with pytest.raises(BadKey, match="keygen " + ("/" if broker else "--bearer acme")):
+        Publisher.from_file(shop_file)
+    for name in files:
+        if name.endswith("api-key"):
+            generate_api_key("acme", tmp_path / name)
+        else:
+            generate_key(tmp_path / name)
+    with Publisher.from_file(shop_file) as publisher:
+        publisher.request(*CANCEL, event_id="e-1")
+    [(_, headers, body)] = api.requests
+    signed = SigningKey.from_file(tmp_path / expected).sign("e-1", int(headers["webhook-timestamp"]), body)
+    assert headers["webhook-signature"] == signed["webhook-signature"]
+    assert "authorization" not in headers
 
 
 def test_request_without_an_address_or_with_an_hmac_secret_sends_nothing(api, connect):
