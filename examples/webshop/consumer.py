@@ -1,4 +1,9 @@
-"""Handles Holdfast's events: keeps the books, records answers and lists shipments. Run any number."""
+"""
+Handles Holdfast's events: keeps the books, records answers and lists shipments.
+
+If the shop's file has a `broker_url`, run any number of this module. Otherwise `web.py` gets the events as
+webhooks, and passes them to the same `handle`.
+"""
 
 import logging
 import os
@@ -22,7 +27,7 @@ def handle(engine: Engine, event: Event) -> None:
         keep_books(db, event)
         rejection = event.data["reason"] if event.type.endswith(".rejected") else None
         if event.answer_to:
-            outbox.record_answer(db, event.answer_to, rejection)
+            outbox.record_answer(db, event.answer_to, rejection, outbox.time_of(event))
         if rejection or "warning" in event.data:
             log.warning("%s: %s", event.type, event.data)
         if event.type == "order.held":

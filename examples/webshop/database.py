@@ -55,6 +55,8 @@ outbox = Table(
     Column("send_at", Double),
     # "accepted", or the reason of a final rejection.
     Column("answer", Text),
+    # Unix time of that answer, by Holdfast's clock. Only `resend.py` reads it.
+    Column("answered_at", Double),
     Index("outbox_due", "send_at", postgresql_where=text("send_at IS NOT NULL")),
 )
 handled_events = Table("handled_events", metadata, Column("event_id", Text, primary_key=True))

@@ -1,7 +1,7 @@
 """
 Events for Holdfast. Each is stored in the transaction that causes it, and published until it is answered.
 
-So a checkout needs no broker, and a crash loses nothing. Holdfast ignores a repeat with the same event id.
+So a checkout works while Holdfast is down, and a crash loses nothing. A repeat with the same id is harmless.
 """
 
 import logging
@@ -9,12 +9,13 @@ import re
 import threading
 import time
 import uuid
+from datetime import datetime
 from typing import Any
 
 from sqlalchemy import Connection, Engine, Row, select
 
 from examples.webshop.database import insert_new, outbox
-from holdfast_client import Publisher
+from holdfast_client import Event, InvalidData, Publisher
 
 ACCEPTED = "accepted"
 NOTICE = "notice.reported"
@@ -58,14 +59,18 @@ def is_accepted(db: Connection, type_: str, id_: str) -> bool:
     return event is not None and event.answer == ACCEPTED
 
 
-def record_answer(db: Connection, event_id: str, rejection: str | None) -> None:
+def time_of(answer: Event) -> float:
+    return datetime.fromisoformat(answer.envelope["time"]).timestamp()
+
+
+def record_answer(db: Connection, event_id: str, rejection: str | None, answered_at: float) -> None:
     sent = db.execute(outbox.select().filter_by(event_id=event_id, answer=None)).first()
     if sent is None:
         return
     if rejection and _should_retry(db, sent, rejection):
         change = as_new(delay_seconds=RETRY_SECONDS)
     else:
-        change = {"answer": rejection or ACCEPTED, "send_at": None}
+        change = {"answer": rejection or ACCEPTED, "answered_at": answered_at, "send_at": None}
     db.execute(outbox.update().filter_by(event_id=event_id).values(change))
 
 
@@ -93,6 +98,12 @@ def publish_due(engine: Engine, publisher: Publisher) -> int:
     for event in due:
         try:
             publisher.publish(event.type, event.data, event_id=event.event_id)
+        except InvalidData as error:
+            # Over HTTPS, this is the only answer. Over AMQP, it comes to the handler as a rejection.
+            log.warning("Holdfast refuses %s: %s", event.key, error)
+            with engine.begin() as db:
+                record_answer(db, event.event_id, "invalid_data", time.time())
+            continue
         except Exception:
             # The others must still go. This one is due again when its lease ends.
             log.exception("Cannot publish %s; it stays in the outbox", event.key)

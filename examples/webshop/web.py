@@ -6,10 +6,12 @@ import os
 import threading
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
+from pathlib import Path
 
 import uvicorn
 from pydantic import ValidationError
 from sqlalchemy import Connection, Engine, Row, func, select
+from standardwebhooks import Webhook, WebhookVerificationError
 from starlette.applications import Starlette
 from starlette.concurrency import run_in_threadpool
 from starlette.exceptions import HTTPException
@@ -17,11 +19,11 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse
 from starlette.routing import Route
 
-from examples.webshop import after_sales, cards, outbox, providers, shipping
+from examples.webshop import after_sales, cards, consumer, outbox, providers, shipping
 from examples.webshop.after_sales import PARTS, SOME_PARTS, Complaint
 from examples.webshop.checkout import Cart, ask_where_to_pay, place_order
 from examples.webshop.database import ACCOUNTS, connect, entries, lock_order
-from holdfast_client import HoldfastError, Publisher, adyen_notice, stripe_notice
+from holdfast_client import Event, HoldfastError, Publisher, adyen_notice, stripe_notice
 
 ERRORS = {ValidationError: 400, json.JSONDecodeError: 400, outbox.Conflict: 409}
 
@@ -103,6 +105,20 @@ def link_to_payouts(db: Connection, request: Request, _body: bytes) -> object:
         raise HTTPException(502, str(error)) from None
 
 
+def receive_holdfast(db: Connection, request: Request, body: bytes) -> object:
+    """Handle one of Holdfast's events. After any response but 200, Holdfast sends it again."""
+    secret = request.app.state.webhook_secret
+    if not secret:
+        raise HTTPException(401, "the shop's file has no webhook_secret")
+    try:
+        envelope = Webhook(secret).verify(body, dict(request.headers))
+    except (WebhookVerificationError, ValueError):
+        raise HTTPException(401, "the signature does not match the webhook_secret") from None
+    db.close()  # `handle` commits a transaction of its own
+    consumer.handle(request.app.state.engine, Event(envelope))
+    return {}
+
+
 def receive_stripe(db: Connection, request: Request, body: bytes) -> object:
     secret = os.environ.get("STRIPE_WEBHOOK_SECRET")
     if not (secret and providers.is_from_stripe(body, request.headers.get("Stripe-Signature"), secret)):
@@ -153,7 +169,7 @@ def route(method: str, path: str, view: Callable[[Connection, Request, bytes], o
     return Route(path, endpoint, methods=[method])
 
 
-def create_app(engine: Engine, publisher: Publisher) -> Starlette:
+def create_app(engine: Engine, publisher: Publisher, webhook_secret: str | None = None) -> Starlette:
     @asynccontextmanager
     async def relaying(_app: Starlette) -> AsyncIterator[None]:
         stop = threading.Event()
@@ -170,16 +186,22 @@ def create_app(engine: Engine, publisher: Publisher) -> Starlette:
         route("PUT", "/orders/{id}/cases/{name}", name_sellers),
         route("GET", "/sellers/{id}", show_balances),
         route("POST", "/sellers/{id}/link", link_to_payouts),
+        route("POST", "/webhooks/holdfast", receive_holdfast),
         route("POST", "/webhooks/stripe", receive_stripe),
         route("POST", "/webhooks/adyen", receive_adyen),
     ]
     app = Starlette(routes=routes, lifespan=relaying)
-    app.state.engine, app.state.publisher = engine, publisher
+    app.state.engine = engine
+    app.state.publisher = publisher
+    app.state.webhook_secret = webhook_secret
     return app
 
 
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO)
     logging.getLogger("pika").setLevel(logging.CRITICAL)
-    app = create_app(connect(), Publisher.from_file(os.environ["SHOP_FILE"], timeout_seconds=5))
+    logging.getLogger("httpx").setLevel(logging.WARNING)
+    shop_file = Path(os.environ["SHOP_FILE"])
+    holdfast = Publisher.from_file(shop_file, timeout_seconds=5)
+    app = create_app(connect(), holdfast, json.loads(shop_file.read_bytes()).get("webhook_secret"))
     uvicorn.run(app, host="127.0.0.1", port=int(os.environ.get("PORT", "8100")))

@@ -54,13 +54,27 @@ def enrol_and_withdraw(phone, amount):
     phone.control("withdraw.confirm").click()
 
 
+def switch_to_webhooks(readme):
+    """Make the two changes that the README names."""
+    option = re.search(r"add `(--webhook-url .*?)` to `shop create`", readme)[1]
+    changed, count = re.subn(r"(\$ holdfast shop create .*)", rf"\1 {option}", readme)
+    changed, removed = re.subn(r"\$ .*webshop.consumer &\n", "", changed)
+    assert (count, removed) == (1, 1)
+    return changed
+
+
 @pytest.mark.timeout(900)
-def test_a_copy_takes_orders_to_a_payout_and_a_refund_and_disputes_to_their_ends(tmp_path, open_tab):
+@pytest.mark.parametrize("transport", ["amqp", "http"])
+def test_a_copy_takes_orders_to_a_payout_and_a_refund_and_disputes_to_their_ends(
+    tmp_path, open_tab, transport
+):
     (checkout := tmp_path / "holdfast").mkdir()
     for name in ("examples", "clients"):
         (checkout / name).symlink_to(CHECKOUT / name)
     port = str(choose_ports(tmp_path / "ports.json", ["web"])["web"])
     readme = (CHECKOUT / "examples/webshop/README.md").read_text().replace("8100", port)
+    if transport == "http":
+        readme = switch_to_webhooks(readme)
     steps = re.findall(r"^\$ (.*(?:\n {4}.*)*)(?:\n({.*))?", readme, re.MULTILINE)
     variables = {name: value for name, value in os.environ.items() if not re.match("HOLDFAST_|PYTHON", name)}
     caller = {"PATH": os.environ["PATH"], "HOLDFAST_PROTECTION_DAY_SECONDS": "3"}

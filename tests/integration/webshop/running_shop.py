@@ -4,6 +4,7 @@ import asyncio
 import os
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from unittest.mock import patch
 
 import httpx
@@ -84,9 +85,8 @@ class Webshop:
         while True:
             emitted, self._consumed = self.harness.emitted[self._consumed :], len(self.harness.emitted)
             for one in reversed(emitted):
-                consumer.handle(
-                    self.engine, Event({"id": str(one.event_id), "type": one.type, "data": one.data})
-                )
+                envelope = {"id": str(one.event_id), "type": one.type, "data": one.data}
+                consumer.handle(self.engine, Event(envelope | {"time": datetime.now(UTC).isoformat()}))
             while outbox.publish_due(self.engine, self):
                 pass
             published, self._published = self._published[::-1], []

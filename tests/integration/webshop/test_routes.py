@@ -1,9 +1,13 @@
 """The routes of examples/webshop, on SQLite and without a broker."""
 
 import json
+import time
+from datetime import UTC, datetime
 
 import pytest
 from sqlalchemy import create_engine
+from sqlalchemy.exc import OperationalError
+from standardwebhooks import Webhook
 
 from examples.webshop import database, outbox
 from examples.webshop.web import create_app
@@ -11,6 +15,7 @@ from holdfast_client import Publisher, generate_key
 from tests.integration.webshop.running_shop import InProcess
 from tests.integration.webshop.webhooks import SECRET, Adyen, Stripe, ThinStripe
 from tests.workflow_support.system import CHECKOUT
+from tests.workflow_support.webhook_receiver import a_secret
 
 CART = {"order_id": "o-1", "buyer_id": "b-1", "splits": {"A": 6_000, "B": 4_000}}
 CARD = {"card": {"provider": "acme-cards", "provider_reference": "pay1"}}
@@ -50,7 +55,7 @@ def test_a_bad_request_about_an_order_is_refused_and_sends_nothing(http):
     http.post("/orders", json=CART).raise_for_status()
     assert http.put("/orders/o-1/refunds/r", json={"A": 1}).status_code == 409
     with http.app.state.engine.begin() as db:
-        outbox.record_answer(db, rows(http, database.outbox)[0].event_id, None)
+        outbox.record_answer(db, rows(http, database.outbox)[0].event_id, None, answered_at=0)
     assert http.get("/orders/o-1").json() == {"order_id": "o-1", "holdfast": "accepted", "ships": None}
     for _ in range(2):
         assert http.put("/orders/o-1/refunds/r", json={"A": 1}).json() == {"holdfast": "pending"}
@@ -88,6 +93,36 @@ def test_only_a_signed_webhook_is_accepted(http, monkeypatch, webhook, secret, p
     assert webhook.post(http, "pay1").status_code == 200
     [event] = rows(http, database.outbox)
     assert event.data.items() >= (CARD["card"] | {"outcome": "lost", "amount": 6_000}).items()
+
+
+def post_event(http, secret, envelope):
+    body = json.dumps(envelope)
+    now = datetime.now(UTC)
+    headers = {
+        "webhook-id": envelope["id"],
+        "webhook-timestamp": str(int(now.timestamp())),
+        "webhook-signature": Webhook(secret).sign(envelope["id"], now, body),
+    }
+    return http.post("/webhooks/holdfast", content=body, headers=headers)
+
+
+def test_holdfasts_webhook_is_verified_and_answered_only_after_its_commit(http):
+    http.post("/orders", json=CART).raise_for_status()
+    funded = {"id": "e-1", "type": "order.funded", "data": {"order_id": "o-1", "sequence": 1}}
+    secret = a_secret()
+    assert post_event(http, secret, funded).status_code == 401
+    http.app.state.webhook_secret = secret
+    assert post_event(http, a_secret(), funded).status_code == 401
+    malformed = {"webhook-id": "e-1", "webhook-timestamp": str(int(time.time())), "webhook-signature": "x"}
+    assert http.post("/webhooks/holdfast", content=b"\xff", headers=malformed).status_code == 401
+
+    database.shipments.drop(http.app.state.engine)
+    with pytest.raises(OperationalError):
+        post_event(http, secret, funded)
+    assert rows(http, database.handled_events) == []
+    database.shipments.create(http.app.state.engine)
+    assert [post_event(http, secret, funded).status_code for _ in range(2)] == [200, 200]
+    assert [row.seller_id for row in rows(http, database.shipments)] == ["A", "B"]
 
 
 def test_an_old_signature_of_stripe_is_refused(http, monkeypatch):

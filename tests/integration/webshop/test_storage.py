@@ -1,18 +1,20 @@
 """What examples/webshop stores in its own database, and what it must not."""
 
+from datetime import UTC, datetime
 from functools import partial
 
 import pytest
 
-from examples.webshop import cards, consumer, database, outbox
+from examples.webshop import cards, consumer, database, outbox, resend
 from examples.webshop.checkout import Cart, place_order
-from holdfast_client import Event, Refused, Unavailable, stripe_notice
+from holdfast_client import Event, Refused, Rejected, Unavailable, stripe_notice
 from tests.integration.webshop.webhooks import Stripe
 from tests.workflow_support.races import while_paused
 
 CART = Cart(
     order_id="o-1", buyer_id="b", splits={"A": 6_000}, card={"provider": "p", "provider_reference": "pi"}
 )
+TIME = "2026-11-23T08:00:00Z"
 
 
 @pytest.fixture
@@ -63,10 +65,49 @@ def test_an_event_that_cannot_be_published_is_logged_and_retried_and_stops_no_ot
     assert sorted(broker.published) == ["a", "c", "e"]
 
 
+class RestoredHoldfast:
+    """Books each event anew at `TIME`, but rejects that of one order."""
+
+    def __init__(self, rejected_order):
+        self.rejected_order = rejected_order
+        self.event_ids = []
+
+    def request(self, _type, data, *, event_id):
+        self.event_ids.append(event_id)
+        if data["order_id"] == self.rejected_order:
+            raise Rejected(Event({"type": "cancellation.rejected", "data": {"reason": "unknown_order"}}))
+        return Event({"time": TIME})
+
+
+def test_resend_follows_the_order_of_the_answers_and_leaves_out_older_and_rejected_events(engine):
+    answers = {
+        "open": None,
+        "late": (None, 30),
+        "rejected": ("funded", 25),
+        "early": (None, 20),
+        "old": (None, 9),
+    }
+    event_ids = {}
+    for name, answer in answers.items():
+        commit(engine, outbox.send_once, name, "order.cancelled", name, {"order_id": name})
+        event_ids[name] = commit(engine, outbox.find_event, "order.cancelled", name).event_id
+        if answer:
+            commit(engine, outbox.record_answer, event_ids[name], *answer)
+
+    holdfast = RestoredHoldfast(rejected_order="early")
+    [problem] = resend.resend(engine, holdfast, resend.list_events(engine, datetime.fromtimestamp(10, UTC)))
+    assert holdfast.event_ids == [event_ids["early"], event_ids["late"], event_ids["open"]]
+    assert problem.startswith("order.cancelled early was accepted")
+
+    # A second restore could lose what was just booked again.
+    again = resend.list_events(engine, datetime.fromisoformat(TIME))
+    assert [event.order_id for event in again] == ["late", "open"]
+
+
 def test_a_cancellation_during_its_orders_answer_is_not_lost(engine):
     commit(engine, place_order, CART, "REF")
     held = {"order_id": "o-1", "event_id": commit(engine, outbox.find_event, "order.paid", "o-1").event_id}
-    answer = Event({"id": "e-1", "type": "order.held", "data": held | {"holds": []}})
+    answer = Event({"id": "e-1", "type": "order.held", "time": TIME, "data": held | {"holds": []}})
     handle, cancel = partial(consumer.handle, engine, answer), partial(commit, engine, cards.cancel, "pi")
     while_paused(engine, "examples.webshop.shipping.list_parcels", handle, cancel)
     assert commit(engine, outbox.find_event, "order.cancelled", "o-1")

@@ -1,0 +1,134 @@
+"""A `Publisher` without a broker's URL, and the API's `Prefer: respond-async`, with the example's outbox."""
+
+import json
+from datetime import UTC, datetime
+
+import pytest
+from sqlalchemy import create_engine
+
+from examples.webshop import database, outbox
+from holdfast_client import InvalidData, Publisher, Refused
+from holdfast_client.keys import generate_api_key
+from tests.workflow_support.child_processes import wait_until
+from tests.workflow_support.http_api import HttpShop, add_api_key, running_api, stalled
+from tests.workflow_support.outsider import fresh
+from tests.workflow_support.system import sql
+
+
+@pytest.fixture(scope="module")
+def api(system, tmp_path_factory):
+    with running_api(system, tmp_path_factory.mktemp("api")) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def shop(system):
+    return system.a_shop()
+
+
+@pytest.fixture(scope="module")
+def shop_file(system, api, shop, tmp_path_factory):
+    """As in production: the file has no key, and the API key is beside it."""
+    folder = tmp_path_factory.mktemp("shop")
+    public_key = generate_api_key(shop.id, folder / f"{shop.id}.api-key")
+    system.holdfast("shop", "api-key", "add", shop.id, "--scope", "orders", "--ed25519", public_key)
+    content = {"shop": shop.id, "api_url": api.url} | system.holdfast_json("keys", "public")
+    (folder / "shop.json").write_text(json.dumps(content))
+    return folder / "shop.json"
+
+
+@pytest.fixture
+def publisher(shop_file):
+    with Publisher.from_file(shop_file) as publisher:
+        yield publisher
+
+
+@pytest.fixture
+def engine(tmp_path):
+    engine = create_engine(f"sqlite:///{tmp_path / 'shop.sqlite3'}")
+    database.metadata.create_all(engine)
+    yield engine
+    engine.dispose()
+
+
+def an_order(shop):
+    order_id = fresh("o")
+    return {
+        "order_id": order_id,
+        "buyer_id": "b-1",
+        "amount": 1_000,
+        "currency": "EUR",
+        "paid_at": datetime.now(UTC).isoformat(),
+        "bank_reference": shop.prefix + fresh("R"),
+        "splits": [{"seller_id": "s-1", "amount": 1_000}],
+    }
+
+
+def count_holds(system, orders, state):
+    query = "SELECT count(*) FROM holds WHERE order_id = ANY(%s) AND state = %s"
+    return sql(system, query, [order["order_id"] for order in orders], state)[0][0]
+
+
+@pytest.mark.matrix(keep=1)
+@pytest.mark.parametrize("backlog", [60, 1_000])
+def test_a_dispute_behind_orders_freezes_its_money_while_the_payment_worker_is_stopped(
+    system, shop, publisher, engine, backlog
+):
+    disputed = an_order(shop)
+    publisher.request("order.paid", disputed)
+    orders = [an_order(shop) for _ in range(backlog)]
+    with engine.begin() as db:
+        for order in orders:
+            outbox.send_once(db, order["order_id"], "order.paid", order["order_id"], order)
+        dispute = {"dispute_id": fresh("x"), "order_id": disputed["order_id"], "reason": "It came broken."}
+        outbox.send_once(db, disputed["order_id"], "dispute.opened", dispute["dispute_id"], dispute)
+
+    with stalled(system.processes["payment"]):
+        while outbox.publish_due(engine, publisher):
+            pass
+        wait_until(lambda: count_holds(system, [disputed], "frozen"), "the dispute freezes the hold")
+        assert count_holds(system, orders, "held") == 0
+    wait_until(lambda: count_holds(system, orders, "held") == backlog, "all orders are booked")
+
+
+def test_a_rejection_is_not_raised_and_a_repeat_brings_the_answer_again(shop, publisher):
+    dispute = {"dispute_id": fresh("x"), "order_id": fresh("o"), "reason": "It came broken."}
+    event_id = fresh("e")
+    for copies in (1, 2):
+        assert publisher.publish("dispute.opened", dispute, event_id=event_id) == event_id
+        shop.wait_for_copies(copies, "dispute.rejected", event_id=event_id)
+
+
+def test_invalid_data_is_the_answer_in_the_outbox_and_an_unknown_key_is_refused(
+    shop, shop_file, publisher, engine, tmp_path
+):
+    order = an_order(shop) | {"currency": "EURO"}
+    with pytest.raises(InvalidData, match="currency"):
+        publisher.publish("order.paid", order)
+    with engine.begin() as db:
+        outbox.send_once(db, order["order_id"], "order.paid", order["order_id"], order)
+    outbox.publish_due(engine, publisher)
+    with engine.connect() as db:
+        [row] = db.execute(database.outbox.select())
+    assert (row.answer, row.send_at) == ("invalid_data", None)
+
+    generate_api_key(shop.id, tmp_path / "unknown")
+    with (
+        Publisher.from_file(shop_file, key=tmp_path / "unknown") as other,
+        pytest.raises(Refused, match="401"),
+    ):
+        other.publish("order.paid", an_order(shop))
+
+
+def test_a_route_with_an_api_key_honours_the_preference_among_others(system, api, shop):
+    client = HttpShop(api.url, add_api_key(system, shop.id)[1])
+    order = an_order(shop)
+    for preference, status in [
+        ("wait=5, Respond-Async; x=1", 202),
+        ("return=minimal", 200),
+        ("respond-async", 202),
+    ]:
+        headers = {"Idempotency-Key": order["order_id"], "Prefer": preference}
+        response = client.http.post("/v1/order.paid", json=order, headers=headers)
+        applied = "respond-async" if status == 202 else None
+        assert (response.status_code, response.headers.get("Preference-Applied")) == (status, applied)
