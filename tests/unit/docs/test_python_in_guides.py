@@ -25,7 +25,7 @@ def test_snippets_pass_mypy(tmp_path):
     first = _GUIDES / "integrate.md"
     readme = CHECKOUT / "clients/python/README.md"
     # A page continues the program of the guide's first page, unless it is listed here.
-    continues = {"integrate": [], "test": [], "webhooks": [], "scheduled-payouts": [readme]}
+    continues = {"integrate": [], "test": [], "scheduled-payouts": [readme]}
     for page in filter(python_blocks, _GUIDES.glob("*.md")):
         blocks = [block for one in (*continues.get(page.stem, [first]), page) for block in python_blocks(one)]
         (tmp_path / f"page_{page.stem.replace('-', '_')}.py").write_text("".join(blocks))

@@ -13,7 +13,7 @@ from infra.rabbitmq import declaring
 from tests.workflow_support.child_processes import wait_until
 from workers.query.monitoring.gauges import read_gauges
 from workers.webhooks.decisions import FIRST_REQUESTS, REQUESTS_PER_SHOP
-from workers.webhooks.intake import check_for_missed
+from workers.webhooks.intake import check_for_missed, read_event_ids
 
 pytestmark = pytest.mark.usefixtures("process")
 
@@ -210,6 +210,22 @@ def test_discard_keeps_the_queue_empty_and_sends_nothing(a_shop):
     shop.must("remove")
     wait_until(lambda: shop.queue_state() == (0, 0), what="nothing comes back")
     assert shop.count("true") == 0
+
+
+def test_a_polling_shop_that_moves_to_amqp_gets_the_discarded_events_by_a_replay(a_shop, staff):
+    shop = a_shop()
+    shop.must("set", "--discard")
+    discarded = shop.emit(3)
+    other = a_shop().connect()
+    other.wait_for(other.emit())
+    wait_until(lambda: shop.queue_state() == (0, 1), what="the events are discarded")
+    shop.must("remove")
+    wait_until(lambda: shop.queue_state() == (0, 0), what="the process has left the queue")
+    replayed = staff.run(staff.ada, "events", "replay", "--shop", shop.id, "--since", "2020-01-01")
+    assert replayed.exit_code == 0, replayed.err
+    with shop.broker() as connection:
+        body = connection.channel().basic_get(shop.queue, auto_ack=True)[2]
+    assert sorted(map(str, read_event_ids(body))) == sorted(discarded)
 
 
 def test_an_event_whose_message_is_lost_is_found_in_the_database(a_shop, staff):

@@ -1,11 +1,14 @@
 """Requests to an endpoint on loopback: signatures, TLS, time-outs and the check of resolved addresses."""
 
 import asyncio
+import json
 import socket
 import ssl
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from datetime import UTC, datetime
+from http.server import HTTPServer
 from pathlib import Path
 from uuid import uuid4
 
@@ -149,16 +152,29 @@ def test_an_endless_response_ends_with_a_fixed_status(beginning, status):
             done.set()
 
 
-def test_the_receiver_in_the_manual_accepts_only_signed_events(monkeypatch, capsys):
-    page = (Path(__file__).parents[4] / "docs/shops/webhooks.md").read_text(encoding="utf-8")
-    definitions, _, serving = page.split("```python\n")[1].split("```")[0].rpartition("\n\n\n")
-    monkeypatch.setenv("WEBHOOK_SECRET", SECRET)
-    names = {}
-    exec(definitions, names)  # noqa: S102 - our own page
-    with eval(serving.replace("8000", "0").replace(".serve_forever()", ""), names) as server:  # noqa: S307
-        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+def test_the_receiver_in_the_manual_accepts_only_signed_events_that_it_has_stored(monkeypatch, tmp_path):
+    page = (Path(__file__).parents[4] / "docs/shops/integrate.md").read_text(encoding="utf-8")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("SHOP_FILE", "shop.json")
+    Path("shop.json").write_text(json.dumps({"shop": "acme", "webhook_secret": SECRET}))
+    names = {"__name__": "receive"}
+    exec(page.split("```python\n")[1].split("```")[0], names)  # noqa: S102 - our own page
+    with (
+        HTTPServer(("127.0.0.1", 0), names["WebhookRoute"]) as server,
+        closing(names["database"]) as database,
+        ThreadPoolExecutor(1) as holdfast,
+    ):
         url = f"http://127.0.0.1:{server.server_port}/webhooks"
-        statuses = post(url), httpx.post(url, content=b"{}", trust_env=False).status_code
-        server.shutdown()
-    assert statuses == ("HTTP 204", 401)
-    assert f"{EVENT.event_id} order.held" in capsys.readouterr().out
+
+        def respond_to(send):
+            # The receiver's database belongs to this thread.
+            status = holdfast.submit(send)
+            server.handle_request()
+            return status.result()
+
+        assert respond_to(lambda: httpx.post(url, content=b"{}", trust_env=False).status_code) == 401
+        database.execute("PRAGMA query_only = on")
+        assert not respond_to(lambda: post(url)).startswith("HTTP 2")
+        database.execute("PRAGMA query_only = off")
+        assert respond_to(lambda: post(url)) == "HTTP 204"
+        assert database.execute("SELECT * FROM handled").fetchall() == [(str(EVENT.event_id),)]
