@@ -83,7 +83,7 @@ class Machine:
     def __init__(self, folder, options):
         self.password = secrets.token_hex(12)
         self._folder, self._options = folder, options
-        self._nspawn = self._init = None
+        self._nspawn = self.init_pid = None
         self._name = f"holdfast-{os.getpid()}-{next(_NUMBERS)}"
         # Otherwise the units of two machines would share control groups, and stop each other's processes.
         self._cgroup = _find_own_cgroup() / self._name
@@ -125,8 +125,8 @@ class Machine:
             text=True,
             check=False,
         )
-        self._init = found.stdout.strip()
-        return bool(self._init)
+        self.init_pid = found.stdout.strip()
+        return bool(self.init_pid)
 
     def reboot(self):
         self.attempt("systemctl reboot")
@@ -135,7 +135,7 @@ class Machine:
 
     def pull_the_plug(self):
         """End all processes at once, so that none can flush or archive anything."""
-        os.kill(int(self._init), signal.SIGKILL)
+        os.kill(int(self.init_pid), signal.SIGKILL)
         self._nspawn.wait(PATIENCE_SECONDS)
 
     def power_off(self):
@@ -152,7 +152,7 @@ class Machine:
         assert self._nspawn.poll() is None, "the machine has stopped"
         entering = [
             "nsenter",
-            f"--target={self._init}",
+            f"--target={self.init_pid}",
             "--mount",
             "--uts",
             "--ipc",
