@@ -72,6 +72,7 @@ def test_a_lost_order_and_a_lost_dispute_come_back(system, postgres, broker, tmp
         postgres.restore(moment)
         broker.is_lost()
         system.holdfast("topology", "apply")
+        system.holdfast_of_the_owner(("recover", "declare", "--since", moment.isoformat(), "--why", "lost"))
         since = (moment - timedelta(days=1)).isoformat()
         assert "Not all events are sent" in shop.run_module("examples.webshop.resend", since).stderr
         start(processes)
@@ -81,6 +82,8 @@ def test_a_lost_order_and_a_lost_dispute_come_back(system, postgres, broker, tmp
             resent = shop.run_module("examples.webshop.resend", since)
             assert (resent.returncode, resent.stdout[:9]) == (0, "4 events "), resent.stderr
         assert read_holds(system) == {"kept": "frozen", "lost": "held"}
+        operators = ("--operator", "ada", "--second-operator", "ben")
+        system.holdfast_of_the_owner(("recover", "resume", "--why", "the shop has resent", *operators))
 
         # The buyer of `lost` pays the 30.00 that is left, and that of `kept` gets 40.00 back.
         system.buyers_pay(transfers[0], transfers[1] | {"amount": 3_000})
