@@ -64,7 +64,7 @@ class AddProvider(Command):
     """
 
     policy = Policy("provider add", Approval.TWO_IN_PRODUCTION, area=Area.SETTINGS)
-    example = "acme-stripe --shop acme --format stripe --payer-account DE02120300000000202051"
+    example = "acme-stripe --shop acme --format stripe --payer-account IE29AIBK93115212345678"
     button = "register the provider"
     form = Form("Add or change a payment provider", labels={"name": "Provider"})
 
@@ -75,7 +75,7 @@ class AddProvider(Command):
         Annotated[fields.ExternalId, AfterValidator(fields.check_text), AfterValidator(check_iban)] | None,
         Option(
             metavar="IBAN",
-            help="The provider's bank account, to recognise transfers that lack a settlement id.",
+            help="The account that the provider pays from, to recognise transfers that lack a settlement id.",
         ),
     ] = None
     statement_text: Annotated[
