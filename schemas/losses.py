@@ -19,7 +19,11 @@ class LossShare(Strict):
 
 
 class LossAssigned(EventData):
-    """The sellers in `shares` bear what the provider deducts from a card order beyond its refunds."""
+    """The sellers in `shares` bear what the provider deducts from a card order beyond its refunds.
+
+    Ordinarily, give `shares` in `notice.reported` instead. If an assignment comes before the first notice of
+    the case with its id, all notices of that case are ignored.
+    """
 
     TYPE: ClassVar[str] = "loss.assigned"
     SCOPE: ClassVar[str | None] = "orders"

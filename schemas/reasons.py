@@ -107,9 +107,9 @@ class Reason(StrEnum):
     `--refund-days`, and while the order is funded.
 
     Do not repeat it. Read the order's status, and ask for at most what is left, with a new `refund_id`; a
-    dispute stays open for another resolution. For a card order, refund at the provider and send
-    `loss.assigned`, or all its sellers share the deduction. If nothing of a transfer order can be refunded,
-    settle with the buyer outside Holdfast.
+    dispute stays open for another resolution. To refund released money of a card order, refund at the
+    provider, and name the seller in the `shares` of that refund's `notice.reported`. If nothing of a transfer
+    order can be refunded, settle with the buyer outside Holdfast.
     """
     ALREADY_RESOLVED = "already_resolved"
     """

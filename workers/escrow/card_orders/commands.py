@@ -287,7 +287,8 @@ class AssignLoss(_LossCommand):
     """
     Name the sellers who bear a refund or chargeback of a card order. Needs two operators.
 
-    It causes no loss, and moves one that the provider has already deducted. That can create a debt.
+    It causes no loss, and moves one that the provider has already deducted. That can create a debt. If the
+    shop has not yet sent a notice of the case with this id, its notices will be ignored.
     """
 
     policy = Policy("loss assign", Approval.TWO, "assigning a loss")
