@@ -1,4 +1,4 @@
-"""The recipes of docs/shops/change-an-order.md, and a shop that follows them."""
+"""The recipes of the manual, and a shop that follows them."""
 
 import json
 import re
@@ -10,21 +10,22 @@ from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.events import an_event, order_paid
 from tests.workflow_support.system import CHECKOUT
 
-PAGE = (CHECKOUT / "docs/shops/change-an-order.md").read_text(encoding="utf-8")
+CHANGE_AN_ORDER = "shops/change-an-order.md"
 METHODS = pytest.mark.parametrize("method", ["transfer", "card"])
 
 
-def section(title):
-    return PAGE.split(f"\n## {title}\n")[1].split("\n## ")[0]
+def section(title, page=CHANGE_AN_ORDER):
+    text = (CHECKOUT / "docs" / page).read_text(encoding="utf-8")
+    return text.split(f"\n## {title}\n")[1].split("\n## ")[0]
 
 
 def minor(cell):
-    return 0 if cell == "none" else int(cell.replace(".", ""))
+    return 0 if cell in {"none", "nothing"} else int(cell.replace(".", ""))
 
 
-def table(title):
+def table(title, page=CHANGE_AN_ORDER):
     """Return the rows of a section's table, without its head."""
-    rows = re.findall(r"^\| (.*) \|$", section(title), flags=re.MULTILINE)[2:]
+    rows = re.findall(r"^\| (.*) \|$", section(title, page), flags=re.MULTILINE)[2:]
     assert rows
     return [row.split(" | ") for row in rows]
 
@@ -32,13 +33,14 @@ def table(title):
 class Shop(CardShop):
     """The page's shop `acme`, which knows what its buyers have paid."""
 
-    def __init__(self, harness, method):
-        super().__init__(harness, currency="EUR", fee_bps=1_000, refund_days=14)
+    def __init__(self, harness, method, *, page=CHANGE_AN_ORDER, **terms):
+        super().__init__(harness, **{"currency": "EUR", "fee_bps": 1_000, "refund_days": 14} | terms)
+        self.page = page
         self.is_card, self._paid_minor = method == "card", 0
         self.gifts = f"{self.id}-gifts"
 
     def blocks(self, title, language):
-        text = section(title).replace("acme-cards", self.provider).replace("acme", self.id)
+        text = section(title, self.page).replace("acme-cards", self.provider).replace("acme", self.id)
         found = re.findall(rf"```{language}\n(.*?)```", text, flags=re.DOTALL)
         return [json.loads(block) for block in found] if language == "json" else found
 
