@@ -222,14 +222,26 @@ def test_a_full_return_with_a_gift_card_leaves_the_seller_nothing(shop, transfer
     assert (shop.outcome("s-2"), shop.has("s-1")) == ((0, 4_500, 500), 0)
 
 
-def test_the_totals_count_both_orders_of_a_gift_card(shop, transfers, holdfast):
-    with_a_gift_card(shop, transfers)
+def totals(shop, holdfast):
     now = datetime.now(UTC)
     period = (
         f"--from={(now - timedelta(days=9)).isoformat()}",
         f"--to={(now + timedelta(days=1)).isoformat()}",
     )
     [row] = csv.DictReader(holdfast("report", "sellers", "--shop", shop.id, *period).out.splitlines())
+    return row
+
+
+def test_the_shops_postage_counts_in_the_sellers_gross_and_fees(shop, holdfast):
+    order, _ = shop.blocks("Postage", "json")
+    shop.release(shop.buy(order))
+    row = totals(shop, holdfast)
+    assert (row["gross"], row["fees"], row["net"]) == ("108.00", "18.00", "90.00")
+
+
+def test_the_totals_count_both_orders_of_a_gift_card(shop, transfers, holdfast):
+    with_a_gift_card(shop, transfers)
+    row = totals(shop, holdfast)
     assert (row["orders"], row["gross"], row["net"]) == ("2", "100.00", "90.00")
 
 

@@ -1,4 +1,4 @@
-"""The rule for card orders: every combination of small totals, and those of docs/shops/card-refunds.md."""
+"""The rule for card orders: every combination of small totals, and those of docs/reference/card-losses.md."""
 
 import itertools
 

@@ -1,4 +1,4 @@
-"""Who has a card order's money after its settlement lines; see docs/shops/card-refunds.md."""
+"""Who has a card order's money after its settlement lines; see docs/reference/card-losses.md."""
 
 import itertools
 from typing import NamedTuple

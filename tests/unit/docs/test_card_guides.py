@@ -1,0 +1,24 @@
+"""What shops and operators copy about cards leads them to no trap."""
+
+import re
+from pathlib import Path
+
+from workers.payment.settlements.commands import AddProvider
+
+CHECKOUT = Path(__file__).parents[3]
+DOCS = CHECKOUT / "docs"
+
+
+def test_only_the_reference_for_card_cases_teaches_assignments():
+    """An assignment before a case's first notice makes Holdfast ignore that case's notices."""
+    pages = [*DOCS.glob("shops/*.md"), *DOCS.glob("finance/*.md"), DOCS / "reference/reasons.md"]
+    assert [page.name for page in pages if "loss.assigned" in page.read_text(encoding="utf-8")] == []
+
+
+def test_no_example_of_a_providers_account_is_the_marketplaces_own():
+    manual = "".join(page.read_text(encoding="utf-8") for page in DOCS.rglob("*.md"))
+    own_accounts = set(re.findall(r"bank account add \w+ (\w+)", manual))
+    payer_accounts = set(re.findall(r"--payer-account[ =](\w+)", manual + AddProvider.example))
+    assert own_accounts
+    assert payer_accounts
+    assert own_accounts & payer_accounts == set()
