@@ -1,19 +1,35 @@
 """
-Code on the site: names stay whole, and the copy button copies commands.
+MkDocs hooks: the site includes the changelog, names in code stay whole, and the copy button copies commands.
 
 Of a block that shows a terminal it copies what was typed, and not what came back.
 """
 
+import posixpath
 import re
 from html import escape, unescape
+from pathlib import Path
 from typing import Any
 
+from mkdocs.structure.pages import Page
+
+_CHANGELOG = Path(__file__).parents[1] / "CHANGELOG.md"
+# In the checkout this page only links to the changelog, which is outside of docs/.
+_CHANGELOG_PAGE = "operate/upgrade-notes.md"
+_CHANGELOG_LINK = re.compile(r"(?<=\]\()(?:\.\./)+CHANGELOG\.md")
 _CONSOLE = re.compile(r'<div class="language-console highlight"(>.*?</div>)', re.DOTALL)
 _INLINE = re.compile(r"<code>([^<]+)</code>")
 # Longer ones would not fit a phone.
 _NAME = re.compile(r"\S*[-./_]\S{1,36}")
 _WHOLE = r'<span class="name">\g<0></span>'
 _TAG = re.compile(r"<[^>]+>")
+
+
+def on_page_markdown(markdown: str, page: Page, **_: Any) -> str:  # noqa: ANN401 - MkDocs passes further arguments
+    """Show the changelog as a page of the site, and lead other pages' links to that page."""
+    if page.file.src_uri == _CHANGELOG_PAGE:
+        return _CHANGELOG.read_text(encoding="utf-8").replace("](docs/", "](../")
+    folder = posixpath.dirname(page.file.src_uri) or "."
+    return _CHANGELOG_LINK.sub(posixpath.relpath(_CHANGELOG_PAGE, folder), markdown)
 
 
 def on_page_content(html: str, **_: Any) -> str:  # noqa: ANN401 - MkDocs passes further arguments

@@ -14,8 +14,8 @@ from sqlalchemy import create_engine
 from infra.postgres.roles import grant_roles, role_name
 from tests.workflow_support.child_processes import wait_until
 
-DOCS = Path(__file__).parents[3] / "docs"
-PAGES = sorted(DOCS.rglob("*.md"))
+CHECKOUT = Path(__file__).parents[3]
+PAGES = sorted([CHECKOUT / "CHANGELOG.md", *(CHECKOUT / "docs").rglob("*.md")])
 
 _BLOCK = re.compile(r"^ *```sql\n(.*?)^ *```", re.MULTILINE | re.DOTALL)
 # Such a block is not for Holdfast's database.
@@ -137,7 +137,7 @@ def test_the_role_of_a_process_is_made_as_the_page_shows(granted: psycopg.Connec
 def test_the_pages_show_what_this_looks_for() -> None:
     """Else a change of how pages are written would leave nothing to check."""
     assert len(_QUERIES) >= 10
-    assert {"runbook", "approvals"} <= {page for page, _ in SHOWN}
+    assert {"runbook", "approvals", "CHANGELOG"} <= {page for page, _ in SHOWN}
 
 
 def test_a_statement_that_is_wrong_or_not_the_operators_is_found(granted: psycopg.Connection) -> None:

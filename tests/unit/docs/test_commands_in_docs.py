@@ -17,6 +17,7 @@ _GENERATED = re.compile(r"<!-- commands: begin.*", re.DOTALL)
 _FENCE = re.compile(r"^ *```(\w*)\n(.*?)^ *```", re.MULTILINE | re.DOTALL)
 # What somebody copies at three in the morning is whole; elsewhere a command may be named with less.
 _WHOLE_ON = (
+    "CHANGELOG",
     "docs/runbook",
     "docs/operate/",
     "docs/start/quick-start",

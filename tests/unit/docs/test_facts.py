@@ -93,13 +93,28 @@ def test_every_source_path_that_a_page_names_exists() -> None:
     assert [name for name in sorted(named) if not (CHECKOUT / name).exists()] == []
 
 
-def test_the_changelog_and_upgrade_page_begin_with_this_version() -> None:
-    for page in ("CHANGELOG.md", "docs/operate/upgrade-notes.md"):
-        assert re.findall(r"^## ([\d.]+)$", text_of(page), flags=re.MULTILINE)[0] == PROJECT["version"]
+def test_the_changelog_begins_with_this_version() -> None:
+    assert re.findall(r"^## ([\d.]+)$", text_of("CHANGELOG.md"), flags=re.MULTILINE)[0] == PROJECT["version"]
+
+
+def test_each_release_has_only_the_changelogs_three_parts_in_their_order() -> None:
+    parts = ["Before you upgrade", "For shops' code", "New"]
+    for release in text_of("CHANGELOG.md").split("\n## ")[1:]:
+        headings = re.findall(r"^### (.+)$", release, flags=re.MULTILINE)
+        assert headings == [part for part in parts if part in headings], release.splitlines()[0]
+
+
+def test_the_page_that_released_programs_name_leads_to_their_sections_of_the_changelog() -> None:
+    """The help of `provider correct` and the Python client's README sent their readers there."""
+    anchors = re.findall(r"CHANGELOG\.md#([\w-]+)", text_of("docs/operate/upgrade-notes.md"))
+    assert anchors == [
+        "card-orders-that-were-charged-twice",
+        "move-a-shop-from-client-to-publisher-and-consumer",
+    ]
 
 
 def test_the_comparison_of_filed_reports_keeps_the_columns_of_release_0_6() -> None:
-    [command] = re.findall(r"\$ (.+) now-2026.csv \| diff", text_of("docs/operate/upgrade-notes.md"))
+    [command] = re.findall(r"\$ (.+) now-2026.csv \| diff", text_of("CHANGELOG.md"))
     filed = ["shop", "seller", "year", "quarter", "currency", "orders"]
     filed += ["gross", "fees", "refunds", "clawbacks", "net"]
     now = report_sellers(None, [], None, None).columns

@@ -70,6 +70,14 @@ def test_the_copy_button_copies_commands_and_not_what_they_print(site: Path) -> 
     assert "buyer_id" in curl, "a command goes on behind a backslash"
 
 
+def test_the_site_shows_the_changelog_and_the_upgrade_page_links_to_it(site: Path) -> None:
+    changelog = (site / "operate/upgrade-notes.html").read_text(encoding="utf-8")
+    assert 'id="card-orders-that-were-charged-twice"' in changelog
+    assert 'href="../shops/webhooks.html"' in changelog.split("<article")[1]
+    upgrade = (site / "operate/upgrade.html").read_text(encoding="utf-8")
+    assert '<a href="upgrade-notes.html">changelog</a>' in upgrade
+
+
 def test_every_page_has_a_place_in_the_navigation() -> None:
     nav = yaml.load((CHECKOUT / "mkdocs.yml").read_text(encoding="utf-8"), Loader=_Loader)["nav"]  # noqa: S506
     placed = set(_pages(nav))

@@ -195,7 +195,7 @@ def test_a_division_of_0_10_1_stays_until_it_is_reversed(harness, monkeypatch, h
     assert (*seller_and_fees(shop, order), shop.surplus()) == (*ends_with, 0)
     assert_all_agree(shop)
     if history == "that refund and a reversal":
-        # The upgrade notes give this remedy.
+        # The changelog gives this remedy.
         credit = {"credit": "c", "amount": 1_00, "currency": shop.currency}
         shop.command(CreditSeller(shop=shop.id, seller=order["order_id"], why="commission", **credit))
         assert (*seller_and_fees(shop, order), shop.surplus()) == (81_00, 9_00, 0)

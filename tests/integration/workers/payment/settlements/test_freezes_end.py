@@ -22,7 +22,7 @@ from workers.query.records.status import find_order_statuses
 
 A = {"a": 6_000}
 B = {"b": 4_000}
-UPGRADE_NOTES = Path(__file__).parents[5] / "docs/operate/upgrade-notes.md"
+CHANGELOG = Path(__file__).parents[5] / "CHANGELOG.md"
 HEADER = (
     "automatic_payout_id,balance_transaction_id,reporting_category,payment_intent_id,gross,fee,net,currency"
 )
@@ -243,8 +243,8 @@ def test_an_assignment_corrects_a_refund_beside_a_declared_refund_that_was_charg
     assert cart.release() == [2_700, 1_800]
 
 
-def test_the_upgrade_notes_find_and_correct_a_chargeback_that_a_complaint_has_taken(new_cart):
-    blocks = re.findall(r"```sql\n(.+?)```", UPGRADE_NOTES.read_text(), re.DOTALL)
+def test_the_changelog_finds_and_corrects_a_chargeback_that_a_complaint_has_taken(new_cart):
+    blocks = re.findall(r"```sql\n(.+?)```", CHANGELOG.read_text(encoding="utf-8"), re.DOTALL)
     [query] = [block for block in blocks if "dispute_shares" in block]
     right = new_cart()
     wrong = new_cart()
@@ -265,7 +265,7 @@ def test_the_upgrade_notes_find_and_correct_a_chargeback_that_a_complaint_has_ta
 
 
 def test_a_repeated_notice_ends_a_freeze_that_0_10_1_has_left(new_cart):
-    """The upgrade notes give this remedy."""
+    """The changelog gives this remedy."""
     cart = new_cart()
     with patch("workers.escrow.notices.decisions.find_fully_charged_sellers", lambda *_: set()):
         cart.play([chargeback(6_000), reversal(2_000), lost(6_000, A)])

@@ -325,7 +325,7 @@ def test_a_case_counts_in_full_again_once_its_assignment_is_withdrawn(shop, orde
 
 
 def test_a_later_notice_corrects_a_division_that_counted_an_assigned_case_twice(shop, order):
-    """The upgrade notes give this remedy for an order that 0.10.0 has booked."""
+    """The changelog gives this remedy for an order that 0.10.0 has booked."""
     with booking_assigned_cases_whole():
         shop.notify(order, "x", "dispute lost", 2_000)
         shop.assign(order, "x", {"a": 2_000})
@@ -334,6 +334,19 @@ def test_a_later_notice_corrects_a_division_that_counted_an_assigned_case_twice(
     assert (has(shop), audit_findings(shop.harness.engine)) == ([2_667, 1_333], {})
     shop.notify(order, "y", "dispute ended", 4_000, minute=1)
     assert (has(shop), audit_findings(shop.harness.engine)) == ([4_000, 0], {})
+
+
+def test_a_refund_also_corrects_a_division_that_counted_an_assigned_case_twice(shop, order):
+    """The changelog says so of an order that 0.10.0 has booked."""
+    with booking_assigned_cases_whole():
+        shop.notify(order, "x", "dispute lost", 2_000)
+        shop.assign(order, "x", {"a": 2_000})
+        shop.notify(order, "y", "dispute ended", 4_000, shares=B)
+        shop.settle(line("chargeback", order, -6_000))
+    assert has(shop) == [2_667, 1_333]
+    request(shop, order, {"a": 1_000})
+    shop.settle(line("refund", order, -1_000))
+    assert (has(shop), audit_findings(shop.harness.engine)) == ([3_000, 0], {})
 
 
 def test_an_assigned_losses_line_ends_no_other_cases_freeze(shop, order):
@@ -420,7 +433,7 @@ def test_a_declared_refund_that_is_charged_back_instead_takes_no_other_sellers_l
 
 
 def test_a_later_notice_corrects_a_division_that_took_refund_lines_first(shop, order):
-    """The upgrade notes give this remedy."""
+    """The changelog gives this remedy."""
     with (
         booking_assigned_cases_whole(),
         patch("ledger.card_totals.reduce_lines", lambda _cases, *given: reduce_lines((), *given)),
