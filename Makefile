@@ -1,4 +1,4 @@
-# Project commands; `make help` lists them. All output goes under .local/; only missing Debian packages are
+# Project commands; `make help-all` lists them. All output goes under .local/; only missing Debian packages are
 # installed elsewhere.
 
 SHELL := /bin/bash
@@ -25,7 +25,17 @@ side_by_side = log=$$(mktemp); trap 'rm -f "$$log"' EXIT; status=0; \
 
 tests_of_dir = $(if $(DIR),$(wildcard tests/unit/$(DIR) tests/integration/$(DIR)))
 
-.PHONY: help demo demo-bank test test-system test-release test-long test-core audit-packages test-servers test-crashes test-smoke test-guides test-install test-console test-lowest test-deploy test-oauth2-proxy test-image test-systemd test-one-machine test-compose test-kubernetes test-staging test-upgrade test-cluster one quick mutate model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract migration schema diagrams dependencies
+# What `make help` shows: a newcomer's targets.
+first_targets := demo up test status down demo-bank clean check quick one docs contract
+
+# Prints the described targets under their groups' headings: those in $(1), or all if it is empty.
+list_targets = awk -v only='$(1)' 'BEGIN { FS = ":.*\#\# " } /^\#\#@ / { heading = substr($$0, 5) } \
+	/^[a-z0-9-]+:.*\#\# / && (only == "" || index(" " only " ", " " $$1 " ")) { \
+		if (heading) printf "%s%s\n", (groups++ ? "\n" : ""), heading; \
+		heading = ""; \
+		printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+.PHONY: help help-all demo demo-bank test test-system test-release test-long test-core audit-packages test-servers test-crashes test-smoke test-guides test-install test-console test-lowest test-deploy test-oauth2-proxy test-image test-systemd test-one-machine test-compose test-kubernetes test-staging test-upgrade test-cluster one quick mutate model chaos simulate check up down status clean distclean interpreters matrix bench bench-full drill lock static docs contract migration schema diagrams dependencies
 
 ##@ Start here
 
@@ -78,9 +88,12 @@ one: ## run one test file on a private RabbitMQ and PostgreSQL (FILE=tests/… T
 	@$(set_up) dev
 	$(bin)/pytest --quiet $(FILE) $(if $(TEST),-k "$(TEST)")
 
-help: ## this list
-	@awk 'BEGIN { FS = ":.*## " } /^##@ / { printf "%s%s\n", (groups++ ? "\n" : ""), substr($$0, 5) } \
-		/^[a-z0-9-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+help: ## list the targets that a newcomer needs
+	@$(call list_targets,$(first_targets))
+	@printf '\n%s\n' '`make help-all` also lists the other tests, the benchmarks and the generators.'
+
+help-all: ## list all targets
+	@$(call list_targets,)
 
 # Ruff's rules S are the security lint: see pyproject.toml.
 static:

@@ -122,9 +122,18 @@ def test_make_quick_finds_tests_for_every_package():
     assert [one for one in packages if not any(TESTS.glob(f"*/{one}/**/test_*.py"))] == []
 
 
-def test_help_lists_every_described_target_and_starts_with_the_first_steps():
+def test_help_lists_a_dozen_targets_and_says_where_the_others_are():
+    shown = make("help")
+    listed = " ".join(re.findall(r"^  make (\S+)", shown, flags=re.MULTILINE))
+    assert listed == "demo up test status down demo-bank clean check quick one docs contract"
+    assert "Before a release" not in shown, "a group without a listed target has no heading"
+    assert "`make help-all`" in shown
+    assert make() == shown
+
+
+def test_help_all_lists_every_described_target_and_starts_with_the_first_steps():
     described = re.findall(r"^(\S+):.*## ", (CHECKOUT / "Makefile").read_text(), flags=re.MULTILINE)
-    assert re.findall(r"^  make (\S+)", make("help"), flags=re.MULTILINE) == described
+    assert re.findall(r"^  make (\S+)", make("help-all"), flags=re.MULTILINE) == described
     assert described[:3] == ["demo", "up", "test"]
 
 
