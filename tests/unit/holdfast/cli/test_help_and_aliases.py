@@ -84,9 +84,16 @@ def test_the_top_level_help_is_grouped(capsys):
         "Options",
         "Try it locally",
         "Get started",
+        "Daily finance work",
         "Inspect",
         "Money",
         "Shops and banks",
         "Administration",
     ]
     assert "<bool>" not in shown
+
+
+def test_the_top_level_help_has_finances_daily_commands_together(capsys):
+    [panel] = re.findall(r"╭─ Daily finance work ─.*?╯", help_of("", capsys), re.DOTALL)
+    listed = re.findall(r"^│ (\S+)", panel, re.MULTILINE)
+    assert listed == ["console", "suspense", "reconcile", "safeguarding", "withdrawal", "proposal"]
