@@ -349,6 +349,22 @@ def test_a_refund_also_corrects_a_division_that_counted_an_assigned_case_twice(s
     assert (has(shop), audit_findings(shop.harness.engine)) == ([3_000, 0], {})
 
 
+def test_an_assignment_corrects_the_limit_that_booking_an_order_again_exposes(shop, order):
+    """The changelog gives this example and its remedy for an order that 0.10.0 has booked."""
+    with booking_assigned_cases_whole():
+        request(shop, order, {"a": 1_000})
+        shop.notify(order, "d", "dispute lost", 1_000)
+        shop.notify(order, "x", "refund refunded", 1_000)
+        shop.assign(order, "x", {"a": 1_000})
+        shop.notify(order, "y", "refund refunded", 1_000, shares={"a": 1_000})
+        shop.settle(line("chargeback", order, -1_000), line("refund", order, -2_000))
+    assert has(shop) == [3_000, 4_000]
+    shop.notify(order, "y", "refund refunded", 1_000, minute=1)
+    assert has(shop) == [3_500, 3_500]
+    shop.assign(order, "y", {"a": 1_000})
+    assert (has(shop), frozen(shop)) == ([3_000, 4_000], "")
+
+
 def test_an_assigned_losses_line_ends_no_other_cases_freeze(shop, order):
     shop.assign(order, "old", B)
     shop.settle(line("refund", order, -4_000))
