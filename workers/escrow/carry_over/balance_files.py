@@ -71,6 +71,10 @@ _BEFORE_A_FRACTION: Final = frozenset({"€", "£", "R$", "US$", "$", "zł", "z�
 # People write INR.500 as they write Rs.500.
 _CODES_WITH_A_POINT: Final = frozenset({"IDR", "INR", "LKR", "NPR", "PKR"})
 _FRACTION: Final = re.compile(r"\s*[.,]")
+# These currencies' countries have no decimal comma, so 12,500 needs no other amount to explain it.
+_GROUPED_BY_COMMAS: Final = frozenset({"INR", "JPY", "KRW"})
+_ONE_GROUPING_COMMA: Final = re.compile(r"[-+(\u2212]?[1-9][0-9]{0,2},[0-9]{3}[-)]?")
+_THREE_DIGITS_AFTER_COMMA: Final = re.compile(r",[0-9]{3}\Z")
 # The codec in which spreadsheets save CSV in a currency's country, and its usual name.
 _ENCODINGS: Final = {
     "CNY": ("gb18030", "GBK"),
@@ -209,14 +213,44 @@ def _read_amounts(rows: list[Row], currency: str, problems: _Problems) -> tuple[
     except Unreadable as error:
         problems[_WHOLE_FILE] = str(error)
         marks = [find_decimal_mark([row], ["amount"]) for row in rows]
+    grouped_lines = _find_grouped_lines(rows, currency)
     amounts_minor, bad_amounts = {}, {}
-    for row, decimal_mark in zip(rows, marks, strict=True):
+    for row, file_mark in zip(rows, marks, strict=True):
         try:
-            _check_rupees(cells[row.line], decimal_mark)
+            _check_rupees(cells[row.line], file_mark)
+            decimal_mark = file_mark
+            if row.line in grouped_lines:
+                _check_grouping_comma(row["amount"], file_mark)
+                decimal_mark = "."
             amounts_minor[row.line] = _read_amount(row["amount"], currency, decimal_mark)
         except WrongAmount as error:
             bad_amounts[row.line] = f"amount {error}"
     return amounts_minor, bad_amounts
+
+
+def _find_grouped_lines(rows: list[Row], currency: str) -> set[int]:
+    """
+    Return the lines with an amount such as 12,500 whose comma separates thousands because of its currency.
+
+    There are none beside an amount such as 1.250,000, which shows an export with three decimals.
+    """
+    if currency not in _GROUPED_BY_COMMAS:
+        return set()
+    has_three_decimals = any(
+        _THREE_DIGITS_AFTER_COMMA.search(row["amount"]) and find_decimal_mark([row], ["amount"]) == ","
+        for row in rows
+    )
+    if has_three_decimals:
+        return set()
+    return {row.line for row in rows if _ONE_GROUPING_COMMA.fullmatch(row["amount"])}
+
+
+def _check_grouping_comma(amount: str, file_mark: str | None) -> None:
+    if file_mark == ",":
+        raise WrongAmount(
+            f"{amount} has a thousands comma, but another amount has a decimal comma or thousands points:"
+            " save all amounts without thousands separators"
+        )
 
 
 def _check_rupees(cell: str, decimal_mark: str | None) -> None:

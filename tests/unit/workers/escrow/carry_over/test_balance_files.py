@@ -53,6 +53,13 @@ def test_a_list_is_read_as_spreadsheets_save_it(content):
         ("JPY", "1,250,000円", 1_250_000),
         ("KRW", "₩1,250,000", 1_250_000),
         ("IDR", "Rp1.250.000", 125_000_000),
+        ("JPY", "¥12,500", 12_500),
+        ("JPY", "12,000", 12_000),
+        ("KRW", "₩125,000", 125_000),
+        ("INR", "₹48,000", 4_800_000),
+        ("INR", "Rs.48,000/-", 4_800_000),
+        ("INR", "48,50", 4_850),
+        ("INR", "0,500", 50),
     ],
 )
 def test_amounts_are_in_the_major_units_of_their_currency(currency, cell, minor):
@@ -84,6 +91,14 @@ def test_amounts_are_in_the_major_units_of_their_currency(currency, cell, minor)
         ),
         ("a;INR.500;INR", "^line 2: amount .* is not a plain number$"),
         ("a;₹1.250;INR", "may have decimals or a thousands separator"),
+        *((f"a;980.000;{code}", "may have decimals or a thousands") for code in ("JPY", "KRW", "INR")),
+        ("a;12,500;JPY\nb;980.000;JPY", "^line 3: amount 980.000 may have decimals or a thousands"),
+        *((f"a;12,500;{code}", "may have decimals or a thousands") for code in ("EUR", "ISK", "KWD")),
+        ("a;¥12,50;JPY", "has a fraction of a minor unit"),
+        ("a;₹48,50;INR", "would have a decimal comma"),
+        ("a;48,50;INR\nb;48,000;INR", "^line 3: amount 48,000 has a thousands comma, but another"),
+        ("a;1.250.000;KRW\nb;₩12,000;KRW", "^line 3: amount 12,000 has a thousands comma, but another"),
+        *((f"a;{cell};JPY", "is negative") for cell in ("-¥12,500", "(12,500)", "¥-12,500")),
         ("a;? 1,25,000.00;INR", "is not a plain number; .*save it as CSV in UTF-8"),
         ("a;;EUR", "line 2: amount is empty"),
         ("a;0;EUR", "lists no seller with a balance above 0"),
@@ -130,6 +145,11 @@ def test_a_doubtful_row_is_refused_with_its_line(rows, problem):
 def test_a_file_without_the_three_columns_is_refused(content, problem):
     with pytest.raises(BadBalanceFile, match=problem):
         read_balances(content)
+
+
+def test_an_export_with_three_decimals_is_still_read_where_commas_usually_group():
+    balances = read_balances(f"{HEADER}a;980,000;JPY\nb;1.250,000;JPY".encode())
+    assert balances.amounts_minor == {"a": 980, "b": 1_250}
 
 
 def test_lakhs_show_that_a_comma_separates_thousands():
