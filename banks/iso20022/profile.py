@@ -418,6 +418,8 @@ class Profile(_Part):
         for number, account in enumerate(self.accounts):
             if account.bank_country in ("CH", "LI") and not (account.bic or account.bank_code):
                 yield f"accounts.{number}.bic: Swiss banks refuse a payment file without their BIC"
+        yield from self._swiss_address_warnings()
+        yield from self._austrian_schema_warnings()
         terms, is_german = (
             self.payments,
             {one.bank_country for one in self.accounts} <= {"AT", "CH", "DE", "LI"},
@@ -433,6 +435,37 @@ class Profile(_Part):
             yield (
                 "payments.umlauts: Mäkelä is written as Maekelae, which the payee's bank may not recognise;"
                 ' set it to "plain" for Makela, or to "german"'
+            )
+
+    def _swiss_address_warnings(self) -> Iterator[str]:
+        # Euros go by SEPA, which does not need the payee's address.
+        if not any(
+            account.bank_country in ("CH", "LI") and account.currency != "EUR" for account in self.accounts
+        ):
+            return
+        for key in ("require_domestic_addresses", "require_addresses"):
+            if not getattr(self.payments, key):
+                yield (
+                    f"payments.{key}: Swiss banks refuse a payment outside SEPA without the payee's town and"
+                    " country; set it to true before sellers enrol, because an account cannot be changed"
+                )
+
+    def _austrian_schema_warnings(self) -> Iterator[str]:
+        """Warn of what the schemas pain.001.001.09.austrian.005 and .03.austrian.004 refuse."""
+        terms = self.payments
+        if not any(account.bank_country == "AT" and account.currency == "EUR" for account in self.accounts):
+            return
+        remedy = 'require_addresses = false, non_sepa = false and version = "pain.001.001.09"'
+        if terms.address is not None:
+            yield (
+                "payments.address: Austria's schema has no such address under Dbtr, so one payment outside"
+                " the EEA, as to Switzerland, fails its whole file; remove it, and to pay the SEPA countries"
+                f" outside the EEA, set {remedy}"
+            )
+        elif not terms.require_addresses and (terms.non_sepa or terms.version == "pain.001.001.03"):
+            yield (
+                "payments.require_addresses: Austria's schema has no payments outside SEPA, and its version"
+                f" .03 no structured address of a payee; set it to true, or set {remedy}"
             )
 
     def account(self, number: str | None, currency: str) -> Account | None:

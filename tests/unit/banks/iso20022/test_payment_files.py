@@ -1,6 +1,7 @@
 """Payment files fit the official schema, say what was decided, and can be read back."""
 
 import re
+import tomllib
 from dataclasses import replace
 from datetime import UTC, date, datetime
 from importlib.resources import files
@@ -20,7 +21,7 @@ from banks.iso20022.formats.pain001 import (
 from banks.iso20022.ibans import is_iban
 from banks.iso20022.payments.reach import describe_reach
 from banks.iso20022.payments.schemes import Refusal, choose_route
-from banks.iso20022.profile import Account, BadProfile, Payments, read_profile
+from banks.iso20022.profile import Account, BadProfile, Bank, Payments, Profile, read_profile
 from schemas.postal_address import PostalAddress
 from tests.workflow_support.iso_connector import PROFILE
 from tests.workflow_support.iso_files import BUYERS, OURS
@@ -304,3 +305,66 @@ def test_the_chinese_example_keeps_names(written):
     assert "<Cdtr><Nm>张三</Nm>" in content
     assert "CNAPS</Cd></ClrSysId><MmbId>102100099996<" in content
     assert ([*profile.warnings()], describe_reach(profile)["needs_latin"]) == ([], False)
+
+
+AUSTRIAN_IBAN = "AT611904300234573201"
+IN_VIENNA = {"address": PostalAddress(town="Wien", country="AT")}
+PASSES_IN_AUSTRIA = {"require_addresses": False, "non_sepa": False}
+
+
+def national_profile(iban, currency, **terms):
+    account = Account(id=iban, currency=currency, holder="A", bic=f"BANK{iban[:2]}22")
+    level = "SEPA" if currency == "EUR" else "NURG"
+    return Profile(
+        bank=Bank(id="bank", time_zone="Europe/Zurich"),
+        accounts=(account,),
+        payments=Payments(initiating_party="A", service_level=level, **terms),
+    )
+
+
+@pytest.mark.parametrize(
+    ("iban", "currency", "terms", "keys"),
+    [
+        (SWISS.account, "CHF", {}, ["require_domestic_addresses"]),
+        (SWISS.account, "CHF", {"characters": "any"}, ["require_domestic_addresses"]),
+        ("LI21088100002324013AA", "CHF", {}, ["require_domestic_addresses"]),
+        (SWISS.account, "CHF", {"require_domestic_addresses": True}, []),
+        (
+            SWISS.account,
+            "CHF",
+            {"require_domestic_addresses": True, "require_addresses": False},
+            ["require_addresses"],
+        ),
+        (SWISS.account, "EUR", {}, []),
+        (OURS, "CHF", {}, []),
+        (AUSTRIAN_IBAN, "EUR", IN_VIENNA, ["address"]),
+        (AUSTRIAN_IBAN, "EUR", IN_VIENNA | PASSES_IN_AUSTRIA, ["address"]),
+        (AUSTRIAN_IBAN, "EUR", {"require_addresses": False}, ["require_addresses"]),
+        (AUSTRIAN_IBAN, "EUR", PASSES_IN_AUSTRIA | {"version": "pain.001.001.03"}, ["require_addresses"]),
+        (AUSTRIAN_IBAN, "EUR", PASSES_IN_AUSTRIA, []),
+        (AUSTRIAN_IBAN, "EUR", {}, []),
+    ],
+)
+def test_a_profile_warns_of_national_rules_for_addresses(iban, currency, terms, keys):
+    warnings = national_profile(iban, currency, **terms).warnings()
+    assert [warning.partition(":")[0] for warning in warnings] == [f"payments.{key}" for key in keys]
+
+
+def test_the_remedy_for_swiss_banks_pays_nobody_without_an_address(written):
+    profile = national_profile(SWISS.account, "CHF", require_domestic_addresses=True)
+    [account] = profile.accounts
+    assert choose_route(SWISS, 100, account, profile.payments) == Refusal("BE04")
+    payee = replace(SWISS, address=PostalAddress(town="Bern", country="CH"))
+    content = written(routed([payee], account, profile.payments), profile.payments)
+    assert "<TwnNm>Bern</TwnNm><Ctry>CH</Ctry></PstlAdr></Cdtr>" in content
+
+
+def test_the_remedy_for_austrian_banks_pays_all_of_sepa_without_our_address(written):
+    [warning] = national_profile(AUSTRIAN_IBAN, "EUR", **IN_VIENNA).warnings()
+    named = tomllib.loads("\n".join(re.findall(r'\w+ = (?:false|"[^"]+")', warning)))
+    profile = national_profile(AUSTRIAN_IBAN, "EUR", **named)
+    [account] = profile.accounts
+    payees = [GERMAN, SWISS, Payee("A", "GB33BUKB20201555555555"), Payee("A", "RS35260005601001611379")]
+    assert "<Dbtr><Nm>A</Nm></Dbtr>" in written(routed(payees, account, profile.payments), profile.payments)
+    assert choose_route(TURKISH, 100, account, profile.payments) == Refusal("AG03")
+    assert [*profile.warnings()] == []
