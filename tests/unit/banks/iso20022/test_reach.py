@@ -1,12 +1,13 @@
 """What a profile asks of payees, and what it therefore offers them."""
 
 from dataclasses import replace
-from datetime import UTC, date, datetime
+from datetime import UTC, date, datetime, time
 from pathlib import Path
 
 import pytest
 
 from banks.iso20022.formats.pain001 import Payee
+from banks.iso20022.ibans import SEPA_AREA
 from banks.iso20022.payments.reach import describe_reach
 from banks.iso20022.payments.schemes import Refusal, Route, choose_route
 from banks.iso20022.profile import read_profile
@@ -65,3 +66,21 @@ def test_alphabets_are_transliterated_without_a_guess(name):
 )
 def test_the_lead_time_counts_business_days_after_the_cut_off(day, hour, expected):
     assert example("uk").days.execution_day(datetime(2027, 3, day, hour, tzinfo=UTC), 2) == expected
+
+
+def test_the_german_example_reaches_all_of_sepa_and_nothing_else():
+    countries = describe_reach(example("german"))["currencies"]["EUR"]["iban"]
+    assert set(countries) == SEPA_AREA
+
+
+@pytest.mark.parametrize(
+    ("first_day_off", "expected"),
+    [
+        (date(2027, 2, 5), date(2027, 2, 15)),
+        (date(2027, 5, 1), date(2027, 5, 6)),
+        (date(2027, 10, 1), date(2027, 10, 8)),
+    ],
+)
+def test_the_chinese_example_pays_after_the_long_holidays(first_day_off, expected):
+    morning = datetime.combine(first_day_off, time(2), UTC)
+    assert example("china").days.execution_day(morning, 0) == expected
