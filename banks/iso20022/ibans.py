@@ -7,6 +7,8 @@ from schwifty import IBAN
 from schemas.countries import COUNTRIES
 
 _SHAPE = re.compile(r"[A-Z]{2}[0-9]{2}[A-Z0-9]{11,30}")
+# Swiss and Liechtenstein IBANs whose bank number is from 30000 to 31999.
+_QR_IBAN = re.compile(r"(?:CH|LI)[0-9]{2}3[01][0-9]{3}[A-Z0-9]{12}")
 _EEA_CODES = "AT BE BG CY CZ DE DK EE ES FI FR GR HR HU IE IS IT LI LT LU LV MT NL NO PL PT RO SE SI SK"
 # Territories have the IBANs of their country: Jersey's begin with GB.
 _OTHER_SEPA_CODES = "AD AL CH GB GI MC MD ME MK RS SM VA"
@@ -24,6 +26,11 @@ def is_iban(number: str) -> bool:
     if not (number.isascii() and _SHAPE.fullmatch(compact)):
         return False
     return _remainder(compact[4:] + compact[:4]) == 1
+
+
+def is_qr_iban(number: str) -> bool:
+    """Whether a number is a QR-IBAN, which accepts only payments with the reference of a Swiss QR-bill."""
+    return is_iban(number) and _QR_IBAN.fullmatch(_compact(number)) is not None
 
 
 def check_digits(country: str, account: str) -> str:

@@ -9,7 +9,7 @@ from typing import Final
 
 from pydantic import BaseModel
 
-from banks.iso20022.ibans import iban_country
+from banks.iso20022.ibans import iban_country, is_qr_iban
 from banks.iso20022.payments import schemes
 from banks.iso20022.profile import Account, Payments, Profile
 from schemas.seller_enrolled import BankAccountDestination, IbanDestination
@@ -33,6 +33,9 @@ _PROBLEMS: Final = {
     ),
     schemes.NO_CREDITOR_NAME: "holder_name: Input should be in Latin letters; payouts cannot use this name",
 }
+_QR_IBAN_PROBLEM: Final = (
+    "Input should be the account's ordinary IBAN; a QR-IBAN cannot be paid without a QR reference"
+)
 
 
 class Routing(BaseModel, frozen=True):
@@ -43,31 +46,45 @@ class Routing(BaseModel, frozen=True):
     # Since when the payout worker has used the connector with these, and when it was last seen to.
     since: datetime
     polled_at: datetime
+    # Since when new QR-IBANs are refused; None in the record of a release that accepts them. An upgrade
+    # replaces the connector after the payout workers, so none of them accepts what a replay would refuse.
+    qr_ibans_refused_since: datetime | None = None
     # The record that this one has replaced, without its own predecessor.
     previous: "Routing | None" = None
 
     def find_problem(self, destination: IbanDestination | BankAccountDestination, at: datetime) -> str | None:
         """Return `FIELD: problem` if none of the accounts could pay this destination at that time."""
         if at >= self.since:
-            return self._find_problem(destination) if at < self.polled_at + _LAPSE else None
+            return self._find_problem(destination, at) if at < self.polled_at + _LAPSE else None
         # After a restore, `since` is later than a change in the lost period, so either may have applied.
-        if self.previous and self._find_problem(destination):
+        if self.previous and self._find_problem(destination, at):
             return self.previous.find_problem(destination, at)
         return None
 
-    def _find_problem(self, destination: IbanDestination | BankAccountDestination) -> str | None:
+    def _find_problem(
+        self, destination: IbanDestination | BankAccountDestination, at: datetime
+    ) -> str | None:
         payee = schemes.make_payee(destination, destination.address, self.terms)
         if isinstance(payee, schemes.Refusal):
             return "type: Input should be iban; payouts need an IBAN"
         routes = [schemes.choose_route(payee, 1, account, self.terms) for account in self.accounts]
         if any(isinstance(route, schemes.Route) for route in routes):
-            return None
+            return self._find_qr_iban_problem(destination, at)
         field = "iban" if isinstance(destination, IbanDestination) else "country"
         problem = next(
             (problem for reason, problem in _PROBLEMS.items() if schemes.Refusal(reason) in routes),
             "{field}: payouts cannot reach this country; use an account in another",
         )
         return problem.format(field=field)
+
+    def _find_qr_iban_problem(
+        self, destination: IbanDestination | BankAccountDestination, at: datetime
+    ) -> str | None:
+        if self.qr_ibans_refused_since is None or at < self.qr_ibans_refused_since:
+            return None
+        if isinstance(destination, IbanDestination):
+            return f"iban: {_QR_IBAN_PROBLEM}" if is_qr_iban(destination.iban) else None
+        return f"account_number: {_QR_IBAN_PROBLEM}" if is_qr_iban(destination.account_number) else None
 
 
 def renew_routing(
@@ -91,6 +108,7 @@ def renew_routing(
         terms=Payments(initiating_party="A", **{key: getattr(profile.payments, key) for key in _KEYS}),
         since=now,
         polled_at=polled_at,
+        qr_ibans_refused_since=(recorded.qr_ibans_refused_since if recorded else None) or now,
         previous=recorded.model_copy(update={"previous": None}) if recorded else None,
     )
     rules = {"accounts", "terms"}

@@ -18,7 +18,7 @@ from banks.iso20022.formats.pain001 import (
     sepa_text,
     write_payment_file,
 )
-from banks.iso20022.ibans import is_iban
+from banks.iso20022.ibans import check_digits, is_iban, is_qr_iban
 from banks.iso20022.payments.reach import describe_reach
 from banks.iso20022.payments.schemes import Refusal, choose_route
 from banks.iso20022.profile import Account, BadProfile, Bank, Payments, Profile, read_profile
@@ -97,6 +97,13 @@ def test_an_iban_is_known_by_its_check_digits() -> None:
     assert is_iban("DE02 1203 0000 0000 2020 51")
     assert not is_iban("DE03120300000000202051")
     assert not is_iban("1234567890")
+
+
+@pytest.mark.parametrize(("country", "has_qr_ibans"), [("CH", True), ("LI", True), ("HR", False)])
+def test_a_qr_iban_is_known_by_its_country_and_bank_number(country, has_qr_ibans):
+    accounts = [f"{bank_number}000000012345" for bank_number in (29999, 30000, 31999, 32000)]
+    found = [is_qr_iban(f"{country}{check_digits(country, account)}{account}") for account in accounts]
+    assert found == [False, has_qr_ibans, has_qr_ibans, False]
 
 
 def test_a_profile_with_a_mistyped_iban_is_refused(tmp_path):

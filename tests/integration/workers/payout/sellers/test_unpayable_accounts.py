@@ -30,6 +30,7 @@ BRAZILIAN = {
 }
 WITH_BIC = BRAZILIAN | {"bank_code": "ITAUBRSP"}
 SWISS = {"type": "iban", "iban": "CH9300762011623852957", "holder_name": "Ana Lima"}
+QR_IBAN = SWISS | {"iban": "CH44 3199 9123 0008 8901 2"}
 HOUR, DAY = timedelta(hours=1), timedelta(days=1)
 
 
@@ -47,6 +48,11 @@ class Bank(Connector):
             then = datetime.now(UTC) - ago
             record_reach(connection, self.profile, polled_at=then, now=then)
         self.execute(f"UPDATE connector.journal SET reach_at = '{then}'")
+
+    def last_ran_as_0_10(self, ago):
+        """Leave the record of release 0.10, which accepts QR-IBANs."""
+        self.last_ran(ago)
+        self.execute("UPDATE connector.journal SET reach = reach #- '{routing,qr_ibans_refused_since}'")
 
     def refusal_of(self, destination):
         """Submit a payout, and return the reason for which it fails."""
@@ -209,15 +215,63 @@ def test_a_refusal_for_the_profiles_missing_address_names_that_setting(bank, sho
     assert "until the operator sets payments.address" in enrol(shop, SWISS)
 
 
-def test_operators_cannot_add_such_an_account_either(set_up, bank, shop, tmp_path):
+@pytest.mark.parametrize(
+    ("destination", "field"),
+    [
+        (QR_IBAN, "iban"),
+        (WITH_BIC | {"account_number": "ch4431999123000889012"}, "account_number"),
+    ],
+)
+def test_a_new_qr_iban_is_refused_and_the_ordinary_one_can_take_its_place(bank, shop, destination, field):
+    bank.run()
+    detail = enrol(shop, destination, seller="s-1", password="the first password")
+    assert detail.startswith(f"sealed.destination.{field}: Input should be the account's ordinary IBAN")
+    assert enrol(shop, SWISS, seller="s-1") is None
+    assert enrol(shop, destination, seller="s-1", destination_id="d-2") == detail
+
+
+def test_a_qr_iban_is_accepted_until_the_connector_is_upgraded_and_then_stays(bank, shop):
+    bank.last_ran_as_0_10(HOUR)
+    assert enrol(shop, QR_IBAN, seller="s-1") is None
+    bank.run()
+    assert enrol(shop, QR_IBAN, seller="s-1") is None
+    assert bank.refusal_of(QR_IBAN) is None
+    assert enrol(shop, QR_IBAN, seller="s-1", destination_id="d-2") is not None
+
+
+@pytest.mark.parametrize("after_the_restore", ["connector down", "connector back", "profile changed"])
+def test_a_replay_gives_a_qr_iban_its_first_answer(bank, shop, after_the_restore):
+    bank.last_ran_as_0_10(4 * HOUR)
+    bank.last_ran(2 * HOUR)
+    if after_the_restore == "profile changed":
+        bank.change(plain_accounts=False)
+    if after_the_restore != "connector down":
+        bank.run()
+    assert enrol(shop, QR_IBAN, replayed_from=3 * HOUR) is None
+    assert enrol(shop, QR_IBAN, seller="s-1", password="a mistyped one", replayed_from=HOUR) is not None
+    assert enrol(shop, SWISS, seller="s-1", replayed_from=HOUR) is None
+
+
+def test_a_backup_of_0_10_replays_its_qr_ibans_and_its_refusals(bank, shop):
+    bank.last_ran_as_0_10(3 * DAY)
+    bank.run()
+    assert enrol(shop, QR_IBAN, replayed_from=HOUR) is None
+    assert enrol(shop, BRAZILIAN, replayed_from=HOUR) is not None
+
+
+@pytest.mark.parametrize(
+    ("account", "problem"),
+    [(BRAZILIAN, "bank_code: Input should be a BIC"), (QR_IBAN, "iban: Input should be the account's")],
+)
+def test_operators_cannot_add_such_an_account_either(set_up, bank, shop, tmp_path, *, account, problem):
     bank.run()
 
     def add(account):
         (file := tmp_path / "account.json").write_text(json.dumps(account))
         return set_up("shop", "destination", "add", shop.id, "main", "--file", str(file), *BY_TWO)
 
-    refused = add(BRAZILIAN)
-    assert (refused.exit_code, "bank_code: Input should be a BIC" in refused.err) == (1, True)
+    refused = add(account)
+    assert (refused.exit_code, problem in refused.err) == (1, True)
     assert add(WITH_BIC).exit_code == 0
 
 
