@@ -72,6 +72,9 @@ NUMBERS = [
     ("readIban", ["DE89 3704 0044 0532 0130 0"], "account.iban_length"),
     ("readIban", ["DE89 3704 0044 0532 0130 01"], "account.bad_iban"),
     ("readIban", ["0532013000"], "account.not_iban"),
+    ("readIban", ["CH44 3199 9123 0008 8901 2"], "account.qr_iban"),
+    ("readIban", ["LI48 3000 0000 0000 1234 5"], "account.qr_iban"),
+    ("readIban", ["CH30 3200 0000 0000 1234 5"], "CH3032000000000012345"),
     ("requireLatin", ["Nguyễn O\u02bcBrien-Weiß & Co."], "Nguyễn O\u02bcBrien-Weiß & Co."),
     ("requireLatin", ["Taro 山田"], "account.needs_latin"),
 ]

@@ -20,6 +20,8 @@ export const FORMATS = {
 const BIC = /^[A-Z]{6}[A-Z2-9][A-NP-Z\d](?:[A-Z\d]{3})?$/;
 const IBAN_START = /^[A-Z]{2}\d{2}/;
 const MIN_IBAN_LENGTH = 15;
+// Swiss and Liechtenstein IBANs whose bank number is from 30000 to 31999. They need a QR-bill's reference.
+const QR_IBAN = /^(?:CH|LI)\d{2}3[01]\d{3}/;
 
 /** A wrong entry: the key of the text that says why, and that text's values. */
 export class Mistake extends Error {
@@ -48,6 +50,7 @@ export function readIban(typed, lengths) {
   if (text.length !== length)
     throw new Mistake("account.iban_length", { start: text.slice(0, 2), length, typed: text.length });
   if (!parseIban(text)) throw new Mistake("account.bad_iban");
+  if (QR_IBAN.test(text)) throw new Mistake("account.qr_iban");
   return text;
 }
 
