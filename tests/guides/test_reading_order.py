@@ -1,21 +1,31 @@
-"""The README, the quick start and the shop guide, followed in that order on one installation."""
+"""
+The README, the quick start and the shop guide, followed in that order on one installation.
+
+The guide's code then runs again, for a shop that uses HTTP and webhooks.
+"""
 
 import json
 import os
 import re
+import sqlite3
 import subprocess
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
+from pathlib import Path
 
 import pytest
 
 from holdfast.sandbox.installation import Installation
+from holdfast.sandbox.ports import choose_ports
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.system import CHECKOUT
 
 _BLOCK = re.compile(r"^```(console|python)\n(.*?)^```", re.DOTALL | re.MULTILINE)
 _COMMAND = re.compile(r"^\$ (.*(?:\n {4}.*)*)", re.MULTILINE)
 # Not examples.md, whose program tests/workflow/test_http_examples.py builds and runs.
-_GUIDE = ("integrate", "refunds", "errors", "cancel-an-order", "connect-with-http", "onboarding", "test")
+_PATH = ("integrate", "refunds", "errors", "cards")
+_OTHER_PAGES = ("cancel-an-order", "connect-with-http", "onboarding", "test")
+# Each seller's held, available and paid-out money after the path's pages.
+_BALANCES = {"s-3": (0, 25_000, 0), "s-4": (0, 6_000, 0), "s-5": (0, 0, 0)}
 
 
 def sections(page):
@@ -26,10 +36,16 @@ def sections(page):
 class Reader:
     """One shell and one Python session. A command that fails, or an HTTP error, fails the test."""
 
-    def __init__(self, monkeypatch):
-        self._monkeypatch, self.python = monkeypatch, {}
+    def __init__(self, monkeypatch, leaving):
+        self._monkeypatch = monkeypatch
+        self._leaving = leaving
+        self.python = {}
 
     def type(self, command):
+        if command.endswith(" &"):
+            process = self._leaving.enter_context(subprocess.Popen(command.split()[:-1]))
+            self._leaving.callback(process.kill)
+            return ""
         strict = 'set -aeo pipefail; curl() { command curl --fail-with-body "$@"; }'
         script = f"{strict}\n{command}\nprintf '\\0'; env -0"
         ran = subprocess.run(["bash", "-c", script], check=False, capture_output=True, text=True)
@@ -42,7 +58,9 @@ class Reader:
     def follow(self, text):
         printed = ""
         for language, block in _BLOCK.findall(text):
-            if language == "python":
+            if '__name__ == "__main__"' in block:
+                Path("receive.py").write_text(block)
+            elif language == "python":
                 exec(block, self.python)  # noqa: S102
             else:
                 printed += "".join(map(self.type, _COMMAND.findall(block)))
@@ -51,6 +69,32 @@ class Reader:
     def close(self):
         if "holdfast" in self.python:
             self.python["holdfast"].close()
+        self.python = {}
+
+    def wait_for_balances(self, expected):
+        def balances():
+            answer = self.python["holdfast"].request("balance.requested", {})
+            return {
+                one["seller_id"]: (one["held"], one["available"], one["paid_out"])
+                for one in answer.data["balances"]
+            }
+
+        wait_until(lambda: balances() == expected, what="the pages' amounts", log=lambda: str(balances()))
+
+
+def wait_for_shipments(shop, expected):
+    def shipments():
+        with closing(sqlite3.connect(f"{shop}.shop.sqlite3")) as database:
+            return {order_id for (order_id,) in database.execute("SELECT order_id FROM shipments")}
+
+    wait_until(
+        lambda: shipments() >= expected, what="the handler has the events", log=lambda: str(shipments())
+    )
+
+
+def read_guide(pages, port):
+    texts = [(CHECKOUT / f"docs/shops/{page}.md").read_text(encoding="utf-8") for page in pages]
+    return "".join(texts).replace("8000", str(port))
 
 
 @pytest.mark.timeout(600)
@@ -61,7 +105,9 @@ def test_a_reader_gets_to_a_payout_a_card_order_and_through_the_guide(tmp_path, 
     assert (len(to_the_payout), len(by_card)) == (3, 2)
     assert (CHECKOUT / "examples" / "first_payout.py").read_text().endswith(script)
     quick_start = sections("docs/start/quick-start.md")
-    guide = [(CHECKOUT / f"docs/shops/{page}.md").read_text(encoding="utf-8") for page in _GUIDE]
+    port = choose_ports(tmp_path / "ports.json", ["webhooks"])["webhooks"]
+    first_page, switch_to_https = read_guide(_PATH[:1], port).split("\n## 5. ")
+    next_pages = read_guide(_PATH[1:], port)
     inspection = quick_start.pop("Inspect the result")
     assert _COMMAND.findall("".join(quick_start.values())) == [up, *to_the_payout]
     situations = re.findall(r"\n\| `(\w+)` \|", sections("docs/shops/test.md")["Test situations"])
@@ -75,8 +121,9 @@ def test_a_reader_gets_to_a_payout_a_card_order_and_through_the_guide(tmp_path, 
     name, days = up.removesuffix(" make up").split("=")
     # Longer than one of these days, so that a slow machine still meets a cooling-off.
     caller = {"PATH": os.environ["PATH"], name: days, "HOLDFAST_COOLING_OFF_SECONDS": "8"}
-    installation, reader = Installation(tmp_path / ".local", caller=caller), Reader(monkeypatch)
+    installation = Installation(tmp_path / ".local", caller=caller)
     with ExitStack() as leaving:
+        reader = Reader(monkeypatch, leaving)
         leaving.callback(installation.down)
         leaving.callback(reader.close)
         installation.up()
@@ -85,16 +132,16 @@ def test_a_reader_gets_to_a_payout_a_card_order_and_through_the_guide(tmp_path, 
         held, paid = map(reader.type, by_card)
         assert (json.loads(held)["type"], "by card" in paid) == ("order.held", True)
         reader.follow(inspection)
-        printed = "".join(map(reader.follow, guide))
+        printed = reader.follow(first_page + next_pages + read_guide(_OTHER_PAGES, port))
         assert [name for name in situations if f"\n{name}: " not in printed] == []
+        others = {"s-1": (0, 0, 1250), "s-2": (0, 4000, 0), "s-3": (10_000, 25_000, 0)}
+        reader.wait_for_balances(_BALANCES | others)
+        wait_for_shipments("acme", {"o-3", "o-4", "o-6", "o-8"})
 
-        def balances():
-            answer = reader.python["holdfast"].request("balance.requested", {"request_id": "q"})
-            return {
-                one["seller_id"]: (one["held"], one["available"], one["paid_out"])
-                for one in answer.data["balances"]
-            }
-
-        expected = {"s-1": (0, 0, 1250), "s-2": (0, 4000, 0), "s-3": (10_000, 25_000, 0)}
-        wait_until(lambda: balances() == expected, what="the pages' amounts", log=lambda: str(balances()))
+        reader.close()
+        reader.follow(switch_to_https)
+        assert "broker_url" not in Path(os.environ["SHOP_FILE"]).read_text()
+        reader.follow(first_page.partition("\n## 2. ")[2] + next_pages)
+        reader.wait_for_balances(_BALANCES)
+        wait_for_shipments("maple", {"o-3", "o-4", "o-6", "o-8"})
         reader.type("holdfast audit --full")
