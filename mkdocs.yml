@@ -40,6 +40,7 @@ nav:
   - Start:
       - Overview: index.md
       - start/quick-start.md
+      - start/what-you-need.md
       - start/concepts.md
       - start/protection-period.md
       - start/states.md
@@ -51,6 +52,7 @@ nav:
           - shops/integrate.md
           - shops/refunds.md
           - shops/errors.md
+          - shops/cards.md
       - Other ways to connect:
           - shops/connect-with-http.md
           - shops/webhooks.md
@@ -62,6 +64,7 @@ nav:
       - Orders:
           - shops/change-an-order.md
           - shops/cancel-an-order.md
+          - shops/late-parcel.md
           - shops/books.md
       - Sellers:
           - shops/seller-page.md
@@ -71,10 +74,10 @@ nav:
           - shops/own-screens.md
           - shops/scheduled-payouts.md
           - shops/verification.md
+          - shops/ban-a-seller.md
           - shops/charge-a-seller.md
           - shops/credit-a-seller.md
       - Cards:
-          - shops/cards.md
           - shops/card-notices.md
           - shops/card-webhooks.md
           - shops/card-refunds.md
@@ -84,12 +87,15 @@ nav:
           - shops/holdback.md
           - shops/standing-rules.md
   - Finance:
-      - Every day:
+      - Routine:
+          - finance/every-day.md
+          - finance/stopping-payouts.md
+          - finance/close-a-month.md
+      - Tools and checks:
           - finance/console.md
           - finance/approvals.md
           - finance/reconcile.md
           - finance/safeguarding.md
-          - finance/stopping-payouts.md
       - Cases:
           - finance/unmatched-credits.md
           - finance/partial-chargebacks.md
@@ -100,11 +106,15 @@ nav:
       - Books:
           - finance/ledger.md
           - finance/platform-balance.md
-          - finance/close-a-month.md
           - finance/seller-totals.md
   - Operate:
-      - Install:
+      - One machine:
           - operate/one-machine.md
+          - operate/banks.md
+          - operate/restore.md
+          - operate/run-one-machine.md
+          - operate/restore-cases.md
+      - Several machines:
           - operate/deploying.md
           - operate/systemd.md
           - operate/image.md
@@ -119,7 +129,6 @@ nav:
           - operate/managed-services.md
           - operate/high-availability.md
       - Bank:
-          - operate/banks.md
           - operate/connector.md
           - operate/sftp-and-pgp.md
           - operate/payment-references.md
@@ -134,7 +143,6 @@ nav:
           - operate/retention.md
       - Recover and upgrade:
           - operate/backup.md
-          - operate/restore.md
           - operate/move.md
           - operate/without-stream.md
           - operate/lost-broker.md
@@ -158,6 +166,11 @@ nav:
           - reference/reasons.md
           - reference/seller-rules.md
           - reference/card-events.md
+      - Money:
+          - reference/card-losses.md
+          - reference/clawbacks.md
+          - reference/unsent-payouts.md
+          - reference/period-end.md
       - Installation:
           - reference/commands.md
           - reference/settings.md

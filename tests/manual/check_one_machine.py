@@ -21,6 +21,7 @@ from tests.manual.root_shell import (
     HEARTBEAT_URL,
     PASSWORDS,
     SCRIPT,
+    check_fetching,
     empty_machine,
     find_backup_key,
     make_repository,
@@ -36,7 +37,7 @@ SET_UP = read_set_up()
 REHEARSAL = read_commands("restore.md", "Rehearse the restore")
 RESTORE = read_commands("restore.md", "Restore on an empty machine")
 IMPORT = read_commands("restore.md", "Import a lost payout")
-RETURN = read_commands("restore.md", "Return to the old machine")
+RETURN = read_commands("restore-cases.md", "Return to the old machine")
 [END_THE_LOSS] = [command for command in RESTORE if "recover resume" in command]
 RESUME_ALONE = END_THE_LOSS.rpartition("&& ")[2]
 CONFIRM_THE_LIST = re.search(r"holdfast bank files confirm .*", (PAGES / "lost-connector.md").read_text())[0]
@@ -112,7 +113,7 @@ def test_each_seller_is_paid_once_although_the_machine_is_lost(tmp_path):
 
     to_run = next(number for number, command in enumerate(SET_UP, 1) if SCRIPT in command)
     sys.stdout.write(
-        f"\ncommands: {to_run} to a running machine, {len(SET_UP)} with bank and shop,"
+        f"\ncommands: {to_run} to a running machine, {len(SET_UP)} with bank, shop and cards,"
         f" {len(REHEARSAL)} to rehearse, {len(RESTORE)} to restore and {len(IMPORT)} for each lost payout"
         f"\nmemory: {memory_mib} MiB"
         f"\nlost: {(lost_at - restored_to).total_seconds():.0f} seconds of bookings\n"
@@ -195,6 +196,7 @@ def check_installation(shell):
     shell.type("(set -a; . /etc/holdfast/settings.env; . /etc/holdfast/set-up.env; holdfast doctor)")
     assert machine.sql("SHOW lc_collate") == "C.UTF-8\n"
     check_listeners_and_alerts(shell)
+    check_fetching(shell)
     assert "belongs to another installation" in shell.type(f"{SCRIPT} restore", exit_code=1)
     processes = "systemctl show -P MainPID holdfast-relay@1 postgresql@15-main; cat /etc/holdfast/backup.*"
     before = machine.run(processes)
@@ -215,7 +217,9 @@ def check_listeners_and_alerts(shell):
 
 
 def trade(world):
-    """Release 12.50 to each seller, and pay the first."""
+    """Pay in the buffer and the deposit, release a sale to each seller, and pay the first."""
+    world.pay_in("book funding")
+    world.pay_in("shop deposit")
     for number, seller in enumerate(ACCOUNTS, 1):
         world.enrol(seller)
         world.buy(f"o-{number}", seller)
@@ -324,6 +328,7 @@ def restore_with_interruptions(shell, key):
     assert "in doubt" not in printed
     check_restored_files(shell)
     check_listeners_and_alerts(shell)
+    check_fetching(shell)
     return datetime.fromisoformat(re.search(r"is restored to (\S+)\. ", printed)[1])
 
 
@@ -449,7 +454,7 @@ def trade_on(world, imported_payouts):
 def assert_each_seller_is_paid_once(world):
     world.collect()
     paid = sorted((payment.payee_account, payment.amount_minor) for payment in world.received)
-    assert paid == sorted((account, 1250) for account in ACCOUNTS.values())
+    assert paid == sorted((account, 1125) for account in ACCOUNTS.values())
 
 
 def return_to_the_old_machine(world, old, last_payout):

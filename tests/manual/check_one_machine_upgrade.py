@@ -16,6 +16,7 @@ import pytest
 from tests.manual.outside_world import ACCOUNTS, World
 from tests.manual.root_shell import (
     SCRIPT,
+    check_fetching,
     empty_machine,
     go_live,
     go_live_as_0_10,
@@ -67,7 +68,7 @@ def test_a_machine_of_0_10_upgrades_and_each_of_its_storages_restores(tmp_path):
     make_repository(repository)
     storage.mkdir()
     with empty_machine(tmp_path / "machine", repository, storage) as shell:
-        world = World(shell, tmp_path)
+        world = World(shell, tmp_path, fee_bps=0)
         key = go_live_as_0_10(shell)
         payment = begin_to_trade(world)
         copy_storage(storage, tmp_path / "before")
@@ -108,6 +109,7 @@ def test_a_machine_that_the_script_has_installed_upgrades(tmp_path):
         assert "the heartbeat service does not answer" in shell.type_through(UPGRADE)
         shell.type_the_rest()
         check_upgraded(shell, key, release)
+        check_fetching(shell)
         assert "has passed" in shell.type(f"{SCRIPT} rehearse", given=f"{key}\n")
 
 

@@ -8,7 +8,7 @@ from decimal import Decimal
 from banks.iso20022.formats.pain001 import read_payment_file
 from tests.manual.guide_reader import page_request
 from tests.manual.machine import PATIENCE_SECONDS
-from tests.manual.root_shell import DOMAIN, IBAN, read_commands
+from tests.manual.root_shell import DOMAIN, FEE_BPS, IBAN, read_booking
 from tests.workflow_support import iso_files
 from tests.workflow_support.child_processes import wait_until
 
@@ -18,23 +18,28 @@ ACCOUNTS = {
     "s-3": "DE02500105170137075030",
     "s-4": "DE02300209000106531065",
 }
+PRICE_MINOR = 1250
+_OWN_MONEY_MINOR = 10_000
 _FOLDER = "/srv/hausbank"
+_API = f"https://escrow.{DOMAIN}/v1"
+_AS_THE_SHOP = '-H "Authorization: Bearer $(cat acme.api-key)"'
+
+
+def _as_decimal(amount_minor):
+    return f"{Decimal(amount_minor) / 100:.2f}"
 
 
 class World:
     """Each order is for 12.50. `shell` is that of the machine which the host names point to."""
 
-    def __init__(self, shell, folder):
+    def __init__(self, shell, folder, *, fee_bps=FEE_BPS):
         self.shell, self._folder = shell, folder
+        self.net_minor = PRICE_MINOR - PRICE_MINOR * fee_bps // 10_000
         self.events, self.received, self.destinations = [], [], {}
-        self._statements, self._balance, self._cursor = [], Decimal(0), ""
+        self._statements, self._balance_minor, self._cursor = [], 0, ""
         self._files = []
-        self._link, self._order, self._instructions, self._feed = read_commands(
-            "one-machine.md", "6. Pay a seller"
-        )
 
     def _curl(self, command):
-        command = command.replace("example.com", DOMAIN)
         done = self.shell.machine.attempt(f"{command} --silent --fail-with-body")
         return json.loads(done.stdout) if done.returncode == 0 else None
 
@@ -59,7 +64,7 @@ class World:
 
     def wait_for_event(self, type_, **data):
         def find():
-            if page := self._curl(f"{self._feed} -G -d '{self._cursor}'"):
+            if page := self._curl(f"curl {_API}/events {_AS_THE_SHOP} -G -d '{self._cursor}'"):
                 self.events += page["events"]
                 self._cursor = f"cursor={page['next']}"
             return [
@@ -69,10 +74,12 @@ class World:
         return self._wait(find, f"{type_} {data}")[0]["data"]
 
     def _ask_on_the_page(self, seller, type_, id_field, data, **secret):
-        token = self._call(self._link.replace("s-1", seller))["url"].partition("#")[2]
-        keys = self._call("curl https://escrow.example.com/v1/keys")["keys"]
+        wanted = json.dumps({"seller_id": seller, "return_url": f"https://acme.{DOMAIN}/account"})
+        link = self._call(f"curl {_API}/seller-links {_AS_THE_SHOP} --json '{wanted}'")
+        token = link["url"].partition("#")[2]
+        keys = self._call(f"curl {_API}/keys")["keys"]
         sent = page_request(keys, type_, id_field, data, secret, seller_id=seller)
-        request = f"curl https://payouts.example.com/api/requests -H 'Authorization: Bearer {token}'"
+        request = f"curl https://payouts.{DOMAIN}/api/requests -H 'Authorization: Bearer {token}'"
         # The shop's events have the answer too.
         self._call(f"{request} --json '{json.dumps(sent)}'")
         return sent["id"]
@@ -85,10 +92,19 @@ class World:
         self.wait_for_event("seller.accepted", seller_id=seller)
 
     def order(self, order_id, seller):
-        assert self._call(self._order.replace("o-1", order_id).replace("s-1", seller))["type"] == "order.held"
+        order = {
+            "order_id": order_id,
+            "buyer_id": "b-7",
+            "amount": PRICE_MINOR,
+            "currency": "EUR",
+            "paid_at": "2026-11-23T08:00:00Z",
+            "splits": [{"seller_id": seller, "amount": PRICE_MINOR}],
+        }
+        request = f"curl {_API}/order.paid {_AS_THE_SHOP} -H 'Idempotency-Key: paid-{order_id}'"
+        assert self._call(f"{request} --json '{json.dumps(order)}'")["type"] == "order.held"
 
     def withdraw(self, seller):
-        wanted = {"amount": 1250, "currency": "EUR", "destination_id": self.destinations[seller]}
+        wanted = {"amount": self.net_minor, "currency": "EUR", "destination_id": self.destinations[seller]}
         return self._ask_on_the_page(seller, "withdrawal.requested", "withdrawal_id", wanted)
 
     def collect(self):
@@ -107,7 +123,8 @@ class World:
         rows = ["file,end_to_end_id,amount,currency,account"]
         for file in self._files:
             [payment] = file.payments
-            rows.append(f"{file.message_id},{payment.end_to_end_id},12.50,EUR,{payment.payee_account}")
+            amount = _as_decimal(payment.amount_minor)
+            rows.append(f"{file.message_id},{payment.end_to_end_id},{amount},EUR,{payment.payee_account}")
         return "\n".join(rows) + "\n"
 
     def wait_for_payment(self):
@@ -122,17 +139,30 @@ class World:
 
     def buy(self, order_id, seller):
         self.order(order_id, seller)
-        reference = self._call(self._instructions.replace("o-1", order_id))["reference"]
-        self._book("CRDT", text=[reference])
+        instructions = self._call(f"curl '{_API}/payment-instructions?order_id={order_id}' {_AS_THE_SHOP}")
+        self.book(PRICE_MINOR, text=[instructions["reference"]])
+
+    def pay_in(self, words):
+        """Transfer 100.00 of our own, and book it with the page's command that has these words."""
+        show, propose, approve = read_booking(words)
+        self.book(_OWN_MONEY_MINOR, text=["our own money"])
+        [entry] = self._wait(lambda: json.loads(self.shell.machine.run(f"{show} --json")), "the transfer")
+        assert entry["statement_line"] in self.shell.type(show)
+        self.shell.type(propose.replace("ENTRY", entry["statement_line"]))
+        self.shell.type(approve)
 
     def debit(self, payment):
-        self._book("DBIT", end_to_end_id=payment.end_to_end_id, code="PMNT/ICDT/ESCT")
+        self.book(-payment.amount_minor, end_to_end_id=payment.end_to_end_id, code="PMNT/ICDT/ESCT")
 
-    def _book(self, direction, **details):
-        number, day, opening = len(self._statements) + 1, datetime.now(UTC).date(), self._balance
-        self._balance += Decimal("12.50" if direction == "CRDT" else "-12.50")
-        entry = iso_files.Entry("12.50", direction, day=day, servicer_reference=f"E-{number}", **details)
-        balances = f"{opening:.2f}", f"{self._balance:.2f}"
+    def book(self, amount_minor, **details):
+        """Deliver a statement with one entry, which is a debit if the amount is negative."""
+        number = len(self._statements) + 1
+        day = datetime.now(UTC).date()
+        balances = _as_decimal(self._balance_minor), _as_decimal(self._balance_minor + amount_minor)
+        self._balance_minor += amount_minor
+        direction = "CRDT" if amount_minor > 0 else "DBIT"
+        amount = _as_decimal(abs(amount_minor))
+        entry = iso_files.Entry(amount, direction, day=day, servicer_reference=f"E-{number}", **details)
         self._statements.append(
             iso_files.statement(
                 [entry], *balances, account=IBAN, day=day, sequence=number, message_id=f"M-{number}"

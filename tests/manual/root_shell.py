@@ -19,6 +19,11 @@ HEARTBEAT_URL = "http://127.0.0.1:8099/heartbeat?machine=1&status=up"
 PASSWORDS = "adas-own-pass-phrase\n" * 2 + "bens-own-pass-phrase\n" * 2
 _EXAMPLE_IBAN = "DE02120300000000202051"
 _COMMIT_OF_0_10 = "949f66c3"
+# The page's commission.
+FEE_BPS = 1000
+# A test that runs a shop gives `RootShell.values` another replacement for this.
+WEBHOOK_URL = "https://acme.example.com/webhooks/holdfast"
+_FETCH = "holdfast-fetch@acme-stripe"
 
 _EDIT_SETTINGS = f"""sed -i -e '/^DOMAIN=/c DOMAIN={DOMAIN}' \\
     -e '/^HEARTBEAT_URL=/c HEARTBEAT_URL={HEARTBEAT_URL}' \\
@@ -37,6 +42,12 @@ _OURS = {
     "storage.example.com:/holdfast /mnt/backup nfs4 _netdev,nofail": "/storage /mnt/backup none bind",
     "nano /etc/holdfast/machine.conf": _EDIT_SETTINGS,
     "nano /var/lib/holdfast-bank/profile.toml": _EDIT_PROFILE,
+    "SHOP_PUBLIC_KEY": '"$(/opt/holdfast/venv/bin/python -m holdfast_client keygen --bearer acme)"',
+    "--api-url https://escrow.example.com": f"--api-url https://escrow.{DOMAIN}",
+    "--page-url https://payouts.example.com": f"--page-url https://payouts.{DOMAIN}",
+    WEBHOOK_URL: "http://127.0.0.1:8099/webhooks/holdfast",
+    "nano /etc/holdfast/fetch-acme-stripe.key": "echo rk_live_1 > /etc/holdfast/fetch-acme-stripe.key",
+    "--format stripe --since": "--format stripe --url http://127.0.0.1:8099 --since",
     # With the short day, an order would expire within minutes.
     "--protection-days 3": "--protection-days 3 --unpaid-days 0",
 }
@@ -45,7 +56,8 @@ _OURS_FOR_0_10 = {
     "DOMAIN=example.com": f"DOMAIN={DOMAIN}",
     "https://heartbeat.example.com/holdfast": "http://127.0.0.1:8099/heartbeat",
 }
-# The heartbeat service and the alerts' receiver. Read them with `journalctl -u heartbeat`.
+# The heartbeat service, the receiver of alerts and of the shop's webhooks, and a Stripe account without
+# payouts. Read them with `journalctl -u heartbeat`.
 _RECEIVER = """
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -53,6 +65,8 @@ class Receiver(BaseHTTPRequestHandler):
     def do_GET(self):
         self.send_response(200)
         self.end_headers()
+        if self.path.startswith("/v1/payouts"):
+            self.wfile.write(b'{"object": "list", "data": [], "has_more": false}')
 
     def do_POST(self):
         print(self.rfile.read(int(self.headers["Content-Length"])).decode(), flush=True)
@@ -96,9 +110,24 @@ def _find_commands(text):
 
 
 def read_set_up():
-    """Return the page's commands up to the shop's requests, which `World` sends."""
-    requests = read_commands("one-machine.md", "6. Pay a seller")
-    return read_commands("one-machine.md")[: -len(requests)]
+    """Return the page's commands, without the bookings that need a statement, which `World` types."""
+    commands = read_commands("one-machine.md")
+    for words in ("book funding", "shop deposit"):
+        start = _find_booking(commands, words)
+        del commands[start : start + 3]
+    return commands
+
+
+def read_booking(words):
+    """Return the page's commands that list a bank entry, propose to book it, and approve that."""
+    commands = read_commands("one-machine.md")
+    start = _find_booking(commands, words)
+    return commands[start : start + 3]
+
+
+def _find_booking(commands, words):
+    [proposal] = [number for number, command in enumerate(commands) if words in command]
+    return proposal - 1
 
 
 def _git(folder, *arguments):
@@ -230,12 +259,20 @@ def prepare_to_install(shell):
 
 
 def go_live(shell):
-    """Type that page until the bank and the shop are registered; return the backup key."""
+    """Type that page, except the bookings of the buffer and the deposit; return the backup key."""
     prepare_to_install(shell)
     printed = shell.type_through("holdfast-machine install", given=f"stored\n{PASSWORDS}")
     shell.type_the_rest()
     shell.type(". /etc/profile.d/holdfast.sh")
     return find_backup_key(printed)
+
+
+def check_fetching(shell):
+    """The timer of Stripe's reports runs, and its service gets as far as Stripe."""
+    count_requests = "journalctl --sync; journalctl -u heartbeat | { grep -c 'GET /v1/payouts' || true; }"
+    requests_before = int(shell.machine.run(count_requests))
+    shell.machine.run(f"systemctl is-active {_FETCH}.timer; systemctl start {_FETCH}")
+    shell.machine.wait_for(f'test "$({count_requests})" -gt {requests_before}')
 
 
 def go_live_as_0_10(shell):

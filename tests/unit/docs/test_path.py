@@ -1,0 +1,66 @@
+"""The manual's numbered path can be followed from page to page, and takes the guide's shop to production."""
+
+import re
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from tests.manual.root_shell import FEE_BPS, RootShell, read_booking, read_set_up
+
+CHECKOUT = Path(__file__).parents[3]
+DOCS = CHECKOUT / "docs"
+_STEPS = re.findall(r"(?m)^\| \d+ \|.*?\]\((.*?)\)", (DOCS / "index.md").read_text(encoding="utf-8"))
+# The site has no README, so the first step links to the quick start.
+PAGES = [CHECKOUT / "README.md", *(DOCS / step for step in _STEPS[1:])]
+
+
+def find_command(words):
+    [command] = [command for command in read_set_up() if words in command]
+    return command
+
+
+@pytest.mark.parametrize(("page", "next_page"), list(pairwise(PAGES)), ids=lambda page: page.stem)
+def test_each_page_ends_with_a_link_to_the_next(page, next_page):
+    last_paragraph = page.read_text(encoding="utf-8").strip().rpartition("\n\n")[2]
+    targets = re.findall(r"\]\(([^)#]+)", last_paragraph)
+    assert next_page in [(page.parent / target).resolve() for target in targets]
+
+
+def test_the_path_leads_from_the_readme_to_a_closed_month():
+    assert "docs/index.md#the-path" in PAGES[0].read_text(encoding="utf-8")
+    assert PAGES[-1] == DOCS / "finance/close-a-month.md"
+
+
+def test_going_live_creates_a_shop_that_gets_every_answer_by_webhook():
+    command = find_command("shop create")
+    for option in ("--api-url", "--page-url", "--webhook-url", f"--fee-bps {FEE_BPS}"):
+        assert option in command
+    assert "--facts-only" not in command
+
+
+def test_the_providers_account_is_not_the_client_account():
+    payer_account = find_command("provider add").partition("--payer-account ")[2]
+    assert payer_account
+    assert payer_account not in find_command("bank account add")
+
+
+def test_going_live_writes_the_files_that_the_fetching_unit_reads():
+    provider = re.search(r"provider add (\S+)", find_command("provider add"))[1]
+    unit = (CHECKOUT / "holdfast/deploy/files/systemd/holdfast-fetch@.service.j2").read_text(encoding="utf-8")
+    files = re.findall(r"(?m)^\w+=.*\{\{ host.folder }}/(\S*%i\S*)$", unit)
+    assert len(files) == 2
+    for name in files:
+        assert find_command(f"/etc/holdfast/{name.replace('%i', provider)}")
+    assert find_command(f"enable --now holdfast-fetch@{provider}.timer")
+
+
+def test_the_machine_tests_replace_every_editor_and_outside_host_of_the_page():
+    """They are too slow for CI, and would notice an edited page only much later."""
+    typed = "\n".join(map(RootShell(machine=None).fill_in, read_set_up()))
+    assert re.findall(r"nano \S+|\S*example\.com\S*|SHOP_PUBLIC_KEY|ENTRY", typed) == []
+    assert "--url http://127.0.0.1" in typed
+    for words in ("book funding", "shop deposit"):
+        show, _propose, approve = read_booking(words)
+        assert show.endswith("suspense list")
+        assert approve.endswith("proposal approve N")
