@@ -77,11 +77,6 @@ nav:
           - shops/ban-a-seller.md
           - shops/charge-a-seller.md
           - shops/credit-a-seller.md
-      - Cards:
-          - shops/card-notices.md
-          - shops/card-webhooks.md
-          - shops/card-refunds.md
-          - shops/card-losses.md
       - Terms:
           - shops/terms.md
           - shops/holdback.md
@@ -165,9 +160,14 @@ nav:
           - reference/events.md
           - reference/reasons.md
           - reference/seller-rules.md
+          - reference/refunds.md
+      - Cards:
+          - reference/card-payments.md
+          - reference/card-notices.md
+          - reference/card-webhooks.md
+          - reference/card-losses.md
           - reference/card-events.md
       - Money:
-          - reference/card-losses.md
           - reference/clawbacks.md
           - reference/unsent-payouts.md
           - reference/period-end.md
