@@ -145,7 +145,7 @@ class World:
     def pay_in(self, words):
         """Transfer 100.00 of our own, and book it with the page's command that has these words."""
         show, propose, approve = read_booking(words)
-        self.book(_OWN_MONEY_MINOR, text=["our own money"])
+        self.book(_OWN_MONEY_MINOR, text=[words])
         [entry] = self._wait(lambda: json.loads(self.shell.machine.run(f"{show} --json")), "the transfer")
         assert entry["statement_line"] in self.shell.type(show)
         self.shell.type(propose.replace("ENTRY", entry["statement_line"]))
