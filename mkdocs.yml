@@ -156,6 +156,7 @@ nav:
   - Reference:
       - Shops' interface:
           - reference/http.md
+          - reference/python-client.md
           - reference/contract.md
           - reference/events.md
           - reference/reasons.md

@@ -66,7 +66,8 @@ def main() -> None:
     finally:
         list(shell.give("make down"))
         (CHECKOUT / _LEFT).unlink(missing_ok=True)
-    PAGE.write_text(page, encoding="utf-8")
+    # The performance page has this figure.
+    PAGE.write_text(re.sub(r"ready after [\d.]+ s", "ready after … s", page), encoding="utf-8")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Passes a card provider's webhooks on to Holdfast, as docs/shops/card-webhooks.md describes."""
+"""Passes a card provider's webhooks on to Holdfast, as docs/shops/cards.md describes."""
 
 import logging
 import uuid

@@ -17,6 +17,8 @@ _VALUES = {
     "...": "because",
     "T": "2026-11-23T08:00:00Z",
     "$RESTORED_TO": "2026-11-23T08:00:00Z",
+    "$SHOP_API_URL": "http://127.0.0.1:8470",
+    "$HOLDFAST_SELLERS_URL": "http://localhost:8490",
     "BASE64": "AAAA",
     "ID": "01a214cf-6e49-7ce5-b037-620522cf80c7",
     "KEY_ID": "01a214cf-6e49-7ce5-b037-620522cf80c7",
