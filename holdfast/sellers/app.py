@@ -42,6 +42,7 @@ VIEWS: Final = {
     "/api/payouts": views.show_payouts,
     "/api/payout": views.show_payout,
     "/api/statement": views.show_statement,
+    "/api/statement-totals": views.show_statement_totals,
     "/api/statement.csv": views.download_statement,
 }
 _REQUESTS_PATH: Final = "/api/requests"

@@ -13,7 +13,6 @@ from sqlalchemy import (
     and_,
     case,
     func,
-    literal_column,
     or_,
     select,
     text,
@@ -30,9 +29,9 @@ from infra.postgres.tables import (
 )
 from ledger.postings import RELEASES
 from ledger.states import Purpose, TransferState, WithdrawalState
-from workers.escrow.holds.commission_store import commission_sql
 from workers.payout.links.store import LiveLink
 from workers.query.listing.paging import Page, plan_for_pages, read_page
+from workers.query.sellers.held_sales import HELD_SALE_COLUMNS
 from workers.query.sellers.unpaid_holds import IS_UNPAID, is_open_hold_of, of_order
 
 _PAGE_SIZE: Final = 20
@@ -116,8 +115,10 @@ def find_holds(
     """Return a page of the open holds of paid orders, or of unpaid ones, the earliest release first."""
     h = holds.c
     query = select(
-        *(h.release_at, h.hold_id, h.order_id, h.amount_minor, h.refunded_minor),
-        literal_column(commission_sql("holds")).label("commission"),
+        h.release_at,
+        h.hold_id,
+        h.order_id,
+        *HELD_SALE_COLUMNS,
         and_(h.delivery_days.is_not(None), h.delivered_at.is_(None)).label("awaits_delivery"),
         h.starts_at_funding,
         of_order("p.provider IS NOT NULL").label("is_card"),

@@ -6,7 +6,7 @@ response depends on a silent freeze, and none has text that an operator or a ban
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from datetime import UTC, datetime, timedelta
 from http import HTTPStatus
 from itertools import count, islice
@@ -25,7 +25,6 @@ from infra.crypto.own_keys import KeyUse
 from infra.documents import as_csv_text
 from infra.keys.own import find_own_public_keys
 from infra.postgres.deployment import Gate
-from ledger.commission import Commission
 from ledger.waiting import Why
 from schemas.currencies import CURRENCY_DIGITS
 from schemas.fields import parse_rfc3339
@@ -44,9 +43,16 @@ from workers.payout.withdrawals.scheduled.outlook import RunWait, find_wait
 from workers.payout.withdrawals.terms import Conditions, Terms
 from workers.payout.withdrawals.terms_store import find_conditions, find_terms
 from workers.query.listing.paging import PAGE_SIZE
-from workers.query.records.status import WithdrawalStatus, find_order_statuses, find_withdrawal_statuses
+from workers.query.records.status import (
+    HoldStatus,
+    WithdrawalStatus,
+    find_order_statuses,
+    find_withdrawal_statuses,
+)
+from workers.query.sellers.balances import break_down
+from workers.query.sellers.held_sales import read_held_sale, sum_held_sales
+from workers.query.sellers.sales import sum_first_sales
 from workers.query.sellers.seller_profile import Span, export_statement, read_statement_page
-from workers.query.sellers.unpaid_holds import sum_unpaid
 
 Document = dict[str, Any]
 
@@ -139,15 +145,26 @@ def show_overview(visit: Visit) -> Response:
             "passkey": _describe_passkey(visit),
             "accounts": [] if enrolment is None else list(_describe_accounts(visit, enrolment)),
             "verification": find_verification(visit.connection, link.shop_id, link.seller_id),
-            "balances": [
-                one | {"held": one["held"] - unpaid, "unpaid": unpaid}
-                for one in describe_balances(visit)
-                for unpaid in [sum_unpaid(visit.connection, link.shop_id, link.seller_id, one["currency"])]
-            ],
+            "balances": [balance | _describe_held(visit, balance) for balance in describe_balances(visit)],
             "may_schedule": bool(find_scheduling_shops(visit.connection, [link.shop_id])),
             "schedules": list(describe_schedules(visit)),
         }
     )
+
+
+def _describe_held(visit: Visit, balance: Document) -> Document:
+    """Return what is held for paid and for unpaid orders, before and after the commission."""
+    currency = balance["currency"]
+    sales = sum_held_sales(visit.connection, visit.link.shop_id, visit.link.seller_id, currency)
+    terms = _find_terms(visit, currency)
+    has_share = terms.share is not None and terms.share.bps > 0
+    return {
+        "held": sales.paid.left_minor,
+        "held_net": sales.paid.net_minor,
+        "unpaid": sales.unpaid.left_minor,
+        "unpaid_net": sales.unpaid.net_minor,
+        "holds_back_more": has_share or balance["held_back"] < (terms.holdback_minor or 0),
+    }
 
 
 def _describe_password(visit: Visit, enrolment: store.Enrolment) -> Document:
@@ -216,13 +233,16 @@ def describe_balances(visit: Visit) -> Iterator[Document]:
         }
 
 
+def _find_terms(visit: Visit, currency: str) -> Terms:
+    own = find_terms(visit.connection, visit.link.shop_id, visit.link.seller_id).get(currency, Terms())
+    return own.over(find_terms(visit.connection, visit.link.shop_id).get(currency, Terms()))
+
+
 def _describe_holdback(visit: Visit, currency: str, conditions: Conditions) -> Document | None:
     """Return the rule that decides the holdback now: a fixed amount, or a share and when it ends."""
     if not conditions.holdback_minor:
         return None
-    shop, seller = visit.link.shop_id, visit.link.seller_id
-    own = find_terms(visit.connection, shop, seller).get(currency, Terms())
-    terms = own.over(find_terms(visit.connection, shop).get(currency, Terms()))
+    terms = _find_terms(visit, currency)
     fixed: Document = {"fixed": terms.holdback_minor or 0}
     if terms.share is None or conditions.holdback_minor == terms.holdback_minor:
         return fixed
@@ -275,23 +295,28 @@ def show_holds(visit: Visit) -> Response:
         visit.connection, [(visit.link.shop_id, one["order_id"]) for one in page.items]
     )
     holds = {hold.hold_id: hold for order in orders.values() for hold in order.holds}
-    items = [
-        {
-            "order_id": one["order_id"],
-            "amount": left,
-            "fee": Commission(*one["commission"]).on(left),
-            "release_at": one["release_at"],
-            "is_due": one["release_at"] <= visit.now,
-            "awaits_delivery": one["awaits_delivery"],
-            "is_card": one["is_card"],
-            "starts_at_funding": bool(one["starts_at_funding"]),
-            "waits_for": HOLD_WAITS[hold.why] or ("interruption" if hold.delay else None),
-            "delayed_until": hold.delay and hold.delay.until,
-        }
-        for one in page.items
-        for hold, left in [(holds[one["hold_id"]], one["amount_minor"] - one["refunded_minor"])]
-    ]
+    items = [_describe_hold(row, holds[row["hold_id"]], now=visit.now) for row in page.items]
     return json_response({"items": items, "next": page.next})
+
+
+def _describe_hold(row: RowMapping, status: HoldStatus, *, now: datetime) -> Document:
+    sale = read_held_sale(row)
+    return {
+        "order_id": row["order_id"],
+        "amount": row["left_minor"],
+        "fee": sale.fees,
+        "net": sale.net,
+        **break_down(sale),
+        "release_at": row["release_at"],
+        "is_due": row["release_at"] <= now,
+        # For an open tab that still runs the previous release's script.
+        "awaits_delivery": row["awaits_delivery"],
+        "delivery": status.delivery and asdict(status.delivery),
+        "is_card": row["is_card"],
+        "starts_at_funding": bool(row["starts_at_funding"]),
+        "waits_for": HOLD_WAITS[status.why] or ("interruption" if status.delay else None),
+        "delayed_until": status.delay and status.delay.until,
+    }
 
 
 def show_payouts(visit: Visit) -> Response:
@@ -346,6 +371,16 @@ def show_statement(visit: Visit) -> Response:
     return json_response(_describe_movements(visit, visit.currency(), **visit.period()))
 
 
+def show_statement_totals(visit: Visit) -> Response:
+    """Show the totals of a period up to `next`, which is the `from` of its rest."""
+    total = sum_first_sales(
+        visit.connection, visit.link.shop_id, visit.link.seller_id, visit.currency(), **visit.period()
+    )
+    # With its microseconds, so that no movement counts twice.
+    following = total.next and total.next.isoformat()
+    return json_response({"totals": total.figures._asdict() | {"net": total.figures.net}, "next": following})
+
+
 def _describe_movements(visit: Visit, currency: str, *, start: datetime, end: datetime) -> Document:
     whose = (visit.link.shop_id, visit.link.seller_id, currency)
     page = read_statement_page(
@@ -354,7 +389,7 @@ def _describe_movements(visit: Visit, currency: str, *, start: datetime, end: da
     return {
         "opening": page.period.opening_minor,
         "closing": page.period.closing_minor,
-        "items": [one.describe() for one, _ in page.lines],
+        "items": [movement.describe() | {"deduction": movement.deduction} for movement, _ in page.lines],
         "next": page.next,
     }
 

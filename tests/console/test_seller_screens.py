@@ -1,6 +1,8 @@
 """Every screen of the seller page in each language, and what the script does without the workers."""
 
 import re
+from datetime import UTC, datetime, timedelta
+from zoneinfo import ZoneInfo
 
 import pytest
 from playwright.sync_api import expect
@@ -16,13 +18,17 @@ from tests.workflow_support.events import (
     fresh,
     order_data,
     order_paid,
+    order_postponed,
     refund_requested,
 )
 from tests.workflow_support.harness import Harness, database_engine
 from tests.workflow_support.seller_page import serving_page
+from tests.workflow_support.shops import start_periods_at_delivery
+from workers.escrow.clawbacks.commands import AddClawback
 from workers.payment.settlements.commands import AddProvider
 from workers.payout.erasure.commands import EraseSeller
 from workers.payout.instructions import BankStatus, TransferAnswer
+from workers.query.sellers import sales
 
 PAID = "page-5f1c0a7be2d94c6f8a3b7d10e4c29a56"
 
@@ -189,13 +195,13 @@ def check_other_sellers(phone, market, language):
 @pytest.mark.parametrize(
     ("link", "browser", "language", "amount"),
     [
-        ({}, "de-DE", "de", "89,00 €"),
-        ({"locale": "fr-FR"}, "de-DE", "en", "89,00 €"),
-        ({"locale": "de_DE"}, "en-US", "de", "89,00 €"),
-        ({"locale": "zh_CN"}, "de-DE", "zh", "€89.00"),
-        ({"locale": "xx_1"}, "de-DE", "en", "€89.00"),
-        ({}, "pt-BR", "en", "€ 89,00"),
-        ({"locale": "de-AT"}, "en-US", "de", "€ 89,00"),
+        ({}, "de-DE", "de", "84,55 €"),
+        ({"locale": "fr-FR"}, "de-DE", "en", "84,55 €"),
+        ({"locale": "de_DE"}, "en-US", "de", "84,55 €"),
+        ({"locale": "zh_CN"}, "de-DE", "zh", "€84.55"),
+        ({"locale": "xx_1"}, "de-DE", "en", "€84.55"),
+        ({}, "pt-BR", "en", "€ 84,55"),
+        ({"locale": "de-AT"}, "en-US", "de", "€ 84,55"),
     ],
 )
 def test_the_link_chooses_the_language_and_otherwise_the_browser(
@@ -279,16 +285,85 @@ def test_abandoned_orders_are_apart_and_refunded_ones_are_on_the_statement(open_
     harness.send_orders(order_paid(shop, order_data(splits={"busy": 60_00}, **card)))
     phone = Phone(open_tab, url, market.link("busy"))
     phone.sees("hold.card_from")
-    expect(phone.tab.locator(".hero dd").first).to_have_text("€189.00")
+    expect(phone.tab.locator(".hero dd").first).to_have_text("€179.55")
     expect(phone.tab.get_by_text("Order B-")).to_have_count(0)
     phone.check("29-abandoned-orders")
-    phone.tab.get_by_role("link", name="€1,408.89").click()
+    phone.tab.get_by_role("link", name="€1,338.54").click()
     phone.control("common.more").click()
     expect(phone.tab.get_by_text("Order B-")).to_have_count(21)
     phone.open("/statement", "statement.title")
     for figures in ("Sale.*€100.00Refund .€30.00Fee .€3.50", "in full.*€100.00Refund .€100.00"):
         expect(phone.tab.get_by_text(re.compile(figures))).to_be_visible()
     phone.check("29-refunded-orders")
+
+
+@pytest.fixture(scope="module")
+def explained(market):
+    """A seller with a refunded, a postponed and a card order on hold, and two deductions."""
+    own = Market(market.harness)
+    harness, shop = own.harness, own.shop
+    harness.execute("UPDATE shops SET refund_days = 14 WHERE shop_id = :shop", shop=shop)
+    own.sell(own.enrol("ada"), 200_00, "A-1")
+    harness.send_buyer_requests(refund_requested(shop, own.sell("ada", 80_00, "A-2"), {"ada": 20_00}))
+    execute(harness, AddClawback(shop=shop, seller="ada", order="A-1", amount="12.00 EUR", why="suspect"))
+    harness.send_buyer_requests(refund_requested(shop, own.hold("ada", 100_00, "A-3"), {"ada": 40_00}))
+    execute(harness, AddProvider(name="psp", shop=shop, format="generic"))
+    start_periods_at_delivery(harness, shop)
+    card = {"order_id": "A-4", "currency": "EUR", "provider": "psp", "provider_reference": "pi_1"}
+    harness.send_orders(order_paid(shop, order_data(splits={"ada": 60_00}, **card)))
+    pre_order = own.hold("ada", 500_00, "A-5", left="30 days")
+    harness.send_buyer_requests(order_postponed(shop, pre_order, datetime.now(UTC) + timedelta(150)))
+    return own
+
+
+@pytest.mark.parametrize("language", CATALOGUES)
+def test_held_orders_and_the_statement_explain_their_figures(open_tab, url, explained, language):
+    phone = Phone(open_tab, url, explained.link("ada", locale=language), language)
+    phone.sees("balance.held_net")
+    expect(phone.tab.locator(".hero dd").first).to_contain_text(re.compile("589.00"))
+    rows = phone.tab.get_by_role("listitem")
+    expect(rows.filter(has_text="A-3")).to_contain_text(re.compile(r"100.00.*40.00.*3.00.*57.00"))
+    for order_id, reason in (("A-4", "hold.card_too"), ("A-5", "hold.postponed")):
+        for text in ("hold.after_delivery", "hold.without_delivery", reason):
+            sentence = re.compile(phone.words(text).pattern.strip("^$"))
+            expect(rows.filter(has_text=order_id)).to_contain_text(sentence)
+    phone.check("30-held-orders")
+    phone.open("/statement", "statement.title")
+    for text, amount in (("totals.gross", "280.00"), ("totals.fees", "13.00"), ("totals.net", "235.00")):
+        expect(rows.filter(has=phone.tab.get_by_text(phone.words(text)))).to_contain_text(re.compile(amount))
+    for order_id, text in (("A-1", "deduction.operators"), ("A-2", "deduction.refund")):
+        expect(rows.filter(has_text=CATALOGUES[language][text])).to_contain_text(order_id)
+    phone.check("31-statement-totals")
+
+
+def test_the_held_amount_says_that_a_debt_and_a_reserve_come_off_it(open_tab, url, market):
+    own = Market(market.harness)
+    own.hold(own.enrol("ada"), 100_00)
+    own.set_terms("ada", minimum=None, holdback=50_00)
+    execute(own.harness, AddClawback(shop=own.shop, seller="ada", amount="12.00 EUR", why="damage"))
+    phone = Phone(open_tab, url, own.link("ada"))
+    explanation = phone.tab.get_by_text("You will get €95.00, which is €100.00 less €5.00 in fees.")
+    expect(explanation).to_contain_text(re.compile("€12.00 that you owe is paid from it first.*your reserve"))
+    phone.check("32-debt-and-reserve")
+
+
+def test_totals_follow_the_devices_months_and_are_added_up_from_parts(open_tab, url, market, monkeypatch):
+    monkeypatch.setattr(sales, "_POSTINGS_A_PART", 1)
+    own = Market(market.harness)
+    new_year = datetime(datetime.now(UTC).year - 1, 1, 1, tzinfo=ZoneInfo("Europe/Berlin"))
+    for amount, minutes in ((400_00, -30), (200_00, 30), (100_00, 90), (20_00, 150)):
+        own.backdate(own.sell("ada", amount), new_year + timedelta(minutes=minutes))
+    phone = Phone(open_tab, url, own.link("ada"))
+    phone.sees("balance.available")
+    phone.open(f"/statement?period={new_year.year}", "statement.title")
+    totals = phone.tab.locator("section", has_text="Time zone: Europe/Berlin")
+    expect(totals).to_contain_text(re.compile(r"SalesOrders: 3€320.00Fees.€16.00Net sales€304.00"))
+    assert sum("statement-totals" in request.url for request in phone.requests) > 2
+
+    phone.tab.route("**/statement-totals?*", lambda route: route.fulfill(status=503))
+    phone.open(f"/statement?period={new_year.year - 1}", "statement.title")
+    phone.sees("totals.failed")
+    phone.sees("statement.closing")
 
 
 def test_without_its_script_the_page_has_nowhere_to_type_a_password(open_tab, url, market):

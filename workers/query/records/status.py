@@ -59,6 +59,18 @@ _UNMATCHED_SECONDS: Final = 60
 _HAS_OTHER_PAYMENT: Final = has_line_in_review_sql("p", "l.kind = 'payment'")
 
 
+def period_start_sql(hold: str, release_at: str) -> str:
+    """SQL for the start of a protection period of this hold that ends at `release_at`."""
+    return f"({release_at} - make_interval(secs => {hold}.protection_days * {hold}.day_seconds))"
+
+
+_DEADLINE: Final = period_start_sql("h", "h.release_at")
+# After the deadline, a delivery starts a new period only for a hold that was postponed.
+_AWAITS_DELIVERY: Final = f"""(
+    {is_open_hold_sql("h")} AND h.delivery_days IS NOT NULL AND h.delivered_at IS NULL
+    AND clock_timestamp() < CASE WHEN h.postponed_until IS NULL THEN {_DEADLINE} ELSE h.release_at END)"""
+
+
 class ShownOrder(StrEnum):
     """An order's state for operators. To a shop it is `refunded` even if the bank then rejects the refund."""
 
@@ -99,6 +111,15 @@ class Delay:
 
 
 @dataclass(frozen=True, slots=True)
+class AwaitedDelivery:
+    """A hold's period of `protection_days` starts at its delivery, or without one at `deadline`."""
+
+    deadline: datetime
+    protection_days: int
+    is_postponed: bool
+
+
+@dataclass(frozen=True, slots=True)
 class HoldStatus:
     """A hold's current status; minor units. `why` is the reason its money waits."""
 
@@ -110,6 +131,8 @@ class HoldStatus:
     release_at: datetime
     why: Why | None
     delay: Delay | None = None
+    # Set while a delivery would still move `release_at`.
+    delivery: AwaitedDelivery | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -313,7 +336,10 @@ def _find_holds(
                        AND due.at < clock_timestamp() - make_interval(secs => :overdue) AS is_overdue,
                    coalesce(r.waits, false) AS refund_waits,
                    coalesce(r.needs_people, false) AS refund_needs_people,
-                   f.freeze_id IS NOT NULL AS seller_frozen, h.awaits_room IS TRUE AS awaits_room
+                   f.freeze_id IS NOT NULL AS seller_frozen, h.awaits_room IS TRUE AS awaits_room,
+                   {_AWAITS_DELIVERY} AS awaits_delivery, {_DEADLINE} AS deadline, h.protection_days,
+                   {_DEADLINE} > h.held_at + make_interval(secs => h.delivery_days * h.day_seconds)
+                       AS is_postponed
             FROM holds AS h
             CROSS JOIN LATERAL (
                 SELECT CASE WHEN {is_open_hold_sql("h")} THEN {due_at_sql("h")} ELSE h.release_at END AS at
@@ -374,6 +400,7 @@ def _order_status(
                 ),
             ),
             _delay(row),
+            _awaited_delivery(row),
         )
         for row in rows
     )
@@ -384,6 +411,14 @@ def _order_status(
     stored = {name: value for name, value in payment._asdict().items() if name in _ORDER_FIELDS}
     surplus_minor = overpaid_minor(payment.rest_minor, is_funded=payment.is_funded)
     return OrderStatus(**stored, state=state, holds=holds, why=first_of(whys), surplus_minor=surplus_minor)
+
+
+def _awaited_delivery(hold: Row[Any]) -> AwaitedDelivery | None:
+    if not hold.awaits_delivery:
+        return None
+    return AwaitedDelivery(
+        deadline=hold.deadline, protection_days=hold.protection_days, is_postponed=hold.is_postponed
+    )
 
 
 def _delay(hold: Row[Any]) -> Delay | None:

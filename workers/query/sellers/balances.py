@@ -8,6 +8,7 @@ avoids scanning the whole ledger.
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
+from enum import StrEnum, auto
 from itertools import groupby
 from typing import Any, Final
 from uuid import UUID
@@ -117,6 +118,20 @@ class Period:
 BREAKDOWN: Final = {"price": "gross", "refunds": "refunds", "clawbacks": "clawbacks", "commission": "fees"}
 
 
+def break_down(figures: Figures) -> dict[str, int]:
+    """Return the figures that are not 0, as statements name them."""
+    return {name: minor for name, field in BREAKDOWN.items() if (minor := getattr(figures, field))}
+
+
+class DeductionKind(StrEnum):
+    """Why money was taken from a seller after its release."""
+
+    REFUND = auto()
+    CHARGEBACK = auto()
+    OPERATORS = auto()
+    REPAYMENT = auto()  # the transfer with which the seller had repaid a debt was reversed
+
+
 @dataclass(frozen=True, slots=True)
 class SellerMovement:
     """One line of a seller's statement; `cause_id` and `at` give its position."""
@@ -129,11 +144,23 @@ class SellerMovement:
     withdrawal_id: str | None
     # On the first line of its cause only, so that a column adds up.
     figures: Figures | None = None
+    is_by_operators: bool = False
+
+    @property
+    def deduction(self) -> DeductionKind | None:
+        """The kind of a deduction; what is a refund follows the seller's totals."""
+        if self.kind is not MovementKind.CLAIMED:
+            return None
+        if self.figures is None:
+            # Every clawback has figures.
+            return DeductionKind.REPAYMENT
+        if self.figures.refunds:
+            return DeductionKind.REFUND
+        return DeductionKind.OPERATORS if self.is_by_operators else DeductionKind.CHARGEBACK
 
     def breakdown(self) -> dict[str, int]:
         """Return the figures that are not 0, as statements name them."""
-        of = self.figures or Figures()
-        return {name: minor for name, field in BREAKDOWN.items() if (minor := getattr(of, field))}
+        return break_down(self.figures or Figures())
 
     def describe(self) -> dict[str, Any]:
         """Return the line as the API, the seller page and the CSV file name it."""
@@ -240,7 +267,14 @@ def read_movements(
     named = _name_causes(connection, {cause_id for (_, cause_id), _ in causes})
     lines = {
         key: [
-            SellerMovement(*key, movement, effect, known.order_id, known.withdrawal_id)
+            SellerMovement(
+                *key,
+                movement,
+                effect,
+                known.order_id,
+                known.withdrawal_id,
+                is_by_operators=known.is_by_operators,
+            )
             for movement, effect in find_movements(
                 [(PostingKind(row.kind), row.amount_minor) for row in group], is_adopted=known.is_adopted
             )
@@ -261,6 +295,7 @@ class _Cause:
     order_id: OrderId | None = None
     withdrawal_id: str | None = None
     is_adopted: bool = False
+    is_by_operators: bool = False
 
 
 _UNNAMED: Final = _Cause()
@@ -270,20 +305,29 @@ def _name_causes(connection: Connection, cause_ids: Collection[UUID]) -> Mapping
     """Look up the order or withdrawal behind each release, payout and clawback."""
     rows: Sequence[Any] = connection.execute(
         text("""
-            SELECT hold_id AS cause_id, order_id, NULL AS withdrawal_id, false AS is_adopted
+            SELECT hold_id AS cause_id, order_id, NULL AS withdrawal_id, false AS is_adopted,
+                   false AS is_by_operators
             FROM holds WHERE hold_id = ANY(CAST(:ids AS uuid[]))
             UNION ALL
-            SELECT payout_id, NULL, withdrawal_id, adopted_at IS NOT NULL
+            SELECT payout_id, NULL, withdrawal_id, adopted_at IS NOT NULL, false
             FROM withdrawals WHERE payout_id = ANY(CAST(:ids AS uuid[]))
             UNION ALL
-            SELECT c.claim_id, coalesce(c.order_id, h.order_id), NULL, false
+            SELECT c.claim_id, coalesce(c.order_id, h.order_id), NULL, false, c.cause = 'operator'
             FROM claims AS c LEFT JOIN holds AS h ON h.hold_id = c.hold_id
             WHERE c.claim_id = ANY(CAST(:ids AS uuid[]))
             UNION ALL
-            SELECT t.part_id, h.order_id, NULL, false
+            SELECT t.part_id, h.order_id, NULL, false, false
             FROM taken_parts AS t JOIN holds AS h ON h.hold_id = t.hold_id
             WHERE t.part_id = ANY(CAST(:ids AS uuid[]))
         """),
         {"ids": list(cause_ids)},
     ).all()
-    return {row.cause_id: _Cause(row.order_id, row.withdrawal_id, row.is_adopted) for row in rows}
+    return {
+        row.cause_id: _Cause(
+            order_id=row.order_id,
+            withdrawal_id=row.withdrawal_id,
+            is_adopted=row.is_adopted,
+            is_by_operators=row.is_by_operators,
+        )
+        for row in rows
+    }

@@ -6,7 +6,7 @@ The figures come from the SQL function `seller_movements`. It and the facts that
 """
 
 from collections.abc import Iterator, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Final, NamedTuple
 from uuid import UUID
 
@@ -44,6 +44,15 @@ _TOTALS: Final = text(f"""
     FROM seller_movements(:shop, CAST(:sellers AS text[]), :start, :end)
     GROUP BY 1, 2, 3 ORDER BY 1, 2, 3
 """)
+# An ordinary sale has three postings.
+_POSTINGS_A_PART: Final = 30_000
+_LAST_OF_PART: Final = text("""
+    SELECT booked_at FROM postings
+    -- The length is the predicate of `postings_by_seller_idx`.
+    WHERE (shop_id, seller_id) = (:shop, :seller) AND length(seller_id) > 0
+      AND booked_at >= :start AND booked_at < :end
+    ORDER BY booked_at OFFSET :postings LIMIT 1
+""")
 
 
 class Sale(NamedTuple):
@@ -61,6 +70,13 @@ class Total(NamedTuple):
     currency: str
     start: datetime
     figures: Figures
+
+
+class PartialTotal(NamedTuple):
+    """The sum of a seller's movements in the first part of a period; its rest, if any, begins at `next`."""
+
+    figures: Figures
+    next: datetime | None
 
 
 def find_sales(
@@ -96,3 +112,25 @@ def sum_sales(
     for seller_id, currency, number, *sums in rows:
         if (seller_id, currency) in wanted:
             yield Total(seller_id, currency, starts[number - 1], Figures(*map(int, sums)))
+
+
+def sum_first_sales(
+    connection: Connection,
+    shop_id: ShopId,
+    seller_id: SellerId,
+    currency: str,
+    *,
+    start: datetime,
+    end: datetime,
+) -> PartialTotal:
+    """
+    Add up as much of a period as one request may read. The parts add up to the period's `sum_sales`.
+
+    No total is stored, so a large seller's year would otherwise outlast a page's time limit.
+    """
+    values = {"shop": shop_id, "seller": seller_id, "start": start, "end": end, "postings": _POSTINGS_A_PART}
+    last_at = connection.scalar(_LAST_OF_PART, values)
+    part_end = end if last_at is None else last_at + timedelta.resolution
+    totals = sum_sales(connection, shop_id, [(seller_id, currency)], starts=[start], end=part_end)
+    figures = next((total.figures for total in totals), Figures())
+    return PartialTotal(figures=figures, next=part_end if part_end < end else None)

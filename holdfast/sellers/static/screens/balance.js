@@ -20,6 +20,7 @@ import { read } from "../session.js";
 import { day, locale, moment, money, t } from "../words.js";
 import { passkeyRow } from "./passkey.js";
 import { scheduleRow } from "./schedule.js";
+import { breakdown } from "./statement.js";
 
 const SOON_MS = 60_000;
 
@@ -36,16 +37,53 @@ function describeWait(hold) {
   }
   if (hold.waits_for) return t(`hold.${hold.waits_for}`);
   if (hold.is_due) return t("hold.now");
-  return t(hold.awaits_delivery ? "hold.after_delivery" : "hold.from", { date });
+  return t("hold.from", { date });
 }
 
+const sentences = (...texts) =>
+  texts.filter(Boolean).reduce((first, second) => t("common.sentences", { first, second }));
+
+/** For an order whose protection period starts at its delivery. */
+function describeDelivery(hold) {
+  const { deadline, protection_days: days, is_postponed: isPostponed } = hold.delivery;
+  if (hold.waits_for && hold.waits_for !== "payment") return describeWait(hold);
+  return sentences(
+    t("hold.after_delivery", { days }),
+    isPostponed && t("hold.postponed", { date: day(deadline) }),
+    t("hold.without_delivery", { date: moment(hold.release_at) }),
+    hold.waits_for && t(hold.is_card ? "hold.card_too" : "hold.payment_too"),
+  );
+}
+
+// During an upgrade, a server of the previous release may answer. It sends none of the net amounts.
 function holdRow(hold, balance) {
+  const figures = breakdown(hold, balance);
   return row({
     title: t("common.order", { id: hold.order_id }),
-    detail: describeWait(hold),
-    value: money(hold.amount, balance),
-    note: hold.fee > 0 && t("hold.after_fee", { amount: money(hold.amount - hold.fee, balance) }),
+    detail: [
+      h("span", {}, hold.delivery ? describeDelivery(hold) : describeWait(hold)),
+      figures.length > 0 && h("span.breakdown", {}, figures),
+    ],
+    value: money(hold.net ?? hold.amount - hold.fee, balance),
   });
+}
+
+const hasHeldFees = (balance) => balance.held_net < balance.held;
+
+/** What the held amount is after, and what may still come off it. */
+function explainHeld(balance) {
+  const sums = hasHeldFees(balance) && {
+    net: money(balance.held_net, balance),
+    gross: money(balance.held, balance),
+    fees: money(balance.held - balance.held_net, balance),
+  };
+  return sentences(
+    t("balance.held_help"),
+    sums && t("balance.held_sum", sums),
+    t("balance.held_may_fall"),
+    balance.owed > 0 && t("balance.held_pays_debt", { owed: money(balance.owed, balance) }),
+    balance.holds_back_more && t("balance.held_feeds_reserve"),
+  );
 }
 
 function hero(overview, balance, canAct) {
@@ -57,12 +95,15 @@ function hero(overview, balance, canAct) {
     button(t("withdraw.title"), href("/withdraw"), "inverse");
   const figure = (name, minor) => h("div", {}, h("dt", {}, name), h("dd", {}, money(minor, balance)));
   const available = money(balance.withdrawable, balance);
+  const held = hasHeldFees(balance)
+    ? figure(t("balance.held_net"), balance.held_net)
+    : figure(t("balance.held"), balance.held);
   return h(
     "div.hero",
     {},
     h("p", {}, t("balance.available")),
     h(available.length > 13 ? "p.amount.long" : "p.amount", {}, available),
-    h("dl", {}, figure(t("balance.held"), balance.held), figure(t("balance.in_payout"), balance.in_payout)),
+    h("dl", {}, held, figure(t("balance.in_payout"), balance.in_payout)),
     canAct && withdraw,
   );
 }
@@ -96,7 +137,7 @@ function unpaidRow(balance) {
   return row({
     title: t("unpaid.title"),
     detail: t("unpaid.apart"),
-    value: money(balance.unpaid, balance),
+    value: money(balance.unpaid_net ?? balance.unpaid, balance),
     address: href("/unpaid", { currency: balance.currency }),
   });
 }
@@ -123,7 +164,7 @@ export async function showBalance(overview, parameters) {
     Math.abs(new Date(hold.delayed_until ?? hold.release_at) - Date.now()) < SOON_MS ||
     (hold.is_due && !hold.waits_for);
   const held = holds.items.length
-    ? [hint(t("balance.held_help")), list(pagedRows(holds, (hold) => holdRow(hold, balance), readHolds))]
+    ? [hint(explainHeld(balance)), list(pagedRows(holds, (hold) => holdRow(hold, balance), readHolds))]
     : list(row({ lead: emblem("check", "good"), title: t("balance.nothing_held") }));
   return {
     ...screen,

@@ -13,29 +13,31 @@ import {
   notice,
   pagedRows,
   row,
+  section,
 } from "../parts.js";
 import { read, readFile } from "../session.js";
-import { day, formatDate, money, signedMoney, t } from "../words.js";
+import { day, formatDate, locale, money, signedMoney, t } from "../words.js";
 
 const MONTHS = 24;
 const YEARS = 10;
 
-export function movementRow(movement, unit) {
-  const kind = t(`movement.${movement.kind}`);
-  const order = movement.order_id && t("common.order", { id: movement.order_id });
-  const { price, refunds, clawbacks, commission } = movement;
+/** How a price becomes the seller's amount; nothing if there is only one figure. */
+export function breakdown({ price, refunds, clawbacks, commission }, unit) {
   const parts = [
     price && t("statement.price", { amount: money(price, unit) }),
     refunds && t("statement.refunds", { amount: signedMoney(-refunds, unit) }),
     clawbacks && t("statement.clawbacks", { amount: signedMoney(-clawbacks, unit) }),
     commission && t("statement.commission", { amount: signedMoney(-commission, unit) }),
   ].filter(Boolean);
+  return parts.length > 1 ? parts.map((part) => h("span.line", {}, part)) : [];
+}
+
+export function movementRow(movement, unit) {
+  const kind = t(movement.deduction ? `deduction.${movement.deduction}` : `movement.${movement.kind}`);
+  const order = movement.order_id && t("common.order", { id: movement.order_id });
   return row({
     title: order || kind,
-    detail: [
-      order ? `${day(movement.at)} · ${kind}` : day(movement.at),
-      parts.length > 1 && parts.map((part) => [h("br"), h("span", {}, part)]),
-    ],
+    detail: [order ? `${day(movement.at)} · ${kind}` : day(movement.at), breakdown(movement, unit)],
     value: h(movement.amount > 0 ? "span.gain" : "span", {}, signedMoney(movement.amount, unit)),
     address: movement.withdrawal_id && href("/payout", { id: movement.withdrawal_id }),
   });
@@ -78,6 +80,40 @@ function download(query, name) {
   ];
 }
 
+function totalRows(totals, unit) {
+  const change = (title, minor) => row({ title, value: signedMoney(minor, unit) });
+  const orders = t("totals.orders", { count: new Intl.NumberFormat(locale).format(totals.orders) });
+  return [
+    row({ title: t("totals.gross"), detail: orders, value: money(totals.gross, unit) }),
+    totals.refunds !== 0 && change(t("totals.refunds"), -totals.refunds),
+    totals.clawbacks !== 0 && change(t("totals.clawbacks"), -totals.clawbacks),
+    change(t("totals.fees"), -totals.fees),
+    row({ title: t("totals.net"), value: money(totals.net, unit).replace("-", "−"), isTotal: true }),
+    totals.credits !== 0 && change(t("totals.credits"), totals.credits),
+    totals.carried_over !== 0 && change(t("movement.carried_over"), totals.carried_over),
+  ];
+}
+
+const readTotals = (query) => read("statement-totals", query).catch(() => null);
+
+/** A period with many sales comes in parts. The rest of the screen does not wait for them. */
+function totalsSection(first, query, unit) {
+  const place = h("div", { "aria-live": "polite" }, list(row({ title: hint(t("totals.adding")) })));
+  async function addUp() {
+    const totals = { ...first?.totals };
+    let part = first;
+    while (part?.next) {
+      part = await readTotals({ ...query, from: part.next });
+      if (!place.isConnected) return;
+      for (const [name, value] of Object.entries(part?.totals ?? {})) totals[name] += value;
+    }
+    place.replaceChildren(part ? list(totalRows(totals, unit)) : notice("warn", t("totals.failed")));
+  }
+  addUp();
+  const zone = new Intl.DateTimeFormat().resolvedOptions().timeZone;
+  return section(t("totals.title"), hint(t("totals.help", { zone })), place);
+}
+
 export async function showStatement(overview, parameters) {
   const screen = { title: t("statement.title"), tab: "/statement" };
   const balance = chooseBalance(overview, parameters);
@@ -86,7 +122,7 @@ export async function showStatement(overview, parameters) {
   const period = periods.find((one) => one.name === parameters.period) ?? periods[0];
   const query = { currency: balance.currency, from: period.from.toISOString(), to: period.to.toISOString() };
   const readLines = (after) => read("statement", { ...query, after });
-  const page = await readLines();
+  const [page, totals] = await Promise.all([readLines(), readTotals(query)]);
   const choice = selectField(
     t("statement.period"),
     periods.map((one) => [one.name, one.label]),
@@ -100,12 +136,16 @@ export async function showStatement(overview, parameters) {
   const body = [
     currencySwitch(overview, balance, "/statement"),
     choice.element,
-    list(
-      total(t("statement.opening"), page.opening),
-      page.items.length
-        ? pagedRows(page, (one) => movementRow(one, balance), readLines)
-        : row({ title: hint(t("statement.none")) }),
-      total(t("statement.closing"), page.closing),
+    page.items.length > 0 && totalsSection(totals, query, balance),
+    section(
+      t("statement.entries"),
+      list(
+        total(t("statement.opening"), page.opening),
+        page.items.length
+          ? pagedRows(page, (one) => movementRow(one, balance), readLines)
+          : row({ title: hint(t("statement.none")) }),
+        total(t("statement.closing"), page.closing),
+      ),
     ),
     download(query, `statement-${balance.currency}-${period.name}.csv`),
     h("p.hint.footnote", {}, t("statement.help")),

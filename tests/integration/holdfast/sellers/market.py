@@ -1,6 +1,9 @@
 """A shop with a seller page, and short ways to give its sellers a history in euros."""
 
+from sqlalchemy import text
+
 from tests.workflow_support.banks import SETTLED, ScriptedBank
+from tests.workflow_support.cached_plans import begin_without_triggers
 from tests.workflow_support.events import bank_credited, credit_data, fresh, order_data, order_paid
 from tests.workflow_support.links import add_link, enable_page
 
@@ -39,6 +42,27 @@ class Market:
         return self.harness.released_order(
             self.shop, splits={seller: amount}, currency=currency, order_id=order_id or fresh("o")
         )
+
+    def backdate(self, order, released_at):
+        """Move a released order of one seller into the past."""
+        with begin_without_triggers(self.harness.engine) as connection:
+            connection.execute(
+                text("""
+                    WITH shift AS (
+                        SELECT hold_id, credit_id, released_at - :at AS by
+                        FROM holds JOIN bank_credits USING (payment_id)
+                        WHERE (shop_id, order_id) = (:shop, :order)
+                    ),
+                    posted AS (
+                        UPDATE postings SET booked_at = booked_at - by FROM shift
+                        WHERE cause_id IN (hold_id, credit_id)
+                    )
+                    UPDATE holds
+                    SET held_at = held_at - by, release_at = release_at - by, released_at = released_at - by
+                    FROM shift WHERE holds.hold_id = shift.hold_id
+                """),
+                {"shop": self.shop, "order": order["order_id"], "at": released_at},
+            )
 
     def hold(self, seller, amount, order_id=None, *, left="2 days", is_paid=True):
         order = order_data(splits={seller: amount}, currency="EUR", order_id=order_id or fresh("o"))

@@ -17,6 +17,7 @@ from schemas.answers import WithdrawalStatusReported
 from schemas.inbound import INBOUND
 from schemas.reasons import Reason
 from workers.payout.withdrawals.scheduled.outlook import RunWait
+from workers.query.sellers.balances import DeductionKind
 
 CATALOGUES = read_catalogues()
 ENGLISH = CATALOGUES["en"]
@@ -69,6 +70,7 @@ def test_every_state_and_movement_has_words():
         *(f"bank.{one}" for one in BANK_PROBLEMS.values()),
         *(f"schedule.waits.{one}" for one in RunWait),
         *(f"movement.{one}" for one in MovementKind),
+        *(f"deduction.{kind}" for kind in DeductionKind),
         *(
             f"schedule.ended.{one}"
             for one in set(ScheduleEnd) - {ScheduleEnd.CANCELLED, ScheduleEnd.REPLACED}
