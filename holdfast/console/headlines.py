@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from holdfast.console.formats import moment, money
+from holdfast.console.formats import capitalized, moment, money
 from ledger.accounts import AccountKind
 from ledger.postings import PostingKind
 from ledger.states import HoldState, RefundState
@@ -11,7 +11,7 @@ from ledger.waiting import OrderState, Why
 from workers.query.records.order_details import OrderDetails
 from workers.query.records.status import OrderStatus, ShownOrder, WithdrawalStatus
 from workers.query.trace.reasons import explain
-from workers.query.trace.timeline import History, explain_delay
+from workers.query.trace.timeline import History, Row, explain_delay
 
 # Where a withdrawal's money is, by its state.
 _WITHDRAWN: Final[Mapping[str, str]] = {
@@ -46,6 +46,12 @@ _TO_THE_BUYER: Final[Mapping[str, int]] = {
     PostingKind.CARD_REFUND_OFFSET: 1,
     PostingKind.CARD_REFUND_REOPENED: -1,
 }
+# What comes off a hold; the commission only at its release.
+_DEDUCTED: Final[Mapping[str, str]] = {
+    "refunded_minor": "in refunds",
+    "taken_back_minor": "deducted",
+    "fee_minor": "commission",
+}
 
 
 def payout_state(history: History) -> str | None:
@@ -68,16 +74,30 @@ def headline(history: History, state: str | None, details: OrderDetails | None) 
         where = _where_order(status, history, details, is_unpaid=is_unpaid)
     else:
         where = _where_withdrawal(status)
-    return f"{where}{_waits(status, history, state)}."
+    sentences = [f"{where}{_waits(status, history, state)}"]
+    sentences += map(capitalized, history.explain_deliveries(moment))
+    return f"{'. '.join(sentences)}."
+
+
+def describe_share(hold: Row) -> tuple[str, str]:
+    """Return a hold's amount as the headline counts it, and how that follows from the order's split."""
+    currency = hold["currency"]
+    split = money(hold["amount_minor"], currency)
+    parts = [f"{money(hold[column], currency)} {what}" for column, what in _DEDUCTED.items() if hold[column]]
+    if not parts or hold["state"] == HoldState.CANCELLED:
+        return split, ""
+    return money(_left_for_seller(hold), currency), f"{split}, less {' and '.join(parts)}"
+
+
+def _left_for_seller(hold: Row) -> int:
+    left_minor: int = hold["amount_minor"] - sum(hold[column] for column in _DEDUCTED)
+    return left_minor
 
 
 def _waits(status: OrderStatus | WithdrawalStatus, history: History, state: str | None) -> str:
     waits = history.deferred or history.explain_wait(status.why)
     if status.why == Why.PERIOD and isinstance(status, OrderStatus):
-        if status.delay is not None:
-            return f" and waits because {explain_delay(status.delay)}"
-        due = min(hold.release_at for hold in status.holds if hold.why is Why.PERIOD)
-        return f" until the protection period ends on {moment(due)} UTC"
+        return _waits_for_period(status)
     if waits is None or status.state == "rejected":
         return ""
     if status.why == Why.SELLER_FROZEN and not history.deferred:
@@ -86,6 +106,18 @@ def _waits(status: OrderStatus | WithdrawalStatus, history: History, state: str 
         return ". An operator must retry the refund, or record it as paid"
     until = f" ({moment(status.until)} UTC)" if isinstance(status, WithdrawalStatus) and status.until else ""
     return f" and waits because {waits}{until}"
+
+
+def _waits_for_period(status: OrderStatus) -> str:
+    """A period that waits for its delivery has no end yet, and gets a sentence of its own."""
+    if status.delay is not None:
+        return f" and waits because {explain_delay(status.delay)}"
+    ends = [hold.release_at for hold in status.holds if hold.why is Why.PERIOD and not hold.delivery]
+    if not ends:
+        return ""
+    if any(hold.delivery for hold in status.holds):
+        return f". The next protection period ends on {moment(min(ends))} UTC"
+    return f" until the protection period ends on {moment(min(ends))} UTC"
 
 
 def _because(reason: str | None) -> str:
@@ -137,8 +169,7 @@ def _for_sellers(history: History, *, is_unpaid: bool) -> Iterator[tuple[int, st
         ("is expected for" if is_unpaid else "is held for", {HoldState.HELD, HoldState.FROZEN}),
     ):
         if holds := [row for row in history.states["holds"] if row["state"] in states]:
-            deducted = ("refunded_minor", "taken_back_minor", "fee_minor")
-            left = sum(row["amount_minor"] - sum(row[name] for name in deducted) for row in holds)
+            left = sum(map(_left_for_seller, holds))
             yield left, f"{verb} {holds[0]['seller_id'] if len(holds) == 1 else f'{len(holds)} sellers'}"
 
 

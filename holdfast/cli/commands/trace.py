@@ -44,6 +44,10 @@ _NEXT_STEPS: Final[Mapping[str, str]] = {
     "under_review": "see `holdfast seller unfreeze`",
     "paused": "`holdfast payouts status`, `seller frozen`",
 }
+_NEXT_CARD_STEPS: Final[Mapping[str, str]] = {
+    **_NEXT_STEPS,
+    Why.OTHER_AMOUNT: "see `holdfast provider lines`",
+}
 
 BankEntryOption = Annotated[
     tuple[str, str] | None,
@@ -137,11 +141,14 @@ def _trace_record(shop: ShopId, what: str, id_: str, *, outbox: bool, json: bool
 
 def _print_status(subject: str, history: History) -> None:
     if (status := history.status) is not None:
-        reasons = (history.explain_wait(status.why), _NEXT_STEPS.get(status.why or ""))
+        next_steps = _NEXT_CARD_STEPS if history.is_card else _NEXT_STEPS
+        reasons = (history.explain_wait(status.why), next_steps.get(status.why or ""))
         if delay := _delay(history):
             reasons = (explain_delay(delay), "see `holdfast releases status`")
         cause = history.deferred or ": ".join(filter(None, reasons))
         print_line(f"{subject} is {status.state}" + (f"; it waits: {cause}" if cause else ""))
+    for delivery in history.explain_deliveries(moment):
+        print_line(delivery)
     if isinstance(status, WithdrawalStatus) and status.warnings is not None:
         for one in status.warnings:
             print_line(f"warning: {one.message}")

@@ -6,7 +6,7 @@ from typing import Final
 from starlette.responses import Response
 
 from holdfast.console.formats import label, words
-from holdfast.console.headlines import headline, payout_state
+from holdfast.console.headlines import describe_share, headline, payout_state
 from holdfast.console.web import PageError, Visit, page
 from ledger.ids import OrderId, SellerId, ShopId
 from workers.payout.withdrawals.facts import read_warning_facts
@@ -73,6 +73,7 @@ def _show_history(
         history=history,
         timeline=_timeline(history),
         headline=headline(history, state, details),
+        describe_share=describe_share,
         details=details,
         now=datetime.now(UTC),
         **more,

@@ -26,8 +26,10 @@ from workers.query.listing.paging import PAGE_SIZE, Page
 from workers.query.operators.activity import find_actions
 from workers.query.records.status import find_withdrawal_statuses
 from workers.query.records.withdrawals import WITHDRAWALS
+from workers.query.sellers.held_sales import sum_held_sales
 from workers.query.sellers.seller_figures import read_seller_figures
 from workers.query.sellers.seller_profile import (
+    OpenHold,
     Span,
     StatementPage,
     export_statement,
@@ -36,7 +38,7 @@ from workers.query.sellers.seller_profile import (
 )
 from workers.query.sellers.seller_requests import find_latest_requests
 from workers.query.sellers.seller_status import read_seller_status
-from workers.query.trace.timeline import WAITS, explain_delay
+from workers.query.trace.timeline import WAITS, explain_delay, explain_why
 
 _SHOWN: Final = 10
 _REQUESTS_SHOWN: Final = 50
@@ -56,12 +58,18 @@ def show_seller(visit: Visit) -> Response:
         # A cooling-off is shown with the withdrawal that it delays.
         status = read_seller_status(connection, shop, seller, now=now, cooling_off=timedelta(0))
         has_holds = any(one.held or one.unpaid for one in balances)
+        held_net = {
+            balance.currency: sum_held_sales(connection, shop, seller, balance.currency).paid.net_minor
+            for balance in balances
+            if balance.held
+        }
         return visit.render(
             "seller",
             shop=shop,
             seller=seller,
             profile=profile,
             balances=balances,
+            held_net=held_net,
             freeze=freeze,
             verification=status.verification,
             needs_passkey=profile["passkey_set_at"] is not None or requires_passkey(connection, shop),
@@ -70,7 +78,7 @@ def show_seller(visit: Visit) -> Response:
             blocked_by=status.blocked_by,
             latest=latest.items,
             waits=WAITS,
-            explain_delay=explain_delay,
+            explain_hold=_explain_hold,
             holds=find_open_holds(connection, shop, seller, visit.query.get("holds"))
             if has_holds
             else Page([]),
@@ -79,6 +87,13 @@ def show_seller(visit: Visit) -> Response:
             clawbacks=find_clawbacks(connection, shop, seller, standing_only=True, limit=_SHOWN),
             actions=find_actions(connection, subject=f"{shop}/{seller}", after=None).items[:_SHOWN],
         )
+
+
+def _explain_hold(hold: OpenHold) -> str:
+    if hold.delay is not None:
+        return explain_delay(hold.delay)
+    reason = explain_why(hold.why, is_card=hold.is_card, awaits_delivery=hold.delivery is not None)
+    return reason or "it is being released"
 
 
 def _require_seller(connection: Connection, shop: ShopId, seller: SellerId) -> Mapping[str, Any]:

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Final, TypedDict
 from uuid import UUID
 
-from sqlalchemy import BigInteger, Connection, literal_column, select, text, union_all
+from sqlalchemy import BigInteger, Connection, RowMapping, literal_column, select, text, union_all
 
 from accounting.facts import left_of_hold_sql
 from infra.postgres.tables import holds
@@ -17,7 +17,7 @@ from ledger.states import HoldState
 from ledger.waiting import Why
 from workers.query.listing.exports import Export, Record
 from workers.query.listing.paging import BadCursor, Page, read_key, read_page, write_key
-from workers.query.records.status import Delay, find_order_statuses
+from workers.query.records.status import AwaitedDelivery, Delay, OrderStatus, find_order_statuses
 from workers.query.sellers.balances import BREAKDOWN, Period, SellerMovement, read_movements, read_periods
 
 _HOLDS_A_PAGE: Final = 15
@@ -41,6 +41,8 @@ class OpenHold:
     why: Why | None
     # The pause or outage, if that is all that it waits for.
     delay: Delay | None
+    delivery: AwaitedDelivery | None
+    is_card: bool
 
 
 def find_open_holds(
@@ -64,18 +66,21 @@ def find_open_holds(
     ).subquery()
     page = read_page(connection, select(of_seller), ("release_at", "hold_id"), after, size=_HOLDS_A_PAGE)
     orders = [(shop_id, row["order_id"]) for row in page.items]
-    statuses = find_order_statuses(connection, orders, for_operators=True).values()
-    waits = {
-        hold.hold_id: (hold.why, hold.delay if hold.why is Why.PERIOD else None)
-        for status in statuses
-        for hold in status.holds
-    }
-    return Page(
-        [
-            OpenHold(row["order_id"], row["release_at"], row["left"], row["currency"], *waits[row["hold_id"]])
-            for row in page.items
-        ],
-        page.next,
+    statuses = find_order_statuses(connection, orders, for_operators=True)
+    return Page([_open_hold(row, statuses[shop_id, row["order_id"]]) for row in page.items], page.next)
+
+
+def _open_hold(row: RowMapping, order: OrderStatus) -> OpenHold:
+    [status] = (hold for hold in order.holds if hold.hold_id == row["hold_id"])
+    return OpenHold(
+        order_id=row["order_id"],
+        release_at=row["release_at"],
+        amount_minor=row["left"],
+        currency=row["currency"],
+        why=status.why,
+        delay=status.delay if status.why is Why.PERIOD else None,
+        delivery=status.delivery,
+        is_card=order.provider is not None,
     )
 
 

@@ -39,7 +39,7 @@ from ledger.references import comparable
 from ledger.states import PaymentState
 from workers.query.records.disputes import has_deduction_sql
 from workers.query.records.order_content import OPTIONAL_CONTENT, REQUIRED_CONTENT
-from workers.query.records.status import find_order_statuses
+from workers.query.records.status import find_order_statuses, period_start_sql
 from workers.query.trace.bank_trail import find_files
 from workers.query.trace.history import collect_history, find_events, read_rows, values_of
 from workers.query.trace.notices import find_answer_ids, read_order_notices
@@ -67,6 +67,17 @@ _HOLDS: Final = """
            rearmed_at, split_fee_minor, delivery_days, delivered_at, refund_days, starts_at_funding,
            period_started_at, postponed_until, postponed_by
     FROM holds WHERE payment_id = ANY(CAST(:payments AS uuid[])) ORDER BY seller_id
+"""
+# Each change of a hold's deadline for its delivery. An answer also lists holds that it did not change.
+_POSTPONEMENTS: Final = f"""
+    SELECT h.hold_id, h.seller_id, e.type AS answer, e.occurred_at,
+           {period_start_sql("h", "answered.release_at")} AS deliver_by
+    FROM holds AS h
+    CROSS JOIN LATERAL unnest(h.postponed_by) WITH ORDINALITY AS change (event_id, age)
+    JOIN events AS e USING (event_id)
+    JOIN LATERAL json_to_recordset(e.data -> 'holds') AS answered (hold_id uuid, release_at timestamptz)
+        ON answered.hold_id = h.hold_id
+    WHERE h.hold_id = ANY(CAST(:holds AS uuid[])) ORDER BY e.occurred_at, h.seller_id, change.age DESC
 """
 # The credits matched to these payments, including those since reversed or unmatched by operators. Also
 # credits in suspense that carry the payments' reference and belong to no other shop: an operator is looking
@@ -240,6 +251,7 @@ def _find_states(connection: Connection, shop_id: ShopId, order_id: OrderId) -> 
     instructions = values_of([*refunds, *read(_REFUND_INSTRUCTIONS)], "end_to_end_id")
     lines, adjustments, losses = read(_SETTLEMENT_LINES), read(_CARD_ADJUSTMENTS), read(_LOSSES)
     notices = read_order_notices(connection, keys["payments"])
+    postponements = read(_POSTPONEMENTS) if any("postponed_by" in hold for hold in holds) else []
     return {
         "payments": payments,
         **({"settlement_lines": lines, "card_movements": read(_CARD_MOVEMENTS)} if lines else {}),
@@ -249,6 +261,7 @@ def _find_states(connection: Connection, shop_id: ShopId, order_id: OrderId) -> 
         "bank_credits": credits_,
         "bank_debits": debits,
         "holds": holds,
+        **({"postponements": postponements} if postponements else {}),
         "disputes": _without_unused(read(_DISPUTES)),
         "refunds": refunds,
         "credit_returns": read(_RETURNS),

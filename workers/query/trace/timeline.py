@@ -1,8 +1,8 @@
 """The history of one order or withdrawal: its timeline, and what it waits for."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any, Final
 from uuid import UUID
 
@@ -11,7 +11,7 @@ from accounting.amounts import money
 from ledger.postings import PostingKind
 from ledger.states import DisputeState, HoldState, RefundState, TransferState
 from ledger.waiting import Why
-from workers.query.records.status import Delay, OrderStatus, WithdrawalStatus
+from workers.query.records.status import AwaitedDelivery, Delay, OrderStatus, WithdrawalStatus
 from workers.query.trace.reasons import explain
 
 Row = dict[str, Any]
@@ -39,6 +39,22 @@ WAITS: Final[Mapping[str, str]] = {
     "paused": "payouts are paused, or the seller is frozen",
     "bank": "the bank has not reported a final status",
 }
+# Where a card order's reason reads differently: its provider pays it, and not the buyer's bank.
+_CARD_WAITS: Final[Mapping[str, str]] = {
+    Why.NO_CREDIT: "the card provider's settlement has not arrived",
+    Why.OTHER_AMOUNT: "the card provider reported a different amount",
+    Why.CHARGED_BACK: "the card provider has deducted the whole payment",
+    Why.PEOPLE: "it needs manual review: a line of the provider's report, a failed refund, or stuck work",
+}
+
+
+def explain_why(why: str | None, *, is_card: bool, awaits_delivery: bool) -> str | None:
+    """Return a reason for waiting in words."""
+    if why is None:
+        return None
+    if why == Why.PERIOD and awaits_delivery:
+        return "no delivery has been reported"
+    return _CARD_WAITS[why] if is_card and why in _CARD_WAITS else WAITS.get(why)
 
 
 def explain_delay(delay: Delay) -> str:
@@ -78,10 +94,36 @@ class History:
     def is_empty(self) -> bool:
         return not any(self.states.values()) and not self.events
 
+    @property
+    def is_card(self) -> bool:
+        return isinstance(self.status, OrderStatus) and self.status.provider is not None
+
+    @property
+    def _awaits_only_deliveries(self) -> bool:
+        holds = self.status.holds if isinstance(self.status, OrderStatus) else ()
+        return all(hold.delivery for hold in holds if hold.state is HoldState.HELD)
+
+    def explain_deliveries(self, format_time: Callable[[datetime], str]) -> list[str]:
+        """Return what waits for a delivery, and what happens without one: a text for each deadline."""
+        holds = self.status.holds if isinstance(self.status, OrderStatus) else ()
+        groups: dict[tuple[AwaitedDelivery, datetime], list[str]] = {}
+        for hold in holds:
+            if hold.delivery is not None:
+                groups.setdefault((hold.delivery, hold.release_at), []).append(hold.seller_id)
+        texts = []
+        for (delivery, release_at), sellers in groups.items():
+            whose = "" if len(sellers) == len(holds) else f" by {', '.join(sellers)}"
+            postponed = ", which was postponed" if delivery.is_postponed else ""
+            texts.append(
+                f"the order waits for its delivery{whose}{postponed}; without one, the protection period"
+                f" starts on {format_time(delivery.deadline)} UTC and ends on {format_time(release_at)} UTC"
+            )
+        return texts
+
     def explain_wait(self, why: str | None) -> str | None:
         """Return a reason for waiting in words. A card case's freeze is no buyer's dispute."""
         if why != Why.DISPUTED:
-            return WAITS.get(why or "")
+            return explain_why(why, is_card=self.is_card, awaits_delivery=self._awaits_only_deliveries)
         reasons = (
             _explain_freeze(row) for row in self.states["disputes"] if row["state"] == DisputeState.OPEN
         )
@@ -169,8 +211,10 @@ class History:
                 remark = f"but {self.explain_wait(row['why'])}"
             case "card_notices", "received_at":
                 remark = _describe_notice(row)
-            case "claims", "made_at" if owed_minor := row["amount_minor"] - row["taken_minor"]:
-                remark = f"{row['reason']}; {money(owed_minor, row['currency'])} became the seller's debt"
+            case "postponements", "occurred_at":
+                remark = f"new deadline {row['deliver_by'].astimezone(UTC):%Y-%m-%d %H:%M} UTC"
+            case "claims", "made_at":
+                remark = _describe_clawback(row)
             case _ if column == _reason_column(table, row):
                 remark = explain(row["reason"])
         return f"({remark})" if remark else ""
@@ -194,8 +238,8 @@ class History:
                 return f"{money(amount_minor, currency)}, at the earliest"
             case "holds", "delivered_at" | "period_started_at" | "release_at" | "rearmed_at":
                 amount_minor -= row["refunded_minor"] + row["taken_back_minor"]
-            case "claims", "returned_at" if "restored_fee_minor" in row:
-                amount_minor += row["fee_minor"] - row["restored_fee_minor"]
+            case "claims", _:
+                amount_minor = _find_sellers_part(row, column) or row["amount_minor"] + row["fee_minor"]
             case "refunds", "ended_at" if row["state"] == RefundState.SETTLED:
                 amount_minor -= sum(
                     part["amount_minor"]
@@ -222,6 +266,27 @@ def _explain_freeze(dispute: Row) -> str:
     return f"card case {dispute['case_id']} is open"
 
 
+def _find_sellers_part(clawback: Row, column: str) -> int:
+    """Return the seller's part of a clawback or of its reversal. The rest is the shop's commission."""
+    seller_minor: int = clawback["amount_minor"]
+    if column == "returned_at" and "restored_fee_minor" in clawback:
+        seller_minor += clawback["fee_minor"] - clawback["restored_fee_minor"]
+    return seller_minor
+
+
+def _describe_clawback(clawback: Row) -> str:
+    currency = clawback["currency"]
+    owed_minor = clawback["amount_minor"] - clawback["taken_minor"]
+    remarks = [clawback["reason"]]
+    if not clawback["amount_minor"]:
+        remarks.append("nothing was taken from the seller")
+    elif clawback["fee_minor"]:
+        remarks.append(f"the shop also returned {money(clawback['fee_minor'], currency)} of its commission")
+    if owed_minor:
+        remarks.append(f"{money(owed_minor, currency)} became the seller's debt")
+    return "; ".join(remarks)
+
+
 def _describe_notice(notice: Row) -> str:
     sellers = ", ".join(share["seller_id"] for share in notice["shares"] or ())
     remarks = (
@@ -235,12 +300,13 @@ def _describe_notice(notice: Row) -> str:
 
 def _sentence(table: str, column: str, row: Row, usual: str) -> str:
     """Return the description of a timestamp that is true in the row's state; empty to leave it out."""
-    if table == "bank_files":
-        return _FILES[row["what"]]
-    if table == "card_adjustments":
-        return _ADJUSTMENTS[row["kind"]]
+    if table in _BY_KIND:
+        kind_column, sentences = _BY_KIND[table]
+        return sentences[row[kind_column]]
     if table == "disputes" and "case_id" in row:
         return _FREEZE_ENDED if column == "resolved_at" and "ended_by_case" in row else _FREEZES[column]
+    if table == "claims" and not _find_sellers_part(row, column):
+        return _COMMISSION_ONLY[column]
     if row.get("is_provider_refund"):
         return _PROVIDER_REFUNDS.get((table, column), usual)
     is_repeated = (table, column) == ("transfers", "ended_at") and row["ended_at"] == row["settled_at"]
@@ -288,6 +354,15 @@ _PROVIDER_REFUNDS: Final = {
     ("claims", "made_at"): "refund deducted from {seller_id}",
     ("claims", "returned_at"): "deduction for a refund reversed for {seller_id}",
 }
+_POSTPONEMENTS: Final = {
+    "postponement.accepted": "delivery postponed for {seller_id}",
+    "postponement.ended": "operators ended the postponement for {seller_id}",
+}
+# A clawback that takes nothing from the seller, such as a refund of the shop's postage.
+_COMMISSION_ONLY: Final = {
+    "made_at": "shop returned commission on {seller_id}'s share",
+    "returned_at": "shop got back commission on {seller_id}'s share",
+}
 _FREEZES: Final = {
     "opened_at": "frozen for card case {case_id}, as {dispute_id}",
     "resolved_at": "freeze {dispute_id} resolved by the shop or operators",
@@ -304,6 +379,12 @@ _ADJUSTMENTS: Final = {
     PostingKind.CARD_EXCESS_BORNE: "shop covered a deduction beyond the order",
     PostingKind.CARD_EXCESS_RETURNED: "shop got back a deduction that it had covered",
 }
+# The tables whose rows are worded by their kind, each with the column that has it.
+_BY_KIND: Final[Mapping[str, tuple[str, Mapping[Any, str]]]] = {
+    "bank_files": ("what", _FILES),
+    "card_adjustments": ("kind", _ADJUSTMENTS),
+    "postponements": ("answer", _POSTPONEMENTS),
+}
 # Per table: the step that the row's `reason` explains is the first of these that has happened.
 _EXPLAINED: Final = {
     "payments": ("received_at",),
@@ -312,7 +393,6 @@ _EXPLAINED: Final = {
     "disputes": ("resolved_at", "opened_at"),
     "refunds": ("ended_at", "refused_at"),
     "credit_returns": ("ended_at", "refused_at"),
-    "claims": ("made_at",),
     "bank_files": ("at",),
     "withdrawals": ("decided_at",),
     "transfers": ("ended_at", "refused_at"),
@@ -374,6 +454,7 @@ _CHANGES: dict[str, tuple[tuple[str, str], ...]] = {
         ("released_at", "released to {seller_id}"),
         ("rearmed_at", "release timer reset for {seller_id}"),
     ),
+    "postponements": (("occurred_at", ""),),
     "disputes": (
         ("opened_at", "dispute {dispute_id} opened"),
         ("resolved_at", "dispute {dispute_id} {state}"),

@@ -2,6 +2,7 @@
 
 import json
 import re
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -18,12 +19,15 @@ from tests.workflow_support.events import (
     dispute_opened,
     order_cancelled,
     order_data,
+    order_delivered,
     order_paid,
+    order_postponed,
     refund_requested,
 )
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.schedules import a_run, allow_schedules
-from tests.workflow_support.shops import HandlerShop
+from tests.workflow_support.shops import HandlerShop, start_periods_at_delivery
+from workers.escrow.postponements.commands import EndPostponement
 from workers.payout.withdrawals.limit_commands import ChangeSellerLimits
 
 # Stored names, and ids that only Holdfast reads.
@@ -263,7 +267,7 @@ def test_a_cart_shows_each_share_its_net_commission_and_a_duplicate(
     held = f"/orders.csv?shop={shop.id}&share_state=held&seller="
     assert [len(download(ada, held + seller)) for seller in "ab"] == [0, 1]
     page = ada.read(f"/order?shop={shop.id}&id={order['order_id']}")
-    assert "Seller a Released 60.00 CNY Net commission 3.00 CNY Seller b" in page
+    assert "Seller a Released 54.00 CNY 60.00 CNY, less 6.00 CNY commission Net commission 3.00 CNY" in page
     assert "Unapplied payment, in suspense 100.00 CNY" in page
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", database_url)
     trace = ["trace", "--shop", shop.id, "--order", order["order_id"]]
@@ -275,6 +279,129 @@ def test_a_cart_shows_each_share_its_net_commission_and_a_duplicate(
         {"a": 300, "b": 0},
         10_000,
     )
+
+
+@pytest.fixture
+def trace(database_url, monkeypatch, capsys):
+    monkeypatch.setenv("HOLDFAST_DATABASE_URL", database_url)
+
+    def trace(shop, order, *options):
+        assert main(["trace", "--shop", shop.id, "--order", order["order_id"], *options]) == 0
+        return capsys.readouterr().out
+
+    return trace
+
+
+def a_pre_order(harness, **splits):
+    shop = HandlerShop(harness, currency="EUR")
+    start_periods_at_delivery(harness, shop.id)
+    order = shop.order(splits=splits)
+    harness.send_bank_events(bank_credited(credit_data(order)))
+    return shop, order
+
+
+def postpone(shop, order, days, *sellers):
+    deliver_by = datetime.now(UTC).replace(hour=12, minute=0, second=0, microsecond=0) + timedelta(days)
+    shop.harness.send_buyer_requests(order_postponed(shop.id, order, deliver_by, *sellers))
+    return deliver_by
+
+
+def test_a_pre_order_waits_for_its_delivery_and_lists_each_postponement(ada, paying, trace):
+    shop, order = a_pre_order(paying, a=500_00)
+    _, headline, _ = read(ada, "order", shop.id, order["order_id"])
+    assert headline.startswith("500.00 EUR is held for a. The order waits for its delivery; without one, ")
+    first = postpone(shop, order, 60)
+    second = postpone(shop, order, 90)
+    postpone(shop, order, 70)
+    _, headline, timeline = read(ada, "order", shop.id, order["order_id"])
+    assert headline == (
+        "500.00 EUR is held for a. The order waits for its delivery, which was postponed; without one, the"
+        f" protection period starts on {second:%F} 12:00 UTC"
+        f" and ends on {second + timedelta(3):%F} 12:00 UTC."
+    )
+    dates = [f"{first:%F}", f"{second:%F}"]
+    printed = trace(shop, order)
+    for shown in (timeline, printed):
+        assert re.findall(r"elivery postponed for a +\(new deadline (\S+) 12:00", shown) == dates
+    assert "it waits: no delivery has been reported\nthe order waits for its delivery, which was" in printed
+    assert [
+        row["deliver_by"][:10] for row in json.loads(trace(shop, order, "--json"))["postponements"]
+    ] == dates
+    assert "Protection 3 days from delivery" in ada.read(f"/order?shop={shop.id}&id={order['order_id']}")
+    listed = f"no delivery has been reported Delivery postponed to {second:%F}"
+    assert listed in ada.read(f"/seller?shop={shop.id}&id=a")
+
+    shop.command(EndPostponement(shop=shop.id, order=order["order_id"], why="stolen key"))
+    _, headline, timeline = read(ada, "order", shop.id, order["order_id"])
+    assert "The order waits for its delivery; without one" in headline
+    assert "|Operators ended the postponement for a (new deadline " in timeline
+    paying.send_buyer_requests(order_delivered(shop.id, order))
+    _, headline, _ = read(ada, "order", shop.id, order["order_id"])
+    assert headline.startswith("500.00 EUR is held for a until the protection period ends on")
+
+
+def test_a_cart_names_the_seller_whose_delivery_it_waits_for(ada, paying):
+    shop, order = a_pre_order(paying, a=60_00, b=40_00)
+    postpone(shop, order, 90, "b")
+    # Its answer covers both sellers, but only one deadline moves.
+    postpone(shop, order, 60)
+    paying.send_buyer_requests(order_delivered(shop.id, order, "a"))
+    _, headline, timeline = read(ada, "order", shop.id, order["order_id"])
+    assert re.match(
+        r"100.00 EUR is held for 2 sellers. The next protection period ends on [^.]*\."
+        " The order waits for its delivery by b, which was postponed;",
+        headline,
+    )
+    assert re.findall(r"Delivery postponed for (\w)", timeline) == ["b", "a"]
+
+
+def test_the_details_of_a_refunded_order_have_the_headlines_amount(ada, paying):
+    shop = HandlerShop(paying, currency="EUR", fee_bps=1_000)
+    paying.send_bank_events(bank_credited(credit_data(order := shop.order(100_00))))
+    paying.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 40_00}))
+    path = f"/order?shop={shop.id}&id={order['order_id']}"
+    page = ada.read(path)
+    assert "60.00 EUR is held for s-1" in page
+    assert "Seller s-1 Held 60.00 EUR 100.00 EUR, less 40.00 EUR in refunds" in page
+    assert "The seller sees 54.00 EUR" in ada.read(f"/seller?shop={shop.id}&id=s-1")
+    shop.release(order)
+    page = ada.read(path)
+    assert "54.00 EUR was released to s-1" in page
+    assert "Released 54.00 EUR 100.00 EUR, less 40.00 EUR in refunds and 6.00 EUR commission" in page
+
+
+def test_a_refund_of_postage_comes_from_the_shops_commission(ada, paying, trace):
+    shop = HandlerShop(paying, currency="EUR")
+    paying.execute("UPDATE shops SET refund_days = 14 WHERE shop_id = :shop", shop=shop.id)
+    order = shop.order_data(108_00)
+    order["splits"][0]["fee"] = 18_00
+    paying.send_orders(order_paid(shop.id, order))
+    paying.send_bank_events(bank_credited(credit_data(order)))
+    shop.release(order)
+    paying.send_buyer_requests(refund_requested(shop.id, order, {"s-1": (8_00, 8_00)}, refund_id="r-1"))
+    _, _, timeline = read(ada, "order", shop.id, order["order_id"])
+    assert (
+        "|Shop returned commission on s-1's share 8.00 EUR"
+        " (refund r-1 after the release; nothing was taken from the seller)|"
+    ) in timeline
+    assert "lawed back from" not in timeline + trace(shop, order)
+    assert "Paid from the shop's commission alone" in ada.read(f"/seller?shop={shop.id}&id=s-1")
+    paying.send_buyer_requests(refund_requested(shop.id, order, {"s-1": (50_00, 5_00)}, refund_id="r-2"))
+    assert (
+        "|Clawed back from s-1 45.00 EUR"
+        " (refund r-2 after the release; the shop also returned 5.00 EUR of its commission)|"
+    ) in read(ada, "order", shop.id, order["order_id"])[2]
+
+
+def test_a_card_order_waits_for_its_provider_and_not_for_the_bank(ada, paying, trace):
+    shop = CardShop(paying, currency="EUR")
+    order = shop.order(100_00)
+    _, headline, timeline = read(ada, "order", shop.id, order["order_id"])
+    for shown in (headline, timeline, ada.read(f"/seller?shop={shop.id}&id=s-1"), trace(shop, order)):
+        assert "the card provider's settlement has not arrived" in shown
+        assert "bank's credit" not in shown
+    shop.settle(line("payment", order, 90_00))
+    assert "provider reported a different amount: see `holdfast provider lines`" in trace(shop, order)
 
 
 def test_money_that_is_held_back_or_below_the_minimum_is_not_called_withdrawable(ada, paying):
