@@ -27,6 +27,8 @@ from holdfast_client import Event, HoldfastError, Publisher, adyen_notice, strip
 
 ERRORS = {ValidationError: 400, json.JSONDecodeError: 400, outbox.Conflict: 409}
 
+log = logging.getLogger(__name__)
+
 
 def check_out(db: Connection, request: Request, body: bytes) -> object:
     cart = Cart.model_validate_json(body)
@@ -173,7 +175,10 @@ def create_app(engine: Engine, publisher: Publisher, webhook_secret: str | None 
     @asynccontextmanager
     async def relaying(_app: Starlette) -> AsyncIterator[None]:
         stop = threading.Event()
-        threading.Thread(target=outbox.relay, args=(engine, publisher, stop), daemon=True).start()
+        if os.environ.get("SHOP_OUTBOX") == "paused":
+            log.warning("The outbox is paused: events are stored, but not sent")
+        else:
+            threading.Thread(target=outbox.relay, args=(engine, publisher, stop), daemon=True).start()
         yield
         stop.set()
 

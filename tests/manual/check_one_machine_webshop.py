@@ -34,6 +34,11 @@ SHOP_HOST = f"acme.{DOMAIN}"
 # Each end of the link is in a network namespace of this test.
 _MACHINE_ADDRESS = "10.213.0.1"
 _SHOP_ADDRESS = "10.213.0.2"
+_HOSTS = f"""
+127.0.0.1 localhost
+{_SHOP_ADDRESS} {SHOP_HOST}
+{_MACHINE_ADDRESS} escrow.{DOMAIN} payouts.{DOMAIN}
+"""
 _CADDYFILE = f"""
 {{
     admin off
@@ -65,9 +70,7 @@ def running(command, **options):
 @contextmanager
 def linked_host(machine, folder):
     """Yield the prefix that runs a command on a host whose only network is a link to the machine."""
-    (folder / "hosts").write_text(
-        f"127.0.0.1 localhost\n{_SHOP_ADDRESS} {SHOP_HOST}\n{_MACHINE_ADDRESS} escrow.{DOMAIN} payouts.{DOMAIN}\n"
-    )
+    (folder / "hosts").write_text(_HOSTS)
     script = f"mount --bind {shlex.quote(str(folder / 'hosts'))} /etc/hosts && exec sleep infinity"
     with running(["unshare", "--net", "--mount", "sh", "-c", script]) as host:
         wait_until(lambda: Path(f"/proc/{host.pid}/comm").read_text() == "sleep\n", "the host exists")

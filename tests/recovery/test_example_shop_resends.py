@@ -48,6 +48,16 @@ def read_holds(system):
     return dict(sql(system, "SELECT order_id, state FROM holds"))
 
 
+def lose_both_servers(system, postgres, broker, processes, moment):
+    postgres.archive_all()
+    for process in processes:
+        process.kill()
+    postgres.restore(moment)
+    broker.is_lost()
+    system.holdfast("topology", "apply")
+    system.holdfast_of_the_owner(("recover", "declare", "--since", moment.isoformat(), "--why", "lost"))
+
+
 def test_a_lost_order_and_a_lost_dispute_come_back(system, postgres, broker, tmp_path):
     api = Api(system.environment, tmp_path)
     webhooks = Process("webhooks", forked_command("webhooks"), system.environment, tmp_path)
@@ -56,40 +66,37 @@ def test_a_lost_order_and_a_lost_dispute_come_back(system, postgres, broker, tmp
         start([api, webhooks])
         leaving.callback(api.kill)
         leaving.callback(webhooks.kill)
-        shop = leaving.enter_context(create_shop(system, api, tmp_path).serving())
-        postgres.back_up()
-        transfers = [check_out(shop, "kept", 10_000)]
-        moment = database_time(postgres)
+        shop = create_shop(system, api, tmp_path)
+        with shop.serving():
+            postgres.back_up()
+            transfers = [check_out(shop, "kept", 10_000)]
+            moment = database_time(postgres)
+            shop.call_until_accepted("PUT", "/orders/kept/complaints/c-1", COMPLAINT)
+            transfers.append(check_out(shop, "lost", 5_000))
+            # Each refund would be rejected for good if it came before its order.
+            shop.call_until_accepted("PUT", "/orders/lost/refunds/r-1", {"A": 1_500})
+            lose_both_servers(system, postgres, broker, processes, moment)
 
-        shop.call_until_accepted("PUT", "/orders/kept/complaints/c-1", COMPLAINT)
-        transfers.append(check_out(shop, "lost", 5_000))
-        # It would be rejected for good if it came before its order.
-        shop.call_until_accepted("PUT", "/orders/lost/refunds/r-1", {"A": 2_000})
-
-        postgres.archive_all()
-        for process in processes:
-            process.kill()
-        postgres.restore(moment)
-        broker.is_lost()
-        system.holdfast("topology", "apply")
-        system.holdfast_of_the_owner(("recover", "declare", "--since", moment.isoformat(), "--why", "lost"))
         since = (moment - timedelta(days=1)).isoformat()
-        assert "Not all events are sent" in shop.run_module("examples.webshop.resend", since).stderr
-        start(processes)
-        assert read_holds(system) == {"kept": "held"}
-
-        for _ in range(2):
-            resent = shop.run_module("examples.webshop.resend", since)
-            assert (resent.returncode, resent.stdout[:9]) == (0, "4 events "), resent.stderr
-        assert read_holds(system) == {"kept": "frozen", "lost": "held"}
+        with shop.serving(SHOP_OUTBOX="paused"):
+            assert shop.call("PUT", "/orders/lost/refunds/r-2", {"A": 500}) == {"holdfast": "pending"}
+            assert "Not all events are sent" in shop.run_module("examples.webshop.resend", since).stderr
+            start(processes)
+            assert read_holds(system) == {"kept": "held"}
+            for _ in range(2):
+                resent = shop.run_module("examples.webshop.resend", since)
+                assert (resent.returncode, resent.stdout[:9]) == (0, "5 events "), resent.stderr
+            assert read_holds(system) == {"kept": "frozen", "lost": "held"}
         operators = ("--operator", "ada", "--second-operator", "ben")
         system.holdfast_of_the_owner(("recover", "resume", "--why", "the shop has resent", *operators))
 
-        # The buyer of `lost` pays the 30.00 that is left, and that of `kept` gets 40.00 back.
-        system.buyers_pay(transfers[0], transfers[1] | {"amount": 3_000})
-        shop.wait_for_balances("A", held=10_000, available=2_700)
-        shop.call_until_accepted("PUT", "/orders/kept/complaints/c-1/resolution", {"A": 4_000})
-        shop.wait_for_balances("A", held=0, available=8_100, commission=900)
+        with shop.serving():
+            system.holdfast("shop", "webhook", "retry", "acme")
+            # The buyer of `lost` pays the 30.00 that is left, and that of `kept` gets 40.00 back.
+            system.buyers_pay(transfers[0], transfers[1] | {"amount": 3_000})
+            shop.wait_for_balances("A", held=10_000, available=2_700)
+            shop.call_until_accepted("PUT", "/orders/kept/complaints/c-1/resolution", {"A": 4_000})
+            shop.wait_for_balances("A", held=0, available=8_100, commission=900)
         balances = system.holdfast_json("balances", "--shop", "acme", "--seller", "A")["balances"]["EUR"]
         assert (balances["held"], balances["available"]) == (0, 8_100)
         assert shop.read("SELECT order_id FROM shipments ORDER BY 1") == [("kept",), ("lost",)]

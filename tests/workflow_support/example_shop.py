@@ -44,12 +44,13 @@ class ExampleShop:
         return self.run(sys.executable, "-m", name, *arguments)
 
     @contextmanager
-    def serving(self):
+    def serving(self, **variables):
         created = self.run_module("examples.webshop.database")
         assert created.returncode == 0, created.stderr
         command = [*self._prefix, sys.executable, "-m", "examples.webshop.web"]
         with self._log.open("w") as log:
-            web = subprocess.Popen(command, cwd=self._folder, env=self._variables, stdout=log, stderr=log)
+            variables = self._variables | variables
+            web = subprocess.Popen(command, cwd=self._folder, env=variables, stdout=log, stderr=log)
         try:
             self.wait_until(lambda: "Uvicorn running" in self.read_log(), "the shop runs")
             yield self
