@@ -55,6 +55,13 @@ automatic_payout_id,balance_transaction_id,created_utc,currency,gross,fee,net,re
 po_1,txn_1,2026-12-01 09:00:00,eur,100.00,2.00,98.00,charge,pi_1
 po_1,txn_2,2026-12-01 12:00:00,eur,-40.00,15.00,-55.00,dispute,pi_1
 """
+# A seller who enrols after their first sale waits a whole day in production. The audit finds a moved time.
+_MOVE_THE_ENROLMENT = """
+SET session_replication_role = replica;
+UPDATE sellers SET enrolled_at = enrolled_at + interval '{days} days',
+    password_changed_at = password_changed_at + interval '{days} days';
+UPDATE destinations SET added_at = added_at + interval '{days} days'
+"""
 _STRIPES_ACCOUNT = "IE29AIBK93115212345678"
 
 
@@ -128,7 +135,7 @@ def test_the_example_shop_takes_a_card_order_through_a_dispute_to_a_payout_over_
         shop.wait_for_balances("A", held=0, available=5_400, commission=600)
         shop.wait_for_balances("B", held=0, available=0, owed=0)
 
-        withdraw(shop, "A", 5_400)
+        withdraw(shop, shell.machine, "A", 5_400)
         payment = world.wait_for_payment()
         assert (payment.payee_account, payment.amount_minor) == (ACCOUNTS["s-1"], 5_400)
         world.debit(payment)
@@ -139,7 +146,8 @@ def test_the_example_shop_takes_a_card_order_through_a_dispute_to_a_payout_over_
         assert shop.read("SELECT DISTINCT answer FROM outbox") == [("accepted",)]
         assert "Traceback" not in shop.read_log()
         assert world.collect() == []
-        shell.type(". /etc/profile.d/holdfast.sh; sudo -iu ada holdfast audit --full")
+        shell.machine.sql(_MOVE_THE_ENROLMENT.format(days=2))
+        shell.type("sudo -iu ada holdfast audit --full")
 
 
 def lose_a_dispute(shop):
@@ -158,7 +166,7 @@ def lose_a_dispute(shop):
     wait_until_it_ships(["A"])
 
 
-def withdraw(shop, seller, amount_minor):
+def withdraw(shop, machine, seller, amount_minor):
     """As the seller's browser does, with a link from the shop."""
 
     def fetch(*arguments):
@@ -177,5 +185,6 @@ def withdraw(shop, seller, amount_minor):
 
     account = {"type": "iban", "iban": ACCOUNTS["s-1"], "holder_name": "Ada Seller"}
     destination_id = ask("seller.enrolled", "destination_id", {}, {"destination": account})
+    machine.sql(_MOVE_THE_ENROLMENT.format(days=-2))
     wanted = {"amount": amount_minor, "currency": "EUR", "destination_id": destination_id}
     ask("withdrawal.requested", "withdrawal_id", wanted, {})
