@@ -265,23 +265,7 @@ def read_movements(
     else:
         last = (end, UUID(int=0))
     named = _name_causes(connection, {cause_id for (_, cause_id), _ in causes})
-    lines = {
-        key: [
-            SellerMovement(
-                *key,
-                movement,
-                effect,
-                known.order_id,
-                known.withdrawal_id,
-                is_by_operators=known.is_by_operators,
-            )
-            for movement, effect in find_movements(
-                [(PostingKind(row.kind), row.amount_minor) for row in group], is_adopted=known.is_adopted
-            )
-        ]
-        for key, group in causes
-        for known in (named.get(key[1], _UNNAMED),)
-    }
+    lines = {key: _list_movements(key, group, named.get(key[1], _UNNAMED)) for key, group in causes}
     sales = find_sales(connection, shop_id, seller_id, currency, start=max(start, after[0]), end=end)
     for key, sale in sales.items():
         if after < key <= last:
@@ -299,6 +283,24 @@ class _Cause:
 
 
 _UNNAMED: Final = _Cause()
+
+
+def _list_movements(
+    position: tuple[datetime, UUID], postings: Sequence[Any], cause: _Cause
+) -> list[SellerMovement]:
+    """Return the statement's lines for the postings of one cause."""
+    amounts = [(PostingKind(posting.kind), posting.amount_minor) for posting in postings]
+    return [
+        SellerMovement(
+            *position,
+            movement,
+            effect,
+            order_id=cause.order_id,
+            withdrawal_id=cause.withdrawal_id,
+            is_by_operators=cause.is_by_operators,
+        )
+        for movement, effect in find_movements(amounts, is_adopted=cause.is_adopted)
+    ]
 
 
 def _name_causes(connection: Connection, cause_ids: Collection[UUID]) -> Mapping[UUID, _Cause]:
