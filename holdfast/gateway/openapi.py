@@ -95,16 +95,6 @@ _REPLAYED: Final = {
 }
 _HEADERS_OF: Final = {"422": _REPLAYED, "429": _RETRY_AFTER, "503": _RETRY_AFTER}
 _TEXT: Final = {"type": "string"}
-_PREFER: Final = {
-    "name": PREFER_HEADER,
-    "in": "header",
-    "required": False,
-    "description": (
-        f"With `{RESPOND_ASYNC}`, the response is 202 as soon as the broker has the event. Its answer then"
-        " comes with the shop's other events."
-    ),
-    "schema": _TEXT,
-}
 _APPLIED: Final = {
     APPLIED_HEADER: {
         "description": f"Present if the request has `{PREFER_HEADER}: {RESPOND_ASYNC}`.",
@@ -188,9 +178,11 @@ def _responses_to_a_post(description: str, schema: JsonSchema, example: object) 
     return {
         "200": {"description": description, "headers": _REPLAYED, **_content(JSON_TYPE, schema, example)},
         "202": {
+            # `Prefer` is no parameter: some generated clients fail on an optional header that is not given.
             "description": (
-                "The event is stored but not answered yet. To get its answer, send the same request again,"
-                f" without `{PREFER_HEADER}`."
+                "The event is stored but not answered yet. Send the same request again. With the header"
+                f" `{PREFER_HEADER}: {RESPOND_ASYNC}`, this is the response as soon as the broker has the"
+                " event, and its answer comes with the shop's other events."
             ),
             "headers": _RETRY_AFTER | _APPLIED,
             **_content(JSON_TYPE, _ref("NotAnswered")),
@@ -224,7 +216,7 @@ def _posted(model: type[EventData]) -> JsonSchema:
         "operationId": type_.replace(".", "_"),
         "tags": ["requests"],
         **_describe(model),
-        "parameters": [key, _PREFER],
+        "parameters": [key],
         "requestBody": {"required": True, **_content(JSON_TYPE, _ref(_name(type_)), EXAMPLES[type_])},
         "responses": responses,
     }
@@ -336,7 +328,7 @@ def _signed() -> JsonSchema:
             f" {SIGNATURE_SECONDS} seconds. It needs no API key."
         ),
         "security": [],
-        "parameters": [*_signature_headers("`v1a,<base64>` (Ed25519)"), _PREFER],
+        "parameters": _signature_headers("`v1a,<base64>` (Ed25519)"),
         "requestBody": {"required": True, "content": content},
         "responses": _responses_to_a_post(
             "For one event, the same as its own path returns. For a batch, all answers and rejections.",
