@@ -183,6 +183,20 @@ WRONG_SELLER = {
         [("assign", "re", {"b": 2_000}), ("end_freezes",)],
         [3_000, 2_000],
     ),
+    "The dispute of a declared refund names nobody": (
+        [
+            ("declare", {"a": 1_000}),
+            ("notify", "dp", "dispute lost", 1_000),
+            ("notify", "assigned", "refund refunded", 1_000),
+            ("assign", "assigned", {"a": 1_000}),
+            ("notify", "named", "refund refunded", 1_000, {"a": 1_000}),
+            chargeback(1_000),
+            refund(2_000),
+        ],
+        [3_500, 3_500],
+        [("assign", "named", {"a": 1_000})],
+        [3_000, 4_000],
+    ),
     "You rejected a complaint before a dispute's first notice": (
         [COMPLAINT, chargeback(4_000), ("resolve",), ("notify", "dp", "dispute lost", 4_000, B)],
         [2_000, 4_000],
