@@ -275,6 +275,9 @@ promote_database() {
     wait_for_database "PostgreSQL accepts connections" "SELECT true"
     sql postgres -c "SELECT pg_promote(wait => false) WHERE pg_is_in_recovery()" >/dev/null
     wait_for_database "PostgreSQL accepts writes" "SELECT NOT pg_is_in_recovery()"
+    # PostgreSQL spreads its own checkpoint over minutes. Until one ends, pg_control names the old timeline, and
+    # pgBackRest refuses to make a backup.
+    sql postgres -c CHECKPOINT
 }
 
 # A long recovery outlasts the unit's patience, so `wait_for_database` decides.

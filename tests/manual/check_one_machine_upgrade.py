@@ -46,6 +46,8 @@ _EDIT_FILES = """
 echo '# Our own note.' | tee -a /var/lib/holdfast-bank/profile.toml /etc/profile.d/holdfast.sh
 echo '# Our own note.' >> /opt/holdfast/deploy/monitoring/alerts/money.yaml
 """
+# After a replay of so many pages, PostgreSQL spreads its first checkpoint over minutes.
+_FILL_PAGES = "sudo -iu postgres psql -c 'CREATE TABLE filler AS SELECT generate_series(1, 1000000)'"
 _ADDED_RULE = """
 groups:
   - name: added
@@ -167,6 +169,7 @@ def begin_to_trade(world):
     world.withdraw("s-1")
     payment = world.wait_for_payment()
     world.shell.machine.run(_EDIT_FILES)
+    world.shell.machine.run(_FILL_PAGES)
     # The first command may only join a run of the timer.
     world.shell.machine.run("systemctl start holdfast-backup-files; systemctl start holdfast-backup-files")
     return payment
