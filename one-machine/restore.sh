@@ -109,7 +109,8 @@ require_backup() {
 ask_about_storage() {
     local last_write answer
     # An interrupted restore has written `owner`.
-    last_write=$(limited 1800 find "$storage" -type f ! -path "$storage/owner" -printf '%T@\n' | sort -n | tail -1)
+    last_write=$(limited 1800 find "$storage" -type f ! -path "$storage/owner" ! -name '.partial-*' -printf '%T@\n' |
+        sort -n | tail -1)
     last_write=${last_write%.*}
     cat <<END
 The storage's owner: $(read_storage_owner)

@@ -75,7 +75,8 @@ start_backup() {
     local started_at
     started_at=$(date +%s)
     limited 86400 "$deploy_dir/backup/holdfast-backup" start && return
-    journalctl --unit 'holdfast-backup*' --since "@$started_at" --lines 20 --no-pager --quiet >&2
+    # This fails if no such unit has ever run.
+    journalctl --unit 'holdfast-backup*' --since "@$started_at" --lines 20 --no-pager --quiet >&2 || true
     fail "the first backup failed."
 }
 

@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import stat
 import subprocess
 import sys
 import time
@@ -22,8 +23,11 @@ DAY_SECONDS = 86400
 _WITHOUT_ROOT = """
 mountpoint() { :; }
 chown() { :; }
+chgrp() { :; }
 as_connector() { "$@"; }
 """
+# A file can be created, but nothing written to it.
+_FULL_DISK = "ulimit -f 0"
 
 
 class Script:
@@ -106,6 +110,25 @@ def test_only_a_database_on_an_older_timeline_may_not_take_over(script, server):
         signal_file.unlink()
     (archives / "16-2/0000000100000000").mkdir(parents=True)
     assert may_take_over(), "a major upgrade begins with timeline 1 again"
+
+
+def test_a_failed_write_leaves_no_cluster_file_that_the_next_run_would_keep(script):
+    cluster_file = script.folder / "cluster.conf"
+    create = "sql() { echo /data; }; create_cluster_file"
+    assert script.call(f"{_FULL_DISK}; {create}").returncode != 0
+    assert not cluster_file.exists()
+    assert script.call(create).returncode == 0
+    assert cluster_file.read_text().startswith("[holdfast]\npg1-path=/data\nrepo1-cipher-pass=")
+    assert stat.S_IMODE(cluster_file.stat().st_mode) == 0o640
+
+
+def test_a_failed_take_over_leaves_the_owner_as_it_was(script):
+    assert script.call("take_over").returncode == 0
+    assert script.call(f"{_FULL_DISK}; take_over").returncode != 0
+    assert script.call("require_owner").returncode == 0
+    # PostgreSQL and the connector read both.
+    for owner_file in (script.folder / "state/owner", script.storage / "owner"):
+        assert stat.S_IMODE(owner_file.stat().st_mode) == 0o644
 
 
 def test_a_failed_delivery_counts_until_one_succeeds(script):
