@@ -149,8 +149,11 @@ def list_standing(cases: Sequence[Case]) -> list[Case]:
     return sorted(
         (case for case in cases if case.stands),
         key=lambda case: (
-            *(case.outcome is CaseOutcome.ENDED, not case.shares, _STANDING.index(case.outcome)),
-            *(case.occurred_at_us, case.case_id),
+            case.outcome is CaseOutcome.ENDED,
+            not case.shares,
+            _STANDING.index(case.outcome),
+            case.occurred_at_us,
+            case.case_id,
         ),
     )
 

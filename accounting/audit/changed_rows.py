@@ -314,8 +314,11 @@ def copy_arrived(connection: Connection, since: Since) -> None:
            WHERE greatest(assigned_at, withdrawn_at) >= :moment + interval '1 hour'""",
     )  # fmt: skip
     for name, arrived_at in (
-        *(("payments", "received_at"), ("bank_credits", "received_at"), ("bank_debits", "received_at")),
-        *(("refunds", "requested_at"), ("withdrawals", "requested_at")),
+        ("payments", "received_at"),
+        ("bank_credits", "received_at"),
+        ("bank_debits", "received_at"),
+        ("refunds", "requested_at"),
+        ("withdrawals", "requested_at"),
     ):
         # Keep an hour's margin, so that every remaining row has its event among the copied inbox rows.
         _run(

@@ -14,8 +14,13 @@ from infra.postgres.tables import IS_ANSWER
 # The relay chains every ten seconds; a relay that is down for this long pages an operator anyway.
 CHAINED_WITHIN: Final = "interval '1 hour'"
 _TABLES: Final = (
-    *("operator_actions", "bank_credits", "bank_debits", "events", "day_records"),
-    *("safeguard_changes", "archives"),
+    "operator_actions",
+    "bank_credits",
+    "bank_debits",
+    "events",
+    "day_records",
+    "safeguard_changes",
+    "archives",
 )
 
 
@@ -29,8 +34,14 @@ def _epoch(column: str) -> str:
 
 
 _OF_A_LINE: Final = (
-    *("bank_id", "statement_line", "encode(content_hash, 'hex')", "bank_reference", "amount_minor"),
-    *("currency", _epoch("booked_at"), _epoch("received_at")),
+    "bank_id",
+    "statement_line",
+    "encode(content_hash, 'hex')",
+    "bank_reference",
+    "amount_minor",
+    "currency",
+    _epoch("booked_at"),
+    _epoch("received_at"),
 )
 
 # There are two events per order, so this hash avoids JSON at half the cost. No column is null and JSON text
@@ -46,8 +57,16 @@ RECORDS: Final = f"""(
            'action ' || action_id AS name,
            {
     _hash(
-        *("'action'", "action_id", _epoch("acted_at"), "operator", "action", "subject", "reason"),
-        *("CAST(details AS text)", "database_login", "proposal_id"),
+        "'action'",
+        "action_id",
+        _epoch("acted_at"),
+        "operator",
+        "action",
+        "subject",
+        "reason",
+        "CAST(details AS text)",
+        "database_login",
+        "proposal_id",
     )
 } AS row_hash
     FROM operator_actions
@@ -68,8 +87,19 @@ RECORDS: Final = f"""(
            concat_ws(' ', kind, nullif(subject, ''), 'of', day, 'number', number),
            {
     _hash(
-        *("'day'", "record_id", "kind", "subject", "currency", "day", "number", "statements", "verdict"),
-        *("difference_minor", "paused_payouts", "CAST(content AS text)", _epoch("recorded_at")),
+        "'day'",
+        "record_id",
+        "kind",
+        "subject",
+        "currency",
+        "day",
+        "number",
+        "statements",
+        "verdict",
+        "difference_minor",
+        "paused_payouts",
+        "CAST(content AS text)",
+        _epoch("recorded_at"),
         "CAST(carried AS text)",
     )
 }
@@ -78,9 +108,19 @@ RECORDS: Final = f"""(
     SELECT archive_id, xact, archived_at, 'archive ' || archive_id,
            {
     _hash(
-        *("'archive'", "archive_id", "kind", _epoch("since"), _epoch("until"), "row_count", "places"),
-        *("encode(file_hash, 'hex')", "encode(evidence_hash, 'hex')", "link_id", _epoch("archived_at")),
-        *("kid", "encode(signature, 'hex')"),
+        "'archive'",
+        "archive_id",
+        "kind",
+        _epoch("since"),
+        _epoch("until"),
+        "row_count",
+        "places",
+        "encode(file_hash, 'hex')",
+        "encode(evidence_hash, 'hex')",
+        "link_id",
+        _epoch("archived_at"),
+        "kid",
+        "encode(signature, 'hex')",
     )
 }
     FROM archives

@@ -86,9 +86,14 @@ SAFEGUARDS: Final[Mapping[str, Safeguard]] = {
     # They replace a passkey with a newer one, and remove it only by using a reset.
     "sellers": Safeguard(
         ignored=(
-            *("password_hash", "password_witness"),
-            *("failed_attempts", "locked_until", "locked_by_failures"),
-            *("passkey_id", "passkey_host", "passkey_encrypted"),
+            "password_hash",
+            "password_witness",
+            "failed_attempts",
+            "locked_until",
+            "locked_by_failures",
+            "passkey_id",
+            "passkey_host",
+            "passkey_encrypted",
         ),
         routine=f"""
             before IS NULL

@@ -9,9 +9,9 @@ from typing import Final, NamedTuple
 from uuid import UUID
 
 _COMPONENTS: Final = (
-    *("available", "in_payout", "shop_in_payout", "suspense", "received", "held", "refundable", "shops"),
+    "available", "in_payout", "shop_in_payout", "suspense", "received", "held", "refundable", "shops",
     "clearing",
-)
+)  # fmt: skip
 _PLATFORM_ACCOUNTS: Final = ("fees", "recovered", "receivable", "provider_reserve")
 
 

@@ -180,9 +180,9 @@ LAYOUTS: Final = (
         optional=("balance_transaction_id", "source_id", "customer_facing_currency"),
         amounts=_AMOUNTS,
         foreign=(
-            *("Created (UTC)", "Created date (UTC)", "Available On (UTC)", "Arrival Date (UTC)", "count"),
-            *("Amount Refunded", "PaymentIntent ID", "Statement Descriptor", "Customer Facing Amount"),
-            *("Transfer Date (UTC)", "Source Type", "Balance Transaction", "Converted Amount", "Charge ID"),
+            "Created (UTC)", "Created date (UTC)", "Available On (UTC)", "Arrival Date (UTC)", "count",
+            "Amount Refunded", "PaymentIntent ID", "Statement Descriptor", "Customer Facing Amount",
+            "Transfer Date (UTC)", "Source Type", "Balance Transaction", "Converted Amount", "Charge ID",
         ),
         read=_read_stripe,
         own_payout="source_id",
@@ -195,8 +195,8 @@ LAYOUTS: Final = (
         currency="Net Currency",
         required=("Type", "Psp Reference", "Batch Number", "Gross Currency", "Net Currency", *_ADYEN_AMOUNTS),
         optional=(
-            *("Merchant Account", "Merchant Reference", "Modification Reference"),
-            *(*_ADYEN_FEES, _ADYEN_TOTAL_FEE),
+            "Merchant Account", "Merchant Reference", "Modification Reference",
+            *_ADYEN_FEES, _ADYEN_TOTAL_FEE,
         ),
         amounts=(*_ADYEN_AMOUNTS, *_ADYEN_FEES, _ADYEN_TOTAL_FEE),
         foreign=("Company Account", "Record Type", "Journal Type"),
@@ -217,4 +217,4 @@ LAYOUTS: Final = (
         read=_read_generic,
         provider="provider",
     ),
-)
+)  # fmt: skip

@@ -17,27 +17,27 @@ STRIPE_CATEGORIES: Final = {
     LineKind.CHARGEBACK: ("dispute", "charge_failure"),
     LineKind.CHARGEBACK_REVERSAL: ("dispute_reversal",),
     LineKind.FEE: (
-        *("fee", "network_cost", "tax", "contribution", "climate_order_purchase", "climate_order_refund"),
-        *("financing_paydown", "financing_paydown_reversal"),
+        "fee", "network_cost", "tax", "contribution", "climate_order_purchase", "climate_order_refund",
+        "financing_paydown", "financing_paydown_reversal",
     ),
     LineKind.RESERVE: (
-        *("risk_reserved_funds", "connect_reserved_funds"),
-        *("payout_minimum_balance_hold", "payout_minimum_balance_release"),
-        *("payment_network_reserve_hold", "payment_network_reserve_release"),
+        "risk_reserved_funds", "connect_reserved_funds",
+        "payout_minimum_balance_hold", "payout_minimum_balance_release",
+        "payment_network_reserve_hold", "payment_network_reserve_release",
     ),
     LineKind.OTHER: (
-        *("payout", "payout_reversal", "other_adjustment", "unreconciled_customer_funds"),
-        *("currency_conversion", "topup", "topup_reversal", "financing_payout", "financing_payout_reversal"),
-        *("advance", "advance_funding", "anticipation_repayment", "fee_credit_funding", "revenue_share"),
-        *("reward", "tax_fund", "tax_withholding"),
-        *("stripe_balance_payment_debit", "stripe_balance_payment_debit_reversal"),
-        *("transfer", "transfer_reversal", "connect_collection_transfer"),
-        *("platform_earning", "platform_earning_refund"),
-        *("issuing_authorization_hold", "issuing_authorization_release", "issuing_transaction"),
-        *("issuing_disbursement", "issuing_dispute", "issuing_dispute_fraud_liability_debit"),
-        *("issuing_dispute_provisional_credit", "issuing_dispute_provisional_credit_reversal"),
+        "payout", "payout_reversal", "other_adjustment", "unreconciled_customer_funds",
+        "currency_conversion", "topup", "topup_reversal", "financing_payout", "financing_payout_reversal",
+        "advance", "advance_funding", "anticipation_repayment", "fee_credit_funding", "revenue_share",
+        "reward", "tax_fund", "tax_withholding",
+        "stripe_balance_payment_debit", "stripe_balance_payment_debit_reversal",
+        "transfer", "transfer_reversal", "connect_collection_transfer",
+        "platform_earning", "platform_earning_refund",
+        "issuing_authorization_hold", "issuing_authorization_release", "issuing_transaction",
+        "issuing_disbursement", "issuing_dispute", "issuing_dispute_fraud_liability_debit",
+        "issuing_dispute_provisional_credit", "issuing_dispute_provisional_credit_reversal",
     ),
-}
+}  # fmt: skip
 
 ADYEN_TYPES: Final = {
     LineKind.PAYMENT: ("Settled",),
@@ -47,14 +47,14 @@ ADYEN_TYPES: Final = {
     LineKind.CHARGEBACK: ("Chargeback", "SecondChargeback"),
     LineKind.CHARGEBACK_REVERSAL: ("ChargebackReversed",),
     LineKind.FEE: (
-        *("Fee", "MiscCosts", "PaymentCost", "SettleCost", "InvoiceDeduction", "AuthorisationSchemeFee"),
+        "Fee", "MiscCosts", "PaymentCost", "SettleCost", "InvoiceDeduction", "AuthorisationSchemeFee",
     ),
     # A balance transfer carries a balance from one batch to the next.
     LineKind.RESERVE: ("DepositCorrection", "ReserveAdjustment", "Balancetransfer"),
     LineKind.OTHER: (
-        *("BankInstructionReturned", "InternalCompanyPayout", "ManualCorrected", "MatchedStatement"),
-        *("EpaPaid", "PaidOut", "PaidOutReversed", "SettledInstallment", "SettledBulk", "RefundedBulk"),
-        *("SettledExternally", "SettledExternallyWithInfo", "RefundedExternally"),
-        *("RefundedExternallyWithInfo", "ChargebackExternally", "ChargebackExternallyWithInfo"),
+        "BankInstructionReturned", "InternalCompanyPayout", "ManualCorrected", "MatchedStatement",
+        "EpaPaid", "PaidOut", "PaidOutReversed", "SettledInstallment", "SettledBulk", "RefundedBulk",
+        "SettledExternally", "SettledExternallyWithInfo", "RefundedExternally",
+        "RefundedExternallyWithInfo", "ChargebackExternally", "ChargebackExternallyWithInfo",
     ),
-}
+}  # fmt: skip

@@ -24,14 +24,16 @@ _PAGE_SIZE: Final = 100
 # Where Stripe's minor unit is not that of ISO 4217.
 _DIGITS: Final = {**CURRENCY_DIGITS, "ISK": 2, "UGX": 2, "MGA": 0}
 _COLUMNS: Final = (
-    *(
-        "automatic_payout_id",
-        "balance_transaction_id",
-        "reporting_category",
-        "source_id",
-        "payment_intent_id",
-    ),
-    *("currency", "customer_facing_currency", "gross", "fee", "net"),
+    "automatic_payout_id",
+    "balance_transaction_id",
+    "reporting_category",
+    "source_id",
+    "payment_intent_id",
+    "currency",
+    "customer_facing_currency",
+    "gross",
+    "fee",
+    "net",
 )
 
 _Object = dict[str, Any]

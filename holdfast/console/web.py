@@ -40,10 +40,24 @@ MAX_FORM_BYTES: Final = 16 * 1024
 # A dispute has a field for each seller of its order.
 _MAX_FIELDS: Final = 500
 _FILTERS: Final = (
-    *(formats.money, formats.number, formats.moment, formats.age, formats.duration, formats.counted),
-    *(formats.words, formats.capitalized, formats.masked, formats.with_code, formats.labelled),
+    formats.money,
+    formats.number,
+    formats.moment,
+    formats.age,
+    formats.duration,
+    formats.counted,
+    formats.words,
+    formats.capitalized,
+    formats.masked,
+    formats.with_code,
+    formats.labelled,
     formats.without_accounts,
-    *(formats.label, formats.tone, formats.grouped, explain, describe_account, summarize),
+    formats.label,
+    formats.tone,
+    formats.grouped,
+    explain,
+    describe_account,
+    summarize,
 )
 _TEMPLATES: Final = Environment(
     loader=PackageLoader("holdfast.console"),

@@ -31,9 +31,9 @@ from infra.stop_signals import exit_if_stopped
 # Variables that take effect when Python starts or imports. The server gets only these.
 _START_UP_NAMES: Final = frozenset({"PATH", "HOME", "LANG", "TZ", "NO_COLOR", CRASH_AT_VARIABLE})
 _START_UP_PREFIXES: Final = (
-    *("PYTHON", "LC_", "LD_", "GLIBC_", "MALLOC_", "OPENSSL_"),
-    *("PROMETHEUS_", "PSYCOPG_", "PYDANTIC_", "dramatiq_"),
-)
+    "PYTHON", "LC_", "LD_", "GLIBC_", "MALLOC_", "OPENSSL_",
+    "PROMETHEUS_", "PSYCOPG_", "PYDANTIC_", "dramatiq_",
+)  # fmt: skip
 # Reserves the memory in which /proc shows a child's environment.
 _PADDING_VARIABLE: Final = "HOLDFAST_FORK_PADDING"
 _PADDING_BYTES: Final = 32_768

@@ -20,50 +20,55 @@ Columns = tuple[str, ...]
 
 # Only the server sets `xact`: the hash chain and the subtotals depend on it.
 _POSTED: Final = (
-    *("posting_id", "kind", "cause_id", "shop_id", "seller_id", "currency", "debit", "credit"),
-    *("amount_minor", "booked_at", "account"),
-)
+    "posting_id", "kind", "cause_id", "shop_id", "seller_id", "currency", "debit", "credit",
+    "amount_minor", "booked_at", "account",
+)  # fmt: skip
 _EVENT_COLUMNS: Final = ("event_id", "shop_id", "type", "occurred_at", "data")
 _PUBLIC_KEYS: Final = ("kid", "use", "public_jwk", "created_at", "not_after")
 _PART_OF_LINE: Final = (
-    *("bank_id", "statement_line", "content_hash", "bank_reference", "amount_minor", "currency"),
-    *("booked_at", "received_at", "part_of"),
-    *("account", "text", "value_date", "statement_id", "counter_account", "cash_account"),
-)
+    "bank_id", "statement_line", "content_hash", "bank_reference", "amount_minor", "currency",
+    "booked_at", "received_at", "part_of",
+    "account", "text", "value_date", "statement_id", "counter_account", "cash_account",
+)  # fmt: skip
 _CREDIT_STATE: Final = (
-    *("payment_id", "matched_at", "taken_back_at", "taken_minor", "surplus_minor", "combined_with"),
-    *("match_id", "freed_from", "account", "text", "end_to_end_id", "entry_reference", "value_date"),
-    *("statement_id", "kind", "counter_account", "cash_account", "booked_as", "judged_at"),
+    "payment_id", "matched_at", "taken_back_at", "taken_minor", "surplus_minor", "combined_with",
+    "match_id", "freed_from", "account", "text", "end_to_end_id", "entry_reference", "value_date",
+    "statement_id", "kind", "counter_account", "cash_account", "booked_as", "judged_at",
     "collection_account",
-)
+)  # fmt: skip
 _DEBIT_STATE: Final = (
-    *("credit_id", "payment_id", "remaining_minor", "account", "text", "end_to_end_id", "entry_reference"),
-    *("value_date", "statement_id", "kind", "counter_account", "cash_account", "booked_as", "judged_at"),
-    *("takes_back", "takes_nothing", "decided_at"),
-)
+    "credit_id", "payment_id", "remaining_minor", "account", "text", "end_to_end_id", "entry_reference",
+    "value_date", "statement_id", "kind", "counter_account", "cash_account", "booked_as", "judged_at",
+    "takes_back", "takes_nothing", "decided_at",
+)  # fmt: skip
 # The agreed terms of a hold. They are immutable, even for the owner; only triggers move `release_at`.
 HOLD_TERMS: Final = (
-    *("hold_id", "payment_id", "shop_id", "order_id", "seller_id", "amount_minor", "fee_bps", "currency"),
-    *("protection_days", "day_seconds", "held_at", "release_at", "funding"),
-    *("split_fee_minor", "delivery_days", "refund_days", "starts_at_funding"),
-)
+    "hold_id", "payment_id", "shop_id", "order_id", "seller_id", "amount_minor", "fee_bps", "currency",
+    "protection_days", "day_seconds", "held_at", "release_at", "funding",
+    "split_fee_minor", "delivery_days", "refund_days", "starts_at_funding",
+)  # fmt: skip
 _PAYMENT_STATE: Final = (
-    *("funded_at", "charged_back_at", "missing_minor", "shared_minor", "short_minor", "settled_by"),
+    "funded_at",
+    "charged_back_at",
+    "missing_minor",
+    "shared_minor",
+    "short_minor",
+    "settled_by",
     "card_rest_minor",
 )
 _REFUND_STATE: Final = (
-    *("state", "reason", "ended_at", "touched_at", "destination", "refused_at", "never_seen_at"),
-    *("doubted_at", "bank_said", "sent_at", "open_minor", "cash_account", "by_credits", "borne_minor"),
-)
+    "state", "reason", "ended_at", "touched_at", "destination", "refused_at", "never_seen_at",
+    "doubted_at", "bank_said", "sent_at", "open_minor", "cash_account", "by_credits", "borne_minor",
+)  # fmt: skip
 
 _PART_STATE: Final = ("open_minor",)
 _REQUEST_END: Final = ("ended_at", "is_declined")
 _SCHEDULE_END: Final = ("ended_at", "end_reason")
 
 _RETURN_STATE: Final = (
-    *("state", "reason", "returned_minor", "destination", "cash_account", "refused_at", "never_seen_at"),
-    *("doubted_at", "bank_said", "sent_at", "ended_at", "touched_at"),
-)
+    "state", "reason", "returned_minor", "destination", "cash_account", "refused_at", "never_seen_at",
+    "doubted_at", "bank_said", "sent_at", "ended_at", "touched_at",
+)  # fmt: skip
 
 _CARD_FUNDING: Final = ("funded_at", "charged_back_at", "missing_minor", "card_rest_minor")
 _LINE_STATE: Final = (
@@ -80,10 +85,10 @@ _SETTLEMENT_MATCH: Final = ("counted_at", "entry_id", "booked_at")
 
 # Without `sealed` and `fingerprint`, which come from the password.
 _ATTEMPT_FACTS: Final = (
-    *("attempt_id", "shop_id", "seller_id", "purpose", "event_id", "answer_id", "payout_id"),
-    *("destination_id", "state", "requested_at", "counted_at", "decided_at", "is_replayed", "signed_on"),
-    *("sealed_id", "mismatches", "arrived_after", "first_signed_at", "passkey_signature"),
-)
+    "attempt_id", "shop_id", "seller_id", "purpose", "event_id", "answer_id", "payout_id",
+    "destination_id", "state", "requested_at", "counted_at", "decided_at", "is_replayed", "signed_on",
+    "sealed_id", "mismatches", "arrived_after", "first_signed_at", "passkey_signature",
+)  # fmt: skip
 _MESSAGE_STATE: Final = ("due_at", "attempt", "is_replayed")
 
 _OF_WORKERS: Final[Mapping[str, Mapping[str, Columns]]] = {
@@ -101,11 +106,11 @@ _FOR_OPERATORS: Final[Mapping[str, Mapping[str, Columns]]] = {
     # Without `body`.
     "pending_messages": {
         "r": (
-            *("digest", "queue", "type", "is_batch", "webhook_id", "webhook_timestamp", "signature"),
-            *("is_sealed", "is_replayed", "attempt", "stored_at", "due_at"),
+            "digest", "queue", "type", "is_batch", "webhook_id", "webhook_timestamp", "signature",
+            "is_sealed", "is_replayed", "attempt", "stored_at", "due_at",
         )
     },
-}
+}  # fmt: skip
 
 # Columns by role, table and privilege letter. An empty tuple revokes the privilege; unlisted ones stay.
 NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
@@ -125,22 +130,22 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "payments": {"u": _PAYMENT_STATE},
         "bank_credits": {
             "i": (
-                *("credit_id", "bank_id", "statement_line", "content_hash", "bank_reference", "amount_minor"),
-                *("currency", "booked_at", "received_at", "payment_id", "matched_at", "taken_back_at"),
-                *("assigned_payment_id", "taken_minor", "surplus_minor", "combined_with", "match_id"),
-                *("freed_from", "account", "text", "end_to_end_id", "entry_reference", "value_date"),
-                *("statement_id", "kind", "counter_account", "cash_account", "booked_as", "judged_at"),
-                *("collection_account", "other_references"),
+                "credit_id", "bank_id", "statement_line", "content_hash", "bank_reference", "amount_minor",
+                "currency", "booked_at", "received_at", "payment_id", "matched_at", "taken_back_at",
+                "assigned_payment_id", "taken_minor", "surplus_minor", "combined_with", "match_id",
+                "freed_from", "account", "text", "end_to_end_id", "entry_reference", "value_date",
+                "statement_id", "kind", "counter_account", "cash_account", "booked_as", "judged_at",
+                "collection_account", "other_references",
             ),
             "u": _CREDIT_STATE,
         },
         "bank_debits": {
             "i": (
-                *("debit_id", "bank_id", "statement_line", "content_hash", "bank_reference", "amount_minor"),
-                *("currency", "reason", "booked_at", "received_at", "credit_id", "payment_id"),
-                *("remaining_minor", "account", "text", "end_to_end_id", "entry_reference", "value_date"),
-                *("statement_id", "kind", "counter_account", "cash_account", "booked_as", "judged_at"),
-                *("part_of", "takes_back", "takes_nothing", "decided_at"),
+                "debit_id", "bank_id", "statement_line", "content_hash", "bank_reference", "amount_minor",
+                "currency", "reason", "booked_at", "received_at", "credit_id", "payment_id",
+                "remaining_minor", "account", "text", "end_to_end_id", "entry_reference", "value_date",
+                "statement_id", "kind", "counter_account", "cash_account", "booked_as", "judged_at",
+                "part_of", "takes_back", "takes_nothing", "decided_at",
             ),
             "u": _DEBIT_STATE,
         },
@@ -149,9 +154,9 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "settlements": {"u": ("lines_received", "received_minor", *_SETTLEMENT_MATCH)},
         "settlement_lines": {
             "i": (
-                *("line_key", "settlement_key", "provider", "line_id", "kind", "order_reference"),
-                *("gross_minor", "fee_minor", "state", "is_fee_open", "is_suspended", "settles_refund"),
-                *("cancels_out", "bookings", "changed_at"),
+                "line_key", "settlement_key", "provider", "line_id", "kind", "order_reference",
+                "gross_minor", "fee_minor", "state", "is_fee_open", "is_suspended", "settles_refund",
+                "cancels_out", "bookings", "changed_at",
             ),
             "u": _LINE_STATE,
         },
@@ -163,10 +168,10 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "settlement_lines": {"u": _LINE_STATE},
         "holds": {
             "u": (
-                *("refunded_minor", "taken_back_minor", "fee_minor", "state", "released_at", "rearmed_at"),
-                *("awaits_room", "is_unbacked", "delivered_at", "allowed_at", "was_blocked"),
-                *("period_started_at", "named_minor", "named_fee_minor"),
-                *("postponed_until", "postponed_by"),
+                "refunded_minor", "taken_back_minor", "fee_minor", "state", "released_at", "rearmed_at",
+                "awaits_room", "is_unbacked", "delivered_at", "allowed_at", "was_blocked",
+                "period_started_at", "named_minor", "named_fee_minor",
+                "postponed_until", "postponed_by",
             )
         },
         "refunds": {"u": _REFUND_STATE},
@@ -177,9 +182,9 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "card_notices": {"u": ("key_id", "received_at", "order_id", "applied_at")},
         "claims": {
             "u": (
-                *("amount_minor", "taken_minor", "fee_minor", "cause", "reason", "order_id", "name"),
-                *("operator", "second_operator", "made_at", "returned_at", "owed_minor"),
-                *("returned_owed_minor", "arrived_after", "restored_fee_minor"),
+                "amount_minor", "taken_minor", "fee_minor", "cause", "reason", "order_id", "name",
+                "operator", "second_operator", "made_at", "returned_at", "owed_minor",
+                "returned_owed_minor", "arrived_after", "restored_fee_minor",
             )
         },
     },
@@ -188,13 +193,13 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         **_OF_WORKERS,
         "withdrawals": {
             "i": (
-                *("payout_id", "shop_id", "withdrawal_id", "event_id", "content_hash", "seller_id"),
-                *("amount_minor", "currency", "destination_id", "state", "reason", "requested_at"),
-                *("schedule_id", "is_replayed"),
+                "payout_id", "shop_id", "withdrawal_id", "event_id", "content_hash", "seller_id",
+                "amount_minor", "currency", "destination_id", "state", "reason", "requested_at",
+                "schedule_id", "is_replayed",
             ),
             "u": (
-                *("state", "reason", "decided_at", "reserved_at", "pending_reason", "over_limit"),
-                *("pending_until", "mismatched_verdict", "recovery_state"),
+                "state", "reason", "decided_at", "reserved_at", "pending_reason", "over_limit",
+                "pending_until", "mismatched_verdict", "recovery_state",
             ),
         },
         "destinations": {"u": ("removed_at", "refused_payout_id", "closed_at")},
@@ -202,24 +207,24 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "reset_requests": {"u": _REQUEST_END},
         "password_attempts": {
             "u": (
-                *("state", "counted_at", "decided_at", "sealed", "fingerprint", "mismatches"),
+                "state", "counted_at", "decided_at", "sealed", "fingerprint", "mismatches",
                 "passkey_signature",
                 # For a request that a replay puts in its first place.
-                *("is_replayed", "first_signed_at", "signed_on", "sealed_id"),
+                "is_replayed", "first_signed_at", "signed_on", "sealed_id",
             )
         },
         "sellers": {
             "u": (
-                *("password_hash", "password_witness", "failed_attempts", "locked_until"),
-                *("locked_by_failures", "password_changed_at", "password_reset_until", "money_waited"),
-                *("erased_at", "passkey_set_at", "passkey_id", "passkey_host", "passkey_encrypted"),
+                "password_hash", "password_witness", "failed_attempts", "locked_until",
+                "locked_by_failures", "password_changed_at", "password_reset_until", "money_waited",
+                "erased_at", "passkey_set_at", "passkey_id", "passkey_host", "passkey_encrypted",
             )
         },
         "transfers": {
             "u": (
-                *("state", "reason", "sent_at", "submitted_at", "settled_at", "ended_at", "touched_at"),
-                *("refused_at", "never_seen_at", "doubted_at", "bank_said", "returned_minor"),
-                *("made_good_minor", "difference_borne_by", "cash_account", "cancel_reason"),
+                "state", "reason", "sent_at", "submitted_at", "settled_at", "ended_at", "touched_at",
+                "refused_at", "never_seen_at", "doubted_at", "bank_said", "returned_minor",
+                "made_good_minor", "difference_borne_by", "cash_account", "cancel_reason",
                 "names_compared_at",
             )
         },
@@ -238,8 +243,8 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "bank_statements": {"u": ("closed_at",)},
         "day_records": {
             "i": (
-                *("record_id", "kind", "subject", "currency", "day", "number", "statements", "verdict"),
-                *("difference_minor", "paused_payouts", "content", "carried"),
+                "record_id", "kind", "subject", "currency", "day", "number", "statements", "verdict",
+                "difference_minor", "paused_payouts", "content", "carried",
             )
         },
         "refunds": {"u": ("touched_at",)},
@@ -260,8 +265,8 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "events": {"i": _EVENT_COLUMNS},
         "operator_actions": {
             "i": (
-                *("action_id", "acted_at", "operator", "action", "subject", "reason", "details"),
-                *("database_login", "proposal_id"),
+                "action_id", "acted_at", "operator", "action", "subject", "reason", "details",
+                "database_login", "proposal_id",
             )
         },
         "safeguard_changes": {"i": ("table_name", "row_key", "after")},
@@ -280,7 +285,7 @@ NARROWED: Final[Mapping[str, Mapping[str, Mapping[str, Columns]]]] = {
         "holdfast_keys": {"r": _PUBLIC_KEYS},
         **_FOR_OPERATORS,
     },
-}
+}  # fmt: skip
 
 # By table: the column that holds a row's kind, and the kinds that each worker role may write.
 _K = PostingKind
@@ -301,38 +306,97 @@ KINDS: Final[Mapping[str, tuple[str, Mapping[str, tuple[str, ...]]]]] = {
         {
             "payment": (_K.PAYMENT_RECEIVED, *_MATCHED),
             "bank_events": (
-                *(_K.CREDIT_SUSPENDED, _K.CREDIT_TAKEN_BACK, _K.DEBIT_EXPLAINED, _K.PAYMENT_UNFUNDED),
-                *(_K.CASH_ARRIVED, _K.CASH_LEFT, _K.SHORTAGE_BORNE, _K.SHORTAGE_RETURNED),
-                *(_K.SETTLEMENT_RECEIVED, _K.SETTLEMENT_DEBITED, _K.CARD_FUNDED, _K.CARD_UNFUNDED),
-                *(_K.CARD_REFUND_SETTLED, _K.PROVIDER_FEE, _K.PROVIDER_FEE_RETURNED, _K.RESERVE_WITHHELD),
-                *(_K.RESERVE_RELEASED, _K.LINE_SUSPENDED, _K.LINE_CLAIMED),
-                *(_K.CARD_REFUND_REOPENED, _K.CARD_SURPLUS_RECEIVED, _K.CARD_SURPLUS_RETURNED),
-                *(_K.CARD_EXCESS_BORNE, _K.CARD_EXCESS_RETURNED),
+                _K.CREDIT_SUSPENDED,
+                _K.CREDIT_TAKEN_BACK,
+                _K.DEBIT_EXPLAINED,
+                _K.PAYMENT_UNFUNDED,
+                _K.CASH_ARRIVED,
+                _K.CASH_LEFT,
+                _K.SHORTAGE_BORNE,
+                _K.SHORTAGE_RETURNED,
+                _K.SETTLEMENT_RECEIVED,
+                _K.SETTLEMENT_DEBITED,
+                _K.CARD_FUNDED,
+                _K.CARD_UNFUNDED,
+                _K.CARD_REFUND_SETTLED,
+                _K.PROVIDER_FEE,
+                _K.PROVIDER_FEE_RETURNED,
+                _K.RESERVE_WITHHELD,
+                _K.RESERVE_RELEASED,
+                _K.LINE_SUSPENDED,
+                _K.LINE_CLAIMED,
+                _K.CARD_REFUND_REOPENED,
+                _K.CARD_SURPLUS_RECEIVED,
+                _K.CARD_SURPLUS_RETURNED,
+                _K.CARD_EXCESS_BORNE,
+                _K.CARD_EXCESS_RETURNED,
                 *_MATCHED,
             ),
             "escrow": (
-                *(_K.HELD, _K.RELEASED, _K.FEE_TAKEN, _K.REFUND_RESERVED, _K.CLAIM_TAKEN, _K.CLAIM_OWED),
-                *(_K.CLAIM_PAID, _K.FEE_RETURNED, _K.CLAIM_RETURNED, _K.CLAIM_WAIVED, _K.FEE_RESTORED),
-                *(_K.HELD_TAKEN_BACK, _K.HELD_RESTORED, _K.PART_RELEASED, _K.PART_FEE_TAKEN),
-                *(_K.REFUND_TAKEN_BACK, _K.REFUND_RESTORED, _K.SHORTAGE_REPAID),
-                *(_K.REFUND_RECOVERED, _K.HOLD_CANCELLED, _K.REFUND_CANCELLED, _K.CARD_REFUND_OFFSET),
+                _K.HELD,
+                _K.RELEASED,
+                _K.FEE_TAKEN,
+                _K.REFUND_RESERVED,
+                _K.CLAIM_TAKEN,
+                _K.CLAIM_OWED,
+                _K.CLAIM_PAID,
+                _K.FEE_RETURNED,
+                _K.CLAIM_RETURNED,
+                _K.CLAIM_WAIVED,
+                _K.FEE_RESTORED,
+                _K.HELD_TAKEN_BACK,
+                _K.HELD_RESTORED,
+                _K.PART_RELEASED,
+                _K.PART_FEE_TAKEN,
+                _K.REFUND_TAKEN_BACK,
+                _K.REFUND_RESTORED,
+                _K.SHORTAGE_REPAID,
+                _K.REFUND_RECOVERED,
+                _K.HOLD_CANCELLED,
+                _K.REFUND_CANCELLED,
+                _K.CARD_REFUND_OFFSET,
                 # A loss moves between sellers and shop, or a refund completes a short payment.
-                *(_K.CARD_FUNDED, _K.CARD_UNFUNDED, _K.CARD_REFUND_SETTLED, _K.CARD_SURPLUS_RETURNED),
-                *(_K.CARD_EXCESS_BORNE, _K.CARD_EXCESS_RETURNED),
+                _K.CARD_FUNDED,
+                _K.CARD_UNFUNDED,
+                _K.CARD_REFUND_SETTLED,
+                _K.CARD_SURPLUS_RETURNED,
+                _K.CARD_EXCESS_BORNE,
+                _K.CARD_EXCESS_RETURNED,
                 # For a card order whose commission pays its provider's fee.
-                *(_K.PROVIDER_FEE, _K.PROVIDER_FEE_RETURNED),
+                _K.PROVIDER_FEE,
+                _K.PROVIDER_FEE_RETURNED,
                 _K.CARD_SURPLUS_RECEIVED,
-                *(_K.SELLER_CREDITED, _K.SELLER_CREDITED_RECOVERED, _K.SELLER_CREDIT_NETTED),
+                _K.SELLER_CREDITED,
+                _K.SELLER_CREDITED_RECOVERED,
+                _K.SELLER_CREDIT_NETTED,
             ),
             "payout": (
-                *(_K.PAYOUT_RESERVED, _K.PAYOUT_SETTLED, _K.PAYOUT_FAILED, _K.PAYOUT_RETURNED),
-                *(_K.PAYOUT_PAID_LATE, _K.PAYOUT_OWED_LATE, _K.DEBT_REPAID, _K.REFUND_SETTLED),
-                *(_K.REFUND_RETURNED, _K.FEES_PAYOUT_FAILED, _K.FEES_PAYOUT_RETURNED),
-                *(_K.FEES_PAYOUT_PAID_LATE, _K.RECOVERED_PAYOUT_FAILED, _K.RECOVERED_PAYOUT_RETURNED),
-                *(_K.RECOVERED_PAYOUT_PAID_LATE, _K.SHOP_PAYOUT_SETTLED, _K.PAYOUT_CANCELLED),
+                _K.PAYOUT_RESERVED,
+                _K.PAYOUT_SETTLED,
+                _K.PAYOUT_FAILED,
+                _K.PAYOUT_RETURNED,
+                _K.PAYOUT_PAID_LATE,
+                _K.PAYOUT_OWED_LATE,
+                _K.DEBT_REPAID,
+                _K.REFUND_SETTLED,
+                _K.REFUND_RETURNED,
+                _K.FEES_PAYOUT_FAILED,
+                _K.FEES_PAYOUT_RETURNED,
+                _K.FEES_PAYOUT_PAID_LATE,
+                _K.RECOVERED_PAYOUT_FAILED,
+                _K.RECOVERED_PAYOUT_RETURNED,
+                _K.RECOVERED_PAYOUT_PAID_LATE,
+                _K.SHOP_PAYOUT_SETTLED,
+                _K.PAYOUT_CANCELLED,
                 # For statement lines that confirm its bank instructions.
-                *(_K.CREDIT_CLAIMED, _K.DEBIT_EXPLAINED, _K.CASH_ARRIVED, _K.CASH_LEFT),
-                *(_K.CREDIT_SENT_BACK, _K.CREDIT_CAME_AGAIN, _K.RETURN_COST_BORNE, _K.SHORTAGE_REFUNDED),
+                _K.CREDIT_CLAIMED,
+                _K.DEBIT_EXPLAINED,
+                _K.CASH_ARRIVED,
+                _K.CASH_LEFT,
+                _K.CREDIT_SENT_BACK,
+                _K.CREDIT_CAME_AGAIN,
+                _K.RETURN_COST_BORNE,
+                _K.SHORTAGE_REFUNDED,
             ),
         },
     ),

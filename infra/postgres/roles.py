@@ -98,12 +98,12 @@ _PAYMENT_INSTRUCTIONS: Final = dict.fromkeys(
 )
 
 _VIEWS: Final = (
-    *("entries", "balance_lines", "cash_lines", "credit_owners", "payouts", "stopped_payouts"),
-    *("entry_needs", "seller_verifications", "unverified_transfers", "transfer_gate", "transfer_verdicts"),
-    *("open_data_losses", "unproven_losses", "unverified_payees"),
+    "entries", "balance_lines", "cash_lines", "credit_owners", "payouts", "stopped_payouts",
+    "entry_needs", "seller_verifications", "unverified_transfers", "transfer_gate", "transfer_verdicts",
+    "open_data_losses", "unproven_losses", "unverified_payees",
     "bank_reach",
     "interruptions",
-)
+)  # fmt: skip
 _EVERYTHING_READ: Final = dict.fromkeys(("alembic_version", *metadata.tables, *_VIEWS), "r")
 _KEYS: Final = {"signing_keys": "r", "sealing_keys": "r"}
 _WRITTEN_FOR_OPERATORS: Final = {
@@ -453,10 +453,10 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
 _PUBLIC_HALVES: Final = {
     "holdfast_keys": ("use", "public_jwk", "created_at", "not_after"),
     "sender_keys": (
-        *("key_id", "sender_kind", "sender_id", "scheme", "public_key", "scopes"),
-        *("not_before", "not_after", "revoked_at", "created_at", "is_bearer"),
+        "key_id", "sender_kind", "sender_id", "scheme", "public_key", "scopes",
+        "not_before", "not_after", "revoked_at", "created_at", "is_bearer",
     ),
-}
+}  # fmt: skip
 # Enough to see whether a repeated enrolment or password change had the first one's content.
 _REPEATS: Final = {"password_attempts": ("attempt_id", "state", "sealed_id")}
 # Enough to find the postings of a refund that went back in several transfers.
@@ -473,11 +473,11 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     },
     "api": {
         "sellers": (
-            *("shop_id", "seller_id", "enrolled_at", "password_changed_at", "password_reset_until"),
-            *("locked_until", "locked_by_failures", "money_waited", "erased_at", "passkey_set_at"),
+            "shop_id", "seller_id", "enrolled_at", "password_changed_at", "password_reset_until",
+            "locked_until", "locked_by_failures", "money_waited", "erased_at", "passkey_set_at",
         ),
         "destinations": (
-            *("shop_id", "seller_id", "destination_id", "masked", "added_at", "removed_at", "closed_at"),
+            "shop_id", "seller_id", "destination_id", "masked", "added_at", "removed_at", "closed_at",
             "is_by_operators",
         ),
         "credit_returns": ("return_id", "credit_id", "refund_key", "amount_minor", "state"),
@@ -486,12 +486,12 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     },
     "sellers": {
         "sellers": (
-            *("shop_id", "seller_id", "enrolled_at", "password_changed_at", "password_reset_until"),
-            *("failed_attempts", "locked_until", "locked_by_failures", "money_waited", "erased_at"),
-            *("passkey_set_at", "passkey_id", "passkey_host"),
+            "shop_id", "seller_id", "enrolled_at", "password_changed_at", "password_reset_until",
+            "failed_attempts", "locked_until", "locked_by_failures", "money_waited", "erased_at",
+            "passkey_set_at", "passkey_id", "passkey_host",
         ),
         "destinations": (
-            *("shop_id", "seller_id", "destination_id", "masked", "added_at", "removed_at", "closed_at"),
+            "shop_id", "seller_id", "destination_id", "masked", "added_at", "removed_at", "closed_at",
             "is_by_operators",
         ),
         # Also enough to show that a request is waiting.
@@ -506,15 +506,15 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     "viewer": {
         "recorded_messages": ("record_id", "kind", "state", "first_seen_at"),
         "sender_keys": (
-            *("key_id", "sender_kind", "sender_id", "scopes", "is_bearer"),
-            *("not_before", "not_after", "revoked_at", "created_at"),
+            "key_id", "sender_kind", "sender_id", "scopes", "is_bearer",
+            "not_before", "not_after", "revoked_at", "created_at",
         ),
         "sellers": (
-            *("shop_id", "seller_id", "password_changed_at", "failed_attempts", "locked_until"),
-            *("locked_by_failures", "erased_at"),
+            "shop_id", "seller_id", "password_changed_at", "failed_attempts", "locked_until",
+            "locked_by_failures", "erased_at",
         ),
     },
-}
+}  # fmt: skip
 
 
 class NotGranted(Exception):

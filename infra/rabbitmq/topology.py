@@ -46,8 +46,17 @@ QUERY_QUESTION = "query.question"
 WORK_QUEUES: Mapping[str, tuple[str, ...]] = {
     queue: types_in(queue)
     for queue in (
-        *(PAYMENT_INTAKE, PAYMENT_BANK, PAYMENT_MATCH, ESCROW_HOLD, ESCROW_RELEASE, ESCROW_DISPUTE),
-        *(PAYOUT_WITHDRAWAL, PAYOUT_SELLER, PAYOUT_PASSWORD, PAYOUT_BANK, QUERY_QUESTION),
+        PAYMENT_INTAKE,
+        PAYMENT_BANK,
+        PAYMENT_MATCH,
+        ESCROW_HOLD,
+        ESCROW_RELEASE,
+        ESCROW_DISPUTE,
+        PAYOUT_WITHDRAWAL,
+        PAYOUT_SELLER,
+        PAYOUT_PASSWORD,
+        PAYOUT_BANK,
+        QUERY_QUESTION,
     )
 }
 QUEUE_OF_EVENT: Mapping[str, str] = {type_: queue for queue, types in WORK_QUEUES.items() for type_ in types}

@@ -50,13 +50,13 @@ _CAUSES: Final = (
     ),
     _Cause(
         (
-            *(_K.CARD_REFUND_REOPENED, _K.CARD_REFUND_OFFSET, _K.CARD_REFUND_CANCELLED),
-            *(
-                _K.CARD_SURPLUS_RECEIVED,
-                _K.CARD_SURPLUS_RETURNED,
-                _K.CARD_EXCESS_BORNE,
-                _K.CARD_EXCESS_RETURNED,
-            ),
+            _K.CARD_REFUND_REOPENED,
+            _K.CARD_REFUND_OFFSET,
+            _K.CARD_REFUND_CANCELLED,
+            _K.CARD_SURPLUS_RECEIVED,
+            _K.CARD_SURPLUS_RETURNED,
+            _K.CARD_EXCESS_BORNE,
+            _K.CARD_EXCESS_RETURNED,
         ),
         # `card_losses_count_once` compares the seller.
         """SELECT adjustment_id, shop_id, CAST(NULL AS text), currency

@@ -12,8 +12,15 @@ from ledger.accounts import AccountKind
 from ledger.postings import PostingKind
 
 _KEY: Final = key_id(
-    *("settlement", "s.bank_id", "s.provider", "s.format", "s.settlement_id", "s.currency"),
-    *("s.net_minor", "s.line_count", "s.digest"),
+    "settlement",
+    "s.bank_id",
+    "s.provider",
+    "s.format",
+    "s.settlement_id",
+    "s.currency",
+    "s.net_minor",
+    "s.line_count",
+    "s.digest",
 )
 _LINE_KEY: Final = derived_id("'line' || chr(58) || l.line_id", "l.settlement_key")
 _PAID_BY_SHOP: Final = derived_id("'paid_by_shop'", "s.settlement_key")

@@ -97,8 +97,11 @@ SCHEDULE_HASH: Final = _content_hash(
 # For a row of `seller_credits`.
 CREDIT_HASH: Final = _content_hash(
     "credit.requested",
-    *(_text("credit_id", "credit_id"), _text("seller_id", "seller_id"), _number("amount", "amount_minor")),
-    *(_text("currency", "currency"), _text("reason", "reason")),
+    _text("credit_id", "credit_id"),
+    _text("seller_id", "seller_id"),
+    _number("amount", "amount_minor"),
+    _text("currency", "currency"),
+    _text("reason", "reason"),
 )
 
 # For the row `p` of `payments`.
@@ -107,7 +110,8 @@ CANCELLATION_HASH: Final = _content_hash("order.cancelled", _text("order_id", "p
 # For the row `l` of `seller_links`.
 LINK_HASH: Final = _content_hash(
     "seller.link_requested",
-    *(_text("link_id", "l.link_id"), _text("seller_id", "l.seller_id")),
+    _text("link_id", "l.link_id"),
+    _text("seller_id", "l.seller_id"),
     _text("return_url", "l.return_url") + _if_given(_text("locale", "l.locale")),
 )
 
@@ -149,7 +153,9 @@ _ROWS_SAY_WHAT_WAS_SIGNED: Final = f"""
 
 _VERDICT: Final = _content_hash(
     "seller.verification_changed",
-    *(_text("seller_id", "seller_id"), _text("status", "status"), _instant("decided_at", "decided_at")),
+    _text("seller_id", "seller_id"),
+    _text("status", "status"),
+    _instant("decided_at", "decided_at"),
     f"{_text('reference', 'reference')} || coalesce(',' || {_instant('valid_until', 'valid_until')}, '')",
 )
 # The safeguard log accepts a new verdict without an operator action if it names an event.
@@ -196,7 +202,8 @@ LOSSES_ARE_AUTHORIZED: Final = f"""
 
 _OPENING: Final = _content_hash(
     "dispute.opened",
-    *(_text("dispute_id", "d.dispute_id"), _text("order_id", "l.order_id")),
+    _text("dispute_id", "d.dispute_id"),
+    _text("order_id", "l.order_id"),
     _text("reason", "d.complaint") + _if_given(_number("seller_ids", "listed.sellers")),
 )
 _RESOLUTION: Final = _content_hash(
@@ -245,11 +252,9 @@ DISPUTE_SHARES_WERE_SIGNED: Final = f"""
 
 _REQUEST: Final = _content_hash(
     "refund.requested",
-    *(
-        _text("refund_id", "r.refund_id"),
-        _text("order_id", "r.order_id"),
-        _number("refunds", "listed.refunds"),
-    ),
+    _text("refund_id", "r.refund_id"),
+    _text("order_id", "r.order_id"),
+    _number("refunds", "listed.refunds"),
 )
 _NAMED_RESOLUTION: Final = _content_hash(
     "dispute.resolved", _text("dispute_id", "r.refund_id"), _number("refunds", "listed.refunds")
@@ -276,7 +281,8 @@ _NAMED_FEES_WERE_SIGNED: Final = f"""
 _NOTICE: Final = _content_hash(
     "notice.reported",
     *(_text(name, f"n.{name}") for name in ("provider", "provider_reference", "case_id", "kind", "outcome")),
-    *(_number("amount", "n.amount_minor"), _text("currency", "n.currency")),
+    _number("amount", "n.amount_minor"),
+    _text("currency", "n.currency"),
     _instant("occurred_at", "n.occurred_at") + _if_given(_number("shares", _SHARES)),
 )
 # For the row `i` of `inbox`, and the event `e` that answers it.

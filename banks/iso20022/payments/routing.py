@@ -18,9 +18,9 @@ from schemas.seller_enrolled import BankAccountDestination, IbanDestination
 _LAPSE: Final = timedelta(days=1)
 # The keys of `[payments]` by which `make_payee` and `choose_route` refuse a payment.
 _KEYS: Final = (
-    *("version", "service_level", "non_sepa", "plain_accounts", "characters", "guess_readings"),
-    *("address", "require_addresses", "require_domestic_addresses"),
-)
+    "version", "service_level", "non_sepa", "plain_accounts", "characters", "guess_readings",
+    "address", "require_addresses", "require_domestic_addresses",
+)  # fmt: skip
 # The refusals that have a remedy of their own, beginning with the one that `choose_route` checks last.
 _PROBLEMS: Final = {
     schemes.NO_CREDITOR_ADDRESS: "address: Field required for this account, with a town in Latin letters",

@@ -237,8 +237,15 @@ class _Reading:
     def _as_read(self) -> ReadStatement:
         one = self.surveyed.statement
         return ReadStatement(
-            *(self._statement_id(), one.currency, one.first_day, one.last_day, one.sequence, one.page),
-            *(one.opening_minor, one.closing_minor, self.surveyed.net_minor),
+            self._statement_id(),
+            one.currency,
+            one.first_day,
+            one.last_day,
+            one.sequence,
+            one.page,
+            one.opening_minor,
+            one.closing_minor,
+            self.surveyed.net_minor,
         )
 
     def _begin(self) -> bool:

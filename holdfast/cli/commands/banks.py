@@ -188,8 +188,11 @@ def show_file(file: FileArgument, *, json: JsonOption = False) -> None:
             ("provider", "settlement", "net#", "lines#", "published"),
             [
                 (
-                    *(row["provider"], row["settlement_id"], money(row["net"], row["currency"])),
-                    *(row["lines"], "yes" if row["published"] else "not yet"),
+                    row["provider"],
+                    row["settlement_id"],
+                    money(row["net"], row["currency"]),
+                    row["lines"],
+                    "yes" if row["published"] else "not yet",
                 )
                 for row in found["settlements"]
             ],

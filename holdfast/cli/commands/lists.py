@@ -114,7 +114,10 @@ def list_disputes(
         ("opened (UTC)", "shop", "dispute", "order", "state", "frozen", "complaint"),
         [
             (
-                *(row.opened_at, row.shop_id, row.dispute_id, row.order_id),
+                row.opened_at,
+                row.shop_id,
+                row.dispute_id,
+                row.order_id,
                 _with_reason(row.state, "overdue" if row.is_overdue else row.reason),
                 ", ".join(f"{one}: {money(minor, row.currency or '')}" for one, minor in row.frozen.items()),
                 _with_reason(row.complaint, _explain_freeze(row)),
@@ -234,13 +237,19 @@ def _print_withdrawals(rows: list[WithdrawalStatus], *, pending: bool) -> None:
     print_table(
         (
             "since (UTC)" if pending else "requested (UTC)",
-            *("shop", "withdrawal", "seller", "amount#", "to"),
+            "shop",
+            "withdrawal",
+            "seller",
+            "amount#",
+            "to",
             *(("waits for", "first decision") if pending else ("state",)),
         ),
         [
             (
                 row.reserved_at if pending else row.requested_at,
-                *(row.shop_id, row.withdrawal_id, row.seller_id),
+                row.shop_id,
+                row.withdrawal_id,
+                row.seller_id,
                 money(row.amount_minor, row.currency),
                 row.destination,
                 *status(row),

@@ -83,8 +83,14 @@ def find(
         ("received (UTC)", "shop", "order", "buyer", "reference", "state", "waits for", "amount#"),
         [
             (
-                *(row.received_at, row.shop_id, row.order_id, row.buyer_id, row.bank_reference),
-                *(row.state, row.why, money(row.amount_minor, row.currency)),
+                row.received_at,
+                row.shop_id,
+                row.order_id,
+                row.buyer_id,
+                row.bank_reference,
+                row.state,
+                row.why,
+                money(row.amount_minor, row.currency),
             )
             for row in rows
         ],

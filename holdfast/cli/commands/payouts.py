@@ -44,8 +44,13 @@ def list_unsent(
             ("since (UTC)", "kind", "shop", "id", "seller", "amount#", "stage", "verdict"),
             [
                 (
-                    *(one.since, one.kind, one.shop, one.reference, one.seller),
-                    *(money(one.amount, one.currency), one.stage),
+                    one.since,
+                    one.kind,
+                    one.shop,
+                    one.reference,
+                    one.seller,
+                    money(one.amount, one.currency),
+                    one.stage,
                     f"{one.verdict} ({one.reason})" if one.reason else one.verdict,
                 )
                 for one in rows

@@ -40,8 +40,12 @@ def list_providers(*, shop: _ShopOption = None, json: JsonOption = False) -> Non
         ("provider", "shop", "format", "payer account", "statement text", "added (UTC)"),
         [
             (
-                *(row["provider"], row["shop"], row["format"], row["payer_account"] or ""),
-                *(row["statement_text"] or "", row["added_at"]),
+                row["provider"],
+                row["shop"],
+                row["format"],
+                row["payer_account"] or "",
+                row["statement_text"] or "",
+                row["added_at"],
             )
             for row in rows
         ],
@@ -61,8 +65,14 @@ def list_settlements(*, shop: _ShopOption = None, limit: LimitOption = 100, json
         ("provider", "settlement", "state", "net#", "lines#", "open#", "bank entry", "received (UTC)"),
         [
             (
-                *(row["provider"], row["settlement"], row["state"], money(row["net"], row["currency"])),
-                *(row["lines"], row["open_lines"], row["entry"] or _suggest(row), row["received_at"]),
+                row["provider"],
+                row["settlement"],
+                row["state"],
+                money(row["net"], row["currency"]),
+                row["lines"],
+                row["open_lines"],
+                row["entry"] or _suggest(row),
+                row["received_at"],
             )
             for row in rows
         ],
@@ -93,8 +103,14 @@ def list_lines(*, shop: _ShopOption = None, limit: LimitOption = 100, json: Json
         ("provider", "settlement", "line", "kind", "reference", "gross#", "fee#", "why", "cause"),
         [
             (
-                *(row["provider"], row["settlement"], row["line"], row["kind"], row["reference"] or ""),
-                *(money(row["gross"], row["currency"]), money(row["fee"], row["currency"]), row["why"]),
+                row["provider"],
+                row["settlement"],
+                row["line"],
+                row["kind"],
+                row["reference"] or "",
+                money(row["gross"], row["currency"]),
+                money(row["fee"], row["currency"]),
+                row["why"],
                 row["cause"] or "",
             )
             for row in rows

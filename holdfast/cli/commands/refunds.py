@@ -50,15 +50,31 @@ def list_refunds(
         return
     print_table(
         (
-            *("shop", "of", "id", "order", "state", "reason", "amount#", "outstanding#", "attempt#"),
-            *("requested (UTC)", "bank status"),
+            "shop",
+            "of",
+            "id",
+            "order",
+            "state",
+            "reason",
+            "amount#",
+            "outstanding#",
+            "attempt#",
+            "requested (UTC)",
+            "bank status",
         ),
         [
             (
-                *(row.shop_id, row.origin, row.refund_id, row.order_id, row.stored_state, row.reason or ""),
+                row.shop_id,
+                row.origin,
+                row.refund_id,
+                row.order_id,
+                row.stored_state,
+                row.reason or "",
                 "" if row.currency is None else money(row.amount_minor, row.currency),
                 "" if row.currency is None else money(row.outstanding_minor, row.currency),
-                *(row.attempt + 1, row.requested_at, row.end_to_end_id or ""),
+                row.attempt + 1,
+                row.requested_at,
+                row.end_to_end_id or "",
             )
             for row in rows
         ],

@@ -31,8 +31,13 @@ def status(*, json: JsonOption = False) -> None:
             ("cause", "shop", "since (UTC)", "ended (UTC)", "releases wait until (UTC)", "by", "why"),
             [
                 (
-                    *(one["cause"], one["shop"] or EVERY_SHOP, one["started_at"], one["ended_at"]),
-                    *(one["waits_until"], one["paused_by"], one["reason"]),
+                    one["cause"],
+                    one["shop"] or EVERY_SHOP,
+                    one["started_at"],
+                    one["ended_at"],
+                    one["waits_until"],
+                    one["paused_by"],
+                    one["reason"],
                 )
                 for one in found
             ],

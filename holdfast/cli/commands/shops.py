@@ -57,22 +57,22 @@ from workers.shops.terms.commands import AddShop, UpdateShop
 
 _OPTION_GROUPS = {
     "Protection period": (
-        *("protection_days", "period_starts", "delivery_days", "postpone_days"),
-        *("funding", "exposure"),
+        "protection_days", "period_starts", "delivery_days", "postpone_days",
+        "funding", "exposure",
     ),
     "Commission, refunds and sellers": (
-        *("fee_bps", "refund_days", "refund_advance", "credit_limit"),
-        *("verification", "require_passkey", "scheduled_payouts"),
+        "fee_bps", "refund_days", "refund_advance", "credit_limit",
+        "verification", "require_passkey", "scheduled_payouts",
     ),
     "Incoming transfers": (
-        *("prefix", "account", "bank", "grace_days", "tolerance", "accept_overpayments"),
-        *("return_after_days", "return_limit", "unpaid_days"),
+        "prefix", "account", "bank", "grace_days", "tolerance", "accept_overpayments",
+        "return_after_days", "return_limit", "unpaid_days",
     ),
     "Connection": (
-        *("ed25519", "scope", "http", "api_url", "page_url", "webhook_url", "facts_only"),
-        *("webhook_secret_file", "broker_url", "out"),
+        "ed25519", "scope", "http", "api_url", "page_url", "webhook_url", "facts_only",
+        "webhook_secret_file", "broker_url", "out",
     ),
-}
+}  # fmt: skip
 
 app = typer.Typer(help="Manage shops: terms, keys, limits, payouts and closure.", no_args_is_help=True)
 key_app = typer.Typer(help="A shop's signing keys.", no_args_is_help=True)

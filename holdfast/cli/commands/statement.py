@@ -23,9 +23,9 @@ from schemas.fields import format_rfc3339
 from workers.shops.store import is_seller, is_shop
 
 _CSV_COLUMNS: Final = (
-    *("seller", "account", "currency", "booked_at", "kind"),
-    *("order_id", "withdrawal_id", "amount", "balance", "bank_line"),
-)
+    "seller", "account", "currency", "booked_at", "kind",
+    "order_id", "withdrawal_id", "amount", "balance", "bank_line",
+)  # fmt: skip
 
 
 class Format(StrEnum):

@@ -55,7 +55,9 @@ def download_sellers(visit: Visit) -> Response:
         lambda connection: reports.report_sellers(
             connection, [shop] if shop else find_shop_ids(connection), period.start, period.end
         ),
-        *("sellers-report", shop or _ALL, period),
+        "sellers-report",
+        shop or _ALL,
+        period,
     )
 
 
@@ -64,7 +66,8 @@ def download_safeguarding(visit: Visit) -> Response:
     return Download(
         visit,
         lambda connection: reports.report_safeguarding(connection, period.first, period.last),
-        *("safeguarding", period),
+        "safeguarding",
+        period,
     )
 
 

@@ -134,7 +134,8 @@ settlement_lines = Table(
     # Lines that may bring back the sum of a failed payout.
     Index(
         "settlement_lines_returned_idx",
-        *("provider", "gross_minor"),
+        "provider",
+        "gross_minor",
         postgresql_where=text("kind = 'other' AND gross_minor > 0"),
     ),
     Index("settlement_lines_cancelled_at_idx", "changed_at", postgresql_where=text("cancels_out")),

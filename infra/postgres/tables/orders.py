@@ -93,7 +93,10 @@ payments = Table(
     # without a credit. Entries: 1.
     Index(
         "payments_awaited_by_buyer_idx",
-        *("shop_id", "provider", "buyer_id", "received_at"),
+        "shop_id",
+        "provider",
+        "buyer_id",
+        "received_at",
         postgresql_where=text(
             "coalesce(funded_at, charged_back_at, cancelled_at) IS NULL AND state = 'received'"
         ),
@@ -101,7 +104,8 @@ payments = Table(
     # A buyer's orders that ended recently, which an overpayment may have been meant for. Entries: 1.
     Index(
         "payments_ended_idx",
-        *("buyer_id", text("coalesce(funded_at, cancelled_at)")),
+        "buyer_id",
+        text("coalesce(funded_at, cancelled_at)"),
         postgresql_where=text("coalesce(funded_at, cancelled_at) IS NOT NULL AND provider IS NULL"),
     ),
     # Unpaid orders that a credit's text quotes without their punctuation; no other query's conditions imply
@@ -126,7 +130,8 @@ payments = Table(
     # A buyer's transfer orders that a chargeback has made unpaid again.
     Index(
         "payments_charged_back_idx",
-        *("shop_id", "buyer_id"),
+        "shop_id",
+        "buyer_id",
         postgresql_where=text(
             "coalesce(funded_at, cancelled_at) IS NULL AND charged_back_at IS NOT NULL"
             " AND provider IS NULL AND state = 'received'"
@@ -136,7 +141,9 @@ payments = Table(
     Index("payments_rejected_idx", "shop_id", postgresql_where=text("state = 'rejected'")),  # `order list`
     Index(
         "payments_rejected_by_time_idx",  # the API's lists
-        *("shop_id", "received_at", "payment_id"),
+        "shop_id",
+        "received_at",
+        "payment_id",
         postgresql_where=text("state = 'rejected'"),
     ),
 )
@@ -231,13 +238,18 @@ holds = Table(
     # A seller's open holds; a balance query reads only the first, which is the next release. Entries: 2.
     Index(
         "holds_of_seller_idx",
-        *("shop_id", "seller_id", "currency", "release_at"),
+        "shop_id",
+        "seller_id",
+        "currency",
+        "release_at",
         postgresql_where=text("state IN ('held', 'frozen')"),
     ),
     # The refund periods that ended last. Entries: 1 if the shop accepts refunds after release.
     Index(
         "holds_refund_period_idx",
-        *("refund_days", "day_seconds", "released_at"),
+        "refund_days",
+        "day_seconds",
+        "released_at",
         postgresql_where=text("refund_days IS NOT NULL AND released_at IS NOT NULL"),
     ),
     # An ordinary hold enters none of the rest.

@@ -142,7 +142,8 @@ credit_returns = Table(
     Column("rule_shop_id", Text, nullable=True),
     Index(
         "credit_returns_rule_idx",
-        *("rule_shop_id", "created_at"),
+        "rule_shop_id",
+        "created_at",
         postgresql_where=text("rule_shop_id IS NOT NULL"),
     ),
     Index(

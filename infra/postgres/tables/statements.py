@@ -106,7 +106,8 @@ bank_credits = Table(
     # Lines of one statement, to close it. Entries: 2 if the bank names the statement.
     Index(
         "bank_credits_statement_idx",
-        *("bank_id", "statement_id"),
+        "bank_id",
+        "statement_id",
         postgresql_where=text("statement_id IS NOT NULL"),
     ),
     # An ordinary credit enters none of the rest.

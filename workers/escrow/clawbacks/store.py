@@ -313,10 +313,21 @@ def find_clawbacks(
     """Return clawbacks against a shop's sellers, the latest first; minor units."""
     c = claims.c
     query = select(
-        *(c.claim_id, c.name.label("id"), c.shop_id.label("shop"), c.seller_id.label("seller")),
+        c.claim_id,
+        c.name.label("id"),
+        c.shop_id.label("shop"),
+        c.seller_id.label("seller"),
         func.coalesce(c.order_id, holds.c.order_id).label("order_id"),
-        *(c.currency, c.amount_minor.label("amount"), c.taken_minor.label("taken"), c.cause, c.reason),
-        *(c.operator, c.second_operator, c.made_at, c.returned_at, c.is_provider_refund),
+        c.currency,
+        c.amount_minor.label("amount"),
+        c.taken_minor.label("taken"),
+        c.cause,
+        c.reason,
+        c.operator,
+        c.second_operator,
+        c.made_at,
+        c.returned_at,
+        c.is_provider_refund,
     ).outerjoin_from(claims, holds, holds.c.hold_id == c.hold_id)
     if seller_id is not None:
         query = query.where(c.seller_id == seller_id)

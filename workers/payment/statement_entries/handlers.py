@@ -342,9 +342,9 @@ StatementKey = tuple[str, str, str]
 
 # Fields that must be equal when a statement is reported again.
 _STATEMENT_CONTENT: Final = (
-    *("sequence", "first_day", "last_day", "currency"),
-    *("opening_minor", "closing_minor", "credits_minor", "debits_minor", "entries"),
-)
+    "sequence", "first_day", "last_day", "currency",
+    "opening_minor", "closing_minor", "credits_minor", "debits_minor", "entries",
+)  # fmt: skip
 
 
 def _statement_key(event: InboundEvent) -> StatementKey:

@@ -186,7 +186,10 @@ class ResetPassword(Command):
         # The seller may have registered a passkey since the proposal.
         self._require_check_for_passkey(connection, check)
         until = store.open_reset(
-            *(connection, self.shop, self.seller, reset.reset_id),
+            connection,
+            self.shop,
+            self.seller,
+            reset.reset_id,
             by=by,
             why=self.why,
             identity_check=check,

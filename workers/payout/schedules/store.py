@@ -32,9 +32,16 @@ def _arrays(keys: Collection[ScheduleKey]) -> dict[str, list[str]]:
 
 def _schedule(row: Row[Any]) -> Schedule:
     return Schedule(
-        *(row.shop_id, row.seller_id, row.schedule_id, row.destination_id, row.currency),
+        row.shop_id,
+        row.seller_id,
+        row.schedule_id,
+        row.destination_id,
+        row.currency,
         Recurrence(row.frequency, row.day),
-        *(row.next_due, row.set_at, row.ended_at, row.end_reason and ScheduleEnd(row.end_reason)),
+        row.next_due,
+        row.set_at,
+        row.ended_at,
+        row.end_reason and ScheduleEnd(row.end_reason),
     )
 
 

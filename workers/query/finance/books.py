@@ -38,10 +38,10 @@ _JOURNAL: Final = f"""
 
 _SIDES: Final = ("debit", "credit")
 _JOURNAL_COLUMNS: Final = (
-    *("booked_at", "posting_id", "kind", "shop", "seller", "account", "counter_account"),
-    *("currency", *_SIDES, "bank_account", "cause_id", "order_id", "withdrawal_id"),
-    *("credit_id", "credit_reason", "bank_day", "bank_entry"),
-)
+    "booked_at", "posting_id", "kind", "shop", "seller", "account", "counter_account",
+    "currency", *_SIDES, "bank_account", "cause_id", "order_id", "withdrawal_id",
+    "credit_id", "credit_reason", "bank_day", "bank_entry",
+)  # fmt: skip
 _BALANCE_COLUMNS: Final = ("shop", "account", "currency", *_SIDES)
 
 # Credits less debits, by currency, shop and account.

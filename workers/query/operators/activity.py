@@ -33,14 +33,36 @@ _IS_LIVE: Final = _P.expires_at > func.statement_timestamp()
 # As text, so that the planner sees that the index of open proposals applies.
 _IS_OPEN: Final = literal_column("(state IN ('given', 'proposed', 'approved'))", Boolean)
 _PROPOSALS: Final = select(
-    *(_P.proposal_id, _P.command, _P.content, _P.why, _P.effect, _P.takes_role, _P.complained),
+    _P.proposal_id,
+    _P.command,
+    _P.content,
+    _P.why,
+    _P.effect,
+    _P.takes_role,
+    _P.complained,
     case((and_(_IS_OPEN, ~_IS_LIVE), "expired"), else_=_P.state).label("state"),
-    *(_P.proposed_by, _P.proposed_login, _P.proposed_at, _P.expires_at),
-    *(_P.decided_by, _P.decided_why, _P.decided_at, _P.carried_out_at),
+    _P.proposed_by,
+    _P.proposed_login,
+    _P.proposed_at,
+    _P.expires_at,
+    _P.decided_by,
+    _P.decided_why,
+    _P.decided_at,
+    _P.carried_out_at,
 )
 _MESSAGES: Final = select(
-    *(_M.record_id, _M.kind, _M.state, _M.reason, _M.detail, _M.queue, _M.routing_key, _M.sender),
-    *(_M.times_seen, _M.first_seen_at, _M.last_seen_at, _M.closed_at),
+    _M.record_id,
+    _M.kind,
+    _M.state,
+    _M.reason,
+    _M.detail,
+    _M.queue,
+    _M.routing_key,
+    _M.sender,
+    _M.times_seen,
+    _M.first_seen_at,
+    _M.last_seen_at,
+    _M.closed_at,
     func.octet_length(_M.body).label("bytes"),
 )
 
@@ -75,16 +97,14 @@ def find_actions(
     """Return operators' actions, the latest first; `operator` may have proposed or approved them."""
     approver = _A.details["second_operator"].astext
     query = select(
-        *(
-            _A.action_id,
-            _A.acted_at,
-            _A.operator,
-            _A.action,
-            _A.subject,
-            _A.reason,
-            _A.details,
-            _A.proposal_id,
-        ),
+        _A.action_id,
+        _A.acted_at,
+        _A.operator,
+        _A.action,
+        _A.subject,
+        _A.reason,
+        _A.details,
+        _A.proposal_id,
         approver.label("approver"),
     )
     if subject is not None:

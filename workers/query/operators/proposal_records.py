@@ -533,6 +533,21 @@ def _withdrawal_batch(about: _Proposal) -> Iterator[Record]:
 
 # In the order in which they are shown: where the money comes from, then where it goes.
 _READERS: Final[tuple[Callable[[_Proposal], Iterator[Record]], ...]] = (
-    *(_entries, _settlements, _refunds, _losses, _clawbacks, _orders, _payouts, _payment_files, _accounts),
-    *(_keys, _sellers, _pauses, _shops, _messages, _operators, _carried_balances, _withdrawal_batch),
+    _entries,
+    _settlements,
+    _refunds,
+    _losses,
+    _clawbacks,
+    _orders,
+    _payouts,
+    _payment_files,
+    _accounts,
+    _keys,
+    _sellers,
+    _pauses,
+    _shops,
+    _messages,
+    _operators,
+    _carried_balances,
+    _withdrawal_batch,
 )

@@ -24,9 +24,9 @@ _HOLDS_A_PAGE: Final = 15
 _CSV_BATCH: Final = 10_000
 _OF_SALE: Final = ("gross", "fee", *BREAKDOWN)
 _CSV_COLUMNS: Final = (
-    *("booked_at", "kind", "order_id", "withdrawal_id", "amount", "balance", "currency"),
-    *("shop", "seller", *_OF_SALE),
-)
+    "booked_at", "kind", "order_id", "withdrawal_id", "amount", "balance", "currency",
+    "shop", "seller", *_OF_SALE,
+)  # fmt: skip
 _CSV_AMOUNTS: Final = ("amount", "balance", *_OF_SALE)
 
 

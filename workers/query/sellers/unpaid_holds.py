@@ -24,7 +24,9 @@ IS_UNPAID: Final = of_order(f"""{is_unfunded_sql("p")} AND (
 def is_open_hold_of(shop_id: ShopId, seller_id: SellerId, currency: str) -> ColumnElement[bool]:
     h = holds.c
     return and_(
-        *(h.shop_id == shop_id, h.seller_id == seller_id, h.currency == currency),
+        h.shop_id == shop_id,
+        h.seller_id == seller_id,
+        h.currency == currency,
         # The predicate of `holds_of_seller_idx`.
         text(is_open_hold_sql("holds")),
     )

@@ -217,7 +217,10 @@ class Rivals:
                         reported.add((event.id, event.content_hash))
                     yield Finding(
                         FindingKind.DISPLACED if is_authentic else FindingKind.UNAUTHENTICATED,
-                        *(event.id.source.partition("#")[0], event.summary, later, str(key)),
+                        event.id.source.partition("#")[0],
+                        event.summary,
+                        later,
+                        str(key),
                         is_transfer_taken=is_authentic and self._is_transfer_taken(event),
                     )
 

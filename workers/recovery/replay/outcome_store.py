@@ -54,8 +54,13 @@ def find_inbox_rows(
     )
     return {
         (row.source, row.id): InboxRow(
-            *(row.type, bytes(row.content_hash), row.received_at, row.proof_id, row.answer_id),
-            *(row.occurred_at, row.rejection and json.loads(row.rejection)),
+            row.type,
+            bytes(row.content_hash),
+            row.received_at,
+            row.proof_id,
+            row.answer_id,
+            row.occurred_at,
+            row.rejection and json.loads(row.rejection),
         )
         for row in rows
     }

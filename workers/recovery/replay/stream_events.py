@@ -39,9 +39,9 @@ from workers.recovery.replay.outcome_store import AttemptRow, InboxRow
 
 # The fields that tell operators whom an event concerns.
 _SHOWN: Final = (
-    *("order_id", "withdrawal_id", "dispute_id", "refund_id", "loss_id", "credit_id", "statement_line"),
-    *("statement_id", "settlement_id", "seller_id", "destination_id", "schedule_id", "status"),
-)
+    "order_id", "withdrawal_id", "dispute_id", "refund_id", "loss_id", "credit_id", "statement_line",
+    "statement_id", "settlement_id", "seller_id", "destination_id", "schedule_id", "status",
+)  # fmt: skip
 _PARTS: Final = ("splits", "refunds", "shares")
 _MOST_PARTS: Final = 5
 # Any request with the same cleartext is rejected for these on arrival, unless an operator's action is lost.
