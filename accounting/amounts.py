@@ -52,7 +52,8 @@ class BareDecimal(ValueError):
     """A number with a point or comma and no currency, which could be major or minor units."""
 
     def __init__(self, whole: str, fraction: str, currency: str = "EUR") -> None:
-        self.whole, self.fraction = whole, fraction
+        self.whole = whole
+        self.fraction = fraction
         digits = CURRENCY_DIGITS[currency]
         if len(fraction) > digits:
             hint = f"{currency} has {digits} digits after the point"

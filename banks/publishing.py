@@ -126,9 +126,13 @@ def sign_events(events: Sequence[BankEvent], source: str, key: Ed25519PrivateKey
         for event in events
     ]
     if len(documents) == 1:
-        webhook_id, content_type, document = events[0].id, SINGLE_CONTENT_TYPE, _json(documents[0])
+        webhook_id = events[0].id
+        content_type = SINGLE_CONTENT_TYPE
+        document = _json(documents[0])
     else:
-        webhook_id, content_type, document = secrets.token_hex(16), BATCH_CONTENT_TYPE, _json(documents)
+        webhook_id = secrets.token_hex(16)
+        content_type = BATCH_CONTENT_TYPE
+        document = _json(documents)
     body = document.encode()
     return Outgoing(
         exchange=INBOUND_EXCHANGE,

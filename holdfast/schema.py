@@ -79,7 +79,8 @@ def check_schema_choice(settings: Settings) -> str | None:
     with Environment(Resource.DATABASE, settings).reading() as connection:
         if problem := misplaced_schema(connection):
             raise CommandFailed(problem)
-        installations, asked = find_installations(connection), find_asked_schema(connection)
+        installations = find_installations(connection)
+        asked = find_asked_schema(connection)
     reason = None if asked in {None, schema} else f"the search_path of the URL or role begins with `{asked}`"
     if schema not in installations and "database_schema" not in settings.model_fields_set:
         if installations:
@@ -138,7 +139,8 @@ def upgrade_database(
     if newer:
         return Upgraded(newer, waiting=None, is_finalized=True, roles_problem=None, is_newer=True)
     with environment.reading() as connection:
-        revision, waiting = current_revision(connection), pending_contraction(connection)
+        revision = current_revision(connection)
+        waiting = pending_contraction(connection)
         contracted = refuses_older_code(connection, head_revision())
     return Upgraded(revision, waiting, contracted, grant_privileges(environment))
 
@@ -249,7 +251,8 @@ def _find_old_sessions(environment: Environment) -> list[ProcessSession]:
 
 def _await_old_processes(environment: Environment, warn: Callable[[str], None]) -> None:
     """Raise `CommandFailed` unless the processes of older releases disconnect within a minute."""
-    deadline, looks = time.monotonic() + _STOPPING_SECONDS, 0
+    deadline = time.monotonic() + _STOPPING_SECONDS
+    looks = 0
     while old := _find_old_sessions(environment):
         if time.monotonic() >= deadline:
             raise CommandFailed(
@@ -268,7 +271,8 @@ def _finalize(environment: Environment, *, alone: bool) -> None:
     """Drop what only older releases use, and identify operators by their logins from now on."""
     settings = environment.settings
     with environment.reading() as connection:
-        operators, proven = count_operators(connection), are_logins_enforced(connection)
+        operators = count_operators(connection)
+        proven = are_logins_enforced(connection)
     if not proven and operators < (1 if alone else _TWO):
         raise CommandFailed(
             f"cannot finalize: dual control needs two operators, and {operators} are registered."

@@ -57,7 +57,8 @@ def check_exposure(listener: Listener, listed_proxies: str | None, url: HttpUrl 
         SettingsError: credentials could travel unencrypted, or the settings contradict each other.
     """
     proxies = read_proxies(listener, listed_proxies)
-    has_tls, variable = listener.tls_certificate is not None, f"{variable_of(listener.name)}_URL"
+    has_tls = listener.tls_certificate is not None
+    variable = f"{variable_of(listener.name)}_URL"
     if url is None and (proxies or not is_loopback(listener.address)):
         raise SettingsError(f"{variable}: is not set (example: https://{listener.name}.example.com)")
     if url is None:
@@ -109,7 +110,9 @@ class Protection:
         return client
 
     def _refuse(self, scope: Scope, headers: Headers) -> PlainTextResponse | None:
-        exposure, site, host = self._exposure, self._site, headers.get("host", "")
+        exposure = self._exposure
+        site = self._site
+        host = headers.get("host", "")
         if exposure.proxies and not is_proxy(scope["client"][0], exposure.proxies):
             return PlainTextResponse(f"Open {site.title} through its proxy.\n", HTTPStatus.FORBIDDEN)
         is_alias = host == exposure.alias

@@ -52,7 +52,8 @@ def stream_lines(path: Path | None) -> Iterator[str]:
         return
     with path.open("rb") if path else contextlib.nullcontext(sys.stdin.buffer) as file:
         first = file.read(_CHUNK_BYTES)
-        encoding, rest = _encoding_of(first), ""
+        encoding = _encoding_of(first)
+        rest = ""
         chunks = itertools.chain([first], iter(lambda: file.read(_CHUNK_BYTES), b""))
         try:
             for text in codecs.iterdecode(chunks, encoding.replace("utf-8", "utf-8-sig")):

@@ -17,14 +17,16 @@ class Outage:
 
     def record(self, cause: str) -> bool:
         """Record a failure, and log a change of cause; return True for the first, which the caller logs."""
-        before, self.cause = self.cause, cause
+        before = self.cause
+        self.cause = cause
         if before not in (None, cause):
             log.warning("failure_cause_changed", what=self._what, because=cause)
         return before is None
 
     def end(self) -> bool:
         """Record a success; return whether the task was failing."""
-        before, self.cause = self.cause, None
+        before = self.cause
+        self.cause = None
         return before is not None
 
 

@@ -96,7 +96,8 @@ class Runner:
         Raises:
             WrongDeployment: the port is taken.
         """
-        address, port = settings.metrics_address, settings.metrics_port
+        address = settings.metrics_address
+        port = settings.metrics_port
         if not (port or always):
             return 0
         try:
@@ -173,7 +174,8 @@ class Runner:
     def drain(self) -> None:
         """Stop the threads, and wait up to `drain_seconds` for them."""
         self._stop()
-        threads, self._threads = self._threads, []
+        threads = self._threads
+        self._threads = []
         deadline = time.monotonic() + self.drain_seconds
         for thread in threads:
             thread.join(deadline - time.monotonic())

@@ -483,7 +483,8 @@ class Settings(BaseSettings):
 
     @model_validator(mode="after")
     def _retention_fits_together(self) -> Self:
-        inbox, messages = self.retain_inbox_days, self.retain_messages_days
+        inbox = self.retain_inbox_days
+        messages = self.retain_messages_days
         if inbox is not None and (messages is None or messages > inbox):
             raise ValueError(
                 "HOLDFAST_RETAIN_INBOX_DAYS needs a HOLDFAST_RETAIN_MESSAGES_DAYS of at most as many days:"

@@ -47,7 +47,9 @@ def retry_start(step: Callable[[], Result], database_url: str) -> Result:
     Raises:
         WrongDeployment: the database refuses the step permanently.
     """
-    database, lock, failures = Outage("database"), Outage("lock"), 0
+    database = Outage("database")
+    lock = Outage("lock")
+    failures = 0
     while True:
         try:
             with refusing_wrong_database(database_url):

@@ -147,7 +147,8 @@ def divide_chargeback(
     """
     chargeback_minor = totals.amount_minor - position.credited_minor
     loss_minor = chargeback_minor + position.excess_minor
-    shares, assigned = totals.shares, _assign(loss_minor, totals)
+    shares = totals.shares
+    assigned = _assign(loss_minor, totals)
     borne = _fill(
         chargeback_minor, [min(minor, one.room_minor) for one, minor in zip(shares, assigned, strict=True)]
     )

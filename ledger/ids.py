@@ -23,10 +23,13 @@ ShopId = NewType("ShopId", str)
 SellerId = NewType("SellerId", str)
 OrderId = NewType("OrderId", str)
 
-_ID_BYTES, _TIME_PREFIX_BYTES, _RANDOM_BYTES = 16, 6, 10
+_ID_BYTES = 16
+_TIME_PREFIX_BYTES = 6
+_RANDOM_BYTES = 10
 _PREFIX_MASK = (1 << 8 * _TIME_PREFIX_BYTES) - 1
 # RFC 9562, section 4: the version is the high four bits of octet 6, the variant the high two of octet 8.
-_VERSION_OCTETS, _VARIANT_OCTETS = slice(6, None, _ID_BYTES), slice(8, None, _ID_BYTES)
+_VERSION_OCTETS = slice(6, None, _ID_BYTES)
+_VARIANT_OCTETS = slice(8, None, _ID_BYTES)
 # Tables for `bytes.translate` that set these bits.
 _VERSION_7, _VERSION_8 = (bytes(version << 4 | octet & 0x0F for octet in range(256)) for version in (7, 8))
 _VARIANT = bytes(0x80 | octet & 0x3F for octet in range(256))

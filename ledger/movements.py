@@ -33,7 +33,8 @@ class MovementKind(StrEnum):
 # These accounts sum to a seller's net balance: withdrawable minus owed.
 OWN_ACCOUNTS: Final = frozenset({AccountKind.AVAILABLE, AccountKind.RECEIVABLE})
 
-_K, _M = PostingKind, MovementKind
+_K = PostingKind
+_M = MovementKind
 _MOVEMENTS: Final = {
     _K.RELEASED: _M.RELEASED,
     # Money that the bank reversed and credited again after the release.

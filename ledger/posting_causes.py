@@ -47,7 +47,9 @@ class Purpose(NamedTuple):
     in_totals: InTotals
 
 
-_K, _C, _T = PostingKind, CauseKind, InTotals
+_K = PostingKind
+_C = CauseKind
+_T = InTotals
 PURPOSE_OF: Final[Mapping[PostingKind, Purpose]] = {
     _K.PAYMENT_RECEIVED: Purpose((_C.ORDER,), _T.UNUSED),
     _K.PAYMENT_FUNDED: Purpose((_C.BANK_ENTRY,), _T.UNUSED),

@@ -49,7 +49,8 @@ def derive_reference(prefix: str, shop_id: str, order_id: str) -> str | None:
     """
     if not _DERIVING_PREFIX.fullmatch(prefix):
         return None
-    body, rest = prefix, int.from_bytes(hashlib.sha256(f"{shop_id}\n{order_id}".encode()).digest())
+    body = prefix
+    rest = int.from_bytes(hashlib.sha256(f"{shop_id}\n{order_id}".encode()).digest())
     for _ in range(_HASH_LENGTH):
         rest, digit = divmod(rest, len(_HASH_ALPHABET))
         body += _HASH_ALPHABET[digit]

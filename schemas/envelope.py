@@ -58,7 +58,8 @@ class MalformedMessage(ValueError):
 
     def __init__(self, reason: QuarantineReason, detail: str) -> None:
         super().__init__(f"{reason}: {detail}")
-        self.reason, self.detail = reason, detail
+        self.reason = reason
+        self.detail = detail
 
 
 class Envelope(Struct, frozen=True, gc=False):
@@ -314,7 +315,9 @@ def _envelope(event: Any, where: str) -> Envelope:  # noqa: ANN401 - any JSON va
         refuse("an event must be a JSON object")
     if event.get("specversion") != "1.0":
         refuse('specversion: must be "1.0"')
-    event_id, source, type_ = event.get("id"), event.get("source"), event.get("type")
+    event_id = event.get("id")
+    source = event.get("source")
+    type_ = event.get("type")
     if not isinstance(event_id, str) or not _EXTERNAL_ID.match(event_id):
         refuse("id: must be 1 to 64 printable ASCII characters")
     if not isinstance(source, str) or not _SOURCE.match(source):

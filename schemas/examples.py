@@ -528,7 +528,8 @@ def example_event(type_: str) -> dict[str, Any]:
         event_id = "e-1"
         source = "/shops/acme" if INBOUND[type_].SCOPE is not None else "/banks/first"
     else:
-        event_id, source = str(uuid5(NAMESPACE_URL, f"{OUR_SOURCE}/{type_}")), OUR_SOURCE
+        event_id = str(uuid5(NAMESPACE_URL, f"{OUR_SOURCE}/{type_}"))
+        source = OUR_SOURCE
         if "sequence" in OUTGOING[type_].model_fields:
             data = data | {"sequence": _FIRST_SEQUENCE + list(EXAMPLES).index(type_)}
     return {

@@ -167,12 +167,14 @@ def list_invalid(error: ValidationError) -> tuple[InvalidField, ...]:
     parents = {one["loc"][:depth] for one in errors for depth in range(len(one["loc"]))}
     fields = []
     for one in errors:
-        location, message = one["loc"], one["msg"]
+        location = one["loc"]
+        message = one["msg"]
         # Pydantic counts only an array's valid items.
         if one["type"] == "too_short" and location in parents:
             continue
         if named := _NAMED_FIELD.fullmatch(message):
-            location, message = (*location, named[1]), named[2]
+            location = (*location, named[1])
+            message = named[2]
         fields.append(InvalidField(_path(location), message[:_MAX_DETAIL]))
     return tuple(fields)
 

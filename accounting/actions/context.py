@@ -141,7 +141,8 @@ class Context:
 
     def record_each(self, action: str, changes: Iterable[tuple[str, Mapping[str, object]]]) -> None:
         """Log one action for each subject and its details, in one statement."""
-        session, request = self.session, self.session.request
+        session = self.session
+        request = self.session.request
         approval = {"second_operator": self.approver} if self.approver else {}
         actions = [
             Action(self.operator, action, subject, session.why, {**details, **approval})
@@ -184,7 +185,8 @@ class Context:
         Each seller's daily total stays locked until the transaction ends, and a refusal rolls it back. Until
         operators are identified by login, the limit is the caller's own setting.
         """
-        amount_minor, what = sum(parts.values()), _LIMITED_ACTIONS[kind]
+        amount_minor = sum(parts.values())
+        what = _LIMITED_ACTIONS[kind]
         if not are_logins_enforced(self.connection):
             limit_minor = self.settings.claim_second_name_above_minor
             return f"{what} above {money(limit_minor, currency)}" if amount_minor > limit_minor else None

@@ -36,8 +36,11 @@ class Option:
         reads_stdin: bool = False,
     ) -> None:
         """With `reads_stdin`, the value `-` is replaced by standard input, which must not hold a secret."""
-        self.names, self.help, self.metavar = names, help, metavar
-        self.show_default, self.reads_stdin = show_default, reads_stdin
+        self.names = names
+        self.help = help
+        self.metavar = metavar
+        self.show_default = show_default
+        self.reads_stdin = reads_stdin
 
 
 @dataclass(frozen=True, slots=True)

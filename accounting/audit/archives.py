@@ -45,7 +45,8 @@ class ArchiveFolder:
 def check_archives(connection: Connection, mark: Checkpoint | None) -> Iterator[Finding]:
     """Verify the records since a checkpoint; without one, all records and the periods that they cover."""
     keys = find_all_public_signing_keys(connection)
-    count, broken = 0, []
+    count = 0
+    broken = []
     for archive in read_archives(connection, written_from=mark.records_below if mark else 0):
         count += 1
         if not verifies(archive.signed_content, archive.signature, archive.kid, keys):
@@ -55,7 +56,8 @@ def check_archives(connection: Connection, mark: Checkpoint | None) -> Iterator[
     until = None if mark else find_archived_before(connection, Kind.MESSAGES)
     if until is None:
         return
-    count, broken = 0, []
+    count = 0
+    broken = []
     with closing(Evidence(connection, since=None, until=until)) as evidence:
         for archive in read_archives(connection):
             if archive.kind is Kind.MESSAGES:
@@ -67,8 +69,10 @@ def check_archives(connection: Connection, mark: Checkpoint | None) -> Iterator[
 
 def check_files(connection: Connection, folder: ArchiveFolder) -> Finding:
     """Read every file that retention has not deleted, and report those that are changed, missing or extra."""
-    extra, keys = set(folder.names), find_all_public_signing_keys(connection)
-    count, broken = 0, []
+    extra = set(folder.names)
+    keys = find_all_public_signing_keys(connection)
+    count = 0
+    broken = []
     for archive in read_archives(connection):
         count += 1
         extra.discard(archive.name)

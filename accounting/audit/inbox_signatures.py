@@ -192,7 +192,8 @@ def prove_inbox_in_portions(
             if not proof.broken:
                 proven[portion.digest] = counted
                 keep(proven)
-        messages, by_secret = messages + counted[0], by_secret + counted[1]
+        messages = messages + counted[0]
+        by_secret = by_secret + counted[1]
     return Proof(messages, by_secret, 0, tuple(broken), resumed)
 
 

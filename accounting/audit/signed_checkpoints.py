@@ -61,10 +61,12 @@ def prove_heads(connection: Connection, mark: Checkpoint | None) -> HeadsProof:
     """Verify the signatures of the chain's heads since a checkpoint, or of all heads."""
     keys = find_all_public_signing_keys(connection)
     newest = None if mark is None else mark.head
-    above, count = 0 if mark is None else mark.head.link_id, 0
+    above = 0 if mark is None else mark.head.link_id
+    count = 0
     broken: list[str] = []
     while heads := find_signed_heads(connection, above=above):
-        above, count = heads[-1].head.link_id, count + len(heads)
+        above = heads[-1].head.link_id
+        count = count + len(heads)
         for signed in heads:
             if is_signed_by(signed, keys):
                 newest = signed.head

@@ -141,7 +141,8 @@ def debit_late_payouts(
     seller, amount, source account).
     """
     keys = sorted({key for _, key, _, _ in paid})
-    debts, available = lock_debts(work.connection, keys), lock_available(work.connection, keys)
+    debts = lock_debts(work.connection, keys)
+    available = lock_available(work.connection, keys)
     for payout_id, key, amount_minor, account in paid:
         missing = max(0, amount_minor - available[key])
         available[key] += missing - amount_minor

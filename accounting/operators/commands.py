@@ -53,7 +53,9 @@ class AddOperator(Command):
         return self.execute(context) if store.may_register_alone(context.connection) else None
 
     def execute(self, context: Context) -> Result:
-        connection, name, login = context.connection, self.name, self.login
+        connection = context.connection
+        name = self.name
+        login = self.login
         roles = sorted({role.value for role in self.role})
         store.lock_operators(connection)
         known = store.find_operator(connection, name, login)

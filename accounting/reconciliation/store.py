@@ -263,8 +263,10 @@ _CASH: Final = f"""
     ) AS found
     ORDER BY part, what, id
 """
-_WHOLE_CASH, _NEW_CASH = _WHOLE + _CASH, _NEW + _CASH
-_WHOLE_CARRIED, _NEW_CARRIED = _WHOLE + _CARRIED, _NEW + _CARRIED
+_WHOLE_CASH = _WHOLE + _CASH
+_NEW_CASH = _NEW + _CASH
+_WHOLE_CARRIED = _WHOLE + _CARRIED
+_NEW_CARRIED = _NEW + _CARRIED
 _BOOKED_BEFORE: Final = (
     f"{_WHOLE}, {_COUNTED} SELECT coalesce(sum(minor), 0) FROM counted WHERE booked_at < :before"
 )

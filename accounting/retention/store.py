@@ -133,7 +133,9 @@ def read_old_rows(
     period = {"since": since, "until": until}
     with closing(_stream(connection, statement, period, at_once=source.fetched_at_once)) as rows:
         for row in rows:
-            moment, link_id, place = row.pop("moment"), row.pop("link_id"), row.pop("place")
+            moment = row.pop("moment")
+            link_id = row.pop("link_id")
+            place = row.pop("place")
             yield OldRow(moment, encode_row(row), link_id, place)
 
 

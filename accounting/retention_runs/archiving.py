@@ -192,7 +192,8 @@ class _Run:
         missing = [one for one in archives if not (self.folder / one.name).exists()]
         if not missing:
             return True
-        since, until = missing[0].since, missing[-1].until
+        since = missing[0].since
+        until = missing[-1].until
         with closing(store.read_old_rows(self.snapshot, kind, since=since, until=until)) as rows:
             row = next(rows, None)
             for one in missing:
@@ -271,7 +272,8 @@ class _Run:
         period: tuple[datetime, datetime],
         evidence_hash: bytes | None,
     ) -> None:
-        content, places = compress([row.line for row in rows]), _places(rows)
+        content = compress([row.line for row in rows])
+        places = _places(rows)
         unsigned = Archive(
             new_id(),
             kind,
@@ -301,7 +303,8 @@ def _in_files(
     for row in rows:
         if (len(file) >= rows_a_file or size >= _BYTES_A_FILE) and row.moment > file[-1].moment:
             yield file, row.moment
-            file, size = [], 0
+            file = []
+            size = 0
         file.append(row)
         size += len(row.line)
     if file:

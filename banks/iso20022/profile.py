@@ -420,10 +420,8 @@ class Profile(_Part):
                 yield f"accounts.{number}.bic: Swiss banks refuse a payment file without their BIC"
         yield from self._swiss_address_warnings()
         yield from self._austrian_schema_warnings()
-        terms, is_german = (
-            self.payments,
-            {one.bank_country for one in self.accounts} <= {"AT", "CH", "DE", "LI"},
-        )
+        terms = self.payments
+        is_german = {one.bank_country for one in self.accounts} <= {"AT", "CH", "DE", "LI"}
         if terms.characters != "sepa":
             return
         if scripts := sorted({script for one in self.accounts if (script := one.domestic_script)}):

@@ -75,7 +75,9 @@ class RetentionPass:
             log.info("bank_retention_applied", **self._erased)
 
     def _erase_from_journal(self) -> Iterator[None]:
-        terms, bank_id, now = self._profile.statements, self._profile.bank.id, self._now
+        terms = self._profile.statements
+        bank_id = self._profile.bank.id
+        now = self._now
         with self._engine.begin() as connection:
             store.delete_breakdowns(connection, before=now - timedelta(days=terms.keep_payers_days))
             if self.progress.has_remarks:
@@ -147,7 +149,8 @@ class RetentionPass:
         return True
 
     def _blank_kept_files(self, before: datetime) -> Iterator[None]:
-        progress, spared = self.progress, set[str]()
+        progress = self.progress
+        spared = set[str]()
         # By the file system's clock. A file that comes back from a backup gets a new ctime.
         started_ns = self._profile.folders.kept.stat().st_ctime_ns
         for message_id in chain.from_iterable(self._kept.name_batches()):
@@ -162,7 +165,8 @@ class RetentionPass:
                 spared.add(message_id)
                 log.error("payment_file_not_blanked", message_id=message_id)  # noqa: TRY400 - it may quote a name
             yield
-        progress.examined_ns, progress.spared_files = started_ns, spared
+        progress.examined_ns = started_ns
+        progress.spared_files = spared
 
     def _blank(self, message_id: str, before: datetime) -> bool:
         """Erase the payees of an old file's finished payments; return whether none is left."""

@@ -24,7 +24,8 @@ def fetch_batches(fetch: Fetch, *, key: str, url: str, merchant_account: str, fi
     """Deliver the report of each batch from `first_batch` that has none yet."""
     folder = f"{url}/reports/download/MerchantAccount/{quote(merchant_account, safe='')}"
     delivered = {int(one) for one in fetch.record.delivered if one.isdecimal()}
-    number, highest = first_batch, max([first_batch - 1, *delivered])
+    number = first_batch
+    highest = max([first_batch - 1, *delivered])
     missing: list[int] = []
     with httpx.Client(headers={"X-API-Key": key}, timeout=TIMEOUT_SECONDS) as client:
         while number <= highest + _LOOK_AHEAD:

@@ -61,7 +61,8 @@ class Fetch:
 
     def deliver(self, settlement_id: str, content: Iterable[bytes]) -> None:
         """Stream a report to disk, and then into the incoming folder; raise BadReport if it is no report."""
-        unfinished, name = self._path("part"), f"{self.provider}_{settlement_id}.csv"
+        unfinished = self._path("part")
+        name = f"{self.provider}_{settlement_id}.csv"
         try:
             unfinished.touch(mode=0o600)
             with unfinished.open("wb") as file:
@@ -97,7 +98,8 @@ def fetching(provider: str, incoming: Path) -> Iterator[Fetch]:
         FetchFailed: another run for this provider is in progress.
         OSError: the folder cannot be written.
     """
-    folder, now = incoming / _RECORDS, time.time()
+    folder = incoming / _RECORDS
+    now = time.time()
     folder.mkdir(exist_ok=True)
     with (folder / f"{provider}.lock").open("a") as lock:
         try:

@@ -94,7 +94,9 @@ def _kind_to_book(kind: LineKind, gross: int, *, is_converted: bool) -> LineKind
 def _gross_fee_net(row: Row, amount_of: AmountOf) -> tuple[int, int, int]:
     if not row["net"]:
         raise BadRow("net: it is empty")
-    gross, fee, net = amount_of("gross"), amount_of("fee"), amount_of("net")
+    gross = amount_of("gross")
+    fee = amount_of("fee")
+    net = amount_of("net")
     if gross - fee != net:
         raise BadRow(f"net: {row['net']} is not gross {row['gross'] or 0} less fee {row['fee'] or 0}")
     return gross, fee, net
@@ -109,7 +111,8 @@ def _read_stripe(row: Row, amount_of: AmountOf) -> Entry:
     is_payout = category == "payout" and row["source_id"] in ("", row["automatic_payout_id"])
     is_converted = _is_converted(row, "customer_facing_currency", "currency")
     kind = _kind_to_book(_STRIPE_KINDS.get(category, LineKind.OTHER), gross, is_converted=is_converted)
-    line_id, reference = read_id(row, "balance_transaction_id"), read_id(row, "payment_intent_id")
+    line_id = read_id(row, "balance_transaction_id")
+    reference = read_id(row, "payment_intent_id")
     return Entry(line_id, None if is_payout else kind, reference, gross, fee, net)
 
 
@@ -120,7 +123,8 @@ _ADYEN_TOTAL_FEE: Final = "Payment Fees (NC)"
 
 def _adyen_gross(amount_of: AmountOf, kind: LineKind, net: int, *, is_converted: bool) -> int:
     """Return a row's gross amount in the currency of its payout."""
-    fee, total_fee = sum(map(amount_of, _ADYEN_FEES)), amount_of(_ADYEN_TOTAL_FEE)
+    fee = sum(map(amount_of, _ADYEN_FEES))
+    total_fee = amount_of(_ADYEN_TOTAL_FEE)
     if is_converted:
         return net + (fee or total_fee)
     gross = amount_of("Gross Credit (GC)") - amount_of("Gross Debit (GC)")
@@ -144,7 +148,8 @@ def _read_adyen(row: Row, amount_of: AmountOf) -> Entry:
     net = amount_of("Net Credit (NC)") - amount_of("Net Debit (NC)")
     # Another acquirer has paid the gross amount of an external row.
     gross = net if "externally" in type_ else _adyen_gross(amount_of, kind, net, is_converted=is_converted)
-    psp_reference, line_id = read_id(row, "Psp Reference"), ""
+    psp_reference = read_id(row, "Psp Reference")
+    line_id = ""
     if kind in SIGN_OF_KIND and psp_reference:
         modification = read_id(row, "Modification Reference")
         # Without it, two partial refunds of one payment would have one id.

@@ -63,7 +63,8 @@ def fetch_payouts(fetch: Fetch, *, key: str, url: str, since: date, is_productio
 
 
 def _fetch_payout(fetch: Fetch, client: stripe.StripeClient, payout: _Object) -> None:
-    id_, state = payout["id"], payout["reconciliation_status"]
+    id_ = payout["id"]
+    state = payout["reconciliation_status"]
     if not payout["automatic"]:
         fetch.notes.append(f"payout {id_} is manual, and Stripe cannot itemise it: use automatic payouts")
         return
@@ -124,7 +125,8 @@ def _rows(payout: _Object, transactions: Iterator[_Object]) -> Iterator[Sequence
     for one in transactions:
         if one["currency"] != currency:
             raise FetchFailed(f"not all of its transactions are in {currency.upper()}")
-        source, category = one.get("source") or {}, one["reporting_category"]
+        source = one.get("source") or {}
+        category = one["reporting_category"]
         if isinstance(source, str):
             # Some sources cannot be expanded, but without its own a payment would name no order.
             if category == "charge":

@@ -132,9 +132,11 @@ class BuyersAccount:
         }
         line: CreditRequest | DebitRequest
         if report.net > 0:
-            kind, line = LineKind.CREDITED, CreditRequest.model_validate(fields)
+            kind = LineKind.CREDITED
+            line = CreditRequest.model_validate(fields)
         else:
-            kind, line = LineKind.DEBITED, DebitRequest.model_validate(fields | {"kind": DebitKind.OTHER})
+            kind = LineKind.DEBITED
+            line = DebitRequest.model_validate(fields | {"kind": DebitKind.OTHER})
         statement_lines, entries = self.draft(journal_id, kind, [line], reported["event_id"])
         return statement_lines, [reported, *entries]
 

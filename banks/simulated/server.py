@@ -51,7 +51,8 @@ def bank_settings(environment: Mapping[str, str]) -> BankSettings:
     try:
         host, port = url.hostname, url.port
     except ValueError:
-        host, port = None, None
+        host = None
+        port = None
     if url.scheme != "http" or host not in _LOOPBACK_NAMES or port is None:
         raise CannotStart("HOLDFAST_BANK_URL must be http://127.0.0.1:<port> for the simulated bank")
     return BankSettings(

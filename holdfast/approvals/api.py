@@ -141,9 +141,11 @@ class Operator:
         `name` and `approver` are used only while operators are not yet identified by their database logins.
         `as_json` selects the format in which the `approvals` process stores the output.
         """
-        is_identified, policy = self.is_identified(command), command.policy
+        is_identified = self.is_identified(command)
+        policy = command.policy
         if is_identified:
-            name, approver = self.own_name(name), None
+            name = self.own_name(name)
+            approver = None
         name = name or os.environ.get("USER") or getpass.getuser()
         require_distinct(name, approver)
         session = Session(self._engine, self.settings, policy, command.reason_given, name, approver)
@@ -180,7 +182,8 @@ class Operator:
         return login.name or login.login
 
     def _queue(self, command: BaseCommand, *, as_json: bool) -> int:
-        name, sealed = command.policy.name, None
+        name = command.policy.name
+        sealed = None
         with self._connect() as connection:
             if files := command.files:
                 vault = open_vault(self.settings) if self.has_encryption_key else None

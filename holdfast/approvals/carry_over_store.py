@@ -105,7 +105,8 @@ def _lock_latest(connection: Connection, draft: Row[Any]) -> Row[Any] | None:
 
 
 def _insert(connection: Connection, draft: Row[Any], values: dict[str, object], action: str) -> None:
-    content, details = dict(draft.content), {}
+    content = dict(draft.content)
+    details = {}
     if draft.amount_minor is not None:
         details = {"amount": draft.amount_minor, "currency": draft.currency}
         if "amount" in all_commands()[draft.command].model_fields:

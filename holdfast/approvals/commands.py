@@ -31,8 +31,11 @@ class ShowProposedAccount(Disclosure):
     proposal: Annotated[int, Field(ge=1, lt=2**63), Argument("N", "The proposal's number.")]
 
     def disclose(self, context: Context) -> Mapping[str, object]:
-        connection, session, number = context.connection, context.session, self.proposal
-        shown, found = store.find_one(connection, number), store.find_proposal(connection, number)
+        connection = context.connection
+        session = context.session
+        number = self.proposal
+        shown = store.find_one(connection, number)
+        found = store.find_proposal(connection, number)
         if shown is None or found is None or found.command not in REGISTER_AN_ACCOUNT:
             raise CommandFailed(f"proposal {number} registers no payout account")
         if shown["state"] != "proposed" or found.sealed is None:
@@ -40,10 +43,8 @@ class ShowProposedAccount(Disclosure):
         actor = Actor(context.operator, session.request.login if session.request else "")
         if not store.find_roles(connection, actor) & set(shown["takes_role"]):
             raise CommandFailed(f"checking the account needs the role {' or '.join(shown['takes_role'])}")
-        files, name = (
-            decrypt_files(session.engine, session.vault, found.command, found.sealed),
-            found.content["file"],
-        )
+        files = decrypt_files(session.engine, session.vault, found.command, found.sealed)
+        name = found.content["file"]
         context.record("proposed_account_viewed", f"proposal {number}")
         return read_account(InputFile(name, files[name])).model_dump(mode="json", exclude={"type"})
 

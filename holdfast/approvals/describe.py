@@ -117,7 +117,8 @@ def _format_payout(recorded: str) -> str:
 
 def _as_changes(details: Mapping[str, Any]) -> str:
     """Write the details as pairs; of old and new settings only those that differ, side by side."""
-    old, new = details.get("before"), details.get("after")
+    old = details.get("before")
+    new = details.get("after")
     if not (isinstance(old, Mapping) and isinstance(new, Mapping)):
         return _as_pairs(details)
     sides = {

@@ -82,7 +82,8 @@ class Executor:
         kind = self._commands.get(proposal.command)
         if kind is None or not kind.policy.is_queued:
             raise CommandFailed(f"`{proposal.command}` cannot be submitted to the `approvals` process")
-        policy, call = kind.policy, kind.policy.second_call
+        policy = kind.policy
+        call = kind.policy.second_call
         with command_failures(self._settings, policy.uses):
             with self._engine.connect() as connection:
                 roles = store.find_roles(connection, proposal.proposer)

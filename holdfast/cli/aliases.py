@@ -35,5 +35,6 @@ def add_aliases(app: typer.Typer, path: str = "") -> None:
             released = COMMAND_ALIASES.get(f"{path}{name}", "").removeprefix(path)
             if released and released not in by_name:
                 alias = copy(entry)
-                alias.name, alias.hidden = released, True
+                alias.name = released
+                alias.hidden = True
                 registry.append(alias)

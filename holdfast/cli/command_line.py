@@ -74,7 +74,8 @@ class HoldfastCommand(TyperCommand):
         from holdfast.cli.help_panels import print_panels  # noqa: PLC0415 - rich is slow to import
 
         shown = _for_help(self, ctx)
-        usage, parameters = shown.get_usage(ctx), [one for one in shown.get_params(ctx) if not one.hidden]
+        usage = shown.get_usage(ctx)
+        parameters = [one for one in shown.get_params(ctx) if not one.hidden]
         # Typer prints only the usage and the description.
         shown.get_usage, shown.get_params = lambda _ctx: usage, lambda _ctx: []
         TyperCommand.format_help(shown, ctx, formatter)

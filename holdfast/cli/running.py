@@ -215,7 +215,8 @@ def _parameter(name: str, field: FieldInfo, *, heading: str | None, show_default
         item = str if get_origin(plain) is Mapping else _typer_type(*_unwrap(get_args(plain)[0]))
         seen_as, default = list[item], None  # type: ignore[valid-type]
     else:
-        seen_as, default = _typer_type(plain, metadata), field.default
+        seen_as = _typer_type(plain, metadata)
+        default = field.default
     if field.is_required():
         return _keyword(name, Annotated[seen_as, declared], inspect.Parameter.empty)
     return _keyword(name, Annotated[seen_as | None, declared], default)

@@ -70,10 +70,8 @@ def as_pairs(values: Mapping[str, Any]) -> Pairs:
 
 def _flatten(values: Mapping[str, Any], prefix: str, *, is_account: bool) -> Iterator[tuple[str, str]]:
     for name, value in values.items():
-        path, is_masked = (
-            f"{prefix} {_LABELS.get(name) or words(name)}",
-            is_account or is_account_field(name),
-        )
+        path = f"{prefix} {_LABELS.get(name) or words(name)}"
+        is_masked = is_account or is_account_field(name)
         if isinstance(value, Mapping):
             yield from _flatten(value, path, is_account=is_masked)
         elif isinstance(value, list) and any(isinstance(one, Mapping) for one in value):

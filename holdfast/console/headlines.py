@@ -144,7 +144,8 @@ def _where_order(
 
 def _refunded(history: History) -> Iterator[tuple[int, str]]:
     """Yield what the ledger says the buyer got, and is still owed."""
-    entries, owed = history.entries, AccountKind.REFUNDABLE
+    entries = history.entries
+    owed = AccountKind.REFUNDABLE
     paid = sum(one["amount_minor"] * _TO_THE_BUYER.get(one["kind"], 0) for one in entries)
     open_ = sum(one["amount_minor"] * ((one["credit"] == owed) - (one["debit"] == owed)) for one in entries)
     refunds = [one for one in history.states["refunds"] if one["state"] == RefundState.FAILED]

@@ -48,7 +48,8 @@ def read_identities(settings: Settings) -> Identities | None:
     Raises:
         SettingsError: a setting is invalid, or anybody could send the header.
     """
-    header, listed = settings.console_identity_header, settings.console_identities
+    header = settings.console_identity_header
+    listed = settings.console_identities
     if not header and not listed:
         return None
     if not header or not listed:

@@ -76,7 +76,8 @@ class Session:
 
     def notify(self, text: str, *, is_warning: bool = False) -> None:
         """Report an action's result on the next page. A warning must not look like a plain success."""
-        self.notice, self.is_notice_a_warning = text, is_warning
+        self.notice = text
+        self.is_notice_a_warning = is_warning
 
 
 def require_own_login(login: str, bound: str | None) -> None:

@@ -194,7 +194,8 @@ class Visit(Call):
             )
 
     def take_notice(self) -> str:
-        notice, self.session.notice = self.session.notice, ""
+        notice = self.session.notice
+        self.session.notice = ""
         return notice
 
 

@@ -44,7 +44,8 @@ def require_listener(broker_url: str) -> None:
     """
     parts = urlsplit(broker_url)
     has_tls = parts.scheme == "amqps"
-    host, port = parts.hostname, parts.port or (5671 if has_tls else 5672)
+    host = parts.hostname
+    port = parts.port or (5671 if has_tls else 5672)
     ca_file = split_ca_file(broker_url)[1]
     try:
         with socket.create_connection((host, port), SOCKET_TIMEOUT_SECONDS) as connection:

@@ -80,7 +80,8 @@ def read_host(folder: Path) -> Host:
     found = find_profile(files)
     if found is None:
         return host
-    profile, folders = found[0], found[1].folders
+    profile = found[0]
+    folders = found[1].folders
     writable = [plain_path(one, f"{profile}: folders") for one in _find_writable(folders)]
     return replace(
         host, bank_folders=writable, bank_incoming=plain_path(folders.incoming, f"{profile}: folders.in")

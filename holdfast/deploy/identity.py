@@ -94,7 +94,8 @@ def find_identity(folder: Path, given: str | None, env_dir: Path | None) -> Iden
     Raises:
         BadUsage: a name is invalid, two of them disagree, or only `env_dir` would name an unnamed folder.
     """
-    name, vhost = find_name(folder, given), _read_line(folder / VHOST_FILE) or None
+    name = find_name(folder, given)
+    vhost = _read_line(folder / VHOST_FILE) or None
     if env_dir is None:
         return Identity(name, vhost)
     of_secrets = find_name(env_dir, name or None) if (env_dir / NAME_FILE).exists() else ""

@@ -239,7 +239,8 @@ class Installation:
         profile = self._profile
         if profile is None:
             return []
-        bank, key = profile.bank.id, make_signing_key(profile.bank.signing_key)
+        bank = profile.bank.id
+        key = make_signing_key(profile.bank.signing_key)
         with self._as_owner() as connection:
             keys = {one["fingerprint"] for one in list_sender_keys(connection, "bank", bank)}
             accounts = {(one["bank"], comparable(one["account"])) for one in find_bank_accounts(connection)}
@@ -305,7 +306,8 @@ class Installation:
 
     def _find_login_suffix(self) -> str:
         """Return what a pooler strips from the administrator's name: Supabase's takes `ROLE.PROJECT`."""
-        name, role = login_of(self._admin_url).name, self._server.administrator
+        name = login_of(self._admin_url).name
+        role = self._server.administrator
         return name.removeprefix(role) if name.startswith(f"{role}.") else ""
 
     def _login_of(self, process: Process) -> Login:
@@ -323,7 +325,8 @@ class Installation:
             )
 
     def _find_schema(self) -> str:
-        given, files = self._request.schema, self._files
+        given = self._request.schema
+        files = self._files
         if given not in {None, PUBLIC_SCHEMA} and files.get(SET_UP.name, "database_url") is None:
             files.add(SETTINGS, "database_schema", given or PUBLIC_SCHEMA)
         stored = read_schema(files.environment(SET_UP.name))
@@ -335,7 +338,8 @@ class Installation:
         return stored
 
     def _find_platform(self) -> Platform:
-        path, given = self._files.folder / _PLATFORM_FILE, self._request.platform
+        path = self._files.folder / _PLATFORM_FILE
+        given = self._request.platform
         stored = read_text(path).strip() if path.exists() else given or Platform.HOST
         if stored not in {*Platform} or given not in {None, stored}:
             raise BadUsage(f"{path} says {stored}: leave out --for, or correct the URLs and that file")
@@ -448,7 +452,8 @@ class Installation:
 
     def _settings_of(self, process: Process) -> Settings:
         """Validate a process's files; return its settings with the URLs that work on this machine."""
-        files, name = self._files, process.name
+        files = self._files
+        name = process.name
         variables = files.environment(name)
         local = {
             variable_of(f"{service}_url"): self._trusting(service, url, self._ca_file)
@@ -508,7 +513,8 @@ class Installation:
     # --- planning ---
 
     def _file_steps(self) -> Iterator[Step]:
-        files, folder = self._files, self._files.folder
+        files = self._files
+        folder = self._files.folder
         if (name := self.identity.name) and not (marker := folder / NAME_FILE).exists():
             yield Step(f"write {marker}", partial(write_whole, marker, f"{name}\n", durable=True))
         if not (marker := folder / _PLATFORM_FILE).exists():
@@ -585,7 +591,8 @@ class Installation:
 
     def _require_rights(self, changed_roles: list[str], granted: Iterable[str]) -> None:
         server = self._server
-        name, database = server.administrator, self._database
+        name = server.administrator
+        database = self._database
         if too_long := [role for role in changed_roles if len(role.encode()) > _MAX_NAME_BYTES]:
             raise BadUsage(f"PostgreSQL would truncate the login {too_long[0]}: use a shorter name")
         if changed_roles and not server.roles[name].can_manage_roles:
@@ -687,7 +694,8 @@ class Installation:
                 raise CommandFailed(upgraded.roles_problem)
 
     def _register(self, logins: list[str]) -> None:
-        by, roles = self._server.administrator, sorted(role.value for role in Role)
+        by = self._server.administrator
+        roles = sorted(role.value for role in Role)
         with self._as_owner() as connection:
             operator_store.lock_operators(connection)
             for login in logins:

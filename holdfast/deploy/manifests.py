@@ -101,7 +101,8 @@ def _render(templates: Environment, path: Path, identity: Identity) -> Iterator[
     if path.suffix != _TEMPLATE:
         yield name, _read(path, identity)
         return
-    template, name = templates.get_template(name), name.removesuffix(_TEMPLATE)
+    template = templates.get_template(name)
+    name = name.removesuffix(_TEMPLATE)
     each = next((word for word in _EACH if word in name), None)
     if each is None:
         yield name, template.render()

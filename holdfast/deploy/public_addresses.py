@@ -59,7 +59,9 @@ def _behind_proxy(name: str, proxies: str) -> dict[str, str]:
 
 
 def _serving_tls(folder: Path, name: str, url: str) -> dict[str, str]:
-    certificate, key, parts = folder / f"{name}.crt", folder / f"{name}.key", urlsplit(url)
+    certificate = folder / f"{name}.crt"
+    key = folder / f"{name}.key"
+    parts = urlsplit(url)
     try:
         load_certificate(certificate, key)
     except BadCertificate as error:

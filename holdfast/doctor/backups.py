@@ -62,7 +62,8 @@ def diagnose_archiving(
     *, fails: bool, age_seconds: float, waiting_bytes: float, is_expected: bool
 ) -> Diagnosis:
     """Evaluate a server that archives; `age_seconds` is the time since its last success or its start."""
-    problems, remedy = [], _FIX_ARCHIVING
+    problems = []
+    remedy = _FIX_ARCHIVING
     if fails:
         problems.append("WAL archiving fails")
     elif waiting_bytes > _IN_TRANSIT_BYTES and age_seconds > _STALLED_SECONDS:

@@ -76,7 +76,8 @@ def _with_environment(fields: dict[str, str]) -> dict[str, str]:
 
 
 def _database_servers(fields: dict[str, str]) -> Iterator[_Server]:
-    mode, ca_file = fields.get("sslmode", ""), fields.get("sslrootcert")
+    mode = fields.get("sslmode", "")
+    ca_file = fields.get("sslrootcert")
     # libpq also verifies in the mode `require`, if it has an authority.
     if not (mode.startswith("verify-") or ca_file == "system" or (mode == "require" and ca_file)):
         return

@@ -162,7 +162,8 @@ def _credit_routing(connection: Connection) -> Diagnosis:
 
 
 def _schema(connection: Connection) -> Diagnosis:
-    revision, waiting = current_revision(connection), pending_contraction(connection)
+    revision = current_revision(connection)
+    waiting = pending_contraction(connection)
     if waiting is None and refuses_older_code(connection, revision):
         return Diagnosis("schema", True, f"revision {revision}")
     if waiting is None:
@@ -287,7 +288,8 @@ def _own_keys(connection: Connection) -> Diagnosis:
 
 def _payouts(connection: Connection, _settings: Settings) -> Iterator[Diagnosis]:
     """Warn of each stop. A pause is deliberate, and the check for data loss reports a loss as an error."""
-    stops, pauses = find_data_loss_stops(connection), find_pauses(connection)
+    stops = find_data_loss_stops(connection)
+    pauses = find_pauses(connection)
     for stop in stops:
         yield Diagnosis("payouts", True, f"stopped: {stop.cause}", stop.remedy)
     for one in pauses:

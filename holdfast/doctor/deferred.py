@@ -54,7 +54,9 @@ def check_deferred_work() -> Iterator[Diagnosis]:
 
 def explain_wait(queue: str, seen: Mapping[str, Seen], silent: Sequence[str]) -> tuple[str, str]:
     """Return why a queue's watermark is behind, and the remedy."""
-    look, dead, worker = seen.get(queue), seen.get(dead_letter_queue(queue)), worker_of(queue)
+    look = seen.get(queue)
+    dead = seen.get(dead_letter_queue(queue))
+    worker = worker_of(queue)
     if look is None:
         return "whose depth cannot be read", "see `broker` and `topology`"
     state = f"which has {look.messages} ready messages and {look.consumers} consumers"

@@ -20,7 +20,8 @@ _OF_ADMINISTRATORS: Final = (
 
 
 def check_settings() -> Iterator[Diagnosis]:
-    resources, skipped = Resource.DATABASE | Resource.BROKER | Resource.VAULT, []
+    resources = Resource.DATABASE | Resource.BROKER | Resource.VAULT
+    skipped = []
     missing = [row for row in _OF_ADMINISTRATORS if not is_set(row[1])]
     if missing and is_operator():
         for resource, setting, name, remedy in missing:

@@ -53,7 +53,8 @@ class _Running:
 
     def result(self, seconds: float, waited_seconds: float) -> list[Diagnosis]:
         # Copy the list: results that arrive later are ignored.
-        ended, found = self.ended.is_set(), list(self.found)
+        ended = self.ended.is_set()
+        found = list(self.found)
         if ended and self.is_slow:
             found.append(Diagnosis(self.check.name, True, f"slow: took over {seconds:.0f} s", _IF_SLOW))
         elif not ended and self.server_answers:
@@ -75,7 +76,8 @@ def run_checks(checks: Sequence[Check], *, seconds: float, seconds_if_slow: floa
     began = time.monotonic()
     running = [_Running(check).start() for check in checks]
     # The first probes run before the deadline, so that a server that hangs does not extend it.
-    waited_seconds, probe_seconds = seconds, seconds / 3
+    waited_seconds = seconds
+    probe_seconds = seconds / 3
     late = _wait(running, began + seconds - probe_seconds)
     while late:
         probes = {probe: _Running(Check("probe", probe)).start() for probe in _probes_of(late)}

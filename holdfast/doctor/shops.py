@@ -72,7 +72,8 @@ def check_closing_shops() -> Iterator[Diagnosis]:
 
 
 def check_shops() -> Iterator[Diagnosis]:
-    database, broker = settings_of(Resource.DATABASE), settings_of(Resource.BROKER)
+    database = settings_of(Resource.DATABASE)
+    broker = settings_of(Resource.BROKER)
     if database is None or broker is None:
         return
     try:
@@ -124,7 +125,8 @@ def _name_longest(queues: Sequence[_Waiting]) -> str:
 
 def check_webhooks() -> Iterator[Diagnosis]:
     """Report on shops' webhook endpoints, if there are any."""
-    database, broker = settings_of(Resource.DATABASE), settings_of(Resource.BROKER)
+    database = settings_of(Resource.DATABASE)
+    broker = settings_of(Resource.BROKER)
     if database is None:
         return
     try:

@@ -35,7 +35,8 @@ class Batcher(Generic[Item, Outcome]):
 
     async def _work(self) -> None:
         while self._waiting:
-            batch, self._waiting = self._waiting, {}
+            batch = self._waiting
+            self._waiting = {}
             call = asyncio.get_running_loop().run_in_executor(self._thread, self._run, list(batch.values()))
             await asyncio.wait([call])
             error = call.exception()

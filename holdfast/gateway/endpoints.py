@@ -90,7 +90,8 @@ class Gateway:
 
     async def post_event(self, model: type[EventData], request: Request) -> Response:
         """Sign the body as an event of this type, publish it, and return its answer."""
-        bearer, scopes = read_bearer_key(request.headers.getlist("authorization")), model.shop_scopes()
+        bearer = read_bearer_key(request.headers.getlist("authorization"))
+        scopes = model.shop_scopes()
         async with asyncio.timeout(DATABASE_SECONDS):
             await self._access.admit_bearer(bearer, scopes)
 
@@ -195,7 +196,8 @@ class Gateway:
     async def _verify(self, request: Request, body: bytes, media_type: str) -> Submission:
         envelopes = messages.read_envelopes(body, media_type)
         first = envelopes[0]
-        (kind, shop_id), scopes = first.sender, _SCOPES.get(first.type)
+        (kind, shop_id) = first.sender
+        scopes = _SCOPES.get(first.type)
         if scopes is None:
             raise invalid("type: is not an event that shops send")
         if kind != "shop":

@@ -199,8 +199,10 @@ def _describe(model: type[EventData]) -> JsonSchema:
 
 
 def _posted(model: type[EventData]) -> JsonSchema:
-    type_, answers = model.TYPE, model.HANDLING.answers
-    schema, example = _one_of(answers), example_event(answers[0])
+    type_ = model.TYPE
+    answers = model.HANDLING.answers
+    schema = _one_of(answers)
+    example = example_event(answers[0])
     responses = (
         _responses_to_a_post("An answer for each hold.", {"type": "array", "items": schema}, [example])
         if model is OrderDelivered
@@ -274,7 +276,8 @@ def _queried(path: str, model: type[EventData]) -> JsonSchema:
 
 
 def _read(path: str, route: ReadRoute) -> JsonSchema:
-    name, meaning = path.rpartition("/")[2], " ".join((route.response.__doc__ or "").split())
+    name = path.rpartition("/")[2]
+    meaning = " ".join((route.response.__doc__ or "").split())
     found = {"description": "The answer.", **_content(JSON_TYPE, _ref(route.response.__name__))}
     examples = {"seller_id": "s-1", "order_id": "o-1"}
     return {
@@ -315,7 +318,8 @@ def _signature_headers(signature: str) -> list[JsonSchema]:
 
 
 def _signed() -> JsonSchema:
-    event, example = _one_of(_SENT), example_event(_SENT[0])
+    event = _one_of(_SENT)
+    example = example_event(_SENT[0])
     batch = {"type": "array", "minItems": 1, "maxItems": MAX_BATCH_EVENTS, "items": event}
     content = _content(SINGLE_CONTENT_TYPE, event, example)["content"]
     content |= _content(BATCH_CONTENT_TYPE, batch, [example])["content"]
@@ -416,7 +420,8 @@ def _read_schemas() -> dict[str, JsonSchema]:
     for model in models:
         schemas[model.__name__], definitions = schema_of(model, refuse_unknown=False, refer_to=_SCHEMAS)
         schemas |= definitions
-    status, details = data_schema(OrderStatusReported.TYPE, refer_to=_SCHEMAS)[0], schemas.pop("OrderDetails")
+    status = data_schema(OrderStatusReported.TYPE, refer_to=_SCHEMAS)[0]
+    details = schemas.pop("OrderDetails")
     schemas["Order"] = {
         "type": "object",
         "properties": status["properties"] | details["properties"],

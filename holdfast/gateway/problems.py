@@ -29,7 +29,10 @@ class Problem(Exception):
         errors: Sequence[InvalidField] = (),
     ) -> None:
         super().__init__(detail)
-        self.status, self.detail, self.reason, self.event = status, detail, reason, event
+        self.status = status
+        self.detail = detail
+        self.reason = reason
+        self.event = event
         self.headers = dict(headers or {})
         self.errors = errors
 

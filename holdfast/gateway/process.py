@@ -61,7 +61,9 @@ def run(name: str, configure: Callable[[Settings], Service]) -> int:
 
 
 def _serve(runner: Runner, configure: Callable[[Settings], Service]) -> None:
-    name, running, stopping = runner.name, runner.resources, runner.stopping
+    name = runner.name
+    running = runner.resources
+    stopping = runner.stopping
     settings = load_keyless_settings()
     parse_broker_url(str(settings.broker_url))
     service = configure(settings)

@@ -89,7 +89,8 @@ def _describe_schedules(
 
 
 def read_shop(snapshot: Snapshot, shop_id: ShopId) -> resources.ShopProfile:
-    connection, of_shop = snapshot.connection, {"shop": shop_id}
+    connection = snapshot.connection
+    of_shop = {"shop": shop_id}
     [shop] = find_shops(connection, shop_id)
     provider_fees = {
         currency: int(minor or 0) for currency, minor in connection.execute(_PROVIDER_FEES, of_shop)

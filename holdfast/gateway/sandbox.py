@@ -41,7 +41,8 @@ def sandbox_endpoints(settings: Settings, engine: Engine) -> dict[str, Endpoint]
     bank_url = simulated_bank_url(settings)
     if bank_url is None:
         return {}
-    access, buyer = Access(engine, settings), Buyer(engine, bank_url)
+    access = Access(engine, settings)
+    buyer = Buyer(engine, bank_url)
     return {
         "/v1/sandbox/pay": partial(_post, access, buyer.pay),
         "/v1/sandbox/chargeback": partial(_post, access, buyer.charge_back),

@@ -51,13 +51,16 @@ def read_seller_totals(snapshot: Snapshot, shop_id: ShopId, query: SellerTotalsQ
     """Return a page of totals; raises `Problem` for a wrong period or cursor."""
     if not timedelta(0) < query.to - query.from_ <= timedelta(days=MAX_STATEMENT_DAYS):
         raise invalid(f"to: must be later than from, by at most {MAX_STATEMENT_DAYS} days")
-    as_of, after = snapshot.as_of, FIRST_KEY
+    as_of = snapshot.as_of
+    after = FIRST_KEY
     if query.cursor is not None:
         cursor = read_cursor(query.cursor, parts=2, now=snapshot.now)
         if isinstance(cursor, Refused):
             raise invalid(cursor.detail)
-        as_of, after = cursor.as_of, (SellerId(cursor.after[0]), cursor.after[1])
-    connection, limit = snapshot.connection, query.limit
+        as_of = cursor.as_of
+        after = (SellerId(cursor.after[0]), cursor.after[1])
+    connection = snapshot.connection
+    limit = query.limit
     seller_id = None if query.seller_id is None else SellerId(query.seller_id)
     keys = find_keys(connection, shop_id, seller_id=seller_id, currency=None, after=after, limit=limit + 1)
     totals = sum_sales(connection, shop_id, keys[:limit], starts=[query.from_], end=min(query.to, as_of))

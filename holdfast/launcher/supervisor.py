@@ -232,7 +232,8 @@ class Supervisor:
         if len(forkable) > 1 and self._fork_server is None:
             self._fork_server = ForkServer({instance.command[-1]: None for instance in forkable})
             for instance in forkable:
-                instance.state, instance.awaits_fork = ProcessState.STARTING, True
+                instance.state = ProcessState.STARTING
+                instance.awaits_fork = True
 
     def _close_fork_server(self) -> None:
         if self._fork_server is not None:
@@ -256,7 +257,8 @@ class Supervisor:
                     log("process_killed", name=instance.name, stop_seconds=self.plan.stop_seconds)
                     kill_group(record)
         elif instance.state is ProcessState.STARTING and self.folders.instance_ready(instance.name).exists():
-            instance.state, instance.was_ready = ProcessState.READY, True
+            instance.state = ProcessState.READY
+            instance.was_ready = True
             log("process_ready", name=instance.name, seconds=round(now - instance.started_at, 2))
 
     def _variables(self, instance: _Instance) -> dict[str, str]:
@@ -320,7 +322,8 @@ class Supervisor:
             return
         if self.foreground and code == _MISCONFIGURED and not instance.was_ready:
             log("start_failed", name=instance.name)
-            self._stopping, self._exit_code = True, code
+            self._stopping = True
+            self._exit_code = code
             for other in self._instances.values():
                 self._begin_stop(other)
             return

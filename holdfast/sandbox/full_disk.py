@@ -17,7 +17,8 @@ from holdfast.sandbox.errors import LocalServiceError
 _CHECK_SECONDS = 0.05
 _AGAIN_SECONDS = 5.0
 # Below `_FULL_BYTES` RabbitMQ accepts no messages anyway; `_FREE_BYTES` is what setup.sh requires.
-_FULL_BYTES, _FREE_BYTES = 50_000_000, 100 << 20
+_FULL_BYTES = 50_000_000
+_FREE_BYTES = 100 << 20
 
 
 def has_free_space(folder: Path) -> bool:

@@ -151,7 +151,8 @@ class Installation:
         self._bank = PrivateBank(self.bank_folder, self._secrets, self._caller)
         self._bank_is_known = True
         self._commands = CommandRunner()
-        broker, database = self._services.rabbitmq, self._services.postgres
+        broker = self._services.rabbitmq
+        database = self._services.postgres
         self._broker_logins = BrokerLogins(broker, self._secrets, BANK_ID) if broker else None
         self._database_logins = (
             DatabaseLogins(database, self._secrets, DATABASE, self.schema) if database else None

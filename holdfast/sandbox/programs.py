@@ -320,7 +320,8 @@ def _databases() -> Iterator[Programs]:
         )
         for initdb in versions:
             yield Programs(initdb.parent, _by_version(initdb), root)
-    prefix, on_path = _conda_prefix("database"), shutil.which("initdb")
+    prefix = _conda_prefix("database")
+    on_path = shutil.which("initdb")
     for found in (prefix and prefix / "bin/initdb", on_path, *wheel_folder().glob("*/pginstall/bin/initdb")):
         if found and (version := _postgres_version(folder := Path(found).resolve().parent)):
             yield Programs(folder, version)

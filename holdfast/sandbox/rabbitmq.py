@@ -182,9 +182,11 @@ class PrivateRabbitMQ:
         programs = _programs()
         fast = programs.which("erl_call")
         if fast is not None:
-            command, given = [fast, "-sname", self.name, "-e"], expression + "\n"
+            command = [fast, "-sname", self.name, "-e"]
+            given = expression + "\n"
         else:
-            command, given = [str(programs.folder / "rabbitmqctl"), "--quiet", "eval", expression], None
+            command = [str(programs.folder / "rabbitmqctl"), "--quiet", "eval", expression]
+            given = None
         for _ in range(_CONNECTING_TRIES):
             done = subprocess.run(  # noqa: S603 - the command is ours, no shell is involved
                 command,

@@ -135,7 +135,9 @@ def _about_password(visit: Visit, enrolment: store.Enrolment | None) -> Iterator
     if enrolment is None:
         yield Notice(Cause.NOT_ENROLLED, Step.ENROL)
         return
-    now, is_erased, until = visit.now, enrolment.erased_at is not None, enrolment.password_reset_until
+    now = visit.now
+    is_erased = enrolment.erased_at is not None
+    until = enrolment.password_reset_until
     if may_enrol_again(password_reset_until=until, now=now):
         cause, step = (
             (Cause.RESET_AFTER_ERASURE, Step.ENROL) if is_erased else (Cause.RESET_OPEN, Step.SET_PASSWORD)
@@ -172,7 +174,8 @@ def _about_payouts(visit: Visit, usable: Sequence[Mapping[str, Any]]) -> Iterato
     rows = store.find_unpaid_payouts(visit.connection, visit.link)
     notices: dict[tuple[object, object], Notice] = {}
     for row, payout in zip(rows, describe_payouts(visit, rows), strict=True):
-        state, currency = payout["state"], payout["currency"]
+        state = payout["state"]
+        currency = payout["currency"]
         values = {name: payout[name] for name in ("id", "amount", "currency", "digits", "until")}
         if state in _OF_WAITING_PAYOUTS:
             notices.setdefault((currency, state), Notice(_OF_WAITING_PAYOUTS[state], Step.PAYOUT, values))
@@ -184,7 +187,8 @@ def _about_payouts(visit: Visit, usable: Sequence[Mapping[str, Any]]) -> Iterato
 def _about_undone(
     payout: Document, row: RowMapping, values: Document, usable: Sequence[Mapping[str, Any]]
 ) -> Notice:
-    cause, problem = _OF_UNDONE_PAYOUTS[payout["state"]], payout["bank_problem"]
+    cause = _OF_UNDONE_PAYOUTS[payout["state"]]
+    problem = payout["bank_problem"]
     if cause is Cause.PAYOUT_REJECTED:
         return Notice(cause, Step.PAYOUT, values)
     step = _STEPS_AFTER_FAILURE.get(problem, Step.ADD_ACCOUNT)
@@ -217,7 +221,8 @@ def _about_balances(visit: Visit) -> Iterator[Notice]:
 
 def _about_schedules(visit: Visit) -> Iterator[Notice]:
     for schedule in describe_schedules(visit):
-        reason, values = schedule["end_reason"], {"currency": schedule["currency"]}
+        reason = schedule["end_reason"]
+        values = {"currency": schedule["currency"]}
         if schedule["waits_for"] in _OF_RUN_WAITS:
             yield Notice(_OF_RUN_WAITS[schedule["waits_for"]], Step.WITHDRAW, values)
         elif reason in {None, ScheduleEnd.CANCELLED, ScheduleEnd.REPLACED, ScheduleEnd.SELLER_ERASED}:

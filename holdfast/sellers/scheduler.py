@@ -38,7 +38,9 @@ def run_scheduler(
     engine: Engine, publisher: Publisher, key: Ed25519PrivateKey, stopping: threading.Event
 ) -> None:
     """Send due runs until the process stops. A failed round changes nothing, and the next repeats it."""
-    planner, public_key, pause_seconds = Planner(), key.public_key().public_bytes_raw(), _PAUSE_SECONDS
+    planner = Planner()
+    public_key = key.public_key().public_bytes_raw()
+    pause_seconds = _PAUSE_SECONDS
     while not stopping.wait(pause_seconds):
         has_succeeded = False
         try:

@@ -127,7 +127,8 @@ def find_holds(
 
 
 def _select_withdrawals(link: LiveLink) -> Select[Any]:
-    w, d = withdrawals.c, destinations.c
+    w = withdrawals.c
+    d = destinations.c
     same_account = and_(
         d.shop_id == w.shop_id, d.seller_id == w.seller_id, d.destination_id == w.destination_id
     )
@@ -153,7 +154,8 @@ def find_withdrawal(connection: Connection, link: LiveLink, withdrawal_id: str) 
 
 def find_previous_payout(connection: Connection, link: LiveLink, payout: RowMapping) -> RowMapping | None:
     """Return the last payout before this one, in its currency, whose money did not come back."""
-    w, t = withdrawals.c, transfers.c
+    w = withdrawals.c
+    t = transfers.c
     came_back = select(t.payout_id).where(t.payout_id == w.payout_id, t.state.in_(_UNDONE)).exists()
     query = _select_withdrawals(link).where(
         w.currency == payout["currency"],
@@ -170,7 +172,8 @@ def find_unpaid_payouts(connection: Connection, link: LiveLink) -> Sequence[RowM
 
     One that came back, at `undone_at`, is left out once the seller has withdrawn that currency again.
     """
-    w, t = withdrawals.c, transfers.c
+    w = withdrawals.c
+    t = transfers.c
     undone_at = case(
         (w.state == WithdrawalState.REJECTED.value, w.decided_at), (t.state.in_(_UNDONE), t.ended_at)
     )
@@ -192,7 +195,8 @@ def find_unpaid_payouts(connection: Connection, link: LiveLink) -> Sequence[RowM
 
 def find_last_paid_account(connection: Connection, link: LiveLink, currency: str) -> str | None:
     """Return the destination of the latest payout in a currency that the bank made and did not return."""
-    w, t = withdrawals.c, transfers.c
+    w = withdrawals.c
+    t = transfers.c
     query = (
         select(w.destination_id)
         .join(transfers, t.payout_id == w.payout_id)

@@ -132,7 +132,8 @@ class Visit:
 
 def show_overview(visit: Visit) -> Response:
     """Show who the seller is, and all that the forms need."""
-    link, enrolment = visit.link, store.find_enrolment(visit.connection, visit.link)
+    link = visit.link
+    enrolment = store.find_enrolment(visit.connection, visit.link)
     keys = find_own_public_keys(visit.connection)["keys"]
     return json_response(
         {
@@ -168,8 +169,10 @@ def _describe_held(visit: Visit, balance: Document) -> Document:
 
 
 def _describe_password(visit: Visit, enrolment: store.Enrolment) -> Document:
-    now, request = visit.now, find_latest(visit.connection, visit.link.shop_id, visit.link.seller_id)
-    for_good, failures = enrolment.locked_by_failures, enrolment.failed_attempts
+    now = visit.now
+    request = find_latest(visit.connection, visit.link.shop_id, visit.link.seller_id)
+    for_good = enrolment.locked_by_failures
+    failures = enrolment.failed_attempts
     locked = is_locked(locked_until=enrolment.locked_until, locked_by_failures=for_good, now=now)
     is_reset = may_enrol_again(password_reset_until=enrolment.password_reset_until, now=now)
     return {
@@ -212,7 +215,8 @@ def _describe_accounts(visit: Visit, enrolment: store.Enrolment) -> Iterator[Doc
 
 
 def describe_balances(visit: Visit) -> Iterator[Document]:
-    shop, seller = visit.link.shop_id, visit.link.seller_id
+    shop = visit.link.shop_id
+    seller = visit.link.seller_id
     balances = {
         SellerCurrency(shop, seller, one.currency): one
         for one in read_seller_balances(visit.connection, shop, {seller})

@@ -136,13 +136,15 @@ def export_heads(folder: Path, find_above: Callable[[SignedHead | None], Sequenc
         fcntl.flock(file, fcntl.LOCK_EX)
         # A process may have died mid-line; keep only lines that end in a newline.
         end = _line_start(file, file.seek(0, os.SEEK_END))
-        last, count = _last_head(file, end), 0
+        last = _last_head(file, end)
+        count = 0
         while heads := find_above(last):
             file.truncate(end)
             end += file.write("".join(write_line(signed) + "\n" for signed in heads).encode("utf-8"))
             file.flush()
             os.fsync(file.fileno())
-            last, count = heads[-1], count + len(heads)
+            last = heads[-1]
+            count = count + len(heads)
         return count
 
 

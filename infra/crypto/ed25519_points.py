@@ -42,7 +42,8 @@ def check_public_key(raw: bytes) -> None:
 def _decode(raw: bytes) -> _Point:
     """Decode a point as in RFC 8032, section 5.1.3, but reject y ≥ p."""
     number = int.from_bytes(raw, "little")
-    y, x_is_odd = number & _Y_MASK, number >> 255
+    y = number & _Y_MASK
+    x_is_odd = number >> 255
     if y >= _P:
         raise BadPublicKey("the key is not in its canonical encoding")
     x_squared = (y * y - 1) * pow(_D * y * y + 1, -1, _P) % _P

@@ -80,7 +80,8 @@ class Vault:
         envelope = bytes(envelope)
         if len(envelope) < _HEAD_BYTES + _TAG_BYTES or not envelope.startswith(_VERSION):
             raise DecryptionFailed("not a ciphertext of this vault")
-        prefix, nonce = envelope[:_PREFIX_BYTES], envelope[_PREFIX_BYTES:_HEAD_BYTES]
+        prefix = envelope[:_PREFIX_BYTES]
+        nonce = envelope[_PREFIX_BYTES:_HEAD_BYTES]
         cipher = self._ciphers.get(prefix[len(_VERSION) :])
         if cipher is None:
             raise DecryptionFailed(

@@ -48,7 +48,9 @@ class SignatureRefused(Exception):
 
     def __init__(self, reason: QuarantineReason, detail: str, *, signed: bool = False) -> None:
         super().__init__(f"{reason}: {detail}")
-        self.reason, self.detail, self.signed = reason, detail, signed
+        self.reason = reason
+        self.detail = detail
+        self.signed = signed
 
 
 class Scheme(StrEnum):

@@ -34,7 +34,8 @@ from schemas.order_paid import OrderPaid
 from schemas.reasons import QuarantineReason
 
 # Attribute access on a model class is slow, so read these once.
-_ORDER_PAID, _OF_ORDERS = OrderPaid.TYPE, OrderPaid.signing_scopes()
+_ORDER_PAID = OrderPaid.TYPE
+_OF_ORDERS = OrderPaid.signing_scopes()
 
 # As many senders as the key cache holds; only a valid signature adds an entry.
 _MAX_LAST_KEYS = 10_000

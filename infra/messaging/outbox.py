@@ -119,7 +119,8 @@ def group_events(events: Iterable[StoredEvent]) -> Iterator[EventsRow]:
                 len(chunk) == MAX_EVENTS_PER_MESSAGE or size + event_size > MAX_DATA_BYTES_PER_MESSAGE
             ):
                 yield EventsRow(shop_id, type_, tuple(chunk))
-                chunk, size = [], 0
+                chunk = []
+                size = 0
             chunk.append(event)
             size += event_size
         yield EventsRow(shop_id, type_, tuple(chunk))

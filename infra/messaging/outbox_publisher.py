@@ -194,10 +194,12 @@ def compose_events(
         for event in row.events
     ]
     if len(events) == 1:
-        message_id, content_type = str(events[0].id), SINGLE_CONTENT_TYPE
+        message_id = str(events[0].id)
+        content_type = SINGLE_CONTENT_TYPE
         body = encode_event(events[0])
     else:
-        message_id, content_type = str(uuid4()), BATCH_CONTENT_TYPE
+        message_id = str(uuid4())
+        content_type = BATCH_CONTENT_TYPE
         body = encode_batch(events)
     return Outgoing(
         exchange=EVENTS_EXCHANGE,

@@ -44,7 +44,8 @@ class _Line(Struct, frozen=True, gc=False, omit_defaults=True):
     sha256: str = ""
 
 
-_encode, _decode = Encoder().encode, Decoder(_Line).decode
+_encode = Encoder().encode
+_decode = Decoder(_Line).decode
 
 
 def write_signed_messages(

@@ -116,7 +116,9 @@ def _header(oid: int, size: int, *, nulls: bool) -> bytes:
     return _ARRAY_HEADER.pack(1, nulls, oid, size, 1) if size else struct.pack(">iiI", 0, 0, oid)
 
 
-_UUID_OID, _BYTEA_OID, _JSON_OID = _info("uuid").oid, _info("bytea").oid, _info("json").oid
+_UUID_OID = _info("uuid").oid
+_BYTEA_OID = _info("bytea").oid
+_JSON_OID = _info("json").oid
 
 
 def text_array(values: Sequence[str | None]) -> str:

@@ -174,7 +174,8 @@ def _insert_new(
 @lru_cache(maxsize=256)
 def _join(inserts: tuple[str, ...], last: str, returning: str) -> TextClause:
     # PostgreSQL runs the parts of a WITH in any order, unless each reads the result of the one before.
-    parts, after = [], ""
+    parts = []
+    after = ""
     for number, insert in enumerate(inserts):
         parts.append(f"written_{number} AS ({insert}{after} RETURNING 1)")
         after = f" WHERE (SELECT count(*) FROM written_{number}) >= 0"

@@ -112,11 +112,13 @@ class BoundedConnection(psycopg.Connection[Any]):
     def beginning(self) -> Iterator[str]:
         """Yield the BEGIN that psycopg would send, for the caller to send within the ping's deadline."""
         usual_seconds = self.answer_seconds
-        self._caller_begins, self.answer_seconds = True, PING_SECONDS
+        self._caller_begins = True
+        self.answer_seconds = PING_SECONDS
         try:
             yield self._get_tx_start_command().decode()
         finally:
-            self._caller_begins, self.answer_seconds = False, usual_seconds
+            self._caller_begins = False
+            self.answer_seconds = usual_seconds
 
     def _start_query(self) -> PQGen[None]:
         if not self._caller_begins:

@@ -107,7 +107,8 @@ class DatabaseClock:
         It is the later of this machine's time and the time extrapolated since the two clocks last agreed,
         plus the allowed skew.
         """
-        confirmed, agreed = self._own(), self._agreed
+        confirmed = self._own()
+        agreed = self._agreed
         if agreed is not None:
             confirmed = max(confirmed, agreed.own + self._monotonic() - agreed.monotonic)
         return datetime.fromtimestamp(confirmed, UTC) + timedelta(seconds=self._max_offset_seconds)

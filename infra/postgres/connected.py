@@ -83,10 +83,8 @@ def find_process_sessions(connection: Connection, processes: Collection[str]) ->
         if own or (not named and schema in row.readable):
             # A pooler that does not reset its sessions leaves the locks of earlier clients.
             revision = f"{REVISION_LOCKS.index(min(own)):04d}" if own else None
-            process, is_ambiguous = (
-                row.application_name.removeprefix(_PREFIX),
-                not own and len(row.readable) > 1,
-            )
+            process = row.application_name.removeprefix(_PREFIX)
+            is_ambiguous = not own and len(row.readable) > 1
             found.append(ProcessSession(row.pid, process, row.usename, row.address, revision, is_ambiguous))
     return found
 

@@ -128,7 +128,8 @@ def read_now(connection: Connection) -> datetime:
 def _wait_shortly(driver: BoundedConnection | None, _record: object) -> None:
     """Shorten a pooled connection's deadline, so that the ping before its next use fails fast."""
     if driver is not None:
-        driver.answer_seconds, driver.patient = PING_SECONDS, False
+        driver.answer_seconds = PING_SECONDS
+        driver.patient = False
 
 
 def _end_sessions(context: ExceptionContext) -> None:

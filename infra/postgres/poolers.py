@@ -79,5 +79,6 @@ def _ask(witness: psycopg.Connection) -> Backend | None:
         pass
     if result is None or result.status != ExecStatus.TUPLES_OK:
         raise psycopg.OperationalError(pgconn.error_message.decode(errors="replace"))
-    pid, started_us = result.get_value(0, 0), result.get_value(0, 1)
+    pid = result.get_value(0, 0)
+    started_us = result.get_value(0, 1)
     return int(pid or b"0"), int(started_us or b"0")

@@ -28,5 +28,6 @@ def keep_prepared_statements(engine: Engine) -> None:
 def _configure(driver: BoundedConnection, _record: object) -> None:
     # Behind a pooler nothing is prepared.
     if driver.prepare_threshold is not None:
-        driver.prepare_threshold, driver.prepared_max = _RUNS_UNPREPARED, _MOST_STATEMENTS
+        driver.prepare_threshold = _RUNS_UNPREPARED
+        driver.prepared_max = _MOST_STATEMENTS
         driver.keeps_prepared = True

@@ -78,12 +78,14 @@ def _original_name(connection: Connection, schema: str) -> str:
 
 def misplaced_schema(connection: Connection) -> str | None:
     """Return an error message if this installation's tables are in a schema that has been renamed."""
-    schema, found = schema_of(connection), find_installations(connection)
+    schema = schema_of(connection)
+    found = find_installations(connection)
     suspects = found if schema == PUBLIC_SCHEMA and schema not in found else [schema]
     renamed = next((name for name in suspects if found.get(name)), None)
     if renamed is None:
         return None
-    original, place = _original_name(connection, renamed), f"Holdfast's tables are in the schema `{renamed}`"
+    original = _original_name(connection, renamed)
+    place = f"Holdfast's tables are in the schema `{renamed}`"
     if original == renamed:
         return f"{place}, but `{connector_schema(renamed)}` is missing: restore it, or rename it back"
     cause = f"{place}, but their functions and roles use its original name, `{original}`: rename it back"
@@ -96,7 +98,8 @@ def misplaced_schema(connection: Connection) -> str | None:
 
 
 def _missing_schema(connection: Connection) -> str:
-    schema, found = schema_of(connection), find_installations(connection)
+    schema = schema_of(connection)
+    found = find_installations(connection)
     if schema in found and not connection.execute(text("SELECT current_schema()")).scalar_one():
         return (
             f"this login may not use the schema `{schema}`: check HOLDFAST_DATABASE_SCHEMA, and that the"
@@ -182,7 +185,8 @@ def find_oldest_code(connection: Connection) -> str | None:
 
 def exclusion_problem(connection: Connection) -> str | None:
     """Return an error message if a newer release has locked this code out; waiting never cures that."""
-    known, oldest_code = {script.revision for script in _scripts()}, find_oldest_code(connection)
+    known = {script.revision for script in _scripts()}
+    oldest_code = find_oldest_code(connection)
     if oldest_code is None or oldest_code in known:
         return None
     current = current_revision(connection)

@@ -196,14 +196,16 @@ class BatchRunner:
             )
             return
         if blocked is not None:
-            batch.remaining, batch.blocked = remaining, blocked
+            batch.remaining = remaining
+            batch.blocked = blocked
             batch.wait_until = time.monotonic() + _back_off_seconds(batch.rounds)
             batch.rounds += 1
 
     def _process(self, handle: BatchHandler, batch: Batch, remaining: _Remaining) -> PublishBlocked | None:
         """Process as much as possible; return the rejected publish that blocks the rest, if any."""
         blocked: PublishBlocked | None = None
-        groups, remaining.to_try = deque(remaining.to_try), []
+        groups = deque(remaining.to_try)
+        remaining.to_try = []
         postponed: list[_Failed] = []
         patient = True
         with ExitStack() as leaving:
@@ -350,7 +352,8 @@ class BatchRunner:
         return None
 
     def _retry_or_dead_letter(self, delivery: Delivery, failed: _Failed) -> Outgoing:
-        error, failure = failed.error, failed.failure
+        error = failed.error
+        failure = failed.failure
         if failure is Failure.UNAVAILABLE:
             MESSAGES.labels(delivery.queue_name, _RETRIED).inc()
             return retry_message(delivery, delay_ms=_spread_ms(POSTPONED_SECONDS * 1000), counted=False)

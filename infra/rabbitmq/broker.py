@@ -157,7 +157,8 @@ class HoldfastBroker(Broker):
 
     def _declare(self, queue_name: str, actor_name: str, handle: BatchHandler) -> None:
         begin_at_zero(MESSAGES, (queue_name,), BECOMES)
-        seconds, messages = BATCH_SECONDS.labels(actor_name), BATCH_MESSAGES.labels(actor_name)
+        seconds = BATCH_SECONDS.labels(actor_name)
+        messages = BATCH_MESSAGES.labels(actor_name)
 
         def run(batch: Batch) -> None:
             began = time.perf_counter()

@@ -55,7 +55,8 @@ MAX_RECONNECT_SECONDS = 10.0
 # A batch is one transaction, and a message may name hundreds of orders or holds, so bytes are limited too.
 # The limits fit about 2,000 full orders, or 4,000 named in commands: enough to amortize the cost of a
 # transaction, and few enough to keep it short.
-EVENT_BATCH_BYTES, COMMAND_BATCH_BYTES = 1536 << 10, 160 << 10
+EVENT_BATCH_BYTES = 1536 << 10
+COMMAND_BATCH_BYTES = 160 << 10
 # About 2,000 holds named in commands: the work that a new order may have to wait for during a burst.
 SHORT_BATCH_BYTES = 80 << 10
 # A batch's fixed cost equals that of several hundred orders, so one large batch is faster than two small
@@ -280,7 +281,8 @@ class QueueConsumer(Consumer):
             self._has_lost_leader = False
         code = error.reply_code if isinstance(error, pika.exceptions.ChannelClosedByBroker) else None
         # Log once per state change, not once per attempt.
-        is_new, self._reply_code = code != self._reply_code, code or self._reply_code
+        is_new = code != self._reply_code
+        self._reply_code = code or self._reply_code
         if code == NOT_FOUND:
             # The broker came back empty. Wait: only the topology declares queues.
             if is_new:
@@ -305,7 +307,8 @@ class QueueConsumer(Consumer):
         self._connect_at = time.monotonic() + pause
 
     def _drop_session(self) -> None:
-        session, self._session = self._session, None
+        session = self._session
+        self._session = None
         self._buffers.clear()
         self._wait.forget()
         if session is not None:
@@ -426,7 +429,9 @@ class QueueConsumer(Consumer):
         """
         buffered = waiting.buffered
         taken: list[Buffered] = []
-        size, most, most_bytes = 0, self._batch_bound, self._batch_bytes
+        size = 0
+        most = self._batch_bound
+        most_bytes = self._batch_bytes
         while buffered:
             delivery = buffered[0].delivery
             if delivery.redelivered:
@@ -504,7 +509,8 @@ class QueueWait:
 
     def _report(self, waits_for: tuple[str, str] | None) -> None:
         """Update the metric and log once per state change."""
-        before, self._waits_for = self._waits_for, waits_for
+        before = self._waits_for
+        self._waits_for = waits_for
         if waits_for == before:
             return
         if before is not None:

@@ -35,7 +35,8 @@ _SHOP_QUEUE = re.compile(r"events\.([a-z0-9-]{1,64})")
 PRUNE = "`holdfast topology prune` deletes it"
 _OLD_LANE = re.compile(r"delay\.(rung\.)?[0-9]+")
 # Erlang's default `net_ticktime`, and the one that docs/operate/rabbitmq.md recommends.
-_DEFAULT_TICKTIME, _SHORT_TICKTIME = 60, 15
+_DEFAULT_TICKTIME = 60
+_SHORT_TICKTIME = 15
 # On 4.x both are part of every broker; on 3.10 an upgraded cluster may lack them.
 _NEEDED_FLAGS = {
     "quorum_queue": "there are no replicated queues without it",

@@ -65,7 +65,8 @@ class MarksInMemory:
             [outcome] = self._publisher.publish([ping], timeout_s=_PING_SECONDS, counted=False)
             if outcome is PublishOutcome.UNKNOWN:
                 raise MarksUnavailable("the broker does not answer")
-        unread, self._unread = self._unread, []
+        unread = self._unread
+        self._unread = []
         return unread
 
     def write(self, body: bytes) -> None:
@@ -99,7 +100,8 @@ class MarkStream:
         except CONNECTION_ERRORS as error:
             self.close()
             raise MarksUnavailable(_describe(error)) from error
-        delivered, self._delivered = self._delivered, []
+        delivered = self._delivered
+        self._delivered = []
         return [body for type_, body in delivered if type_ != _LOOK]
 
     def write(self, body: bytes) -> None:
@@ -117,7 +119,9 @@ class MarkStream:
             raise MarksUnavailable(_describe(error)) from error
 
     def close(self) -> None:
-        connection, self._connection, self._channel = self._connection, None, None
+        connection = self._connection
+        self._connection = None
+        self._channel = None
         self._delivered = []
         if connection is not None and connection.is_open:
             with suppress(*CONNECTION_ERRORS), time_limit(connection, _ANSWER_SECONDS):

@@ -253,10 +253,12 @@ def route_of(exchange: str, routing_key: str) -> tuple[str, str]:
 def _as_first_delivered(delivery: Delivery, own: dict[str, object]) -> Delivery:
     """Restore a retried delivery's original route and headers, keeping its attempt count."""
     counted = own.pop(ATTEMPT_HEADER, 0)
-    exchange, routing_key = own.pop(FIRST_EXCHANGE_HEADER, None), own.pop(FIRST_ROUTING_KEY_HEADER, None)
+    exchange = own.pop(FIRST_EXCHANGE_HEADER, None)
+    routing_key = own.pop(FIRST_ROUTING_KEY_HEADER, None)
     user_id = own.pop(USER_HEADER, None)
     if not (isinstance(exchange, str) and isinstance(routing_key, str)):
-        exchange, routing_key = delivery.exchange, delivery.routing_key
+        exchange = delivery.exchange
+        routing_key = delivery.routing_key
     return structs.replace(
         _with(delivery, kept_headers(own)),
         exchange=exchange,

@@ -33,7 +33,8 @@ def prune(connection_url: str, held: Holdings, wanted: Topology) -> Pruned:
     lanes = {lane for lane in messages if PERIOD_LANE.fullmatch(lane)}
     # An interrupted declaration may have left an exchange without its queue.
     lanes |= {lane for exchange in exchanges if (lane := lane_of_exchange(exchange)) is not None}
-    deleted, waiting = [], []
+    deleted = []
+    waiting = []
     with connect(connection_url, name="topology") as connection:
         channel = connection.channel()
         for lane in sorted(lanes - named):

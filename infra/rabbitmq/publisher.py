@@ -144,14 +144,16 @@ class Publisher:
         """Close the connection; what is unconfirmed becomes UNKNOWN. Safe to call twice."""
         with self._lock:
             self._closing.set()
-            thread, session = self._thread, self._session
+            thread = self._thread
+            session = self._session
         if session is not None:
             session.wake()
         if thread is not None and thread is not threading.current_thread():
             thread.join(CLOSE_SECONDS)
 
     def _run(self) -> None:
-        outage, failures = Outage("broker"), 0
+        outage = Outage("broker")
+        failures = 0
         while not self._closing.is_set():
             session = _PublishingSession(
                 self._parameters,

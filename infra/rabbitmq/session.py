@@ -108,8 +108,11 @@ class TagTracker:
 
     def acks(self, *, patient: bool) -> list[Ack]:
         """Return the acks to send; with `patient`, hold back tags that a `multiple` ack cannot cover."""
-        finished, acknowledged = self._finished, self._acknowledged
-        tag, last, count = self._lowest_unfinished, 0, 0
+        finished = self._finished
+        acknowledged = self._acknowledged
+        tag = self._lowest_unfinished
+        last = 0
+        count = 0
         while True:
             if tag in finished:
                 finished.discard(tag)
@@ -367,7 +370,8 @@ class Session:
         now = time.monotonic()
         # Deliveries come from the leader too, and a consumer that holds some must be awaited in any case.
         if self._has_news or self._stopped or not self._tracker.is_finished_through(self._last_tag):
-            self._heard_at, self._has_news = now, False
+            self._heard_at = now
+            self._has_news = False
         is_silent = now - self._heard_at > (RENEW_SECONDS if self._lease else IDLE_POLL_SECONDS)
         if self._asked_at is None:
             if is_silent and self._channel.is_open:
@@ -446,7 +450,8 @@ class Session:
         self._lose(reason)
 
     def _on_answer(self, _frame: object = None) -> None:
-        self._asked_at, self._has_news = None, True
+        self._asked_at = None
+        self._has_news = True
 
     def _on_polled(
         self, channel: Channel, method: Basic.GetOk, properties: pika.BasicProperties, body: bytes
@@ -492,7 +497,8 @@ class Session:
             self._subscribe(self._prefetch)
 
     def _unsubscribe(self, then: Callable[[], None] | None = None) -> None:
-        consumer_tag, self._consumer_tag = self._consumer_tag, None
+        consumer_tag = self._consumer_tag
+        self._consumer_tag = None
         if consumer_tag is not None:
             self._channel.basic_cancel(consumer_tag, callback=(lambda _frame: then()) if then else None)
 
@@ -503,8 +509,10 @@ class Session:
         properties: pika.BasicProperties,
         body: bytes,
     ) -> None:
-        tag, headers = method.delivery_tag, properties.headers or {}
-        self._last_tag, self._has_news = tag, True
+        tag = method.delivery_tag
+        headers = properties.headers or {}
+        self._last_tag = tag
+        self._has_news = True
         # On a first delivery the count header comes from the sender and is not trusted.
         is_suspect = method.redelivered and delivery_count(headers) >= SUSPECT_DELIVERY_COUNT
         self._widen = self._careful and not is_suspect

@@ -205,7 +205,8 @@ def topology(
     exchanges: list[Exchange] = []
     queues: list[Queue] = []
     bindings: list[Binding] = []
-    outside, marks = _outside(kept if streams else None), _marks(streams=streams)
+    outside = _outside(kept if streams else None)
+    marks = _marks(streams=streams)
     for part in (outside, _work(), marks, _ladder(), _periods(day_seconds)):
         exchanges += part.exchanges
         queues += part.queues

@@ -67,7 +67,8 @@ def verify_broker(
             tuple(findings), (_NOT_OVER_AMQP if streams else f"feature flags, {_NOT_OVER_AMQP}", *skipped)
         )
     with ManagementApi(management_url, broker_url) as api:
-        held, rights = api.read(), api.rights()
+        held = api.read()
+        rights = api.rights()
     # The API covers the objects that this user may not compare over AMQP.
     findings = [
         finding

@@ -67,7 +67,9 @@ class ReplayEvents(PagedCommand):
 
 
 def _publish(session: Session, span: Span) -> int:
-    engine, settings, published = session.engine, session.settings, 0
+    engine = session.engine
+    settings = session.settings
+    published = 0
     # Shops check a signature's age, and this machine's clock may be wrong.
     clock = DatabaseClock(engine, max_offset_seconds=settings.clock_max_offset_seconds)
     keys = KeyStore(engine, session.vault, cache_seconds=settings.key_cache_seconds)

@@ -37,7 +37,8 @@ def count_events(connection: Connection, span: Span) -> int:
 
 def read_pages(engine: Engine, span: Span, *, size: int) -> Iterator[list[StoredEvent]]:
     """Read the shop's events in the time range, oldest first, with one short transaction per page."""
-    at, after = span.since, _FIRST_ID
+    at = span.since
+    after = _FIRST_ID
     while True:
         with engine.connect() as connection:
             page = [
@@ -55,4 +56,5 @@ def read_pages(engine: Engine, span: Span, *, size: int) -> Iterator[list[Stored
         if not page:
             return
         yield page
-        at, after = page[-1].occurred_at, page[-1].event_id
+        at = page[-1].occurred_at
+        after = page[-1].event_id

@@ -60,7 +60,8 @@ def _run(runner: Runner) -> None:
 
 
 def _read_on(runner: Runner, engine: Engine, snapshot: Snapshot, settings: Settings) -> None:
-    outage, has_read = Outage("database"), False
+    outage = Outage("database")
+    has_read = False
     overdue_after = Overdue(
         settings.end_unknown_after_seconds, settings.dispute_alarm_seconds, [*REQUIRED_PROCESSES]
     )

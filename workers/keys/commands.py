@@ -57,7 +57,8 @@ class RotateKeys(Command):
     def execute(self, context: Context) -> Result:
         hours = self.overlap_hours
         seconds = context.settings.signature_max_age_seconds if hours is None else hours * _HOUR_SECONDS
-        data, lines = {}, []
+        data = {}
+        lines = []
         for use in sorted(set(self.use or KeyUse)):
             rotated = rotate_own_key(context.connection, context.session.vault, use, overlap_seconds=seconds)
             old = {"old": rotated.old_kids, "old_good_until": rotated.old_good_until}

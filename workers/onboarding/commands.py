@@ -178,7 +178,8 @@ class OnboardShop(AddShop):
         lock_ownership(context.connection)
         if is_shop(context.connection, self.shop):
             raise already_registered(self.shop)
-        terms, key = super().execute(context), self._key().execute(context)
+        terms = super().execute(context)
+        key = self._key().execute(context)
         delivery = [part.execute(context) for part in self._delivery()]
         results = (terms, key, *delivery)
         return Result(

@@ -19,7 +19,8 @@ AWAITED_QUEUES: Final = tuple(
 # The queues of the events that the seller page's key may sign.
 AGENT_QUEUES: Final = tuple(sorted({model.HANDLING.queue for model in INBOUND.values() if model.AGENT}))
 
-_SHORTEST_PAUSE, _LONGEST_PAUSE = timedelta(seconds=1), timedelta(seconds=60)
+_SHORTEST_PAUSE = timedelta(seconds=1)
+_LONGEST_PAUSE = timedelta(seconds=60)
 
 
 def order_subject(shop_id: str, order_id: str) -> str:

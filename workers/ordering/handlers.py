@@ -37,7 +37,8 @@ class CommandDeferrer:
     """
 
     def __init__(self, work: UnitOfWork, subjects: Collection[str], *, awaits: Sequence[str]) -> None:
-        self._work, self._awaits = work, awaits
+        self._work = work
+        self._awaits = awaits
         self._processed_until = work.processed_until(awaits)
         self._pending = store.find_pending_subjects(work.connection, subjects)
 
@@ -100,7 +101,9 @@ class EventDeferrer:
         awaits: str,
         awaits_replay: bool = True,
     ) -> None:
-        self._work, self._subjects, self._awaits = work, subjects, awaits
+        self._work = work
+        self._subjects = subjects
+        self._awaits = awaits
         self._is_replaying = awaits_replay and is_replay_open(work.connection)
         self._processed_until = work.processed_until([awaits])
         self._pending = store.find_pending_subjects(work.connection, set(subjects.values()))
@@ -115,7 +118,8 @@ class EventDeferrer:
             unknown: events that refer to nothing known; deferred while an earlier event may create it.
             unfinished: events whose earlier event has arrived, but whose effects are not all booked.
         """
-        work, candidates = self._work, [*unknown, *unfinished]
+        work = self._work
+        candidates = [*unknown, *unfinished]
         if not candidates:
             return []
         keys = {event.key for event in candidates}
@@ -216,7 +220,8 @@ def _pending_event(
     awaits: str | None = None,
     has_failed: bool = False,
 ) -> store.PendingEvent:
-    type_, subjects = event.envelope.type, find_subjects(connection, event)
+    type_ = event.envelope.type
+    subjects = find_subjects(connection, event)
     signature = event.message.signature if event.message else ""
     return store.PendingEvent(
         event.key, type_, QUEUE_OF_EVENT[type_], signature, subjects, arrived_after, awaits, has_failed

@@ -32,8 +32,10 @@ _PREFETCH = 128
 
 def declare_actors(process: WorkerProcess) -> None:
     requests = requests_by_purpose(process.vault, cooling_off_seconds=process.settings.cooling_off)
-    transfer_tools, password_tools = build_transfer_tools(process), build_password_tools(process, requests)
-    transactions, opener = process.transactions, process.keys.opener
+    transfer_tools = build_transfer_tools(process)
+    password_tools = build_password_tools(process, requests)
+    transactions = process.transactions
+    opener = process.keys.opener
     process.declare(receive_withdrawals, transactions, opener=opener)
     process.declare(receive_seller_events, transactions, opener=opener, vault=process.vault)
     process.declare(check_passwords, transactions, tools=password_tools)

@@ -92,7 +92,8 @@ class _OnRecords(PagedCommand):
 
     def _each_page(self, session: Session, handle: Callable[[Context, Sequence[Record]], bool]) -> None:
         """Pass the selected records to `handle`, a locked page per transaction, until it returns False."""
-        selection, after = self._selection(session), None
+        selection = self._selection(session)
+        after = None
         while True:
             with session.transaction() as context:
                 records = store.lock_open(context.connection, selection, after=after, limit=_PAGE)
@@ -122,7 +123,8 @@ class ReplayMessages(_OnRecords):
     )
 
     def _close_selected(self, session: Session) -> Result:
-        done, left = 0, 0
+        done = 0
+        left = 0
         problems: set[str] = set()
 
         def replay(context: Context, records: Sequence[Record]) -> bool:

@@ -56,7 +56,8 @@ def replayed_message(record: Record) -> Outgoing:
 
 
 def _to_original_destination(record: Record) -> Outgoing:
-    target, headers = target_of(record.routing_key), record.headers
+    target = target_of(record.routing_key)
+    headers = record.headers
     while target == ORPHANS_QUEUE and FIRST_ROUTING_KEY_HEADER in headers:
         target = target_of(str(headers[FIRST_ROUTING_KEY_HEADER]))
         headers = kept_headers(_without(headers, *_OF_A_RETRY))

@@ -16,7 +16,8 @@ _GATHER_SECONDS = 0.2
 
 
 def declare_actors(process: WorkerProcess) -> None:
-    settings, stopping = process.settings, process.broker.stopping
+    settings = process.settings
+    stopping = process.broker.stopping
     reading = process.engine
     if settings.query_database_url is not None:
         elsewhere = settings.model_copy(update={"database_url": settings.query_database_url})

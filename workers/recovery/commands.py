@@ -374,7 +374,8 @@ class ImportRefund(_ImportTransfer):
 
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)
-        transfer, parts = self._at_bank, self._parts_minor
+        transfer = self._at_bank
+        parts = self._parts_minor
         fees = refunds.read_fees(self.fees, transfer.currency)
         lost = refunds.LostRefund(
             self.shop, self.refund, self.order, parts, transfer.amount_minor, transfer.currency, fees

@@ -155,7 +155,8 @@ class HighWater:
             last = self._received[-1] if self._received else find_newest(connection)
             gaps = [self.gap, last.gap, Gap(last.at, now + RECOVERY)] if last else []
             self.gap = _span_unprocessed(connection, gaps) or NO_GAP
-            self._connections, self._connected_at = self._stream.connections, now
+            self._connections = self._stream.connections
+            self._connected_at = now
         for mark in self._unchecked:
             # Another relay was connected already, so the broker has not restarted since its gap.
             if self.gap and mark.gap and mark.at >= self._connected_at and mark.gap.until < self.gap.until:

@@ -26,7 +26,8 @@ class Gap:
 
     def __str__(self) -> str:
         # Rounded outwards to whole seconds.
-        since, until = self.since.astimezone(UTC), self.until.astimezone(UTC) + timedelta(seconds=1)
+        since = self.since.astimezone(UTC)
+        until = self.until.astimezone(UTC) + timedelta(seconds=1)
         return f"from {since:%Y-%m-%d %H:%M:%S} to {until:%Y-%m-%d %H:%M:%S} UTC"
 
     @property

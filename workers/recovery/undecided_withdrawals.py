@@ -48,7 +48,8 @@ def review_undecided(engine: Engine, bank: Bank) -> None:
         return
     with engine.connect() as connection:
         # In this order: once the replay has ended, every lost withdrawal is booked.
-        recovery, now = find_recovery(connection), read_now(connection)
+        recovery = find_recovery(connection)
+        now = read_now(connection)
         undecided = store.find_undecided(connection)
     if recovery.is_unchecked:
         return
@@ -66,7 +67,10 @@ class _Review:
     """One pass over the withdrawals. No transaction is open while it calls the bank."""
 
     def __init__(self, engine: Engine, bank: Bank, recovery: Recovery, now: datetime) -> None:
-        self._engine, self._bank, self._recovery, self._now = engine, bank, recovery, now
+        self._engine = engine
+        self._bank = bank
+        self._recovery = recovery
+        self._now = now
 
     def ask_bank(self, withdrawal: Undecided) -> Undecided:
         if self._recovery.outage_at is None:
@@ -78,7 +82,8 @@ class _Review:
 
     def advance_paid(self, withdrawal: Undecided) -> None:
         """If its money never comes, it is rejected; `recover report` then asks operators to import it."""
-        key, replayed_at = withdrawal.key, self._recovery.replayed_at
+        key = withdrawal.key
+        replayed_at = self._recovery.replayed_at
         with self._engine.connect() as connection:
             withdrawable = deduct_holdbacks(connection, {key: withdrawal.available_minor}, now=self._now)
         if withdrawal.amount_minor <= withdrawable[key]:

@@ -74,7 +74,8 @@ class DeferredWork:
         self._processed_until = NEVER
         self._keeps_inbound = kept_inbound(process.settings) is not None
         self._replays = process.settings.replay_by_itself and self._keeps_inbound
-        self._refreshed_at, self._refresh_until = time.monotonic(), NEVER
+        self._refreshed_at = time.monotonic()
+        self._refresh_until = NEVER
         self._probed_at = self._tidied_at = self._hurry_until = -math.inf
 
     def run_once(self) -> bool:

@@ -12,7 +12,8 @@ def request_deposits(work: UnitOfWork) -> None:
     before = find_needed(work.connection)
     missing = {(one.shop, one.currency): one.amount for one in find_missing_deposits(work.connection)}
     for shop_id, currency in sorted(before.keys() | missing.keys()):
-        before_minor, amount_minor = before.get((shop_id, currency), 0), missing.get((shop_id, currency), 0)
+        before_minor = before.get((shop_id, currency), 0)
+        amount_minor = missing.get((shop_id, currency), 0)
         if amount_minor != before_minor:
             write_needed(work.connection, shop_id, currency, amount_minor)
         if amount_minor > before_minor:

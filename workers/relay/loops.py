@@ -301,7 +301,8 @@ def repeat(
     `availability` is suspended while the database is unreachable. Relays query the database constantly, so
     they notice an outage even when no messages arrive; the metric and its alert rely on that.
     """
-    outage, failing_since = Outage(name), 0.0
+    outage = Outage(name)
+    failing_since = 0.0
     # A round of `replay` lasts for the whole replay, whose progress has its own alert.
     patience_seconds = math.inf if name == "replay" else _STALLED_SECONDS
     stalled_from = time.monotonic() + patience_seconds

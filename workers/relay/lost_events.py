@@ -39,7 +39,8 @@ def resend_lost_events(
         return 0
     with engine.begin() as connection:
         message_store.delete_finished_messages(connection)
-    queues, resent = find_empty([queue for queue in AWAITED_QUEUES if queue in overdue]), 0
+    queues = find_empty([queue for queue in AWAITED_QUEUES if queue in overdue])
+    resent = 0
     for _ in range(_ROUNDS):
         with engine.begin() as connection:
             messages = message_store.take_overdue_messages(

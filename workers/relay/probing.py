@@ -58,7 +58,8 @@ class _QuarantineWait:
         self.may_restart = True
 
     def reset(self) -> None:
-        self._began_at, self.may_restart = None, True
+        self._began_at = None
+        self.may_restart = True
 
     def holds_back(self, quarantine: Seen | None) -> bool:
         """Take one look's result, None for a failed look; return whether probes must wait."""
@@ -69,9 +70,12 @@ class _QuarantineWait:
             return False
         now = time.monotonic()
         if self._began_at is None:
-            self._began_at, self._is_over = now, False
+            self._began_at = now
+            self._is_over = False
         elif self.may_restart and now - self._seen_at > _PAUSE_SECONDS:
-            self._began_at, self._is_over, self.may_restart = now, False, False
+            self._began_at = now
+            self._is_over = False
+            self.may_restart = False
         self._seen_at = now
         if now - self._began_at < _QUARANTINE_SECONDS:
             return True
@@ -116,7 +120,8 @@ class Prober:
             observed_until = read_now(connection)
             for queue, watermark in watermarks.items():
                 wait = self._track(queue, watermark)
-                look, dead = seen.get(queue), seen.get(dead_letter_queue(queue))
+                look = seen.get(queue)
+                dead = seen.get(dead_letter_queue(queue))
                 _log_stall(connection, queue, wait, seen)
                 if is_held_back or look is None or (dead is not None and dead.messages):
                     continue
@@ -146,7 +151,8 @@ class Prober:
         log_at = time.monotonic() + STALLED_SECONDS
         wait = self._waits.setdefault(queue, _Wait(watermark, log_at))
         if wait.watermark != watermark:
-            wait.watermark, wait.log_at = watermark, log_at
+            wait.watermark = watermark
+            wait.log_at = log_at
         return wait
 
     def _connect(self) -> Connection:

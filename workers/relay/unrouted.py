@@ -43,7 +43,8 @@ _AT_ONCE: Final = 64
 
 def keep_unrouted_pending(engine: Engine, ingress: Ingress, deliveries: Sequence[Delivery]) -> list[Delivery]:
     """List authentic, unrouted events as pending; return all deliveries, with those labelled as such."""
-    labelled, routed = list(deliveries), []
+    labelled = list(deliveries)
+    routed = []
     for position, delivery in enumerate(deliveries):
         queue = QUEUE_OF_EVENT.get(delivery.routing_key)
         if (

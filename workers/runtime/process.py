@@ -113,7 +113,8 @@ def _for_events(
     handle: Callable[[Sequence[InboundEvent]], Sequence[Deferral] | None],
 ) -> BatchHandler:
     """Return a handler of deliveries that passes authentic events to `handle` and quarantines the rest."""
-    queue, max_events = actor.queue, actor.max_events or process.settings.batch_bound
+    queue = actor.queue
+    max_events = actor.max_events or process.settings.batch_bound
     begin_at_zero(QUARANTINED, QuarantineReason)
 
     def admit(deliveries: Sequence[Delivery]) -> list[InboundEvent]:
@@ -195,7 +196,9 @@ def run_worker(
 
     def main(runner: Runner) -> None:
         process = _open(runner)
-        settings, engine, broker = process.settings, process.engine, process.broker
+        settings = process.settings
+        engine = process.engine
+        broker = process.broker
         declare(process)
         watch = DatabaseWatch(engine, broker.availability, broker.stopping)
         live = partial(_liveness_problem, broker)
@@ -387,7 +390,8 @@ def assemble(
 
 def _announce_ready(runner: Runner, process: WorkerProcess, stopping: threading.Event) -> None:
     """Announce readiness once every queue is being consumed and the process's own checks pass."""
-    broker, deadline = process.broker, time.monotonic() + _NEEDS_SECONDS
+    broker = process.broker
+    deadline = time.monotonic() + _NEEDS_SECONDS
     while not stopping.wait(_READY_POLL_SECONDS):
         if broker.ready and (first_problem(process.needs) is None or time.monotonic() > deadline):
             log.info("worker_ready", queues=sorted(broker.queues))

@@ -136,7 +136,8 @@ def _summary(statement: str) -> str:
     writes = _WRITES.search(statement)
     if writes is not None and "FOR UPDATE" not in statement:
         return f"{writes[1].split()[0]} {writes[2]}"
-    verb, reads = statement.split(maxsplit=1)[0].upper(), _READS.search(statement)
+    verb = statement.split(maxsplit=1)[0].upper()
+    reads = _READS.search(statement)
     return f"{verb} {reads[2]}" if reads else verb
 
 

@@ -80,7 +80,8 @@ class CloseShop(Command):
     shop: fields.ShopArgument
 
     def execute(self, context: Context) -> Result:
-        work, shop = context.work, self.shop
+        work = context.work
+        shop = self.shop
         context.require_finalized(Gate.EXPOSURE_LIMITS, "refuse the withdrawals of a closing shop")
         before = store.change_state(work.connection, shop, "closing")
         if before is None:

@@ -136,7 +136,8 @@ class SetWebhook(Command):
             if not is_shop(connection, self.shop):
                 raise unknown("shop", self.shop)
             own = store.count_processes(connection) if self.shop in store.find_endpoints(connection) else 0
-        queue, deadline = shop_queue(self.shop)[0].name, time.monotonic() + _DETACH_SECONDS
+        queue = shop_queue(self.shop)[0].name
+        deadline = time.monotonic() + _DETACH_SECONDS
         with connect(str(session.settings.broker_url), name="holdfast-ops") as broker:
             while True:
                 [look] = look_at_queues(broker, [queue])

@@ -111,7 +111,8 @@ class Intake:
 
     def run(self, stopping: threading.Event) -> None:
         """Consume until the process stops. After a failure, closing the connection requeues its messages."""
-        outage, failures = Outage("webhook intake"), 0
+        outage = Outage("webhook intake")
+        failures = 0
         while not stopping.is_set():
             connection = None
             try:
@@ -119,7 +120,8 @@ class Intake:
                 consumer = _Consumer(self._engine, connection, self._wake)
                 while not stopping.is_set():
                     consumer.work()
-                    self.problem, failures = None, 0
+                    self.problem = None
+                    failures = 0
                     outage.end()
             except _OUTAGES as error:
                 self.problem = f"the broker or database is unavailable ({describe_failure(error)})"

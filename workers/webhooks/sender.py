@@ -193,7 +193,8 @@ class Sender:
             with suppress(DecryptionFailed):
                 secrets.append(earlier.decrypt(self._vault))
         failpoint("webhook: before request")
-        shop_id, began = delivery.event.shop_id, time.monotonic()
+        shop_id = delivery.event.shop_id
+        began = time.monotonic()
         try:
             attempt = await client.post(*compose(delivery.event, secrets, round_.now))
         except Exception as error:  # noqa: BLE001 - one event must not block the others
@@ -201,7 +202,8 @@ class Sender:
             log.error("webhook_request_broke", shop=shop_id, error=type(error).__name__)  # noqa: TRY400
             return Attempt("internal error")
         failpoint("webhook: answered")
-        limit, seconds = self._concurrency.get(shop_id, FIRST_REQUESTS), time.monotonic() - began
+        limit = self._concurrency.get(shop_id, FIRST_REQUESTS)
+        seconds = time.monotonic() - began
         self._concurrency[shop_id] = adapt_concurrency(limit, attempt, position=position, seconds=seconds)
         return attempt
 
@@ -242,7 +244,8 @@ def _record(connection: Connection, state: store.State, finished: Sequence[Finis
     """Store attempts and their effect on the endpoint; return the time of its next probe if it is down."""
     shop_id = state.shop_id
     before = breaker = Breaker(state.failure_score)
-    outcomes, waits = [], []
+    outcomes = []
+    waits = []
     for delivery, attempt in finished:
         is_test = delivery.event.type == TEST_EVENT
         retry = None

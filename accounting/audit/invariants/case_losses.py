@@ -84,7 +84,8 @@ def borne_through_cases_sql(cases: str, rooms: str, deductions: Mapping[str, str
     `cases` selects the stored cases as `card_case`, and `rooms` each seller's `seller_id`, `room` and
     `declared`. `deductions` has an expression for each field of `Deductions`, before it is reduced to `loss`.
     """
-    refunds, chargebacks = "(SELECT of_refunds FROM reduced)", "(SELECT of_chargebacks FROM reduced)"
+    refunds = "(SELECT of_refunds FROM reduced)"
+    chargebacks = "(SELECT of_chargebacks FROM reduced)"
     awaited = f"""sum({_REVERSED}) OVER (PARTITION BY is_refund) - CASE WHEN is_refund
         THEN {deductions["refund_reversals_minor"]} ELSE {deductions["chargeback_reversals_minor"]} END"""
     of_further_chargebacks = f"""

@@ -120,7 +120,8 @@ def _taken_by_clawbacks(row: str) -> str:
 
 def _rounded(dividend: str, divisor: str) -> str:
     """SQL for a quotient, rounded half to even."""
-    whole, twice_rest = f"div({dividend}, {divisor})", f"2 * mod({dividend}, {divisor})"
+    whole = f"div({dividend}, {divisor})"
+    twice_rest = f"2 * mod({dividend}, {divisor})"
     return f"({whole} + CASE WHEN {twice_rest} + mod({whole}, 2) > {divisor} THEN 1 ELSE 0 END)"
 
 

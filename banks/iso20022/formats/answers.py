@@ -12,7 +12,10 @@ from banks.iso20022.formats.reason_codes import reason_code
 from banks.iso20022.formats.xml_files import Fields, read_elements
 
 NO_REASON = "MS03"
-_HEADER, _GROUP, _BATCH, _PAYMENT = "GrpHdr", "OrgnlGrpInfAndSts", "OrgnlPmtInfAndSts", "TxInfAndSts"
+_HEADER = "GrpHdr"
+_GROUP = "OrgnlGrpInfAndSts"
+_BATCH = "OrgnlPmtInfAndSts"
+_PAYMENT = "TxInfAndSts"
 _MAX_CODE = 35
 _MAX_TEXT = 200
 _NAMED_AT_MOST = 5
@@ -135,7 +138,8 @@ def read_status_reports(path: Path, zone: tzinfo) -> list[StatusReport]:
         fields = Fields(element)
         if name == _HEADER:
             reports.append(StatusReport(created_at=_instant(fields.first("CreDtTm"), zone)))
-            batch, has_group = Batch(), False
+            batch = Batch()
+            has_group = False
         elif name == _GROUP:
             if has_group:
                 reports.append(StatusReport(created_at=reports[-1].created_at))

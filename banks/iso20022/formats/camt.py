@@ -14,7 +14,9 @@ from banks.iso20022.formats.references import given
 from banks.iso20022.formats.xml_files import Fields, read_elements
 
 _STATEMENTS = {"Stmt": EntryFormat.STATEMENT, "Rpt": EntryFormat.REPORT, "Ntfctn": EntryFormat.NOTIFICATION}
-_ENTRY, _DETAIL, _HEADER = "Ntry", "TxDtls", "GrpHdr"
+_ENTRY = "Ntry"
+_DETAIL = "TxDtls"
+_HEADER = "GrpHdr"
 _ROOTS = (
     ("BkToCstmrStmt", MessageKind.STATEMENT),
     ("BkToCstmrAcctRpt", MessageKind.REPORT),
@@ -32,7 +34,8 @@ _ADDRESS_TAGS = {
 }
 _DIRECTIONS = {"CRDT": True, "DBIT": False}
 # BAI's opening and closing ledger balances, which some North American banks give as proprietary types.
-_BAI_OPENING, _BAI_CLOSING = "010", "015"
+_BAI_OPENING = "010"
+_BAI_CLOSING = "015"
 _MAX_DIGITS = 9
 
 
@@ -181,7 +184,8 @@ def _with_bai_balances(
 ) -> Statement:
     """Give a statement without ISO's booked balances those that have BAI codes. No id changes."""
     by_code = {balance.first("Tp/CdOrPrtry/Prtry"): balance for balance in reversed(balances)}
-    opening, closing = by_code.get(_BAI_OPENING), by_code.get(_BAI_CLOSING)
+    opening = by_code.get(_BAI_OPENING)
+    closing = by_code.get(_BAI_CLOSING)
     if not (opening or closing) or (statement.opening_minor, statement.closing_minor) != (None, None):
         return statement
     try:
@@ -234,7 +238,8 @@ def _days(
     if span is not None:
         begin = local(span.first("FrDtTm", "FrDt"))
         end = local(span.first("ToDtTm", "ToDt"))
-        first, last = day_of(begin), day_of(end)
+        first = day_of(begin)
+        last = day_of(end)
         if first and last and first < last and end[10:19] == "T00:00:00":
             # A period that ends at midnight excludes the day that begins then.
             last -= timedelta(days=1)

@@ -61,7 +61,9 @@ _PAYERS_SUBFIELDS = frozenset({"ADDR", "CDTRREF", "EREF", "NAME", "PREF", "PURP"
 _REMITTANCE_PREFIX = re.compile(r"^(?:USTD//|STRD/(?:CUR|ISO)/)")
 
 # ISO codes for SWIFT transaction types, and for the business transaction codes (GVC) of German banks.
-_CHARGE, _INTEREST, _DIRECT_DEBIT = "ACMT/MDOP/CHRG", "ACMT/MCOP/INTR", "PMNT/RDDT/ESDD"
+_CHARGE = "ACMT/MDOP/CHRG"
+_INTEREST = "ACMT/MCOP/INTR"
+_DIRECT_DEBIT = "PMNT/RDDT/ESDD"
 _CODES = {"CHG": _CHARGE, "COM": _CHARGE, "808": _CHARGE, "INT": _INTEREST, "814": _INTEREST}
 _DIRECT_DEBITS = frozenset({"DDT", "005", "104", "105"})
 _RETURNS = frozenset({"RTI", "108", "109", "159"})
@@ -139,7 +141,8 @@ def read_statements(path: Path, encoding: str | None = None) -> Iterator[tuple[S
                 yield statement, entry
             else:
                 yield _closed(statement, _balance(one), one.line), None
-                header, statement = {}, None
+                header = {}
+                statement = None
                 ended += 1
     if statement is not None or header or not ended:
         raise Unreadable("ends before the closing balance (:62F:); the file is cut off")
@@ -147,7 +150,8 @@ def read_statements(path: Path, encoding: str | None = None) -> Iterator[tuple[S
 
 def _lines(path: Path, encoding: str | None) -> Iterator[tuple[int, str]]:
     """Yield numbered lines without the SWIFT envelope."""
-    number, rest = 0, ""
+    number = 0
+    rest = ""
     line_end = None
     with path.open("rb") as file:
         for chunk in chain(read_text(file, encoding), "\n"):
@@ -174,7 +178,8 @@ def _fields(path: Path, encoding: str | None) -> Iterator[_Field]:
                 yield current
                 if current.tag == "61" and current.header_line and start[1].startswith(("2", "60")):
                     yield _Field("20", current.header_line, "")
-            current, size = _Field(start[1], number, line[start.end() :]), len(line)
+            current = _Field(start[1], number, line[start.end() :])
+            size = len(line)
         elif current is not None and line.strip():
             size += len(line)
             if size > _MAX_FIELD_CHARACTERS:
@@ -333,7 +338,8 @@ def _parse_entry(one: _Field, lines: Sequence[str], currency: str) -> _Entry:
         raise _malformed(one)
     mark = data["status"].upper()
     is_credit = mark in ("C", "RD")
-    swift_type, business_code = data["id"].upper(), data.get("transaction_code") or ""
+    swift_type = data["id"].upper()
+    business_code = data.get("transaction_code") or ""
     if business_code:
         detail = _german_detail(data, narrative)
     elif _SUBFIELD.match(narrative):

@@ -137,11 +137,13 @@ class _Writer:
         return f"{named}<PstlAdr>{written}</PstlAdr>"
 
     def lines(self) -> Iterator[str]:
-        file, terms = self._file, self._terms
+        file = self._file
+        terms = self._terms
         sum_ = decimal_text(sum(payment.amount_minor for payment in file.payments), file.account.currency)
         totals = f"<NbOfTxs>{len(file.payments)}</NbOfTxs><CtrlSum>{sum_}</CtrlSum>"
         created = file.created_at.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-        customer, day = _customer_id(terms), file.execution_day.isoformat()
+        customer = _customer_id(terms)
+        day = file.execution_day.isoformat()
         yield '<?xml version="1.0" encoding="UTF-8"?>\n'
         yield f'<Document xmlns="{_NAMESPACE}{terms.version}"><CstmrCdtTrfInitn>\n'
         yield f"<GrpHdr><MsgId>{file.message_id}</MsgId><CreDtTm>{created}</CreDtTm>{totals}"
@@ -162,7 +164,8 @@ class _Writer:
     def _service(self) -> str:
         level = self._file.service_level
         of_level = f"<SvcLvl><Cd>{level}</Cd></SvcLvl>" if level else ""
-        terms, instrument = self._terms, ""
+        terms = self._terms
+        instrument = ""
         if self._file.instant:
             instrument = "<LclInstrm><Cd>INST</Cd></LclInstrm>"
         elif terms.local_instrument and level == (terms.service_level or ""):

@@ -41,7 +41,8 @@ def given(reference: str) -> str:
 
 def text_of(lines: Sequence[str]) -> str:
     """Rejoin remittance text that the bank wrapped into several lines."""
-    joined, previous_is_full = "", False
+    joined = ""
+    previous_is_full = False
     for line in lines:
         if joined and not previous_is_full:
             joined += " "
@@ -95,7 +96,8 @@ class ReferenceFinder:
 
     def find(self, entry: Entry, detail: Detail) -> str:
         """Return the reference; empty if there is none or it is ambiguous."""
-        text, information = text_of(detail.text), text_of(entry.information.splitlines())
+        text = text_of(detail.text)
+        information = text_of(entry.information.splitlines())
         written = payer_text(text or information)
         # The usual fields take precedence; the others count only if those have no reference.
         usual = [*detail.structured, written, detail.end_to_end_id]

@@ -74,7 +74,8 @@ def find_creditor_readings(text: str) -> set[str]:
         read = ""
         for piece in _NUMBER_OR_LETTER.findall(match[1]):
             read += piece
-            head, body = read[:4], read[4:]
+            head = read[:4]
+            body = read[4:]
             if is_creditor_reference(head + body.lstrip("0")):
                 zeros = len(body) - len(body.lstrip("0"))
                 found.update(head + body[cut:] for cut in range(zeros + 1))
@@ -83,7 +84,8 @@ def find_creditor_readings(text: str) -> set[str]:
 
 def unwrap(lines: Sequence[str], full_lengths: frozenset[int]) -> str:
     """Join lines with a space, which may or may not end a reference, unless a number was cut in two."""
-    joined, previous = "", ""
+    joined = ""
+    previous = ""
     for line in lines:
         is_cut = len(previous) in full_lengths and previous[-1:].isdigit() and line[:1].isdigit()
         joined += line if is_cut and not _DATE.match(line) else f" {line}"

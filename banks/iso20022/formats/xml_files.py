@@ -92,19 +92,24 @@ def _utf8_chunks(file: IO[bytes]) -> Iterator[bytes]:
 
 def _with_markup(file: IO[bytes]) -> Iterator[tuple[bytes, bytes]]:
     """Yield each chunk, and the chunk without CDATA and comments, where a payer's text may look like tags."""
-    closing, tail = b"", b""
+    closing = b""
+    tail = b""
     for chunk in _utf8_chunks(file):
-        text, at, markup = tail + chunk, 0, []
+        text = tail + chunk
+        at = 0
+        markup = []
         while True:
             if closing:
                 if (end := text.find(closing, at)) < 0:
                     break
-                at, closing = end + len(closing), b""
+                at = end + len(closing)
+                closing = b""
             start = _UNPARSED.search(text, at)
             markup.append(text[at : start.start() if start else None])
             if start is None:
                 break
-            at, closing = start.end(), b"-->" if start[0] == b"<!--" else b"]]>"
+            at = start.end()
+            closing = b"-->" if start[0] == b"<!--" else b"]]>"
         # The closing mark may continue in the next chunk.
         tail = text[max(at, len(text) - 2) :] if closing else b""
         yield chunk, b" ".join(markup)

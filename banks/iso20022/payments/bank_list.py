@@ -75,7 +75,8 @@ def _read_row(row: Row, decimal_mark: str | None) -> ListedFile:
         )
     if not any(row[column] for column in COLUMNS[1:]):
         return ListedFile(message_ids.pop())
-    end_to_end_id, currency = row["end_to_end_id"].lower(), row["currency"].upper()
+    end_to_end_id = row["end_to_end_id"].lower()
+    currency = row["currency"].upper()
     if not _END_TO_END_ID.fullmatch(end_to_end_id):
         raise ValueError(f"end_to_end_id {end_to_end_id[:40]!r} is not 32 hexadecimal digits")
     if currency not in CURRENCY_DIGITS:

@@ -91,7 +91,9 @@ class Completeness:
         with self._stamping:
             if (found := self._read_stamp()) != self._stamp:
                 # The folder was replaced under this process.
-                self._stamp, self._is_own_stamp, self._is_trusted = found, False, False
+                self._stamp = found
+                self._is_own_stamp = False
+                self._is_trusted = False
             if self._is_trusted:
                 self._write_stamp(_LAST_STAMP_AHEAD if is_last else timedelta())
 
@@ -101,7 +103,8 @@ class Completeness:
         with self._engine.begin() as connection:
             # In this order: a relay records a loss together with its check.
             is_unchecked = store.is_unchecked(connection)
-            losses, lists = store.find_unproven_losses(connection), store.find_lists(connection)
+            losses = store.find_unproven_losses(connection)
+            lists = store.find_lists(connection)
             self._zero = read_now(connection) - timedelta(seconds=time.monotonic())
             self._record_gaps(connection)
         if is_unchecked and not self._is_trusted:
@@ -177,7 +180,8 @@ class Completeness:
 
     def _extend(self, file: ListedFile) -> str:
         """Store payments that an earlier list omitted, or that name the wrong file; return their file."""
-        kept, name = self._kept, file.message_id
+        kept = self._kept
+        name = file.message_id
         upload = kept.find_upload(name)
         if not kept.has(name) or upload is None or replace(upload, step=_LISTED.step) != _LISTED:
             # What was really uploaded never changes.
@@ -211,7 +215,9 @@ class Completeness:
                 ahead = min(self._stamp - self._now(), _LAST_STAMP_AHEAD)
                 self._uploads_from = time.monotonic() + ahead.total_seconds()
             self._write_stamp(timedelta())
-            self._is_trusted, self._is_copy, self._is_doubt_logged = True, False, False
+            self._is_trusted = True
+            self._is_copy = False
+            self._is_doubt_logged = False
 
     def _now(self) -> datetime:
         return self._zero + timedelta(seconds=time.monotonic())
@@ -223,7 +229,8 @@ class Completeness:
         # By the file system's clock. No restore can set a file's time of change.
         os.utime(self._kept.local)
         write_whole(self._path, f"{stamp.isoformat()} {self._kept.local.stat().st_ctime_ns}")
-        self._stamp, self._is_own_stamp = stamp, True
+        self._stamp = stamp
+        self._is_own_stamp = True
 
     def _was_stamped_here(self) -> bool:
         try:

@@ -22,7 +22,8 @@ def describe_reach(profile: Profile) -> dict[str, object] | None:
     """
     if profile.any_account:
         return None
-    terms, currencies = profile.payments, {}
+    terms = profile.payments
+    currencies = {}
     for currency in sorted({account.currency for account in profile.accounts}):
         # Routes depend only on these countries, and a profile may have 1,000 accounts.
         accounts = {

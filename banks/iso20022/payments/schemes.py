@@ -42,7 +42,8 @@ def make_payee(
     destination: IbanDestination | BankAccountDestination, address: PostalAddress | None, terms: Payments
 ) -> Payee | Refusal:
     """Return the payee of an enrolled account, unless the profile pays no accounts of its type."""
-    name, kind = destination.holder_name, destination.account_type or ""
+    name = destination.holder_name
+    kind = destination.account_type or ""
     if isinstance(destination, IbanDestination):
         return Payee(name, destination.iban, destination.bic or "", "", address, kind)
     if not terms.plain_accounts:

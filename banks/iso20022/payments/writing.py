@@ -302,7 +302,8 @@ class PaymentWriter:
 
     def _decide(self, connection: Connection, waiting: Mapping[str, Any], now: datetime) -> None:
         message_id = new_file_id()
-        days, terms = self._profile.days, self._profile.payments
+        days = self._profile.days
+        terms = self._profile.payments
         lead_days = terms.lead_days if waiting["service_level"] == (terms.service_level or "") else 0
         file = {
             "message_id": message_id,
@@ -398,7 +399,9 @@ def open_payee(vault: Vault, row: Mapping[str, Any]) -> tuple[Payee, str]:
     name, account, bank_code, text = json.loads(
         vault.decrypt(row["payee"], f"connector transfer {end_to_end_id}")
     )
-    country, address, kind = "", None, []
+    country = ""
+    address = None
+    kind = []
     if row["payee_location"] is not None:
         country, address, *kind = json.loads(
             vault.decrypt(row["payee_location"], f"connector location {end_to_end_id}")

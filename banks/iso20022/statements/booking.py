@@ -125,7 +125,8 @@ class StatementBook:
         self, connection: Connection, file: str, tallies: Mapping[int, Tally], summary: _Summary, rules: Rules
     ) -> None:
         """Book the entries of an earlier file that were taken for repeats, and are now proven not to be."""
-        path, keep_alive = self._profile.folders.done / file, partial(reading_store.keep_alive, connection)
+        path = self._profile.folders.done / file
+        keep_alive = partial(reading_store.keep_alive, connection)
         try:
             surveys = _as_first_read(
                 survey(path, self._profile, keep_alive), self._rules_of(connection, path, file)
@@ -141,7 +142,8 @@ class StatementBook:
                 " deliver a statement of its days again"
             )
             return
-        batches, lines = _in_batches(read_statements(path, self._profile)), 0
+        batches = _in_batches(read_statements(path, self._profile))
+        lines = 0
         for position, surveyed in enumerate(surveys):
             if position not in tallies:
                 for _ in iter(batches.__next__, []):
@@ -194,7 +196,8 @@ class _Reading:
     seen: Counter[bytes] = field(default_factory=Counter)
 
     def read(self, batches: Iterator[list[Entry]]) -> None:
-        statement, book_by = self.surveyed.statement, self.surveyed.book_by
+        statement = self.surveyed.statement
+        book_by = self.surveyed.book_by
         books = statement.format is book_by
         closes = statement.format is (EntryFormat.STATEMENT if self._by_notifications else book_by)
         if self.surveyed.is_ignored:
@@ -314,7 +317,8 @@ class _Reading:
     # --- entries ---
 
     def _book(self, entries: Sequence[Entry]) -> None:
-        tally, indexed = self.tally, dict(enumerate(entries, start=self.entries))
+        tally = self.tally
+        indexed = dict(enumerate(entries, start=self.entries))
         self.entries += len(entries)
         # A long run of repeats needs no query.
         reading_store.keep_alive(self.connection)
@@ -330,7 +334,8 @@ class _Reading:
             name = names[index]
             earlier = stored.get(name)
             if earlier is None and booked is not None and (repeated := booked.take(entry)) is not None:
-                earlier, name = repeated.statement_id, repeated.name
+                earlier = repeated.statement_id
+                name = repeated.name
             if tally is not None:
                 tally.record(index, name)
             if earlier is None:
@@ -371,7 +376,8 @@ class _Reading:
         return names, {name: stored[name] for name in names.values() if name in stored}
 
     def _next_id(self, entry: Entry) -> str:
-        surveyed, day = self.surveyed, entry.id_day
+        surveyed = self.surveyed
+        day = entry.id_day
         identity = identity_of(
             entry, surveyed.number, surveyed.scope(day), by_entry_reference=self.rules.as_release_0_2
         )
@@ -437,7 +443,8 @@ class _Reading:
 
     def _close(self) -> None:
         """Store the statement's header and balances, if it contains anything new."""
-        statement, before = self.surveyed.statement, self.before
+        statement = self.surveyed.statement
+        before = self.before
         opening = statement.opening_minor
         if not statement.is_paged and (
             warning := balance_warning(
@@ -501,7 +508,8 @@ class _Reading:
     def _balances(self) -> tuple[int | None, int | None]:
         """Return the balances before and after the new entries, without those that were booked before."""
         statement = self.surveyed.statement
-        opening, closing = statement.opening_minor, statement.closing_minor
+        opening = statement.opening_minor
+        closing = statement.closing_minor
         if opening is None:
             return None, closing
         usual = opening + self.known_minor
@@ -524,7 +532,8 @@ def _complete_paged_statements(connection: Connection, summary: _Summary) -> Non
         by_id = {row["statement_id"]: row for row in of_account}
         statements = [*map(reading_store.as_read_statement, by_id.values())]
         for pages in complete_statements(statements, message_pages):
-            first, last = pages[0], pages[-1]
+            first = pages[0]
+            last = pages[-1]
             net_minor = sum(page.entries_minor for page in pages)
             balances = (first.opening_minor, last.closing_minor, net_minor)
             if warning := balance_warning(last.page_of or last.statement_id, last.currency, *balances):

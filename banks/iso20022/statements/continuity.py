@@ -84,7 +84,8 @@ def is_gap_explained(before: Extent, after: Extent, *, every_business_day: bool)
 
 def own_problem(statement: ReadStatement) -> Problem | None:
     """Check that a statement's entries account for the change from its opening to its closing balance."""
-    opening, closing = statement.opening_minor, statement.closing_minor
+    opening = statement.opening_minor
+    closing = statement.closing_minor
     if opening is None or closing is None or opening + statement.entries_minor == closing:
         return None
     missing = decimal_text(closing - opening - statement.entries_minor, statement.currency)
@@ -119,10 +120,12 @@ def adjoining(statement: ReadStatement, others: Sequence[ReadStatement]) -> set[
 
     They come before or after it, so they cannot contain any of its entries.
     """
-    opening, closing = statement.opening_minor, statement.closing_minor
+    opening = statement.opening_minor
+    closing = statement.closing_minor
     if opening is None or closing is None or opening == closing:
         return set()
-    by_opening, by_closing = defaultdict(list), defaultdict(list)
+    by_opening = defaultdict(list)
+    by_closing = defaultdict(list)
     for one in others:
         overlaps = one.first_day <= statement.last_day and statement.first_day <= one.last_day
         # A statement of the same days with the same opening or closing balance is another version of this
@@ -134,7 +137,8 @@ def adjoining(statement: ReadStatement, others: Sequence[ReadStatement]) -> set[
         ):
             by_opening[one.opening_minor].append(one)
             by_closing[one.closing_minor].append(one)
-    before, after = [statement], [statement]
+    before = [statement]
+    after = [statement]
     for one in before:
         before += [s for s in by_closing.pop(one.opening_minor, ()) if s.last_day <= one.first_day]
     for one in after:
@@ -153,8 +157,10 @@ def complete_statements(
     """
     closed = [one for one in statements if not one.awaits_pages]
     for pages in _runs([one for one in statements if one.awaits_pages]):
-        first, last = pages[0], pages[-1]
-        opening, closing = first.opening_minor, last.closing_minor
+        first = pages[0]
+        last = pages[-1]
+        opening = first.opening_minor
+        closing = last.closing_minor
         adds_up = opening is not None and opening + sum(page.entries_minor for page in pages) == closing
         begins = first.is_first_page or (first.is_first_page is None and adds_up)
         begins = begins or any(_joins(one, first) for one in closed)
@@ -173,7 +179,8 @@ def _joins(before: ReadStatement, after: ReadStatement) -> bool:
 def _runs(pages: Sequence[ReadStatement]) -> Iterator[list[ReadStatement]]:
     """Group pages into consecutive sequences: by page number or, if their ids differ, by balance."""
     ordered = sorted(pages, key=lambda s: (s.last_day, not s.is_first_page, s.page))
-    by_number, by_opening = defaultdict(list), defaultdict(list)
+    by_number = defaultdict(list)
+    by_opening = defaultdict(list)
     for page in ordered:
         by_number[page.page_of, page.last_day, page.page].append(page)
         by_opening[page.opening_minor].append(page)

@@ -98,7 +98,8 @@ def count_entries(
     for key, sightings in shown.items():
         keep_alive()
         showing = [*dict.fromkeys(extract for extract, _ in sightings)]
-        bookings, is_certain = [[one] for one in sightings], True
+        bookings = [[one] for one in sightings]
+        is_certain = True
         if len(showing) > 1:
             bookings, is_certain = history.bookings(sightings)
         if not is_certain:
@@ -126,7 +127,8 @@ class _Chain:
 
     def __init__(self, extracts: Sequence[Extract]) -> None:
         self.extracts = extracts
-        self.first, self.last = extracts[0], extracts[-1]
+        self.first = extracts[0]
+        self.last = extracts[-1]
         self.entries = [entry for extract in extracts for entry in extract.entries]
         self.first_day = min(extract.first_day for extract in extracts)
         self.last_day = max(extract.last_day for extract in extracts)
@@ -176,7 +178,8 @@ def _is_next_in_file(one: Extract, other: Extract) -> bool:
 
 
 def _page_follows(one: _Chain, other: _Chain) -> bool:
-    before, after = one.last, other.first
+    before = one.last
+    after = other.first
     if before.is_last_page or after.is_first_page:
         return False
     is_numbered = (before.statement_id, before.page + 1) == (after.statement_id, after.page)
@@ -189,7 +192,8 @@ def _page_follows(one: _Chain, other: _Chain) -> bool:
 
 
 def _statement_follows(one: _Chain, other: _Chain) -> bool:
-    before, after = one.last, other.first
+    before = one.last
+    after = other.first
     balances = {before.closing_minor, after.opening_minor} - {None}
     if (
         not (before.is_last_page and after.is_first_page)
@@ -214,7 +218,8 @@ def _statement_follows(one: _Chain, other: _Chain) -> bool:
 def _join(chains: Sequence[_Chain], follows: Callable[[_Chain, _Chain], bool]) -> list[_Chain]:
     """Join each chain to at most one that follows it, preferring the next in its own file."""
     by_place = {(chain.first.file, chain.first.position): chain for chain in chains}
-    by_page, by_sequence = defaultdict(list), defaultdict(list)
+    by_page = defaultdict(list)
+    by_sequence = defaultdict(list)
     for chain in chains:
         by_page[chain.first.statement_id, chain.first.page].append(chain)
         by_sequence[chain.first.sequence].append(chain)
@@ -229,17 +234,21 @@ def _join(chains: Sequence[_Chain], follows: Callable[[_Chain, _Chain], bool]) -
 
     successors: dict[_Chain, _Chain] = {}
     # The first and last chain of each sequence so far, by its other end; a sequence must not become a ring.
-    heads, tails = {chain: chain for chain in chains}, {chain: chain for chain in chains}
+    heads = {chain: chain for chain in chains}
+    tails = {chain: chain for chain in chains}
     for candidates, chain in product((in_file, by_number), chains):
         for other in candidates(chain.last) if chain in heads else ():
             if other in tails and other is not heads[chain] and follows(chain, other):
                 successors[chain] = other
-                head, tail = heads.pop(chain), tails.pop(other)
-                heads[tail], tails[head] = head, tail
+                head = heads.pop(chain)
+                tail = tails.pop(other)
+                heads[tail] = head
+                tails[head] = tail
                 break
     joined = []
     for head in tails:
-        extracts, current = [*head.extracts], head
+        extracts = [*head.extracts]
+        current = head
         while current in successors:
             current = successors[current]
             extracts += current.extracts
@@ -269,7 +278,8 @@ class _Run:
 
     def covers(self, other: "_Run") -> bool:
         """Whether all that two runs have in common is an overlap, in whatever order each lists it."""
-        ours, theirs = (self.first.opening, self.last.closing), (other.first.opening, other.last.closing)
+        ours = (self.first.opening, self.last.closing)
+        theirs = (other.first.opening, other.last.closing)
         if None in (*ours, *theirs):
             return other.content <= self.content and other.names <= self.names
         common = self.content & other.content
@@ -347,7 +357,8 @@ class _History:
         runs = [_Run({chain: 0}) for chain in _join(statements, _statement_follows)]
         # Overlaps first: joining the wrong ends could keep two overlapping runs apart.
         for end_to_end in (False, True):
-            waiting, runs = runs[::-1], []
+            waiting = runs[::-1]
+            runs = []
             while waiting:
                 run = waiting.pop()
                 for other in runs:
@@ -400,11 +411,13 @@ class _History:
 
     def _leads(self, one: _Chain, other: _Chain) -> bool:
         """Whether the entries of the days between two chains lead from one's end to the other's start."""
-        first, last = one.last_day, other.first.last_day
+        first = one.last_day
+        last = other.first.last_day
         if one.closing is None or other.opening is None or first > last:
             return False
         steps = self._steps(first, last)
-        reached, waiting = {one.closing}, [one.closing]
+        reached = {one.closing}
+        waiting = [one.closing]
         while waiting and other.opening not in reached:
             following = steps.get(waiting.pop(), set()) - reached
             reached |= following

@@ -26,7 +26,8 @@ _RETURNS = frozenset({"RRTN", "RPCR", "ARET", "UPDD", "UPCT"})
 _SENT = frozenset({"ICDT", "IRCT"})
 _RECEIVED = frozenset({"RCDT", "RRCT", "IDDT"})
 # Payments and direct debits initiated by third parties, who can quote any of our transfer ids.
-_PAID_TO_US, _COLLECTED_FROM_US = frozenset({"RCDT", "RRCT"}), "RDDT"
+_PAID_TO_US = frozenset({"RCDT", "RRCT"})
+_COLLECTED_FROM_US = "RDDT"
 _MAX_ID = 64
 _MAX_REASON = 200
 _SHORTEST_ACCOUNT = 6
@@ -251,7 +252,8 @@ class _Explanation:
 
     def _settled_file(self) -> list[Line]:
         """Return a settling line for each payment in our payment file, if this entry debits their total."""
-        entry, files = self.entry, self.known.files
+        entry = self.entry
+        files = self.known.files
         shown = {detail.end_to_end_id for detail in entry.details} - {""}
         if len(entry.details) == 1 and not self.rules.as_release_0_3:
             # The field may hold the file's id, or the bank's own.

@@ -177,7 +177,8 @@ class LineWriter:
         return split
 
     def _replace(self, row: store.Row, parts: Mapping[str, Line], statement_id: str) -> None:
-        name, data = row["statement_line"], row["data"]
+        name = row["statement_line"]
+        data = row["data"]
         offset = Line(
             is_credit=not row["is_credit"],
             amount_minor=row["amount_minor"],
@@ -201,7 +202,8 @@ class LineWriter:
 
     def _supplement(self, statement_id: str) -> str:
         """Return the statement id for a batch's offsetting lines; add a statement if its own is complete."""
-        connection, account = self._connection, self._account
+        connection = self._connection
+        account = self._account
         own = reading_store.find_statement(connection, account, statement_id)
         if own is None or own["awaits_pages"] or None in (own["opening_minor"], own["closing_minor"]):
             return statement_id
@@ -260,8 +262,10 @@ class LineWriter:
         self, entries: Sequence[Entry], *, references: Iterable[str] = (), message_ids: Iterable[str] = ()
     ) -> None:
         """Load the matching camt.054 entries, and the transfers and credits that they and `entries` name."""
-        self._breakdowns, listed = defaultdict(dict), []
-        references, message_ids = {*references} - {""}, {*message_ids} - {""}
+        self._breakdowns = defaultdict(dict)
+        listed = []
+        references = {*references} - {""}
+        message_ids = {*message_ids} - {""}
         rows = []
         if references or message_ids:
             rows = reading_store.find_breakdowns(
@@ -313,7 +317,11 @@ class LineWriter:
             reading_store.settle(connection, self._settled)
         if self._returns:
             reading_store.book_returns(connection, self._returns)
-        self._rows, self._open, self._used, self._settled, self._returns = [], [], set(), {}, []
+        self._rows = []
+        self._open = []
+        self._used = set()
+        self._settled = {}
+        self._returns = []
 
     def _provider_account(self, line: Line) -> str:
         """Return the other party's account if it is a provider's. Buyers' accounts are never published."""

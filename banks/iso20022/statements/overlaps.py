@@ -98,7 +98,8 @@ class Overlaps:
             _begin_at_first_entry(old)
         keep_alive = partial(reading_store.keep_alive, self.connection)
         count = count_entries([*old, *new], lambda key: day_of_key(key) in days, keep_alive)
-        lines, by_name = defaultdict(set), defaultdict(list)
+        lines = defaultdict(set)
+        by_name = defaultdict(list)
         for one in old:
             by_name[one.name].append(one)
             for index, line in one.lines:
@@ -151,10 +152,8 @@ class Overlaps:
             extract_store.write_extracts(self.connection, [(account, one) for one in extracts])
 
     def _read_again(self, account: str, file: str, form: str, ids: Sequence[str]) -> Iterator[Extract]:
-        path, keep_alive = (
-            self.profile.folders.done / file,
-            partial(reading_store.keep_alive, self.connection),
-        )
+        path = self.profile.folders.done / file
+        keep_alive = partial(reading_store.keep_alive, self.connection)
         surveys = survey(path, self.profile, keep_alive)
         # As releases up to 0.7 stored them, so that their later files give the same lines after a restore.
         extracts = [
@@ -168,9 +167,11 @@ class Overlaps:
         for _, entry in read_statements(path, self.profile):
             keep_alive()
             if entry is None:
-                position, index = position + 1, 0
+                position = position + 1
+                index = 0
             elif entry.is_booked and entry.amount_minor:
-                of, day = surveys[position], entry.id_day
+                of = surveys[position]
+                day = entry.id_day
                 if is_wanted[position] and of.movements[index][0]:
                     for identity in {
                         identity_of(entry, of.number, of.scope(day), by_entry_reference=by_reference)

@@ -63,7 +63,8 @@ from infra.files import write_whole
 
 log = structlog.get_logger(__name__)
 
-_READ, _REFUSED = "read", "refused"
+_READ = "read"
+_REFUSED = "refused"
 _NAMED_AT_MOST = 5
 _PARTS_PER_INSERT = 256
 # The SQLSTATE class "program limit exceeded", such as a value too long for an index.
@@ -149,7 +150,8 @@ class FileReader:
         requeue_claimed(folder)
         settled = settled_files(folder, settle_seconds)
         waiting = deque(sorted(settled, key=lambda path: self._recalled.get(path.name, math.inf)))
-        count, failure = 0, None
+        count = 0
+        failure = None
         while waiting:
             path = waiting.popleft()
             try:
@@ -173,8 +175,10 @@ class FileReader:
             found.open("rb").close()
         except FileNotFoundError:
             return []
-        path, named = claim(found), safe_name(found.name)
-        sha256, plain = digest(path), self._inbox / ".decrypting"
+        path = claim(found)
+        named = safe_name(found.name)
+        sha256 = digest(path)
+        plain = self._inbox / ".decrypting"
         needs_signature = self._profile.pgp is not None and bool(self._profile.pgp.signers)
         members: list[Path] = []
         try:
@@ -226,7 +230,8 @@ class FileReader:
         except FileNotFoundError:
             return []
         # Banks reuse names: while one file is read, another may take its place.
-        path, named = claim(found), safe_name(found.name)
+        path = claim(found)
+        named = safe_name(found.name)
         sha256 = _identity(path, named)
         before, name = self._names(named, sha256)
         if before is not None:
@@ -269,7 +274,8 @@ class FileReader:
 
     def _find_forgotten(self) -> list[Path]:
         """Return the files in `done` that the journal lacks; list the folder only if there may be any."""
-        done, forgotten = self._folders.done, list[Path]()
+        done = self._folders.done
+        forgotten = list[Path]()
         with self._engine.begin() as connection:
             versions = store.find_epoch(connection), folder_version(done)
             has_latest = reading_store.find_read_times(connection, self._latest).keys() == {*self._latest}
@@ -336,7 +342,8 @@ class FileReader:
 
     def _read_report(self, report: Report, row: dict[str, object]) -> None:
         """Store a provider's report as events, which the feed publishes."""
-        name, kind = str(row["file"]), report.layout.format.value
+        name = str(row["file"])
+        kind = report.layout.format.value
         settlements = read_settlements(report, name)
         parts = [part for settlement in settlements for part in as_events(settlement)]
         entries = sum(len(settlement.lines) for settlement in settlements)
@@ -394,7 +401,8 @@ class FileReader:
 def _describe_damage(unpacked: Unpacked) -> str | None:
     if not unpacked.damaged:
         return None
-    count, damaged = len(unpacked.files), "; ".join(unpacked.damaged[:_NAMED_AT_MOST])
+    count = len(unpacked.files)
+    damaged = "; ".join(unpacked.damaged[:_NAMED_AT_MOST])
     return f"{damaged}; {count} of {count + len(unpacked.damaged)} members were unpacked"
 
 

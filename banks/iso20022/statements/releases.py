@@ -73,7 +73,8 @@ class EarlierFiles:
 
     def _read_so_far(self, path: Path, name: str) -> _Files:
         """Return the files in `done`, and those that a restore has taken out of it, as it may have `path`."""
-        folders, read = self._folders, read_order(self._folders)
+        folders = self._folders
+        read = read_order(self._folders)
         waiting = _list(folders.incoming) | _list(folders.done / VERIFIED) | {name: path.stat()}
         return {one: waiting[one] for one in waiting.keys() & read} | _list(folders.done)
 

@@ -167,7 +167,8 @@ def requeue(path: Path, folder: Path) -> bool:
 
 def free_path(path: Path) -> Path:
     """Return the path, or a numbered variant if the path exists."""
-    free, number = path, 1
+    free = path
+    number = 1
     while free.exists():
         number += 1
         free = path.with_name(f"{path.stem}.{number}{path.suffix}")

@@ -65,7 +65,8 @@ class KeptCopy:
 
     def _find_uncopied(self) -> None:
         """Queue what has changed since the last complete copy; everything if the command is new."""
-        folder, progress = self._kept.folder, read_json_object(self._progress)
+        folder = self._kept.folder
+        progress = read_json_object(self._progress)
         marker = read_json_object(folder / COPY_MARKER)
         if not progress and marker.get("destination") == self._destination and is_whole_copy(self._kept):
             self._save_progress(folder.stat().st_ctime_ns)
@@ -82,7 +83,8 @@ class KeptCopy:
 
     def update(self, may_go_on: Callable[[], bool]) -> bool:
         """Copy what has changed; return False if `may_go_on` has ended that early."""
-        folder, changed = self._kept.folder, self._kept.changed
+        folder = self._kept.folder
+        changed = self._kept.changed
         # By the file system's clock.
         began_ns = folder.stat().st_ctime_ns
         self._survey()

@@ -39,7 +39,8 @@ _FIRST_BYTES = frozenset(
 )
 # In GnuPG's key listing: revoked, invalid and disabled.
 _UNUSABLE = ("r", "i", "d")
-_SIGN, _ENCRYPT = "s", "e"
+_SIGN = "s"
+_ENCRYPT = "e"
 # The first pattern that GnuPG's output matches explains why a message was not decrypted.
 _CAUSES = (
     ("not integrity protected", "it has no integrity packet (MDC); ask the bank to turn that on"),

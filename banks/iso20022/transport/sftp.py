@@ -169,7 +169,8 @@ class SftpSide:
         self._terms = terms
         self._options = _options(terms)
         self._logging_in = threading.Lock()
-        self._logins, self._uploads = _Backoff(), _Backoff()
+        self._logins = _Backoff()
+        self._uploads = _Backoff()
         self.last_login_at: datetime | None = None
         self._next_fetch = 0.0
         self._failure: OSError | None = None
@@ -206,7 +207,8 @@ class SftpSide:
         self._failure = None
 
     async def _bring(self, sftp: asyncssh.SFTPClient, incoming: Path) -> None:
-        before, self._seen = self._seen, {}
+        before = self._seen
+        self._seen = {}
         failure: asyncssh.SFTPError | OSError | None = None
         listing = await self._list(sftp)
         names = sorted(listing)
@@ -258,7 +260,8 @@ class SftpSide:
         return attributes.size, attributes.mtime
 
     async def _bring_one(self, sftp: asyncssh.SFTPClient, name: str, incoming: Path, state: _State) -> None:
-        there, local = str(PurePosixPath(self._terms.incoming) / name), safe_name(name)
+        there = str(PurePosixPath(self._terms.incoming) / name)
+        local = safe_name(name)
         download = incoming / unfinished_name(f"{local}.{secrets.token_hex(4)}.sftp")
         try:
             size = await _download(sftp, there, download, state[0])

@@ -124,7 +124,8 @@ def _read(
             on_check=on_check,
         )
     findings = verified.findings + ([] if folder is None else [check_files(connection, folder)])
-    signed, no_mark = None, ""
+    signed = None
+    no_mark = ""
     is_whole = all(finding.ok for finding in findings)
     if is_whole:
         try:

@@ -134,7 +134,8 @@ def grant_database_roles(
                 refuse_newer_schema(connection)
             except NewerSchema as error:
                 raise CommandFailed(str(error)) from error
-            narrowed, new_writes = Gate.LEAST_RIGHTS.is_open(connection), find_new_writes(connection)
+            narrowed = Gate.LEAST_RIGHTS.is_open(connection)
+            new_writes = find_new_writes(connection)
         schema = environment.settings.database_schema
         if schema != PUBLIC_SCHEMA:
             print_line(f'SET search_path = "{schema}";')

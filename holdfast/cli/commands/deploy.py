@@ -31,7 +31,8 @@ from ledger.names import person
 app = typer.Typer(help="Write deployment files, and prepare operators' passwords.", no_args_is_help=True)
 
 _UNUSED_PASSWORD = "a dry run asks for none"  # noqa: S105
-_SERVERS, _WEB = "Servers and bank", "Web addresses"
+_SERVERS = "Servers and bank"
+_WEB = "Web addresses"
 
 OutOption = Annotated[
     Path, typer.Option("--out", metavar="DIR", help="The folder for the settings and secrets. Back it up.")

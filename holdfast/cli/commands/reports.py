@@ -74,10 +74,12 @@ def report_sellers(
     except (ZoneInfoNotFoundError, ValueError, OSError):
         raise BadUsage(f"--time-zone {time_zone} is unknown; give a name such as Europe/Berlin") from None
     if year is not None and first is None and until is None:
-        first, until = f"{year}-01-01", f"{year + 1}-01-01"
+        first = f"{year}-01-01"
+        until = f"{year + 1}-01-01"
     elif year is not None or first is None or until is None:
         raise BadUsage("give either --year, or --from and --to")
-    start, end = _read_local("--from", first, zone), _read_local("--to", until, zone)
+    start = _read_local("--from", first, zone)
+    end = _read_local("--to", until, zone)
     if end < start:
         raise BadUsage("--to is earlier than --from")
     with _reading(shop) as connection:

@@ -174,7 +174,8 @@ def _schedule_as_json(schedule: Schedule) -> dict[str, object]:
 
 
 def _print_seller(found: dict[str, Any], balances: list[SellerBalance]) -> None:
-    shop, seller = found["shop"], found["seller"]
+    shop = found["shop"]
+    seller = found["seller"]
     state = "locked" if found["locked"] else "not locked"
     if found["locked"]:
         ends = found["locked_until"]
@@ -281,7 +282,8 @@ def export_seller(
         with submitting(command := DecryptExport(shop=shop, seller=seller, internal=internal)) as me:
             decrypted = me.disclose(command)
         environment = Environment(Resource.DATABASE)
-    vault, output = environment.vault if environment.has_vault else None, Printed()
+    vault = environment.vault if environment.has_vault else None
+    output = Printed()
     with environment.reading() as connection:
         require_seller(connection, shop, seller)
         lift_time_outs(connection)

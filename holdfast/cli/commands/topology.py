@@ -31,7 +31,8 @@ def apply_topology(*, json: JsonOption = False) -> None:
     """Declare all missing exchanges, queues and bindings, including shops' event queues."""
     environment = Environment(Resource.BROKER)
     day_seconds = environment.settings.protection_day_seconds
-    kept, streams = kept_inbound(environment.settings), environment.settings.broker_streams
+    kept = kept_inbound(environment.settings)
+    streams = environment.settings.broker_streams
     with broker_failures(environment.settings):
         for finding in check_version(environment.broker_url):
             raise CommandFailed(f"RabbitMQ {finding.detail}")

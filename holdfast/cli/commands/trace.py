@@ -117,7 +117,8 @@ def _trace_record(shop: ShopId, what: str, id_: str, *, outbox: bool, json: bool
             if payment.order_id is None:
                 _print_early_notices(shop, payment, trace_early_notices(connection, shop, payment), json=json)
                 return
-            what, id_ = "order", payment.order_id
+            what = "order"
+            id_ = payment.order_id
         if what == "order":
             history = trace_order(connection, shop, OrderId(id_), outbox=outbox or json)
         else:
@@ -181,7 +182,8 @@ def _delay(history: History) -> Delay | None:
 
 
 def _as_json(history: History) -> dict[str, Any]:
-    status, delay = history.status, _delay(history)
+    status = history.status
+    delay = _delay(history)
     given = {
         "state": status and status.state,
         "why": status and status.why,

@@ -103,7 +103,8 @@ def _test(command: SendTestWebhook, *, operator: str | None, json: bool, **_: ob
     with submitting(command) as me:
         queued = _await_result(me, me.submit(command, name=operator, as_json=True), as_json=True)
     data = cast("dict[str, object]", queued.data)
-    deadline, status = time.monotonic() + _TEST_SECONDS, None
+    deadline = time.monotonic() + _TEST_SECONDS
+    status = None
     with Environment(Resource.DATABASE).engine() as engine:
         while status is None:
             time.sleep(_POLL_SECONDS)

@@ -192,7 +192,8 @@ def build_command(
 
 def _read(field: Field, values: Values, currency: str) -> tuple[object, str]:
     """Return a filled-in field as the command's option, and as text for the operator to confirm."""
-    text, labels = values.get(field.name, ""), dict(field.choices)
+    text = values.get(field.name, "")
+    labels = dict(field.choices)
     given = {value: typed for value in labels if (typed := values.get(f"{field.name}.{value}"))}
     read: tuple[object, str]
     match field.kind:

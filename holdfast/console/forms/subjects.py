@@ -62,7 +62,8 @@ def read_subject(connection: Connection, command: str, values: Values) -> Subjec
     else:
         subject.facts += _refund(connection, shop, values)
     if command == "bank account assign":
-        bank, account = values.get("bank", ""), values.get("account", "")
+        bank = values.get("bank", "")
+        account = values.get("account", "")
         subject.currency = form_figures.find_account_currency(connection, bank, account) or ""
     if command == "shop add" and (terms := form_figures.find_terms(connection, shop)):
         subject.facts.append(
@@ -158,7 +159,8 @@ def _settlement(connection: Connection, values: Values) -> Iterator[tuple[str, s
 
 def page_about(command: str, values: Values) -> str:
     """Link to the page on which a command's effect shows."""
-    shop, group = values.get("shop"), command.partition(" ")[0]
+    shop = values.get("shop")
+    group = command.partition(" ")[0]
     pages = (
         ("id", url("/quarantine/message", id=values.get("id"))),
         ("settlement", url("/settlement", provider=values.get("name"), id=values.get("settlement"))),

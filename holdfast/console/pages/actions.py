@@ -83,7 +83,8 @@ def _read_form(visit: Visit) -> _Filled:
     if name not in FORMS:
         raise PageError.not_found("such action")
     visit.require_enforced_logins()
-    form, linked = FORMS[name], visit.query
+    form = FORMS[name]
+    linked = visit.query
     unused = {one for one in form.either if one not in linked} if linked.keys() & form.either else set()
     fields = [field for field in form.fields if field.option not in unused]
     fixed = {
@@ -143,8 +144,10 @@ def review(visit: Visit) -> Response:
 
 
 def _ask(visit: Visit, reviewed: _Unconfirmed, problem: str = "") -> Response:
-    filled, command = reviewed.filled, reviewed.command
-    token, unconfirmed = secrets.token_urlsafe(), visit.session.unconfirmed
+    filled = reviewed.filled
+    command = reviewed.command
+    token = secrets.token_urlsafe()
+    unconfirmed = visit.session.unconfirmed
     for old in [*unconfirmed][: 1 - _MAX_UNCONFIRMED]:
         unconfirmed.pop(old, None)
     unconfirmed[token] = reviewed
@@ -182,7 +185,8 @@ def confirm(visit: Visit) -> Response:
             "This confirmation was already used, or has expired. Activity and Approvals show what was done."
         )
         raise PageError(message, HTTPStatus.CONFLICT)
-    operator, filled = visit.act(), found.filled
+    operator = visit.act()
+    filled = found.filled
     if (facts := operator.facts(found.command)) != found.facts:
         message = "The facts have changed, so nothing was done. Check them, and confirm again."
         return _ask(visit, replace(found, facts=facts), message)

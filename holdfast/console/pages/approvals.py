@@ -60,7 +60,8 @@ def show_proposal(
 ) -> Response:
     number = _number(visit)
     preview = visit.act().review(number)
-    proposal, done = preview.proposal, preview.done
+    proposal = preview.proposal
+    done = preview.done
     listed = find_list(proposal, done)
     with visit.reading() as connection:
         # A batch that found nothing to propose has no list. Only its output says what it left out.
@@ -120,7 +121,8 @@ def has_changed(visit: Visit, number: int) -> bool:
 
 
 def approve(visit: Visit) -> Response:
-    number, operator = _number(visit), visit.act()
+    number = _number(visit)
+    operator = visit.act()
     visit.require_enforced_logins()
     try:
         visit.console.sessions.check_password(visit.session, visit.form.get("password", ""), visit.address)

@@ -30,7 +30,8 @@ def show_login(call: Call, refusal: LoginRefused | None = None) -> Response:
 
 def log_in(call: Call) -> Response:
     call.require_token(call.cookie("login"))
-    login, password = call.form.get("login", "").strip(), call.form.get("password", "")
+    login = call.form.get("login", "").strip()
+    password = call.form.get("password", "")
     try:
         require_own_login(login, call.bound_login())
         session = call.console.sessions.begin(login, password, call.address)

@@ -13,7 +13,8 @@ from workers.payout.withdrawals.store import find_withdrawal
 def compare_names(visit: Visit) -> Response:
     """It is a POST because each look is logged. The names are in this response only."""
     visit.require_enforced_logins()
-    shop, seller = visit.need("shop"), visit.query.get("seller")
+    shop = visit.need("shop")
+    seller = visit.query.get("seller")
     if not seller:
         with visit.reading() as connection:
             withdrawal = find_withdrawal(connection, ShopId(shop), visit.need("withdrawal"))

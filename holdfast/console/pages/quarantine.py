@@ -34,7 +34,8 @@ def record_id_of(visit: Visit) -> UUID:
 
 def show_message(visit: Visit) -> Response:
     """Show a quarantined message; its body is shown only if the operator submits the form for it."""
-    record_id, may_read = record_id_of(visit), not _MAY_READ_BODIES.isdisjoint(visit.operator.roles)
+    record_id = record_id_of(visit)
+    may_read = not _MAY_READ_BODIES.isdisjoint(visit.operator.roles)
     with_body = visit.request.method == "POST"
     if with_body and not may_read:
         raise PageError("Only the roles finance and admin may read a message's body.", HTTPStatus.FORBIDDEN)

@@ -23,7 +23,8 @@ from workers.query.trace.withdrawal_history import trace_shop_payout, trace_with
 
 
 def show_order(visit: Visit) -> Response:
-    shop, order = ShopId(visit.need("shop")), OrderId(visit.need("id"))
+    shop = ShopId(visit.need("shop"))
+    order = OrderId(visit.need("id"))
     with visit.reading() as connection:
         history = trace_order(connection, shop, order, outbox=False)
         details = read_order_details(connection, shop, order) if history.status else None
@@ -37,10 +38,12 @@ def show_order(visit: Visit) -> Response:
 
 
 def show_withdrawal(visit: Visit) -> Response:
-    shop, id_ = ShopId(visit.need("shop")), visit.need("id")
+    shop = ShopId(visit.need("shop"))
+    id_ = visit.need("id")
     with visit.reading() as connection:
         history = trace_withdrawal(connection, shop, id_, outbox=False)
-        status, warnings = history.status, []
+        status = history.status
+        warnings = []
         if isinstance(status, WithdrawalStatus) and status.warnings is not None:
             warnings = read_warning_facts(connection, shop, id_, SellerId(status.seller_id))
     return _show_history(visit, "withdrawal", history, warnings=warnings)
@@ -61,7 +64,8 @@ def _show_history(
     **more: object,
 ) -> Response:
     state = history.status.shown if history.status else state
-    shop, id_ = visit.need("shop"), visit.need("id")
+    shop = visit.need("shop")
+    id_ = visit.need("id")
     if history.is_empty:
         raise PageError.not_found(f"{what} {id_} in shop {shop}")
     return visit.render(
@@ -98,7 +102,8 @@ def _timeline(history: History) -> list[TimelineEntry]:
 
 
 def show_entry(visit: Visit) -> Response:
-    bank, entry = visit.need("bank"), visit.need("id")
+    bank = visit.need("bank")
+    entry = visit.need("id")
     with visit.reading() as connection:
         trail = trace_entry(connection, bank, entry)
         is_unmatched = bool(sum_suspense(connection, SuspenseFilter(bank_id=bank, statement_line=entry)))

@@ -17,13 +17,15 @@ _ALL: Final = "all-shops"
 
 
 def show_reports(visit: Visit) -> Response:
-    shop, today = read_shop(visit), datetime.now(UTC).date()
+    shop = read_shop(visit)
+    today = datetime.now(UTC).date()
     with visit.reading() as connection:
         return visit.render("reports", shops=find_shop_ids(connection), shop=shop, today=today)
 
 
 def download_journal(visit: Visit) -> Response:
-    shop, period = read_shop(visit), read_period(visit)
+    shop = read_shop(visit)
+    period = read_period(visit)
     is_adjusted = visit.query.get("adjustments") == "yes"
 
     def read(connection: Connection) -> Export:
@@ -37,8 +39,10 @@ def download_journal(visit: Visit) -> Response:
 
 
 def download_trial_balance(visit: Visit) -> Response:
-    shop, day = read_shop(visit), visit.day("to", datetime.now(UTC).date())
-    by_bank, net = visit.query.get("cash") == "bank-day", visit.query.get("chargebacks") == "net"
+    shop = read_shop(visit)
+    day = visit.day("to", datetime.now(UTC).date())
+    by_bank = visit.query.get("cash") == "bank-day"
+    net = visit.query.get("chargebacks") == "net"
 
     def read(connection: Connection) -> Export:
         if by_bank:
@@ -49,7 +53,8 @@ def download_trial_balance(visit: Visit) -> Response:
 
 
 def download_sellers(visit: Visit) -> Response:
-    shop, period = read_shop(visit), read_period(visit)
+    shop = read_shop(visit)
+    period = read_period(visit)
     return Download(
         visit,
         lambda connection: reports.report_sellers(

@@ -37,7 +37,8 @@ def _as_amounts(wanted: str) -> dict[str, int]:
     found = _AMOUNT.fullmatch(wanted)
     if found is None:
         return {}
-    code, typed = found[1] or found[3], found[2]
+    code = found[1] or found[3]
+    typed = found[2]
     numbers = (typed.replace(a, "").replace(b, ".") for form, a, b in _NOTATIONS if form.fullmatch(typed))
     number = next(numbers, "")
     amounts = {}

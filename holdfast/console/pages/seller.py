@@ -45,7 +45,8 @@ _REQUESTS_SHOWN: Final = 50
 
 
 def show_seller(visit: Visit) -> Response:
-    shop, seller = ShopId(visit.need("shop")), SellerId(visit.need("id"))
+    shop = ShopId(visit.need("shop"))
+    seller = SellerId(visit.need("id"))
     with visit.reading() as connection:
         profile = _require_seller(connection, shop, seller)
         balances = read_seller_figures(connection, shop, seller)
@@ -128,7 +129,8 @@ class _Statement:
 
 
 def _select_statement(visit: Visit) -> _Statement:
-    shop, seller = ShopId(visit.need("shop")), SellerId(visit.need("id"))
+    shop = ShopId(visit.need("shop"))
+    seller = SellerId(visit.need("id"))
     last = visit.day("to", datetime.now(UTC).date())
     first = visit.day("from", last.replace(day=1))
     if last < first:

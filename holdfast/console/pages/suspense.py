@@ -43,7 +43,8 @@ def show_suspense(visit: Visit) -> Response:
     only = replace(_EVERY_ENTRY, bank_id=visit.query.get("bank"), statement_line=visit.query.get("id"))
     with visit.reading() as connection:
         totals = sum_suspense(connection, only)
-        after, since = visit.query.get("after"), recent_since(connection)
+        after = visit.query.get("after")
+        since = recent_since(connection)
         entries = find_suspense(connection, only, limit=_A_PAGE + 1, after=after, since=since)
         settlements = find_waiting_settlements(connection, {entry.amount_minor for entry in entries})
         deposits = find_missing_deposits(connection)

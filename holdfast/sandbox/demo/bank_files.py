@@ -94,7 +94,8 @@ class BankDays:
             DemoFailed: a step timed out.
         """
         shop = self._shop
-        sign, keys = self._stage.register(shop), self._stage.public_keys()
+        sign = self._stage.register(shop)
+        keys = self._stage.public_keys()
         broker_url = self._stage.broker_url(shop.shop_id)
         signing = [jwk for jwk in keys if jwk["use"] == "sig"]
         reader = EventReader(broker_url, shop.shop_id, signing, self._inbox)

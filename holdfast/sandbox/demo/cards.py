@@ -43,8 +43,12 @@ _REPORT = f"""provider,settlement_id,line_id,kind,reference,gross,fee,net,curren
 {_PROVIDER},po-1,4,refund,pay-o-2,-30.00,0.00,-30.00,{_CURRENCY}
 {_PROVIDER},po-1,5,chargeback,pay-o-3,-60.00,15.00,-75.00,{_CURRENCY}
 """
-_NET_MINOR, _FEES_MINOR, _REFUND_MINOR = 12_780, 2_220, 3_000
-_DEPOSIT_MINOR, _RELEASED_MINOR, _CHARGED_BACK_MINOR = 2_500, 15_000, 6_000
+_NET_MINOR = 12_780
+_FEES_MINOR = 2_220
+_REFUND_MINOR = 3_000
+_DEPOSIT_MINOR = 2_500
+_RELEASED_MINOR = 15_000
+_CHARGED_BACK_MINOR = 6_000
 
 
 def build_card_shop() -> Shop:

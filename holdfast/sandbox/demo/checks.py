@@ -65,7 +65,8 @@ def check_releases(shop: Shop, inbox: Inbox) -> Check:
         for hold in event.data["holds"]
     }
     for event in inbox.of("hold.scheduled"):
-        hold_id, later = event.data["hold_id"], (event.data["order_id"], _time(event.data["release_at"]))
+        hold_id = event.data["hold_id"]
+        later = (event.data["order_id"], _time(event.data["release_at"]))
         due[hold_id] = max(due.get(hold_id, later), later)
     may_go = {order.order_id for order in shop.orders if shop.is_released(order)}
     released: dict[str, int] = {}

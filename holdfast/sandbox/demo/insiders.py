@@ -46,10 +46,8 @@ def _try_as_worker(installation: Installation, process: str, what: str, statemen
 def _try_as_operator(installation: Installation) -> Check:
     raising = ("bound", "set", "claims", "--currency", "EUR", "--amount", "9000000", "--why", "greed")
     proposal = str(json.loads(installation.run_command(*raising, "--json"))["proposal"])
-    attempt, reason = (
-        "an operator cannot raise a limit and approve the change alone",
-        "it takes another operator",
-    )
+    attempt = "an operator cannot raise a limit and approve the change alone"
+    reason = "it takes another operator"
     try:
         installation.run_command("proposal", "approve", proposal)
     except LocalServiceError as refusal:

@@ -67,7 +67,8 @@ def _demonstrate(display: Display, *, bank_files: bool, keep: bool) -> int:
         try:
             stage.start(display.report)
             if bank_files:
-                checks, link = BankDays(stage, display).play(), None
+                checks = BankDays(stage, display).play()
+                link = None
             else:
                 shops, complaints = build_scenario(stage.suffix), build_disputes_shop(stage.suffix)
                 story = Story(stage, display, shops, complaints)

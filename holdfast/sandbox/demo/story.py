@@ -179,7 +179,8 @@ class Story:
                 view = self._views[shop.shop_id]
                 view.note_announced([order.order_id for order in orders])
                 if view.announced % _CREDIT_EVERY == 0:
-                    paid, unpaid = unpaid[:_CREDIT_EVERY], unpaid[_CREDIT_EVERY:]
+                    paid = unpaid[:_CREDIT_EVERY]
+                    unpaid = unpaid[_CREDIT_EVERY:]
                     self._bank.credit(order for order in paid if order.credited)
         self._bank.credit(order for order in unpaid if order.credited)
 
@@ -202,7 +203,8 @@ class Story:
         for shop in self._shops:
             with self._publisher(shop) as publisher:
                 self._send_repeats(shop, publisher)
-        first, second = self._shops[0], self._shops[-1]
+        first = self._shops[0]
+        second = self._shops[-1]
         forged = clients.single(
             clients.order_paid(replace(first.orders[0], order_id="o-forged"), event_id="forged")
         )

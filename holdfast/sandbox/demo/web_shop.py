@@ -105,7 +105,8 @@ class WebShopAct:
     def sell(self, bank: BankClient) -> None:
         """Report each order twice, as a shop does that missed the first response."""
         for order in self._orders:
-            first, again = self._post(order), self._post(order)
+            first = self._post(order)
+            again = self._post(order)
             if first["type"] != "order.held" or again != first:
                 raise DemoFailed(f"{_SHOP}: order {order.order_id} was answered with {first}, then {again}")
         bank.credit(self._orders)

@@ -13,7 +13,10 @@ from holdfast.sandbox.demo.stage import Stage
 
 # By currency. The card shop registers its own.
 CLIENT_ACCOUNTS = {"EUR": "NL41MOCK0000000001", "JPY": "0001-1234567"}
-_LIMIT_MINOR, _WITHDRAWN_MINOR, _UNKNOWN_MINOR, _DISPUTED_MINOR = 50_000, 75_000, 7_700, 12_900
+_LIMIT_MINOR = 50_000
+_WITHDRAWN_MINOR = 75_000
+_UNKNOWN_MINOR = 7_700
+_DISPUTED_MINOR = 12_900
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +30,9 @@ class WorkingDay:
 
     def leave_work(self, publisher: Publisher, bank: BankClient, sealing_key: Mapping[str, str]) -> None:
         """Leave a dispute, two unmatched credits, a withdrawal to review and a proposal to approve."""
-        shop, currency, seller = self.shop.shop_id, self.shop.currency, self.shop.sellers[-1]
+        shop = self.shop.shop_id
+        currency = self.shop.currency
+        seller = self.shop.sellers[-1]
         self._dispute(publisher, bank)
         unpaid = next(order for order in self.shop.orders if not order.credited)
         mistyped = unpaid.bank_reference.replace("0", "O", 1)
@@ -68,7 +73,8 @@ class WorkingDay:
     def _dispute(self, publisher: Publisher, bank: BankClient) -> None:
         """Dispute an order before it is paid, so that it cannot be released first."""
         shop = self.shop.shop_id
-        splits, reference = (Split("s-02", _DISPUTED_MINOR),), f"{reference_prefix(shop)}2001"
+        splits = (Split("s-02", _DISPUTED_MINOR),)
+        reference = f"{reference_prefix(shop)}2001"
         order = Order(shop, "o-2001", "b-007", self.shop.currency, splits, reference, None)
         publisher.send(clients.single(clients.order_paid(order)))
         self._await("order.held", order_id=order.order_id)

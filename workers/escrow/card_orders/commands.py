@@ -86,10 +86,12 @@ class CancelRefund(RefundCommand):
         parts = [part for part in of_order if part.refund_key == refund.refund_key]
         returned = {part.seller_id: part.open_minor for part in parts if part.open_minor}
         were_ended = [hold_id for hold_id, hold in holds.items() if hold.state == "refunded"]
-        booking, cause_id = OrderBooking(work), refund.refund_key
+        booking = OrderBooking(work)
+        cause_id = refund.refund_key
         for part in (part for part in parts if part.open_minor):
             cause_id = _return_part(work, losses, booking, order, part)
-            part.cancelled_minor, part.open_minor = part.cancelled_minor + part.open_minor, 0
+            part.cancelled_minor = part.cancelled_minor + part.open_minor
+            part.open_minor = 0
         card_store.write_ended(work.connection, parts)
         card_store.write_open(work.connection, parts, now=work.now)
         booking.finish()
@@ -260,7 +262,9 @@ class _LossCommand(Command):
     why: fields.RequiredWhyOption
 
     def _book(self, context: Context, data: LossEvent, done: str, details: dict[str, object]) -> Result:
-        work, shop, loss = context.work, self.shop, self.loss
+        work = context.work
+        shop = self.shop
+        loss = self.loss
         orders = list(lock_orders(work.connection, [(shop, self.order)], exclusive=True).values())
         try:
             outcome = record_loss(work, next(iter(orders), None), data, event_id=None)

@@ -35,7 +35,8 @@ class Losses:
     """
 
     def __init__(self, work: UnitOfWork, payment_ids: Collection[UUID]) -> None:
-        self._work, self._payment_ids = work, sorted(payment_ids)
+        self._work = work
+        self._payment_ids = sorted(payment_ids)
         # How much this object's changes have added to the shops' fees.
         self.fee_gain_minor = 0
         self.clawbacks_made = 0
@@ -87,10 +88,8 @@ class Losses:
     def find_gain_minor(self, order: CardOrder) -> int:
         """Return by how much `allocate` would raise the sum of the sellers' held and withdrawable money."""
         keys = [hold.key for hold in self.released]
-        debts, available = (
-            lock_debts(self._work.connection, keys),
-            lock_available(self._work.connection, keys),
-        )
+        debts = lock_debts(self._work.connection, keys)
+        available = lock_available(self._work.connection, keys)
         gain_minor = 0
         for hold_id, share in self.divide(order).items():
             hold = self.allocation.holds[hold_id]
@@ -123,7 +122,8 @@ class Losses:
 
     def save(self, were_ended: Collection[UUID] = ()) -> None:
         """Write the holds and postings. Those of `were_ended` that are held again get a new timer."""
-        work, holds = self._work, self.allocation.holds
+        work = self._work
+        holds = self.allocation.holds
         self.allocation.save()
         work.book_postings()
         reopened = [hold_id for hold_id in were_ended if holds[hold_id].state == "held"]
@@ -151,7 +151,8 @@ class Losses:
 
     def _take(self, shares: Mapping[UUID, int], refunded: Collection[UUID]) -> None:
         """Take what holds lack of their shares. For the payments `refunded`, that counts as a refund."""
-        work, allocation = self._work, self.allocation
+        work = self._work
+        allocation = self.allocation
         reasons = find_last_reasons(work.connection, self._payment_ids)
         clawbacks = []
         for hold_id, share in shares.items():

@@ -58,7 +58,8 @@ def rebook_orders(work: UnitOfWork, orders: Collection[Order]) -> None:
 
     Lock order: holds, platform balances, debts, withdrawable balances.
     """
-    connection, ids = work.connection, sorted(order.payment_id for order in orders)
+    connection = work.connection
+    ids = sorted(order.payment_id for order in orders)
     if not ids:
         return
     lock_holds_of_payments(connection, ids)

@@ -47,7 +47,10 @@ class Takeover:
     def __init__(
         self, work: UnitOfWork, working_set: WorkingSet, order: store.Order, card: CardOrder
     ) -> None:
-        self._work, self._working_set, self._order, self._card = work, working_set, order, card
+        self._work = work
+        self._working_set = working_set
+        self._order = order
+        self._card = card
         self._write_holds()
         self._losses = Losses(work, [order.payment_id])
 
@@ -68,11 +71,13 @@ class Takeover:
 
     def _find_retaken(self, parts: Sequence[RefundOf]) -> dict[UUID, tuple[int, int]]:
         """Return what the rest of the chargeback takes from the seller and the fee of each released hold."""
-        asked, part_of = _by_seller(parts), {part.hold.hold_id: part for part in parts}
+        asked = _by_seller(parts)
+        part_of = {part.hold.hold_id: part for part in parts}
         amounts = self._losses.divide(self._card.with_refund(asked), asked)
         retaken = {}
         for hold in self._losses.released:
-            share, minor = self._losses.lifted_share(hold), amounts[hold.hold_id]
+            share = self._losses.lifted_share(hold)
+            minor = amounts[hold.hold_id]
             if part := part_of.get(hold.hold_id):
                 share = share.with_refund(part.amount_minor, part.named_fee_minor)
                 share = share.plus(-part.amount_minor, -part.fee_minor)
@@ -87,7 +92,8 @@ class Takeover:
         spendable = {}
         for part in (part for part in parts if part.is_late):
             hold = self._losses.allocation.holds[part.hold.hold_id]
-            returned_minor, retaken_minor = self._losses.returned_minor(hold)[0], retaken[hold.hold_id][0]
+            returned_minor = self._losses.returned_minor(hold)[0]
+            retaken_minor = retaken[hold.hold_id][0]
             # Returned money pays the seller's debt first.
             kept_minor = max(retaken_minor, min(returned_minor, debts[hold.key]))
             spendable[hold.key.seller_id] = (
@@ -101,9 +107,12 @@ class Takeover:
 
     def finish(self, refund_key: UUID, parts: Sequence[RefundOf]) -> None:
         """Settle the refund that was booked since `lift_chargeback`, and divide the remaining chargeback."""
-        work, card, working_set = self._work, self._card, self._working_set
+        work = self._work
+        card = self._card
+        working_set = self._working_set
         self._write_holds()
-        after, booking = card.with_refund(_by_seller(parts)), OrderBooking(work)
+        after = card.with_refund(_by_seller(parts))
+        booking = OrderBooking(work)
         cause = Cause(derive_id("takeover", refund_key), "refund", work.now)
         booking.rebook(card, after.totals, cause, offset_to=after.position)
         booking.finish()

@@ -131,7 +131,8 @@ def read_balances(content: bytes) -> BalanceList:
                 balances = _read_list(text.encode())
             except BadBalanceFile as error:
                 if not is_unicode:
-                    problems, read_as = error.args, name
+                    problems = error.args
+                    read_as = name
             else:
                 # In a list in another currency, this encoding's symbol would be a foreign one.
                 if balances.currency == currency:
@@ -214,7 +215,8 @@ def _read_amounts(rows: list[Row], currency: str, problems: _Problems) -> tuple[
         problems[_WHOLE_FILE] = str(error)
         marks = [find_decimal_mark([row], ["amount"]) for row in rows]
     grouped_lines = _find_grouped_lines(rows, currency)
-    amounts_minor, bad_amounts = {}, {}
+    amounts_minor = {}
+    bad_amounts = {}
     for row, file_mark in zip(rows, marks, strict=True):
         try:
             _check_rupees(cells[row.line], file_mark)
@@ -263,9 +265,11 @@ def _without_symbol(amount: str, currency: str) -> str:
     """Remove the list's own currency from an amount; another currency's symbol is left to be refused."""
     sign = ""
     if amount.startswith("(") and amount.endswith(")"):
-        sign, amount = "-", amount[1:-1]
+        sign = "-"
+        amount = amount[1:-1]
     elif amount.startswith(("-", "\u2212")):
-        sign, amount = "-", amount[1:]
+        sign = "-"
+        amount = amount[1:]
     for symbol in (currency, *_SYMBOLS.get(currency, ())):
         is_ambiguous = amount.startswith(symbol) and _FRACTION.match(amount, len(symbol))
         if not is_ambiguous or symbol in {currency} - _CODES_WITH_A_POINT or symbol in _BEFORE_A_FRACTION:

@@ -99,7 +99,9 @@ class AddClawback(Command):
         return context.above_limit(BoundKind.CLAWBACKS, self.shop, parts, self.key.currency)
 
     def execute(self, context: Context) -> Result:
-        connection, key, currency = context.work.connection, self.key, self.key.currency
+        connection = context.work.connection
+        key = self.key
+        currency = self.key.currency
         context.require_shop(self.shop)
         claim_id, name = self.identity(context.now)
         hold = self._lock_hold(connection)
@@ -225,7 +227,8 @@ class UndoClawback(Command):
                 f"cannot undo this clawback: order {found.order_id} was charged back, and the clawback covers"
                 " the chargeback"
             )
-        key, amount_minor = found.key, found.amount_minor
+        key = found.key
+        amount_minor = found.amount_minor
         lock_platform_balance(connection, self.shop, key.currency)
         owed_minor = lock_debts(connection, [key])[key]
         # Read again after locking: another operator may have undone it meanwhile.

@@ -268,7 +268,8 @@ def _put_back_to_refund(allocation: Allocation, part: TakenPart, refund_key: UUI
     if unsent.state == "settled":
         for refund_part in allocation.refunds.values():
             if refund_part.refund_key == refund_key:
-                refund_part.state, refund_part.open_minor = "failed", 0
+                refund_part.state = "failed"
+                refund_part.open_minor = 0
         log.error("refund_lacks_a_part", refund_key=str(refund_key), amount_minor=part.amount_minor)
     unsent.open_minor += part.amount_minor
     allocation.changed_refunds.add(refund_key)

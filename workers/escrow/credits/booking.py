@@ -76,7 +76,8 @@ class CreditBooking:
 
     def book(self, credit: Credit) -> Refused | None:
         """Book a new credit and notify the shop, or return why it is refused."""
-        work, platform = self._work, (credit.shop_id, credit.currency)
+        work = self._work
+        platform = (credit.shop_id, credit.currency)
         if refused := self._refuse_seller(credit):
             return refused
         if platform not in self._balances:

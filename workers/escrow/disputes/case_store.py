@@ -44,7 +44,8 @@ def find_freezes(connection: Connection, order: Order) -> list[CaseFreeze]:
 
 def has_later_notice(connection: Connection, dispute_key: UUID, *, than: datetime) -> bool:
     """Return whether a dispute is a freeze whose case has a notice that the shop sent after this time."""
-    d, n = disputes.c, card_notices.c
+    d = disputes.c
+    n = card_notices.c
     of_case = (n.shop_id == d.shop_id) & (n.order_id == d.order_id) & (n.case_id == d.case_id)
     return bool(
         connection.scalar(select(exists().where(d.dispute_key == dispute_key, of_case, n.sent_at > than)))

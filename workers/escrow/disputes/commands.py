@@ -181,7 +181,9 @@ class ResolveDispute(_DecisionForShop):
         return None if opened is None else find_order_currency(connection, self.shop, opened.order_id)
 
     def execute(self, context: Context) -> Result:
-        work, shop, dispute = context.work, self.shop, self.dispute
+        work = context.work
+        shop = self.shop
+        dispute = self.dispute
         context.require_shop(shop)
         opened = store.find_opening(work.connection, shop, dispute)
         if opened is None:
@@ -229,7 +231,9 @@ class RequestRefund(_DecisionForShop):
         return find_order_currency(connection, self.shop, self.order)
 
     def execute(self, context: Context) -> Result:
-        work, shop, refund = context.work, self.shop, self.refund
+        work = context.work
+        shop = self.shop
+        refund = self.refund
         context.require_shop(shop)
         parts, currency = self._read_parts(work.connection, self.order, self.parts)
         fees = read_fees(self.fees, currency)
@@ -269,7 +273,9 @@ class CancelOrder(_DecisionForShop):
     why: fields.RequiredWhyOption
 
     def execute(self, context: Context) -> Result:
-        work, shop, order = context.work, self.shop, self.order
+        work = context.work
+        shop = self.shop
+        order = self.order
         context.require_shop(shop)
         context.require_finalized(Gate.PROMISES, "expect each cancellation to come from its shop")
         self._send(work, order_closed_id(shop, order), OrderCancelled(order_id=order))

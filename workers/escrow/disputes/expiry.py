@@ -20,7 +20,8 @@ def expire_orders(transactions: Transactions, commands: Sequence[ExpireOrders]) 
     """Cancel overdue orders. Locks disputes, then payments, then holds, as a shop's cancellation does."""
     payment_ids = {id_ for command in commands for id_ in command.payment_ids}
     with transactions.begin("expire_orders") as work:
-        connection, now = work.connection, work.certain_now
+        connection = work.connection
+        now = work.certain_now
         keys = find_expired_orders(connection, payment_ids, now=now)
         if not keys:
             return

@@ -125,9 +125,11 @@ def evaluate_refund(
     late: list[RefundOf] = []
     for seller_id, hold in released.items():
         if takeover:
-            share, is_funded = takeover.released_share(hold.hold_id), True
+            share = takeover.released_share(hold.hold_id)
+            is_funded = True
         else:
-            share, is_funded = find_released_share(work.connection, hold.hold_id), order.funded
+            share = find_released_share(work.connection, hold.hold_id)
+            is_funded = order.funded
         part = decide_late_refund(
             hold,
             share,
@@ -139,7 +141,8 @@ def evaluate_refund(
         if isinstance(part, Refused):
             return part
         late.append(part)
-    cover, returned_minor = working_set.cover[order.shop_id, order.currency], 0
+    cover = working_set.cover[order.shop_id, order.currency]
+    returned_minor = 0
     if takeover:
         available = takeover.find_spendable((*of_held.parts, *late))
         returned_minor = takeover.find_returned_fees_minor((*of_held.parts, *late))

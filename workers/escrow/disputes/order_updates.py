@@ -41,7 +41,8 @@ def deliver(work: UnitOfWork, working_set: WorkingSet, event: InboundEvent, data
     after = mark_delivered(work.connection, hold_ids)
     moved: dict[UUID, datetime] = {}
     for hold in holds:
-        scheduled_id, release_at = hold_scheduled_id(hold.hold_id), after.get(hold.hold_id)
+        scheduled_id = hold_scheduled_id(hold.hold_id)
+        release_at = after.get(hold.hold_id)
         if release_at is None:
             work.answer_again([scheduled_id], shop_id=order.shop_id, event_id=event.envelope.id)
             continue

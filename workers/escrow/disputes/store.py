@@ -22,7 +22,8 @@ from workers.escrow.disputes.decisions import OrderMoney, ProtectedHold
 
 OrderKey = tuple[str, str]  # shop id, order id
 
-_SHOPS, _IDS = "CAST(:shops AS text[])", "CAST(:ids AS text[])"
+_SHOPS = "CAST(:shops AS text[])"
+_IDS = "CAST(:ids AS text[])"
 _ORDERS = lookup_sql("payments", "payment_id", {"shop_id": _SHOPS, "order_id": _IDS})
 _DISPUTES = lookup_sql("disputes", "dispute_key", {"shop_id": _SHOPS, "dispute_id": _IDS})
 _HOLDS = lookup_sql("holds", "hold_id", {"payment_id": "CAST(:ids AS uuid[])"})

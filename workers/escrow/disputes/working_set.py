@@ -105,13 +105,15 @@ def find_known(connection: Connection, event: InboundEvent) -> Known | None:
     match event.data:
         case DisputeOpened(dispute_id=id_, order_id=order_id, reason=reason):
             known = store.find_dispute(connection, event.shop_id, id_)
-            requested, last = {"order_id": order_id, "reason": reason}, "seller_ids"
+            requested = {"order_id": order_id, "reason": reason}
+            last = "seller_ids"
         case DisputeResolved(dispute_id=id_):
             # The id of the event that resolved a dispute is not stored.
             return Known(event.envelope.id, "refunds")
         case RefundRequested(refund_id=id_, order_id=order_id):
             known = store.find_refund(connection, event.shop_id, id_)
-            requested, last = {"order_id": order_id}, "refunds"
+            requested = {"order_id": order_id}
+            last = "refunds"
         case OrderDelivered() | OrderPostponed() | OrderCancelled():
             return None
         case _:

@@ -16,7 +16,8 @@ def commission_sql(hold: str) -> str:
 
 def commission_ceiling_sql(hold: str) -> str:
     """SQL for the commission on what is left of the hold, rounded up. A test compares it with the rule."""
-    amount, named = f"{hold}.amount_minor", f"{hold}.named_minor"
+    amount = f"{hold}.amount_minor"
+    named = f"{hold}.named_minor"
     rate = f"""CAST(coalesce({hold}.split_fee_minor, {hold}.fee_bps) AS numeric)
         / CASE WHEN {hold}.split_fee_minor IS NULL THEN {BASIS_POINTS} ELSE {amount} END"""
     rest_fee = f"least(greatest(ceil({amount} * {rate}) - {hold}.named_fee_minor, 0), {amount} - {named})"

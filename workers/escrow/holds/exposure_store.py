@@ -163,7 +163,8 @@ def _find_bounds(connection: Connection, shops: Collection[str]) -> dict[ShopId,
 
 
 def _find_fitting(connection: Connection, shops: Collection[str], asked: Collection[UUID]) -> set[UUID]:
-    bounds, exposed = _find_bounds(connection, shops), find_exposed(connection, shops)
+    bounds = _find_bounds(connection, shops)
+    exposed = find_exposed(connection, shops)
     queue = connection.execute(text(_QUEUE), {"shops": sorted(shops), "asked": uuid_array(asked)})
     fitting: set[UUID] = set()
     for key, rows in groupby(queue, key=lambda row: ShopCurrency(row.shop_id, row.currency)):

@@ -71,8 +71,10 @@ _CLOCK_TOLERANCE = timedelta(seconds=CLOCK_MAX_OFFSET_SECONDS)
 # releases that it needs sooner.
 _REPLAY_PAUSE = timedelta(seconds=30)
 _BEFORE_RELEASES = queues_that_reduce(Asset.HOLD)
-_HELD, _RELEASED = PostingKind.HELD, PostingKind.RELEASED
-_FEE_TAKEN, _DEBT_PAID = PostingKind.FEE_TAKEN, PostingKind.CLAIM_PAID
+_HELD = PostingKind.HELD
+_RELEASED = PostingKind.RELEASED
+_FEE_TAKEN = PostingKind.FEE_TAKEN
+_DEBT_PAID = PostingKind.CLAIM_PAID
 
 
 @batch_actor(queue=ESCROW_HOLD, message=HoldFunds)
@@ -128,7 +130,8 @@ def _hold_payments(work: UnitOfWork, payment_ids: Sequence[UUID], *, day_seconds
     known = store.insert_holds(work.connection, holds, optimistic=work.optimistic)
     if known or not all(decided):
         is_new = [bool(of_order) and of_order[0].hold_id not in known for of_order in decided]
-        payments, decided = list(compress(payments, is_new)), list(compress(decided, is_new))
+        payments = list(compress(payments, is_new))
+        decided = list(compress(decided, is_new))
         holds = list(chain.from_iterable(decided))
     work.post(
         [

@@ -31,7 +31,8 @@ class FeesFromCommission:
     """The funding steps of one release transaction. Create it first: it locks the orders."""
 
     def __init__(self, work: UnitOfWork, holds: Sequence[AwaitingFee]) -> None:
-        self._work, self._holds = work, {hold.hold_id: hold for hold in holds}
+        self._work = work
+        self._holds = {hold.hold_id: hold for hold in holds}
         self._unfunded: set[UUID] = set()
         payment_ids = sorted({hold.payment_id for hold in holds})
         self._funding = FundingByCommission(work, holds[0].shop_id, holds[0].currency, payment_ids)

@@ -65,7 +65,8 @@ class ResumeReleases(Command):
     why: fields.RequiredWhyOption
 
     def execute(self, context: Context) -> Result:
-        work, whose = context.work, self.shop or EVERY_SHOP
+        work = context.work
+        whose = self.shop or EVERY_SHOP
         if self.shop is not None:
             context.require_shop(self.shop)
         waits_until = store.end_pause(work.connection, self.shop, now=work.now)

@@ -32,7 +32,8 @@ from workers.payment.settlements.store import find_orders, find_outlooks
 
 _ENDED = frozenset({HoldState.RELEASED, HoldState.CANCELLED})
 # With its suffix, a freeze's id is as long as a dispute's may be.
-_ID_PREFIX, _ID_SUFFIX = 55, 8
+_ID_PREFIX = 55
+_ID_SUFFIX = 8
 
 
 def update_freezes(

@@ -148,7 +148,9 @@ class _OrderCases:
     def __init__(
         self, work: UnitOfWork, order: Order, holds: Collection[ProtectedHold], *, is_finalized: bool
     ) -> None:
-        self._work, self.order, self._is_finalized = work, order, is_finalized
+        self._work = work
+        self.order = order
+        self._is_finalized = is_finalized
         self._splits_minor = {hold.seller_id: hold.amount_minor for hold in holds}
         self._refunded_ids = {hold.seller_id for hold in holds if hold.refunded_minor > hold.taken_back_minor}
         connection = work.connection
@@ -169,7 +171,8 @@ class _OrderCases:
 
     def write_cases(self) -> bool:
         """Store the cases that follow from an active shop's notices; return whether one has changed."""
-        work, order = self._work, self.order
+        work = self._work
+        order = self.order
         if not self._is_active:
             return False
         applied = [notice for notice in self.notices if notice.is_applied]

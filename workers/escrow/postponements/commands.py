@@ -57,7 +57,8 @@ class EndPostponement(Command):
     def execute(self, context: Context) -> Result:
         if (self.order is None) == (self.since is None):
             raise BadUsage("give either --order or --since")
-        work, request = context.work, context.session.request
+        work = context.work
+        request = context.session.request
         context.require_shop(self.shop)
         # The approver has not seen the postponements that came after the proposal.
         until = request.proposed_at if request and self.since else None

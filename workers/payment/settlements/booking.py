@@ -208,7 +208,9 @@ class FundingByCommission:
     """
 
     def __init__(self, work: UnitOfWork, shop_id: ShopId, currency: str, payment_ids: Sequence[UUID]) -> None:
-        self._work, self._shop_id, self._currency = work, shop_id, currency
+        self._work = work
+        self._shop_id = shop_id
+        self._currency = currency
         self._read: tuple[list[Line], dict[UUID, CardOrder], Cover] | None = None
         store.lock_clearing(work.connection, shop_id, currency)
         _lock_orders(work, payment_ids)
@@ -230,7 +232,9 @@ class FundingByCommission:
         if not commissions:
             return []
         if self._read is None:
-            connection, shop_id, currency = self._work.connection, self._shop_id, self._currency
+            connection = self._work.connection
+            shop_id = self._shop_id
+            currency = self._currency
             lines = store.find_open_lines(connection, shop_id, currency)
             orders = store.find_orders(connection, {line.payment_id for line in lines if line.payment_id})
             lock_platform_balance(connection, shop_id, currency)
@@ -271,7 +275,9 @@ class _Booking:
     """The changes of one transaction to a shop's lines and orders."""
 
     def __init__(self, work: UnitOfWork, shop_id: ShopId, currency: str) -> None:
-        self._work, self._shop_id, self._currency = work, shop_id, currency
+        self._work = work
+        self._shop_id = shop_id
+        self._currency = currency
         self._changed: dict[UUID, Line] = {}
         self._booked: set[UUID] = set()
         self._orders = OrderBooking(work)

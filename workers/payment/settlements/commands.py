@@ -169,7 +169,8 @@ class MatchSettlement(Command):
             raise BadUsage("give ENTRY or --from-shop, not both")
 
     def execute(self, context: Context) -> Result:
-        provider, wanted = _require_provider(context, self.name), (self.name, self.settlement)
+        provider = _require_provider(context, self.name)
+        wanted = (self.name, self.settlement)
         for settlement in store.find_waiting(context.connection):
             if (settlement.provider, settlement.settlement_id) == wanted:
                 store.lock_clearing(context.connection, provider.shop_id, settlement.currency)
@@ -189,7 +190,8 @@ class MatchSettlement(Command):
         )
         amount_minor, currency = (entry.amount_minor, entry.currency) if entry else (0, settlement.currency)
         paid = ways_to_pay(settlement, waiting).get(amount_minor)
-        amount, net = money(amount_minor, currency), money(settlement.net_minor, settlement.currency)
+        amount = money(amount_minor, currency)
+        net = money(settlement.net_minor, settlement.currency)
         if paid is None or currency != settlement.currency:
             raise CommandFailed(
                 f"the entry is {amount}, the settlement {net}"
@@ -215,7 +217,9 @@ def _pay_from_shop(context: Context, settlement: Settlement) -> Result:
     A shop that cannot cover the repeat of a failed payout pays it with the line that returns that payout.
     """
     context.require_finalized(Gate.CARD_TOTALS, "expect a bank entry for each settlement")
-    shop_id, currency, net_minor = settlement.shop_id, settlement.currency, settlement.net_minor
+    shop_id = settlement.shop_id
+    currency = settlement.currency
+    net_minor = settlement.net_minor
     amount = money(net_minor, currency)
     if net_minor <= 0:
         raise CommandFailed(f"the settlement is {amount}: the shop can pay only a positive one")
@@ -223,7 +227,8 @@ def _pay_from_shop(context: Context, settlement: Settlement) -> Result:
     payable_minor = find_platform_balance(context.connection, shop_id, currency).payable_minor(
         AccountKind.FEES
     )
-    key, subject = settlement.settlement_key, f"{settlement.provider}/{settlement.settlement_id}"
+    key = settlement.settlement_key
+    subject = f"{settlement.provider}/{settlement.settlement_id}"
     details = {"from_shop": shop_id, "amount": net_minor, "currency": currency}
     context.record("settlement_matched", subject, details)
     request_booking(context.work, [key])
@@ -304,7 +309,8 @@ class ResolveLine(Command):
             raise BadUsage(f"--kind must be one of {', '.join(SIGN_OF_KIND)}")
 
     def execute(self, context: Context) -> Result:
-        connection, provider = context.connection, _require_provider(context, self.name)
+        connection = context.connection
+        provider = _require_provider(context, self.name)
         lines: Sequence[LineInReview] = ()
         settlement = review_store.find_matched(connection, self.name, self.settlement)
         if settlement is not None:
@@ -320,7 +326,8 @@ class ResolveLine(Command):
         request_booking(context.work, [settlement.settlement_key])
         if self.all:
             return self._assign_all(context, provider.shop_id, lines, settlement.currency)
-        [line], currency = lines, settlement.currency
+        [line] = lines
+        currency = settlement.currency
         details = {"order": self.order, "amount": line.gross_minor, "currency": currency}
         if self.order is None:
             review_store.assign_to_shop(connection, [line.line_key])
@@ -361,7 +368,8 @@ class ResolveLine(Command):
             ],
         )
         gained_minor = sum(max(0, line.gross_minor) for line in lines)
-        cost_minor, left = -sum(min(0, line.gross_minor) for line in lines), len(found) - len(lines)
+        cost_minor = -sum(min(0, line.gross_minor) for line in lines)
+        left = len(found) - len(lines)
         return Result(
             {"lines": len(lines), "left": left, "amount": gained_minor - cost_minor, "currency": currency},
             f"shop {shop_id} gains {money(gained_minor, currency)} and bears {money(cost_minor, currency)};"
@@ -371,7 +379,8 @@ class ResolveLine(Command):
     def _assign_to_order(
         self, context: Context, provider: Provider, order_id: OrderId, line: LineInReview, currency: str
     ) -> LineKind:
-        connection, kind = context.connection, self._kind_of(context, line)
+        connection = context.connection
+        kind = self._kind_of(context, line)
         order = review_store.find_order(connection, provider, order_id, currency)
         if order is None:
             raise CommandFailed(f"shop {provider.shop_id} has no {currency} order {order_id} at {self.name}")

@@ -66,7 +66,8 @@ class Cover:
         Money already released for the order counts as available: it lowers the payable balance only until the
         order is funded.
         """
-        fee_minor, exposed_minor = max(0, change.fee_minor), change.order.exposed_minor
+        fee_minor = max(0, change.fee_minor)
+        exposed_minor = change.order.exposed_minor
         if fee_minor > max(0, min(self.fees_minor, max(0, self.own_minor) + exposed_minor)):
             return False
         left_minor = min(self.fees_minor, self.own_minor + exposed_minor) - fee_minor

@@ -114,7 +114,8 @@ def _find_fit(
     with_text: Sequence[Provider],
     credit: UnnamedCredit | None,
 ) -> _Fit | None:
-    settlement, shop_id = group[0], group[0].shop_id
+    settlement = group[0]
+    shop_id = group[0].shop_id
     if entry.shop_id not in {None, shop_id}:
         return None
     is_named = _carries(entry.wording, settlement.settlement_id)

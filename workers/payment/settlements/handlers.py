@@ -25,7 +25,8 @@ def apply_settlements(transactions: Transactions, commands: Sequence[ApplySettle
     Decisions use the current rows, so late and duplicate commands are safe.
     """
     keys = {key for command in commands for key in command.settlement_keys}
-    shops, for_lines = None, None
+    shops = None
+    for_lines = None
     while shops is None or shops:
         with transactions.begin("apply_settlements") as work:
             if shops is None:

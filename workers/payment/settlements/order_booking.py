@@ -87,7 +87,8 @@ class OrderBooking:
         if change.totals is None:
             self._pair(change)
             return
-        order, lines = change.order, [effect.line for effect in change.effects]
+        order = change.order
+        lines = [effect.line for effect in change.effects]
         before = order.position.credited_minor if order.is_paid else order.totals.amount_minor
         after = decide_position(change.totals)
         is_loss = after.credited_minor < before
@@ -111,7 +112,8 @@ class OrderBooking:
         With `offset_to` the provider has reported nothing new, and refunds take the place of a chargeback.
         """
         is_offset = offset_to is not None
-        before, after = order.position, offset_to or decide_position(totals)
+        before = order.position
+        after = offset_to or decide_position(totals)
         settled_minor = after.settled_minor - before.settled_minor
         credited_minor = before.credited_minor
         if totals.is_paid and not order.is_paid:
@@ -170,7 +172,8 @@ class OrderBooking:
 
     def finish(self) -> None:
         """Write the changes, and resume the releases and clawbacks that depend on them."""
-        work, connection = self._work, self._work.connection
+        work = self._work
+        connection = self._work.connection
         self._settle_refunds()
         self._settle_paired_refunds()
         store.insert_movements(connection, self._movements)
@@ -190,7 +193,8 @@ class OrderBooking:
 
     def _move(self, order: CardOrder, cause: Cause, minor: int, credited_minor: int) -> None:
         """Raise or lower an order's credited amount to `credited_minor`, and notify the shop."""
-        work, cause_id = self._work, cause.cause_id
+        work = self._work
+        cause_id = cause.cause_id
         self._post(order, _K.CARD_FUNDED if minor > 0 else _K.CARD_UNFUNDED, cause_id, abs(minor))
         self._movements.append(
             {"movement_id": cause_id, "payment_id": order.payment_id, "amount_minor": minor}
@@ -265,7 +269,8 @@ class OrderBooking:
             (_K.CARD_REFUND_SETTLED, settling.minor - settling.offset_minor),
         ]
         if settling.minor < 0:
-            moves, parts = [(_K.CARD_REFUND_REOPENED, -settling.minor)], parts[::-1]
+            moves = [(_K.CARD_REFUND_REOPENED, -settling.minor)]
+            parts = parts[::-1]
         causes: dict[UUID, UUID] = {}
         for kind, minor in moves:
             shares = take_in_order(
@@ -282,7 +287,8 @@ class OrderBooking:
         return causes
 
     def _pair(self, change: OrderChange) -> None:
-        order, entry_id = change.order, None
+        order = change.order
+        entry_id = None
         for effect in change.effects:
             line = effect.line
             if effect.refund_keys:

@@ -92,7 +92,9 @@ class CardOrder(Struct, frozen=True, gc=False):
 
     def with_refund(self, parts_minor: Mapping[SellerId, int]) -> "CardOrder":
         """Return the order after a refund has taken over its chargeback; the shop's cost is unchanged."""
-        totals, position, minor = self.totals, self.position, sum(parts_minor.values())
+        totals = self.totals
+        position = self.position
+        minor = sum(parts_minor.values())
         shares = tuple(
             structs.replace(share, room_minor=share.room_minor - parts_minor.get(share.seller_id, 0))
             for share in totals.shares
@@ -173,7 +175,8 @@ class OrderChange(Struct, frozen=True, gc=False):
 def change_order(order: CardOrder, lines: Sequence[Line]) -> tuple[OrderChange, list[tuple[Line, str]]]:
     """Return the combined change of an order's open lines, and those left for review with the reason."""
     ordered = sorted(lines, key=lambda line: _TRIED[line.kind])
-    totals, excess_minor = None, 0
+    totals = None
+    excess_minor = 0
     if order.follows_totals:
         fitting, left = _choose_lines(order, ordered)
         effects = [Effect(line) for line in fitting]
@@ -206,8 +209,10 @@ class _Entered:
 
     def enter(self, line: Line) -> str | None:
         """Add a line to the totals, or return why it cannot enter them."""
-        kind, minor = line.kind, abs(line.gross_minor)
-        key, after = (line.line_id, kind, line.gross_minor), _with(self.totals, [line])
+        kind = line.kind
+        minor = abs(line.gross_minor)
+        key = (line.line_id, kind, line.gross_minor)
+        after = _with(self.totals, [line])
         reverses = _REVERSES.get(kind)
         # A provider may use an id again for what it has reversed.
         may_repeat_minor = self._repeated[reverses] if reverses else self._sums[_REVERSED_BY[kind]]
@@ -280,7 +285,9 @@ def _why_unpaired(order: CardOrder) -> str:
 def _pair_lines(order: CardOrder, lines: Sequence[Line]) -> tuple[list[Effect], list[Line]]:
     """Apply an order's sorted lines one by one, in a valid sequence; also return the lines left over."""
     left = list(lines)
-    credited_minor, refunds, applied = order.position.credited_minor, dict(order.refunds), set(order.applied)
+    credited_minor = order.position.credited_minor
+    refunds = dict(order.refunds)
+    applied = set(order.applied)
     effects: list[Effect] = []
     while effect := next(
         filter(None, (_pair(line, order.totals, credited_minor, refunds, applied) for line in left)), None
@@ -302,7 +309,8 @@ def _pair(
     applied: Collection[tuple[str, str, int]],
 ) -> Effect | None:
     """Return a settlement line's effect on an order in the given state; None if it cannot apply."""
-    amount_minor, after_minor = totals.amount_minor, credited_minor + line.gross_minor
+    amount_minor = totals.amount_minor
+    after_minor = credited_minor + line.gross_minor
     is_new_kind = line.kind in {_K.CAPTURE_REVERSAL, _K.REFUND_REVERSAL}
     if totals.is_cancelled or is_new_kind or (line.line_id, line.kind, line.gross_minor) in applied:
         return None

@@ -598,7 +598,8 @@ def find_orders(connection: Connection, payment_ids: Collection[UUID]) -> dict[U
 
 def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
     applied = tuple(map(tuple, row.applied or ()))
-    reimbursed_minor, taken_minor = int(row.reimbursed or 0), int(row.taken or 0)
+    reimbursed_minor = int(row.reimbursed or 0)
+    taken_minor = int(row.taken or 0)
     declared_minor = int(row.accepted or 0) - reimbursed_minor
     shares = requested = tuple[Share, ...]()
     if row.shares:

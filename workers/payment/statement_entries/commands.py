@@ -116,7 +116,9 @@ class AcceptCredit(_MatchCommand):
         accepted = suspense.accept_credit(
             context.work, bank_id=self.bank, statement_line=self.line, shop_id=self.shop, order_id=self.order
         )
-        short, netted, surplus = accepted.short_minor, accepted.netted_minor, accepted.surplus_minor
+        short = accepted.short_minor
+        netted = accepted.netted_minor
+        surplus = accepted.surplus_minor
         rest = f"the shop bears {money(short - netted, accepted.currency)}"
         if surplus:
             rest = f"the surplus of {money(surplus, accepted.currency)} stays in suspense"
@@ -174,7 +176,8 @@ class CombineCredits(Command):
                 }
                 context.record("credit_combined", f"{self.shop}/{self.order}", details)
         # The first credit carries the shortage or surplus.
-        first, amount_minor = combined[0], sum(assigned.amount_minor for assigned in combined)
+        first = combined[0]
+        amount_minor = sum(assigned.amount_minor for assigned in combined)
         return Result(
             {
                 "shop": self.shop,
@@ -286,7 +289,8 @@ class RepayDebt(_SplittingCommand):
             shop_id=self.shop,
             seller_id=self.seller,
         )
-        part, currency = repaid.part, repaid.currency
+        part = repaid.part
+        currency = repaid.currency
         details: dict[str, object] = {"credit_id": part.id, "shop": self.shop, "seller": self.seller}
         details |= {"amount": part.amount_minor, "owed": repaid.owed_minor, "currency": currency}
         if not repaid.again:
@@ -432,7 +436,8 @@ class _BookEntry(_EntryCommand):
         details = {"as": category.value, "amount": booked.amount_minor, "currency": booked.currency}
         if not booked.again:
             context.record("line_booked", self.subject, details | {"line_id": booked.line_id})
-        amount, way = money(booked.amount_minor, booked.currency), "received" if booked.is_credit else "paid"
+        amount = money(booked.amount_minor, booked.currency)
+        way = "received" if booked.is_credit else "paid"
         warning = None
         if category is BookedAs.WRITE_OFF and booked.transfer_id is not None:
             warning = (

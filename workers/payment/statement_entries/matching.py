@@ -237,7 +237,8 @@ def match_other_references(work: UnitOfWork, credit_ids: Sequence[UUID]) -> None
 
     Call it in a unit of work of its own, because it locks credits and then payments.
     """
-    connection, deferrer = work.connection, CommandDeferrer(work, (), awaits=[PAYMENT_INTAKE])
+    connection = work.connection
+    deferrer = CommandDeferrer(work, (), awaits=[PAYMENT_INTAKE])
     draft = store.find_paid_orders(connection, credit_ids)
     if not draft:
         return
@@ -313,7 +314,8 @@ def confirm_matches(
 
 
 def _confirm(work: UnitOfWork, match: Match, *, booked_at: datetime, from_suspense: bool) -> None:
-    credit, payment = match.credit, match.payment
+    credit = match.credit
+    payment = match.payment
     moved = [(PostingKind.PAYMENT_FUNDED, payment.shop_id)]
     if from_suspense:
         moved.append((PostingKind.CREDIT_CLAIMED, HOUSE))

@@ -64,7 +64,8 @@ def count_since_opening(
 
 def assign_cash_accounts(work: UnitOfWork, table: store.EntryTable, line_ids: Sequence[UUID]) -> None:
     """Move an entry's cash from unassigned cash to its account, once that account is known."""
-    arrives, leaves = PostingKind.CASH_ARRIVED, PostingKind.CASH_LEFT
+    arrives = PostingKind.CASH_ARRIVED
+    leaves = PostingKind.CASH_LEFT
     for line in store.set_cash_accounts(work.connection, table, line_ids):
         # For a debit, restore the unassigned cash and charge the debit's own account.
         into, out_of = (line.cash_account, None) if table == "bank_credits" else (None, line.cash_account)

@@ -107,7 +107,9 @@ def repay_debt(
     require_in_suspense(work, credit)
     if not owed_minor:
         raise CommandFailed(f"seller {seller_id} of shop {shop_id} owes nothing in {credit.currency}")
-    part, rest, cause_id = _as_part(credit), None, credit.match_id or credit.credit_id
+    part = _as_part(credit)
+    rest = None
+    cause_id = credit.match_id or credit.credit_id
     if credit.amount_minor > owed_minor:
         [part], rest = _split(work, credit, [owed_minor])
         cause_id = part.id
@@ -123,7 +125,8 @@ def claim_for_sellers(work: UnitOfWork, credit: StoredCredit, shop_id: ShopId) -
 
     Only these postings move cash, and their cause is the entry, so they count on the bank's day.
     """
-    cause_id, minor = credit.match_id or credit.credit_id, credit.amount_minor
+    cause_id = credit.match_id or credit.credit_id
+    minor = credit.amount_minor
     store.mark_booked(work.connection, "bank_credits", credit.credit_id, store.CARRY_OVER)
     work.post(
         Posting(kind, cause_id, owner, NO_SELLER, credit.currency, minor, credit.cash_account)

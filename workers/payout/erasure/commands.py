@@ -48,7 +48,9 @@ class EraseSeller(Command):
         return read_seller_facts(connection, self.shop, self.seller)
 
     def execute(self, context: Context) -> Result:
-        work, key, who = context.work, (self.shop, self.seller), f"seller {self.seller} of {self.shop}"
+        work = context.work
+        key = (self.shop, self.seller)
+        who = f"seller {self.seller} of {self.shop}"
         context.require_shop(self.shop)
         context.require_finalized(Gate.SELLER_FEATURES, "know no erased sellers")
         if find_seller(work.connection, *key) is None:

@@ -162,7 +162,8 @@ class ResetPassword(Command):
         ]
 
     def execute(self, context: Context) -> Result:
-        connection, by = context.work.connection, context.operator
+        connection = context.work.connection
+        by = context.operator
         context.require_shop(self.shop)
         lockout = store.lock_lockout(connection, self.shop, self.seller)
         if lockout is None:
@@ -233,7 +234,9 @@ class ResetPassword(Command):
         return self._result(state, text)
 
     def _propose(self, context: Context, event: str, now: datetime) -> Result:
-        connection, by, check = context.connection, context.operator, self.identity_check
+        connection = context.connection
+        by = context.operator
+        check = self.identity_check
         request = store.find_request(connection, self.shop, event)
         is_by_seller = request is not None and request.type == SellerResetRequested.TYPE
         if check is None and (is_by_seller or event.startswith(AGENT_ID_PREFIXES)):

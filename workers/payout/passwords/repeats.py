@@ -63,7 +63,9 @@ def is_resealed(first: store.Sealed | None, repeat_id: UUID) -> bool:
 
 def receive(work: UnitOfWork, event: InboundEvent, answer_id: UUID) -> bool:
     """Queue a duplicate's comparison or repeat its rejection; return False if it gets the first answer."""
-    request, repeat_id, first_id = event.data, sealed_id(event), first_attempt_id(answer_id)
+    request = event.data
+    repeat_id = sealed_id(event)
+    first_id = first_attempt_id(answer_id)
     if repeat_id is None or not isinstance(request, COMPARED):
         return False
     stored = store.find_sealed(work.connection, [first_id, repeat_id])
@@ -188,7 +190,8 @@ def _find_refusal(work: UnitOfWork, result: Checked) -> Refused | None:
         return None
     if result.content is None:
         return Refused(Reason.INVALID_DATA, result.problem)
-    first_id, received = first_attempt_id(repeat.answer_id), f"id {repeat.event_id} was already received"
+    first_id = first_attempt_id(repeat.answer_id)
+    received = f"id {repeat.event_id} was already received"
     # Read again under the lock: concurrent guesses must not outlast the limit.
     if result.turn.stored_hash is None or store.find_fingerprint(work.connection, first_id) is None:
         return Refused(

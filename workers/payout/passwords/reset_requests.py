@@ -40,7 +40,8 @@ def book_reset_requests(
     ]
     if not requests:
         return
-    connection, shops = work.connection, sorted({event.shop_id for event, _ in requests})
+    connection = work.connection
+    shops = sorted({event.shop_id for event, _ in requests})
     store.lock_shops(connection, shops)
     active = find_active_shops(connection, shops)
     sellers = find_sellers(connection, (key for _, key in requests))

@@ -75,7 +75,8 @@ class ResumePayouts(Command):
     why: fields.RequiredReasonOption
 
     def execute(self, context: Context) -> Result:
-        work, whose = context.work, self.shop or EVERY_SHOP
+        work = context.work
+        whose = self.shop or EVERY_SHOP
         if self.shop is not None:
             context.require_shop(self.shop)
         if self.shop is None and store.has_payment_to_another_account(work.connection):
@@ -124,7 +125,8 @@ def submit_waiting(work: UnitOfWork, shop_id: ShopId | None) -> dict[str, int]:
     Transfers that were never sent are submitted; for those in doubt, the bank is queried first. A shop whose
     payouts are still stopped is skipped.
     """
-    connection, now = work.connection, work.now
+    connection = work.connection
+    now = work.now
     waiting = {
         "ready_transfers": transfer_store.touch_waiting(connection, shop_id, in_doubt=False, now=now),
         "unknown_transfers": transfer_store.touch_waiting(connection, shop_id, in_doubt=True, now=now),

@@ -86,14 +86,16 @@ class _FailedRefundCommand(RefundCommand):
         return context.above_limit(BoundKind.REFUNDS, self.shop, parts, refund.currency)
 
     def _report(self, context: Context, action: str, resolved: ResolvedRefund, text: str) -> Result:
-        order, amount = resolved.order_id, {"amount": resolved.amount_minor, "currency": resolved.currency}
+        order = resolved.order_id
+        amount = {"amount": resolved.amount_minor, "currency": resolved.currency}
         refund = {
             "shop": self.shop,
             "order": order,
             "refund_key": resolved.refund_key,
             self.origin: self.refund_id,
         }
-        attempt, bank_id = {"attempt": resolved.attempt}, {"end_to_end_id": resolved.end_to_end_id}
+        attempt = {"attempt": resolved.attempt}
+        bank_id = {"end_to_end_id": resolved.end_to_end_id}
         context.record(action, f"{self.shop}/{order}", {**refund, **attempt, **bank_id, **amount})
         return Result(
             {"order": order, "state": resolved.state, **attempt, **amount, **bank_id},

@@ -129,7 +129,8 @@ def find_returns(connection: Connection, credit_id: UUID) -> list[EarlierReturn]
 
 def find_last_return(connection: Connection, bank_id: str, statement_line: str) -> UUID | None:
     """Return the id of an entry's latest return from suspense."""
-    r, c = credit_returns.c, bank_credits.c
+    r = credit_returns.c
+    c = bank_credits.c
     return connection.scalar(
         select(r.return_id)
         .join(bank_credits, c.credit_id == r.credit_id)
@@ -143,7 +144,8 @@ def find_open_returns(
     connection: Connection, refund_key: UUID, statement_line: str | None
 ) -> Sequence[tuple[UUID, str]]:
     """Return the id and the statement entry of a refund's returns that have no final status."""
-    r, c = credit_returns.c, bank_credits.c
+    r = credit_returns.c
+    c = bank_credits.c
     query = (
         select(r.return_id, c.statement_line)
         .join(bank_credits, c.credit_id == r.credit_id)

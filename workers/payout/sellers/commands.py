@@ -164,7 +164,8 @@ class RemoveDestination(Command):
     why: fields.RequiredReasonOption
 
     def execute(self, context: Context) -> Result:
-        work, key = context.work, (self.shop, self.seller, self.destination)
+        work = context.work
+        key = (self.shop, self.seller, self.destination)
         context.require_shop(self.shop)
         context.require_finalized(
             Gate.DESTINATION_REMOVALS,
@@ -224,7 +225,8 @@ def register_account(
     account: IbanDestination | BankAccountDestination,
 ) -> bool:
     """Store an account that operators give; return False if it is stored under that id already."""
-    vault, key = context.session.vault, (shop_id, seller_id, destination_id)
+    vault = context.session.vault
+    key = (shop_id, seller_id, destination_id)
     if problem := check_new_destination(context.connection, key, account, requested_at=context.now):
         raise CommandFailed(f"--file: {problem}")
     details = account.model_dump_json().encode()

@@ -195,9 +195,11 @@ def _charge_shortfall(work: UnitOfWork, shortfall: store.Shortfall, borne_by: Bo
                     f"the shortfall is {money(shortfall.missing_minor, shortfall.currency)}, but the"
                     f" shop's fees cover only {money(bearable, shortfall.currency)}"
                 )
-            kind, owner = PostingKind.DIFFERENCE_BORNE, shortfall.shop_id
+            kind = PostingKind.DIFFERENCE_BORNE
+            owner = shortfall.shop_id
         case BorneBy.HOUSE:
-            kind, owner = PostingKind.DIFFERENCE_COST, HOUSE
+            kind = PostingKind.DIFFERENCE_COST
+            owner = HOUSE
     cause = difference_id(shortfall.payout_id)
     work.post([Posting(kind, cause, owner, NO_SELLER, shortfall.currency, shortfall.missing_minor)])
     _credit_seller(work, shortfall, cause, shortfall.missing_minor, None)

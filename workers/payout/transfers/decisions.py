@@ -70,8 +70,10 @@ class InstructionUpdate:
     cash_account: str | None = None
 
 
-_SUBMITTED, _SETTLED = "payout.submitted", "payout.settled"
-_FAILED, _RETURNED = "payout.failed", "payout.returned"
+_SUBMITTED = "payout.submitted"
+_SETTLED = "payout.settled"
+_FAILED = "payout.failed"
+_RETURNED = "payout.returned"
 
 
 def decide_transfer(  # noqa: PLR0911 - one return for each cell of the table

@@ -172,7 +172,9 @@ class BookingResult(Generic[RowT]):
                     life.failure_event, end_to_end_id=booking.row.end_to_end_id, reason=booking.answer.reason
                 )
         for evaluation in self.discrepancies:
-            discrepancy, row, answer = evaluation.discrepancy, evaluation.row, evaluation.answer
+            discrepancy = evaluation.discrepancy
+            row = evaluation.row
+            answer = evaluation.answer
             BANK_DISCREPANCIES.labels(what=discrepancy).inc()
             match discrepancy:
                 case Discrepancy.FINAL_STATUS_REVERSED:
@@ -330,7 +332,8 @@ def book(
     checks = find_payee_checks(work.connection, by_id_alone & {row.end_to_end_id for row in rows})
     for row in rows:
         # Match again: an operator may have started another attempt before the lock was acquired.
-        answer, check = answers.get(row.end_to_end_id), checks.get(row.end_to_end_id)
+        answer = answers.get(row.end_to_end_id)
+        check = checks.get(row.end_to_end_id)
         is_paid = answer is not None and answer.status in _PAID and row.state in OPEN_STATES
         if answer is not None and check and (is_paid or check is PayeeCheck.DIFFERS):
             evaluations.append(_Evaluation(row, answer))
@@ -383,10 +386,12 @@ def _evaluate(row: RowT, answer: TransferAnswer, asked_at: datetime, arrival: ti
         return _evaluate_late(row, answer, late)
     if contradicts(row.state, answer):
         return _Evaluation(row, answer, discrepancy=Discrepancy.FINAL_STATUS_REVERSED)
-    mark, discrepancy = _record_response(row, answer), None
+    mark = _record_response(row, answer)
+    discrepancy = None
     if answer.status is BankStatus.NEVER_SEEN and row.state is TransferState.SUBMITTED:
         # The bank accepted the instruction and now denies it; this needs manual resolution.
-        mark, discrepancy = replace(mark, doubted=True), Discrepancy.DENIAL
+        mark = replace(mark, doubted=True)
+        discrepancy = Discrepancy.DENIAL
     match _evaluate_never_seen(row, answer, asked_at, arrival):
         case AfterRefusal.REPORTED_ONCE:
             mark = replace(mark, never_seen=True)

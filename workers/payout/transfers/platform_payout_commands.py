@@ -137,7 +137,8 @@ class ProposeShopPayout(_ShopPayoutCommand):
 
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)
-        currency, minor = required_currency(self.currency, self.amount), self.amount.minor
+        currency = required_currency(self.currency, self.amount)
+        minor = self.amount.minor
         payout = ShopPayout(self.shop, self.reference, Source(self.source), minor, currency, self.destination)
         is_new = propose_shop_payout(context.work, payout, by=context.operator, why=self.why)
         stored = self._lock(context)
@@ -165,11 +166,13 @@ class ApproveShopPayout(_ShopPayoutCommand):
 
     def execute(self, context: Context) -> Result:
         stored = self._lock(context)
-        payout, checker = stored.payout, stored.decided_by
+        payout = stored.payout
+        checker = stored.decided_by
         if stored.state == ShopPayoutState.REJECTED:
             raise CommandFailed(f"{self._name} was rejected by {checker}")
         if stored.state == ShopPayoutState.PROPOSED:
-            maker, checker = context.first_approver(stored.proposed_by), context.operator
+            maker = context.first_approver(stored.proposed_by)
+            checker = context.operator
             if maker is None:
                 raise CommandFailed(
                     f"the proposal of {self._name} was rejected or has expired, or its author is not an"
@@ -194,7 +197,8 @@ class RejectShopPayout(_ShopPayoutCommand):
     button = "reject the shop's payout"
 
     def execute(self, context: Context) -> Result:
-        stored, state = self._lock(context), ShopPayoutState.REJECTED
+        stored = self._lock(context)
+        state = ShopPayoutState.REJECTED
         if stored.state == ShopPayoutState.APPROVED:
             return self._cancel(context, stored)
         if stored.state == ShopPayoutState.PROPOSED:

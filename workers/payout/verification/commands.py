@@ -70,7 +70,8 @@ class VerifySeller(_RecordVerdict):
 
     def execute(self, context: Context) -> Result:
         self._begin(context)
-        work, vault = context.work, context.session.vault
+        work = context.work
+        vault = context.session.vault
         now = lock_verdicts(work)
         if self.valid_until is not None and self.valid_until <= now:
             raise CommandFailed("--valid-until has passed: give a later time")

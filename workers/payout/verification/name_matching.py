@@ -61,7 +61,8 @@ def is_same_name(name: str, other: str) -> bool:
     `Müller & Co. Limited` equals `MUELLER AND CO LTD`, and `WANG XIAOMING` equals `Xiao Ming Wang`. A
     missing or added word, or an initial for a word, is a difference.
     """
-    ours, theirs = _spellings(name), _spellings(other)
+    ours = _spellings(name)
+    theirs = _spellings(other)
     return _is_joined_from(ours, theirs) or _is_joined_from(theirs, ours)
 
 

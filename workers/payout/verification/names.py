@@ -69,14 +69,16 @@ def read_mismatches(
     keys = set(destinations)
     mismatched: dict[DestinationKey, Mismatch] = {}
     for row in store.find_holders(connection, keys) if keys else ():
-        key, name = (row.shop_id, row.seller_id, row.destination_id), decrypt_name(vault, row) or ""
+        key = (row.shop_id, row.seller_id, row.destination_id)
+        name = decrypt_name(vault, row) or ""
         details = json.loads(vault.decrypt(row.details_encrypted, destination_context(*key)))
         if not is_same_name(name, details["holder_name"]):
             mismatched[key] = Mismatch(row.verdict_id, name, details["holder_name"])
     approved: set[DestinationKey] = set()
     for earlier in store.find_approved_mismatches(connection, mismatched) if mismatched else ():
         key = (earlier.shop_id, earlier.seller_id, earlier.destination_id)
-        verdict_id, name = mismatched[key].verdict_id, mismatched[key].verified_name
+        verdict_id = mismatched[key].verdict_id
+        name = mismatched[key].verified_name
         if earlier.verdict_id == verdict_id or is_same_name(name, decrypt_name(vault, earlier) or ""):
             approved.add(key)
     return {key: mismatch for key, mismatch in mismatched.items() if key not in approved}

@@ -160,7 +160,8 @@ class NamedVerdict(NamedTuple):
 
 def list_verdicts(connection: Connection, shop_id: str, seller_id: str) -> list[NamedVerdict]:
     """Return all of a seller's verdicts with their encrypted names, the earliest decision first."""
-    v, n = seller_verdicts.c, verified_names.c
+    v = seller_verdicts.c
+    n = verified_names.c
     is_its_name = (n.shop_id == v.shop_id) & (n.seller_id == v.seller_id) & (n.verdict_id == v.verdict_id)
     rows = connection.execute(
         select(v.shop_id, v.seller_id, v.verdict_id, v.status, v.decided_at, v.recorded_at, n.name_encrypted)

@@ -106,11 +106,17 @@ class _ReviewWithdrawal(Command):
         is_draft_void: bool = False,
     ) -> Result:
         """Propose or decide the verdict on a locked withdrawal; `findings` are logged and returned."""
-        work, by, verdict = context.work, context.operator, self.verdict
-        withdrawal, draft, is_accepted = pending.withdrawal, pending.proposal, pending.transfer is not None
+        work = context.work
+        by = context.operator
+        verdict = self.verdict
+        withdrawal = pending.withdrawal
+        draft = pending.proposal
+        is_accepted = pending.transfer is not None
         if is_accepted and verdict is Verdict.REJECT:
             context.require_finalized(Gate.PROMISES, "would send a rejected payout")
-        subject, state, refusal = f"{self.shop}/{self.withdrawal}", "proposed", None
+        subject = f"{self.shop}/{self.withdrawal}"
+        state = "proposed"
+        refusal = None
         is_same = draft and draft.verdict is verdict and self._has_same_scope(work.connection, subject)
         maker = context.first_approver(draft.proposed_by) if draft and is_same and not is_draft_void else None
         first = None if maker is None else Proposal(verdict, maker)
@@ -207,12 +213,14 @@ class ApproveWithdrawal(_ReviewWithdrawal):
         return replace(result, text=[str(result.text), *lines])
 
     def _lock_and_check(self, context: Context) -> tuple[store.PendingWithdrawal, Findings]:
-        connection, checks = context.work.connection, None
+        connection = context.work.connection
+        checks = None
         if context.session.request is None:
             # The operator's own process runs this, and may lack the encryption key.
             pending = self._lock(connection)
         else:
-            vault, found = context.session.vault, _find_withdrawal(connection, self.shop, self.withdrawal)
+            vault = context.session.vault
+            found = _find_withdrawal(connection, self.shop, self.withdrawal)
             shared = find_shared_accounts(
                 connection, vault, self.shop, {(found.seller_id, found.destination_id)}, by_ending=True
             )
@@ -228,7 +236,8 @@ class ApproveWithdrawal(_ReviewWithdrawal):
         if pending.proposal is None or pending.proposal.verdict is not Verdict.APPROVE:
             return []
         proposed = read_proposed_warnings(context.connection, self.shop, self.withdrawal)
-        unseen, request = find_unseen(findings.warnings, proposed.warnings), context.session.request
+        unseen = find_unseen(findings.warnings, proposed.warnings)
+        request = context.session.request
         maker = None if request is None else request.first_approver
         if unseen and request and maker and not is_same_person(maker, context.operator):
             raise CommandFailed(

@@ -107,7 +107,8 @@ def read_seller_facts(
     seller = find_seller(connection, shop_id, seller_id)
     if seller is None:
         return [("Seller", f"{seller_id}, not enrolled")]
-    enrolled_at, accounts = seller["enrolled_at"], seller["destinations"]
+    enrolled_at = seller["enrolled_at"]
+    accounts = seller["destinations"]
     frozen = ", frozen" if find_freeze(connection, shop_id, seller_id) else ""
     enrolled = "not enrolled" if enrolled_at is None else f"enrolled {utc(enrolled_at)}"
     facts = [("Seller", f"{seller_id}, {enrolled}{frozen}")]

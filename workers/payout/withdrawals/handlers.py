@@ -180,7 +180,8 @@ def _book_withdrawals(
     _answer_duplicates(work, duplicates)
     attempts: list[password_store.NewAttempt] = []
     for request in (request for payout_id, request in requests.items() if payout_id in written):
-        event, decision = request.event, request.decision
+        event = request.event
+        decision = request.decision
         if isinstance(decision, Refused):
             rejection = _withdrawal_rejection(event, decision.reason, decision.detail)
             work.emit(_withdrawal_answer(event), event.shop_id, rejection)
@@ -231,7 +232,8 @@ def _answer_duplicates(work: UnitOfWork, duplicates: Sequence[_Request]) -> None
     )
     conflicts: list[InboundEvent] = []
     for request in duplicates:
-        event, row = request.event, request.row
+        event = request.event
+        row = request.row
         if stored_hashes[row.shop_id, row.withdrawal_id] == row.content_hash:
             answer_id = _withdrawal_answer(event)
             work.answer_again(

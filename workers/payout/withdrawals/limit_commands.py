@@ -136,7 +136,8 @@ class _ChangeLimits(Command):
 
     def _warn_of_schedules(self, context: Context) -> str | None:
         """Return a warning if the limits of the given currency allow no scheduled payout."""
-        connection, currency = context.connection, self._currency
+        connection = context.connection
+        currency = self._currency
         if currency is None or not find_scheduling_shops(connection, [self.shop]):
             return None
         key = SellerCurrency(self.shop, self.key.seller_id, currency)

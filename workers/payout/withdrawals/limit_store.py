@@ -67,7 +67,8 @@ def plan_withdrawals(
     planned: dict[SellerCurrency, int] = {}
     for key, applying in conditions.items():
         shop = (key.shop_id, key.currency)
-        of_seller, used_by_shop = spending.of_sellers.get(key, Limits()), used_by_shops.get(shop, Usage())
+        of_seller = spending.of_sellers.get(key, Limits())
+        used_by_shop = used_by_shops.get(shop, Usage())
         amount_minor = min(applying.withdrawable(available.get(key, 0)), MAX_AMOUNT_MINOR)
         limited_by = [
             (of_seller, spending.used_by_sellers.get(key, Usage())),

@@ -270,7 +270,8 @@ def _find_exceeded(
     used_by_shops: dict[limit_store.ShopCurrency, Usage],
     withdrawal: store.Withdrawal,
 ) -> Limit | None:
-    key, shop = balance_key(withdrawal), (withdrawal.shop_id, withdrawal.currency)
+    key = balance_key(withdrawal)
+    shop = (withdrawal.shop_id, withdrawal.currency)
     of_seller = spending.of_sellers.get(key, Limits())
     of_shop = spending.of_shops.get(shop, Limits())
     amount = withdrawal.amount_minor

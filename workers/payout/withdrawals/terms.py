@@ -37,7 +37,8 @@ class Terms:
 
 def lowers_holdback(old: Terms, new: Terms) -> bool:
     """Return whether the fixed amount, the share or its number of days is smaller in `new`."""
-    before, after = old.share or Share(0, 0), new.share or Share(0, 0)
+    before = old.share or Share(0, 0)
+    after = new.share or Share(0, 0)
     return (new.holdback_minor or 0) < (old.holdback_minor or 0) or (
         before.bps > 0 and (after.bps < before.bps or after.days < before.days)
     )

@@ -34,7 +34,8 @@ class TermsChange:
     @property
     def only_restricts(self) -> bool:
         """Whether no withdrawal becomes possible, now or when the shop's terms are raised."""
-        old, new = self.old.over(self.default), self.new.over(self.default)
+        old = self.old.over(self.default)
+        new = self.new.over(self.default)
         if lowers_holdback(old, new) or (new.minimum_minor or 0) < (old.minimum_minor or 0):
             return False
         # A seller's own holdback, however high, escapes a later increase of the shop's.
@@ -91,7 +92,8 @@ def lock_change(
 
 
 def _change_share(share: Share, given: Mapping[str, int | None]) -> Share | None:
-    bps, days = given.get("holdback_bps", share.bps), given.get("holdback_days", share.days)
+    bps = given.get("holdback_bps", share.bps)
+    days = given.get("holdback_days", share.days)
     if not bps and given.get("holdback_days"):
         raise BadUsage("--holdback-days needs --holdback-bps above 0")
     if given.get("holdback_bps") and not days:
@@ -107,7 +109,8 @@ def show_terms(
     """Return the terms that apply, as JSON by currency and as text. Inherited values are marked."""
     own = store.find_terms(connection, shop_id, seller_id)
     defaults = store.find_terms(connection, shop_id)
-    data, rows = {}, []
+    data = {}
+    rows = []
     for currency in sorted(own.keys() | defaults.keys()):
         terms = own.get(currency, Terms())
         default = defaults.get(currency, Terms())
@@ -149,7 +152,8 @@ def _describe(terms: Terms, currency: str) -> tuple[str, str, str]:
 
 def _as_details(terms: Terms, default: Terms) -> dict[str, object]:
     """Return the values that apply, and the names of any that come from `default`."""
-    own, in_effect = _by_option(terms), _by_option(terms.over(default))
+    own = _by_option(terms)
+    in_effect = _by_option(terms.over(default))
     inherited = [name for name, value in in_effect.items() if value != own[name]]
     return {**in_effect, **({"inherited": inherited} if inherited else {})}
 

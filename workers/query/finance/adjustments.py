@@ -109,7 +109,8 @@ def find_period_end_adjustments(
     its file ends, and at 00:00 UTC, where the day ends for books that take their dates from `booked_at`.
     """
     day = last_day_before(midnight)
-    local_end, utc_end = midnight.astimezone(UTC), end_of(day)
+    local_end = midnight.astimezone(UTC)
+    utc_end = end_of(day)
     first, last = sorted((local_end, utc_end))
     around_both = (first - _MICROSECOND, last)
     chargebacks = find_chargeback_adjustments(connection, shop_id, utc_end)

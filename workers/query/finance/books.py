@@ -142,7 +142,8 @@ def report_adjusted_journal(
 def _adjustment_lines(adjustments: DatedAdjustments, *, is_reversal: bool) -> Iterator[Record]:
     """Each has an id that is the same at every reading, and is the cause of its reversal."""
     made_at, reversed_at = map(format_rfc3339, (adjustments.made_at, adjustments.reversed_at))
-    kind, reversal_kind = adjustments.kind.value, f"{adjustments.kind}_reversed"
+    kind = adjustments.kind.value
+    reversal_kind = f"{adjustments.kind}_reversed"
     for accounts, minor in sorted(adjustments.amounts.items()):
         id_ = key_id(kind, made_at, *accounts)
         both = dict.fromkeys(_JOURNAL_COLUMNS) | {

@@ -36,7 +36,8 @@ def report_sellers(
     """Return the totals by shop, seller, currency and calendar interval, from `start` to `end` (excluded)."""
     months = range(1, 13, 1 if by is Interval.MONTH else 3)
     calendar = [datetime(year, month, 1, tzinfo=zone) for year in _YEARS for month in months]
-    first, until = max(start or calendar[0], calendar[0]), end or calendar[-1]
+    first = max(start or calendar[0], calendar[0])
+    until = end or calendar[-1]
     starts = [first, *(one for one in calendar if first < one < until)]
 
     def records(shop_id: ShopId) -> Iterator[Record]:

@@ -80,7 +80,8 @@ class Index:
         return [Index(self.table, self.at, self.id, f"state = '{state}'") for state in states]
 
     def bounds(self, only: Selection, row: str, *, continues: bool) -> list[str]:
-        at, last = f"{row}.{self.at}", "CAST(:at AS timestamptz)"
+        at = f"{row}.{self.at}"
+        last = "CAST(:at AS timestamptz)"
         # The first comparison is for an index that has only the time.
         follows = [f"{at} <= {last}", f"({at}, {row}.{self.id}) < ({last}, CAST(:id AS uuid))"]
         period = only.given(shop=f"{row}.shop_id = :shop", start=f"{at} >= :start", end=f"{at} < :end")
@@ -143,7 +144,8 @@ class ByTime:
         only: Selection,
         after: Key | None,
     ) -> Iterator[Batch]:
-        row, index = listing.row, listing.index
+        row = listing.row
+        index = listing.index
         at, id_ = after or (None, None)
         conditions = [*index.bounds(only, row, continues=after is not None), *wanted.conditions]
         time = f"{row}.{index.at}" + " + interval '0'" * wanted.sorts
@@ -195,7 +197,8 @@ class BoundedScan:
 
     def _sql(self, listing: "Listing[Any]", wanted: Filter[Any], only: Selection, *, continues: bool) -> str:
         """SQL for the wanted entries, and the last that may be scanned."""
-        row, index = listing.row, listing.index
+        row = listing.row
+        index = listing.index
         # An order has one hold for each seller, all with the same time.
         ranges = " UNION ALL ".join(
             f"""(SELECT DISTINCT {one.at} AS at, {one.id} AS id FROM {one.table}

@@ -195,7 +195,8 @@ class FlowReader:
         recent: Counter[tuple[str, str, date]] = Counter()
         for row in rows:
             (final if row.is_final else recent)[row.kind, row.currency, row.day] += int(row.amount)
-        self._final, self._final_until = final, until
+        self._final = final
+        self._final_until = until
         flows = Flows(today, defaultdict(Counter), defaultdict(Counter))
         for (kind, currency, day), amount in (final + recent).items():
             (flows.received if kind == PostingKind.PAYMENT_RECEIVED else flows.paid_out)[currency][day] = (

@@ -26,7 +26,9 @@ from ledger.ids import ShopId
 from workers.query.listing.paging import Page, read_page
 from workers.shops.store import is_shop
 
-_P, _A, _M = proposals.c, operator_actions.c, recorded_messages.c
+_P = proposals.c
+_A = operator_actions.c
+_M = recorded_messages.c
 # Far more than are logged between a request's commit and the page that reports it.
 _LATEST_ACTIONS: Final = 10_000
 _IS_LIVE: Final = _P.expires_at > func.statement_timestamp()

@@ -271,7 +271,8 @@ def _payouts(about: _Proposal) -> Iterator[Record]:
 def _settlements(about: _Proposal) -> Iterator[Record]:
     if "settlement" not in about.options:
         return
-    connection, only = about.connection, (about.options["name"], about.options["settlement"])
+    connection = about.connection
+    only = (about.options["name"], about.options["settlement"])
     for one in find_settlements(connection, None, limit=1, only=only):
         yield _record(
             f"Settlement {only[1]} of {only[0]}",
@@ -413,7 +414,8 @@ def _keys(about: _Proposal) -> Iterator[Record]:
 def _shops(about: _Proposal) -> Iterator[Record]:
     if not about.command.startswith("shop ") or about.command.startswith("shop payout "):
         return
-    connection, shop = about.connection, about.shop
+    connection = about.connection
+    shop = about.shop
     for one in find_shops(connection, shop):
         facts: list[tuple[str, object]] = [
             ("State", one.state),
@@ -487,7 +489,8 @@ def _carried_balances(about: _Proposal) -> Iterator[Record]:
         )
     yield _record("Have had an order or enrolled", ("Sellers", f"{len(sellers.known):,} of {len(listed):,}"))
     yield _record("Largest balances", *((seller, listed[seller]) for seller in largest))
-    earlier, enrolments = sellers.carried, sellers.enrolments
+    earlier = sellers.carried
+    enrolments = sellers.enrolments
     yield _record(
         "Carried over before",
         ("Sellers", f"{len({one.seller_id for one in earlier}):,} of {len(listed):,}"),

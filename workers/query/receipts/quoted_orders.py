@@ -50,7 +50,8 @@ def find_quoted_orders(connection: Connection, entries: Sequence[Sequence[str]])
 
 def _spans(quoted: str) -> dict[tuple[int, int], str]:
     """Return each part of a text that could be a reference, normalised, by its start and end."""
-    runs, spans = [*_RUN.finditer(quoted)], {}
+    runs = [*_RUN.finditer(quoted)]
+    spans = {}
     for index, first in enumerate(runs):
         for last in runs[index:]:
             reference = comparable(quoted[first.start() : last.end()])

@@ -21,7 +21,8 @@ def likeness(quoted: str, reference: str) -> str | None:
     `same` except for spaces, case and a bank's label; `within` a longer text; `cut` short; without the shop's
     prefix (`end`); or with one or two wrong characters (`similar`).
     """
-    said, meant = _bare(quoted), _bare(reference)
+    said = _bare(quoted)
+    meant = _bare(reference)
     if not said or not meant:
         return None
     ways = {

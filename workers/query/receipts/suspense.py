@@ -163,8 +163,10 @@ class SuspenseTotal:
 
 
 def _open_lines(only: SuspenseFilter) -> Subquery:
-    c, d = select(bank_credits).where(text(IS_OPEN_CREDIT)).subquery("c").c, bank_debits.c
-    line, s = settlement_lines.c, settlements.c
+    c = select(bank_credits).where(text(IS_OPEN_CREDIT)).subquery("c").c
+    d = bank_debits.c
+    line = settlement_lines.c
+    s = settlements.c
     lines = union_all(
         select(
             literal("credit").label("kind"),
@@ -273,7 +275,8 @@ def _with_hints(
     **entry: Any,  # noqa: ANN401 - a row
 ) -> SuspenseEntry:
     """Add the quoted orders, up to five with the same amount, and up to five with a similar reference."""
-    orders, texts = near or [], (entry["bank_reference"], entry["text"] or "")
+    orders = near or []
+    texts = (entry["bank_reference"], entry["text"] or "")
     payable: list[dict[str, Any]] = [
         {"shop": one.shop, "order": one.order, "reference": one.reference, "amount": one.amount}
         for one in quoted

@@ -128,7 +128,8 @@ def read_section(
         SELECT {", ".join(columns)} FROM {section.table} AS r
         WHERE {section.rows} AND {"true" if internal else section.disclosed} ORDER BY {section.order}
     """
-    values, options = {"shop": shop_id, "seller": seller_id}, {"yield_per": _FETCHED_AT_ONCE}
+    values = {"shop": shop_id, "seller": seller_id}
+    options = {"yield_per": _FETCHED_AT_ONCE}
     with connection.execute(text(statement), values, execution_options=options) as rows:
         for row in rows.mappings():
             try:

@@ -68,11 +68,9 @@ class DecryptExport(Disclosure):
     internal: Annotated[bool, Option(help="Include what is not for the seller.")] = False
 
     def disclose(self, context: Context) -> Mapping[str, object]:
-        connection, subject, request = (
-            context.connection,
-            f"{self.shop}/{self.seller}",
-            context.session.request,
-        )
+        connection = context.connection
+        subject = f"{self.shop}/{self.seller}"
+        request = context.session.request
         require_seller(connection, self.shop, self.seller)
         since = context.now - timedelta(seconds=context.settings.proposal_seconds)
         approvals = find_actions(

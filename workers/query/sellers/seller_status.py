@@ -53,7 +53,8 @@ def read_seller_status(
 ) -> SellerStatus:
     """Return the status of any seller id in a shop that exists."""
     seller = connection.execute(_SELLER, {"shop": shop_id, "seller": seller_id}).one()
-    is_enrolled, accounts = seller.enrolled_at is not None, []
+    is_enrolled = seller.enrolled_at is not None
+    accounts = []
     marks = ("closed_at", "is_by_operators")
     for one in list_destinations(connection, shop_id, seller_id, *marks) if is_enrolled else ():
         until = cooling_off_until(

@@ -195,12 +195,14 @@ def _head(snapshot: Snapshot, asked: Asked, as_of: datetime) -> _Head:
 def _report_balances(
     snapshot: Snapshot, asked: Asked, question: BalanceRequested, lookups: _Lookups
 ) -> Answered | Refused:
-    as_of, after = question.as_of, FIRST_KEY
+    as_of = question.as_of
+    after = FIRST_KEY
     if question.cursor is not None:
         cursor = read_cursor(question.cursor, parts=2, now=snapshot.now)
         if isinstance(cursor, Refused):
             return cursor
-        as_of, after = cursor.as_of, (SellerId(cursor.after[0]), cursor.after[1])
+        as_of = cursor.as_of
+        after = (SellerId(cursor.after[0]), cursor.after[1])
     if as_of is not None and (refused := validate_moment("as_of", as_of, snapshot.now)) is not None:
         return refused
     seller = None if question.seller_id is None else SellerId(question.seller_id)
@@ -272,17 +274,22 @@ def _with_outlook(
 
 
 def _report_statement(snapshot: Snapshot, asked: Asked, question: StatementRequested) -> Answered | Refused:
-    as_of, currency, reached = snapshot.as_of, question.currency, _BEFORE_ALL
+    as_of = snapshot.as_of
+    currency = question.currency
+    reached = _BEFORE_ALL
     if question.cursor is not None:
         read = _read_statement_cursor(question, snapshot.now)
         if isinstance(read, Refused):
             return read
         as_of, currency, reached = read
-    connection, shop, seller = snapshot.connection, asked.shop_id, SellerId(question.seller_id)
+    connection = snapshot.connection
+    shop = asked.shop_id
+    seller = SellerId(question.seller_id)
     if not is_known(connection, shop, seller):
         return _UNKNOWN_SELLER
     # Postings booked while a shop is paging appear on no page.
-    start, end = question.from_, max(question.from_, min(question.to, as_of))
+    start = question.from_
+    end = max(question.from_, min(question.to, as_of))
     periods = read_periods(connection, shop, seller, start=start, end=end, after=reached)
     period, following = _choose_period(periods, currency, is_one=question.currency is not None)
     limit = MAX_ITEMS + 2
@@ -427,7 +434,9 @@ def _report_withdrawal(
 
 
 def _repeat_events(snapshot: Snapshot, asked: Asked, question: EventsRequested) -> Answered | Refused:
-    as_of, at, after = snapshot.as_of, question.since, UUID(int=0)
+    as_of = snapshot.as_of
+    at = question.since
+    after = UUID(int=0)
     if question.cursor is not None:
         cursor = read_cursor(question.cursor, parts=2, now=snapshot.now)
         if isinstance(cursor, Refused):

@@ -139,7 +139,8 @@ def read_events(
             size += len(row.data)
         if len(page) < _EVENTS_READ_AT_ONCE:
             return events, edge
-        at, after = page[-1].occurred_at, page[-1].event_id
+        at = page[-1].occurred_at
+        after = page[-1].event_id
 
 
 def _find_edge(

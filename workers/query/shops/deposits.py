@@ -71,7 +71,8 @@ def find_missing_deposits(connection: Connection) -> list[MissingDeposit]:
     missing = []
     for row in connection.execute(text(_COSTS)).all():
         excess = _find_excess(connection, row.shop_id, row.currency, row.deductions) if row.deductions else 0
-        from_fees, from_cash = row.from_fees + excess, row.from_cash + excess
+        from_fees = row.from_fees + excess
+        from_cash = row.from_cash + excess
         if max(from_fees, from_cash) <= 0:
             continue
         balance = find_platform_balance(connection, row.shop_id, row.currency)
@@ -86,9 +87,11 @@ def _with_losses(connection: Connection, of_lines: list[MissingDeposit]) -> list
     """Add what assigned losses wait for. Waiting lines use up the balance first."""
     missing = {(one.shop, one.currency): one for one in of_lines}
     for row in connection.execute(text(_OF_LOSSES)).all():
-        amount, since = int(row.minor), row.since
+        amount = int(row.minor)
+        since = row.since
         if lines := missing.get((row.shop_id, row.currency)):
-            amount, since = amount + lines.amount, min(since, lines.since)
+            amount = amount + lines.amount
+            since = min(since, lines.since)
         else:
             balance = find_platform_balance(connection, row.shop_id, row.currency)
             amount -= min(balance.fees_minor, balance.left_minor)

@@ -114,7 +114,8 @@ def _find_refund(connection: Connection, end_to_end_id: str) -> Row | None:
         """,
         {"low": lowest.ljust(32, "0"), "high": lowest.ljust(32, "f")},
     ):
-        key, attempts = row.pop("refund_key"), row.pop("attempt")
+        key = row.pop("refund_key")
+        attempts = row.pop("attempt")
         if end_to_end_id in {refund_attempt_id(key, attempt) for attempt in range(attempts + 1)}:
             return {"end_to_end_id": end_to_end_id, **row}
     return None

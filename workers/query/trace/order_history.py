@@ -203,8 +203,10 @@ _REFUND_INSTRUCTIONS: Final = """
 def trace_order(connection: Connection, shop_id: ShopId, order_id: OrderId, *, outbox: bool) -> History:
     """Collect what is known about an order, and what it waits for; for `outbox` see `collect_history`."""
     states = _find_states(connection, shop_id, order_id)
-    payments, refunds = states["payments"], states["refunds"]
-    payment_ids, causes = values_of(payments, "payment_id"), _causes(states)
+    payments = states["payments"]
+    refunds = states["refunds"]
+    payment_ids = values_of(payments, "payment_id")
+    causes = _causes(states)
     matches = _Matches(states["bank_credits"], payment_ids)
     status = find_order_statuses(connection, [(shop_id, order_id)], for_operators=True).get(
         (shop_id, order_id)
@@ -243,13 +245,17 @@ def _find_states(connection: Connection, shop_id: ShopId, order_id: OrderId) -> 
     keys["references"] = [
         comparable(row["bank_reference"]) for row in payments if row["state"] == PaymentState.RECEIVED
     ]
-    holds, credits_, refunds = _without_unused(read(_HOLDS)), read(_CREDITS), read(_REFUNDS)
+    holds = _without_unused(read(_HOLDS))
+    credits_ = read(_CREDITS)
+    refunds = read(_REFUNDS)
     keys["holds"] = values_of(holds, "hold_id")
     keys["credits"] = values_of(credits_, "credit_id")
     keys["refunds"] = values_of(refunds, "refund_key")
     debits = read(_DEBITS)
     instructions = values_of([*refunds, *read(_REFUND_INSTRUCTIONS)], "end_to_end_id")
-    lines, adjustments, losses = read(_SETTLEMENT_LINES), read(_CARD_ADJUSTMENTS), read(_LOSSES)
+    lines = read(_SETTLEMENT_LINES)
+    adjustments = read(_CARD_ADJUSTMENTS)
+    losses = read(_LOSSES)
     notices = read_order_notices(connection, keys["payments"])
     postponements = read(_POSTPONEMENTS) if any("postponed_by" in hold for hold in holds) else []
     return {

@@ -225,7 +225,8 @@ class Rivals:
                     )
 
     def _find_id_taker(self, lost: StreamEvent) -> tuple[Key, Summary] | None:
-        booking, holders = lost.booking, self._by_id[lost.id]
+        booking = lost.booking
+        holders = self._by_id[lost.id]
         later = next((one.summary for one in holders if one.position > lost.position), None)
         if booking is None:
             return None
@@ -274,7 +275,8 @@ def _order_of_booking(event: StreamEvent) -> tuple[bool, float]:
 
 def _has_won(later: StreamEvent, lost: StreamEvent) -> bool:
     """Return whether an event that arrived later has taken a business key from a lost one."""
-    theirs, ours = later.booking, lost.booking
+    theirs = later.booking
+    ours = lost.booking
     if ours is None or theirs is None:
         return later.content_hash != lost.content_hash
     if later.id == lost.id or later.content == lost.content:

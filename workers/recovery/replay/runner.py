@@ -128,7 +128,8 @@ class _Replaying:
 
     def _begin(self) -> bool:
         """Find the first and last offsets; return False if the stream retained nothing."""
-        replay, reader = self._replay, self._reader
+        replay = self._replay
+        reader = self._reader
         try:
             oldest = None if reader is None else reader.find_first()
         except pika.exceptions.ChannelClosedByBroker as error:
@@ -195,8 +196,10 @@ class _Replaying:
         """
         if self._reader is None:
             return
-        replay, extent = self._now(), self._extent(self._reader)
-        first, end = replay.next_offset or 0, 0 if replay.last_offset is None else replay.last_offset + 1
+        replay = self._now()
+        extent = self._extent(self._reader)
+        first = replay.next_offset or 0
+        end = 0 if replay.last_offset is None else replay.last_offset + 1
         end = end if before is None else min(end, before)
         for unknown, next_offset in extent.read_unknown(first, end=end, margin=extent.find_margin()):
             for stage in split_into_stages(one for one in unknown if not skips(one)):
@@ -205,7 +208,8 @@ class _Replaying:
 
     def _in_windows(self, stage: Sequence[RetainedMessage], replay_window: _Replay) -> Progress:
         """Replay a stage's messages, dropping before each window those that no longer need one."""
-        done, left = Progress(), list(stage)
+        done = Progress()
+        left = list(stage)
         while left := leave_out_known(self._process.engine, [one for one in left if not self._puts_off(one)]):
             window = first_window(left)
             done = done.plus(replay_window(window))
@@ -216,7 +220,8 @@ class _Replaying:
     def _find_deferred(self) -> None:
         """On taking over a replay, find the sellers with deferred requests, to defer their later ones."""
         replay = self._now()
-        first, end = replay.first_offset or 0, replay.next_offset or 0
+        first = replay.first_offset or 0
+        end = replay.next_offset or 0
         if self._reader is None or first >= end:
             return
         extent = self._extent(self._reader)
@@ -274,7 +279,8 @@ class _Replaying:
         self._advance(Progress(reached_at=latest(window, self._is_authentic)))
         if kind is ReplayKind.DISPUTE_OR_REFUND:
             # A refund after release also needs the balance that its sellers had then.
-            orders, refunding = _named(window, "order_id"), _named(window, "seller_id")
+            orders = _named(window, "order_id")
+            refunding = _named(window, "seller_id")
             shops = [shop_id for shop_id, _ in refunding]
             if payments := [payment for one in window for payment in one.card_payments]:
                 with self._process.engine.connect() as connection:
@@ -448,8 +454,10 @@ class _Replaying:
 
     def _verify(self) -> Verification | None:
         """Compare the lost events with what is booked; None if the stream has deleted some of them."""
-        replay, reader = self._now(), self._reader
-        first, last = replay.first_offset or 0, -1 if replay.last_offset is None else replay.last_offset
+        replay = self._now()
+        reader = self._reader
+        first = replay.first_offset or 0
+        last = -1 if replay.last_offset is None else replay.last_offset
         if reader is None or first > last:
             return Verification()
         extent = self._extent(reader)
@@ -515,7 +523,8 @@ def _log_finding(finding: Finding) -> None:
         shop_id = finding.sender.rpartition("/")[2]
         log.error("replay_may_lack_passkey", shop_id=shop_id, seller_id=finding.seller_id)
     else:
-        lost, later = finding.lost.event_id, finding.later and finding.later.event_id
+        lost = finding.lost.event_id
+        later = finding.later and finding.later.event_id
         log.error("replay_event_displaced", sender=finding.sender, event_id=lost, by_event_id=later)
 
 

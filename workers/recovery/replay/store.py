@@ -50,7 +50,8 @@ class Replay:
         """A one-line description of the replay's progress."""
         if self.first_offset is None or self.last_offset is None or self.next_offset is None:
             return "waiting for a relay"
-        read, size = self.next_offset - self.first_offset, self.last_offset - self.first_offset + 1
+        read = self.next_offset - self.first_offset
+        size = self.last_offset - self.first_offset + 1
         what = "deferred withdrawals" if self.state is ReplayState.DEFERRED else "all messages in order"
         return f"{what}: {read} of {size} messages read, {self.published} republished"
 

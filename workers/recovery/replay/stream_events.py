@@ -156,7 +156,9 @@ def _attempt_id(event: InboundEvent, row: InboxRow) -> UUID | None:
 def _examine(
     one: Unparsed, event: InboundEvent, row: InboxRow | None, evidence: _Evidence, period: Period
 ) -> Examined:
-    outcome, booking, is_own = Outcome.ABSENT, None, None
+    outcome = Outcome.ABSENT
+    booking = None
+    is_own = None
     if row is not None:
         attempt_id = _attempt_id(event, row) if event.envelope.type in SEALED_TYPES else None
         attempt = evidence.attempts.get(attempt_id) if attempt_id else None
@@ -227,7 +229,8 @@ def _is_ciphertext_booked(
 
 def _summarize(event: InboundEvent) -> Summary:
     """Describe an event by its ids and amounts, without personal data."""
-    type_, data = event.envelope.type, event.data
+    type_ = event.envelope.type
+    data = event.data
     if not isinstance(data, EventData):
         return Summary(type_, event.envelope.id, "invalid data")
     values = dict(data)

@@ -132,7 +132,8 @@ def _refused_by_gate(one: Examined) -> list[Finding]:
 
 
 def _failed_request(one: Examined) -> list[FailedRequest]:
-    event, booking = one.event, one.in_stream.booking
+    event = one.event
+    booking = one.in_stream.booking
     if not isinstance(event.data, repeats.COMPARED) or booking is None:
         return []
     rejection = one.rejection or {}

@@ -109,7 +109,8 @@ def split_into_stages(messages: Iterable[RetainedMessage]) -> Iterator[list[Reta
     for message in messages:
         if message.kind not in allowed:
             yield stage
-            stage, allowed = [], set(ReplayKind)
+            stage = []
+            allowed = set(ReplayKind)
         stage.append(message)
         allowed &= _MAY_FOLLOW[message.kind]
     if stage:
@@ -173,7 +174,9 @@ def _withdrawals(envelope: Envelope, signed_at: datetime | None) -> Iterable[Req
     data = envelope.data
     if envelope.type != WithdrawalRequested.TYPE or not isinstance(data, dict):
         return
-    seller, currency, amount = data.get("seller_id"), data.get("currency"), data.get("amount")
+    seller = data.get("seller_id")
+    currency = data.get("currency")
+    amount = data.get("amount")
     # A boolean is an int in Python, and no amount.
     if _is_id(seller) and _is_id(currency) and isinstance(amount, int) and not isinstance(amount, bool):
         yield RequestedWithdrawal(ShopId(envelope.sender[1]), SellerId(seller), currency, amount, signed_at)

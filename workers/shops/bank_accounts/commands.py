@@ -139,7 +139,8 @@ class AddBankAccount(_AccountCommand):
         return "an opening balance" if self.opening is not None else super().required_approval(context)
 
     def execute(self, context: Context) -> Result:
-        work, connection = context.work, context.connection
+        work = context.work
+        connection = context.connection
         lock_ownership(connection)
         context.require_bank(self.bank)
         require_attribution(context)

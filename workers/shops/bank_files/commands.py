@@ -115,7 +115,8 @@ class ResolveBankFile(Command):
         return self.why or self.evidence
 
     def execute(self, context: Context) -> Result:
-        file, outcome = self.file, self.outcome
+        file = self.file
+        outcome = self.outcome
         found = file_store.lock_unresolved_file(context.connection, file)
         if found is None:
             raise CommandFailed(
@@ -222,7 +223,8 @@ class ConfirmBankList(Command):
             raise BadUsage(f"{self.received.name}: {error}") from None
 
     def execute(self, context: Context) -> Result:
-        connection, listed = context.connection, self._read_list()
+        connection = context.connection
+        listed = self._read_list()
         losses = completeness_store.find_losses_to_confirm(connection)
         if not losses:
             raise CommandFailed("no data loss is unresolved, or no bank connector uses this database")

@@ -145,7 +145,8 @@ def mark_unidentified(connection: Connection, shop_id: ShopId) -> None:
 
 def find_ownership(connection: Connection, shop_id: ShopId) -> dict[str, Any]:
     """Return a shop's current and ended prefixes and collection accounts, oldest first."""
-    p, a = reference_prefixes.c, collection_accounts.c
+    p = reference_prefixes.c
+    a = collection_accounts.c
     prefixes = select(p.prefix, p.since, p.ended_at).filter_by(shop_id=shop_id).order_by(p.since, p.prefix)
     accounts = (
         select(a.bank_id.label("bank"), a.account, a.since, a.ended_at)

@@ -81,7 +81,8 @@ class EnablePage(Command):
         connection = context.connection
         context.require_shop(self.shop)
         context.require_finalized(Gate.SELLER_FEATURES, "would not check sellers' links")
-        material, known = self._choose_key(context), _find_page_keys(context, self.shop)
+        material = self._choose_key(context)
+        known = _find_page_keys(context, self.shop)
         try:
             key_id = add_sender_key(
                 connection,

@@ -373,7 +373,8 @@ class AddShop(Command):
         return terms
 
     def _write_exposure_limit(self, context: Context, limit_minor: int) -> None:
-        connection, currency = context.connection, self._currency
+        connection = context.connection
+        currency = self._currency
         context.require_finalized(Gate.EXPOSURE_LIMITS, "would ignore exposure limits")
         before = store.lock_exposure_limit(connection, self.shop, currency)
         if before != limit_minor:
@@ -385,7 +386,8 @@ class AddShop(Command):
             mark_unbacked(connection, self.shop, currency)
 
     def _write_tolerance(self, context: Context, tolerance_minor: int) -> None:
-        connection, currency = context.connection, self._currency
+        connection = context.connection
+        currency = self._currency
         context.require_finalized(Gate.SHORTAGES, "do not support shortages")
         before = store.lock_tolerance(connection, self.shop, currency)
         if before != tolerance_minor:
@@ -396,7 +398,8 @@ class AddShop(Command):
     def _write_cost_limits(self, context: Context) -> None:
         if self.refund_advance is None and self.credit_limit is None:
             return
-        connection, currency = context.connection, self._currency
+        connection = context.connection
+        currency = self._currency
         context.require_finalized(Gate.PROMISES, "know no refund advances or credits")
         before = find_cost_limits(connection, self.shop, currency)
         after = CostLimits(
@@ -413,7 +416,8 @@ class AddShop(Command):
                 context.record(action, self.shop, {"currency": currency, "before": old, "after": new})
 
     def _write_return_limit(self, context: Context) -> None:
-        limits, currency = store.find_return_limits(context.connection, self.shop), self._currency
+        limits = store.find_return_limits(context.connection, self.shop)
+        currency = self._currency
         before = limits.get(currency, 0)
         after = self._limits.get("return-limit", before)
         if after != before:

@@ -128,7 +128,8 @@ class ApproveWithdrawalBatch(Command):
     def _select(
         self, context: Context, listed: Sequence[store.Listed], mentioned: Mentioned | None
     ) -> tuple[Selection, Batch]:
-        connection, vault = context.connection, context.session.vault
+        connection = context.connection
+        vault = context.session.vault
         shared = find_shared_accounts(
             connection, vault, self.shop, {(one.seller, one.destination) for one in listed}
         )

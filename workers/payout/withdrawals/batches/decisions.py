@@ -83,7 +83,8 @@ def find_exclusions(candidates: Iterable[Candidate]) -> dict[str, list[str]]:
     taken: dict[str, Usage] = {}
     left_out: dict[str, list[str]] = {}
     for candidate in candidates:
-        in_batch, others = taken.get(candidate.seller_id, Usage()), candidate.seller_usage
+        in_batch = taken.get(candidate.seller_id, Usage())
+        others = candidate.seller_usage
         usage = Usage(others.day_minor + in_batch.day_minor, others.hour_count + in_batch.hour_count)
         reasons = set(candidate.exclusions)
         if find_exceeded(candidate.seller_limits, usage, candidate.amount_minor):

@@ -61,7 +61,8 @@ def lock_and_select(
     share_pauses(connection)
     lock_standing_debts(connection, map(balance_key, in_review.values()))
     checks = check_accounts(connection, vault, {one.destination for one in in_review.values()}, shared)
-    candidates, warnings = [], {}
+    candidates = []
+    warnings = {}
     for id_, facts in read_review_facts(connection, in_review).items():
         one = in_review[id_]
         warnings[one.withdrawal_id] = its = find_warnings(facts, checks[one.destination])

@@ -188,7 +188,8 @@ def find_unseen(warnings: Iterable[ReviewWarning], seen: Collection[ReviewWarnin
 
 def name_sellers(sellers: Collection[str]) -> str:
     """Name the first ten sellers, and count the rest."""
-    named, rest = ", ".join(sorted(sellers)[:_SELLERS_NAMED]), len(sellers) - _SELLERS_NAMED
+    named = ", ".join(sorted(sellers)[:_SELLERS_NAMED])
+    rest = len(sellers) - _SELLERS_NAMED
     return f"{named} and {rest:,} more" if rest > 0 else named
 
 

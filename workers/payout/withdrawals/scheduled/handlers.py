@@ -114,10 +114,8 @@ def _book(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
     advanced: dict[ScheduleKey, tuple[UUID, date]] = {}
     refusals: dict[tuple[str, str], UUID | None] = {}
     for event in events:
-        schedule, row = (
-            schedules.get(_key(event)),
-            new_withdrawal(work, event, event.data_as(WithdrawalRequested)),
-        )
+        schedule = schedules.get(_key(event))
+        row = new_withdrawal(work, event, event.data_as(WithdrawalRequested))
         due = _validate(work, event, schedule)
         if event.sender_id not in offering:
             due = DISABLED if event.sender_id in active else _SUSPENDED

@@ -29,7 +29,8 @@ def find_wait(
     connection: Connection, schedule: Schedule, conditions: Conditions, available_minor: int, *, now: datetime
 ) -> RunWait | None:
     """Return what an active schedule waits for besides its due date, given its seller's balance now."""
-    shop, seller = schedule.shop_id, schedule.seller_id
+    shop = schedule.shop_id
+    seller = schedule.seller_id
     if not store.find_scheduling_shops(connection, [shop]):
         return RunWait.DISABLED
     limits = find_limits_of(connection, SellerCurrency(shop, seller, schedule.currency))

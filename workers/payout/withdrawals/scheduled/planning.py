@@ -138,7 +138,8 @@ def _find_skipped(connection: Connection, due: Mapping[str, _Due], now: datetime
     conditions = find_conditions(connection, (run.balance for run in late.values()), now=now)
 
     def was_possible(run: _Due) -> bool:
-        applying, decided_at = conditions[run.balance], run.candidate.previous_decided_at
+        applying = conditions[run.balance]
+        decided_at = run.candidate.previous_decided_at
         return (
             run.candidate.may_run
             and (decided_at is None or decided_at < run.day_ended_at)
