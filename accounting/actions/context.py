@@ -145,7 +145,13 @@ class Context:
         request = self.session.request
         approval = {"second_operator": self.approver} if self.approver else {}
         actions = [
-            Action(self.operator, action, subject, session.why, {**details, **approval})
+            Action(
+                operator=self.operator,
+                action=action,
+                subject=subject,
+                why=session.why,
+                details={**details, **approval},
+            )
             for subject, details in changes
         ]
         session.actions.extend(actions)

@@ -87,14 +87,14 @@ def read_mark(content: str) -> Checkpoint:
     """
     given = json.loads(content)
     return Checkpoint(
-        Head(int(given["link"]), bytes.fromhex(given["hash"]), int(given["total_postings"])),
-        datetime.fromisoformat(given["proven_at"]),
-        int(given["postings_below"]),
-        int(given["records_below"]),
-        int(given["horizon"]),
-        dict(given["sums"]),
-        str(given["statements"]),
-        datetime.fromisoformat(given["read_in_full_at"]),
+        head=Head(int(given["link"]), bytes.fromhex(given["hash"]), int(given["total_postings"])),
+        proven_at=datetime.fromisoformat(given["proven_at"]),
+        postings_below=int(given["postings_below"]),
+        records_below=int(given["records_below"]),
+        horizon=int(given["horizon"]),
+        sums=dict(given["sums"]),
+        statements=str(given["statements"]),
+        read_in_full_at=datetime.fromisoformat(given["read_in_full_at"]),
     )
 
 
@@ -134,14 +134,14 @@ def measure(
     proven_at = row.proven_at.astimezone(UTC)
     horizon = int(row.horizon)
     return Checkpoint(
-        head,
-        proven_at,
-        int(row.postings_below),
-        int(row.records_below),
-        horizon,
-        {name: _sum_up(connection, name, horizon)[1] for name in _SUBTOTALS},
-        digest_of(checks),
-        read_in_full_at or proven_at,
+        head=head,
+        proven_at=proven_at,
+        postings_below=int(row.postings_below),
+        records_below=int(row.records_below),
+        horizon=horizon,
+        sums={name: _sum_up(connection, name, horizon)[1] for name in _SUBTOTALS},
+        statements=digest_of(checks),
+        read_in_full_at=read_in_full_at or proven_at,
     )
 
 

@@ -194,20 +194,20 @@ def prove_inbox_in_portions(
                 keep(proven)
         messages = messages + counted[0]
         by_secret = by_secret + counted[1]
-    return Proof(messages, by_secret, 0, tuple(broken), resumed)
+    return Proof(messages=messages, by_secret=by_secret, unread_rows=0, broken=tuple(broken), resumed=resumed)
 
 
 def find_known_keys(connection: Connection) -> dict[str, KnownKey]:
     """Return all past and present sender keys, by id."""
     return {
         str(row.key_id): KnownKey(
-            (row.sender_kind, row.sender_id),
-            Scheme(row.scheme),
-            frozenset(row.scopes),
-            None if row.public_key is None else bytes(row.public_key),
-            row.not_before,
-            row.not_after,
-            row.revoked_at,
+            sender=(row.sender_kind, row.sender_id),
+            scheme=Scheme(row.scheme),
+            scopes=frozenset(row.scopes),
+            material=None if row.public_key is None else bytes(row.public_key),
+            since=row.not_before,
+            expires_at=row.not_after,
+            revoked_at=row.revoked_at,
         )
         for row in connection.execute(
             text("""

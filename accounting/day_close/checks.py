@@ -114,7 +114,13 @@ def reconcile_day(
     continuous = opening in {None, of_day[0].opening_minor} and all(
         one.closing_minor == following.opening_minor for one, following in pairwise(of_day)
     )
-    return Reconciled(account, day, of_day, read_cash(connection, account, day, whole=whole), continuous)
+    return Reconciled(
+        account=account,
+        day=day,
+        statements=of_day,
+        cash=read_cash(connection, account, day, whole=whole),
+        continuous=continuous,
+    )
 
 
 def in_order(statements: Sequence[Statement]) -> list[Statement]:
@@ -179,12 +185,12 @@ def safeguard_day(
 ) -> Safeguarded:
     """Run the safeguarding check for one currency and day, over that currency's client accounts."""
     return Safeguarded(
-        day,
-        currency,
-        read_requirement(connection, currency, day),
-        sum(_read_resource(connection, account, day) for account in accounts),
-        find_operator_funds_booked(connection, currency, day),
-        sum_opening_balances(accounts, currency, day),
+        day=day,
+        currency=currency,
+        requirement=read_requirement(connection, currency, day),
+        resource_minor=sum(_read_resource(connection, account, day) for account in accounts),
+        booked=find_operator_funds_booked(connection, currency, day),
+        opening_minor=sum_opening_balances(accounts, currency, day),
     )
 
 

@@ -84,11 +84,11 @@ def read_seller_balances(
 def _balance_of(row: Any) -> SellerBalance:  # noqa: ANN401 - a result row
     """Convert a row of the `_BALANCES` query to a `SellerBalance`."""
     return SellerBalance(
-        row.seller_id,
-        row.currency,
-        int(row.held),
-        int(row.available),
-        int(row.in_payout),
-        int(row.paid_out),
-        int(row.owed),
+        seller_id=row.seller_id,
+        currency=row.currency,
+        held=int(row.held),
+        available=int(row.available),
+        in_payout=int(row.in_payout),
+        paid_out=int(row.paid_out),
+        owed=int(row.owed),
     )

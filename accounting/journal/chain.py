@@ -258,7 +258,9 @@ def read_coverage(connection: Connection, *, is_whole: bool = False) -> Coverage
         """),
         {"is_whole": is_whole},
     ).one()
-    return Coverage(row.postings, row.chained, row.signed, row.links, row.is_exact)
+    return Coverage(
+        postings=row.postings, chained=row.chained, signed=row.signed, links=row.links, is_exact=row.is_exact
+    )
 
 
 def _set_progress(connection: Connection, chained: _Chained, below: int) -> None:

@@ -171,4 +171,12 @@ def _incur_debt(work: UnitOfWork, posting: Posting, owed_minor: int) -> None:
 def _posting(
     kind: PostingKind, cause_id: UUID, key: SellerCurrency, amount_minor: int, account: str | None = None
 ) -> Posting:
-    return Posting(kind, cause_id, key.shop_id, key.seller_id, key.currency, amount_minor, account)
+    return Posting(
+        kind=kind,
+        cause_id=cause_id,
+        shop_id=key.shop_id,
+        seller_id=key.seller_id,
+        currency=key.currency,
+        amount_minor=amount_minor,
+        account=account,
+    )

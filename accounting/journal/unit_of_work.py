@@ -120,7 +120,9 @@ class UnitOfWork:
 
     def emit_text(self, event_id: UUID, shop_id: ShopId, type_: str, data: str) -> None:
         """Emit an event like `emit`, with `data` as JSON text written by schemas/outgoing.py."""
-        self._events.append(StoredEvent(event_id, shop_id, type_, self.now, data))
+        self._events.append(
+            StoredEvent(event_id=event_id, shop_id=shop_id, type=type_, occurred_at=self.now, data=data)
+        )
 
     @property
     def events(self) -> Sequence[StoredEvent]:

@@ -50,10 +50,10 @@ _HAS_BUSINESS_KEY: Final = """(
 
 _SOURCES: Final[Mapping[Kind, _Source]] = {
     Kind.EVENTS: _Source(
-        _columns("events", data="CAST(r.data AS text)"),
-        "l.sealed_at",
+        columns=_columns("events", data="CAST(r.data AS text)"),
+        moment="l.sealed_at",
         # Events that have not reached their shop's queue or webhook endpoint stay.
-        f"""chain_links AS l
+        rows=f"""chain_links AS l
             CROSS JOIN LATERAL unnest(l.posting_ids) WITH ORDINALITY AS member(row_id, place)
             JOIN events AS r ON r.event_id = member.row_id
             WHERE l.subject = 'records' AND r.type IN {ARCHIVED_EVENT_TYPES}
@@ -66,38 +66,38 @@ _SOURCES: Final[Mapping[Kind, _Source]] = {
               AND NOT EXISTS (SELECT FROM webhook_deliveries AS d
                               WHERE (d.shop_id, d.event_id) = (r.shop_id, r.event_id)
                                 AND d.ended_at IS NULL)""",
-        ("event_id",),
-        """DELETE FROM events AS r USING unnest(CAST(:event_id AS text[])) AS given(id)
+        keys=("event_id",),
+        delete="""DELETE FROM events AS r USING unnest(CAST(:event_id AS text[])) AS given(id)
            WHERE r.event_id = CAST(given.id AS uuid)""",
         place="l.link_id, member.place",
     ),
     Kind.MESSAGES: _Source(
-        _columns("signed_messages"),
-        "r.received_at",
+        columns=_columns("signed_messages"),
+        moment="r.received_at",
         # An encrypted password must never reach a file.
-        "signed_messages AS r WHERE NOT (r.is_sealed AND r.proven_at IS NULL)",
-        ("proof_id",),
-        """DELETE FROM signed_messages AS r USING unnest(CAST(:proof_id AS text[])) AS given(id)
+        rows="signed_messages AS r WHERE NOT (r.is_sealed AND r.proven_at IS NULL)",
+        keys=("proof_id",),
+        delete="""DELETE FROM signed_messages AS r USING unnest(CAST(:proof_id AS text[])) AS given(id)
            WHERE r.proof_id = CAST(given.id AS uuid)""",
         # A row may hold megabytes.
         fetched_at_once=32,
     ),
     Kind.INBOX: _Source(
-        _columns("inbox", content_hash="encode(r.content_hash, 'hex')"),
-        "r.received_at",
-        f"inbox AS r WHERE {_HAS_BUSINESS_KEY}",
-        ("source", "event_id"),
-        """DELETE FROM inbox AS r
+        columns=_columns("inbox", content_hash="encode(r.content_hash, 'hex')"),
+        moment="r.received_at",
+        rows=f"inbox AS r WHERE {_HAS_BUSINESS_KEY}",
+        keys=("source", "event_id"),
+        delete="""DELETE FROM inbox AS r
            USING unnest(CAST(:source AS text[]), CAST(:event_id AS text[])) AS given(source, id)
            WHERE (r.source, r.event_id) = (given.source, given.id)""",
     ),
     Kind.ATTEMPTS: _Source(
-        _columns("password_attempts"),
-        "r.decided_at",
+        columns=_columns("password_attempts"),
+        moment="r.decided_at",
         # Accepted attempts stay: they are the audit's evidence for withdrawals and password changes.
-        "password_attempts AS r WHERE r.state = 'refused'",
-        ("attempt_id",),
-        """DELETE FROM password_attempts AS r USING unnest(CAST(:attempt_id AS text[])) AS given(id)
+        rows="password_attempts AS r WHERE r.state = 'refused'",
+        keys=("attempt_id",),
+        delete="""DELETE FROM password_attempts AS r USING unnest(CAST(:attempt_id AS text[])) AS given(id)
            WHERE r.attempt_id = CAST(given.id AS uuid)""",
     ),
 }

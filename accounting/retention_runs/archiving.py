@@ -90,7 +90,14 @@ def apply_retention(
             key = find_signing_key(snapshot, vault)
         except NoMark as error:
             raise CommandFailed(f"cannot sign archives: {error}") from None
-        run = _Run(engine, snapshot, folder, key, _audit(engine, snapshot, vault, connections), rows_a_file)
+        run = _Run(
+            engine=engine,
+            snapshot=snapshot,
+            folder=folder,
+            key=key,
+            head_link_id=_audit(engine, snapshot, vault, connections),
+            rows_a_file=rows_a_file,
+        )
         try:
             run.expire_and_check_files(delete_files_before or _BEGINNING)
             run.remove(cutoffs)

@@ -81,7 +81,14 @@ def allocate_missing(order: Order) -> Unfunded:
     refundable = min(order.refundable_minor, unrecovered - held)
     lost = order.missing_minor - received - held - refundable
     to_claw_back = max(0, min(lost, order.reversed_minor) - recovered)
-    return Unfunded(received, held, refundable, lost, _advanced(order, lost) if lost else 0, to_claw_back)
+    return Unfunded(
+        received_minor=received,
+        held_minor=held,
+        refundable_minor=refundable,
+        lost_minor=lost,
+        advanced_minor=_advanced(order, lost) if lost else 0,
+        to_claw_back_minor=to_claw_back,
+    )
 
 
 def _advanced(order: Order, lost_minor: int) -> int:

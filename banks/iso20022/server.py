@@ -88,8 +88,23 @@ def run_connector(runner: Runner) -> None:
         lock.hold()
         return completeness.allows_uploads() and not runner.stopping.is_set()
 
-    writer = PaymentWriter(engine, vault, profile, kept, bank_side, keyring=keyring, may_upload=may_upload)
-    reader = FileReader(engine, vault, profile, bank_side, writer.recall, keyring=keyring)
+    writer = PaymentWriter(
+        engine=engine,
+        vault=vault,
+        profile=profile,
+        kept=kept,
+        bank_side=bank_side,
+        keyring=keyring,
+        may_upload=may_upload,
+    )
+    reader = FileReader(
+        engine=engine,
+        vault=vault,
+        profile=profile,
+        bank_side=bank_side,
+        recall_payments=writer.recall,
+        keyring=keyring,
+    )
     completeness = Completeness(
         engine, profile, kept, recall_payments=writer.recall, recall_statements=reader.start
     )
@@ -108,7 +123,14 @@ def run_connector(runner: Runner) -> None:
 
     # Before serving any request: the journal may have lost payments in a restore.
     retry_start(recover, settings.database_url)
-    book = JournalBook(engine, vault, profile, kept, writer.recall, is_in_doubt=completeness.is_in_doubt)
+    book = JournalBook(
+        engine=engine,
+        vault=vault,
+        profile=profile,
+        kept=kept,
+        recall=writer.recall,
+        is_in_doubt=completeness.is_in_doubt,
+    )
     loops = {
         "payments": repeated("payments", lambda: writer.write_due(datetime.now(UTC)), _PASS_SECONDS),
         "statements": _reading(reader, feed, completeness),
@@ -168,7 +190,9 @@ def _retaining(engine: Engine, profile: Profile, kept: KeptFiles) -> Loop:
             nonlocal due_at, progress
             if time.monotonic() < due_at:
                 return
-            retention = RetentionPass(engine, profile, kept, datetime.now(UTC), progress)
+            retention = RetentionPass(
+                engine=engine, profile=profile, kept=kept, now=datetime.now(UTC), progress=progress
+            )
             progress = retention.progress
             for _ in retention.steps():
                 if stopping.is_set():

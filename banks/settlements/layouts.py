@@ -113,7 +113,9 @@ def _read_stripe(row: Row, amount_of: AmountOf) -> Entry:
     kind = _kind_to_book(_STRIPE_KINDS.get(category, LineKind.OTHER), gross, is_converted=is_converted)
     line_id = read_id(row, "balance_transaction_id")
     reference = read_id(row, "payment_intent_id")
-    return Entry(line_id, None if is_payout else kind, reference, gross, fee, net)
+    return Entry(
+        line_id=line_id, kind=None if is_payout else kind, reference=reference, gross=gross, fee=fee, net=net
+    )
 
 
 _ADYEN_AMOUNTS: Final = ("Gross Debit (GC)", "Gross Credit (GC)", "Net Debit (NC)", "Net Credit (NC)")
@@ -157,7 +159,7 @@ def _read_adyen(row: Row, amount_of: AmountOf) -> Entry:
             line_id = f"{type_}:{psp_reference}:{modification}"
     reference = psp_reference or (read_id(row, "Merchant Reference") if kind in SIGN_OF_KIND else "")
     booked_as = None if type_ == "merchantpayout" else _kind_to_book(kind, gross, is_converted=is_converted)
-    return Entry(line_id, booked_as, reference, gross, gross - net, net)
+    return Entry(line_id=line_id, kind=booked_as, reference=reference, gross=gross, fee=gross - net, net=net)
 
 
 def _read_generic(row: Row, amount_of: AmountOf) -> Entry:
@@ -170,7 +172,14 @@ def _read_generic(row: Row, amount_of: AmountOf) -> Entry:
         raise BadRow(f"gross: it must be {'positive' if SIGN_OF_KIND[kind] > 0 else 'negative'} for a {kind}")
     if not row["line_id"]:
         raise BadRow("line_id: it is empty")
-    return Entry(read_id(row, "line_id"), kind, read_id(row, "reference"), gross, fee, net)
+    return Entry(
+        line_id=read_id(row, "line_id"),
+        kind=kind,
+        reference=read_id(row, "reference"),
+        gross=gross,
+        fee=fee,
+        net=net,
+    )
 
 
 _AMOUNTS: Final = ("gross", "fee", "net")

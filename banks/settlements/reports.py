@@ -202,7 +202,13 @@ def _add(collected: _Collected, settlement_id: str, currency: str, entry: Entry)
 
 def _complete(provider: str, settlement_id: str, layout: Layout, collected: _Collected) -> Settlement:
     lines = tuple(collected.lines[line_id] for line_id in sorted(collected.lines))
-    settlement = Settlement(provider, layout.format, settlement_id, collected.currency, lines)
+    settlement = Settlement(
+        provider=provider,
+        format=layout.format,
+        settlement_id=settlement_id,
+        currency=collected.currency,
+        lines=lines,
+    )
     net_minor = settlement.net_minor
     currency = settlement.currency
     if collected.payout_minor is not None and collected.payout_minor != net_minor:

@@ -148,7 +148,14 @@ class Operator:
             approver = None
         name = name or os.environ.get("USER") or getpass.getuser()
         require_distinct(name, approver)
-        session = Session(self._engine, self.settings, policy, command.reason_given, name, approver)
+        session = Session(
+            engine=self._engine,
+            settings=self.settings,
+            policy=policy,
+            why=command.reason_given,
+            operator=name,
+            approver=approver,
+        )
         with command_failures(self.settings, policy.uses):
             if type(command).execute_directly is not BaseCommand.execute_directly:
                 with session.transaction() as context:

@@ -267,7 +267,13 @@ class Executor:
     ) -> Session:
         request = Request(proposal.proposal_id, actor.login, proposal.proposed_at, effect=proposal.effect)
         return Session(
-            self._engine, self._settings, command.policy, command.reason_given, actor.name, approver, request
+            engine=self._engine,
+            settings=self._settings,
+            policy=command.policy,
+            why=command.reason_given,
+            operator=actor.name,
+            approver=approver,
+            request=request,
         )
 
     @contextmanager

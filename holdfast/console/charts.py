@@ -48,13 +48,13 @@ def bar_chart(labels: Sequence[str], series: Mapping[str, Sequence[int]], curren
     width = slot * 0.72 / len(series)
     bars = [
         Bar(
-            n,
-            label,
-            amount,
-            round(slot * (at + 0.14) + n * width, 2),
-            round(width, 2),
-            _BASELINE - height,
-            height,
+            series=n,
+            label=label,
+            amount_minor=amount,
+            x=round(slot * (at + 0.14) + n * width, 2),
+            width=round(width, 2),
+            y=_BASELINE - height,
+            height=height,
         )
         for at, (label, amounts) in enumerate(rows)
         for n, amount in enumerate(amounts)
@@ -65,7 +65,7 @@ def bar_chart(labels: Sequence[str], series: Mapping[str, Sequence[int]], curren
     # With many labels, every seventh; none at an edge, where it would be cut off.
     shown = range(len(rows)) if len(rows) <= _MOST_LABELS else range(len(rows) - 3, 1, -7)
     ticks = [(round(slot * (at + 0.5), 2), labels[at]) for at in shown]
-    return Chart(currency, [*series], rows, bars, gridlines, ticks)
+    return Chart(currency=currency, series=[*series], rows=rows, bars=bars, gridlines=gridlines, ticks=ticks)
 
 
 def _round_up(value: float) -> int:

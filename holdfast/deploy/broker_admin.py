@@ -73,7 +73,13 @@ class BrokerAdmin:
         permitted = frozenset(row["user"] for row in rights.permissions)
         up_to_date = permitted - {finding.name for finding in findings_of_rights(rights)}
         outdated = sorted(user.name for user in renewed_senders(rights))
-        return Broker(True, users, permitted, up_to_date, tuple(outdated))
+        return Broker(
+            has_vhost=True,
+            users=users,
+            permitted=permitted,
+            up_to_date=up_to_date,
+            outdated_senders=tuple(outdated),
+        )
 
     def create_vhost(self) -> None:
         self._request("POST", "definitions", {"vhosts": [{"name": self._vhost}]})

@@ -705,7 +705,16 @@ class Installation:
                     )
                 operator_store.insert_operator(connection, login, login, roles, by=by)
                 record_actions(
-                    connection, [Action(by, "operator_added", login, "", {"login": login, "roles": roles})]
+                    connection,
+                    [
+                        Action(
+                            operator=by,
+                            action="operator_added",
+                            subject=login,
+                            why="",
+                            details={"login": login, "roles": roles},
+                        )
+                    ],
                 )
 
     def _declare_topology(self) -> None:

@@ -53,16 +53,31 @@ class Job:
 # Times are local. Somewhere, a clock change skips each of the hours from 23:00 to 04:00.
 JOBS: Final = (
     # Its duration grows with the ledger, so it may overrun two further nights.
-    Job("audit", "checks the whole ledger", ("audit", "--full"), AUDIT, "4", 30, deadline_hours=71),
-    Job("reconcile", "compares the ledger with the bank", ("reconcile",), PROCESSES["exporter"], "9", 30),
+    Job(
+        name="audit",
+        purpose="checks the whole ledger",
+        arguments=("audit", "--full"),
+        login=AUDIT,
+        hours="4",
+        minute=30,
+        deadline_hours=71,
+    ),
+    Job(
+        name="reconcile",
+        purpose="compares the ledger with the bank",
+        arguments=("reconcile",),
+        login=PROCESSES["exporter"],
+        hours="9",
+        minute=30,
+    ),
     # It writes the last recorded day, so one run a day would skip a day whose statement came late.
     Job(
-        "evidence",
-        "writes signed safeguarding evidence",
-        ("safeguarding", "--evidence"),
-        AUDIT,
-        "4,10,16,22",
-        45,
+        name="evidence",
+        purpose="writes signed safeguarding evidence",
+        arguments=("safeguarding", "--evidence"),
+        login=AUDIT,
+        hours="4,10,16,22",
+        minute=45,
         has_folder=True,
     ),
 )

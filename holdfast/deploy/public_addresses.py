@@ -51,7 +51,9 @@ def add_public_addresses(
 
 def _behind_proxy(name: str, proxies: str) -> dict[str, str]:
     try:
-        networks = read_proxies(Listener(name, _ANY_ADDRESS, 0, None, None), proxies)
+        networks = read_proxies(
+            Listener(name=name, address=_ANY_ADDRESS, port=0, tls_certificate=None, tls_key=None), proxies
+        )
     except SettingsError as error:
         raise BadUsage(f"--proxies: {str(error).partition(': ')[2]}") from None
     is_local = all(network.is_loopback for network in networks)

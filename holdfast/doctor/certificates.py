@@ -86,7 +86,14 @@ def _database_servers(fields: dict[str, str]) -> Iterator[_Server]:
         name = host.address if host.name[:1] in {"", "/", "@"} else host.name
         # A Unix socket has no TLS.
         if name:
-            yield _Server("the database", name, int(host.port), ca_file, host.address, is_postgres=True)
+            yield _Server(
+                title="the database",
+                host=name,
+                port=int(host.port),
+                ca_file=ca_file,
+                address=host.address,
+                is_postgres=True,
+            )
 
 
 def _server_of(title: str, url: str) -> Iterator[_Server]:

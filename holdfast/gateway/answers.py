@@ -60,13 +60,13 @@ class Sent:
 def sent_of(event: InboundEvent) -> Sent:
     delivery = event.data if isinstance(event.data, OrderDelivered) else None
     return Sent(
-        event.shop_id,
-        event.key,
-        event.envelope.type,
-        event.content_hash,
-        conflict_id(event),
-        delivery,
-        repeats.sealed_id(event),
+        shop_id=event.shop_id,
+        key=event.key,
+        type=event.envelope.type,
+        content_hash=event.content_hash,
+        conflict_id=conflict_id(event),
+        delivery=delivery,
+        sealed_id=repeats.sealed_id(event),
     )
 
 

@@ -253,7 +253,13 @@ class Gateway:
         except (DataError, UnicodeEncodeError):
             # Every other field is validated; an edited cursor can hold text that PostgreSQL refuses.
             raise invalid(BAD_CURSOR.detail) from None
-        event = StoredEvent(new_id(), asked.shop_id, data.TYPE, snapshot.now, encode(fields).decode())
+        event = StoredEvent(
+            event_id=new_id(),
+            shop_id=asked.shop_id,
+            type=data.TYPE,
+            occurred_at=snapshot.now,
+            data=encode(fields).decode(),
+        )
         if isinstance(data, QuestionRejected):
             raise invalid(data.detail) if data.reason == Reason.INVALID_DATA else rejection(event)
         return event

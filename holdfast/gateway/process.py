@@ -80,7 +80,9 @@ def _serve(runner: Runner, configure: Callable[[Settings], Service]) -> None:
     runner.serve_health(settings, live=overdue, ready=lambda: database.problem or _broker_problem(publisher))
     await_deployment(engine, settings, process=name, has_key=False)
     _allow_open_files(BoundedProtocol.MAX_CONNECTIONS + _OTHER_FILES)
-    app = service.create_app(Resources(engine, lookups, publisher, stopping, running))
+    app = service.create_app(
+        Resources(engine=engine, lookups=lookups, publisher=publisher, stopping=stopping, running=running)
+    )
     server = listening(
         app, service.listener, drain_seconds=settings.drain_seconds, share_port=True, http=BoundedProtocol
     )

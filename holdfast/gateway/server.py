@@ -36,7 +36,13 @@ def _configure(settings: Settings) -> Service:
             reading = open_engine(given.running, of_replica, _NAME)
         snapshots = Snapshots(given.engine, reading, max_age_seconds=settings.query_max_age_seconds)
         threading.Thread(target=snapshots.watch, args=(given.stopping,), name="primary", daemon=True).start()
-        gateway = Gateway(settings, given.engine, given.lookups, given.publisher, snapshots)
+        gateway = Gateway(
+            settings=settings,
+            engine=given.engine,
+            lookups=given.lookups,
+            publisher=given.publisher,
+            snapshots=snapshots,
+        )
         return create_app(gateway, proxies, sandbox_endpoints(settings, given.engine))
 
     return Service(listener, create, lambda url: log.info("api_listening", url=url))

@@ -117,7 +117,13 @@ def read_feed(
     return [
         (
             Place(int(row.place), row.event_id, row.occurred_at),
-            StoredEvent(row.event_id, shop_id, row.type, row.occurred_at, row.data),
+            StoredEvent(
+                event_id=row.event_id,
+                shop_id=shop_id,
+                type=row.type,
+                occurred_at=row.occurred_at,
+                data=row.data,
+            ),
         )
         for row in connection.execute(
             text(f"""

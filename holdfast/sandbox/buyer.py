@@ -95,9 +95,22 @@ class Buyer:
     def _settle(self, order: Order, card: Card, kind: LineKind, gross_minor: int) -> list[str]:
         """Have the provider settle one line. It takes no fee, which a new shop could not cover."""
         name = secrets.token_hex(8)
-        line = Entry(f"txn_{name}", kind, card.reference, gross_minor, 0, gross_minor)
+        line = Entry(
+            line_id=f"txn_{name}",
+            kind=kind,
+            reference=card.reference,
+            gross=gross_minor,
+            fee=0,
+            net=gross_minor,
+        )
         [(_, report)] = as_events(
-            Settlement(card.provider, card.format, f"po_{name}", order.currency, (line,))
+            Settlement(
+                provider=card.provider,
+                format=card.format,
+                settlement_id=f"po_{name}",
+                currency=order.currency,
+                lines=(line,),
+            )
         )
         return self._post("/settlements", {"report": report, "account": order.account})
 
@@ -118,7 +131,13 @@ class Buyer:
                 break
             time.sleep(_POLL_SECONDS)
         method = "transfer" if order.card is None else "card"
-        return Receipt(order.order_id, amount_minor, order.currency, method, booked)
+        return Receipt(
+            order_id=order.order_id,
+            amount=amount_minor,
+            currency=order.currency,
+            method=method,
+            booked=booked,
+        )
 
 
 def _entry(order: Order, amount_minor: int) -> dict[str, object]:

@@ -50,11 +50,11 @@ def read_status(installation: Installation) -> Status:
     ports = metrics_ports(folders)
     processes = [
         ProcessStatus(
-            name,
-            state,
-            crashes,
-            f"http://127.0.0.1:{ports[name]}/metrics" if name in ports else None,
-            _unhealthy(ports[name]) if name in ports and state in _RUNS else None,
+            name=name,
+            state=state,
+            crashes=crashes,
+            metrics_url=f"http://127.0.0.1:{ports[name]}/metrics" if name in ports else None,
+            problem=_unhealthy(ports[name]) if name in ports and state in _RUNS else None,
         )
         for name, (state, crashes) in process_states(folders).items()
     ]
@@ -63,7 +63,13 @@ def read_status(installation: Installation) -> Status:
         f"data loss detected: {loss}; payouts are stopped: see `holdfast doctor`"
         for loss in (_losses(installation.database_url, installation.schema) if processes else ())
     ]
-    return Status(installation.folder, processes, problems, installation.console_url, installation.api_url)
+    return Status(
+        folder=installation.folder,
+        processes=processes,
+        problems=problems,
+        console_url=installation.console_url,
+        api_url=installation.api_url,
+    )
 
 
 def _losses(database_url: str, schema: str) -> list[Loss]:

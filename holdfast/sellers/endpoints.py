@@ -85,7 +85,14 @@ class SellerPage:
         def read() -> Response:
             with store.snapshot(self._engine) as connection:
                 return view(
-                    Visit(connection, link, request.query_params, now, self._cooling_off, self._origin)
+                    Visit(
+                        connection=connection,
+                        link=link,
+                        query=request.query_params,
+                        now=now,
+                        cooling_off=self._cooling_off,
+                        origin=self._origin,
+                    )
                 )
 
         with self._in_progress.one(link.shop_id):

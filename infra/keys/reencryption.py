@@ -40,30 +40,59 @@ def webhook_context(shop_id: str, secret_id: UUID) -> str:
 
 
 OWN_KEYS: Final = EncryptedColumn(
-    "Holdfast's private keys",
-    "holdfast_keys",
-    "private_encrypted",
-    (("kid", "text"),),
-    own_context,
+    what="Holdfast's private keys",
+    table="holdfast_keys",
+    column="private_encrypted",
+    key=(("kid", "text"),),
+    context=own_context,
     beginnings="SELECT encrypted_under FROM signing_keys UNION ALL SELECT encrypted_under FROM sealing_keys",
 )
 ENCRYPTED: Final = (
-    EncryptedColumn("destinations", "destinations", "details_encrypted",
-                    (("shop_id", "text"), ("seller_id", "text"), ("destination_id", "text")),
-                    destination_context),
-    EncryptedColumn("verified names", "verified_names", "name_encrypted",
-                    (("shop_id", "text"), ("seller_id", "text"), ("verdict_id", "uuid")),
-                    verified_name_context),
-    EncryptedColumn("password witnesses", "sellers", "password_witness",
-                    (("shop_id", "text"), ("seller_id", "text")), password_context),
-    EncryptedColumn("passkeys", "sellers", "passkey_encrypted",
-                    (("shop_id", "text"), ("seller_id", "text")), passkey_context),
-    EncryptedColumn("HMAC secrets", "sender_keys", "secret_encrypted", (("key_id", "uuid"),), secret_context),
-    EncryptedColumn("webhook secrets", "webhook_secrets", "secret_encrypted",
-                    (("shop_id", "text"), ("secret_id", "uuid")), webhook_context,
-                    beginnings="SELECT encrypted_under FROM webhook_secrets"),
+    EncryptedColumn(
+        what="destinations",
+        table="destinations",
+        column="details_encrypted",
+        key=(("shop_id", "text"), ("seller_id", "text"), ("destination_id", "text")),
+        context=destination_context,
+    ),
+    EncryptedColumn(
+        what="verified names",
+        table="verified_names",
+        column="name_encrypted",
+        key=(("shop_id", "text"), ("seller_id", "text"), ("verdict_id", "uuid")),
+        context=verified_name_context,
+    ),
+    EncryptedColumn(
+        what="password witnesses",
+        table="sellers",
+        column="password_witness",
+        key=(("shop_id", "text"), ("seller_id", "text")),
+        context=password_context,
+    ),
+    EncryptedColumn(
+        what="passkeys",
+        table="sellers",
+        column="passkey_encrypted",
+        key=(("shop_id", "text"), ("seller_id", "text")),
+        context=passkey_context,
+    ),
+    EncryptedColumn(
+        what="HMAC secrets",
+        table="sender_keys",
+        column="secret_encrypted",
+        key=(("key_id", "uuid"),),
+        context=secret_context,
+    ),
+    EncryptedColumn(
+        what="webhook secrets",
+        table="webhook_secrets",
+        column="secret_encrypted",
+        key=(("shop_id", "text"), ("secret_id", "uuid")),
+        context=webhook_context,
+        beginnings="SELECT encrypted_under FROM webhook_secrets",
+    ),
     OWN_KEYS,
-)  # fmt: skip
+)
 
 
 @dataclass(frozen=True, slots=True)

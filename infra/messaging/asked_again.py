@@ -39,7 +39,9 @@ def copy_answers(
         for answer in emitted:
             data = json.loads(answer.data) | {"asked_again_by": event_id, "reply_only": True}
             id_ = copy_id(answer.event_id, event_id)
-            copies[id_] = StoredEvent(id_, answer.shop_id, answer.type, now, json.dumps(data))
+            copies[id_] = StoredEvent(
+                event_id=id_, shop_id=answer.shop_id, type=answer.type, occurred_at=now, data=json.dumps(data)
+            )
         if not emitted:
             # Wait for whichever of the possible answers comes first.
             missing += [

@@ -339,11 +339,22 @@ class Ingress:
             # A retry's time in a delay lane does not count as waiting for a worker.
             batch.sent.append((delivery.queue_name, verified.timestamp))
         message = SignedMessage(
-            verified.webhook_id, verified.timestamp, verified.header, verified.key.key_id, delivery.body
+            webhook_id=verified.webhook_id,
+            timestamp=verified.timestamp,
+            signature=verified.header,
+            key_id=verified.key.key_id,
+            body=delivery.body,
         )
         if read.orders is not None:
             return [
-                InboundEvent(sender_id, sender.active, envelope, order, order.content_hash(), message)
+                InboundEvent(
+                    sender_id=sender_id,
+                    sender_active=sender.active,
+                    envelope=envelope,
+                    data=order,
+                    content_hash=order.content_hash(),
+                    message=message,
+                )
                 for envelope, order in zip(envelopes, read.orders, strict=True)
             ]
         events = [_event(sender_id, sender, envelope, message) for envelope in envelopes]

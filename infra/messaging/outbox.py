@@ -96,7 +96,16 @@ def find_events(connection: Connection, event_ids: Iterable[UUID]) -> list[Store
     if not ids:
         return []
     rows = connection.execute(_FIND_EVENTS, {"ids": uuid_array(ids)})
-    return [StoredEvent(row.event_id, row.shop_id, row.type, row.occurred_at, row.data) for row in rows]
+    return [
+        StoredEvent(
+            event_id=row.event_id,
+            shop_id=row.shop_id,
+            type=row.type,
+            occurred_at=row.occurred_at,
+            data=row.data,
+        )
+        for row in rows
+    ]
 
 
 _FIND_EVENTS = text("""
@@ -398,11 +407,18 @@ def delete_old_answers(connection: Connection, *, older_than_days: int, limit: i
 
 def _from_row(row: Any, events: dict[UUID, StoredEvent]) -> OutboxRow:  # noqa: ANN401 - a result row
     if row.queue is not None:
-        return CommandRow(row.queue, row.command, row.arguments, row.delay_ms, row.outbox_id, row.attempts)
+        return CommandRow(
+            queue=row.queue,
+            command=row.command,
+            arguments=row.arguments,
+            delay_ms=row.delay_ms,
+            outbox_id=row.outbox_id,
+            attempts=row.attempts,
+        )
     return EventsRow(
-        row.shop_id,
-        row.type,
-        tuple(events[id_] for id_ in row.event_ids if id_ in events),
-        row.outbox_id,
-        row.attempts,
+        shop_id=row.shop_id,
+        type=row.type,
+        events=tuple(events[id_] for id_ in row.event_ids if id_ in events),
+        outbox_id=row.outbox_id,
+        attempts=row.attempts,
     )

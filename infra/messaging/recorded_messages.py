@@ -290,12 +290,12 @@ def lock_unrouted(connection: Connection, queues: Sequence[str], *, limit: int) 
     )
     return {
         row.record_id: Delivery(
-            row.queue,
-            row.exchange,
-            row.routing_key,
-            row.body,
-            row.content_type,
-            row.message_type,
+            queue_name=row.queue,
+            exchange=row.exchange,
+            routing_key=row.routing_key,
+            body=row.body,
+            content_type=row.content_type,
+            type=row.message_type,
             headers={name: amqp_value(value) for name, value in row.headers.items()},
         )
         for row in rows

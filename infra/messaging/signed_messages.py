@@ -76,7 +76,13 @@ def write_signed_messages(
 def pack(messages: Iterable[SignedMessage]) -> bytes:
     parts: list[bytes] = []
     for one in messages:
-        line = _Line(one.key_id, one.webhook_id, one.timestamp, one.signature, len(one.body))
+        line = _Line(
+            key=one.key_id,
+            id=one.webhook_id,
+            time=one.timestamp,
+            signature=one.signature,
+            bytes=len(one.body),
+        )
         parts += (_encode(line), b"\n", one.body, b"\n")
     return b"".join(parts)
 
@@ -107,7 +113,12 @@ def unpack(raw: bytes) -> Iterator[KeptMessage]:
         position = end + 1 + line.bytes + 1
         if len(body) != line.bytes or raw[position - 1 : position] != b"\n":
             raise ValueError("a stored message is truncated")
-        yield KeptMessage(SignedMessage(line.id, line.time, line.signature, line.key, body), line.sha256)
+        yield KeptMessage(
+            SignedMessage(
+                webhook_id=line.id, timestamp=line.time, signature=line.signature, key_id=line.key, body=body
+            ),
+            line.sha256,
+        )
 
 
 def without_bodies(kept: Sequence[KeptMessage]) -> bytes:
@@ -116,7 +127,14 @@ def without_bodies(kept: Sequence[KeptMessage]) -> bytes:
     for one in kept:
         digest = one.sha256 or hashlib.sha256(one.message.body).hexdigest()
         signed = one.message
-        line = _Line(signed.key_id, signed.webhook_id, signed.timestamp, signed.signature, 0, digest)
+        line = _Line(
+            key=signed.key_id,
+            id=signed.webhook_id,
+            time=signed.timestamp,
+            signature=signed.signature,
+            bytes=0,
+            sha256=digest,
+        )
         parts += (_encode(line), b"\n\n")
     return b"".join(parts)
 

@@ -85,7 +85,16 @@ def find_process_sessions(connection: Connection, processes: Collection[str]) ->
             revision = f"{REVISION_LOCKS.index(min(own)):04d}" if own else None
             process = row.application_name.removeprefix(_PREFIX)
             is_ambiguous = not own and len(row.readable) > 1
-            found.append(ProcessSession(row.pid, process, row.usename, row.address, revision, is_ambiguous))
+            found.append(
+                ProcessSession(
+                    pid=row.pid,
+                    process=process,
+                    login=row.usename,
+                    address=row.address,
+                    revision=revision,
+                    is_ambiguous=is_ambiguous,
+                )
+            )
     return found
 
 

@@ -42,7 +42,13 @@ def read_pages(engine: Engine, span: Span, *, size: int) -> Iterator[list[Stored
     while True:
         with engine.connect() as connection:
             page = [
-                StoredEvent(row.event_id, row.shop_id, row.type, row.occurred_at, row.data)
+                StoredEvent(
+                    event_id=row.event_id,
+                    shop_id=row.shop_id,
+                    type=row.type,
+                    occurred_at=row.occurred_at,
+                    data=row.data,
+                )
                 for row in connection.execute(
                     text("""
                         SELECT event_id, shop_id, type, occurred_at, CAST(data AS text) AS data FROM events

@@ -54,12 +54,12 @@ class CommandDeferrer:
                 groups.setdefault(subject, []).append(id_)
         deferred = [
             store.DeferredCommand(
-                queue,
-                command.NAME,
-                chunk,
-                self._awaits,
-                max(prerequisites[id_].since for id_ in chunk),
-                subject,
+                queue=queue,
+                command=command.NAME,
+                ids=chunk,
+                awaits=self._awaits,
+                since=max(prerequisites[id_].since for id_ in chunk),
+                subject=subject,
             )
             for subject, ids in groups.items()
             for chunk in (ids[start : start + MAX_IDS] for start in range(0, len(ids), MAX_IDS))
@@ -224,5 +224,12 @@ def _pending_event(
     subjects = find_subjects(connection, event)
     signature = event.message.signature if event.message else ""
     return store.PendingEvent(
-        event.key, type_, QUEUE_OF_EVENT[type_], signature, subjects, arrived_after, awaits, has_failed
+        key=event.key,
+        type=type_,
+        queue=QUEUE_OF_EVENT[type_],
+        signature=signature,
+        subjects=subjects,
+        arrived_after=arrived_after,
+        awaits=awaits,
+        has_failed=has_failed,
     )

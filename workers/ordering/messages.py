@@ -72,11 +72,11 @@ def _pending_message(delivery: Delivery) -> PendingMessage:
 def resent_message(stored: PendingMessage) -> Outgoing:
     """Build a copy that arrives like a deferred message: events that are answered by then are dropped."""
     delivery = Delivery(
-        stored.queue,
-        ROUTING_EXCHANGE if stored.is_replayed else INBOUND_EXCHANGE,
-        stored.type,
-        stored.body,
-        BATCH_CONTENT_TYPE if stored.is_batch else SINGLE_CONTENT_TYPE,
+        queue_name=stored.queue,
+        exchange=ROUTING_EXCHANGE if stored.is_replayed else INBOUND_EXCHANGE,
+        routing_key=stored.type,
+        body=stored.body,
+        content_type=BATCH_CONTENT_TYPE if stored.is_batch else SINGLE_CONTENT_TYPE,
         headers={
             ID_HEADER: stored.webhook_id,
             TIMESTAMP_HEADER: stored.webhook_timestamp,

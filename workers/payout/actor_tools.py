@@ -40,16 +40,16 @@ def build_password_tools(process: WorkerProcess, requests: Mapping[Purpose, Requ
             "HOLDFAST_PASSWORD_PEPPERS: production needs a pepper, see docs/reference/settings.md"
         )
     return PasswordTools(
-        Passwords(
+        passwords=Passwords(
             memory_kib=settings.argon2_memory_kib,
             iterations=settings.argon2_iterations,
             parallelism=settings.argon2_parallelism,
             concurrency=settings.password_threads,
             peppers=settings.peppers,
         ),
-        process.keys.opener,
-        ThreadPoolExecutor(settings.password_threads, "password"),
-        requests,
-        process.vault,
-        None if settings.sellers_url is None else RelyingParty(settings.sellers_url),
+        opener=process.keys.opener,
+        pool=ThreadPoolExecutor(settings.password_threads, "password"),
+        requests=requests,
+        vault=process.vault,
+        page=None if settings.sellers_url is None else RelyingParty(settings.sellers_url),
     )

@@ -267,7 +267,11 @@ class HttpBank:
             )
         return [
             ListedTransfer(
-                entry.seq, entry.end_to_end_id, BankStatus(entry.state), entry.amount, entry.currency
+                position=entry.seq,
+                end_to_end_id=entry.end_to_end_id,
+                status=BankStatus(entry.state),
+                amount_minor=entry.amount,
+                currency=entry.currency,
             )
             for entry in sorted(answer.transfers, key=lambda entry: entry.seq)
         ]
@@ -314,11 +318,11 @@ def _read_transfer(asked: str, end_to_end_id: str, response: _Response) -> Trans
     if answer.end_to_end_id != end_to_end_id:
         return _unknown(asked, end_to_end_id, "answer about another transfer")
     return TransferAnswer(
-        BankStatus(answer.state),
-        None if answer.reason is None else _clean(answer.reason),
-        answer.amount,
-        None if answer.currency is None else _clean(answer.currency),
-        answer.returned_amount if answer.state == "returned" else None,
+        status=BankStatus(answer.state),
+        reason=None if answer.reason is None else _clean(answer.reason),
+        amount_minor=answer.amount,
+        currency=None if answer.currency is None else _clean(answer.currency),
+        returned_minor=answer.returned_amount if answer.state == "returned" else None,
     )
 
 

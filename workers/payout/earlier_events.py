@@ -129,7 +129,11 @@ def defer_attempts(work: UnitOfWork, attempt_ids: Collection[UUID]) -> set[UUID]
     ready = [attempt for attempt in attempts if attempt.attempt_id not in deferred]
     in_order = {
         one.attempt_id: store.OpenAttempt(
-            one.shop_id, one.seller_id, one.purpose, one.requested_at, one.arrived_after
+            shop_id=one.shop_id,
+            seller_id=one.seller_id,
+            purpose=one.purpose,
+            requested_at=one.requested_at,
+            arrived_after=one.arrived_after,
         )
         for one in ready
         if one.is_catching_up
@@ -192,7 +196,11 @@ def defer_runs(work: UnitOfWork, payout_ids: Iterable[UUID]) -> set[UUID]:
     preceding = {run.payout_id: sellers[run.payout_id] for run in ready if run.precedes_replayed}
     in_order = {
         run.payout_id: store.OpenAttempt(
-            run.shop_id, run.seller_id, Purpose.WITHDRAWAL, run.requested_at, None
+            shop_id=run.shop_id,
+            seller_id=run.seller_id,
+            purpose=Purpose.WITHDRAWAL,
+            requested_at=run.requested_at,
+            arrived_after=None,
         )
         for run in ready
         if run.is_catching_up

@@ -313,13 +313,13 @@ class ImportPayout(_ImportTransfer):
         context.require_shop(self.shop)
         transfer = self._at_bank
         lost = payouts.LostPayout(
-            self.shop,
-            self.withdrawal,
-            transfer.end_to_end_id,
-            self.seller,
-            self.destination,
-            transfer.amount_minor,
-            transfer.currency,
+            shop_id=self.shop,
+            withdrawal_id=self.withdrawal,
+            event_id=transfer.end_to_end_id,
+            seller_id=self.seller,
+            destination_id=self.destination,
+            amount_minor=transfer.amount_minor,
+            currency=transfer.currency,
         )
         if not store.is_payout_imported(context.connection, self.payout_id):
             self._refuse_if_written_off(context)
@@ -378,7 +378,13 @@ class ImportRefund(_ImportTransfer):
         parts = self._parts_minor
         fees = refunds.read_fees(self.fees, transfer.currency)
         lost = refunds.LostRefund(
-            self.shop, self.refund, self.order, parts, transfer.amount_minor, transfer.currency, fees
+            shop_id=self.shop,
+            refund_id=self.refund,
+            order_id=self.order,
+            parts=parts,
+            amount_minor=transfer.amount_minor,
+            currency=transfer.currency,
+            fees=fees,
         )
         if not store.is_refund_known(context.connection, self.refund_key):
             self._refuse_if_written_off(context)

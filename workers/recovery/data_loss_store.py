@@ -231,18 +231,18 @@ def end_losses(
 
 def _loss(row: Row[Any]) -> Loss:
     return Loss(
-        row.forgotten_id,
-        row.found_at,
-        row.forgotten_from,
-        row.forgotten_until,
-        row.mark,
-        row.server,
-        row.messages,
-        row.links,
-        row.wal_bytes,
-        LossState(row.state),
-        None
+        forgotten_id=row.forgotten_id,
+        found_at=row.found_at,
+        since=row.forgotten_from,
+        until=row.forgotten_until,
+        mark=row.mark,
+        server=row.server,
+        messages=row.messages,
+        links=row.links,
+        wal_bytes=row.wal_bytes,
+        state=LossState(row.state),
+        actions=None
         if row.actions is None
         else tuple(dict.fromkeys(msgspec.convert(row.actions, list[ListedAction]))),
-        msgspec.convert((row.mark or {}).get("gap"), Gap | None),
+        gap=msgspec.convert((row.mark or {}).get("gap"), Gap | None),
     )

@@ -68,7 +68,14 @@ def batch_actor(
         fn: Callable[Concatenate[Context, Sequence[Message], Options], Result], /
     ) -> BatchActor[Context, Message, Options, Result]:
         default = message.NAME if issubclass(message, Command) else fn.__name__
-        return BatchActor(fn, name or default, queue, message, max_events, low_priority)
+        return BatchActor(
+            fn=fn,
+            name=name or default,
+            queue=queue,
+            message=message,
+            max_events=max_events,
+            low_priority=low_priority,
+        )
 
     return decorate
 

@@ -196,11 +196,11 @@ def _refuse_if_invalid(work: UnitOfWork, event: InboundEvent, rejection: Rejecti
 def _arrivals(events: Sequence[InboundEvent], answer_ids: Iterable[UUID | None]) -> list[Arrival]:
     return [
         Arrival(
-            inbox_source(envelope.source, envelope.type),
-            envelope.id,
-            envelope.type,
-            event.content_hash,
-            answer_id,
+            source=inbox_source(envelope.source, envelope.type),
+            event_id=envelope.id,
+            type=envelope.type,
+            content_hash=event.content_hash,
+            answer_id=answer_id,
         )
         for event, answer_id in zip(events, answer_ids, strict=True)
         for envelope in (event.envelope,)

@@ -384,7 +384,17 @@ def assemble(
         clock=clock,
     )
     return WorkerProcess(
-        settings, engine, vault, keys, publisher, outbox, transactions, ingress, broker, clock, tracing
+        settings=settings,
+        engine=engine,
+        vault=vault,
+        keys=keys,
+        publisher=publisher,
+        outbox=outbox,
+        transactions=transactions,
+        ingress=ingress,
+        broker=broker,
+        clock=clock,
+        tracing=tracing,
     )
 
 

@@ -206,7 +206,9 @@ class Tracing:
             spans = [self._span_of_event(queue, one, began) for one in events[:MAX_TRACED_ITEMS]]
             self._save_traces(events, spans)
             with self._batch(len(events), spans) as batch:
-                batch.stages.append(Stage("verify", SpanKind.INTERNAL, began, None, verified))
+                batch.stages.append(
+                    Stage(name="verify", kind=SpanKind.INTERNAL, began=began, inside=None, ended=verified)
+                )
                 return handle(events)
 
         return traced

@@ -235,7 +235,13 @@ class SendTestWebhook(Command):
 
     def execute(self, context: Context) -> Result:
         state = _require_endpoint(context, self.shop, with_url=True)
-        event = StoredEvent(uuid4(), self.shop, TEST_EVENT, state.now, json.dumps({"shop_id": self.shop}))
+        event = StoredEvent(
+            event_id=uuid4(),
+            shop_id=self.shop,
+            type=TEST_EVENT,
+            occurred_at=state.now,
+            data=json.dumps({"shop_id": self.shop}),
+        )
         delivery_store.insert_test(context.connection, event)
         if state.probe_at is not None:
             store.write_breaker(context.connection, self.shop, state.failure_score, state.now)

@@ -45,10 +45,24 @@ def make_payee(
     name = destination.holder_name
     kind = destination.account_type or ""
     if isinstance(destination, IbanDestination):
-        return Payee(name, destination.iban, destination.bic or "", "", address, kind)
+        return Payee(
+            name=name,
+            account=destination.iban,
+            bank_code=destination.bic or "",
+            country="",
+            address=address,
+            account_type=kind,
+        )
     if not terms.plain_accounts:
         return Refusal(NO_IBAN)
-    return Payee(name, destination.account_number, destination.bank_code, destination.country, address, kind)
+    return Payee(
+        name=name,
+        account=destination.account_number,
+        bank_code=destination.bank_code,
+        country=destination.country,
+        address=address,
+        account_type=kind,
+    )
 
 
 def choose_route(payee: Payee, amount_minor: int, account: Account, terms: Payments) -> Route | Refusal:

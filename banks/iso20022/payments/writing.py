@@ -84,7 +84,9 @@ class PaymentWriter:
         self._profile = profile
         self._kept = kept
         self._bank_side = bank_side
-        self._uploader = Uploader(engine, profile, kept, keyring, may_upload)
+        self._uploader = Uploader(
+            engine=engine, profile=profile, kept=kept, keyring=keyring, may_upload=may_upload
+        )
         # Payment files that this process has created in the journal but not archived yet.
         self._decided: set[str] = set()
         self._cancel_at = 0.0

@@ -94,9 +94,20 @@ class StatementBook:
         summary = _Summary(notes=overlaps.notes, warnings=overlaps.warnings)
         batches = _in_batches(read_statements(path, self._profile))
         for position, surveyed in enumerate(surveys):
-            writer = LineWriter(connection, self._vault, rules, surveyed, file)
+            writer = LineWriter(
+                connection=connection, vault=self._vault, rules=rules, surveyed=surveyed, file=file
+            )
             tally = overlaps.tallies[file].get(position)
-            reading = _Reading(connection, self._vault, rules, surveyed, file, writer, summary, tally)
+            reading = _Reading(
+                connection=connection,
+                vault=self._vault,
+                rules=rules,
+                surveyed=surveyed,
+                file=file,
+                writer=writer,
+                summary=summary,
+                tally=tally,
+            )
             reading.read(iter(batches.__next__, []))
             summary.lines += writer.lines
         for earlier, tallies in overlaps.tallies.items():
@@ -149,9 +160,18 @@ class StatementBook:
                 for _ in iter(batches.__next__, []):
                     keep_alive()
                 continue
-            writer = LineWriter(connection, self._vault, rules, surveyed, file)
+            writer = LineWriter(
+                connection=connection, vault=self._vault, rules=rules, surveyed=surveyed, file=file
+            )
             reading = _Reading(
-                connection, self._vault, rules, surveyed, file, writer, _Summary(), tallies[position]
+                connection=connection,
+                vault=self._vault,
+                rules=rules,
+                surveyed=surveyed,
+                file=file,
+                writer=writer,
+                summary=_Summary(),
+                tally=tallies[position],
             )
             reading.read(iter(batches.__next__, []))
             lines += writer.lines
@@ -240,15 +260,15 @@ class _Reading:
     def _as_read(self) -> ReadStatement:
         one = self.surveyed.statement
         return ReadStatement(
-            self._statement_id(),
-            one.currency,
-            one.first_day,
-            one.last_day,
-            one.sequence,
-            one.page,
-            one.opening_minor,
-            one.closing_minor,
-            self.surveyed.net_minor,
+            statement_id=self._statement_id(),
+            currency=one.currency,
+            first_day=one.first_day,
+            last_day=one.last_day,
+            sequence=one.sequence,
+            page=one.page,
+            opening_minor=one.opening_minor,
+            closing_minor=one.closing_minor,
+            entries_minor=self.surveyed.net_minor,
         )
 
     def _begin(self) -> bool:

@@ -107,11 +107,11 @@ class LineWriter:
             is_batch = entry.breakdown_id or max(entry.batch_size, len(entry.details)) > 1
             self.unsplit += bool(is_batch) and any(line.is_open for line in lines.values())
             place = _Place(
-                statement_id,
-                entry.booked_on,
-                format_rfc3339(booked_at(entry.booked_on, entry.booked_at)),
-                entry.value_date.isoformat() if entry.value_date else "",
-                entry.servicer_reference,
+                statement_id=statement_id,
+                booked_on=entry.booked_on,
+                booked_at=format_rfc3339(booked_at(entry.booked_on, entry.booked_at)),
+                value_date=entry.value_date.isoformat() if entry.value_date else "",
+                servicer_reference=entry.servicer_reference,
             )
             self._add(lines, place, awaits_breakdown=batch is not None)
         self._flush()
@@ -190,11 +190,11 @@ class LineWriter:
             takes_back=name if row["is_credit"] else "",
         )
         place = _Place(
-            statement_id,
-            row["booked_on"],
-            data["booked_at"],
-            data.get("value_date", ""),
-            row["servicer_reference"] or "",
+            statement_id=statement_id,
+            booked_on=row["booked_on"],
+            booked_at=data["booked_at"],
+            value_date=data.get("value_date", ""),
+            servicer_reference=row["servicer_reference"] or "",
         )
         offset_name = f"{name.partition('.')[0]}.b0"
         self._add({offset_name: offset, **parts}, place)

@@ -133,15 +133,15 @@ def _read(
         except NoMark as error:
             no_mark = str(error)
     return _Outcome(
-        findings,
-        read_coverage(connection, is_whole=is_whole),
-        find_weak_points(connection),
-        find_newest_records(connection),
-        verified.proof,
-        mark,
-        find_last_full_audit(connection, mark),
-        signed,
-        no_mark,
+        findings=findings,
+        coverage=read_coverage(connection, is_whole=is_whole),
+        weak_points=find_weak_points(connection),
+        days=find_newest_records(connection),
+        proof=verified.proof,
+        mark=mark,
+        last_full=find_last_full_audit(connection, mark),
+        signed=signed,
+        no_mark=no_mark,
     )
 
 

@@ -104,7 +104,17 @@ def derive_fields(command: type[BaseCommand], labels: Mapping[str, str]) -> list
             hint = ""
         is_required = info.is_required() or option in _ALWAYS_ASKED
         name = "id" if option == "ids" else name
-        found.append(Field(option, name, _label(option, labels), kind, is_required, hint, choices))
+        found.append(
+            Field(
+                option=option,
+                name=name,
+                label=_label(option, labels),
+                kind=kind,
+                is_required=is_required,
+                hint=hint,
+                choices=choices,
+            )
+        )
     return found
 
 

@@ -103,7 +103,14 @@ def _read_form(visit: Visit) -> _Filled:
         replace(one, choices=subject.destinations) if one.name == "destination" else one for one in fields
     ]
     values = {one: typed.get(one, "").strip() for field in fields for one in field.inputs} | values
-    return _Filled(name, fields, fixed, values, subject.facts, values.get("currency", subject.currency))
+    return _Filled(
+        name=name,
+        fields=fields,
+        fixed=fixed,
+        values=values,
+        facts=subject.facts,
+        currency=values.get("currency", subject.currency),
+    )
 
 
 def _show(visit: Visit, filled: _Filled, problem: str = "") -> Response:

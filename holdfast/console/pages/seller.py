@@ -141,7 +141,9 @@ def _select_statement(visit: Visit) -> _Statement:
     currency = visit.query.get("currency") or next(iter(currencies), "EUR")
     if currency not in CURRENCY_DIGITS:
         raise PageError("The currency is unknown. Use a code such as EUR.")
-    return _Statement(shop, seller, currency, first, last, currencies)
+    return _Statement(
+        shop=shop, seller=seller, currency=currency, first=first, last=last, currencies=currencies
+    )
 
 
 def show_statement(visit: Visit) -> Response:

@@ -73,17 +73,32 @@ def _candidates(entry: SuspenseEntry) -> list[_Candidate]:
         obstacle = next((f", but {text}" for text, applies in obstacles.items() if applies), "")
         why = f"quoted as {one.reference}{obstacle}"
         found[one.shop, one.order] = _Candidate(
-            one.shop, one.order, one.amount, one.currency, why, is_payable=not obstacle, is_quoted=True
+            shop=one.shop,
+            order=one.order,
+            amount_minor=one.amount,
+            currency=one.currency,
+            why=why,
+            is_payable=not obstacle,
+            is_quoted=True,
         )
     if any(one.is_payable for one in found.values()):
         return [*found.values()]
     for hint in entry.hints:
         why = f"{_LIKENESS[hint.like]}: {hint.reference}"
-        found[hint.shop, hint.order] = _Candidate(hint.shop, hint.order, hint.amount, entry.currency, why)
+        found[hint.shop, hint.order] = _Candidate(
+            shop=hint.shop, order=hint.order, amount_minor=hint.amount, currency=entry.currency, why=why
+        )
     return [
         *found.values(),
         *(
-            _Candidate(shop, order, entry.amount_minor, entry.currency, "same amount only", is_likely=False)
+            _Candidate(
+                shop=shop,
+                order=order,
+                amount_minor=entry.amount_minor,
+                currency=entry.currency,
+                why="same amount only",
+                is_likely=False,
+            )
             for shop, _, order in (name.partition("/") for name in entry.fits)
             if (shop, order) not in found and not entry.quoted
         ),

@@ -36,45 +36,54 @@ def build_shop() -> Shop:
     shop_id = "quay"
     sellers = tuple(
         Seller(
-            shop_id,
-            f"s-{number}",
-            _CURRENCY,
-            f"{shop_id}-account-{number}",
-            (("type", "iban"), ("iban", iban), ("holder_name", f"Seller {number}")),
-            f"quay pass phrase {number}",
+            shop_id=shop_id,
+            seller_id=f"s-{number}",
+            currency=_CURRENCY,
+            destination_id=f"{shop_id}-account-{number}",
+            destination=(("type", "iban"), ("iban", iban), ("holder_name", f"Seller {number}")),
+            password=f"quay pass phrase {number}",
         )
         for number, iban in enumerate(_IBANS, start=1)
     )
     orders = tuple(
         Order(
-            shop_id,
-            f"o-{number}",
-            f"b-{number}",
-            _CURRENCY,
-            tuple(Split(seller.seller_id, 1_000 * number) for seller in sellers),
-            f"{reference_prefix(shop_id)}{number:04}",
-            None,
+            shop_id=shop_id,
+            order_id=f"o-{number}",
+            buyer_id=f"b-{number}",
+            currency=_CURRENCY,
+            splits=tuple(Split(seller.seller_id, 1_000 * number) for seller in sellers),
+            bank_reference=f"{reference_prefix(shop_id)}{number:04}",
+            protection_days=None,
         )
         for number in range(1, 5)
     )
     withdrawals = tuple(
         Withdrawal(
-            seller,
-            f"w-{seller.seller_id}",
-            sum(
+            seller=seller,
+            withdrawal_id=f"w-{seller.seller_id}",
+            amount=sum(
                 split.amount
                 for order in orders
                 for split in order.splits
                 if split.seller_id == seller.seller_id
             ),
-            _CURRENCY,
-            seller.password,
-            WithdrawalOutcome.SETTLED,
-            "the full available balance",
+            currency=_CURRENCY,
+            password=seller.password,
+            outcome=WithdrawalOutcome.SETTLED,
+            note="the full available balance",
         )
         for seller in sellers
     )
-    return Shop(shop_id, _CURRENCY, Signing.ED25519, Funding.CONFIRMED, 3, orders, sellers, withdrawals)
+    return Shop(
+        shop_id=shop_id,
+        currency=_CURRENCY,
+        signing=Signing.ED25519,
+        funding=Funding.CONFIRMED,
+        protection_days=3,
+        orders=orders,
+        sellers=sellers,
+        withdrawals=withdrawals,
+    )
 
 
 class BankDays:

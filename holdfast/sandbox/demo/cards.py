@@ -54,15 +54,45 @@ _CHARGED_BACK_MINOR = 6_000
 def build_card_shop() -> Shop:
     """Return a shop with three card orders, whose seller withdraws all that is released."""
     account = (("type", "iban"), ("iban", "DE89370400440532013000"), ("holder_name", "Seller 1"))
-    seller = Seller(_SHOP, "s-01", _CURRENCY, "kiosk-account", account, "kiosk pass phrase")
+    seller = Seller(
+        shop_id=_SHOP,
+        seller_id="s-01",
+        currency=_CURRENCY,
+        destination_id="kiosk-account",
+        destination=account,
+        password="kiosk pass phrase",  # noqa: S106 (of an imaginary seller)
+    )
     orders = tuple(
-        Order(_SHOP, id_, "b-1", _CURRENCY, (Split("s-01", minor),), f"{reference_prefix(_SHOP)}{id_}", None)
+        Order(
+            shop_id=_SHOP,
+            order_id=id_,
+            buyer_id="b-1",
+            currency=_CURRENCY,
+            splits=(Split("s-01", minor),),
+            bank_reference=f"{reference_prefix(_SHOP)}{id_}",
+            protection_days=None,
+        )
         for id_, minor in (("o-1", 10_000), ("o-2", 8_000), ("o-3", _CHARGED_BACK_MINOR))
     )
     withdrawal = Withdrawal(
-        seller, "w-1", _RELEASED_MINOR, _CURRENCY, seller.password, WithdrawalOutcome.SETTLED, ""
+        seller=seller,
+        withdrawal_id="w-1",
+        amount=_RELEASED_MINOR,
+        currency=_CURRENCY,
+        password=seller.password,
+        outcome=WithdrawalOutcome.SETTLED,
+        note="",
     )
-    return Shop(_SHOP, _CURRENCY, Signing.ED25519, Funding.CONFIRMED, 3, orders, (seller,), (withdrawal,))
+    return Shop(
+        shop_id=_SHOP,
+        currency=_CURRENCY,
+        signing=Signing.ED25519,
+        funding=Funding.CONFIRMED,
+        protection_days=3,
+        orders=orders,
+        sellers=(seller,),
+        withdrawals=(withdrawal,),
+    )
 
 
 @dataclass(frozen=True, slots=True)

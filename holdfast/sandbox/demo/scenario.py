@@ -182,13 +182,13 @@ def _lantern(shop_id: str) -> Shop:
     behaviours = (BankBehaviour.SETTLE, BankBehaviour.TIME_OUT_AFTER_ACCEPTING, BankBehaviour.SETTLE)
     sellers = tuple(
         Seller(
-            shop_id,
-            f"s-{number:02}",
-            "EUR",
-            f"{shop_id}-account-{number}",
-            (("type", "iban"), ("iban", iban), ("holder_name", owner)),
-            f"lantern pass phrase {number}",
-            behaviour,
+            shop_id=shop_id,
+            seller_id=f"s-{number:02}",
+            currency="EUR",
+            destination_id=f"{shop_id}-account-{number}",
+            destination=(("type", "iban"), ("iban", iban), ("holder_name", owner)),
+            password=f"lantern pass phrase {number}",
+            behaviour=behaviour,
         )
         for number, (owner, iban, behaviour) in enumerate(
             zip(owners, ibans, behaviours, strict=True), start=1
@@ -217,7 +217,16 @@ def _lantern(shop_id: str) -> Shop:
             third, 5, released["s-03"] // 2, WithdrawalOutcome.SETTLED, "half of the available balance"
         ),
     )
-    return Shop(shop_id, "EUR", Signing.HMAC, Funding.CONFIRMED, 3, tuple(orders), sellers, withdrawals)
+    return Shop(
+        shop_id=shop_id,
+        currency="EUR",
+        signing=Signing.HMAC,
+        funding=Funding.CONFIRMED,
+        protection_days=3,
+        orders=tuple(orders),
+        sellers=sellers,
+        withdrawals=withdrawals,
+    )
 
 
 def _harbour(shop_id: str) -> Shop:
@@ -227,19 +236,19 @@ def _harbour(shop_id: str) -> Shop:
     behaviours = (BankBehaviour.SETTLE, BankBehaviour.REJECT)
     sellers = tuple(
         Seller(
-            shop_id,
-            f"s-{number:02}",
-            "JPY",
-            f"{shop_id}-account-{number}",
-            (
+            shop_id=shop_id,
+            seller_id=f"s-{number:02}",
+            currency="JPY",
+            destination_id=f"{shop_id}-account-{number}",
+            destination=(
                 ("type", "bank_account"),
                 ("country", "JP"),
                 ("bank_code", "0001"),
                 ("account_number", f"765432{number}"),
                 ("holder_name", owner),
             ),
-            f"harbour pass phrase {number}",
-            behaviour,
+            password=f"harbour pass phrase {number}",
+            behaviour=behaviour,
         )
         for number, (owner, behaviour) in enumerate(zip(owners, behaviours, strict=True), start=1)
     )
@@ -249,14 +258,31 @@ def _harbour(shop_id: str) -> Shop:
         _withdrawal(first, 1, released["s-01"], WithdrawalOutcome.SETTLED, "the full available balance"),
         _withdrawal(second, 2, released["s-02"], WithdrawalOutcome.REJECTED_BY_BANK, "to a closed account"),
     )
-    return Shop(shop_id, "JPY", Signing.ED25519, Funding.ANNOUNCED, 4, tuple(orders), sellers, withdrawals)
+    return Shop(
+        shop_id=shop_id,
+        currency="JPY",
+        signing=Signing.ED25519,
+        funding=Funding.ANNOUNCED,
+        protection_days=4,
+        orders=tuple(orders),
+        sellers=sellers,
+        withdrawals=withdrawals,
+    )
 
 
 def _withdrawal(
     seller: Seller, number: int, amount: int, outcome: WithdrawalOutcome, told: str
 ) -> Withdrawal:
     password = "not the pass phrase" if outcome is WithdrawalOutcome.WRONG_PASSWORD else seller.password
-    return Withdrawal(seller, f"w-{number:02}", amount, seller.currency, password, outcome, told)
+    return Withdrawal(
+        seller=seller,
+        withdrawal_id=f"w-{number:02}",
+        amount=amount,
+        currency=seller.currency,
+        password=password,
+        outcome=outcome,
+        note=told,
+    )
 
 
 def _orders(shop_id: str, currency: str, chance: random.Random, *, typical_minor: int) -> list[Order]:

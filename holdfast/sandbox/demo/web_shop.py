@@ -75,13 +75,13 @@ class WebShopAct:
         self._api = httpx.Client(timeout=_REQUEST_SECONDS, trust_env=False)
         self._orders = [
             Order(
-                _SHOP,
-                f"o-{n}",
-                "b-1",
-                currency,
-                (Split(_SELLER, minor),),
-                f"{reference_prefix(_SHOP)}{n}",
-                None,
+                shop_id=_SHOP,
+                order_id=f"o-{n}",
+                buyer_id="b-1",
+                currency=currency,
+                splits=(Split(_SELLER, minor),),
+                bank_reference=f"{reference_prefix(_SHOP)}{n}",
+                protection_days=None,
             )
             for n, minor in enumerate(_AMOUNTS_MINOR, 1)
         ]

@@ -75,7 +75,15 @@ class WorkingDay:
         shop = self.shop.shop_id
         splits = (Split("s-02", _DISPUTED_MINOR),)
         reference = f"{reference_prefix(shop)}2001"
-        order = Order(shop, "o-2001", "b-007", self.shop.currency, splits, reference, None)
+        order = Order(
+            shop_id=shop,
+            order_id="o-2001",
+            buyer_id="b-007",
+            currency=self.shop.currency,
+            splits=splits,
+            bank_reference=reference,
+            protection_days=None,
+        )
         publisher.send(clients.single(clients.order_paid(order)))
         self._await("order.held", order_id=order.order_id)
         dispute = {"dispute_id": "d-1", "order_id": order.order_id, "reason": "The lamp arrived broken"}

@@ -160,12 +160,12 @@ def _reduce_clawback(
 ) -> None:
     """Reverse the clawback of a refund after the release, and book another for what is not cancelled."""
     whole = ActiveClawback(
-        clawback.claim_id,
-        clawback.hold_id,
-        clawback.key,
-        clawback.amount_minor,
-        clawback.fee_minor,
-        clawback.order_id,
+        claim_id=clawback.claim_id,
+        hold_id=clawback.hold_id,
+        key=clawback.key,
+        amount_minor=clawback.amount_minor,
+        fee_minor=clawback.fee_minor,
+        order_id=clawback.order_id,
     ).divided_for(hold.share)
     return_clawbacks(work, [whole])
     work.book_postings()

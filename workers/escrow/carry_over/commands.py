@@ -90,7 +90,14 @@ class CarryOverBalances(Command):
 
     def _book(self, context: Context, entry: StoredCredit, balances: BalanceList) -> int:
         credits_ = [
-            Credit(self.shop, self._credit_id(seller_id), seller_id, minor, balances.currency, self.why)
+            Credit(
+                shop_id=self.shop,
+                credit_id=self._credit_id(seller_id),
+                seller_id=seller_id,
+                amount_minor=minor,
+                currency=balances.currency,
+                reason=self.why,
+            )
             for seller_id, minor in balances.amounts_minor.items()
         ]
         if used := store.find_used_credit_id(context.connection, [one.credit_key for one in credits_]):

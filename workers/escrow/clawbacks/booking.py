@@ -78,7 +78,14 @@ def _post_clawback(work: UnitOfWork, clawback: Clawback, *, taken: int) -> None:
         (PostingKind.FEE_RETURNED, NO_SELLER, clawback.fee_minor),
     )
     work.post(
-        Posting(kind, clawback.claim_id, clawback.shop_id, seller_id, clawback.currency, amount)
+        Posting(
+            kind=kind,
+            cause_id=clawback.claim_id,
+            shop_id=clawback.shop_id,
+            seller_id=seller_id,
+            currency=clawback.currency,
+            amount_minor=amount,
+        )
         for kind, seller_id, amount in parts
         if amount
     )
@@ -91,7 +98,14 @@ def _post_return(work: UnitOfWork, clawback: ActiveClawback, *, waived: int) -> 
         (PostingKind.FEE_RESTORED, NO_SELLER, clawback.fee_minor),
     )
     work.post(
-        Posting(kind, clawback.claim_id, clawback.key.shop_id, seller_id, clawback.key.currency, amount)
+        Posting(
+            kind=kind,
+            cause_id=clawback.claim_id,
+            shop_id=clawback.key.shop_id,
+            seller_id=seller_id,
+            currency=clawback.key.currency,
+            amount_minor=amount,
+        )
         for kind, seller_id, amount in parts
         if amount
     )

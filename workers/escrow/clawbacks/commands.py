@@ -250,7 +250,12 @@ class UndoClawback(Command):
                 " `holdfast seller credit`"
             )
         active = ActiveClawback(
-            found.claim_id, found.hold_id, key, amount_minor, found.fee_minor, found.order_id
+            claim_id=found.claim_id,
+            hold_id=found.hold_id,
+            key=key,
+            amount_minor=amount_minor,
+            fee_minor=found.fee_minor,
+            order_id=found.order_id,
         )
         return_clawbacks(context.work, [active])
         context.record("claim_undone", f"{self.shop}/{key.seller_id}", {"claim_id": found.claim_id, **amount})

@@ -214,7 +214,14 @@ def _take_part(
     # The hold's lock keeps the count of parts stable.
     part_id = derive_id(f"taken_part:{hold.parts}", hold.hold_id)
     hold.parts += 1
-    part = TakenPart(part_id, hold.payment_id, hold.hold_id, refund_key, share, is_provider_refund)
+    part = TakenPart(
+        part_id=part_id,
+        payment_id=hold.payment_id,
+        hold_id=hold.hold_id,
+        refund_key=refund_key,
+        amount_minor=share,
+        is_provider_refund=is_provider_refund,
+    )
     write_parts(allocation.work.connection, [part], now=allocation.work.now)
     _post(allocation, part, kind, share)
     return part
@@ -327,4 +334,15 @@ def _post(allocation: Allocation, part: TakenPart, kind: PostingKind, minor: int
     # This fee posting bypasses the hold, so neither of its accounts belongs to the seller.
     seller_id = NO_SELLER if kind is PostingKind.PART_FEE_TAKEN else key.seller_id
     if minor:
-        allocation.work.post([Posting(kind, part.part_id, key.shop_id, seller_id, key.currency, minor)])
+        allocation.work.post(
+            [
+                Posting(
+                    kind=kind,
+                    cause_id=part.part_id,
+                    shop_id=key.shop_id,
+                    seller_id=seller_id,
+                    currency=key.currency,
+                    amount_minor=minor,
+                )
+            ]
+        )

@@ -28,7 +28,14 @@ def _post_and_emit(
 ) -> None:
     """Post a credit's minor units from each source and the debt that it repaid, and notify the shop."""
     work.post(
-        Posting(kind, credit.credit_key, credit.shop_id, credit.seller_id, credit.currency, minor)
+        Posting(
+            kind=kind,
+            cause_id=credit.credit_key,
+            shop_id=credit.shop_id,
+            seller_id=credit.seller_id,
+            currency=credit.currency,
+            amount_minor=minor,
+        )
         for kind, minor in (*sources.items(), (PostingKind.SELLER_CREDIT_NETTED, paid.amount_minor))
         if minor
     )

@@ -68,7 +68,14 @@ class CreditSeller(Command):
         context.require_shop(self.shop)
         context.require_finalized(Gate.PROMISES, "know no credits to sellers")
         currency = required_currency(self.currency, self.amount)
-        credit = Credit(self.shop, self.credit, self.seller, self.amount.minor, currency, self.why)
+        credit = Credit(
+            shop_id=self.shop,
+            credit_id=self.credit,
+            seller_id=self.seller,
+            amount_minor=self.amount.minor,
+            currency=currency,
+            reason=self.why,
+        )
         what = f"{money(credit.amount_minor, currency)} to seller {self.seller} of {self.shop}"
         booking = CreditBooking(context.work, [credit])
         known = store.find_credit(context.connection, self.shop, self.credit)

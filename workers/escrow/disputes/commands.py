@@ -331,4 +331,6 @@ def _as_event(
     shop_id: ShopId, key: UUID, data: RefundRequested | DisputeResolved | OrderCancelled
 ) -> InboundEvent:
     envelope = Envelope(key.hex, f"/shops/{shop_id}", data.TYPE, None)
-    return InboundEvent(shop_id, True, envelope, data, data.content_hash())
+    return InboundEvent(
+        sender_id=shop_id, sender_active=True, envelope=envelope, data=data, content_hash=data.content_hash()
+    )

@@ -133,7 +133,14 @@ def close_order(work: UnitOfWork, working_set: WorkingSet, order: store.Order) -
         working_set.change(order, replace(hold, state=HoldState.CANCELLED, disputes=frozenset()))
         ended.append((PostingKind.HOLD_CANCELLED, hold.hold_id, hold.seller_id, hold.remaining_minor))
     work.post(
-        Posting(kind, cause_id, order.shop_id, seller_id, order.currency, amount_minor)
+        Posting(
+            kind=kind,
+            cause_id=cause_id,
+            shop_id=order.shop_id,
+            seller_id=seller_id,
+            currency=order.currency,
+            amount_minor=amount_minor,
+        )
         for kind, cause_id, seller_id, amount_minor in ended
         if amount_minor
     )

@@ -122,12 +122,12 @@ def give_back_parts(
         work.post(
             [
                 Posting(
-                    PostingKind.REFUND_RECOVERED if part.is_late else PostingKind.REFUND_RESERVED,
-                    refund_part_id(row.refund_key, hold.hold_id),
-                    order.shop_id,
-                    hold.seller_id,
-                    hold.currency,
-                    part.amount_minor,
+                    kind=PostingKind.REFUND_RECOVERED if part.is_late else PostingKind.REFUND_RESERVED,
+                    cause_id=refund_part_id(row.refund_key, hold.hold_id),
+                    shop_id=order.shop_id,
+                    seller_id=hold.seller_id,
+                    currency=hold.currency,
+                    amount_minor=part.amount_minor,
                 )
             ]
         )
@@ -147,7 +147,11 @@ def _part_rows(event: InboundEvent, decision: GiveBack) -> list[RefundPart]:
     places = {part.seller_id: place for place, part in enumerate(asked)}
     return [
         RefundPart(
-            hold.hold_id, hold.seller_id, part.amount_minor, part.named_fee_minor, places.get(hold.seller_id)
+            hold_id=hold.hold_id,
+            seller_id=hold.seller_id,
+            amount_minor=part.amount_minor,
+            named_fee_minor=part.named_fee_minor,
+            place=places.get(hold.seller_id),
         )
         for part in decision.parts
         for hold in (part.hold,)

@@ -135,7 +135,14 @@ def _hold_payments(work: UnitOfWork, payment_ids: Sequence[UUID], *, day_seconds
         holds = list(chain.from_iterable(decided))
     work.post(
         [
-            Posting(_HELD, hold.hold_id, hold.shop_id, hold.seller_id, hold.currency, hold.amount_minor)
+            Posting(
+                kind=_HELD,
+                cause_id=hold.hold_id,
+                shop_id=hold.shop_id,
+                seller_id=hold.seller_id,
+                currency=hold.currency,
+                amount_minor=hold.amount_minor,
+            )
             for hold in holds
         ]
     )
@@ -339,12 +346,12 @@ def _emit_held(work: UnitOfWork, payments: Sequence[Payment], decided: Sequence[
             OrderHeld.TYPE,
             encode_fast(
                 FastOrderHeld(
-                    payment.order_id,
-                    payment.event_id,
-                    payment.protection_days,
-                    holds[0].release_at,
-                    payment.funded,
-                    [
+                    order_id=payment.order_id,
+                    event_id=payment.event_id,
+                    protection_days=payment.protection_days,
+                    release_at=holds[0].release_at,
+                    funded=payment.funded,
+                    holds=[
                         FastHeldPart(hold.hold_id, hold.seller_id, hold.amount_minor, hold.currency)
                         for hold in holds
                     ],
@@ -365,7 +372,14 @@ def _release(work: UnitOfWork, releases: Sequence[Release]) -> None:
     debts_paid = pay_debts(work, coming)
     work.post(
         [
-            Posting(kind, hold.hold_id, hold.shop_id, hold.seller_id, hold.currency, amount)
+            Posting(
+                kind=kind,
+                cause_id=hold.hold_id,
+                shop_id=hold.shop_id,
+                seller_id=hold.seller_id,
+                currency=hold.currency,
+                amount_minor=amount,
+            )
             for release, paid in zip(releases, debts_paid, strict=True)
             for hold in [release.hold]
             for kind, amount in (
@@ -389,15 +403,15 @@ def _release(work: UnitOfWork, releases: Sequence[Release]) -> None:
             HoldReleased.TYPE,
             encode_fast(
                 FastHoldReleased(
-                    hold.hold_id,
-                    hold.order_id,
-                    hold.seller_id,
-                    release.seller_minor - paid.amount_minor,
-                    release.fee_minor,
-                    hold.currency,
-                    work.now,
-                    paid.amount_minor,
-                    hold.taken_back_minor,
+                    hold_id=hold.hold_id,
+                    order_id=hold.order_id,
+                    seller_id=hold.seller_id,
+                    amount=release.seller_minor - paid.amount_minor,
+                    fee=release.fee_minor,
+                    currency=hold.currency,
+                    released_at=work.now,
+                    debt_paid=paid.amount_minor,
+                    taken_back=hold.taken_back_minor,
                 )
             ),
         )

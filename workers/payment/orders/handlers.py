@@ -318,7 +318,14 @@ def _post_and_request_holds(work: UnitOfWork, booked: Sequence[store.NewPayment]
         return
     work.post(
         [
-            Posting(_RECEIVED, row.payment_id, row.shop_id, NO_SELLER, row.order.currency, row.order.amount)
+            Posting(
+                kind=_RECEIVED,
+                cause_id=row.payment_id,
+                shop_id=row.shop_id,
+                seller_id=NO_SELLER,
+                currency=row.order.currency,
+                amount_minor=row.order.amount,
+            )
             for row in booked
         ]
     )

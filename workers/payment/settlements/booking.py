@@ -86,7 +86,18 @@ def _offset_repeat(work: UnitOfWork, shop_id: ShopId, currency: str) -> bool:
         return False
     cause_id = review_store.mark_paid_by_shop(work.connection, offset.settlement_key, now=work.now)
     line = store.find_line(work.connection, offset.line_key)
-    work.post([Posting(_K.PROVIDER_FEE, cause_id, shop_id, NO_SELLER, currency, line.gross_minor)])
+    work.post(
+        [
+            Posting(
+                kind=_K.PROVIDER_FEE,
+                cause_id=cause_id,
+                shop_id=shop_id,
+                seller_id=NO_SELLER,
+                currency=currency,
+                amount_minor=line.gross_minor,
+            )
+        ]
+    )
     booking = _Booking(work, shop_id, currency)
     booking.apply(Plan(of_shop=[line]))
     booking.finish()
@@ -120,13 +131,13 @@ def book_entry(
         moved = ((_K.DEBIT_EXPLAINED, HOUSE), (kinds[1], shop_id))
     work.post(
         Posting(
-            kind,
-            entry.cause_id,
-            owner,
-            NO_SELLER,
-            entry.currency,
-            abs(entry.amount_minor),
-            entry.cash_account,
+            kind=kind,
+            cause_id=entry.cause_id,
+            shop_id=owner,
+            seller_id=NO_SELLER,
+            currency=entry.currency,
+            amount_minor=abs(entry.amount_minor),
+            account=entry.cash_account,
         )
         for kind, owner in moved
     )
@@ -376,4 +387,15 @@ class _Booking:
             self._booked.add(line.line_key)
 
     def _post(self, kind: PostingKind, cause_id: UUID, amount_minor: int) -> None:
-        self._work.post([Posting(kind, cause_id, self._shop_id, NO_SELLER, self._currency, amount_minor)])
+        self._work.post(
+            [
+                Posting(
+                    kind=kind,
+                    cause_id=cause_id,
+                    shop_id=self._shop_id,
+                    seller_id=NO_SELLER,
+                    currency=self._currency,
+                    amount_minor=amount_minor,
+                )
+            ]
+        )

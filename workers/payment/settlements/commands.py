@@ -235,7 +235,14 @@ def _pay_from_shop(context: Context, settlement: Settlement) -> Result:
     paid = f"{amount} of shop {shop_id} pays settlement {settlement.settlement_id}"
     if payable_minor >= net_minor:
         cause_id = review_store.mark_paid_by_shop(context.connection, key, now=context.now)
-        posting = Posting(PostingKind.PROVIDER_FEE, cause_id, shop_id, NO_SELLER, currency, net_minor)
+        posting = Posting(
+            kind=PostingKind.PROVIDER_FEE,
+            cause_id=cause_id,
+            shop_id=shop_id,
+            seller_id=NO_SELLER,
+            currency=currency,
+            amount_minor=net_minor,
+        )
         context.work.post([posting])
         return Result(details, paid)
     line = review_store.find_repeat_line(context.connection, key)

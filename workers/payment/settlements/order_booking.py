@@ -128,7 +128,14 @@ class OrderBooking:
             is_funded_again = offset_minor > 0 and not (credited_minor or moved_minor)
             funded = _funded(order, cause, after.credited_minor) if is_funded_again else None
             self._settling.append(
-                _Settling(order, cause.cause_id, settled_minor, offset_minor, has_failed, funded)
+                _Settling(
+                    order=order,
+                    cause_id=cause.cause_id,
+                    minor=settled_minor,
+                    offset_minor=offset_minor,
+                    has_failed=has_failed,
+                    funded=funded,
+                )
             )
         for minor, rises, falls in (
             (after.surplus_minor - before.surplus_minor, _K.CARD_SURPLUS_RECEIVED, _K.CARD_SURPLUS_RETURNED),
@@ -144,7 +151,11 @@ class OrderBooking:
             self._with_cases.add(order.payment_id)
         self._positions.append(
             CardPosition(
-                order.payment_id, totals.is_paid, after.credited_minor, after.rest_minor, cause.entry_id
+                payment_id=order.payment_id,
+                is_paid=totals.is_paid,
+                credited_minor=after.credited_minor,
+                rest_minor=after.rest_minor,
+                credit_id=cause.entry_id,
             )
         )
 
@@ -152,7 +163,13 @@ class OrderBooking:
         """Book an order whose lines are all open again; under pairing, those that settled refunds stay."""
         if order.follows_totals:
             totals = order.totals
-            empty = Totals(totals.amount_minor, 0, totals.declared_minor, 0, totals.reimbursed_minor)
+            empty = Totals(
+                amount_minor=totals.amount_minor,
+                paid_minor=0,
+                declared_minor=totals.declared_minor,
+                deducted_minor=0,
+                reimbursed_minor=totals.reimbursed_minor,
+            )
             self.rebook(order, empty, cause)
         elif order.position.credited_minor:
             self._move(order, cause, -order.position.credited_minor, 0)
@@ -323,7 +340,18 @@ class OrderBooking:
     def _post(
         self, order: CardOrder, kind: PostingKind, cause_id: UUID, minor: int, seller_id: SellerId = NO_SELLER
     ) -> None:
-        self._work.post([Posting(kind, cause_id, order.shop_id, seller_id, order.currency, minor)])
+        self._work.post(
+            [
+                Posting(
+                    kind=kind,
+                    cause_id=cause_id,
+                    shop_id=order.shop_id,
+                    seller_id=seller_id,
+                    currency=order.currency,
+                    amount_minor=minor,
+                )
+            ]
+        )
 
 
 def _funded(order: CardOrder, cause: Cause, credited_minor: int) -> OrderFunded:

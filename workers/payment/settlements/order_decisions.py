@@ -189,7 +189,14 @@ def change_order(order: CardOrder, lines: Sequence[Line]) -> tuple[OrderChange, 
     fee_minor = sum(line.open_fee_minor for line in funding)
     net_minor = sum(effect.line.gross_minor for effect in effects) - fee_minor
     funds = bool(funding) or excess_minor > 0
-    return OrderChange(order, tuple(effects), totals, funds, fee_minor + excess_minor, net_minor), left
+    return OrderChange(
+        order=order,
+        effects=tuple(effects),
+        totals=totals,
+        funds=funds,
+        fee_minor=fee_minor + excess_minor,
+        net_minor=net_minor,
+    ), left
 
 
 def _with(totals: Totals, lines: Iterable[Line]) -> Totals:

@@ -278,7 +278,14 @@ def reversal_of(debit: OpenDebit, credit: ReversibleCredit, surplus_minor: int) 
     """Deduct a debit from a credit, starting with the remaining surplus, which funds no order."""
     off_surplus = min(debit.amount_minor, surplus_minor)
     payment_id = None if off_surplus == debit.amount_minor else credit.payment_id
-    return Reversal(debit, credit.credit, payment_id, off_surplus, credit.is_repayment, credit.parts)
+    return Reversal(
+        debit=debit,
+        credit=credit.credit,
+        payment_id=payment_id,
+        surplus_minor=off_surplus,
+        is_repayment=credit.is_repayment,
+        parts=credit.parts,
+    )
 
 
 def share_reversal(amount_minor: int, parts: Sequence[ReversibleCredit]) -> list[int]:

@@ -182,13 +182,13 @@ def _receive_credits(
     suspended = [row for row in arrived if row.credit_id not in matched]
     work.post(
         Posting(
-            PostingKind.CREDIT_SUSPENDED,
-            row.credit_id,
-            HOUSE,
-            NO_SELLER,
-            row.currency,
-            row.amount_minor,
-            row.cash_account,
+            kind=PostingKind.CREDIT_SUSPENDED,
+            cause_id=row.credit_id,
+            shop_id=HOUSE,
+            seller_id=NO_SELLER,
+            currency=row.currency,
+            amount_minor=row.amount_minor,
+            account=row.cash_account,
         )
         for row in suspended
     )

@@ -154,12 +154,12 @@ def _return_shortages(
     }
     work.post(
         Posting(
-            PostingKind.SHORTAGE_RETURNED,
-            debit_id,
-            order.shop_id,
-            NO_SELLER,
-            order.currency,
-            order.short_minor,
+            kind=PostingKind.SHORTAGE_RETURNED,
+            cause_id=debit_id,
+            shop_id=order.shop_id,
+            seller_id=NO_SELLER,
+            currency=order.currency,
+            amount_minor=order.short_minor,
         )
         for payment_id, debit_id in emptied_by.items()
         for order in (orders[payment_id],)
@@ -199,7 +199,15 @@ def debit_posting(
     kind: PostingKind, debit: store.NewDebit | OpenDebit, owner: ShopId, minor: int | None = None
 ) -> Posting:
     amount_minor = debit.amount_minor if minor is None else minor
-    return Posting(kind, debit.debit_id, owner, NO_SELLER, debit.currency, amount_minor, debit.cash_account)
+    return Posting(
+        kind=kind,
+        cause_id=debit.debit_id,
+        shop_id=owner,
+        seller_id=NO_SELLER,
+        currency=debit.currency,
+        amount_minor=amount_minor,
+        account=debit.cash_account,
+    )
 
 
 def match_references(
@@ -321,13 +329,13 @@ def _confirm(work: UnitOfWork, match: Match, *, booked_at: datetime, from_suspen
         moved.append((PostingKind.CREDIT_CLAIMED, HOUSE))
     work.post(
         Posting(
-            kind,
-            credit.cause_id,
-            owner,
-            NO_SELLER,
-            credit.currency,
-            credit.amount_minor - match.surplus_minor,
-            credit.cash_account,
+            kind=kind,
+            cause_id=credit.cause_id,
+            shop_id=owner,
+            seller_id=NO_SELLER,
+            currency=credit.currency,
+            amount_minor=credit.amount_minor - match.surplus_minor,
+            account=credit.cash_account,
         )
         for kind, owner in moved
     )
@@ -335,12 +343,12 @@ def _confirm(work: UnitOfWork, match: Match, *, booked_at: datetime, from_suspen
         work.post(
             [
                 Posting(
-                    PostingKind.SHORTAGE_BORNE,
-                    credit.cause_id,
-                    payment.shop_id,
-                    NO_SELLER,
-                    credit.currency,
-                    match.short_minor,
+                    kind=PostingKind.SHORTAGE_BORNE,
+                    cause_id=credit.cause_id,
+                    shop_id=payment.shop_id,
+                    seller_id=NO_SELLER,
+                    currency=credit.currency,
+                    amount_minor=match.short_minor,
                 )
             ]
         )

@@ -32,7 +32,15 @@ def book_operating_entries(work: UnitOfWork, table: store.EntryTable, line_ids: 
         return
     for line in store.mark_own_transfers(work.connection, table, line_ids):
         work.post(
-            Posting(kind, line.id, HOUSE, NO_SELLER, line.currency, line.amount_minor, line.cash_account)
+            Posting(
+                kind=kind,
+                cause_id=line.id,
+                shop_id=HOUSE,
+                seller_id=NO_SELLER,
+                currency=line.currency,
+                amount_minor=line.amount_minor,
+                account=line.cash_account,
+            )
             for kind in _OWN[table]
         )
     work.command_for_each(
@@ -71,7 +79,15 @@ def assign_cash_accounts(work: UnitOfWork, table: store.EntryTable, line_ids: Se
         into, out_of = (line.cash_account, None) if table == "bank_credits" else (None, line.cash_account)
         cause = derive_id("account_told", line.id)
         work.post(
-            Posting(kind, cause, HOUSE, NO_SELLER, line.currency, line.amount_minor, account)
+            Posting(
+                kind=kind,
+                cause_id=cause,
+                shop_id=HOUSE,
+                seller_id=NO_SELLER,
+                currency=line.currency,
+                amount_minor=line.amount_minor,
+                account=account,
+            )
             for kind, account in ((leaves, out_of), (arrives, into))
         )
 
@@ -97,7 +113,15 @@ def assign_cash(work: UnitOfWork, *, cash_account: str, currency: str, amount_mi
             f"only {unassigned} {currency} (minor units) of cash is not assigned to an account"
         )
     work.post(
-        Posting(kind, cause, HOUSE, NO_SELLER, currency, amount_minor, account)
+        Posting(
+            kind=kind,
+            cause_id=cause,
+            shop_id=HOUSE,
+            seller_id=NO_SELLER,
+            currency=currency,
+            amount_minor=amount_minor,
+            account=account,
+        )
         for kind, account in ((PostingKind.CASH_LEFT, None), (PostingKind.CASH_ARRIVED, cash_account))
     )
     return True

@@ -116,7 +116,9 @@ def repay_debt(
     store.mark_booked(work.connection, "bank_credits", part.id, store.REPAYMENT)
     work.post([_house_posting(PostingKind.CREDIT_CLAIMED, cause_id, credit, part.amount_minor)])
     left_minor = book_repayment(work, cause_id, seller, part.amount_minor, credit.cash_account)
-    return Repaid(credit.credit_id, part, credit.currency, left_minor, rest)
+    return Repaid(
+        credit_id=credit.credit_id, part=part, currency=credit.currency, owed_minor=left_minor, rest=rest
+    )
 
 
 def claim_for_sellers(work: UnitOfWork, credit: StoredCredit, shop_id: ShopId) -> None:
@@ -129,7 +131,15 @@ def claim_for_sellers(work: UnitOfWork, credit: StoredCredit, shop_id: ShopId) -
     minor = credit.amount_minor
     store.mark_booked(work.connection, "bank_credits", credit.credit_id, store.CARRY_OVER)
     work.post(
-        Posting(kind, cause_id, owner, NO_SELLER, credit.currency, minor, credit.cash_account)
+        Posting(
+            kind=kind,
+            cause_id=cause_id,
+            shop_id=owner,
+            seller_id=NO_SELLER,
+            currency=credit.currency,
+            amount_minor=minor,
+            account=credit.cash_account,
+        )
         for kind, owner in ((PostingKind.CREDIT_CLAIMED, HOUSE), (PostingKind.CARRY_OVER_RECEIVED, shop_id))
     )
 
@@ -189,7 +199,15 @@ def _split(
 
 
 def _house_posting(kind: PostingKind, cause_id: UUID, credit: StoredCredit, amount_minor: int) -> Posting:
-    return Posting(kind, cause_id, HOUSE, NO_SELLER, credit.currency, amount_minor, credit.cash_account)
+    return Posting(
+        kind=kind,
+        cause_id=cause_id,
+        shop_id=HOUSE,
+        seller_id=NO_SELLER,
+        currency=credit.currency,
+        amount_minor=amount_minor,
+        account=credit.cash_account,
+    )
 
 
 def _as_part(credit: StoredCredit) -> Part:

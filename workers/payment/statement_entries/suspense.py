@@ -280,14 +280,14 @@ def _open_credit(credit: StoredCredit) -> OpenCredit:
 
 def _unfunded_payment(payment: StoredPayment) -> UnfundedPayment:
     return UnfundedPayment(
-        payment.payment_id,
-        payment.shop_id,
-        payment.order_id,
-        comparable(payment.bank_reference),
-        payment.missing_minor or payment.amount_minor,
-        payment.currency,
-        payment.amount_minor,
-        payment.charged_back_at is not None,
+        payment_id=payment.payment_id,
+        shop_id=payment.shop_id,
+        order_id=payment.order_id,
+        reference=comparable(payment.bank_reference),
+        amount_minor=payment.missing_minor or payment.amount_minor,
+        currency=payment.currency,
+        order_minor=payment.amount_minor,
+        charged_back=payment.charged_back_at is not None,
         short_minor=payment.short_minor,
     )
 
@@ -372,7 +372,18 @@ def _reverse(work: UnitOfWork, debit: OpenDebit, takes_back: str) -> int:
         reverse_repayment(work, pair.debit.debit_id, seller, pair.debit.amount_minor, debit.cash_account)
     if cost_minor:
         cost = PostingKind.COST_BOOKED
-        work.post([Posting(cost, debit.debit_id, HOUSE, NO_SELLER, debit.currency, cost_minor)])
+        work.post(
+            [
+                Posting(
+                    kind=cost,
+                    cause_id=debit.debit_id,
+                    shop_id=HOUSE,
+                    seller_id=NO_SELLER,
+                    currency=debit.currency,
+                    amount_minor=cost_minor,
+                )
+            ]
+        )
     return cost_minor
 
 
@@ -428,7 +439,18 @@ def undo_match(work: UnitOfWork, *, bank_id: str, statement_line: str) -> Undone
         freed = _free(work, credit, order)
     if order.short_minor:
         returned = PostingKind.SHORTAGE_RETURNED
-        work.post([Posting(returned, freed, order.shop_id, NO_SELLER, order.currency, order.short_minor)])
+        work.post(
+            [
+                Posting(
+                    kind=returned,
+                    cause_id=freed,
+                    shop_id=order.shop_id,
+                    seller_id=NO_SELLER,
+                    currency=order.currency,
+                    amount_minor=order.short_minor,
+                )
+            ]
+        )
     mark_unfunded(work.connection, payment_id)
     refund_store.hold_back_refunds(work.connection, [payment_id], now=work.now)
     amount_minor = sum(credit.amount_minor for credit in credits_)
@@ -446,7 +468,13 @@ def undo_match(work: UnitOfWork, *, bank_id: str, statement_line: str) -> Undone
     )
     ids = tuple(credit.credit_id for credit in credits_)
     work.command_for_each(PAYMENT_MATCH, ids, lambda chunk: MatchCredits(credit_ids=chunk))
-    return Undone(order.shop_id, order.order_id, ids, amount_minor, order.currency)
+    return Undone(
+        shop_id=order.shop_id,
+        order_id=order.order_id,
+        credit_ids=ids,
+        amount_minor=amount_minor,
+        currency=order.currency,
+    )
 
 
 def _free(work: UnitOfWork, credit: StoredCredit, order: Credited) -> UUID:
@@ -454,14 +482,14 @@ def _free(work: UnitOfWork, credit: StoredCredit, order: Credited) -> UUID:
     freed = match_undone_id(credit.credit_id, len(credit.freed_from))
     work.post(
         Posting(
-            kind,
-            freed,
-            owner,
-            NO_SELLER,
-            credit.currency,
+            kind=kind,
+            cause_id=freed,
+            shop_id=owner,
+            seller_id=NO_SELLER,
+            currency=credit.currency,
             # Its surplus is already in suspense.
-            credit.amount_minor - credit.surplus_minor,
-            credit.cash_account,
+            amount_minor=credit.amount_minor - credit.surplus_minor,
+            account=credit.cash_account,
         )
         for kind, owner in (
             (PostingKind.PAYMENT_UNFUNDED, order.shop_id),
@@ -539,5 +567,16 @@ def book_entry(work: UnitOfWork, *, bank_id: str, statement_line: str, as_: Book
         kind = PostingKind.OWN_MONEY_IN if is_credit else PostingKind.OWN_MONEY_OUT
     else:
         kind = PostingKind.INCOME_BOOKED if is_credit else PostingKind.COST_BOOKED
-    work.post([Posting(kind, row.line_id, HOUSE, NO_SELLER, row.currency, row.amount_minor)])
+    work.post(
+        [
+            Posting(
+                kind=kind,
+                cause_id=row.line_id,
+                shop_id=HOUSE,
+                seller_id=NO_SELLER,
+                currency=row.currency,
+                amount_minor=row.amount_minor,
+            )
+        ]
+    )
     return booked

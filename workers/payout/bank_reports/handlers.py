@@ -156,7 +156,13 @@ def _clear_from_suspense(line: store.Line) -> Posting:
     reported = line.reported
     kind = PostingKind.CREDIT_CLAIMED if reported.came_back else PostingKind.DEBIT_EXPLAINED
     return Posting(
-        kind, line.line_id, HOUSE, NO_SELLER, reported.currency, reported.amount_minor, reported.cash_account
+        kind=kind,
+        cause_id=line.line_id,
+        shop_id=HOUSE,
+        seller_id=NO_SELLER,
+        currency=reported.currency,
+        amount_minor=reported.amount_minor,
+        account=reported.cash_account,
     )
 
 
@@ -169,7 +175,15 @@ def _assign_account(line: store.Line) -> Sequence[Posting]:
     out_of, into = (None, reported.cash_account) if reported.came_back else (reported.cash_account, None)
     cause = derive_id("account_proved", line.line_id)
     return [
-        Posting(kind, cause, HOUSE, NO_SELLER, reported.currency, reported.amount_minor, account)
+        Posting(
+            kind=kind,
+            cause_id=cause,
+            shop_id=HOUSE,
+            seller_id=NO_SELLER,
+            currency=reported.currency,
+            amount_minor=reported.amount_minor,
+            account=account,
+        )
         for kind, account in ((PostingKind.CASH_LEFT, out_of), (PostingKind.CASH_ARRIVED, into))
     ]
 

@@ -34,11 +34,11 @@ def find_destinations(
     ordered = sorted(set(keys))
     return {
         (row.shop_id, row.seller_id, row.destination_id): StoredDestination(
-            bytes(row.details_encrypted),
-            row.removed_at is not None,
-            row.closed_at is not None,
-            row.is_by_operators,
-            row.masked,
+            details_encrypted=bytes(row.details_encrypted),
+            is_removed=row.removed_at is not None,
+            is_closed=row.closed_at is not None,
+            is_by_operators=row.is_by_operators,
+            masked=row.masked,
         )
         for row in connection.execute(
             text("""

@@ -105,7 +105,14 @@ def find_reset(connection: Connection, shop_id: ShopId, event_id: str) -> Reset 
     if row is None:
         return None
     cancelled = row.cancelled_at is not None
-    return Reset(row.reset_id, row.seller_id, row.proposed_by, row.valid_until, cancelled, row.identity_check)
+    return Reset(
+        reset_id=row.reset_id,
+        seller_id=row.seller_id,
+        proposed_by=row.proposed_by,
+        valid_until=row.valid_until,
+        cancelled=cancelled,
+        identity_check=row.identity_check,
+    )
 
 
 def propose_reset(

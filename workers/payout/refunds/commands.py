@@ -281,12 +281,12 @@ def settle_refund_by_hand(
     parts = store.find_outstanding_parts(work.connection, [refund.refund_key]).get(refund.refund_key, [])
     work.post(
         Posting(
-            PostingKind.CARD_REFUND_REIMBURSED if refund.is_card else PostingKind.REFUND_SETTLED,
-            refund_part_id(attempt.refund_key, part.hold_id, attempt.attempt),
-            shop_id,
-            part.seller_id,
-            attempt.currency,
-            part.amount_minor,
+            kind=PostingKind.CARD_REFUND_REIMBURSED if refund.is_card else PostingKind.REFUND_SETTLED,
+            cause_id=refund_part_id(attempt.refund_key, part.hold_id, attempt.attempt),
+            shop_id=shop_id,
+            seller_id=part.seller_id,
+            currency=attempt.currency,
+            amount_minor=part.amount_minor,
         )
         for part in parts
     )
@@ -381,13 +381,13 @@ def _begin_attempt(work: UnitOfWork, refund: store.LockedRefund, state: RefundSt
     end_to_end_id = refund_attempt_id(refund.refund_key, attempt)
     store.begin_attempt(work.connection, refund.refund_key, state, attempt, end_to_end_id, now=work.now)
     return ResolvedRefund(
-        refund.refund_key,
-        refund.order_id,
-        refund.amount_minor,
-        refund.currency,
-        attempt,
-        end_to_end_id,
-        state,
+        refund_key=refund.refund_key,
+        order_id=refund.order_id,
+        amount_minor=refund.amount_minor,
+        currency=refund.currency,
+        attempt=attempt,
+        end_to_end_id=end_to_end_id,
+        state=state,
     )
 
 
@@ -427,7 +427,12 @@ def send_credit_back(
         last = standing[-1]
         state = TransferState(last.state)
         return SentBack(
-            credit.credit_id, last.end_to_end_id, last.amount_minor, last.currency, state, again=True
+            credit_id=credit.credit_id,
+            end_to_end_id=last.end_to_end_id,
+            amount_minor=last.amount_minor,
+            currency=last.currency,
+            state=state,
+            again=True,
         )
     if credit.payment_id is not None and credit.left_minor == 0:
         raise CommandFailed(

@@ -134,7 +134,15 @@ def _postings(booking: Booked[CreditReturn]) -> Iterator[Posting]:
         amounts[PostingKind.RETURN_COST_BORNE] = lost
     for kind, minor in amounts.items():
         account = booking.row.cash_account if moves_cash(kind) else None
-        yield Posting(kind, booking.row.return_id, HOUSE, NO_SELLER, booking.row.currency, minor, account)
+        yield Posting(
+            kind=kind,
+            cause_id=booking.row.return_id,
+            shop_id=HOUSE,
+            seller_id=NO_SELLER,
+            currency=booking.row.currency,
+            amount_minor=minor,
+            account=account,
+        )
 
 
 CREDIT_RETURN = LifeCycle(
@@ -240,7 +248,15 @@ def _post(  # noqa: PLR0917 - three callers
 ) -> None:
     account = row.cash_account if row is not None and moves_cash(kind) else None
     work.post(
-        Posting(kind, cause, shop_id, part.seller_id, currency, minor, account)
+        Posting(
+            kind=kind,
+            cause_id=cause,
+            shop_id=shop_id,
+            seller_id=part.seller_id,
+            currency=currency,
+            amount_minor=minor,
+            account=account,
+        )
         for cause, part, minor in zip(causes, parts, shares, strict=True)
         if minor
     )

@@ -105,13 +105,13 @@ def _follow(work: UnitOfWork, booked: Sequence[Booked[store.Refund]]) -> None:
         came_back = share_out(booking.came_back_minor, sent)
         work.post(
             Posting(
-                _POSTINGS[kind],
-                refund_part_id(refund.refund_key, part.hold_id, refund.attempt),
-                refund.shop_id,
-                part.seller_id,
-                refund.currency,
-                minor,
-                refund.cash_account,
+                kind=_POSTINGS[kind],
+                cause_id=refund_part_id(refund.refund_key, part.hold_id, refund.attempt),
+                shop_id=refund.shop_id,
+                seller_id=part.seller_id,
+                currency=refund.currency,
+                amount_minor=minor,
+                account=refund.cash_account,
             )
             for kind in booking.change.postings
             if kind in _POSTINGS

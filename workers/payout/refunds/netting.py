@@ -48,7 +48,14 @@ def _reopen(work: UnitOfWork, refund: store.NettedRefund, amount_minor: int) -> 
     requested = store.find_refund_sellers(work.connection, key)
     shares = take_in_order(amount_minor, [requested[part.seller_id] - part.open_minor for part in parts])
     work.post(
-        Posting(PostingKind.SHORTAGE_REPAID, cause, refund.shop_id, part.seller_id, refund.currency, share)
+        Posting(
+            kind=PostingKind.SHORTAGE_REPAID,
+            cause_id=cause,
+            shop_id=refund.shop_id,
+            seller_id=part.seller_id,
+            currency=refund.currency,
+            amount_minor=share,
+        )
         for cause, part, share in zip(causes, parts, shares, strict=True)
         if share
     )

@@ -282,14 +282,14 @@ def find_attempts(connection: Connection, end_to_end_ids: Iterable[str]) -> dict
     ).all()
     return {
         id_: Attempt(
-            row.refund_key,
-            attempt,
-            attempt < row.attempt,
-            row.state not in {"waiting", "ready", "cancelled"},
-            row.open_minor,
-            row.currency,
-            row.cash_account,
-            tuple(row.hold_ids),
+            refund_key=row.refund_key,
+            attempt=attempt,
+            is_over=attempt < row.attempt,
+            was_sent=row.state not in {"waiting", "ready", "cancelled"},
+            open_minor=row.open_minor,
+            currency=row.currency,
+            cash_account=row.cash_account,
+            hold_ids=tuple(row.hold_ids),
         )
         for row in rows
         for attempt in range(row.attempt + 1)

@@ -32,16 +32,16 @@ def _arrays(keys: Collection[ScheduleKey]) -> dict[str, list[str]]:
 
 def _schedule(row: Row[Any]) -> Schedule:
     return Schedule(
-        row.shop_id,
-        row.seller_id,
-        row.schedule_id,
-        row.destination_id,
-        row.currency,
-        Recurrence(row.frequency, row.day),
-        row.next_due,
-        row.set_at,
-        row.ended_at,
-        row.end_reason and ScheduleEnd(row.end_reason),
+        shop_id=row.shop_id,
+        seller_id=row.seller_id,
+        schedule_id=row.schedule_id,
+        destination_id=row.destination_id,
+        currency=row.currency,
+        recurrence=Recurrence(row.frequency, row.day),
+        next_due=row.next_due,
+        set_at=row.set_at,
+        ended_at=row.ended_at,
+        end_reason=row.end_reason and ScheduleEnd(row.end_reason),
     )
 
 

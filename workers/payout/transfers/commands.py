@@ -167,13 +167,13 @@ def _book_further_return(work: UnitOfWork, shortfall: store.Shortfall, credit_id
     work.post(
         [
             Posting(
-                PostingKind.CREDIT_CLAIMED,
-                credit_id,
-                HOUSE,
-                NO_SELLER,
-                shortfall.currency,
-                shortfall.credited_minor,
-                shortfall.cash_account,
+                kind=PostingKind.CREDIT_CLAIMED,
+                cause_id=credit_id,
+                shop_id=HOUSE,
+                seller_id=NO_SELLER,
+                currency=shortfall.currency,
+                amount_minor=shortfall.credited_minor,
+                account=shortfall.cash_account,
             )
         ]
     )
@@ -201,7 +201,18 @@ def _charge_shortfall(work: UnitOfWork, shortfall: store.Shortfall, borne_by: Bo
             kind = PostingKind.DIFFERENCE_COST
             owner = HOUSE
     cause = difference_id(shortfall.payout_id)
-    work.post([Posting(kind, cause, owner, NO_SELLER, shortfall.currency, shortfall.missing_minor)])
+    work.post(
+        [
+            Posting(
+                kind=kind,
+                cause_id=cause,
+                shop_id=owner,
+                seller_id=NO_SELLER,
+                currency=shortfall.currency,
+                amount_minor=shortfall.missing_minor,
+            )
+        ]
+    )
     _credit_seller(work, shortfall, cause, shortfall.missing_minor, None)
 
 
@@ -217,7 +228,15 @@ def _credit_seller(
         (PostingKind.CLAIM_PAID, paid.amount_minor, None),
     ]
     work.post(
-        Posting(kind, cause, key.shop_id, key.seller_id, key.currency, amount_minor, on)
+        Posting(
+            kind=kind,
+            cause_id=cause,
+            shop_id=key.shop_id,
+            seller_id=key.seller_id,
+            currency=key.currency,
+            amount_minor=amount_minor,
+            account=on,
+        )
         for kind, amount_minor, on in amounts
         if amount_minor
     )

@@ -242,13 +242,15 @@ def _postings(booking: Booked[store.Transfer]) -> Iterator[Posting]:
         if kind is PostingKind.PAYOUT_PAID_LATE and transfer.source is Source.SELLER:
             continue
         yield Posting(
-            posting_kind_for(transfer.source, kind),
-            transfer.payout_id,
-            transfer.shop_id,
-            transfer.seller_id,
-            transfer.currency,
-            booking.came_back_minor if kind is PostingKind.PAYOUT_RETURNED else transfer.amount_minor,
-            transfer.cash_account if moves_cash(kind) else None,
+            kind=posting_kind_for(transfer.source, kind),
+            cause_id=transfer.payout_id,
+            shop_id=transfer.shop_id,
+            seller_id=transfer.seller_id,
+            currency=transfer.currency,
+            amount_minor=booking.came_back_minor
+            if kind is PostingKind.PAYOUT_RETURNED
+            else transfer.amount_minor,
+            account=transfer.cash_account if moves_cash(kind) else None,
         )
 
 

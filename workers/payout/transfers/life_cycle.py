@@ -403,7 +403,7 @@ def _evaluate(row: RowT, answer: TransferAnswer, asked_at: datetime, arrival: ti
     if change is not None:
         returned = answer.returned_minor if change.state is TransferState.RETURNED else None
         mark = replace(mark, state=change.state, reason=answer.reason, returned_minor=returned)
-    return _Evaluation(row, answer, change, mark, discrepancy)
+    return _Evaluation(row=row, answer=answer, change=change, mark=mark, discrepancy=discrepancy)
 
 
 def _evaluate_late(row: RowT, answer: TransferAnswer, late: TransferChange) -> _Evaluation[RowT]:
@@ -412,7 +412,7 @@ def _evaluate_late(row: RowT, answer: TransferAnswer, late: TransferChange) -> _
         return _Evaluation(row, answer, discrepancy=Discrepancy.LATE)
     returned = answer.returned_minor if late.state is TransferState.RETURNED else None
     mark = InstructionUpdate(row.key, late.state, answer.reason, answer.detail, returned_minor=returned)
-    return _Evaluation(row, answer, late, mark, Discrepancy.LATE)
+    return _Evaluation(row=row, answer=answer, change=late, mark=mark, discrepancy=Discrepancy.LATE)
 
 
 def _record_response(row: BankInstruction, answer: TransferAnswer) -> InstructionUpdate:
@@ -443,7 +443,9 @@ def _evaluate_mismatch(row: RowT, answer: TransferAnswer) -> _Evaluation[RowT]:
     mark = InstructionUpdate(
         row.key, change.state if change else row.state, detail=describe_money(answer), doubted=True
     )
-    return _Evaluation(row, answer, change, mark, Discrepancy.AMOUNT_MISMATCH)
+    return _Evaluation(
+        row=row, answer=answer, change=change, mark=mark, discrepancy=Discrepancy.AMOUNT_MISMATCH
+    )
 
 
 class CannotResolve(Exception):

@@ -139,7 +139,14 @@ class ProposeShopPayout(_ShopPayoutCommand):
         context.require_shop(self.shop)
         currency = required_currency(self.currency, self.amount)
         minor = self.amount.minor
-        payout = ShopPayout(self.shop, self.reference, Source(self.source), minor, currency, self.destination)
+        payout = ShopPayout(
+            shop_id=self.shop,
+            reference=self.reference,
+            source=Source(self.source),
+            amount_minor=minor,
+            currency=currency,
+            destination_id=self.destination,
+        )
         is_new = propose_shop_payout(context.work, payout, by=context.operator, why=self.why)
         stored = self._lock(context)
         is_open = stored.state == ShopPayoutState.PROPOSED
@@ -291,12 +298,12 @@ def execute_shop_payout(work: UnitOfWork, payout: ShopPayout, *, by: str, why: s
     work.post(
         [
             Posting(
-                posting_kind_for(payout.source, PostingKind.PAYOUT_RESERVED),
-                payout.payout_id,
-                payout.shop_id,
-                NO_SELLER,
-                payout.currency,
-                payout.amount_minor,
+                kind=posting_kind_for(payout.source, PostingKind.PAYOUT_RESERVED),
+                cause_id=payout.payout_id,
+                shop_id=payout.shop_id,
+                seller_id=NO_SELLER,
+                currency=payout.currency,
+                amount_minor=payout.amount_minor,
             )
         ]
     )

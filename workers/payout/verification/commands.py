@@ -91,7 +91,14 @@ class VerifySeller(_RecordVerdict):
             return self._result(context, "is verified already; nothing is changed", changed=False)
         store.lift_revocation(work.connection, self.shop, self.seller, now=now)
         verdict = store.Verdict(
-            new_id(), self.shop, self.seller, "verified", now, self.valid_until, self.reference, None
+            verdict_id=new_id(),
+            shop_id=self.shop,
+            seller_id=self.seller,
+            status="verified",
+            decided_at=now,
+            valid_until=self.valid_until,
+            reference=self.reference,
+            event_id=None,
         )
         record_verdicts(work, vault, [(verdict, name)], now=now)
         details = {
@@ -146,7 +153,16 @@ class UnverifySeller(_RecordVerdict):
         standing = store.find_verdict(work.connection, self.shop, self.seller)
         if standing and standing["by_operators"] and standing["state"] == Verification.UNVERIFIED:
             return self._result(context, "is unverified already; nothing is changed", changed=False)
-        verdict = store.Verdict(new_id(), self.shop, self.seller, "unverified", now, None, None, None)
+        verdict = store.Verdict(
+            verdict_id=new_id(),
+            shop_id=self.shop,
+            seller_id=self.seller,
+            status="unverified",
+            decided_at=now,
+            valid_until=None,
+            reference=None,
+            event_id=None,
+        )
         record_verdicts(work, None, [(verdict, None)], now=now)
         before = standing["state"] if standing else Verification.UNVERIFIED
         context.record("seller_unverified", f"{self.shop}/{self.seller}", {"before": before})

@@ -47,14 +47,14 @@ def book_verdicts(
             work.emit(_answer_id(event), event.shop_id, _rejection(event, name.reason, name.detail))
             continue
         verdict = store.Verdict(
-            _answer_id(event),
-            event.shop_id,
-            data.seller_id,
-            data.status,
-            data.decided_at,
-            data.valid_until,
-            data.reference,
-            event.envelope.id,
+            verdict_id=_answer_id(event),
+            shop_id=event.shop_id,
+            seller_id=data.seller_id,
+            status=data.status,
+            decided_at=data.decided_at,
+            valid_until=data.valid_until,
+            reference=data.reference,
+            event_id=event.envelope.id,
         )
         accepted.append((verdict, name))
         answer = SellerAccepted(

@@ -178,7 +178,14 @@ def decide_withdrawal(
     if amount_minor < conditions.minimum_minor:
         return Refused(Reason.BELOW_MINIMUM, f"amount: must be at least {conditions.minimum_minor}")
     until = cooling_until if cooling_until is not None and now < cooling_until else None
-    pend = KeepPending(over_limit, until, freeze, mismatched_verdict, is_account_refused, is_new_after_reset)
+    pend = KeepPending(
+        over_limit=over_limit,
+        until=until,
+        freeze=freeze,
+        mismatched_verdict=mismatched_verdict,
+        is_account_refused=is_account_refused,
+        is_new_after_reset=is_new_after_reset,
+    )
     return pend if pend.review_cause or until or freeze else Reserve()
 
 

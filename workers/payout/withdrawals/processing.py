@@ -484,10 +484,10 @@ def balance_key(withdrawal: store.Withdrawal) -> SellerCurrency:
 
 def withdrawal_posting(kind: PostingKind, withdrawal: store.Withdrawal) -> Posting:
     return Posting(
-        kind,
-        withdrawal.payout_id,
-        withdrawal.shop_id,
-        withdrawal.seller_id,
-        withdrawal.currency,
-        withdrawal.amount_minor,
+        kind=kind,
+        cause_id=withdrawal.payout_id,
+        shop_id=withdrawal.shop_id,
+        seller_id=withdrawal.seller_id,
+        currency=withdrawal.currency,
+        amount_minor=withdrawal.amount_minor,
     )

@@ -88,7 +88,9 @@ def lock_change(
     )
     if given.keys() & {"holdback_bps", "holdback_days"}:
         new = replace(new, share=_change_share(old.over(default).share or Share(0, 0), given))
-    return TermsChange(shop_id, seller_id, currency, old, new, default)
+    return TermsChange(
+        shop_id=shop_id, seller_id=seller_id, currency=currency, old=old, new=new, default=default
+    )
 
 
 def _change_share(share: Share, given: Mapping[str, int | None]) -> Share | None:

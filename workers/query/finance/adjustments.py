@@ -71,7 +71,17 @@ def find_chargeback_adjustments(connection: Connection, shop_id: ShopId | None, 
     """Offset the chargebacks borne before `at`: after a clawback of 100, debit `recovered` by 100."""
     rows = connection.execute(text(_BORNE_CHARGEBACKS), {"shop": shop_id, "at": at})
     return _add_up(
-        (Accounts(currency, shop, "", "", account, AccountKind.INCOMING.value), int(minor))
+        (
+            Accounts(
+                currency=currency,
+                shop_id=shop,
+                seller_id="",
+                bank_account="",
+                debit=account,
+                credit=AccountKind.INCOMING.value,
+            ),
+            int(minor),
+        )
         for currency, shop, account, minor in rows
     )
 
@@ -80,7 +90,14 @@ def find_bank_day_adjustments(connection: Connection, shop_id: ShopId | None, da
     """Add the cash postings that count by this day but were booked later, and undo the opposite ones."""
     return _add_up(
         (
-            Accounts(one.currency, one.shop_id, one.seller_id, one.account or "", one.debit, one.credit),
+            Accounts(
+                currency=one.currency,
+                shop_id=one.shop_id,
+                seller_id=one.seller_id,
+                bank_account=one.account or "",
+                debit=one.debit,
+                credit=one.credit,
+            ),
             sign * one.amount_minor,
         )
         for one, sign in find_shifted(connection, shop_id, day)

@@ -147,11 +147,11 @@ def find_bank_checks(connection: Connection, currencies: Iterable[str]) -> dict[
             (one.bank_id, one.key) for one in in_use if (one.currency, one.purpose) == (currency, "clients")
         ]
         checks[currency] = BankCheck(
-            next((one for one in found if one is not None and one.verdict is not Verdict.OK), None),
-            safeguarding,
-            min(days) if len(days) == len(needed) else None,
-            min(read[one] for one in clients) if clients and read.keys() >= {*clients} else None,
-            sum_opening_balances(registered, currency, safeguarding.day) if safeguarding else 0,
+            problem=next((one for one in found if one is not None and one.verdict is not Verdict.OK), None),
+            safeguarding=safeguarding,
+            checked_until=min(days) if len(days) == len(needed) else None,
+            read_until=min(read[one] for one in clients) if clients and read.keys() >= {*clients} else None,
+            opening_minor=sum_opening_balances(registered, currency, safeguarding.day) if safeguarding else 0,
         )
     return checks
 

@@ -129,7 +129,13 @@ def find_list(proposal: Mapping[str, Any], done: Actions | None) -> BatchList | 
     ]
     proposed_minor = proposed[0]["details"]["amount"] if proposed else None
     warnings = details["batch"].get("warnings", {})
-    return BatchList(action["subject"], details["currency"], withdrawals, proposed_minor, warnings)
+    return BatchList(
+        shop=action["subject"],
+        currency=details["currency"],
+        withdrawals=withdrawals,
+        proposed_minor=proposed_minor,
+        warnings=warnings,
+    )
 
 
 def _read_enrolments(

@@ -91,11 +91,11 @@ class _Proposal:
 def read_records(connection: Connection, proposal: Mapping[str, Any]) -> list[Record]:
     """Return the records of a proposal that `approvals` has validated; unknown ones are left out."""
     about = _Proposal(
-        connection,
-        proposal["command"],
-        proposal["content"],
-        proposal["proposed_at"],
-        proposal["effect"] or (),
+        connection=connection,
+        command=proposal["command"],
+        options=proposal["content"],
+        proposed_at=proposal["proposed_at"],
+        effect=proposal["effect"] or (),
     )
     records = [record for read in _READERS for record in read(about)]
     if len(records) > _SHOWN:

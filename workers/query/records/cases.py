@@ -84,11 +84,11 @@ def find_cases(connection: Connection, payment_ids: Collection[UUID]) -> dict[UU
 
 def _notice(row: Row[Any]) -> Notice:
     return Notice(
-        row.case_id,
-        CaseKind(row.kind),
-        CaseOutcome(row.outcome),
-        row.amount_minor,
-        row.currency,
+        case_id=row.case_id,
+        kind=CaseKind(row.kind),
+        outcome=CaseOutcome(row.outcome),
+        amount_minor=row.amount_minor,
+        currency=row.currency,
         occurred_at=row.occurred_at,
         shares={share["seller_id"]: share["amount"] for share in row.shares or ()},
         event_id=row.event_id,

@@ -381,13 +381,13 @@ def _order_status(
     )
     holds = tuple(
         HoldStatus(
-            row.hold_id,
-            row.seller_id,
-            HoldState(row.state),
-            row.amount_minor,
-            row.refunded_minor,
-            row.release_at,
-            why_hold_waits(
+            hold_id=row.hold_id,
+            seller_id=row.seller_id,
+            state=HoldState(row.state),
+            amount_minor=row.amount_minor,
+            refunded_minor=row.refunded_minor,
+            release_at=row.release_at,
+            why=why_hold_waits(
                 backing,
                 HoldFacts(
                     HoldState(row.state),
@@ -399,8 +399,8 @@ def _order_status(
                     refund_needs_people=row.refund_needs_people,
                 ),
             ),
-            _delay(row),
-            _awaited_delivery(row),
+            delay=_delay(row),
+            delivery=_awaited_delivery(row),
         )
         for row in rows
     )

@@ -50,5 +50,9 @@ def _filter(_connection: Connection, only: Selection, _fence: str) -> Filter[Wit
 
 
 WITHDRAWALS: Final = Listing(
-    _INDEX, "w", _filter, load_withdrawals, "LEFT JOIN transfers AS t ON t.payout_id = w.payout_id"
+    index=_INDEX,
+    row="w",
+    filter=_filter,
+    load=load_withdrawals,
+    join="LEFT JOIN transfers AS t ON t.payout_id = w.payout_id",
 )

@@ -107,7 +107,11 @@ def _with_balances(
     found = read_seller_balances(connection, shop_id, {row.seller for row in sellers})
     balances = {seller: [*own] for seller, own in groupby(found, lambda one: one.seller_id)}
     for row in sellers:
-        for one in balances.get(row.seller) or [SellerBalance(row.seller, "", 0, 0, 0, 0, 0)]:
+        for one in balances.get(row.seller) or [
+            SellerBalance(
+                seller_id=row.seller, currency="", held=0, available=0, in_payout=0, paid_out=0, owed=0
+            )
+        ]:
             yield ListedSeller(
                 **asdict(one),
                 shop_id=shop_id,

@@ -83,16 +83,16 @@ def _with_answer(attempt: Row[Any], answer: Mapping[str, Any]) -> SellerRequest:
         outcome = "accepted" if attempt.state == AttemptState.ACCEPTED else "checking"
     has_set_password = attempt.purpose == Purpose.ENROLMENT and answer.get("change") == "enrolled"
     return SellerRequest(
-        attempt.event_id,
-        "enrolled" if has_set_password else attempt.purpose,
-        attempt.requested_at,
-        attempt.decided_at,
-        outcome,
-        attempt.destination_id,
+        event_id=attempt.event_id,
+        kind="enrolled" if has_set_password else attempt.purpose,
+        requested_at=attempt.requested_at,
+        decided_at=attempt.decided_at,
+        outcome=outcome,
+        destination_id=attempt.destination_id,
         # Any other request may have named a different account under this id.
-        attempt.masked if outcome == "accepted" else None,
-        answer.get("reason"),
-        answer.get("detail"),
+        masked_account=attempt.masked if outcome == "accepted" else None,
+        reason=answer.get("reason"),
+        detail=answer.get("detail"),
         # A repeat has the first request's answer, but has registered nothing.
         has_new_passkey=bool(answer.get("has_new_passkey")) and attempt.purpose != Purpose.REPEAT,
     )

@@ -85,5 +85,10 @@ def read_seller_status(
     locked_until = seller.locked_until if locked and not for_good else None
     blocked_by = [obstacle for obstacle, holds in applies.items() if holds]
     return SellerStatus(
-        seller.enrolled_at, seller.passkey_set_at, locked_until, verification, accounts, blocked_by
+        enrolled_at=seller.enrolled_at,
+        passkey_set_at=seller.passkey_set_at,
+        locked_until=locked_until,
+        verification=verification,
+        accounts=accounts,
+        blocked_by=blocked_by,
     )

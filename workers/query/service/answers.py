@@ -157,12 +157,12 @@ def _look_up(snapshot: Snapshot, questions: Sequence[Asked]) -> _Lookups:
     statuses = find_order_statuses(connection, orders) if orders else {}
     unpaid = [key for key, status in statuses.items() if status.is_payable]
     return _Lookups(
-        statuses,
-        find_kept(connection, statuses.values()),
-        find_payment_instructions(connection, unpaid) if unpaid else {},
-        find_withdrawal_statuses(connection, withdrawals) if withdrawals else {},
-        balances,
-        _read_outlook(snapshot, keys),
+        orders=statuses,
+        kept_minor=find_kept(connection, statuses.values()),
+        instructions=find_payment_instructions(connection, unpaid) if unpaid else {},
+        withdrawals=find_withdrawal_statuses(connection, withdrawals) if withdrawals else {},
+        balances=balances,
+        outlook=_read_outlook(snapshot, keys),
     )
 
 
@@ -223,7 +223,17 @@ def _report_balances(
         found = read_balances(snapshot.connection, asked.shop_id, keys, at=as_of)
     if question.currency is not None and seller is not None and not found:
         # The seller is known but never had money in this currency.
-        found = [SellerBalance(seller, question.currency, 0, 0, 0, 0, 0)]
+        found = [
+            SellerBalance(
+                seller_id=seller,
+                currency=question.currency,
+                held=0,
+                available=0,
+                in_payout=0,
+                paid_out=0,
+                owed=0,
+            )
+        ]
     if question.as_of is None:
         balances = _with_outlook(snapshot, asked.shop_id, found, lookups.outlook)
     else:

@@ -61,7 +61,13 @@ def trace_transfer(connection: Connection, end_to_end_id: str) -> BankTrail | No
 def _trail(connection: Connection, about: list[Row], instruction: Row | None, lines: list[Row]) -> BankTrail:
     ids = [instruction["end_to_end_id"]] if instruction else []
     files = find_files(connection, ids, values_of(lines, "line"))
-    return BankTrail(about, instruction, lines, _find_statements_of(connection, lines), files)
+    return BankTrail(
+        about=about,
+        instruction=instruction,
+        lines=lines,
+        statements=_find_statements_of(connection, lines),
+        files=files,
+    )
 
 
 def _find_lines_of(connection: Connection, instruction: Row) -> list[Row]:

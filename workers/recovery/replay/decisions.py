@@ -216,11 +216,11 @@ class Rivals:
                     if is_authentic:
                         reported.add((event.id, event.content_hash))
                     yield Finding(
-                        FindingKind.DISPLACED if is_authentic else FindingKind.UNAUTHENTICATED,
-                        event.id.source.partition("#")[0],
-                        event.summary,
-                        later,
-                        str(key),
+                        kind=FindingKind.DISPLACED if is_authentic else FindingKind.UNAUTHENTICATED,
+                        sender=event.id.source.partition("#")[0],
+                        lost=event.summary,
+                        later=later,
+                        key=str(key),
                         is_transfer_taken=is_authentic and self._is_transfer_taken(event),
                     )
 

@@ -89,4 +89,10 @@ def _find_displaced_since(connection: Connection, withheld: Sequence[Withheld]) 
             later = Summary(
                 WithdrawalRequested.TYPE, row.event_id, f"{content}, {money(row.amount_minor, row.currency)}"
             )
-            yield Finding(FindingKind.DISPLACED_SINCE, f"/shops/{lost.shop_id}", lost.lost, later, key)
+            yield Finding(
+                kind=FindingKind.DISPLACED_SINCE,
+                sender=f"/shops/{lost.shop_id}",
+                lost=lost.lost,
+                later=later,
+                key=key,
+            )

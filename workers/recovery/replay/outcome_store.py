@@ -54,13 +54,13 @@ def find_inbox_rows(
     )
     return {
         (row.source, row.id): InboxRow(
-            row.type,
-            bytes(row.content_hash),
-            row.received_at,
-            row.proof_id,
-            row.answer_id,
-            row.occurred_at,
-            row.rejection and json.loads(row.rejection),
+            type=row.type,
+            content_hash=bytes(row.content_hash),
+            received_at=row.received_at,
+            proof_id=row.proof_id,
+            answer_id=row.answer_id,
+            answered_at=row.occurred_at,
+            rejection=row.rejection and json.loads(row.rejection),
         )
         for row in rows
     }

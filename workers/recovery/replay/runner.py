@@ -477,7 +477,13 @@ class _Replaying:
 
         with self._process.engine.connect() as connection:
             period = Period(replay.since, store.find_ordered_since(connection, replay.since))
-        verifier = Verifier(self._process.engine, period, read, is_authentic, republish)
+        verifier = Verifier(
+            engine=self._process.engine,
+            period=period,
+            read=read,
+            is_authentic=is_authentic,
+            republish=republish,
+        )
         verification = verifier.verify(first, last + 1, reader.find_end)
         return verification if extent.still_has(first) else None
 

@@ -140,7 +140,13 @@ def _validate(envelope: Envelope) -> InboundEvent:
     content_hash = (
         hash_of_raw(envelope.type, envelope.data) if isinstance(data, InvalidData) else data.content_hash()
     )
-    return InboundEvent(envelope.sender[1], True, envelope, data, content_hash)
+    return InboundEvent(
+        sender_id=envelope.sender[1],
+        sender_active=True,
+        envelope=envelope,
+        data=data,
+        content_hash=content_hash,
+    )
 
 
 def _inbox_key(event: Unparsed) -> tuple[str, str]:
@@ -189,7 +195,13 @@ def _examine(
         booking=booking,
     )
     needs_comparison = row is not None and is_own is None
-    return Examined(one.message, event, in_stream, row.rejection if row else None, needs_comparison)
+    return Examined(
+        message=one.message,
+        event=event,
+        in_stream=in_stream,
+        rejection=row.rejection if row else None,
+        needs_comparison=needs_comparison,
+    )
 
 
 def _outcome(row: InboxRow, *, is_refused: bool) -> Outcome:

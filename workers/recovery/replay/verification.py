@@ -144,4 +144,12 @@ def _failed_request(one: Examined) -> list[FailedRequest]:
     has_own_row = one.in_stream.has_own_row
     is_unchecked = not (has_own_row and booking.is_checked) or (is_from_page and is_refused_first)
     seller = event.envelope.source, event.data.seller_id
-    return [FailedRequest(seller, one.in_stream.summary, is_from_page, is_unchecked, has_own_row)]
+    return [
+        FailedRequest(
+            seller=seller,
+            summary=one.in_stream.summary,
+            is_from_page=is_from_page,
+            is_unchecked=is_unchecked,
+            has_own_row=has_own_row,
+        )
+    ]

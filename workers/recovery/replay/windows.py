@@ -83,18 +83,27 @@ def parse_retained(message: KeptMessage) -> RetainedMessage:
     try:
         envelopes = parse_message(delivery.body, delivery.content_type)
     except MalformedMessage:
-        return RetainedMessage(message, ReplayKind.INFLOW, (), frozenset(), (), None)
+        return RetainedMessage(
+            message=message,
+            kind=ReplayKind.INFLOW,
+            events=(),
+            subjects=frozenset(),
+            withdrawals=(),
+            signed_at=None,
+        )
     signed_at = _signed_at(delivery.headers.get(TIMESTAMP_HEADER))
     return RetainedMessage(
-        message,
+        message=message,
         # An unknown type will be quarantined, and a query changes nothing.
-        _KINDS.get(envelopes[0].type) or ReplayKind.FACT,
-        tuple((inbox_source(envelope.source, envelope.type), envelope.id) for envelope in envelopes),
-        frozenset(subject for envelope in envelopes for subject in _subjects(envelope)),
-        tuple(withdrawal for envelope in envelopes for withdrawal in _withdrawals(envelope, signed_at)),
-        signed_at,
-        frozenset(requester for envelope in envelopes for requester in _requesters(envelope)),
-        frozenset(payment for envelope in envelopes for payment in _card_payments(envelope)),
+        kind=_KINDS.get(envelopes[0].type) or ReplayKind.FACT,
+        events=tuple((inbox_source(envelope.source, envelope.type), envelope.id) for envelope in envelopes),
+        subjects=frozenset(subject for envelope in envelopes for subject in _subjects(envelope)),
+        withdrawals=tuple(
+            withdrawal for envelope in envelopes for withdrawal in _withdrawals(envelope, signed_at)
+        ),
+        signed_at=signed_at,
+        requesters=frozenset(requester for envelope in envelopes for requester in _requesters(envelope)),
+        card_payments=frozenset(payment for envelope in envelopes for payment in _card_payments(envelope)),
     )
 
 
@@ -179,7 +188,13 @@ def _withdrawals(envelope: Envelope, signed_at: datetime | None) -> Iterable[Req
     amount = data.get("amount")
     # A boolean is an int in Python, and no amount.
     if _is_id(seller) and _is_id(currency) and isinstance(amount, int) and not isinstance(amount, bool):
-        yield RequestedWithdrawal(ShopId(envelope.sender[1]), SellerId(seller), currency, amount, signed_at)
+        yield RequestedWithdrawal(
+            shop_id=ShopId(envelope.sender[1]),
+            seller_id=SellerId(seller),
+            currency=currency,
+            amount_minor=amount,
+            signed_at=signed_at,
+        )
 
 
 def _is_id(value: object) -> TypeGuard[str]:

@@ -346,17 +346,23 @@ class AddShop(Command):
         """Store the current or default terms, overridden by the given options, and return them."""
         known = before or _DEFAULT_TERMS
         terms = Terms(
-            known.protection_days if self.protection_days is None else self.protection_days,
-            known.funding if self.funding is None else self.funding.value,
-            known.fee_bps if self.fee_bps is None else self.fee_bps,
-            known.period_starts if self.period_starts is None else self.period_starts.value,
-            known.delivery_days if self.delivery_days is None else self.delivery_days,
-            known.refund_days if self.refund_days is None else self.refund_days,
-            known.scheduled_payouts if self.scheduled_payouts is None else self.scheduled_payouts,
-            known.accept_overpayments if self.accept_overpayments is None else self.accept_overpayments,
-            known.return_after_days if self.return_after_days is None else self.return_after_days,
-            known.unpaid_days if self.unpaid_days is None else self.unpaid_days,
-            known.postpone_days if self.postpone_days is None else self.postpone_days,
+            protection_days=known.protection_days if self.protection_days is None else self.protection_days,
+            funding=known.funding if self.funding is None else self.funding.value,
+            fee_bps=known.fee_bps if self.fee_bps is None else self.fee_bps,
+            period_starts=known.period_starts if self.period_starts is None else self.period_starts.value,
+            delivery_days=known.delivery_days if self.delivery_days is None else self.delivery_days,
+            refund_days=known.refund_days if self.refund_days is None else self.refund_days,
+            scheduled_payouts=known.scheduled_payouts
+            if self.scheduled_payouts is None
+            else self.scheduled_payouts,
+            accept_overpayments=known.accept_overpayments
+            if self.accept_overpayments is None
+            else self.accept_overpayments,
+            return_after_days=known.return_after_days
+            if self.return_after_days is None
+            else self.return_after_days,
+            unpaid_days=known.unpaid_days if self.unpaid_days is None else self.unpaid_days,
+            postpone_days=known.postpone_days if self.postpone_days is None else self.postpone_days,
         )
         _check_terms(context, terms, known)
         if before is None:
