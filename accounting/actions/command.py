@@ -19,8 +19,8 @@ from pydantic import BaseModel, ConfigDict, ValidationError, model_validator
 from pydantic_core import ErrorDetails
 from sqlalchemy import Connection
 
-from accounting.actions.context import Context, Session
-from accounting.actions.fields import InputFile, Source, WhyOption
+from accounting.actions.context import CommandSession, Context
+from accounting.actions.fields import InputFile, ValidationContext, WhyOption
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
@@ -90,7 +90,7 @@ class BaseCommand(BaseModel):
         """Return the currency of amounts given in minor units; override it if there is no such option."""
         return getattr(self, "currency", None)
 
-    def prepare(self, session: Session) -> None:
+    def prepare(self, session: CommandSession) -> None:
         """Make any broker or bank calls before the transaction opens; this may run without approval."""
 
     def required_approval(self, context: Context) -> str | None:
@@ -120,7 +120,9 @@ class BaseCommand(BaseModel):
         """
         return None
 
-    def run(self, session: Session, *, within: Connection | None = None, rule: Rule | None = None) -> Result:
+    def run(
+        self, session: CommandSession, *, within: Connection | None = None, rule: Rule | None = None
+    ) -> Result:
         """
         Execute the command, unless `rule` calls for a second operator's approval and there is none.
 
@@ -143,7 +145,9 @@ class BaseCommand(BaseModel):
         return self
 
     @classmethod
-    def decode(cls, content: Content, *, why: str | None = None, source: Source | None = None) -> Self:
+    def decode(
+        cls, content: Content, *, why: str | None = None, source: ValidationContext | None = None
+    ) -> Self:
         """
         Build the command from options given as text. Nothing in them is trusted.
 
@@ -192,7 +196,9 @@ class Command(BaseCommand):
         """Make the change and log it with `context.record`; a repeat changes and logs nothing."""
         raise NotImplementedError
 
-    def run(self, session: Session, *, within: Connection | None = None, rule: Rule | None = None) -> Result:
+    def run(
+        self, session: CommandSession, *, within: Connection | None = None, rule: Rule | None = None
+    ) -> Result:
         with suppress(_DryRun), session.transaction(within) as context:
             self._check_approval(context, rule)
             result = self.execute(context)
@@ -207,11 +213,17 @@ class Command(BaseCommand):
 class PagedCommand(BaseCommand):
     """A command that commits page by page, and is safe to run again after a crash. It has no preview."""
 
-    def execute(self, session: Session) -> Result:
+    def execute(self, session: CommandSession) -> Result:
         """Execute the command, committing each page in its own `session.transaction()` block."""
         raise NotImplementedError
 
-    def run(self, session: Session, *, within: Connection | None = None, rule: Rule | None = None) -> Result:  # noqa: ARG002
+    def run(
+        self,
+        session: CommandSession,
+        *,
+        within: Connection | None = None,  # noqa: ARG002
+        rule: Rule | None = None,
+    ) -> Result:
         with session.transaction() as context:
             self._check_approval(context, rule)
         return self.execute(session)

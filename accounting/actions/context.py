@@ -34,7 +34,7 @@ _LIMITED_ACTIONS: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class ExecutedProposal:
     """The stored proposal that the `approvals` process is executing, and the login to log its actions as."""
 
     proposal_id: int
@@ -47,7 +47,7 @@ class Request:
 
 
 @dataclass(frozen=True, slots=True)
-class Session:
+class CommandSession:
     """The operator, approver, settings and database engine of one command run; it opens the transactions."""
 
     engine: Engine
@@ -56,7 +56,7 @@ class Session:
     why: str
     operator: str
     approver: str | None = None
-    request: Request | None = None
+    request: ExecutedProposal | None = None
     actions: list[Action] = field(default_factory=list)
     """The actions recorded so far."""
 
@@ -87,7 +87,7 @@ class Session:
 class Context:
     """One open transaction of a command, with helpers to check preconditions and log actions."""
 
-    def __init__(self, session: Session, work: UnitOfWork) -> None:
+    def __init__(self, session: CommandSession, work: UnitOfWork) -> None:
         self.session = session
         self.settings = session.settings
         self.operator = session.operator

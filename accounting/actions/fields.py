@@ -73,7 +73,7 @@ class RawFile(InputFile):
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class ValidationContext:
     """The validation context of a command: its files by name, and whether it comes from the database."""
 
     files: Mapping[str, str] = field(default_factory=dict)

@@ -15,7 +15,7 @@ from sqlalchemy import Connection
 
 from accounting.audit.checkpoints import Checkpoint
 from accounting.audit.invariants.check import Check
-from accounting.audit.run import Finding, finding_of
+from accounting.audit.run import CheckResult, finding_of
 from accounting.retention.archive import BadArchive, read_lines
 from accounting.retention.horizon_store import Kind, find_archived_before
 from accounting.retention.store import Evidence, read_archives
@@ -42,7 +42,7 @@ class ArchiveFolder:
     names: frozenset[str]
 
 
-def check_archives(connection: Connection, mark: Checkpoint | None) -> Iterator[Finding]:
+def check_archives(connection: Connection, mark: Checkpoint | None) -> Iterator[CheckResult]:
     """Verify the records since a checkpoint; without one, all records and the periods that they cover."""
     keys = find_all_public_signing_keys(connection)
     count = 0
@@ -67,7 +67,7 @@ def check_archives(connection: Connection, mark: Checkpoint | None) -> Iterator[
     yield finding_of(_EVIDENCE, count, broken)
 
 
-def check_files(connection: Connection, folder: ArchiveFolder) -> Finding:
+def check_files(connection: Connection, folder: ArchiveFolder) -> CheckResult:
     """Read every file that retention has not deleted, and report those that are changed, missing or extra."""
     extra = set(folder.names)
     keys = find_all_public_signing_keys(connection)

@@ -73,7 +73,7 @@ CHECKS: Final[tuple[Check, ...]] = tuple(
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class CheckResult:
     """The result of one check, with examples of violations; `of_new` means only changed rows were checked."""
 
     check: Check
@@ -87,9 +87,9 @@ class Finding:
         return self.violations == 0
 
 
-def finding_of(check: Check, checked: int, broken: Sequence[str]) -> Finding:
+def finding_of(check: Check, checked: int, broken: Sequence[str]) -> CheckResult:
     """Return the result of a check that is computed outside SQL."""
-    return Finding(check, checked, len(broken), tuple(broken[:_MAX_EXAMPLES]))
+    return CheckResult(check, checked, len(broken), tuple(broken[:_MAX_EXAMPLES]))
 
 
 class SchemaNotCurrent(Exception):
@@ -118,7 +118,7 @@ def run_audit(
     mark: Checkpoint | None = None,
     spread: Spread | None = None,
     on_check: Callable[[str], None] = _no_progress,
-) -> list[Finding]:
+) -> list[CheckResult]:
     """
     Run every check in the caller's transaction, which must be REPEATABLE READ so that all see one snapshot.
 
@@ -147,18 +147,21 @@ def run_audit(
     results = spread.map(tasks) if spread else [task(connection) for task in tasks]
     found = {finding.check.name: finding for findings in results for finding in findings}
     return [
-        found.get(check.name) or Finding(check, in_order[check.name], 0, (), of_new=True) for check in CHECKS
+        found.get(check.name) or CheckResult(check, in_order[check.name], 0, (), of_new=True)
+        for check in CHECKS
     ]
 
 
-def _run_checks(connection: Connection, *, check: Check, on_check: Callable[[str], None]) -> list[Finding]:
+def _run_checks(
+    connection: Connection, *, check: Check, on_check: Callable[[str], None]
+) -> list[CheckResult]:
     on_check(check.name)
     return [_run(connection, check)]
 
 
 def _check_balances(
     connection: Connection, *, checks: Sequence[Check], on_check: Callable[[str], None]
-) -> list[Finding]:
+) -> list[CheckResult]:
     """Verify the subtotals, then check balances from them, so that not every check scans all postings."""
     findings = []
     are_proven = True
@@ -173,7 +176,7 @@ def _check_balances(
     return findings
 
 
-def _run(connection: Connection, check: Check, *, entries: str = "") -> Finding:
+def _run(connection: Connection, check: Check, *, entries: str = "") -> CheckResult:
     """Count a check's rows and violations; `entries` is SQL that replaces the view of that name."""
     given = f"WITH entries AS ({entries})" if entries else ""
     counted = connection.execute(
@@ -194,4 +197,4 @@ def _run(connection: Connection, check: Check, *, entries: str = "") -> Finding:
                 """)
             )
         ]
-    return Finding(check, counted.checked, counted.violations, tuple(examples))
+    return CheckResult(check, counted.checked, counted.violations, tuple(examples))

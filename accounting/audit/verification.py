@@ -12,7 +12,7 @@ from accounting.audit.archives import check_archives
 from accounting.audit.checkpoints import Checkpoint
 from accounting.audit.inbox_signatures import Proof, prove_inbox, prove_inbox_in_portions
 from accounting.audit.invariants.check import Check
-from accounting.audit.run import Finding, finding_of, must_be_current, run_audit
+from accounting.audit.run import CheckResult, finding_of, must_be_current, run_audit
 from accounting.audit.signed_checkpoints import HeadsProof, find_progress, progress_keeper, prove_heads
 from infra.crypto.encryption import Vault
 from infra.keys.opening import prove_encrypted
@@ -33,10 +33,10 @@ _ENCRYPTED_OPENS: Final = Check(
 
 
 @dataclass(frozen=True, slots=True)
-class Verification:
+class AuditFindings:
     """Every check's finding, with the details of the inbox's and the chain's signatures."""
 
-    findings: list[Finding]
+    findings: list[CheckResult]
     proof: Proof
     heads: HeadsProof
 
@@ -49,7 +49,7 @@ def verify(
     connections: int,
     begin: Callable[[], AbstractContextManager[Connection]],
     on_check: Callable[[str], None] = lambda _name: None,
-) -> Verification:
+) -> AuditFindings:
     """
     Check everything, or only what is new since a checkpoint, in the caller's REPEATABLE READ snapshot.
 
@@ -81,4 +81,4 @@ def verify(
     findings.append(finding_of(_INBOX_WAS_SIGNED, proof.messages, proof.broken))
     findings.append(finding_of(_HEADS_WERE_SIGNED, heads.heads, heads.broken))
     findings += check_archives(connection, mark)
-    return Verification(findings, proof, heads)
+    return AuditFindings(findings, proof, heads)

@@ -32,7 +32,7 @@ OPENING_BALANCE_NOTE: Final = (
 _NO_CASH: Final = Cash(0, (), ())
 
 
-class Verdict(StrEnum):
+class DayOutcome(StrEnum):
     """The outcome of a day's reconciliation or safeguarding check; all but `OK` need an operator."""
 
     OK = "ok"
@@ -66,8 +66,8 @@ class Reconciled:
         return complete and self.continuous and self.difference_minor == 0
 
     @property
-    def verdict(self) -> Verdict:
-        return Verdict.OK if self.ok else Verdict.UNEXPLAINED
+    def verdict(self) -> DayOutcome:
+        return DayOutcome.OK if self.ok else DayOutcome.UNEXPLAINED
 
     def as_json(self, *, with_ages: bool = False) -> dict[str, Any]:
         """Return the result as `holdfast reconcile` prints it, optionally with each item's opening day."""
@@ -159,11 +159,11 @@ class Safeguarded:
         return self.difference_minor >= 0 and self.requirement.unnamed_minor == 0
 
     @property
-    def verdict(self) -> Verdict:
+    def verdict(self) -> DayOutcome:
         """Report a shortfall only if it exceeds the cash that may be in an unregistered account."""
         if self.difference_minor + max(0, self.requirement.unnamed_minor) < 0:
-            return Verdict.SHORTFALL
-        return Verdict.OK if self.ok else Verdict.NO_ACCOUNT
+            return DayOutcome.SHORTFALL
+        return DayOutcome.OK if self.ok else DayOutcome.NO_ACCOUNT
 
     def as_json(self) -> dict[str, Any]:
         """Return the result as `holdfast safeguarding` prints it."""

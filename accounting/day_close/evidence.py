@@ -18,10 +18,10 @@ from typing import Any, Final
 
 from sqlalchemy import Connection
 
-from accounting.day_close.checks import Verdict
+from accounting.day_close.checks import DayOutcome
 from accounting.day_close.store import (
     DayRecord,
-    Kind,
+    DayRecordKind,
     find_day_records,
     find_newest_records,
     find_recorded_days,
@@ -73,9 +73,9 @@ def sign_evidence(connection: Connection, vault: Vault, day: date | None) -> Evi
         raise NoEvidence("there is no signing key: run `holdfast keys rotate`")
     if day is None:
         newest = find_newest_records(connection)
-        day = max((one.day for one in newest if one.kind is Kind.SAFEGUARDING), default=None)
-    clients = find_day_records(connection, Kind.SAFEGUARDING, day, day) if day else []
-    accounts = find_day_records(connection, Kind.RECONCILIATION, day, day) if day else []
+        day = max((one.day for one in newest if one.kind is DayRecordKind.SAFEGUARDING), default=None)
+    clients = find_day_records(connection, DayRecordKind.SAFEGUARDING, day, day) if day else []
+    accounts = find_day_records(connection, DayRecordKind.RECONCILIATION, day, day) if day else []
     if day is None or not (clients or accounts):
         raise NoEvidence(f"there are no records for {day or 'any day'}: no statement has been closed for it")
     month = _sum_up_month(connection, day)
@@ -104,7 +104,7 @@ def read_evidence_rows(
 ) -> Iterator[Sequence[object]]:
     """Yield the CSV rows of each recorded day from `first` to `last`; reads one day at a time."""
     for day in find_recorded_days(connection, first, last):
-        for kind in (Kind.SAFEGUARDING, Kind.RECONCILIATION):
+        for kind in (DayRecordKind.SAFEGUARDING, DayRecordKind.RECONCILIATION):
             yield from _rows(_newest(find_day_records(connection, kind, day, day)))
 
 
@@ -143,7 +143,7 @@ def _sum_up_month(connection: Connection, day: date) -> list[dict[str, Any]]:
     """Return the figures for a monthly regulatory return, by currency, from each day's last record so far."""
     first = day.replace(day=1)
     by_currency: dict[str, list[DayRecord]] = {}
-    for one in _newest(find_day_records(connection, Kind.SAFEGUARDING, first, day)):
+    for one in _newest(find_day_records(connection, DayRecordKind.SAFEGUARDING, first, day)):
         by_currency.setdefault(one.currency, []).append(one)
     own = {
         currency: [
@@ -160,7 +160,7 @@ def _sum_up_month(connection: Connection, day: date) -> list[dict[str, Any]]:
                 for what in ("requirement", "resource")
                 for which, choose in (("highest", max), ("lowest", min))
             },
-            "days_with_shortfall": sum(one.verdict is Verdict.SHORTFALL for one in days),
+            "days_with_shortfall": sum(one.verdict is DayOutcome.SHORTFALL for one in days),
             "largest_shortfall": max(0, *(-one.difference_minor for one in days)),
             "largest_excess": max(0, *(one.difference_minor for one in days)),
             "own_money_paid_in": sum(amount for amount in own[currency] if amount > 0),

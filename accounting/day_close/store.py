@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from sqlalchemy import Connection, select, text
 
-from accounting.day_close.checks import Reconciled, Safeguarded, Verdict
+from accounting.day_close.checks import DayOutcome, Reconciled, Safeguarded
 from accounting.journal.debts import awaits_clawback_sql
 from accounting.reconciliation.store import carry_forward
 from accounting.reconciliation.suspense import is_unmatched_or_booked_sql
@@ -32,7 +32,7 @@ _KEY: Final = ("kind", "subject", "currency", "day", "number")
 _FOUND: Final = ("statements", "verdict", "difference_minor", "paused_payouts")
 
 
-class Kind(StrEnum):
+class DayRecordKind(StrEnum):
     """The type of a day record: an account's reconciliation, or a currency's safeguarding check."""
 
     RECONCILIATION = "reconciliation"
@@ -48,12 +48,12 @@ class DayRecord:
     statements.
     """
 
-    kind: Kind
+    kind: DayRecordKind
     subject: str
     currency: str
     day: date
     statements: int
-    verdict: Verdict
+    verdict: DayOutcome
     difference_minor: int
     content: dict[str, Any]
     carried: dict[str, Any] | None = None
@@ -87,7 +87,7 @@ def as_records(
     complete = {id(one): sum(statement.is_complete for statement in one.statements) for one in reconciled}
     records = [
         DayRecord(
-            kind=Kind.RECONCILIATION,
+            kind=DayRecordKind.RECONCILIATION,
             subject=f"{one.account.bank_id}/{one.account.key}",
             currency=one.account.currency,
             day=one.day,
@@ -102,7 +102,7 @@ def as_records(
     if safeguarded is not None:
         records.append(
             DayRecord(
-                kind=Kind.SAFEGUARDING,
+                kind=DayRecordKind.SAFEGUARDING,
                 subject="",
                 currency=safeguarded.currency,
                 day=safeguarded.day,
@@ -185,7 +185,7 @@ _DUE: Final = f"""
       AND closed > coalesce((
             SELECT max(statements) FROM day_records AS r
             WHERE (r.kind, r.subject, r.currency, r.day)
-                = ('{Kind.RECONCILIATION}', days.subject, days.currency, days.day)), -1)
+                = ('{DayRecordKind.RECONCILIATION}', days.subject, days.currency, days.day)), -1)
       AND NOT EXISTS (
             SELECT FROM bank_statements AS s
             WHERE (s.currency, s.last_day) = (days.currency, days.day)
@@ -196,7 +196,7 @@ _DUE: Final = f"""
             SELECT FROM bank_credits WHERE {is_unmatched_or_booked_sql("bank_credits")} AND {_UNCOMPARED})
       AND NOT EXISTS ({_AWAITS_CLAWBACK})
     UNION
-    SELECT currency, day FROM ({NEWEST_RECORDS}) AS newest WHERE :again AND verdict <> '{Verdict.OK}'
+    SELECT currency, day FROM ({NEWEST_RECORDS}) AS newest WHERE :again AND verdict <> '{DayOutcome.OK}'
     ORDER BY day, currency
 """
 
@@ -207,7 +207,7 @@ def find_newest_records(connection: Connection) -> list[DayRecord]:
 
 
 def find_day_records(
-    connection: Connection, kind: Kind, first: date | None = None, last: date | None = None
+    connection: Connection, kind: DayRecordKind, first: date | None = None, last: date | None = None
 ) -> list[DayRecord]:
     """Return the records from `first` to `last` inclusive, newest day and record first."""
     of = day_records.c
@@ -228,8 +228,8 @@ def find_recorded_days(connection: Connection, first: date | None, last: date | 
 
 def _as_record(row: Any) -> DayRecord:  # noqa: ANN401 - a row by the names of its columns
     return DayRecord(
-        kind=Kind(row["kind"]),
-        verdict=Verdict(row["verdict"]),
+        kind=DayRecordKind(row["kind"]),
+        verdict=DayOutcome(row["verdict"]),
         difference_minor=int(row["difference_minor"]),
         content=row["content"],
         recorded_at=row["recorded_at"],

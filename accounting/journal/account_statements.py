@@ -17,7 +17,7 @@ from sqlalchemy import Connection, text
 from accounting.journal.balances import IS_SELLERS_POSTING, lines_at_sql
 from accounting.journal.bank_entries import find_bank_entries
 from accounting.journal.booked_postings import POSTING_COLUMNS, BookedPosting
-from accounting.journal.causes import Cause, CauseReader
+from accounting.journal.causes import CauseReader, PostingCause
 from ledger.accounts import ASSET_KINDS, HOUSE, NO_SELLER, SELLER_KINDS, AccountKind
 from ledger.ids import SellerId, ShopId
 
@@ -110,7 +110,7 @@ def _add_up(
     key: AccountKey,
     opening_minor: int,
     changes: Sequence[tuple[int, BookedPosting]],
-    causes: Mapping[UUID, Cause],
+    causes: Mapping[UUID, PostingCause],
     lines: Mapping[UUID, str],
 ) -> AccountStatement:
     movements: list[Movement] = []

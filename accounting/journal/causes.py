@@ -29,7 +29,7 @@ UNDOING: Final = frozenset(
 _HASH_BITS: Final = 80
 
 
-class Cause(NamedTuple):
+class PostingCause(NamedTuple):
     """What a posting is for. A refund is named by its order and its transfer."""
 
     shop_id: str | None = None
@@ -47,7 +47,7 @@ class Cause(NamedTuple):
     end_to_end_id: str | None = None
 
 
-_NONE: Final = Cause()
+_NONE: Final = PostingCause()
 
 
 def _for_each_id(query: str) -> TextClause:
@@ -69,7 +69,7 @@ def _last_payment_of(credit: str) -> str:
     ))"""
 
 
-# --- causes that are the key of a row: each query returns fields of `Cause` ---------------------------------
+# --- causes that are the key of a row: each query returns fields of `PostingCause` --------------------------
 
 _BANK_ENTRY: Final = f"""
     SELECT id AS entry_id, named.* FROM (
@@ -117,7 +117,7 @@ _BY_KEY: Final[Mapping[CauseKind, str]] = {
 
 # --- derived causes: each query finds the rows with the prefix of `id`, and a function their causes ---------
 
-_Causes = Iterator[tuple[UUID, Cause]]
+_Causes = Iterator[tuple[UUID, PostingCause]]
 
 _REFUND_PARTS: Final = f"""
     SELECT refund_key, return_id, hold_id, shop_id, order_id, attempt, r.end_to_end_id,
@@ -132,7 +132,7 @@ _REFUND_PARTS: Final = f"""
 
 
 def _derive_refund_parts(row: Row[Any]) -> _Causes:
-    order = Cause(row.shop_id, row.order_id)
+    order = PostingCause(row.shop_id, row.order_id)
     if row.return_id:
         yield (
             refund_part_id(row.return_id, row.hold_id),
@@ -162,7 +162,7 @@ _SETTLEMENT_LINES: Final = f"""
 
 
 def _derive_line_bookings(row: Row[Any]) -> _Causes:
-    order = Cause(row.shop_id, row.order_id)
+    order = PostingCause(row.shop_id, row.order_id)
     for label in (f"{part}:{n}" for part in ("line", "fee") for n in range(row.bookings + 1)):
         yield derive_id(label, row.line_key), order
 
@@ -180,10 +180,10 @@ _REBOOKED_ENTRIES: Final = f"""
 
 
 def _derive_rebookings(row: Row[Any]) -> _Causes:
-    entry = Cause(entry_id=row.entry_id)
+    entry = PostingCause(entry_id=row.entry_id)
     for label in ("account_told", "account_proved"):
         yield derive_id(label, row.entry_id), entry
-    orders = [Cause(*order or ())._replace(entry_id=row.entry_id) for order in row.orders or ()]
+    orders = [PostingCause(*order or ())._replace(entry_id=row.entry_id) for order in row.orders or ()]
     for number, (earlier, later) in enumerate(pairwise(orders)):
         # The id that undoes one match is also the cause of the next, which may be another order's.
         yield _undoing(match_undone_id(row.entry_id, number)), earlier
@@ -200,7 +200,7 @@ _PAYOUTS: Final = (
 
 
 def _derive_difference(row: Row[Any]) -> _Causes:
-    yield difference_id(row.payout_id), Cause(row.shop_id, withdrawal_id=row.reference)
+    yield difference_id(row.payout_id), PostingCause(row.shop_id, withdrawal_id=row.reference)
 
 
 _DERIVED: Final = {
@@ -219,25 +219,25 @@ class CauseReader:
         self._connection = connection
         self._before = before
         # By id prefix, for the last batch: all lines of a settlement share one, and may span many batches.
-        self._derived: dict[CauseKind, dict[int, dict[UUID, Cause]]] = defaultdict(dict)
+        self._derived: dict[CauseKind, dict[int, dict[UUID, PostingCause]]] = defaultdict(dict)
 
-    def name(self, postings: Sequence[BookedPosting]) -> list[Cause]:
+    def name(self, postings: Sequence[BookedPosting]) -> list[PostingCause]:
         """Return each posting's cause for its owner's books: an empty one if that is not the same shop's."""
         causes = zip(self.find(postings), postings, strict=True)
         return [cause if cause.shop_id == posting.shop_id else _NONE for cause, posting in causes]
 
-    def find(self, postings: Sequence[BookedPosting]) -> list[Cause]:
+    def find(self, postings: Sequence[BookedPosting]) -> list[PostingCause]:
         """Return each posting's cause; an empty one if nothing more is known of it."""
         wanted: dict[CauseKind, set[UUID]] = defaultdict(set)
         for posting in postings:
             for kind in PURPOSE_OF[PostingKind(posting.kind)].causes:
                 wanted[kind].add(posting.cause_id)
-        by_key: dict[UUID, Cause] = {}
+        by_key: dict[UUID, PostingCause] = {}
         for kind, query in _BY_KEY.items():
             for row in self._read(query, wanted[kind] - by_key.keys()):
                 fields = row._asdict()
                 id_ = fields.pop("id")
-                by_key[id_] = Cause(**fields)
+                by_key[id_] = PostingCause(**fields)
         for kind in _DERIVED:
             self._derive(kind, {_prefix(id_) for id_ in wanted[kind] - by_key.keys()})
         return [by_key.get(one.cause_id) or self._find_derived(one) for one in postings]
@@ -254,7 +254,7 @@ class CauseReader:
         for row in self._read(query, [UUID(int=one << _HASH_BITS) for one in prefixes - earlier.keys()]):
             known[_prefix(row.id)].update(derive(row))
 
-    def _find_derived(self, posting: BookedPosting) -> Cause:
+    def _find_derived(self, posting: BookedPosting) -> PostingCause:
         id_ = posting.cause_id
         for kind in PURPOSE_OF[PostingKind(posting.kind)].causes:
             known = self._derived[kind].get(_prefix(id_), {})

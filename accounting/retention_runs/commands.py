@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Final
 
 from accounting.actions.command import PagedCommand
-from accounting.actions.context import Session
+from accounting.actions.context import CommandSession
 from accounting.actions.policy import Approval, Policy, Resource
 from accounting.actions.result import Result, Table
 from accounting.errors import CommandFailed
@@ -30,7 +30,7 @@ class RunRetention(PagedCommand):
 
     policy = Policy("retention run", Approval.OWNER, uses=Resource.DATABASE | Resource.VAULT)
 
-    def execute(self, session: Session) -> Result:
+    def execute(self, session: CommandSession) -> Result:
         settings = session.settings
         days = {
             Kind.EVENTS: settings.retain_events_days,
@@ -67,7 +67,7 @@ class RunRetention(PagedCommand):
         return _finish(session, folder, done, erased if any(personal) else {})
 
 
-def _begin(session: Session, *, erases: bool) -> datetime:
+def _begin(session: CommandSession, *, erases: bool) -> datetime:
     """Check that this login may run retention; return the time from which ages are counted."""
     with session.transaction() as context:
         if not may_archive(context.connection):
@@ -79,7 +79,7 @@ def _begin(session: Session, *, erases: bool) -> datetime:
         return context.work.certain_now
 
 
-def _finish(session: Session, folder: Path, done: RetentionResult, erased: dict[str, int]) -> Result:
+def _finish(session: CommandSession, folder: Path, done: RetentionResult, erased: dict[str, int]) -> Result:
     """Log what the run has done, bring the list of erasures up to date, and report."""
     counts = {
         kind.value: {

@@ -29,7 +29,7 @@ class Requirement:
         return sum(self.by.values())
 
 
-class Order(NamedTuple):
+class OrderBalances(NamedTuple):
     """An order's balances."""
 
     shop_id: str
@@ -67,7 +67,7 @@ class Unfunded:
         return Unfunded(*[getattr(self, name) + getattr(other, name) for name in self.__slots__])
 
 
-def allocate_missing(order: Order) -> Unfunded:
+def allocate_missing(order: OrderBalances) -> Unfunded:
     """
     Allocate an order's missing money to `received`, then to its clawbacks, `held` and `refundable`.
 
@@ -91,7 +91,7 @@ def allocate_missing(order: Order) -> Unfunded:
     )
 
 
-def _advanced(order: Order, lost_minor: int) -> int:
+def _advanced(order: OrderBalances, lost_minor: int) -> int:
     """Waiting payments cover the loss if they pay the whole order, less what its buyer is to get back."""
     if order.uncaptured_minor is not None and order.uncaptured_minor <= order.refundable_minor:
         return lost_minor
@@ -176,7 +176,7 @@ def _find_due(
         left.subtract(together)
 
 
-class Shop(NamedTuple):
+class ShopFacts(NamedTuple):
     """One shop's facts at the end of the day."""
 
     # By ledger account; credit balances are positive.
@@ -187,7 +187,7 @@ class Shop(NamedTuple):
     in_transit_minor: int
 
 
-def sum_requirement(shops: Iterable[Shop], suspense_minor: int) -> dict[str, int]:
+def sum_requirement(shops: Iterable[ShopFacts], suspense_minor: int) -> dict[str, int]:
     """
     Return the requirement's components; `clearing` only if it is not 0.
 
@@ -199,7 +199,7 @@ def sum_requirement(shops: Iterable[Shop], suspense_minor: int) -> dict[str, int
     return {name: total[name] for name in _COMPONENTS if total[name] or name != "clearing"}
 
 
-def _owed_in(shop: Shop) -> dict[str, int]:
+def _owed_in(shop: ShopFacts) -> dict[str, int]:
     balances, unfunded, clawed, in_transit_minor = shop
     clearing = balances["clearing"] - unfunded.advanced_minor
     # What is in transit offsets accounts that still show that money. The shop bears any further deficit.

@@ -22,20 +22,20 @@ from accounting.safeguarding.cutoff_store import (
     counted_sql,
     postings_near_sql,
 )
-from accounting.safeguarding.decisions import Order
+from accounting.safeguarding.decisions import OrderBalances
 from ledger.posting_causes import CauseKind
 
 _ORDERS_PER_FETCH: Final = 1_000
 
 
-def find_unfunded_orders(connection: Connection, cutoff: Cutoff) -> Iterator[Order]:
+def find_unfunded_orders(connection: Connection, cutoff: Cutoff) -> Iterator[OrderBalances]:
     """Yield them from a cursor, because an order that was charged back stays among them for ever."""
     # All rows are read, so a plan that only starts quickly is of no use.
     connection.execute(text("SET LOCAL cursor_tuple_fraction = 1"))
     options = {"yield_per": _ORDERS_PER_FETCH}
     with connection.execute(text(_ORDERS), cutoff, execution_options=options) as rows:
         for row in rows:
-            yield Order._make([int(one) if isinstance(one, Decimal) else one for one in row])
+            yield OrderBalances._make([int(one) if isinstance(one, Decimal) else one for one in row])
 
 
 def settlement_lines_sql(payment_id: str) -> str:
@@ -147,7 +147,7 @@ _BALANCES: Final = f"""
     GROUP BY shop_id, payment_id
 """
 
-# Step 4: what `clearing` has for those that are not simply paid. The columns are the fields of `Order`.
+# Step 4: what `clearing` has for those that are not simply paid. The columns are those of `OrderBalances`.
 _ORDERS: Final = f"""
     SELECT orders.*, in_clearing.* FROM ({_BALANCES}) AS orders CROSS JOIN LATERAL (
         SELECT coalesce(-sum(l.gross_minor) FILTER (WHERE l.settles_refund AND s.counted_at IS NULL), 0),

@@ -18,7 +18,7 @@ from accounting.safeguarding.clawback_store import find_later_clawbacks
 from accounting.safeguarding.cutoff_store import find_cutoff
 from accounting.safeguarding.decisions import (
     Requirement,
-    Shop,
+    ShopFacts,
     Unfunded,
     allocate_clawbacks,
     allocate_missing,
@@ -62,7 +62,7 @@ def read_requirement(connection: Connection, currency: str, day: date) -> Requir
     clawed = allocate_clawbacks(clawbacks, to_claw_back)
 
     shops = (
-        Shop(accounts, unfunded[shop_id], clawed[shop_id], in_transit[shop_id])
+        ShopFacts(accounts, unfunded[shop_id], clawed[shop_id], in_transit[shop_id])
         for shop_id, accounts in balances.by_shop.items()
     )
     return Requirement(sum_requirement(shops, read_suspense(connection, cutoff)), balances.unnamed_minor)

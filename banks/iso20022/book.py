@@ -17,7 +17,7 @@ from banks.iso20022.formats.pain001 import Payee, is_writable, read_payment_file
 from banks.iso20022.ibans import is_iban
 from banks.iso20022.payments import store
 from banks.iso20022.payments.cancelling import recall_cancellation
-from banks.iso20022.payments.schemes import Refusal, Route, choose_route, make_payee
+from banks.iso20022.payments.schemes import Route, UnwritableTransfer, choose_route, make_payee
 from banks.iso20022.payments.store import PayeeCheck
 from banks.iso20022.payments.writing import compare_payee, debtor_account, route_columns
 from banks.iso20022.profile import Profile
@@ -141,7 +141,11 @@ class JournalBook:
         if isinstance(request.destination, BankAccountDestination):
             # Also if the profile cannot pay such an account.
             payee = Payee("", request.destination.account_number)
-        if isinstance(payee, Refusal) and check is not PayeeCheck.SAME and self._is_in_doubt(connection):
+        if (
+            isinstance(payee, UnwritableTransfer)
+            and check is not PayeeCheck.SAME
+            and self._is_in_doubt(connection)
+        ):
             # The statement that names the payer may be waiting.
             raise in_doubt(request.end_to_end_id)
         # A journal that was restored may lack the payer of a refund that has long been paid.
@@ -164,17 +168,17 @@ class JournalBook:
         if named is None and isinstance(destination, ReturnOfCredit):
             named = destination.account
         account = self._profile.account(named, request.currency)
-        route: Route | Refusal
+        route: Route | UnwritableTransfer
         if account is None and not (named and self._profile.any_account):
-            route = Refusal(UNKNOWN_ACCOUNT if named else WRONG_CURRENCY)
+            route = UnwritableTransfer(UNKNOWN_ACCOUNT if named else WRONG_CURRENCY)
         elif account is not None and account.currency != request.currency:
-            route = Refusal(WRONG_CURRENCY)
-        elif isinstance(payee := self._payee(connection, request), Refusal):
+            route = UnwritableTransfer(WRONG_CURRENCY)
+        elif isinstance(payee := self._payee(connection, request), UnwritableTransfer):
             route = payee
         else:
             debtor = debtor_account(self._profile, named or "", request.currency)
             route = choose_route(payee, request.amount, debtor, self._profile.payments)
-        refused = route.reason if isinstance(route, Refusal) else None
+        refused = route.reason if isinstance(route, UnwritableTransfer) else None
         # A journal that was restored may lack the payer of a refund that has long been paid.
         if refused and self._recall(connection) and store.find_transfer(connection, request.end_to_end_id):
             return
@@ -198,7 +202,7 @@ class JournalBook:
         if refused:
             log.warning("transfer_not_possible", end_to_end_id=request.end_to_end_id, reason=refused)
 
-    def _payee(self, connection: Connection, request: TransferRequest) -> Payee | Refusal:
+    def _payee(self, connection: Connection, request: TransferRequest) -> Payee | UnwritableTransfer:
         match request.destination:
             case IbanDestination() | BankAccountDestination():
                 return make_payee(request.destination, request.creditor_address, self._profile.payments)
@@ -208,15 +212,15 @@ class JournalBook:
                     payer = store.find_payer(connection, line)
                 return self._payer(payer, line or "")
 
-    def _payer(self, sealed: bytes | None, statement_line: str) -> Payee | Refusal:
+    def _payer(self, sealed: bytes | None, statement_line: str) -> Payee | UnwritableTransfer:
         """Decrypt the account that paid a credit, for a refund; only if the bank named a payable one."""
         if sealed is None:
-            return Refusal(NO_PAYER_ACCOUNT)
+            return UnwritableTransfer(NO_PAYER_ACCOUNT)
         try:
             opened = self._vault.decrypt(sealed, reading_store.payer_context(statement_line))
         except DecryptionFailed:
             log.exception("payer_not_readable", statement_line=statement_line)
-            return Refusal(NO_PAYER_ACCOUNT)
+            return UnwritableTransfer(NO_PAYER_ACCOUNT)
         name, account, bank_code, *address = json.loads(opened)
         # A statement may lack the payer's name, and nobody can supply it later.
         if not is_writable(name or "", self._profile.payments):
@@ -226,7 +230,7 @@ class JournalBook:
             return Payee(name, account, address=known_address)
         # Without a bank code, the number would address a different account at our own bank.
         if not self._profile.payments.plain_accounts or not bank_code:
-            return Refusal(NO_PAYER_ACCOUNT)
+            return UnwritableTransfer(NO_PAYER_ACCOUNT)
         return Payee(name, account, bank_code, address=known_address)
 
     def _text(self, destination: object) -> str:

@@ -30,7 +30,7 @@ log = structlog.get_logger(__name__)
 
 
 @dataclass
-class Progress:
+class RetentionProgress:
     """What earlier passes have found, so that the next reads only what has become old or was spared."""
 
     epoch: object
@@ -51,7 +51,7 @@ class RetentionPass:
         profile: Profile,
         kept: KeptFiles,
         now: datetime,
-        progress: Progress | None = None,
+        progress: RetentionProgress | None = None,
     ) -> None:
         self._engine = engine
         self._profile = profile
@@ -61,7 +61,9 @@ class RetentionPass:
             self._now = min(now, read_now(connection))
             self._pages = range(0, store.find_last_line(connection), store.LINES_AT_ONCE)
             epoch = find_epoch(connection)
-        self.progress: Progress = progress if progress and progress.epoch == epoch else Progress(epoch)
+        self.progress: RetentionProgress = (
+            progress if progress and progress.epoch == epoch else RetentionProgress(epoch)
+        )
         self._erased = Counter[str]()
 
     def steps(self) -> Iterator[None]:

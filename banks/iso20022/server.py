@@ -29,7 +29,7 @@ from banks.iso20022.payments.completeness import Completeness
 from banks.iso20022.payments.routing_store import record_reach
 from banks.iso20022.payments.writing import PaymentWriter
 from banks.iso20022.profile import BadProfile, Profile, read_profile
-from banks.iso20022.retention import Progress, RetentionPass
+from banks.iso20022.retention import RetentionPass, RetentionProgress
 from banks.iso20022.statements import statuses
 from banks.iso20022.statements.feed import JournalFeed
 from banks.iso20022.statements.reading import FileReader
@@ -183,7 +183,7 @@ def _reading(reader: FileReader, feed: JournalFeed, completeness: Completeness) 
 def _retaining(engine: Engine, profile: Profile, kept: KeptFiles) -> Loop:
     """Return the loop that applies retention at the start and then daily; a failed pass is soon repeated."""
     due_at = 0.0
-    progress: Progress | None = None
+    progress: RetentionProgress | None = None
 
     def run(stopping: threading.Event) -> None:
         def apply() -> None:

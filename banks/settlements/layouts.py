@@ -24,7 +24,7 @@ class BadRow(ValueError):
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class ReportRow:
     """
     One row; minor units, signed from the shop's side.
 
@@ -55,7 +55,7 @@ class Layout:
     amounts: tuple[str, ...]
     # Columns of the provider's other exports, which are recognised only to say which one to choose.
     foreign: tuple[str, ...]
-    read: Callable[[Row, AmountOf], Entry]
+    read: Callable[[Row, AmountOf], ReportRow]
     # The column with the provider's name in Holdfast. Without one, the file's name begins with that name.
     provider: str | None = None
     # The column of the merchant account, if each account numbers its own settlements.
@@ -102,7 +102,7 @@ def _gross_fee_net(row: Row, amount_of: AmountOf) -> tuple[int, int, int]:
     return gross, fee, net
 
 
-def _read_stripe(row: Row, amount_of: AmountOf) -> Entry:
+def _read_stripe(row: Row, amount_of: AmountOf) -> ReportRow:
     gross, fee, net = _gross_fee_net(row, amount_of)
     category = normalize(row["reporting_category"])
     if not category:
@@ -113,7 +113,7 @@ def _read_stripe(row: Row, amount_of: AmountOf) -> Entry:
     kind = _kind_to_book(_STRIPE_KINDS.get(category, LineKind.OTHER), gross, is_converted=is_converted)
     line_id = read_id(row, "balance_transaction_id")
     reference = read_id(row, "payment_intent_id")
-    return Entry(
+    return ReportRow(
         line_id=line_id, kind=None if is_payout else kind, reference=reference, gross=gross, fee=fee, net=net
     )
 
@@ -140,7 +140,7 @@ def _adyen_gross(amount_of: AmountOf, kind: LineKind, net: int, *, is_converted:
     return gross
 
 
-def _read_adyen(row: Row, amount_of: AmountOf) -> Entry:
+def _read_adyen(row: Row, amount_of: AmountOf) -> ReportRow:
     type_ = normalize(row["Type"]).replace("_", "")
     if not type_:
         raise BadRow("Type: it is empty")
@@ -159,10 +159,12 @@ def _read_adyen(row: Row, amount_of: AmountOf) -> Entry:
             line_id = f"{type_}:{psp_reference}:{modification}"
     reference = psp_reference or (read_id(row, "Merchant Reference") if kind in SIGN_OF_KIND else "")
     booked_as = None if type_ == "merchantpayout" else _kind_to_book(kind, gross, is_converted=is_converted)
-    return Entry(line_id=line_id, kind=booked_as, reference=reference, gross=gross, fee=gross - net, net=net)
+    return ReportRow(
+        line_id=line_id, kind=booked_as, reference=reference, gross=gross, fee=gross - net, net=net
+    )
 
 
-def _read_generic(row: Row, amount_of: AmountOf) -> Entry:
+def _read_generic(row: Row, amount_of: AmountOf) -> ReportRow:
     try:
         kind = LineKind(normalize(row["kind"]))
     except ValueError:
@@ -172,7 +174,7 @@ def _read_generic(row: Row, amount_of: AmountOf) -> Entry:
         raise BadRow(f"gross: it must be {'positive' if SIGN_OF_KIND[kind] > 0 else 'negative'} for a {kind}")
     if not row["line_id"]:
         raise BadRow("line_id: it is empty")
-    return Entry(
+    return ReportRow(
         line_id=read_id(row, "line_id"),
         kind=kind,
         reference=read_id(row, "reference"),

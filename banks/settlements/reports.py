@@ -22,7 +22,7 @@ from banks.settlements.csv_files import (
     parse_amount,
     read_rows,
 )
-from banks.settlements.layouts import LAYOUTS, BadRow, Entry, Layout, read_id
+from banks.settlements.layouts import LAYOUTS, BadRow, Layout, ReportRow, read_id
 from schemas.currencies import CURRENCY_DIGITS
 from schemas.fields import EXTERNAL_ID_PATTERN, MAX_AMOUNT_MINOR, OWNER_ID_PATTERN
 from schemas.provider_settled import MAX_LINES_PER_PART, MAX_SETTLEMENT_LINES, ReportFormat
@@ -64,7 +64,7 @@ class Settlement:
     format: ReportFormat
     settlement_id: str
     currency: str
-    lines: tuple[Entry, ...]
+    lines: tuple[ReportRow, ...]
 
     @property
     def net_minor(self) -> int:
@@ -76,8 +76,8 @@ class _Collected:
     """The report rows read so far for one settlement; `payout_minor` is None without a payout row."""
 
     currency: str
-    lines: dict[str, Entry] = field(default_factory=dict)
-    without_id: Counter[Entry] = field(default_factory=Counter)
+    lines: dict[str, ReportRow] = field(default_factory=dict)
+    without_id: Counter[ReportRow] = field(default_factory=Counter)
     payout_minor: int | None = None
 
 
@@ -163,7 +163,7 @@ def _read_settlement_id(row: Row, layout: Layout) -> str:
     return settlement_id
 
 
-def _read_entry(report: Report, row: Row, currency: str, mark: str | None) -> Entry:
+def _read_entry(report: Report, row: Row, currency: str, mark: str | None) -> ReportRow:
     if currency not in CURRENCY_DIGITS:
         raise BadRow(f"{report.layout.currency}: {currency[:10]!r} is not an ISO 4217 code")
     if mark is None and report.header.delimiter == "," and CURRENCY_DIGITS[currency] == len("000"):
@@ -182,7 +182,7 @@ def _read_entry(report: Report, row: Row, currency: str, mark: str | None) -> En
     return entry
 
 
-def _add(collected: _Collected, settlement_id: str, currency: str, entry: Entry) -> None:
+def _add(collected: _Collected, settlement_id: str, currency: str, entry: ReportRow) -> None:
     if currency != collected.currency:
         raise BadRow(f"settlement {settlement_id} mixes {collected.currency} and {currency}")
     if entry.kind is None:
@@ -252,7 +252,7 @@ def as_events(settlement: Settlement) -> Iterator[tuple[str, dict[str, object]]]
         yield f"settled-{name}-{number}", {**totals, "lines": lines[start : start + MAX_LINES_PER_PART]}
 
 
-def _as_data(line: Entry) -> dict[str, object]:
+def _as_data(line: ReportRow) -> dict[str, object]:
     reference = {"reference": line.reference} if line.reference else {}
     amounts = {"gross": line.gross, "fee": line.fee, "net": line.net}
     return {"line_id": line.line_id, "kind": str(line.kind), **reference, **amounts}

@@ -19,7 +19,7 @@ from typing import Any
 from banks.interface import Submitted
 from banks.publishing import BankEvent
 from banks.simulated import statements
-from banks.simulated.buyers_account import BuyersAccount, LineKind
+from banks.simulated.buyers_account import BookedSide, BuyersAccount
 from banks.simulated.journal import Entry, Journal
 from banks.simulated.statements import event_of
 from banks.simulated.transfers import Transfer, TransferState
@@ -207,7 +207,7 @@ class Book:
             RequestRefused: 422; the key belongs to a request with different content.
         """
         with self._changed:
-            return self._book_lines(LineKind.CREDITED, requests, key)
+            return self._book_lines(BookedSide.CREDITED, requests, key)
 
     def debit(self, requests: Sequence[DebitRequest], key: str | None = None) -> list[str]:
         """Reverse credits and return one statement line for each.
@@ -218,7 +218,7 @@ class Book:
         with self._changed:
             if not self._account.has_booked(key):
                 self._account.refuse_overdraft(requests)
-            return self._book_lines(LineKind.DEBITED, requests, key)
+            return self._book_lines(BookedSide.DEBITED, requests, key)
 
     def settle(self, request: SettlementRequest) -> list[str]:
         """Publish a provider's report and book its net amount, both or neither; return the statement line."""
@@ -265,7 +265,7 @@ class Book:
             return len(self._account.unpublished)
 
     def _book_lines(
-        self, kind: LineKind, requests: Sequence[CreditRequest | DebitRequest], key: str | None
+        self, kind: BookedSide, requests: Sequence[CreditRequest | DebitRequest], key: str | None
     ) -> list[str]:
         statement_lines, entries = self._account.draft(self._journal_id, kind, requests, key)
         if entries:
@@ -313,8 +313,8 @@ class Book:
             case "transfer_settled" | "transfer_returned":
                 self._apply_movement(entry)
             case (
-                LineKind.CREDITED
-                | LineKind.DEBITED
+                BookedSide.CREDITED
+                | BookedSide.DEBITED
                 | "statement_published"
                 | "statement_repeated"
                 | statements.CLOSED

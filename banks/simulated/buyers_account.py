@@ -17,7 +17,7 @@ from banks.wire import RequestRefused, invalid
 from schemas.bank_line import DebitKind
 
 
-class LineKind(StrEnum):
+class BookedSide(StrEnum):
     """The two kinds of line on the statement of the account that buyers pay into."""
 
     CREDITED = "credited"
@@ -73,7 +73,7 @@ class BuyersAccount:
     def draft(
         self,
         journal_id: str,
-        kind: LineKind,
+        kind: BookedSide,
         requests: Sequence[CreditRequest | DebitRequest],
         key: str | None,
     ) -> tuple[list[str], list[Entry]]:
@@ -132,10 +132,10 @@ class BuyersAccount:
         }
         line: CreditRequest | DebitRequest
         if report.net > 0:
-            kind = LineKind.CREDITED
+            kind = BookedSide.CREDITED
             line = CreditRequest.model_validate(fields)
         else:
-            kind = LineKind.DEBITED
+            kind = BookedSide.DEBITED
             line = DebitRequest.model_validate(fields | {"kind": DebitKind.OTHER})
         statement_lines, entries = self.draft(journal_id, kind, [line], reported["event_id"])
         return statement_lines, [reported, *entries]
@@ -160,7 +160,7 @@ class BuyersAccount:
     def apply(self, entry: Entry) -> None:
         """Apply a journal entry to this account."""
         match entry["kind"]:
-            case LineKind.CREDITED | LineKind.DEBITED:
+            case BookedSide.CREDITED | BookedSide.DEBITED:
                 self._apply_line(entry)
             case "statement_published":
                 for name in entry["statement_lines"]:
@@ -192,7 +192,7 @@ class BuyersAccount:
         self.unpublished[entry["statement_line"]] = entry
         taken = self._statement.get(entry.get("takes_back", ""), entry)
         account = (taken["bank_reference"], entry["currency"])
-        if entry["kind"] == LineKind.CREDITED:
+        if entry["kind"] == BookedSide.CREDITED:
             self._standing[account] += entry["amount"]
             self.credited[entry["currency"]] += entry["amount"]
         else:
@@ -201,7 +201,7 @@ class BuyersAccount:
             self.debited[entry["currency"]] += entry["amount"]
 
 
-def _line_entry(kind: LineKind, statement_line: str, request: CreditRequest | DebitRequest) -> Entry:
+def _line_entry(kind: BookedSide, statement_line: str, request: CreditRequest | DebitRequest) -> Entry:
     """Build a line's journal entry; the request's `kind` becomes `line_kind`, as the entry has its own."""
     told = request.model_dump(mode="json", exclude_none=True)
     line_kind = told.pop("kind", None)

@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, Any, Final
 from sqlalchemy import Connection, Engine
 
 from accounting.actions.command import BaseCommand, Facts, Rule
-from accounting.actions.context import Session
+from accounting.actions.context import CommandSession
 from accounting.actions.disclosure import Disclosure, ReplyKey
-from accounting.actions.fields import Source
+from accounting.actions.fields import ValidationContext
 from accounting.actions.policy import Approval, Resource
 from accounting.actions.result import Result
 from accounting.errors import FAILED, BadUsage, CommandFailed
@@ -148,7 +148,7 @@ class Operator:
             approver = None
         name = name or os.environ.get("USER") or getpass.getuser()
         require_distinct(name, approver)
-        session = Session(
+        session = CommandSession(
             engine=self._engine,
             settings=self.settings,
             policy=policy,
@@ -236,7 +236,7 @@ class Operator:
         kind = all_commands().get(found["command"])
         if found["state"] != ProposalState.PROPOSED or kind is None or kind.facts is BaseCommand.facts:
             return Preview(found)
-        command = kind.decode(found["content"], why=found["why"], source=Source(is_stored=True))
+        command = kind.decode(found["content"], why=found["why"], source=ValidationContext(is_stored=True))
         return Preview(found, self.facts(command))
 
     def review(self, number: int) -> Preview:

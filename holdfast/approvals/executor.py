@@ -17,8 +17,8 @@ from sqlalchemy import Connection, Engine
 from sqlalchemy.exc import SQLAlchemyError
 
 from accounting.actions.command import BaseCommand, Content, PagedCommand, Rule
-from accounting.actions.context import Request, Session
-from accounting.actions.fields import Source
+from accounting.actions.context import CommandSession, ExecutedProposal
+from accounting.actions.fields import ValidationContext
 from accounting.actions.policy import Actor, Approval, Policy, Role, SecondCall
 from accounting.actions.result import Result
 from accounting.actions.store import Action
@@ -92,7 +92,7 @@ class Executor:
             has_role = bool(roles & set(policy.area.value))
             if not has_role and Role.SUPPORT not in roles:
                 raise _lacks_role(policy, proposal.proposer)
-            source = Source(self._files_of(proposal), is_stored=True)
+            source = ValidationContext(self._files_of(proposal), is_stored=True)
             command = kind.decode(proposal.content, why=proposal.why, source=source)
             if proposal.approver is None:
                 may_act_alone = has_role or policy.approval is Approval.TWO_CALLS
@@ -170,7 +170,7 @@ class Executor:
         request: Proposal,
         command: BaseCommand,
         call: SecondCall,
-        session: Session,
+        session: CommandSession,
         *,
         rule: Rule | None,
     ) -> None:
@@ -191,7 +191,7 @@ class Executor:
             store.write_decision(connection, first, ProposalState.APPROVED, by=actor, why=request.why)
             request = replace(first, state=ProposalState.APPROVED, as_json=request.as_json)
         maker = None if first is None else first.proposed_by
-        executed = Request(request.proposal_id, actor.login, request.proposed_at, maker)
+        executed = ExecutedProposal(request.proposal_id, actor.login, request.proposed_at, maker)
         result = command.run(replace(session, request=executed), within=connection, rule=rule)
         proposes = bool(session.actions) and session.actions[0].action == call.maker_action
         if proposes and request.state != ProposalState.GIVEN:
@@ -264,9 +264,11 @@ class Executor:
 
     def _session(
         self, proposal: Proposal, command: BaseCommand, actor: Actor, approver: str | None
-    ) -> Session:
-        request = Request(proposal.proposal_id, actor.login, proposal.proposed_at, effect=proposal.effect)
-        return Session(
+    ) -> CommandSession:
+        request = ExecutedProposal(
+            proposal.proposal_id, actor.login, proposal.proposed_at, effect=proposal.effect
+        )
+        return CommandSession(
             engine=self._engine,
             settings=self._settings,
             policy=command.policy,

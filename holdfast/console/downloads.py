@@ -32,7 +32,7 @@ _BYTE_ORDER_MARK: Final = "\ufeff"
 
 
 @dataclass(frozen=True, slots=True)
-class Period:
+class DayRange:
     """Whole days in UTC, both included; None leaves that end open."""
 
     first: date | None
@@ -51,12 +51,12 @@ class Period:
         return "-".join(f"{word}-{day}" for word, day in (("from", self.first), ("to", self.last)) if day)
 
 
-def read_period(visit: Visit) -> Period:
+def read_period(visit: Visit) -> DayRange:
     """Return the period in the parameters `from` and `to`; raise `PageError` if it is not valid."""
     first, last = (visit.day(name) if visit.query.get(name) else None for name in ("from", "to"))
     if first and last and last < first:
         raise PageError("The period ends before it begins. Go back and swap the dates.")
-    return Period(first, last)
+    return DayRange(first, last)
 
 
 def read_shop(visit: Visit) -> ShopId | None:

@@ -104,7 +104,7 @@ _BANK_HOSTS: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class InstallRequest:
     """
     What to install, and where.
 
@@ -168,7 +168,7 @@ def locked(folder: Path) -> Iterator[None]:
 class Installation:
     """One run of `holdfast init`."""
 
-    def __init__(self, request: Request) -> None:
+    def __init__(self, request: InstallRequest) -> None:
         """
         Read the folder and the servers, and generate the missing secrets in memory.
 

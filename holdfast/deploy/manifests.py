@@ -18,7 +18,7 @@ from holdfast.deploy.processes import (
     JOB_DEADLINE_HOURS,
     JOBS,
     SET_UP,
-    Job,
+    DailyJob,
     memory_limit_mib,
     optional_secrets_of,
     secret_key,
@@ -33,7 +33,7 @@ DEFAULT_IMAGE: Final = f"holdfast:{version('holdfast')}"
 _IMAGE: Final = re.compile(r"[a-z0-9][A-Za-z0-9._/:@-]*[A-Za-z0-9]")
 _TEMPLATE: Final = ".j2"
 # In a template's name, these stand for each process and each job in turn.
-_EACH: Final[Mapping[str, Collection[Process | Job]]] = {"PROCESS": PROCESSES.values(), "JOB": JOBS}
+_EACH: Final[Mapping[str, Collection[Process | DailyJob]]] = {"PROCESS": PROCESSES.values(), "JOB": JOBS}
 # The image is built in a checkout, and a name with an underscore holds macros.
 _NOT_WRITTEN: Final = ("Dockerfile", "_", ".")
 _UNNAMED: Final = Identity()

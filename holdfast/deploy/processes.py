@@ -31,7 +31,7 @@ JOB_DEADLINE_HOURS: Final = 5
 
 
 @dataclass(frozen=True, slots=True)
-class Job:
+class DailyJob:
     """A `holdfast` command that runs each day, at `minute` past each of `hours`."""
 
     name: str
@@ -53,7 +53,7 @@ class Job:
 # Times are local. Somewhere, a clock change skips each of the hours from 23:00 to 04:00.
 JOBS: Final = (
     # Its duration grows with the ledger, so it may overrun two further nights.
-    Job(
+    DailyJob(
         name="audit",
         purpose="checks the whole ledger",
         arguments=("audit", "--full"),
@@ -62,7 +62,7 @@ JOBS: Final = (
         minute=30,
         deadline_hours=71,
     ),
-    Job(
+    DailyJob(
         name="reconcile",
         purpose="compares the ledger with the bank",
         arguments=("reconcile",),
@@ -71,7 +71,7 @@ JOBS: Final = (
         minute=30,
     ),
     # It writes the last recorded day, so one run a day would skip a day whose statement came late.
-    Job(
+    DailyJob(
         name="evidence",
         purpose="writes signed safeguarding evidence",
         arguments=("safeguarding", "--evidence"),

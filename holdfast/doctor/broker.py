@@ -19,7 +19,7 @@ from infra.rabbitmq.management import ManagementUnavailable
 from infra.rabbitmq.pika_internals import server_properties
 from infra.rabbitmq.queue_depth import Missing, NotAllowed, Seen, look_at_queues
 from infra.rabbitmq.topology import PAYMENT_BANK, PAYMENT_MATCH, WORK_QUEUES, Drift, Finding
-from infra.rabbitmq.verification import Verdict, verify_broker
+from infra.rabbitmq.verification import TopologyReport, verify_broker
 from infra.settings import Settings
 from ledger.ids import ShopId
 from workers.shops.store import find_shop_ids
@@ -109,7 +109,7 @@ def _read_database(read: Callable[[Connection], _T]) -> _T | None:
         return None
 
 
-def _topology(verdict: Verdict) -> Diagnosis:
+def _topology(verdict: TopologyReport) -> Diagnosis:
     if not verdict.ok:
         detail = "; ".join(_reported(verdict.findings))
         # Missing objects can be declared; only an operator may delete differing or foreign ones.

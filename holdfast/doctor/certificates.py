@@ -18,7 +18,7 @@ from cryptography import x509
 from accounting.actions.policy import Resource
 from accounting.errors import one_line
 from holdfast.doctor.diagnosis import Diagnosis, settings_of
-from holdfast.doctor.running import Check, run_checks
+from holdfast.doctor.running import DoctorCheck, run_checks
 from infra.database_hosts import conninfo_of, hosts_of
 from infra.tls import split_ca_file, verifying_context
 
@@ -62,7 +62,7 @@ def check_certificates() -> Iterator[Diagnosis]:
     if (settings := settings_of(Resource.BROKER)) is not None:
         servers += _server_of("the broker", str(settings.broker_url))
         servers += _server_of("the management API", str(settings.broker_management_url or ""))
-    checks = [Check(_NAME, partial(_check_server, server)) for server in servers]
+    checks = [DoctorCheck(_NAME, partial(_check_server, server)) for server in servers]
     found += run_checks(checks, seconds=_ALL_SERVERS_SECONDS)
     yield from found
     if servers and not found:

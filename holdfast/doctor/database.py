@@ -17,7 +17,7 @@ from holdfast.doctor.operators import check_operators
 from holdfast.doctor.passkeys import check_passkeys
 from holdfast.doctor.reconciler import check_reconciler
 from holdfast.doctor.replay import check_replay
-from holdfast.doctor.running import Check, run_checks
+from holdfast.doctor.running import DoctorCheck, run_checks
 from holdfast.doctor.server import check_collation, check_server
 from holdfast.doctor.versions import check_versions
 from holdfast.failures import database_place, diagnose_database_error
@@ -83,7 +83,7 @@ def check_database() -> Iterator[Diagnosis]:
             detail, _, remedy = problem.rpartition(": ")
             yield Diagnosis("schema", False, detail, remedy)
             return
-        checks = [Check(name, partial(_with, engine, settings, name, check)) for name, check in _CHECKS]
+        checks = [DoctorCheck(name, partial(_with, engine, settings, name, check)) for name, check in _CHECKS]
         yield from run_checks(checks, seconds=_CHECKS_SECONDS)
 
 

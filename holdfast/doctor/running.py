@@ -15,7 +15,7 @@ _IF_SLOW = "check the load of this machine and of the server's, and the network 
 
 
 @dataclass(frozen=True, slots=True)
-class Check:
+class DoctorCheck:
     """A check, with the name under which its failure is reported and the remedy if it hangs."""
 
     name: str
@@ -27,7 +27,7 @@ class Check:
 
 @dataclass(slots=True)
 class _Running:
-    check: Check
+    check: DoctorCheck
     found: list[Diagnosis] = field(default_factory=list)
     ended: threading.Event = field(default_factory=threading.Event)
     server_answers: bool = False
@@ -66,7 +66,9 @@ class _Running:
         return found
 
 
-def run_checks(checks: Sequence[Check], *, seconds: float, seconds_if_slow: float = 0.0) -> list[Diagnosis]:
+def run_checks(
+    checks: Sequence[DoctorCheck], *, seconds: float, seconds_if_slow: float = 0.0
+) -> list[Diagnosis]:
     """
     Run the checks concurrently for at most `seconds`; return their results in the given order.
 
@@ -80,7 +82,7 @@ def run_checks(checks: Sequence[Check], *, seconds: float, seconds_if_slow: floa
     probe_seconds = seconds / 3
     late = _wait(running, began + seconds - probe_seconds)
     while late:
-        probes = {probe: _Running(Check("probe", probe)).start() for probe in _probes_of(late)}
+        probes = {probe: _Running(DoctorCheck("probe", probe)).start() for probe in _probes_of(late)}
         late = _wait(late, began + waited_seconds)
         for one in late:
             answer = probes[one.check.probe] if one.check.probe else None

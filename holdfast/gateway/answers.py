@@ -71,7 +71,7 @@ def sent_of(event: InboundEvent) -> Sent:
 
 
 @dataclass(frozen=True, slots=True)
-class Progress:
+class EventProgress:
     """
     How far an event has come.
 
@@ -92,7 +92,7 @@ class _Answered(Struct):
 _ANSWERED: Final = Decoder(_Answered)
 
 
-def find_progress(connection: Connection, sent: Sequence[Sent]) -> list[Progress]:
+def find_progress(connection: Connection, sent: Sequence[Sent]) -> list[EventProgress]:
     """Return each event's progress. A withdrawal with several answers always gets its first."""
     seen = find_arrived(connection, {one.key: one.type for one in sent})
     resealed = _find_resealed(connection, sent, seen)
@@ -110,12 +110,12 @@ def find_progress(connection: Connection, sent: Sequence[Sent]) -> list[Progress
         answers = [answer for answer in answers if answer.shop_id == one.shop_id]
         if one.sealed_id is not None and one.sealed_id in resealed:
             state = resealed[one.sealed_id]
-            found.append(Progress(state is not None, answers, state is AttemptState.ACCEPTED))
+            found.append(EventProgress(state is not None, answers, state is AttemptState.ACCEPTED))
         else:
             is_repeat = bool(answers) and all(
                 _ANSWERED.decode(a.data).event_id != one.key[1] for a in answers
             )
-            found.append(Progress(bool(answers) or _is_same(one, seen.get(one.key)), answers, is_repeat))
+            found.append(EventProgress(bool(answers) or _is_same(one, seen.get(one.key)), answers, is_repeat))
     return found
 
 
@@ -177,7 +177,7 @@ class FirstPause:
 @dataclass(eq=False, slots=True)
 class _Waiter:
     sent: Sequence[Sent]
-    progress: list[Progress]
+    progress: list[EventProgress]
     answered: asyncio.Event = field(default_factory=asyncio.Event)
     since: float = field(default_factory=time.monotonic)
     due_at: float = math.inf
@@ -198,11 +198,13 @@ class Answers:
         self._first_pauses: dict[str, FirstPause] = defaultdict(FirstPause)
         self._polling: asyncio.Task[None] | None = None
 
-    async def find(self, sent: Sequence[Sent]) -> list[Progress]:
+    async def find(self, sent: Sequence[Sent]) -> list[EventProgress]:
         """Return the events' progress; raises `SQLAlchemyError` if the database is unavailable."""
         return await self._reader.submit(sent)
 
-    async def wait(self, sent: Sequence[Sent], known: Sequence[Progress], seconds: float) -> list[Progress]:
+    async def wait(
+        self, sent: Sequence[Sent], known: Sequence[EventProgress], seconds: float
+    ) -> list[EventProgress]:
         """Return the events' progress once all are answered, or after `seconds`, also during an outage."""
         waiter = _Waiter(sent, list(known))
         if not waiter.open:
@@ -247,7 +249,7 @@ class Answers:
             if not waiter.open:
                 waiter.answered.set()
 
-    def _read(self, requests: Sequence[Sequence[Sent]]) -> list[list[Progress]]:
+    def _read(self, requests: Sequence[Sequence[Sent]]) -> list[list[EventProgress]]:
         sent = [one for request in requests for one in request]
         found = iter(poll(self._lookups, lambda connection: find_progress(connection, sent)))
         return [[next(found) for _ in request] for request in requests]

@@ -17,7 +17,7 @@ from starlette.responses import Response
 
 from holdfast.gateway import feed, links, messages, profile_store
 from holdfast.gateway.access import Access, read_bearer_key
-from holdfast.gateway.answers import Progress, Sent
+from holdfast.gateway.answers import EventProgress, Sent
 from holdfast.gateway.batching import Batcher
 from holdfast.gateway.limits import InProgress, RateLimit, SignedBodies
 from holdfast.gateway.messages import Submission
@@ -64,7 +64,7 @@ _QUERY_THREADS: Final = 2
 
 Read = TypeVar("Read")
 # A message's events, and how far each had come before it was published.
-_Submitted = tuple[Sequence[Sent], Sequence[Progress]]
+_Submitted = tuple[Sequence[Sent], Sequence[EventProgress]]
 
 
 class Gateway:

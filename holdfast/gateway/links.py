@@ -15,7 +15,7 @@ from http import HTTPStatus
 from pydantic import HttpUrl
 from starlette.responses import Response
 
-from holdfast.gateway.answers import Progress, Sent
+from holdfast.gateway.answers import EventProgress, Sent
 from holdfast.gateway.problems import Problem, invalid
 from holdfast.gateway.responses import json_response, replay_headers, respond
 from holdfast.gateway.routes import IDEMPOTENCY_HEADER
@@ -48,8 +48,8 @@ def add_link_id(body: bytes, token: str) -> bytes:
 
 def respond_with_link(
     sent: Sequence[Sent],
-    known: Sequence[Progress],
-    progress: Sequence[Progress],
+    known: Sequence[EventProgress],
+    progress: Sequence[EventProgress],
     *,
     page_url: HttpUrl,
     token: str,

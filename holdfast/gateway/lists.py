@@ -10,7 +10,7 @@ from holdfast.gateway import resources
 from holdfast.gateway.problems import invalid
 from holdfast.gateway.resources import ListPage, ListQuery
 from ledger.ids import ShopId
-from workers.query.listing.lists import BoundedScan, Listing, Selection
+from workers.query.listing.lists import BoundedScan, ListFilter, Listing
 from workers.query.records import disputes, orders, refunds, withdrawals
 from workers.query.records.status import HoldStatus, OrderStatus, WithdrawalStatus
 from workers.query.service.decisions import read_cursor, write_cursor
@@ -31,7 +31,7 @@ class ShopList(Generic[_Record]):
     def read(self, snapshot: Snapshot, shop_id: ShopId, query: ListQuery) -> ListPage:
         """Return a page; raises `Problem` if the cursor is not one of this list."""
         states = query.model_dump(include={"state", "share_state"})
-        only = Selection(shop_id, query.seller_id, start=query.from_, end=query.to, **states)
+        only = ListFilter(shop_id, query.seller_id, start=query.from_, end=query.to, **states)
         after = self._read_cursor(query.cursor) if query.cursor else None
         found = self.records.page(snapshot.connection, only, BoundedScan(), after, query.limit)
         items = [

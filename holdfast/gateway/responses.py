@@ -9,7 +9,7 @@ from msgspec import Raw
 from msgspec.json import encode
 from starlette.responses import Response
 
-from holdfast.gateway.answers import Progress, Sent
+from holdfast.gateway.answers import EventProgress, Sent
 from holdfast.gateway.problems import NO_STORE, Problem
 from holdfast.gateway.routes import APPLIED_HEADER, JSON_TYPE, REPLAYED_HEADER, RESPOND_ASYNC
 from infra.messaging.outbox import StoredEvent
@@ -41,7 +41,7 @@ def rejection(event: StoredEvent, headers: Mapping[str, str] | None = None) -> P
     )
 
 
-def refuse_expired(sent: Sequence[Sent], progress: Sequence[Progress]) -> None:
+def refuse_expired(sent: Sequence[Sent], progress: Sequence[EventProgress]) -> None:
     """Raise `Problem` for a repeated query whose answer, committed with it, has since been deleted."""
     for one, known in zip(sent, progress, strict=True):
         if known.is_received and not known.answers and issubclass(INBOUND[one.type], Question):
@@ -49,7 +49,7 @@ def refuse_expired(sent: Sequence[Sent], progress: Sequence[Progress]) -> None:
             raise Problem(HTTPStatus.UNPROCESSABLE_ENTITY, detail, reason=Reason.CONFLICTING_DUPLICATE)
 
 
-def replay_headers(known: Sequence[Progress], progress: Sequence[Progress]) -> dict[str, str]:
+def replay_headers(known: Sequence[EventProgress], progress: Sequence[EventProgress]) -> dict[str, str]:
     """Mark answers that were all made for earlier requests; `known` is the progress before this one."""
     pairs = zip(known, progress, strict=True)
     is_replayed = all(before.is_received or after.is_repeat for before, after in pairs)
@@ -63,7 +63,7 @@ def respond_published() -> Response:
 
 
 def respond(
-    sent: Sequence[Sent], known: Sequence[Progress], progress: Sequence[Progress], *, is_batch: bool
+    sent: Sequence[Sent], known: Sequence[EventProgress], progress: Sequence[EventProgress], *, is_batch: bool
 ) -> Response:
     """Respond with the events' answers. In a batch, rejections are listed with the other answers."""
     if not all(one.answers for one in progress):

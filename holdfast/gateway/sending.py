@@ -7,7 +7,7 @@ from typing import Final
 
 from sqlalchemy import Engine
 
-from holdfast.gateway.answers import Answers, Progress, Sent
+from holdfast.gateway.answers import Answers, EventProgress, Sent
 from holdfast.gateway.batching import Batcher
 from holdfast.gateway.messages import Submission
 from holdfast.gateway.problems import unavailable
@@ -33,7 +33,7 @@ class Sender:
         # One for each type, so that a queue that does not confirm delays only its own events.
         self._publishers = {type_: Batcher(f"publish-{type_}", publish) for type_ in types}
 
-    async def submit(self, submission: Submission) -> tuple[Sequence[Sent], Sequence[Progress]]:
+    async def submit(self, submission: Submission) -> tuple[Sequence[Sent], Sequence[EventProgress]]:
         """Publish the message, unless the workers have received all its events already."""
         sent = submission.events
         async with asyncio.timeout(DATABASE_SECONDS):
@@ -55,6 +55,6 @@ class Sender:
             raise unavailable("the broker did not confirm the event, which may or may not take effect")
         failpoint("api: confirmed")
 
-    async def wait(self, sent: Sequence[Sent], known: Sequence[Progress]) -> list[Progress]:
+    async def wait(self, sent: Sequence[Sent], known: Sequence[EventProgress]) -> list[EventProgress]:
         """Return the events' progress once all are answered, or after `api_wait_seconds`."""
         return await self._answers.wait(sent, known, self._settings.api_wait_seconds)

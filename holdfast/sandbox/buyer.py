@@ -16,9 +16,9 @@ from sqlalchemy import Engine
 
 from accounting.amounts import Amount, money
 from accounting.errors import CommandFailed
-from banks.settlements.layouts import Entry
+from banks.settlements.layouts import ReportRow
 from banks.settlements.reports import Settlement, as_events
-from holdfast.sandbox.buyer_store import Card, Order, find_order, is_booked
+from holdfast.sandbox.buyer_store import AcceptedOrder, Card, find_order, is_booked
 from holdfast.sandbox.variables import SIMULATED_BANK_VARIABLE
 from infra.postgres.polling import poll
 from infra.settings import Environment, Settings
@@ -85,17 +85,17 @@ class Buyer:
             lines = self._post("/debits", _reversals(order, amount_minor))
         return self._await_booking(order, amount_minor, lines)
 
-    def _require_order(self, shop_id: str, order_id: str) -> Order:
+    def _require_order(self, shop_id: str, order_id: str) -> AcceptedOrder:
         with self.engine.connect() as connection:
             order = find_order(connection, shop_id, order_id)
         if order is None:
             raise CommandFailed(f"shop {shop_id} has no accepted order with this id; send `order.paid` first")
         return order
 
-    def _settle(self, order: Order, card: Card, kind: LineKind, gross_minor: int) -> list[str]:
+    def _settle(self, order: AcceptedOrder, card: Card, kind: LineKind, gross_minor: int) -> list[str]:
         """Have the provider settle one line. It takes no fee, which a new shop could not cover."""
         name = secrets.token_hex(8)
-        line = Entry(
+        line = ReportRow(
             line_id=f"txn_{name}",
             kind=kind,
             reference=card.reference,
@@ -124,7 +124,7 @@ class Buyer:
                 " see `holdfast status`"
             ) from None
 
-    def _await_booking(self, order: Order, amount_minor: int, lines: Sequence[str]) -> Receipt:
+    def _await_booking(self, order: AcceptedOrder, amount_minor: int, lines: Sequence[str]) -> Receipt:
         deadline = time.monotonic() + _BOOKING_SECONDS
         while not (booked := poll(self.engine, lambda connection: is_booked(connection, order, lines))):
             if time.monotonic() > deadline:
@@ -140,7 +140,7 @@ class Buyer:
         )
 
 
-def _entry(order: Order, amount_minor: int) -> dict[str, object]:
+def _entry(order: AcceptedOrder, amount_minor: int) -> dict[str, object]:
     return {
         "bank_reference": order.bank_reference,
         "amount": amount_minor,
@@ -149,7 +149,7 @@ def _entry(order: Order, amount_minor: int) -> dict[str, object]:
     }
 
 
-def _reversals(order: Order, amount_minor: int) -> list[dict[str, object]]:
+def _reversals(order: AcceptedOrder, amount_minor: int) -> list[dict[str, object]]:
     """Return one debit for each credit that is needed to reach the amount."""
     debits = []
     for line, left_minor in order.credits:

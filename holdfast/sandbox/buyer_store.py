@@ -23,7 +23,7 @@ class Card:
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class AcceptedOrder:
     """An accepted order; `paid_minor` is net of reversals."""
 
     order_id: str
@@ -39,7 +39,7 @@ class Order:
     collection_account: str | None
 
 
-def find_order(connection: Connection, shop_id: str, order_id: str) -> Order | None:
+def find_order(connection: Connection, shop_id: str, order_id: str) -> AcceptedOrder | None:
     row = connection.execute(
         text(f"""
             SELECT p.payment_id, p.shop_id, p.currency, p.bank_reference, p.provider, p.provider_reference,
@@ -66,7 +66,7 @@ def find_order(connection: Connection, shop_id: str, order_id: str) -> Order | N
         return None
     card = Card(row.provider, ReportFormat(row.format), row.provider_reference) if row.provider else None
     credits_ = [] if card else _find_credits(connection, row)
-    return Order(
+    return AcceptedOrder(
         order_id=order_id,
         currency=row.currency,
         bank_reference=row.bank_reference,
@@ -95,7 +95,7 @@ def _find_credits(connection: Connection, payment: Row[Any]) -> list[tuple[str, 
     return [(row.statement_line, row.left_minor) for row in rows]
 
 
-def is_booked(connection: Connection, order: Order, lines: Sequence[str]) -> bool:
+def is_booked(connection: Connection, order: AcceptedOrder, lines: Sequence[str]) -> bool:
     """Whether these statement lines have arrived and, for a card order, their settlement has been applied."""
     arrived = connection.execute(
         text("""

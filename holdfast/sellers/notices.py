@@ -20,7 +20,7 @@ from infra.postgres.deployment import Gate
 from ledger.states import ScheduleEnd, Verification
 from workers.payout.destinations.store import list_destinations
 from workers.payout.passwords.decisions import is_locked, may_enrol_again
-from workers.payout.passwords.reset_request_store import Request, find_latest
+from workers.payout.passwords.reset_request_store import StoredResetRequest, find_latest
 from workers.payout.verification.store import find_verification
 from workers.payout.withdrawals.scheduled.outlook import RunWait
 
@@ -28,7 +28,7 @@ from workers.payout.withdrawals.scheduled.outlook import RunWait
 _REPORTED_FOR: Final = timedelta(days=30)
 
 
-class Cause(StrEnum):
+class NoticeCause(StrEnum):
     """Why a seller is not paid. Each has the text `notice.VALUE` in every catalogue."""
 
     REQUEST_WAITING = "request_waiting"
@@ -81,29 +81,32 @@ class Step(StrEnum):
 class Notice:
     """`values` fill in the text. `detail` is the key of a further sentence."""
 
-    cause: Cause
+    cause: NoticeCause
     step: Step
     values: Mapping[str, Any] = field(default_factory=dict)
     detail: str | None = None
 
 
 _OF_VERIFICATION: Final = {
-    Verification.UNVERIFIED: Cause.NOT_VERIFIED,
-    Verification.EXPIRED: Cause.VERIFICATION_EXPIRED,
+    Verification.UNVERIFIED: NoticeCause.NOT_VERIFIED,
+    Verification.EXPIRED: NoticeCause.VERIFICATION_EXPIRED,
 }
-_OF_WAITING_PAYOUTS: Final = {"review": Cause.PAYOUT_IN_REVIEW, "cooling_off": Cause.PAYOUT_COOLING_OFF}
+_OF_WAITING_PAYOUTS: Final = {
+    "review": NoticeCause.PAYOUT_IN_REVIEW,
+    "cooling_off": NoticeCause.PAYOUT_COOLING_OFF,
+}
 _OF_UNDONE_PAYOUTS: Final = {
-    "rejected": Cause.PAYOUT_REJECTED,
-    "failed": Cause.PAYOUT_FAILED,
-    "returned": Cause.PAYOUT_RETURNED,
+    "rejected": NoticeCause.PAYOUT_REJECTED,
+    "failed": NoticeCause.PAYOUT_FAILED,
+    "returned": NoticeCause.PAYOUT_RETURNED,
 }
 # Any other problem that the page names lies with the account.
 _STEPS_AFTER_FAILURE: Final = {None: Step.SHOP, "removed": Step.PAYOUT, "debt": Step.STATEMENT}
 # The other waits have a notice about the payout, the verification or the balance.
 _OF_RUN_WAITS: Final = {
-    RunWait.DISABLED: Cause.SCHEDULE_DISABLED,
-    RunWait.LIMITED: Cause.SCHEDULE_LIMITED,
-    RunWait.LATE: Cause.SCHEDULE_LATE,
+    RunWait.DISABLED: NoticeCause.SCHEDULE_DISABLED,
+    RunWait.LIMITED: NoticeCause.SCHEDULE_LIMITED,
+    RunWait.LATE: NoticeCause.SCHEDULE_LATE,
 }
 
 
@@ -119,13 +122,15 @@ def show_notices(visit: Visit) -> Response:
     # The waiting request may be the very step that another notice would ask for.
     is_waiting = store.has_waiting_change(visit.connection, link)
     of_password = (
-        [Notice(Cause.REQUEST_WAITING, Step.SHOP)] if is_waiting else _about_password(visit, enrolment)
+        [Notice(NoticeCause.REQUEST_WAITING, Step.SHOP)] if is_waiting else _about_password(visit, enrolment)
     )
     notices = [*of_password, *of_payouts]
     needs_account = enrolment is not None and enrolment.erased_at is None and not (usable or is_waiting)
     if needs_account and all(one.step is not Step.ADD_ACCOUNT for one in of_payouts):
         is_closed = any(one["closed_at"] for one in accounts)
-        notices.append(Notice(Cause.ACCOUNT_CLOSED if is_closed else Cause.NO_ACCOUNT, Step.ADD_ACCOUNT))
+        notices.append(
+            Notice(NoticeCause.ACCOUNT_CLOSED if is_closed else NoticeCause.NO_ACCOUNT, Step.ADD_ACCOUNT)
+        )
     notices += [*_about_stops(visit), *_about_balances(visit), *_about_schedules(visit)]
     items = [{"cause": one.cause, "step": one.step, "detail": one.detail, **one.values} for one in notices]
     return json_response({"items": items})
@@ -133,40 +138,44 @@ def show_notices(visit: Visit) -> Response:
 
 def _about_password(visit: Visit, enrolment: store.Enrolment | None) -> Iterator[Notice]:
     if enrolment is None:
-        yield Notice(Cause.NOT_ENROLLED, Step.ENROL)
+        yield Notice(NoticeCause.NOT_ENROLLED, Step.ENROL)
         return
     now = visit.now
     is_erased = enrolment.erased_at is not None
     until = enrolment.password_reset_until
     if may_enrol_again(password_reset_until=until, now=now):
         cause, step = (
-            (Cause.RESET_AFTER_ERASURE, Step.ENROL) if is_erased else (Cause.RESET_OPEN, Step.SET_PASSWORD)
+            (NoticeCause.RESET_AFTER_ERASURE, Step.ENROL)
+            if is_erased
+            else (NoticeCause.RESET_OPEN, Step.SET_PASSWORD)
         )
         yield Notice(cause, step, {"until": until})
         return
     request = find_latest(visit.connection, visit.link.shop_id, visit.link.seller_id)
     if request is not None and request.is_open(now):
-        yield Notice(Cause.RESET_REQUESTED, Step.SHOP, {"until": request.expires_at})
+        yield Notice(NoticeCause.RESET_REQUESTED, Step.SHOP, {"until": request.expires_at})
     elif is_erased:
-        yield Notice(Cause.ERASED, Step.SHOP)
+        yield Notice(NoticeCause.ERASED, Step.SHOP)
     else:
         yield from _about_lost_access(visit, enrolment, request)
 
 
-def _about_lost_access(visit: Visit, enrolment: store.Enrolment, request: Request | None) -> Iterator[Notice]:
+def _about_lost_access(
+    visit: Visit, enrolment: store.Enrolment, request: StoredResetRequest | None
+) -> Iterator[Notice]:
     now = visit.now
     reset = Step.FORGOT if Gate.PROMISES.is_open(visit.connection) else Step.SHOP
     if request is not None and max(enrolment.password_changed_at, now - _REPORTED_FOR) < request.requested_at:
         if request.is_declined:
-            yield Notice(Cause.RESET_DECLINED, Step.SHOP)
+            yield Notice(NoticeCause.RESET_DECLINED, Step.SHOP)
         elif request.ended_at is None:
-            yield Notice(Cause.RESET_UNANSWERED, reset)
+            yield Notice(NoticeCause.RESET_UNANSWERED, reset)
     if enrolment.password_reset_until is not None:
-        yield Notice(Cause.RESET_LAPSED, reset)
+        yield Notice(NoticeCause.RESET_LAPSED, reset)
     elif enrolment.locked_by_failures:
-        yield Notice(Cause.LOCKED_FOR_GOOD, reset)
+        yield Notice(NoticeCause.LOCKED_FOR_GOOD, reset)
     elif is_locked(locked_until=enrolment.locked_until, locked_by_failures=False, now=now):
-        yield Notice(Cause.LOCKED, reset, {"until": enrolment.locked_until})
+        yield Notice(NoticeCause.LOCKED, reset, {"until": enrolment.locked_until})
 
 
 def _about_payouts(visit: Visit, usable: Sequence[Mapping[str, Any]]) -> Iterator[Notice]:
@@ -189,11 +198,11 @@ def _about_undone(
 ) -> Notice:
     cause = _OF_UNDONE_PAYOUTS[payout["state"]]
     problem = payout["bank_problem"]
-    if cause is Cause.PAYOUT_REJECTED:
+    if cause is NoticeCause.PAYOUT_REJECTED:
         return Notice(cause, Step.PAYOUT, values)
     step = _STEPS_AFTER_FAILURE.get(problem, Step.ADD_ACCOUNT)
     if step is Step.ADD_ACCOUNT and any(one["added_at"] > row["undone_at"] for one in usable):
-        return Notice(Cause.PAYOUT_TO_REPEAT, Step.WITHDRAW, values)
+        return Notice(NoticeCause.PAYOUT_TO_REPEAT, Step.WITHDRAW, values)
     return Notice(cause, step, values, f"bank.{problem or 'other'}")
 
 
@@ -203,20 +212,20 @@ def _about_stops(visit: Visit) -> Iterator[Notice]:
         yield Notice(_OF_VERIFICATION[verification], Step.SHOP)
     stops = store.find_announced_stops(visit.connection, visit.link)
     if stops.is_frozen:
-        yield Notice(Cause.FROZEN, Step.SHOP)
+        yield Notice(NoticeCause.FROZEN, Step.SHOP)
     if stops.is_paused:
-        yield Notice(Cause.PAUSED, Step.SHOP)
+        yield Notice(NoticeCause.PAUSED, Step.SHOP)
 
 
 def _about_balances(visit: Visit) -> Iterator[Notice]:
     for balance in describe_balances(visit):
         unit = {name: balance[name] for name in ("currency", "digits")}
         if 0 < balance["withdrawable"] < balance["minimum"]:
-            yield Notice(Cause.BELOW_MINIMUM, Step.STATEMENT, unit | {"amount": balance["minimum"]})
+            yield Notice(NoticeCause.BELOW_MINIMUM, Step.STATEMENT, unit | {"amount": balance["minimum"]})
         elif balance["withdrawable"] <= 0 and balance["owed"]:
-            yield Notice(Cause.DEBT, Step.STATEMENT, unit | {"amount": balance["owed"]})
+            yield Notice(NoticeCause.DEBT, Step.STATEMENT, unit | {"amount": balance["owed"]})
         elif balance["withdrawable"] <= 0 and balance["held_back"]:
-            yield Notice(Cause.HELD_BACK, Step.STATEMENT, unit | {"amount": balance["held_back"]})
+            yield Notice(NoticeCause.HELD_BACK, Step.STATEMENT, unit | {"amount": balance["held_back"]})
 
 
 def _about_schedules(visit: Visit) -> Iterator[Notice]:
@@ -228,4 +237,4 @@ def _about_schedules(visit: Visit) -> Iterator[Notice]:
         elif reason in {None, ScheduleEnd.CANCELLED, ScheduleEnd.REPLACED, ScheduleEnd.SELLER_ERASED}:
             continue
         elif visit.now < schedule["ended_at"] + _REPORTED_FOR:
-            yield Notice(Cause.SCHEDULE_ENDED, Step.SCHEDULE, values, f"schedule.ended.{reason}")
+            yield Notice(NoticeCause.SCHEDULE_ENDED, Step.SCHEDULE, values, f"schedule.ended.{reason}")

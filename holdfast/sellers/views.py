@@ -40,7 +40,7 @@ from workers.payout.verification.store import find_verification
 from workers.payout.withdrawals.decisions import cooling_off_until
 from workers.payout.withdrawals.limit_store import read_available
 from workers.payout.withdrawals.scheduled.outlook import RunWait, find_wait
-from workers.payout.withdrawals.terms import Conditions, Terms
+from workers.payout.withdrawals.terms import Conditions, PayoutTerms
 from workers.payout.withdrawals.terms_store import find_conditions, find_terms
 from workers.query.listing.paging import PAGE_SIZE
 from workers.query.records.status import (
@@ -237,9 +237,9 @@ def describe_balances(visit: Visit) -> Iterator[Document]:
         }
 
 
-def _find_terms(visit: Visit, currency: str) -> Terms:
-    own = find_terms(visit.connection, visit.link.shop_id, visit.link.seller_id).get(currency, Terms())
-    return own.over(find_terms(visit.connection, visit.link.shop_id).get(currency, Terms()))
+def _find_terms(visit: Visit, currency: str) -> PayoutTerms:
+    own = find_terms(visit.connection, visit.link.shop_id, visit.link.seller_id).get(currency, PayoutTerms())
+    return own.over(find_terms(visit.connection, visit.link.shop_id).get(currency, PayoutTerms()))
 
 
 def _describe_holdback(visit: Visit, currency: str, conditions: Conditions) -> Document | None:

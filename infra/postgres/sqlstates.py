@@ -21,7 +21,7 @@ class Place(Enum):
     """The statement is invalid; a retry fails the same way."""
 
 
-class Entry(NamedTuple):
+class Treatment(NamedTuple):
     """How to treat a SQLSTATE; with `ends_sessions`, this and all older pooled sessions are discarded."""
 
     place: Place
@@ -29,18 +29,18 @@ class Entry(NamedTuple):
     ends_sessions: bool = False
 
 
-def _server(meaning: str, *, ends_sessions: bool = True) -> Entry:
-    return Entry(Place.SERVER, meaning, ends_sessions)
+def _server(meaning: str, *, ends_sessions: bool = True) -> Treatment:
+    return Treatment(Place.SERVER, meaning, ends_sessions)
 
 
-_TRANSACTION: Final = Entry(Place.TRANSACTION)
-_MESSAGE: Final = Entry(Place.MESSAGE)
+_TRANSACTION: Final = Treatment(Place.TRANSACTION)
+_MESSAGE: Final = Treatment(Place.MESSAGE)
 # A prepared statement that this session lost, or that another client of a pooler has made.
-_SPOILED_SESSION: Final = Entry(Place.TRANSACTION, "the session's prepared statements are gone", True)
+_SPOILED_SESSION: Final = Treatment(Place.TRANSACTION, "the session's prepared statements are gone", True)
 _SCHEMA: Final = _server("a required object is missing from the schema", ends_sessions=False)
 _DAMAGED: Final = _server("data or an index is damaged", ends_sessions=False)
 
-_ENTRIES: Final[dict[str, Entry]] = {
+_ENTRIES: Final[dict[str, Treatment]] = {
     # Outages of the server.
     "08": _server("the connection is lost or was refused"),
     "25006": _server("the server is read-only"),
@@ -87,7 +87,7 @@ _ENTRIES: Final[dict[str, Entry]] = {
 }  # fmt: skip
 
 
-def entry_of(sqlstate: str) -> Entry | None:
+def entry_of(sqlstate: str) -> Treatment | None:
     """Return the classification of a SQLSTATE; None if the table lacks it."""
     return _ENTRIES.get(sqlstate) or _ENTRIES.get(sqlstate[:2])
 

@@ -55,7 +55,7 @@ Place = tuple[str, str | None]
 SETTLE_SECONDS = 1.0
 
 
-class Job:
+class PublishCall:
     """One call of `Publisher.publish`, with the outcome of each of its messages."""
 
     __slots__ = ("done", "error", "expired", "outcomes", "remaining")
@@ -81,12 +81,12 @@ class Job:
         self.done.set()
 
 
-class Entry:
+class PublishedMessage:
     """One message of a `publish` call, with its position in that call."""
 
     __slots__ = ("index", "job", "message", "returned", "sent_at")
 
-    def __init__(self, message: Outgoing, job: Job, index: int) -> None:
+    def __init__(self, message: Outgoing, job: PublishCall, index: int) -> None:
         self.message = message
         self.job = job
         self.index = index
@@ -210,8 +210,8 @@ class ExchangeChannel:
         self._opening = False
         self._confirms = False
         self._proven = False
-        self._backlog: deque[Entry] = deque()
-        self._unconfirmed: dict[int, Entry] = {}
+        self._backlog: deque[PublishedMessage] = deque()
+        self._unconfirmed: dict[int, PublishedMessage] = {}
         self._oldest_tag = 1
         self.unconfirmed_since = math.inf
         """When the oldest unconfirmed message was sent, even if its caller has timed out."""
@@ -221,7 +221,7 @@ class ExchangeChannel:
         """Return the number of unsent and unconfirmed messages."""
         return len(self._backlog) + len(self._unconfirmed)
 
-    def add(self, entry: Entry) -> None:
+    def add(self, entry: PublishedMessage) -> None:
         """Send a message as soon as the channel can."""
         self._backlog.append(entry)
         if not self._opening:
@@ -244,7 +244,7 @@ class ExchangeChannel:
         self._unconfirmed = {tag: one for tag, one in self._unconfirmed.items() if not one.job.expired}
         self._backlog = deque(one for one in self._backlog if not one.job.expired)
 
-    def end(self, outcome: PublishOutcome) -> Iterator[Entry]:
+    def end(self, outcome: PublishOutcome) -> Iterator[PublishedMessage]:
         """Resolve the unconfirmed messages with `outcome`, and yield the unsent ones."""
         self._confirms = False
         for entry in self._unconfirmed.values():
@@ -294,7 +294,7 @@ class ExchangeChannel:
                     self._backlog.popleft().resolve(outcome)
         self._on_end(self, reason)
 
-    def _send(self, entry: Entry) -> None:
+    def _send(self, entry: PublishedMessage) -> None:
         message = entry.message
         properties = pika.BasicProperties(
             content_type=message.content_type,

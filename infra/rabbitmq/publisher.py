@@ -23,7 +23,14 @@ from infra.backoff import backoff_seconds
 from infra.observability.metrics import PUBLISHES_NOT_TAKEN, begin_at_zero
 from infra.outages import Outage
 from infra.rabbitmq.amqp import connection_parameters
-from infra.rabbitmq.exchange_channel import ClosedExchanges, Entry, ExchangeChannel, Job, Place, refusal_of
+from infra.rabbitmq.exchange_channel import (
+    ClosedExchanges,
+    ExchangeChannel,
+    Place,
+    PublishCall,
+    PublishedMessage,
+    refusal_of,
+)
 from infra.rabbitmq.exchange_names import (
     DEAD_LETTER_EXCHANGE,
     DELIVER_EXCHANGE,
@@ -78,7 +85,7 @@ class Publisher:
         self._parameters = connection_parameters(broker_url, name=name)
         self._window = window
         self._name = name
-        self._waiting: deque[Entry] = deque()
+        self._waiting: deque[PublishedMessage] = deque()
         self._closed_exchanges = ClosedExchanges(name)
         self._lock = threading.Lock()
         self._thread: threading.Thread | None = None
@@ -122,11 +129,13 @@ class Publisher:
         """
         if not messages:
             return []
-        job = Job(len(messages))
+        job = PublishCall(len(messages))
         with self._lock:
             if self._closing.is_set():
                 raise PublisherClosed(f"publisher {self._name!r} is closed")
-            self._waiting.extend(Entry(message, job, index) for index, message in enumerate(messages))
+            self._waiting.extend(
+                PublishedMessage(message, job, index) for index, message in enumerate(messages)
+            )
             self._start()
         session = self._session
         if session is not None:
@@ -201,7 +210,7 @@ class _PublishingSession:
         self,
         parameters: pika.URLParameters,
         *,
-        waiting: deque[Entry],
+        waiting: deque[PublishedMessage],
         closed_exchanges: ClosedExchanges,
         window: int,
         closing: threading.Event,

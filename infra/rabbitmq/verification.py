@@ -23,7 +23,7 @@ _RIGHTS = (
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class TopologyReport:
     """The differences found, and one message for each check that could not run."""
 
     findings: tuple[Finding, ...]
@@ -44,7 +44,7 @@ def verify_broker(
     streams: bool = True,
     shop_ids: Collection[str] = (),
     requeue_seconds: int = DEFAULT_REQUEUE_SECONDS,
-) -> Verdict:
+) -> TopologyReport:
     """
     Compare the broker with the topology, changing nothing.
 
@@ -63,7 +63,7 @@ def verify_broker(
     findings += of_size or []
     skipped = [_MESSAGE_SIZE] if of_size is None else []
     if management_url is None:
-        return Verdict(
+        return TopologyReport(
             tuple(findings), (_NOT_OVER_AMQP if streams else f"feature flags, {_NOT_OVER_AMQP}", *skipped)
         )
     with ManagementApi(management_url, broker_url) as api:
@@ -87,4 +87,4 @@ def verify_broker(
     if rights is not None:
         findings += findings_of_rights(rights)
     unchecked = not_checked(held, is_flag_probed=streams and not only_reads)
-    return Verdict(tuple(findings), (*unchecked, *([] if rights else [_RIGHTS]), *skipped))
+    return TopologyReport(tuple(findings), (*unchecked, *([] if rights else [_RIGHTS]), *skipped))

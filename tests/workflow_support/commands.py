@@ -1,12 +1,12 @@
 """Run an operator command in this process, without the CLI, logins or approval."""
 
-from accounting.actions.context import Context, Session
+from accounting.actions.context import CommandSession, Context
 from infra.settings import Settings
 
 
 def execute(harness, command, *, operator="ada", approver="ben", **settings):
     """Execute a command in the harness's unit of work and return its result; `settings` override defaults."""
-    session = Session(
+    session = CommandSession(
         harness.engine,
         Settings.model_construct(**settings),
         command.policy,

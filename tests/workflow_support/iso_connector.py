@@ -17,7 +17,7 @@ from banks.iso20022.formats.pain001 import read_payment_file
 from banks.iso20022.payments.file_store import find_bank_file
 from banks.iso20022.payments.writing import PaymentWriter
 from banks.iso20022.profile import Profile, read_profile
-from banks.iso20022.retention import Progress, RetentionPass
+from banks.iso20022.retention import RetentionPass, RetentionProgress
 from banks.iso20022.server import watch_journal
 from banks.iso20022.statements import reading_store
 from banks.iso20022.statements.feed import JournalFeed
@@ -92,7 +92,7 @@ class Connector:
         self.open()
 
     def open(self) -> None:
-        self.progress: Progress | None = None
+        self.progress: RetentionProgress | None = None
         self.kept = KeptFiles(self.profile.folders.kept)
         side = SftpSide(self.profile.sftp) if self.profile.sftp else OutFolder(self.profile.folders.out)
         self.writer = PaymentWriter(

@@ -5,7 +5,7 @@ from typing import Annotated, Final
 
 from accounting.actions import fields
 from accounting.actions.command import PagedCommand
-from accounting.actions.context import Session
+from accounting.actions.context import CommandSession
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
@@ -44,7 +44,7 @@ class ReplayEvents(PagedCommand):
     since: Annotated[fields.Instant, Option(help="From this time on (RFC 3339 or a date).", metavar="TIME")]
     dry_run: Annotated[bool, Option(help="Only count the events.")] = False
 
-    def execute(self, session: Session) -> Result:
+    def execute(self, session: CommandSession) -> Result:
         with session.transaction() as context:
             context.require_shop(self.shop)
             # Later events are published anyway.
@@ -66,7 +66,7 @@ class ReplayEvents(PagedCommand):
         )
 
 
-def _publish(session: Session, span: Span) -> int:
+def _publish(session: CommandSession, span: Span) -> int:
     engine = session.engine
     settings = session.settings
     published = 0

@@ -6,7 +6,7 @@ from pydantic import Field
 
 from accounting.actions import fields
 from accounting.actions.command import Command, PagedCommand
-from accounting.actions.context import Context, Session
+from accounting.actions.context import CommandSession, Context
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Area, Policy, Resource
 from accounting.actions.result import Result
@@ -88,7 +88,7 @@ class Reencrypt(PagedCommand):
 
     why: fields.RequiredReasonOption
 
-    def execute(self, session: Session) -> Result:
+    def execute(self, session: CommandSession) -> Result:
         moved = list(reencrypt(session.engine, session.vault))
         counts = {one.what: one.count for one in moved}
         if any(counts.values()):

@@ -49,7 +49,7 @@ class _Payout(NamedTuple):
     precedes_replayed: bool = False
 
 
-class Request(Protocol):
+class UncheckedRequest(Protocol):
     """A seller's request that awaits its password check."""
 
     @property
@@ -67,7 +67,7 @@ class Request(Protocol):
 
 
 def defer_new_attempts(
-    work: UnitOfWork, attempts: Collection[Request], *, preceding_replayed: Collection[UUID] = ()
+    work: UnitOfWork, attempts: Collection[UncheckedRequest], *, preceding_replayed: Collection[UUID] = ()
 ) -> set[UUID]:
     """
     Defer the password checks that earlier events may affect, and return their attempts.
@@ -103,7 +103,7 @@ def defer_new_attempts(
     )
 
 
-def _find_unhindered(work: UnitOfWork, enrolments: Sequence[Request]) -> set[UUID]:
+def _find_unhindered(work: UnitOfWork, enrolments: Sequence[UncheckedRequest]) -> set[UUID]:
     """
     Return the enrolments that need not wait for a watermark.
 
@@ -291,7 +291,7 @@ def wake_earlier_withdrawals(work: UnitOfWork, sellers: Collection[tuple[str, st
     work.command_for_each(PAYOUT_PASSWORD, attempts, lambda ids: CheckPassword(attempt_ids=ids))
 
 
-def _arrival(request: Request | store.UndecidedRun) -> datetime:
+def _arrival(request: UncheckedRequest | store.UndecidedRun) -> datetime:
     """Return when a request arrived; a replay has already awaited all that arrived before a replayed one."""
     return NEVER if request.is_replayed else request.requested_at
 

@@ -11,7 +11,7 @@ from sqlalchemy import Connection
 
 from accounting.actions import fields
 from accounting.actions.command import PagedCommand
-from accounting.actions.context import Context, Session
+from accounting.actions.context import CommandSession, Context
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
@@ -24,7 +24,7 @@ from infra.rabbitmq.publisher import Publisher, UnencodableMessage
 from infra.settings import Settings
 from workers.quarantine import store
 from workers.quarantine.republishing import NotReplayable, replayed_message
-from workers.quarantine.store import Record, Selection
+from workers.quarantine.store import Record, RecordFilter
 
 # The batch size. It bounds the rows locked and the bodies (up to 1 MB each) held in memory.
 _PAGE: Final = 64
@@ -73,24 +73,26 @@ class _OnRecords(PagedCommand):
     def execute_directly(self, context: Context) -> Result | None:
         return self._list(context) if self.dry_run else None
 
-    def execute(self, session: Session) -> Result:
+    def execute(self, session: CommandSession) -> Result:
         if not self.dry_run:
             return self._close_selected(session)
         with session.transaction() as context:
             return self._list(context)
 
-    def _close_selected(self, session: Session) -> Result:
+    def _close_selected(self, session: CommandSession) -> Result:
         raise NotImplementedError
 
-    def _selection(self, session: Session) -> Selection:  # noqa: ARG002 - for `DiscardMessages`
-        return Selection(tuple(sorted(set(self.ids))), self.reason, self.kind)
+    def _selection(self, session: CommandSession) -> RecordFilter:  # noqa: ARG002 - for `DiscardMessages`
+        return RecordFilter(tuple(sorted(set(self.ids))), self.reason, self.kind)
 
     def _list(self, context: Context) -> Result:
         selection = self._selection(context.session)
         rows = store.find_records(context.connection, selection, state=RecordState.OPEN, limit=_MAX_LISTED)
         return Result(rows, [as_table(rows), f"{len(rows)} messages; nothing was done"])
 
-    def _each_page(self, session: Session, handle: Callable[[Context, Sequence[Record]], bool]) -> None:
+    def _each_page(
+        self, session: CommandSession, handle: Callable[[Context, Sequence[Record]], bool]
+    ) -> None:
         """Pass the selected records to `handle`, a locked page per transaction, until it returns False."""
         selection = self._selection(session)
         after = None
@@ -122,7 +124,7 @@ class ReplayMessages(_OnRecords):
         omit=("reason", "kind", "dry_run"),
     )
 
-    def _close_selected(self, session: Session) -> Result:
+    def _close_selected(self, session: CommandSession) -> Result:
         done = 0
         left = 0
         problems: set[str] = set()
@@ -168,7 +170,7 @@ class DiscardMessages(_OnRecords):
         omit=("reason", "kind", "dry_run"),
     )
 
-    def _selection(self, session: Session) -> Selection:
+    def _selection(self, session: CommandSession) -> RecordFilter:
         # An approval does not cover messages that arrived after the request.
         until = None if session.request is None else session.request.proposed_at
         return replace(super()._selection(session), until=until)
@@ -177,10 +179,10 @@ class DiscardMessages(_OnRecords):
         from_banks = store.count_from_banks(context.connection, self._selection(context.session))
         return self.policy.what if from_banks and not self.dry_run else None
 
-    def _close_selected(self, session: Session) -> Result:
+    def _close_selected(self, session: CommandSession) -> Result:
         def discard(context: Context, records: Sequence[Record]) -> bool:
             # Again under the locks: a bank's message may have been recorded since.
-            page = Selection(tuple(record.record_id for record in records))
+            page = RecordFilter(tuple(record.record_id for record in records))
             if context.approver is None and store.count_from_banks(context.connection, page):
                 raise ApprovalRequired(self.policy.what)
             _close(context, records, RecordState.DISCARDED)
@@ -190,7 +192,7 @@ class DiscardMessages(_OnRecords):
         return Result({"discarded": len(session.actions)}, f"{len(session.actions)} discarded")
 
 
-def _refuse_missing(connection: Connection, selection: Selection, records: Sequence[Record]) -> None:
+def _refuse_missing(connection: Connection, selection: RecordFilter, records: Sequence[Record]) -> None:
     """Refuse the whole command if any id is not an open record."""
     for record_id in sorted({*selection.record_ids} - {record.record_id for record in records}):
         row = store.find_record(connection, record_id)

@@ -19,7 +19,7 @@ _IS_OPEN: Final = _M.state == RecordState.OPEN.value
 
 
 @dataclass(frozen=True, slots=True)
-class Selection:
+class RecordFilter:
     """A filter on recorded messages: by ids, reason, kind, and first seen by `until`; each is optional."""
 
     record_ids: tuple[UUID, ...] = ()
@@ -67,7 +67,7 @@ def find_overflow(connection: Connection) -> list[dict[str, Any]]:
 
 
 def find_records(
-    connection: Connection, selection: Selection, *, state: RecordState | None, limit: int
+    connection: Connection, selection: RecordFilter, *, state: RecordState | None, limit: int
 ) -> list[dict[str, Any]]:
     """Return record summaries, the latest first."""
     query = select(
@@ -99,7 +99,7 @@ def count_open(connection: Connection) -> dict[str, int]:
     return {row[0]: row[1] for row in connection.execute(query)}
 
 
-def count_from_banks(connection: Connection, selection: Selection) -> int:
+def count_from_banks(connection: Connection, selection: RecordFilter) -> int:
     """
     Count the selected open records that a bank signed, or may have.
 
@@ -125,7 +125,7 @@ def count_from_banks(connection: Connection, selection: Selection) -> int:
 
 
 def lock_open(
-    connection: Connection, selection: Selection, *, after: UUID | None, limit: int
+    connection: Connection, selection: RecordFilter, *, after: UUID | None, limit: int
 ) -> list[Record]:
     """
     Lock open records in id order until the transaction ends.

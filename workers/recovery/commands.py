@@ -10,7 +10,7 @@ from sqlalchemy import Connection
 from accounting.actions import fields
 from accounting.actions.approval_limits_store import BoundKind
 from accounting.actions.command import Command
-from accounting.actions.context import Context, Session
+from accounting.actions.context import CommandSession, Context
 from accounting.actions.fields import Option
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
@@ -114,7 +114,7 @@ class ResumeAfterDataLoss(Command):
     # Why the bank's transfers were not compared.
     _bank_error: str | None = None
 
-    def prepare(self, session: Session) -> None:
+    def prepare(self, session: CommandSession) -> None:
         with session.engine.connect() as connection:
             losses = find_losses(connection)
         self._has_losses = bool(losses)
@@ -223,7 +223,7 @@ class _ImportTransfer(Command):
     def is_dry_run(self) -> bool:
         return self.dry_run
 
-    def _fetch(self, session: Session, end_to_end_id: str, what: str) -> None:
+    def _fetch(self, session: CommandSession, end_to_end_id: str, what: str) -> None:
         listed = fetch_transfers(session.settings)
         found = next((one for one in listed if one.end_to_end_id == end_to_end_id), None)
         if found is None:
@@ -301,7 +301,7 @@ class ImportPayout(_ImportTransfer):
     def payout_id(self) -> UUID:
         return payout_id_of(self.shop, self.withdrawal)
 
-    def prepare(self, session: Session) -> None:
+    def prepare(self, session: CommandSession) -> None:
         self._fetch(session, end_to_end_id_of(self.payout_id), f"withdrawal {self.withdrawal}")
 
     def required_approval(self, context: Context) -> str | None:
@@ -363,7 +363,7 @@ class ImportRefund(_ImportTransfer):
     def find_currency(self, connection: Connection) -> str | None:
         return find_order_currency(connection, self.shop, self.order)
 
-    def prepare(self, session: Session) -> None:
+    def prepare(self, session: CommandSession) -> None:
         self._fetch(session, self.refund_key.hex, f"refund {self.refund}")
 
     def required_approval(self, context: Context) -> str | None:

@@ -39,7 +39,7 @@ from workers.recovery.decisions import (
     payments_in_doubt,
     unverified_payee,
 )
-from workers.recovery.replay.decisions import Finding
+from workers.recovery.replay.decisions import UnreproducedEvent
 from workers.recovery.replay.finding_store import find_open_findings, is_unverified
 from workers.recovery.replay.remedies import NOT_VERIFIED, to_decision, transfer_with_taken_id
 from workers.recovery.stream_gaps import REPUBLISH
@@ -159,7 +159,9 @@ def find_decisions_without_bank(engine: Engine) -> list[Decision]:
     return [*others, *displaced, *_payee_decisions(recalled, findings)]
 
 
-def _payee_decisions(recalled: Sequence[RecalledPayment], findings: Sequence[Finding]) -> Iterator[Decision]:
+def _payee_decisions(
+    recalled: Sequence[RecalledPayment], findings: Sequence[UnreproducedEvent]
+) -> Iterator[Decision]:
     """Yield a decision for each open transfer that may have the id of a lost one."""
     reported = {one.lost.transfer_id for one in findings if one.is_transfer_taken}
     for one in recalled:

@@ -13,10 +13,10 @@ import structlog
 from sqlalchemy import Connection, Engine
 
 from accounting.amounts import money
-from accounting.day_close.checks import Verdict, check_day
+from accounting.day_close.checks import DayOutcome, check_day
 from accounting.day_close.store import (
     DayRecord,
-    Kind,
+    DayRecordKind,
     as_records,
     find_day_records,
     find_due_days,
@@ -103,10 +103,10 @@ def must_pause(pause_on: PausePayoutsOn, found: DayRecord, before: Sequence[DayR
         case PausePayoutsOn.NEVER:
             return False
         case PausePayoutsOn.SHORTFALL:
-            return found.verdict is Verdict.SHORTFALL
+            return found.verdict is DayOutcome.SHORTFALL
         case PausePayoutsOn.DIFFERENCE:
-            return found.verdict is Verdict.SHORTFALL or (
-                found.kind is Kind.RECONCILIATION and found.difference_minor != 0
+            return found.verdict is DayOutcome.SHORTFALL or (
+                found.kind is DayRecordKind.RECONCILIATION and found.difference_minor != 0
             )
 
 
@@ -123,10 +123,10 @@ def _pause(connection: Connection, records: Sequence[DayRecord]) -> None:
 def _log_record(record: DayRecord) -> None:
     """Log a committed day record."""
     level, name = {
-        Verdict.OK: (log.info, "day_recorded"),
-        Verdict.NO_ACCOUNT: (log.warning, "cash_without_account"),
-        Verdict.UNEXPLAINED: (log.error, "day_not_explained"),
-        Verdict.SHORTFALL: (log.critical, "money_is_missing"),
+        DayOutcome.OK: (log.info, "day_recorded"),
+        DayOutcome.NO_ACCOUNT: (log.warning, "cash_without_account"),
+        DayOutcome.UNEXPLAINED: (log.error, "day_not_explained"),
+        DayOutcome.SHORTFALL: (log.critical, "money_is_missing"),
     }[record.verdict]
     level(
         name,

@@ -97,7 +97,7 @@ class Round:
 
 
 @dataclass(frozen=True, slots=True)
-class Job:
+class ScanPart:
     """A part of the scan. It runs while `queue` is empty; what it returns is counted as `counts`."""
 
     name: str
@@ -138,7 +138,7 @@ def _run_jobs(
     grace_seconds: float,
     bank_seconds: float,
     queue_depth: QueueDepth,
-    jobs: Sequence[Job],
+    jobs: Sequence[ScanPart],
     *,
     wait: bool = False,
 ) -> dict[str, int]:
@@ -403,28 +403,28 @@ def _close_statements(work: UnitOfWork, _scan: Round) -> None:
 
 
 JOBS: Final = (
-    Job("payments", ESCROW_HOLD, _resume_payments, "unheld_payments"),
-    Job("holds", ESCROW_RELEASE, _resume_holds, "overdue_holds"),
-    Job("holds_within_limit", ESCROW_RELEASE, _resume_holds_within_limit),
-    Job("holds_awaiting_fee", ESCROW_RELEASE, _resume_holds_awaiting_fee),
-    Job("clawbacks", ESCROW_RELEASE, _resume_clawbacks, "unsettled_claims"),
-    Job("card_orders", ESCROW_RELEASE, _resume_card_orders),
-    Job("card_cases", ESCROW_RELEASE, _resume_cases),
-    Job("credits", PAYMENT_MATCH, _resume_credits, "matchable_credits"),
-    Job("shortages", PAYMENT_MATCH, _resume_shortages),
-    Job("settlements", PAYMENT_MATCH, _resume_settlements),
-    Job("deposits", PAYMENT_MATCH, lambda work, _: request_deposits(work)),
-    Job("password_attempts", PAYOUT_PASSWORD, _resume_attempts, "resting_attempts"),
-    Job("transfers", PAYOUT_BANK, _resume_transfers, "resting_transfers"),
-    Job("withdrawals", PAYOUT_BANK, _resume_cooled_off, "cooled_off_withdrawals"),
-    Job("scheduled_payouts", PAYOUT_BANK, _resume_runs, "undecided_runs"),
-    Job("refunds", PAYOUT_BANK, _resume_refunds, "resting_refunds"),
-    Job("credit_returns", PAYOUT_BANK, _resume_returns, "resting_refunds"),
-    Job("statement_entries", PAYOUT_BANK, _resume_lines, "unjudged_lines"),
-    Job("resolved_transfers", PAYOUT_BANK, _ask_about_ended),
-    Job("repeated_requests", None, _answer_again),
-    Job("statements", None, _close_statements),
-    Job("standing_rules", None, lambda work, scan: apply_standing_rules(work, scan.is_empty)),
+    ScanPart("payments", ESCROW_HOLD, _resume_payments, "unheld_payments"),
+    ScanPart("holds", ESCROW_RELEASE, _resume_holds, "overdue_holds"),
+    ScanPart("holds_within_limit", ESCROW_RELEASE, _resume_holds_within_limit),
+    ScanPart("holds_awaiting_fee", ESCROW_RELEASE, _resume_holds_awaiting_fee),
+    ScanPart("clawbacks", ESCROW_RELEASE, _resume_clawbacks, "unsettled_claims"),
+    ScanPart("card_orders", ESCROW_RELEASE, _resume_card_orders),
+    ScanPart("card_cases", ESCROW_RELEASE, _resume_cases),
+    ScanPart("credits", PAYMENT_MATCH, _resume_credits, "matchable_credits"),
+    ScanPart("shortages", PAYMENT_MATCH, _resume_shortages),
+    ScanPart("settlements", PAYMENT_MATCH, _resume_settlements),
+    ScanPart("deposits", PAYMENT_MATCH, lambda work, _: request_deposits(work)),
+    ScanPart("password_attempts", PAYOUT_PASSWORD, _resume_attempts, "resting_attempts"),
+    ScanPart("transfers", PAYOUT_BANK, _resume_transfers, "resting_transfers"),
+    ScanPart("withdrawals", PAYOUT_BANK, _resume_cooled_off, "cooled_off_withdrawals"),
+    ScanPart("scheduled_payouts", PAYOUT_BANK, _resume_runs, "undecided_runs"),
+    ScanPart("refunds", PAYOUT_BANK, _resume_refunds, "resting_refunds"),
+    ScanPart("credit_returns", PAYOUT_BANK, _resume_returns, "resting_refunds"),
+    ScanPart("statement_entries", PAYOUT_BANK, _resume_lines, "unjudged_lines"),
+    ScanPart("resolved_transfers", PAYOUT_BANK, _ask_about_ended),
+    ScanPart("repeated_requests", None, _answer_again),
+    ScanPart("statements", None, _close_statements),
+    ScanPart("standing_rules", None, lambda work, scan: apply_standing_rules(work, scan.is_empty)),
 )
 
 begin_at_zero(SWEPT, [job.counts for job in JOBS if job.counts])

@@ -66,7 +66,7 @@ _TRACEPARENT = re.compile(r"[0-9a-f]{2}-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{
 
 
 @dataclass(slots=True)
-class Stage:
+class TimedStage:
     """A timed stage of a batch, in nanoseconds; `inside` is the index of the enclosing stage."""
 
     name: str
@@ -81,7 +81,7 @@ class TracedBatch:
     """The spans of the events or rows in one batch, and the timed stages that they share."""
 
     spans: list[Span]
-    stages: list[Stage] = field(default_factory=list)
+    stages: list[TimedStage] = field(default_factory=list)
     open: list[int] = field(default_factory=list)
     by_trace: dict[int, SpanContext] = field(default_factory=dict)
 
@@ -96,7 +96,7 @@ class TracedBatch:
     def enter(self, name: str, kind: SpanKind = SpanKind.INTERNAL) -> None:
         inside = self.open[-1] if self.open else None
         self.open.append(len(self.stages))
-        self.stages.append(Stage(name, kind, time.time_ns(), inside))
+        self.stages.append(TimedStage(name, kind, time.time_ns(), inside))
 
     def leave(self) -> None:
         if self.open:
@@ -207,7 +207,9 @@ class Tracing:
             self._save_traces(events, spans)
             with self._batch(len(events), spans) as batch:
                 batch.stages.append(
-                    Stage(name="verify", kind=SpanKind.INTERNAL, began=began, inside=None, ended=verified)
+                    TimedStage(
+                        name="verify", kind=SpanKind.INTERNAL, began=began, inside=None, ended=verified
+                    )
                 )
                 return handle(events)
 

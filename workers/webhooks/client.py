@@ -15,7 +15,7 @@ from msgspec import Raw
 from infra.crypto.signatures import sign_v1
 from infra.messaging.outbox import StoredEvent
 from schemas.envelope import SIGNATURE_HEADER, OwnEvent, encode_event
-from workers.webhooks.decisions import REQUEST_SECONDS, Attempt, address_problem, read_retry_after
+from workers.webhooks.decisions import REQUEST_SECONDS, DeliveryAttempt, address_problem, read_retry_after
 
 Resolver = Callable[[str], Awaitable[Sequence[str]]]
 
@@ -75,22 +75,22 @@ class EndpointClient:
         self._resolved_at = 0.0
         self._last_addresses = {} if last_addresses is None else last_addresses
 
-    async def post(self, headers: Mapping[str, str], body: bytes) -> Attempt:
+    async def post(self, headers: Mapping[str, str], body: bytes) -> DeliveryAttempt:
         """Send one request. The status never contains text from the endpoint."""
         try:
             async with asyncio.timeout(self._timeout_seconds):
                 response = await self._send(headers, body)
         except _NotSent as reason:
-            return Attempt(str(reason))
+            return DeliveryAttempt(str(reason))
         except (TimeoutError, httpx.TimeoutException):
-            return Attempt("timeout")
+            return DeliveryAttempt("timeout")
         except (httpx.InvalidURL, UnicodeError):
-            return Attempt("invalid URL")
+            return DeliveryAttempt("invalid URL")
         except (httpx.TransportError, OSError) as error:
-            return Attempt(_describe(error))
+            return DeliveryAttempt(_describe(error))
         await _discard(response)
         wait_seconds = read_retry_after(response.headers.get("retry-after", ""), datetime.now(UTC))
-        return Attempt.answered(response.status_code, wait_seconds)
+        return DeliveryAttempt.answered(response.status_code, wait_seconds)
 
     async def close(self) -> None:
         await self._transport.aclose()

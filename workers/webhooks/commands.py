@@ -12,7 +12,7 @@ from pydantic import AfterValidator
 
 from accounting.actions import fields
 from accounting.actions.command import Command
-from accounting.actions.context import Context, Session
+from accounting.actions.context import CommandSession, Context
 from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
@@ -130,7 +130,7 @@ class SetWebhook(Command):
     def _read_secret(self) -> bytes | None:
         return None if self.secret_file is None else read_secret(self.secret_file, option="--secret-file")
 
-    def prepare(self, session: Session) -> None:
+    def prepare(self, session: CommandSession) -> None:
         """Refuse while the shop consumes its queue itself: each consumer would get a part of the events."""
         with session.engine.connect() as connection:
             if not is_shop(connection, self.shop):

@@ -100,7 +100,7 @@ def _unwrap(address: IPv4Address | IPv6Address) -> IPv4Address | IPv6Address:
 
 
 @dataclass(frozen=True, slots=True)
-class Attempt:
+class DeliveryAttempt:
     """
     The result of one request. `status` is `HTTP 503`, or a fixed text such as `timeout`.
 
@@ -147,7 +147,7 @@ def retry_seconds(attempts: int, chance: float = 0.0) -> int:
     return round(_RETRY_SECONDS[min(attempts, len(_RETRY_SECONDS)) - 1] * (1 + _JITTER * chance))
 
 
-def adapt_concurrency(limit: int, attempt: Attempt, *, position: int, seconds: float) -> int:
+def adapt_concurrency(limit: int, attempt: DeliveryAttempt, *, position: int, seconds: float) -> int:
     """
     Return how many requests an endpoint may get at once, after a request that took `seconds`.
 
@@ -176,7 +176,7 @@ class Breaker:
         """The delay before the next probe: 1, 2, 4 seconds and so on, up to a minute."""
         return int(min(_MAX_PROBE_SECONDS, 2 ** (self.score - _DOWN_SCORE)))
 
-    def after(self, attempt: Attempt, *, is_first: bool) -> "Breaker":
+    def after(self, attempt: DeliveryAttempt, *, is_first: bool) -> "Breaker":
         """Count an attempt. Failed retries do not count, so an event that is refused for ever blocks none."""
         if attempt.is_delivered:
             return Breaker()

@@ -37,8 +37,8 @@ from workers.webhooks.client import EndpointClient, compose
 from workers.webhooks.decisions import (
     FIRST_REQUESTS,
     TEST_EVENT,
-    Attempt,
     Breaker,
+    DeliveryAttempt,
     adapt_concurrency,
     retry_seconds,
 )
@@ -52,7 +52,7 @@ _DATABASE_THREADS: Final = 3
 # A name server that does not answer blocks a thread for each request.
 _RESOLVER_THREADS: Final = 256
 
-Finished = tuple[Delivery, Attempt]
+Finished = tuple[Delivery, DeliveryAttempt]
 
 begin_at_zero(WEBHOOK_REQUESTS, ("delivered", "failed"))
 
@@ -149,7 +149,7 @@ class Sender:
 
     async def _send_all(self, shop_id: ShopId, clients: AsyncExitStack) -> None:
         """Keep a shop's requests in flight until none is due."""
-        flying: dict[asyncio.Task[Attempt], Delivery] = {}
+        flying: dict[asyncio.Task[DeliveryAttempt], Delivery] = {}
         finished: list[Finished] = []
         client: EndpointClient | None = None
         while True:
@@ -184,11 +184,11 @@ class Sender:
 
     async def _send(
         self, client: EndpointClient, round_: _Round, delivery: Delivery, position: int
-    ) -> Attempt:
+    ) -> DeliveryAttempt:
         try:
             secrets = [round_.secrets[0].decrypt(self._vault)]
         except (DecryptionFailed, IndexError):
-            return Attempt("secret cannot be decrypted")
+            return DeliveryAttempt("secret cannot be decrypted")
         for earlier in round_.secrets[1:]:
             with suppress(DecryptionFailed):
                 secrets.append(earlier.decrypt(self._vault))
@@ -200,7 +200,7 @@ class Sender:
         except Exception as error:  # noqa: BLE001 - one event must not block the others
             # No traceback: the error's text may quote the response.
             log.error("webhook_request_broke", shop=shop_id, error=type(error).__name__)  # noqa: TRY400
-            return Attempt("internal error")
+            return DeliveryAttempt("internal error")
         failpoint("webhook: answered")
         limit = self._concurrency.get(shop_id, FIRST_REQUESTS)
         seconds = time.monotonic() - began

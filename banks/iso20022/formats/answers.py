@@ -80,7 +80,7 @@ class Status:
 
 
 @dataclass(slots=True)
-class Batch:
+class BatchStatus:
     """A batch (OrgnlPmtInfAndSts) in a status report. Each payment file has one, with the file's id."""
 
     batch_id: str = ""
@@ -96,7 +96,7 @@ class StatusReport:
     message_id: str = ""
     created_at: datetime | None = None
     group: Status | None = None
-    batches: list[Batch] = field(default_factory=list)
+    batches: list[BatchStatus] = field(default_factory=list)
     # How many payments the bank says it has rejected (NbOfTxsPerSts).
     rejected_count: int = 0
 
@@ -132,18 +132,18 @@ def read_status_reports(path: Path, zone: tzinfo) -> list[StatusReport]:
     """
     reports = [StatusReport()]
     # The payments of the batch that is being read, whose own fields come with its end tag.
-    batch = Batch()
+    batch = BatchStatus()
     has_group = False
     for name, element in read_elements(path, (_HEADER, _GROUP, _BATCH, _PAYMENT)):
         fields = Fields(element)
         if name == _HEADER:
             reports.append(StatusReport(created_at=_instant(fields.first("CreDtTm"), zone)))
-            batch = Batch()
+            batch = BatchStatus()
             has_group = False
         elif name == _GROUP:
             if has_group:
                 reports.append(StatusReport(created_at=reports[-1].created_at))
-                batch = Batch()
+                batch = BatchStatus()
             has_group = True
             reports[-1].message_id = fields.first("OrgnlMsgId")[:_MAX_TEXT]
             reports[-1].group = _status(fields, "GrpSts")
@@ -151,7 +151,7 @@ def read_status_reports(path: Path, zone: tzinfo) -> list[StatusReport]:
             if not batch.payments:
                 reports[-1].batches.append(batch)
             batch.batch_id, batch.status = fields.first("OrgnlPmtInfId"), _status(fields, "PmtInfSts")
-            batch = Batch()
+            batch = BatchStatus()
         elif status := _status(fields, "TxSts"):
             # Attached at the first payment, because version 2 has payments without a batch around them.
             if not batch.payments:
@@ -209,7 +209,7 @@ def by_file(report: StatusReport, our_files: Collection[str]) -> list[StatusRepo
     A batch's id names our file too, which matters when the bank's client sends files under its own id.
     """
     report = replace(report, message_id=as_ours(report.message_id, our_files))
-    batches: dict[str, list[Batch]] = {}
+    batches: dict[str, list[BatchStatus]] = {}
     if report.message_id in our_files or not report.batches:
         batches[report.message_id] = []
     for batch in report.batches:

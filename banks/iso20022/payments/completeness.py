@@ -34,7 +34,7 @@ from banks.iso20022.payments.writing import debtor_account
 from banks.iso20022.profile import Profile
 from banks.iso20022.transport.kept_copy import COPY_MARKER, is_whole_copy
 from banks.iso20022.transport.kept_files import KeptFiles
-from banks.iso20022.transport.upload_stages import Stage, Upload
+from banks.iso20022.transport.upload_stages import Upload, UploadStage
 from infra.files import write_whole
 from infra.postgres.engine import read_now
 
@@ -46,7 +46,7 @@ _LAST_STAMP_AHEAD = timedelta(seconds=5)
 # A stamp whose file has changed later than this after its writing began was put there by a restore.
 _WRITE_SECONDS = 5
 # The record of a file that was made from the bank's list. Every uploaded file has a size.
-_LISTED = Upload(Stage.SUBMITTED, may_resend=False)
+_LISTED = Upload(UploadStage.SUBMITTED, may_resend=False)
 
 
 class Completeness:

@@ -65,14 +65,18 @@ class Routing(BaseModel, frozen=True):
         self, destination: IbanDestination | BankAccountDestination, at: datetime
     ) -> str | None:
         payee = schemes.make_payee(destination, destination.address, self.terms)
-        if isinstance(payee, schemes.Refusal):
+        if isinstance(payee, schemes.UnwritableTransfer):
             return "type: Input should be iban; payouts need an IBAN"
         routes = [schemes.choose_route(payee, 1, account, self.terms) for account in self.accounts]
         if any(isinstance(route, schemes.Route) for route in routes):
             return self._find_qr_iban_problem(destination, at)
         field = "iban" if isinstance(destination, IbanDestination) else "country"
         problem = next(
-            (problem for reason, problem in _PROBLEMS.items() if schemes.Refusal(reason) in routes),
+            (
+                problem
+                for reason, problem in _PROBLEMS.items()
+                if schemes.UnwritableTransfer(reason) in routes
+            ),
             "{field}: payouts cannot reach this country; use an account in another",
         )
         return problem.format(field=field)

@@ -32,7 +32,7 @@ class Route:
 
 
 @dataclass(frozen=True, slots=True)
-class Refusal:
+class UnwritableTransfer:
     """Why a transfer cannot be written; final, because nothing was sent."""
 
     reason: str
@@ -40,7 +40,7 @@ class Refusal:
 
 def make_payee(
     destination: IbanDestination | BankAccountDestination, address: PostalAddress | None, terms: Payments
-) -> Payee | Refusal:
+) -> Payee | UnwritableTransfer:
     """Return the payee of an enrolled account, unless the profile pays no accounts of its type."""
     name = destination.holder_name
     kind = destination.account_type or ""
@@ -54,7 +54,7 @@ def make_payee(
             account_type=kind,
         )
     if not terms.plain_accounts:
-        return Refusal(NO_IBAN)
+        return UnwritableTransfer(NO_IBAN)
     return Payee(
         name=name,
         account=destination.account_number,
@@ -65,7 +65,9 @@ def make_payee(
     )
 
 
-def choose_route(payee: Payee, amount_minor: int, account: Account, terms: Payments) -> Route | Refusal:
+def choose_route(
+    payee: Payee, amount_minor: int, account: Account, terms: Payments
+) -> Route | UnwritableTransfer:
     """Choose a payment's service level, or refuse it if the bank's profile cannot carry it."""
     their_iban_country = iban_country(payee.account)
     ours = account.bank_country or (terms.address.country if terms.address else "")
@@ -75,20 +77,20 @@ def choose_route(payee: Payee, amount_minor: int, account: Account, terms: Payme
     fits_sepa = is_euro_transfer and amount_minor <= _MAX_SEPA_MINOR
     falls_back = terms.service_level == SEPA and not fits_sepa
     if falls_back and not terms.non_sepa:
-        return Refusal(AMOUNT_NOT_ALLOWED if is_euro_transfer else NOT_SUPPORTED)
+        return UnwritableTransfer(AMOUNT_NOT_ALLOWED if is_euro_transfer else NOT_SUPPORTED)
     if not is_writable(payee.name, terms):
-        return Refusal(NO_CREDITOR_NAME)
+        return UnwritableTransfer(NO_CREDITOR_NAME)
     if not (their_iban_country or _can_name_bank(payee.bank_code, theirs, terms)):
-        return Refusal(UNKNOWN_CLEARING_SYSTEM)
+        return UnwritableTransfer(UNKNOWN_CLEARING_SYSTEM)
     within_eea = fits_sepa and {ours, theirs} <= EEA
     address = payee.address if not within_eea and _is_usable(payee.address, terms) else None
     is_abroad = terms.require_addresses and ours != theirs and not within_eea
     if is_abroad and not _is_usable(terms.address, terms):
-        return Refusal(NO_DEBTOR_ADDRESS)
+        return UnwritableTransfer(NO_DEBTOR_ADDRESS)
     needs_address = is_abroad or (terms.require_domestic_addresses and ours == theirs)
     # SEPA requires the payer's address only.
     if needs_address and address is None and not fits_sepa:
-        return Refusal(NO_CREDITOR_ADDRESS)
+        return UnwritableTransfer(NO_CREDITOR_ADDRESS)
     if fits_sepa and terms.service_level in (SEPA, None):
         # Within the EEA the IBAN is enough, and national schemas refuse more. Others may need the BIC.
         payee = replace(payee, bank_code="" if within_eea else payee.bank_code, account_type="")

@@ -3,7 +3,7 @@
 from sqlalchemy import Connection, text
 
 from banks.iso20022.payments.store import Row
-from banks.iso20022.transport.upload_stages import Stage, Upload
+from banks.iso20022.transport.upload_stages import Upload, UploadStage
 from infra.postgres.lookups import FENCE
 
 _SET_UPLOAD = """
@@ -80,8 +80,8 @@ def _values(message_id: str, upload: Upload) -> dict[str, object]:
         "step": upload.step,
         "problem": upload.problem,
         "may_resend": upload.may_resend,
-        "is_final": upload.stage in (Stage.SUBMITTED, Stage.CANCELLED, Stage.DISCARDED),
-        "is_submitted": upload.stage is Stage.SUBMITTED,
+        "is_final": upload.stage in (UploadStage.SUBMITTED, UploadStage.CANCELLED, UploadStage.DISCARDED),
+        "is_submitted": upload.stage is UploadStage.SUBMITTED,
     }
 
 

@@ -16,11 +16,11 @@ from banks.iso20022.formats.pain001 import read_payment_file
 from banks.iso20022.payments import gate_store, upload_store
 from banks.iso20022.payments.retention_store import find_pending
 from banks.iso20022.profile import Profile
-from banks.iso20022.transport.folders import NothingSent, Refused, Session, unfinished_name
+from banks.iso20022.transport.folders import FolderSession, NothingSent, Refused, unfinished_name
 from banks.iso20022.transport.kept_copy import KeptCopy, forget_copy
 from banks.iso20022.transport.kept_files import KeptFiles
 from banks.iso20022.transport.pgp import Keyring
-from banks.iso20022.transport.upload_stages import DISCARD, Resolution, Stage, Upload
+from banks.iso20022.transport.upload_stages import DISCARD, Resolution, Upload, UploadStage
 from infra.failpoints import failpoint
 
 log = structlog.get_logger(__name__)
@@ -78,8 +78,8 @@ class Uploader:
         return self._copy.update(self._may_upload)
 
     def _needs_the_bank(self, file: File, upload: Upload) -> bool:
-        if upload.stage is not Stage.NOT_STARTED:
-            return upload.stage in (Stage.STARTED, Stage.UPLOADED)
+        if upload.stage is not UploadStage.NOT_STARTED:
+            return upload.stage in (UploadStage.STARTED, UploadStage.UPLOADED)
         with self._engine.begin() as connection:
             return not gate_store.is_stopped(connection, file["message_id"])
 
@@ -88,7 +88,7 @@ class Uploader:
         upload = self._kept.find_upload(message_id) or self._unrecorded(file)
         if upload.step < file["upload_step"]:
             problem = "the folder of kept files has an older record of its upload than the database"
-            upload = replace(upload, stage=Stage.UNKNOWN, step=file["upload_step"] + 1, problem=problem)
+            upload = replace(upload, stage=UploadStage.UNKNOWN, step=file["upload_step"] + 1, problem=problem)
             self._kept.record_upload(message_id, upload)
         resolution = file["resolution"]
         if (upload.step, upload.stage) != (file["upload_step"], file["upload_stage"]):
@@ -97,19 +97,19 @@ class Uploader:
             with self._engine.begin() as connection:
                 upload_store.catch_up(connection, message_id, upload)
                 self._apply(connection, message_id, upload)
-        if upload.stage in (Stage.CANCELLED, Stage.DISCARDED):
+        if upload.stage in (UploadStage.CANCELLED, UploadStage.DISCARDED):
             return upload
         if file["is_answered"] or message_id in self._delivered:
             return self._submitted(message_id, upload)
         if resolution == DISCARD:
-            is_unsent = upload.stage is Stage.NOT_STARTED
-            return self._advance(message_id, upload, Stage.DISCARDED) if is_unsent else upload
+            is_unsent = upload.stage is UploadStage.NOT_STARTED
+            return self._advance(message_id, upload, UploadStage.DISCARDED) if is_unsent else upload
         return upload if resolution is None else self._resolve(message_id, upload, Resolution(resolution))
 
     def _unrecorded(self, file: File) -> Upload:
         """Return the stage of a file without a record; earlier releases archived a file after its upload."""
         return Upload(
-            Stage.SUBMITTED if file["stage"] == "handed_over" else Stage.UPLOADED,
+            UploadStage.SUBMITTED if file["stage"] == "handed_over" else UploadStage.UPLOADED,
             size_bytes=self._kept.path(file["message_id"]).stat().st_size,
             may_resend=False,
         )
@@ -120,29 +120,29 @@ class Uploader:
             case Resolution.RECEIVED:
                 return self._submitted(message_id, upload)
             case Resolution.CANCEL:
-                return self._advance(message_id, upload, Stage.CANCELLED)
+                return self._advance(message_id, upload, UploadStage.CANCELLED)
             case Resolution.RESEND if upload.may_resend:
-                return self._advance(message_id, upload, Stage.NOT_STARTED)
+                return self._advance(message_id, upload, UploadStage.NOT_STARTED)
             case Resolution.RESEND:
                 return self._unknown(message_id, upload, "it has no record of its upload and is not resent")
             case _:
                 assert_never(resolution)
 
-    def send(self, session: Session, file: File, upload: Upload) -> bool:
+    def send(self, session: FolderSession, file: File, upload: Upload) -> bool:
         """Run the remaining stages of a file that `reconcile` returned; return whether it is submitted.
 
         Raises:
             OSError: the attempt was interrupted; the next one finds out how far it got.
         """
-        if upload.stage is not Stage.NOT_STARTED:
+        if upload.stage is not UploadStage.NOT_STARTED:
             upload = self._inspect(session, file, upload)
-        if upload.stage is Stage.NOT_STARTED:
+        if upload.stage is UploadStage.NOT_STARTED:
             upload = self._upload(session, file, upload)
-        if upload.stage is Stage.UPLOADED:
+        if upload.stage is UploadStage.UPLOADED:
             upload = self._rename(session, file, upload)
-        return upload.stage is Stage.SUBMITTED
+        return upload.stage is UploadStage.SUBMITTED
 
-    def _inspect(self, session: Session, file: File, upload: Upload) -> Upload:
+    def _inspect(self, session: FolderSession, file: File, upload: Upload) -> Upload:
         """Find out what an interrupted attempt has left at the bank."""
         message_id = file["message_id"]
         if upload.is_direct:
@@ -155,13 +155,13 @@ class Uploader:
         if is_renamed:
             return self._submitted(message_id, upload)
         if size == upload.size_bytes:
-            return self._advance(message_id, upload, Stage.UPLOADED)
-        if size is not None and upload.stage is Stage.STARTED and size < upload.size_bytes:
+            return self._advance(message_id, upload, UploadStage.UPLOADED)
+        if size is not None and upload.stage is UploadStage.STARTED and size < upload.size_bytes:
             # Incomplete, and the bank has not collected it.
-            return self._advance(message_id, upload, Stage.NOT_STARTED)
+            return self._advance(message_id, upload, UploadStage.NOT_STARTED)
         return self._unknown(message_id, upload, _VANISHED if size is None else _CHANGED)
 
-    def _upload(self, session: Session, file: File, upload: Upload) -> Upload:
+    def _upload(self, session: FolderSession, file: File, upload: Upload) -> Upload:
         message_id = file["message_id"]
         content = self._kept.path(message_id).read_bytes()
         if self._keyring is not None:
@@ -171,20 +171,20 @@ class Uploader:
         if self._copy is not None:
             if not self.update_copy():
                 return upload
-            self._copy.announce(message_id, replace(upload, stage=Stage.STARTED, step=upload.step + 1))
+            self._copy.announce(message_id, replace(upload, stage=UploadStage.STARTED, step=upload.step + 1))
         upload = self._start(message_id, upload)
-        if upload.stage is not Stage.STARTED:
+        if upload.stage is not UploadStage.STARTED:
             return upload
         failpoint("payments: started")
         try:
             session.upload(self._name(file) if is_direct else _temporary_name(message_id), content)
         except NothingSent:
-            self._advance(message_id, upload, Stage.NOT_STARTED)
+            self._advance(message_id, upload, UploadStage.NOT_STARTED)
             raise
         failpoint("payments: prepared")
         if is_direct:
             return self._submitted(message_id, upload)
-        return self._advance(message_id, upload, Stage.UPLOADED)
+        return self._advance(message_id, upload, UploadStage.UPLOADED)
 
     def _start(self, message_id: str, upload: Upload) -> Upload:
         """Pass the point of no return, unless the file may not leave now. Every attempt begins here."""
@@ -197,10 +197,10 @@ class Uploader:
             if not self._may_upload():
                 return upload
             if payments == find_pending(connection, message_id):
-                return self._record(connection, message_id, upload, Stage.STARTED)
+                return self._record(connection, message_id, upload, UploadStage.STARTED)
         return self._unknown(message_id, upload, "some of its payments have ended or are in another file")
 
-    def _rename(self, session: Session, file: File, upload: Upload) -> Upload:
+    def _rename(self, session: FolderSession, file: File, upload: Upload) -> Upload:
         message_id = file["message_id"]
         failpoint("payments: uploaded")
         try:
@@ -214,7 +214,7 @@ class Uploader:
     def _submitted(self, message_id: str, upload: Upload) -> Upload:
         """Record that the bank has a file: in the archive first, since the database may be unavailable."""
         self._delivered.add(message_id)
-        upload = replace(upload, stage=Stage.SUBMITTED, step=upload.step + 1, problem=None)
+        upload = replace(upload, stage=UploadStage.SUBMITTED, step=upload.step + 1, problem=None)
         self._kept.record_upload(message_id, upload)
         self._delivered.discard(message_id)
         failpoint("payments: submitted")
@@ -225,11 +225,13 @@ class Uploader:
         return upload
 
     def _unknown(self, message_id: str, upload: Upload, problem: str) -> Upload:
-        upload = self._advance(message_id, upload, Stage.UNKNOWN, problem)
+        upload = self._advance(message_id, upload, UploadStage.UNKNOWN, problem)
         log.error("payment_file_outcome_unknown", message_id=message_id, problem=problem)
         return upload
 
-    def _advance(self, message_id: str, upload: Upload, stage: Stage, problem: str | None = None) -> Upload:
+    def _advance(
+        self, message_id: str, upload: Upload, stage: UploadStage, problem: str | None = None
+    ) -> Upload:
         with self._engine.begin() as connection:
             return self._record(connection, message_id, upload, stage, problem)
 
@@ -238,7 +240,7 @@ class Uploader:
         connection: Connection,
         message_id: str,
         upload: Upload,
-        stage: Stage,
+        stage: UploadStage,
         problem: str | None = None,
     ) -> Upload:
         """Record the next stage in the journal, and in the archive before the journal commits.
@@ -249,7 +251,7 @@ class Uploader:
         upload = replace(upload, stage=stage, step=upload.step + 1, problem=problem)
         if not upload_store.advance(connection, message_id, upload):
             problem = "a restore or another connector changed its record during the upload"
-            self._kept.record_upload(message_id, replace(upload, stage=Stage.UNKNOWN, problem=problem))
+            self._kept.record_upload(message_id, replace(upload, stage=UploadStage.UNKNOWN, problem=problem))
             raise OSError(f"payment file {message_id}: {problem}")
         self._kept.record_upload(message_id, upload)
         self._apply(connection, message_id, upload)
@@ -257,11 +259,11 @@ class Uploader:
 
     def _apply(self, connection: Connection, message_id: str, upload: Upload) -> None:
         """Bring a file's payments into line with a stage that the archive has recorded."""
-        if upload.stage is Stage.CANCELLED:
+        if upload.stage is UploadStage.CANCELLED:
             upload_store.reject_payments(connection, message_id)
-        if upload.stage is Stage.DISCARDED:
+        if upload.stage is UploadStage.DISCARDED:
             gate_store.free_payments(connection, message_id)
-        if upload.stage in (Stage.SUBMITTED, Stage.CANCELLED):
+        if upload.stage in (UploadStage.SUBMITTED, UploadStage.CANCELLED):
             upload_store.erase_payees(connection, message_id)
 
     def _name(self, file: File) -> str:

@@ -28,14 +28,14 @@ from banks.iso20022.formats.pain001 import (
 )
 from banks.iso20022.payments import gate_store, store, upload_store
 from banks.iso20022.payments.cancelling import cancel_payments
-from banks.iso20022.payments.schemes import Refusal, Route, choose_route
+from banks.iso20022.payments.schemes import Route, UnwritableTransfer, choose_route
 from banks.iso20022.payments.store import PayeeCheck
 from banks.iso20022.payments.uploading import Uploader
 from banks.iso20022.profile import Account, Profile
 from banks.iso20022.transport.folders import BankSide
 from banks.iso20022.transport.kept_files import KeptFiles
 from banks.iso20022.transport.pgp import Keyring
-from banks.iso20022.transport.upload_stages import Stage, Upload
+from banks.iso20022.transport.upload_stages import Upload, UploadStage
 from banks.startup_errors import CannotStart
 from infra.crypto.encryption import Vault
 from infra.failpoints import failpoint
@@ -136,7 +136,7 @@ class PaymentWriter:
 
     def _is_discarded(self, message_id: str) -> bool:
         upload = self._kept.find_upload(message_id)
-        return upload is not None and upload.stage is Stage.DISCARDED
+        return upload is not None and upload.stage is UploadStage.DISCARDED
 
     def _import_file(self, connection: Connection, message_id: str) -> None:
         file = read_payment_file(self._kept.path(message_id))
@@ -289,7 +289,7 @@ class PaymentWriter:
             routed.append(
                 {"end_to_end_id": end_to_end_id, **route_columns(self._vault, end_to_end_id, route, text)}
             )
-            if isinstance(route, Refusal):
+            if isinstance(route, UnwritableTransfer):
                 log.warning("transfer_not_possible", end_to_end_id=end_to_end_id, reason=route.reason)
         store.set_routes(connection, routed)
 
@@ -331,10 +331,10 @@ class PaymentWriter:
         upload = self._kept.find_upload(message_id)
         with self._engine.begin() as connection:
             is_ours = store.mark_kept(connection, message_id)
-            if is_ours and upload == Upload(Stage.NOT_STARTED):
-                upload_store.catch_up(connection, message_id, Upload(Stage.NOT_STARTED))
+            if is_ours and upload == Upload(UploadStage.NOT_STARTED):
+                upload_store.catch_up(connection, message_id, Upload(UploadStage.NOT_STARTED))
         self._decided.discard(message_id)
-        if not is_ours and upload == Upload(Stage.NOT_STARTED):
+        if not is_ours and upload == Upload(UploadStage.NOT_STARTED):
             self._kept.path(message_id).unlink()
             raise LockTaken(f"another connector has taken over and will send the payments of {message_id}")
 
@@ -370,9 +370,11 @@ def debtor_account(profile: Profile, number: str, currency: str) -> Account:
     )
 
 
-def route_columns(vault: Vault, end_to_end_id: str, route: Route | Refusal, text: str) -> dict[str, Any]:
+def route_columns(
+    vault: Vault, end_to_end_id: str, route: Route | UnwritableTransfer, text: str
+) -> dict[str, Any]:
     """Return a transfer's column values for a chosen route, with the payee encrypted, or for a refusal."""
-    if isinstance(route, Refusal):
+    if isinstance(route, UnwritableTransfer):
         unset = dict.fromkeys(("service_level", "payee", "payee_location"))
         return {"state": "rejected", "reason": route.reason, "instant": False, **unset}
     payee = route.payee

@@ -31,7 +31,7 @@ class Refused(OSError):
     """The bank's side answered a request with an error, so repeating it would not help."""
 
 
-class Session(Protocol):
+class FolderSession(Protocol):
     """A login to the folder where the bank collects payment files. Any method may raise `OSError`."""
 
     def upload(self, name: str, content: bytes) -> None:
@@ -50,7 +50,7 @@ class BankSide(Protocol):
     last_login_at: datetime | None
     """When the bank's server last accepted a login of this process."""
 
-    def login(self) -> AbstractContextManager[Session]:
+    def login(self) -> AbstractContextManager[FolderSession]:
         """Open a session for uploads, or raise `OSError`."""
 
     def fetch(self, incoming: Path) -> None:
@@ -64,7 +64,7 @@ class OutFolder:
         self._folder = folder
         self.last_login_at: datetime | None = None
 
-    def login(self) -> AbstractContextManager[Session]:
+    def login(self) -> AbstractContextManager[FolderSession]:
         if not os.access(self._folder, os.W_OK | os.X_OK):
             raise OSError(f"the folder {self._folder} is missing or can't be written")
         return nullcontext(self)

@@ -19,7 +19,7 @@ import msgspec
 
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.pain001 import KeptFile, read_payment_file
-from banks.iso20022.transport.upload_stages import Stage, Upload
+from banks.iso20022.transport.upload_stages import Upload, UploadStage
 from banks.startup_errors import CannotStart
 from infra.files import sync_path
 from infra.startup import LockTaken
@@ -98,7 +98,7 @@ class KeptFiles:
         """Store a file durably and permanently, by default as not uploaded; never overwrite one."""
         if not self.has(message_id):
             # The record comes first, because a file without one is never uploaded.
-            self.record_upload(message_id, upload or Upload(Stage.NOT_STARTED))
+            self.record_upload(message_id, upload or Upload(UploadStage.NOT_STARTED))
             try:
                 self._write(self.path(message_id), content)
             finally:

@@ -23,9 +23,9 @@ import structlog
 from banks.iso20022.formats.detection import MAX_FILE_BYTES
 from banks.iso20022.profile import Sftp
 from banks.iso20022.transport.folders import (
+    FolderSession,
     NothingSent,
     Refused,
-    Session,
     free_path,
     is_being_written,
     move,
@@ -179,7 +179,7 @@ class SftpSide:
         self._brought: dict[str, _State] = {}
 
     @contextmanager
-    def login(self) -> Iterator[Session]:
+    def login(self) -> Iterator[FolderSession]:
         self._uploads.check()
         with self._connected() as session, self._uploads.attempt():
             session.check_folder()

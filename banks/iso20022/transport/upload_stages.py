@@ -6,7 +6,7 @@ from typing import Final
 from msgspec import Struct
 
 
-class Stage(StrEnum):
+class UploadStage(StrEnum):
     """How far an archived payment file has got."""
 
     # The bank provably has nothing.
@@ -40,7 +40,7 @@ class Resolution(StrEnum):
 class Upload(Struct, frozen=True):
     """The record of a payment file's upload, as stored in the folder `kept`."""
 
-    stage: Stage
+    stage: UploadStage
     # Increases with each change, which shows whether the archive or the journal is the older copy.
     step: int = 1
     # The mode and size of the latest attempt.

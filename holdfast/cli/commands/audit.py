@@ -20,10 +20,10 @@ from accounting.audit.checkpoints import (
     write_progress,
 )
 from accounting.audit.inbox_signatures import Proof
-from accounting.audit.run import CHECKS, Finding, SchemaNotCurrent, must_be_current
+from accounting.audit.run import CHECKS, CheckResult, SchemaNotCurrent, must_be_current
 from accounting.audit.signed_checkpoints import NoMark, find_fitting_mark, sign_mark
 from accounting.audit.verification import verify
-from accounting.day_close.checks import Verdict
+from accounting.day_close.checks import DayOutcome
 from accounting.day_close.store import DayRecord, find_newest_records
 from accounting.errors import FAILED, BadUsage, CommandFailed
 from accounting.journal.chain import Coverage, read_coverage
@@ -40,7 +40,7 @@ from infra.settings import SettingsError
 class _Outcome:
     """An audit's result; `signed` is its checkpoint, or `no_mark` says why it has none."""
 
-    findings: list[Finding]
+    findings: list[CheckResult]
     coverage: Coverage
     weak_points: list[str]
     days: list[DayRecord]
@@ -196,7 +196,7 @@ def _leave_marks(connection: Connection, outcome: _Outcome, *, full: bool) -> No
         record_full_audit(connection, messages=outcome.proof.messages, ok=outcome.ok)
 
 
-def _print_text(findings: list[Finding], coverage: Coverage) -> None:
+def _print_text(findings: list[CheckResult], coverage: Coverage) -> None:
     print_table(
         ("", "invariant", "check", "checked#", "violations#"),
         [
@@ -239,7 +239,9 @@ def _print_day_summary(days: list[DayRecord]) -> None:
     """Print the last recorded day of each account and currency; a difference there violates no invariant."""
     for one in days:
         of = one.subject or f"client money in {one.currency}"
-        open_ = "" if one.verdict is Verdict.OK else ": see `holdfast reconcile` and `holdfast safeguarding`"
+        open_ = (
+            "" if one.verdict is DayOutcome.OK else ": see `holdfast reconcile` and `holdfast safeguarding`"
+        )
         print_line(f"{one.day}, {of}: {one.verdict.replace('_', ' ')}{open_}")
 
 

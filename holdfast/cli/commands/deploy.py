@@ -17,7 +17,7 @@ from holdfast.cli.output import print_error, print_json, print_line
 from holdfast.deploy.backup import read_backup
 from holdfast.deploy.host import DEFAULT_PROGRAMS, Host, read_host, running_environment_problem
 from holdfast.deploy.identity import Identity, find_identity
-from holdfast.deploy.installation import Installation, Platform, Request, locked
+from holdfast.deploy.installation import Installation, InstallRequest, Platform, locked
 from holdfast.deploy.manifests import DEFAULT_IMAGE, write_files
 from holdfast.deploy.secret_files import OPERATORS, SETTINGS
 from holdfast.deploy.trust import Service
@@ -196,7 +196,7 @@ def init(
     Needs administrators' URLs in HOLDFAST_DATABASE_URL and HOLDFAST_BROKER_MANAGEMENT_URL, and stores
     neither. Run it again after an interruption or an upgrade: it only adds, and never replaces a secret.
     """
-    request = Request(
+    request = InstallRequest(
         folder=out,
         database_url=_database_url(),
         management_url=_management_url(),
@@ -227,7 +227,7 @@ def init(
         raise CommandFailed(f"cannot use {error.filename or out}: {error.strerror}") from error
 
 
-def _install(request: Request, *, dry_run: bool, json: bool) -> None:
+def _install(request: InstallRequest, *, dry_run: bool, json: bool) -> None:
     with nullcontext() if dry_run else locked(request.folder):
         installation = Installation(request)
         steps = installation.plan((lambda _login: _UNUSED_PASSWORD) if dry_run else _ask_for_password)

@@ -19,7 +19,7 @@ from holdfast.doctor.deferred import check_deferred_work
 from holdfast.doctor.diagnosis import Diagnosis, Level, merge_by_name
 from holdfast.doctor.environment import check_settings
 from holdfast.doctor.references import check_references
-from holdfast.doctor.running import Check, run_checks
+from holdfast.doctor.running import DoctorCheck, run_checks
 from holdfast.doctor.shops import check_closing_shops, check_shops, check_webhooks
 from holdfast.doctor.writes import check_writes
 from infra.documents import printable
@@ -44,20 +44,20 @@ _LABELS: Final = {
 }
 
 _CHECKS = (
-    Check("settings", check_settings),
-    Check("database", check_database),
-    Check("writes", check_writes),
-    Check("broker", check_broker, probe=probe_broker),
-    Check("broker alarms", check_alarms, probe=probe_broker),
-    Check("topology", check_topology, probe=probe_broker),
-    Check("certificates", check_certificates),
-    Check("deferred work", check_deferred_work),
-    Check("shops", check_shops),
-    Check("closing shops", check_closing_shops),
-    Check("references", check_references),
-    Check("webhooks", check_webhooks),
-    Check("bank", check_bank, "check the bank connector and HOLDFAST_BANK_URL"),
-    Check("bank files", check_bank_files),
+    DoctorCheck("settings", check_settings),
+    DoctorCheck("database", check_database),
+    DoctorCheck("writes", check_writes),
+    DoctorCheck("broker", check_broker, probe=probe_broker),
+    DoctorCheck("broker alarms", check_alarms, probe=probe_broker),
+    DoctorCheck("topology", check_topology, probe=probe_broker),
+    DoctorCheck("certificates", check_certificates),
+    DoctorCheck("deferred work", check_deferred_work),
+    DoctorCheck("shops", check_shops),
+    DoctorCheck("closing shops", check_closing_shops),
+    DoctorCheck("references", check_references),
+    DoctorCheck("webhooks", check_webhooks),
+    DoctorCheck("bank", check_bank, "check the bank connector and HOLDFAST_BANK_URL"),
+    DoctorCheck("bank files", check_bank_files),
 )
 
 

@@ -32,12 +32,12 @@ from infra.postgres.engine import lift_time_outs
 from ledger.ids import ShopId
 from schemas.reasons import Reason
 from workers.payout.withdrawals.reviews.decisions import NEEDS_THE_KEY, NOT_CHECKED
-from workers.query.listing.lists import ByTime, Selection
+from workers.query.listing.lists import ByTime, ListFilter
 from workers.query.receipts.suspense import SuspenseEntry, SuspenseFilter, find_suspense, sum_suspense
 from workers.query.records.disputes import DISPUTES, Dispute
 from workers.query.records.status import WithdrawalStatus
 from workers.query.records.withdrawals import WITHDRAWALS
-from workers.query.shops.shop_list import Shop, find_shops
+from workers.query.shops.shop_list import ListedShop, find_shops
 from workers.shops.store import is_shop
 
 OffsetOption = Annotated[int, typer.Option("--offset", min=0, max=10**9, help="Number of rows to skip.")]
@@ -55,7 +55,7 @@ def list_shops(*, json: JsonOption = False) -> None:
     print_table(columns, [[*row.values()] for row in rows])
 
 
-def _describe_shop(shop: Shop) -> dict[str, object]:
+def _describe_shop(shop: ListedShop) -> dict[str, object]:
     return {
         "shop": shop.shop_id,
         "state": shop.state,
@@ -96,7 +96,7 @@ def list_disputes(
     environment = Environment(Resource.DATABASE)
     with environment.reading() as connection:
         require_shop(connection, shop)
-        only = Selection(
+        only = ListFilter(
             shop,
             order=order,
             state=None if state is DisputeChoice.ALL else state.value,
@@ -188,7 +188,7 @@ def list_withdrawals(
         # Final states have no index.
         lift_time_outs(connection)
         wanted = None if state is WithdrawalChoice.ALL else state.value
-        only = Selection(shop, seller, wanted, limit=limit, offset=offset, for_operators=True)
+        only = ListFilter(shop, seller, wanted, limit=limit, offset=offset, for_operators=True)
         rows = [*WITHDRAWALS.read(connection, only, ByTime(oldest="reserved_at" if pending else None))]
     if json:
         print_json([_describe_withdrawal(row) for row in rows])
@@ -287,7 +287,7 @@ def _causes(row: WithdrawalStatus) -> str:
     return ", ".join(one.cause for one in row.warnings or ())
 
 
-class LineKind(StrEnum):
+class EntryDirection(StrEnum):
     """The direction of a statement entry."""
 
     CREDIT = "credit"
@@ -297,7 +297,7 @@ class LineKind(StrEnum):
 @example("--shop acme --kind credit")
 def list_suspense(
     *,
-    kind: Annotated[LineKind | None, typer.Option(help="Only credits, or only debits.")] = None,
+    kind: Annotated[EntryDirection | None, typer.Option(help="Only credits, or only debits.")] = None,
     bank: Annotated[str | None, typer.Option(help="Only this bank's entries.", callback=owner_id)] = None,
     shop: Annotated[
         GivenShop | None,

@@ -26,7 +26,7 @@ from holdfast.environment import Environment
 from infra.postgres.engine import lift_time_outs
 from ledger.states import HoldState
 from ledger.waiting import OrderState, Why
-from workers.query.listing.lists import Selection
+from workers.query.listing.lists import ListFilter
 from workers.query.records.orders import ORDERS, ByOrderId
 from workers.query.records.status import OrderStatus
 
@@ -62,7 +62,7 @@ def find(
     """
     if buyer is None and reference is None and amount is None:
         raise BadUsage("give at least one of --buyer, --reference and --amount")
-    search = Selection(
+    search = ListFilter(
         shop,
         buyer=buyer,
         reference=reference,
@@ -139,7 +139,7 @@ def list_orders(
         require_shop(connection, shop)
         # If no index serves the filter, one statement may read all of the shop's orders.
         lift_time_outs(connection)
-        only = Selection(shop, seller, state, share_state=share_state, why=why)
+        only = ListFilter(shop, seller, state, share_state=share_state, why=why)
         page = ORDERS.page(connection, only, ByOrderId(), (after,) if after else None, limit)
     if json:
         print_json([_describe_listed(one) for one in page.records])

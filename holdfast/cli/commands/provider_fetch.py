@@ -25,21 +25,21 @@ from infra.files import BadText, read_text
 _MAX_KEY_BYTES = 4096
 
 
-class Source(StrEnum):
+class FetchedProvider(StrEnum):
     """The providers whose reports can be fetched."""
 
     STRIPE = "stripe"
     ADYEN = "adyen"
 
 
-_URLS = {Source.STRIPE: "https://api.stripe.com", Source.ADYEN: "https://ca-live.adyen.com"}
+_URLS = {FetchedProvider.STRIPE: "https://api.stripe.com", FetchedProvider.ADYEN: "https://ca-live.adyen.com"}
 
 
 @example("acme-stripe --format stripe --since 2026-11-01 --into in --key-file stripe.key")
 def fetch_reports(
     name: Annotated[str, typer.Argument(metavar="NAME", help="The provider's name.", callback=owner_id)],
     *,
-    source: Annotated[Source, typer.Option("--format", help="The provider's API.")],
+    source: Annotated[FetchedProvider, typer.Option("--format", help="The provider's API.")],
     into: Annotated[Path, typer.Option(metavar="FOLDER", help="The bank connector's incoming folder.")],
     key_file: Annotated[Path, typer.Option(metavar="FILE", help="A file with a read-only API key.")],
     since: Annotated[str | None, typer.Option(metavar="DAY", help="Stripe: the first payout's day.")] = None,
@@ -51,7 +51,7 @@ def fetch_reports(
     """Download new settlement reports for the bank connector. Needs no broker or database."""
     is_production = Environment(Resource.NOTHING).settings.environment is settings.Environment.PRODUCTION
     address = _check_url(url or _URLS[source])
-    if source is Source.STRIPE:
+    if source is FetchedProvider.STRIPE:
         if since is None or merchant_account is not None or first_batch is not None:
             raise BadUsage("--format stripe needs --since, and takes no --merchant-account or --first-batch")
         download = partial(_load_stripe(), since=_read_since(since), is_production=is_production)

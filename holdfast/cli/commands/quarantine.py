@@ -18,7 +18,7 @@ from holdfast.environment import Environment
 from infra.postgres.states import RecordState
 from workers.quarantine import store
 from workers.quarantine.commands import DiscardMessages, RecordKind, ReplayMessages, as_table
-from workers.quarantine.store import Selection
+from workers.quarantine.store import RecordFilter
 
 _DEFAULT_LIMIT = 100
 
@@ -55,7 +55,7 @@ def list_records(
     with Environment(Resource.DATABASE).reading() as connection:
         rows = store.find_records(
             connection,
-            Selection(reason=reason, kind=kind and kind.value),
+            RecordFilter(reason=reason, kind=kind and kind.value),
             state=None if state is StateChoice.ALL else RecordState(state),
             limit=limit,
         )

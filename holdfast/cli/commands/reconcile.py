@@ -9,7 +9,7 @@ import typer
 from accounting.actions.policy import Resource
 from accounting.amounts import money
 from accounting.day_close.checks import Reconciled
-from accounting.day_close.store import DayRecord, Kind, find_day_records
+from accounting.day_close.store import DayRecord, DayRecordKind, find_day_records
 from accounting.errors import FAILED, CommandFailed
 from accounting.reconciliation.store import (
     find_operating_accounts,
@@ -66,7 +66,7 @@ def reconcile(
             raise CommandFailed(f"account {account} is not registered: run `holdfast bank account add`")
         if records:
             subjects = {f"{one.bank_id}/{one.key}" for one in accounts}
-            kept = find_day_records(connection, Kind.RECONCILIATION, day, day)
+            kept = find_day_records(connection, DayRecordKind.RECONCILIATION, day, day)
             print_records([one for one in kept if one.subject in subjects], as_json=json)
             return
         found = reconcile_accounts(connection, accounts, day, whole=full)

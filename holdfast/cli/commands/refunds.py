@@ -20,7 +20,7 @@ from ledger.states import RefundState
 from workers.escrow.card_orders.commands import CancelRefund
 from workers.escrow.disputes.commands import RequestRefund
 from workers.payout.refunds.commands import ResolveRefund, RetryRefund, SettleRefund
-from workers.query.listing.lists import Selection
+from workers.query.listing.lists import ListFilter
 from workers.query.records.refunds import REFUNDS, Refund
 
 app = typer.Typer(help="List and request refunds, and resolve failed ones.", no_args_is_help=True)
@@ -44,7 +44,7 @@ def list_refunds(
 ) -> None:
     """List refunds with their bank status, newest first."""
     with Environment(Resource.DATABASE).reading() as connection:
-        rows = [*REFUNDS.read(connection, Selection(shop, stored_state=state, limit=limit))]
+        rows = [*REFUNDS.read(connection, ListFilter(shop, stored_state=state, limit=limit))]
     if json:
         print_json([_describe(row) for row in rows])
         return

@@ -12,7 +12,7 @@ from accounting.amounts import money
 from accounting.day_close.checks import OPENING_BALANCE_NOTE, Safeguarded
 from accounting.day_close.commands import SignEvidence
 from accounting.day_close.evidence import Evidence, NoEvidence, find_faults, sign_evidence
-from accounting.day_close.store import Kind, find_day_records
+from accounting.day_close.store import DayRecordKind, find_day_records
 from accounting.errors import FAILED, BadUsage, CommandFailed
 from holdfast.cli.command_line import example
 from holdfast.cli.commands.chain import read_keys
@@ -83,7 +83,7 @@ def safeguarding(
         return
     with Environment(Resource.DATABASE).reading() as connection:
         if records:
-            print_records(find_day_records(connection, Kind.SAFEGUARDING, day, day), as_json=json)
+            print_records(find_day_records(connection, DayRecordKind.SAFEGUARDING, day, day), as_json=json)
             return
         found = check_safeguarding(connection, day)
     if json:

@@ -17,7 +17,7 @@ from holdfast.environment import Environment
 from ledger.accounts import NO_SELLER
 from workers.payout.destinations import store as seller_store
 from workers.payout.sellers.commands import AddShopDestination
-from workers.payout.transfers.decisions import Source
+from workers.payout.transfers.decisions import TransferSource
 from workers.payout.transfers.platform_payout_commands import (
     ApproveShopPayout,
     ProposeShopPayout,
@@ -77,8 +77,8 @@ def list_payouts(shop: ShopArgument, *, json: JsonOption = False) -> None:
             currency: {
                 "fees": one.fees_minor,
                 "recovered": one.recovered_minor,
-                "payable_fees": one.payable_minor(Source.FEES),
-                "payable_recovered": one.payable_minor(Source.RECOVERED),
+                "payable_fees": one.payable_minor(TransferSource.FEES),
+                "payable_recovered": one.payable_minor(TransferSource.RECOVERED),
             }
             for currency, one in own.items()
         }
@@ -90,8 +90,8 @@ def list_payouts(shop: ShopArgument, *, json: JsonOption = False) -> None:
             (source.value, money(in_books, currency), money(one.payable_minor(source), currency))
             for currency, one in own.items()
             for source, in_books in (
-                (Source.FEES, one.fees_minor),
-                (Source.RECOVERED, one.recovered_minor),
+                (TransferSource.FEES, one.fees_minor),
+                (TransferSource.RECOVERED, one.recovered_minor),
             )
         ],
     )

@@ -9,7 +9,7 @@ from accounting.actions.command import BaseCommand
 from accounting.actions.form import Form
 from holdfast.approvals.catalogue import all_commands
 from holdfast.command_names import current_name
-from holdfast.console.forms.fields import Field, Kind, derive_fields, reword
+from holdfast.console.forms.fields import Field, FieldKind, derive_fields, reword
 
 _DUAL_CONTROL: Final = re.compile(
     r" (Needs (two operators[ a-z]*|no second operator)|Two operators must [^.]*)\."
@@ -29,7 +29,7 @@ class CommandForm(Form):
     @property
     def fields(self) -> list[Field]:
         every = derive_fields(self.kind, self.labels)
-        return [one for one in every if one.option not in self.omit and one.kind is not Kind.FILE]
+        return [one for one in every if one.option not in self.omit and one.kind is not FieldKind.FILE]
 
     @property
     def explanation(self) -> str:

@@ -52,7 +52,7 @@ _HINTS: Final = {
 }
 
 
-class Kind(StrEnum):
+class FieldKind(StrEnum):
     """How a field is entered."""
 
     TEXT = "text"
@@ -79,7 +79,7 @@ class Field:
     option: str
     name: str
     label: str
-    kind: Kind
+    kind: FieldKind
     is_required: bool
     hint: str
     # Pairs of a value and its label.
@@ -88,7 +88,7 @@ class Field:
     @property
     def inputs(self) -> list[str]:
         """The names of its inputs."""
-        if self.kind in {Kind.CHOICES, Kind.PARTS}:
+        if self.kind in {FieldKind.CHOICES, FieldKind.PARTS}:
             return [f"{self.name}.{value}" for value, _ in self.choices]
         return [self.name]
 
@@ -151,23 +151,27 @@ def _types_in(annotation: Any) -> Iterator[type]:  # noqa: ANN401 - any type
         yield from _types_in(inner)
 
 
-def _kind_of(annotation: Any) -> tuple[Kind, Sequence[tuple[str, str]]]:  # noqa: ANN401 - any type
+def _kind_of(annotation: Any) -> tuple[FieldKind, Sequence[tuple[str, str]]]:  # noqa: ANN401 - any type
     types = [*_types_in(annotation)]
     is_many = list in types or tuple in types
     if enums := [one for one in types if issubclass(one, Enum)]:
         choices = [(str(one.value), capitalized(words(str(one.value)))) for one in enums[0]]
-        return Kind.CHOICES if is_many else Kind.CHOICE, choices
+        return FieldKind.CHOICES if is_many else FieldKind.CHOICE, choices
     if bool in types:
-        return (Kind.FLAG, ()) if annotation is bool else (Kind.YES_OR_NO, (("yes", "Yes"), ("no", "No")))
-    kinds: Mapping[type, Kind] = {
-        Mapping: Kind.PARTS,
-        list: Kind.LIST,
-        tuple: Kind.LIST,
-        Amount: Kind.AMOUNT,
-        InputFile: Kind.FILE,
-        int: Kind.NUMBER,
+        return (
+            (FieldKind.FLAG, ())
+            if annotation is bool
+            else (FieldKind.YES_OR_NO, (("yes", "Yes"), ("no", "No")))
+        )
+    kinds: Mapping[type, FieldKind] = {
+        Mapping: FieldKind.PARTS,
+        list: FieldKind.LIST,
+        tuple: FieldKind.LIST,
+        Amount: FieldKind.AMOUNT,
+        InputFile: FieldKind.FILE,
+        int: FieldKind.NUMBER,
     }
-    return next((kind for type_, kind in kinds.items() if type_ in types), Kind.TEXT), ()
+    return next((kind for type_, kind in kinds.items() if type_ in types), FieldKind.TEXT), ()
 
 
 def build_command(
@@ -207,28 +211,28 @@ def _read(field: Field, values: Values, currency: str) -> tuple[object, str]:
     given = {value: typed for value in labels if (typed := values.get(f"{field.name}.{value}"))}
     read: tuple[object, str]
     match field.kind:
-        case Kind.AMOUNT if text.lower() == NO_LIMIT:
+        case FieldKind.AMOUNT if text.lower() == NO_LIMIT:
             read = NO_LIMIT, "Not set"
-        case Kind.AMOUNT:
+        case FieldKind.AMOUNT:
             amount = _read_amount(text, currency)
             read = str(amount), money(amount.minor, currency)
-        case Kind.PARTS:
+        case FieldKind.PARTS:
             amounts = {seller: _read_amount(typed, currency) for seller, typed in given.items()}
             parts = {seller: amount for seller, amount in amounts.items() if amount.minor}
             read = (
                 [f"{seller}={amount}" for seller, amount in parts.items()],
                 ", ".join(f"{money(one.minor, currency)} from {seller}" for seller, one in amounts.items()),
             )
-        case Kind.FLAG:
+        case FieldKind.FLAG:
             read = True, "Yes"
-        case Kind.YES_OR_NO:
+        case FieldKind.YES_OR_NO:
             read = {"yes": True, "no": False}.get(text, text), labels.get(text, text)
-        case Kind.CHOICES:
+        case FieldKind.CHOICES:
             read = [*given], ", ".join(labels[value] for value in given)
-        case Kind.LIST:
+        case FieldKind.LIST:
             items = [line.strip() for line in text.splitlines() if line.strip()]
             read = items, ", ".join(items)
-        case Kind.TEXT | Kind.NUMBER | Kind.CHOICE | Kind.FILE:
+        case FieldKind.TEXT | FieldKind.NUMBER | FieldKind.CHOICE | FieldKind.FILE:
             read = text, labels.get(text, text)
         case _:
             assert_never(field.kind)

@@ -14,7 +14,7 @@ from holdfast.console.forms.fields import Values
 from ledger.accounts import NO_SELLER
 from ledger.ids import SellerId, ShopId
 from workers.payout.destinations.store import list_destinations
-from workers.payout.transfers.decisions import Source
+from workers.payout.transfers.decisions import TransferSource
 from workers.payout.withdrawals.limit_store import LimitKey, find_limits
 from workers.payout.withdrawals.terms_commands import label_terms
 from workers.payout.withdrawals.terms_store import find_terms
@@ -141,8 +141,8 @@ def _terms(connection: Connection, shop: ShopId, seller: SellerId) -> Iterator[t
 def _payable(connection: Connection, shop: ShopId) -> Iterator[tuple[str, str]]:
     for currency in read_shop_balances(connection, shop):
         balance = find_platform_balance(connection, shop, currency)
-        yield "Payable fees", money(balance.payable_minor(Source.FEES), currency)
-        if recovered_minor := balance.payable_minor(Source.RECOVERED):
+        yield "Payable fees", money(balance.payable_minor(TransferSource.FEES), currency)
+        if recovered_minor := balance.payable_minor(TransferSource.RECOVERED):
             yield "Payable clawbacks", money(recovered_minor, currency)
 
 

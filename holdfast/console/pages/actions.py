@@ -17,7 +17,7 @@ from accounting.errors import BadUsage, CommandFailed
 from holdfast.console.changes import Pairs
 from holdfast.console.formats import capitalized, link_to, url
 from holdfast.console.forms.catalogue import FORMS, CommandForm
-from holdfast.console.forms.fields import Field, Kind, Values, build_command
+from holdfast.console.forms.fields import Field, FieldKind, Values, build_command
 from holdfast.console.forms.subjects import page_about, read_subject
 from holdfast.console.pages.approvals import await_outcome, has_changed
 from holdfast.console.sessions import LoginRefused
@@ -90,7 +90,7 @@ def _read_form(visit: Visit) -> _Filled:
     fixed = {
         field.name: linked[field.name]
         for field in fields
-        if field.name in _IDENTIFIERS and field.name in linked and field.kind is not Kind.FLAG
+        if field.name in _IDENTIFIERS and field.name in linked and field.kind is not FieldKind.FLAG
     }
     typed = visit.form if visit.request.method == "POST" else linked
     values = {field.name: typed.get(field.name, "").strip() for field in fields} | fixed
@@ -98,7 +98,7 @@ def _read_form(visit: Visit) -> _Filled:
         values["currency"] = values["currency"].upper()
     with visit.reading() as connection:
         subject = read_subject(connection, form.command, values)
-    fields = [replace(one, choices=subject.sellers) if one.kind is Kind.PARTS else one for one in fields]
+    fields = [replace(one, choices=subject.sellers) if one.kind is FieldKind.PARTS else one for one in fields]
     fields = [
         replace(one, choices=subject.destinations) if one.name == "destination" else one for one in fields
     ]

@@ -8,7 +8,7 @@ from sqlalchemy import Connection
 from starlette.responses import Response
 
 from accounting.day_close.checks import sum_opening_balances
-from accounting.day_close.store import DayRecord, Kind, find_day_records, find_newest_records
+from accounting.day_close.store import DayRecord, DayRecordKind, find_day_records, find_newest_records
 from accounting.reconciliation.store import find_operating_accounts
 from banks.iso20022.payments.file_store import find_bank_file, find_bank_files
 from holdfast.console.web import PageError, Visit, page
@@ -28,11 +28,11 @@ def show_bank(visit: Visit) -> Response:
         newest = find_newest_records(connection)
         last = visit.day("until", max((one.day for one in newest), default=date.max))
         first = _start(last)
-        days = _latest(find_day_records(connection, Kind.RECONCILIATION, first, last))
+        days = _latest(find_day_records(connection, DayRecordKind.RECONCILIATION, first, last))
         before = first - timedelta(days=1)
-        has_earlier = any(find_day_records(connection, Kind.RECONCILIATION, _start(before), before))
+        has_earlier = any(find_day_records(connection, DayRecordKind.RECONCILIATION, _start(before), before))
         files = find_bank_files(connection, limit=_FILES_A_PAGE + 1, after=visit.query.get("files"))
-        safeguarding = [one for one in newest if one.kind is Kind.SAFEGUARDING]
+        safeguarding = [one for one in newest if one.kind is DayRecordKind.SAFEGUARDING]
         return visit.render(
             "bank",
             pauses=find_pauses(connection),
@@ -57,7 +57,7 @@ def show_day(visit: Visit) -> Response:
     with visit.reading() as connection:
         accounts, safeguarding = (
             _latest(find_day_records(connection, kind, day, day))
-            for kind in (Kind.RECONCILIATION, Kind.SAFEGUARDING)
+            for kind in (DayRecordKind.RECONCILIATION, DayRecordKind.SAFEGUARDING)
         )
         openings = _find_openings(connection, safeguarding)
     return visit.render("bank_day", day=day, accounts=accounts, safeguarding=safeguarding, openings=openings)

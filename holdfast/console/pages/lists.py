@@ -12,7 +12,7 @@ from holdfast.console.downloads import Download, read_period, read_shop
 from holdfast.console.web import PageError, Visit, page
 from ledger.states import HoldState
 from workers.query.listing.exports import Export, Record
-from workers.query.listing.lists import Selection
+from workers.query.listing.lists import ListFilter
 from workers.query.listing.paging import PAGE_SIZE, Page
 from workers.query.records.disputes import DISPUTE_STATES, DISPUTES, Dispute
 from workers.query.records.orders import ORDER_STATES, ORDERS
@@ -32,8 +32,8 @@ class _List(Generic[_Record]):
     what: str
     dated: str
     states: Collection[str]
-    page: Callable[[Connection, Selection, str | None, int], Page[_Record]]
-    read: Callable[[Connection, Selection], Iterator[_Record]]
+    page: Callable[[Connection, ListFilter, str | None, int], Page[_Record]]
+    read: Callable[[Connection, ListFilter], Iterator[_Record]]
     columns: Mapping[str, Callable[[_Record], object]]
     amounts: Collection[str]
 
@@ -161,9 +161,9 @@ def _read_state(visit: Visit, name: str, what: str, states: Collection[str]) -> 
     return state
 
 
-def _select(listed: _List[Any], visit: Visit) -> Selection:
+def _select(listed: _List[Any], visit: Visit) -> ListFilter:
     period = read_period(visit)
-    return Selection(
+    return ListFilter(
         read_shop(visit),
         visit.query.get("seller", "").strip() or None,
         shown=_read_state(visit, "state", listed.what, listed.states),

@@ -10,7 +10,7 @@ from holdfast.console.headlines import describe_share, headline, payout_state
 from holdfast.console.web import PageError, Visit, page
 from ledger.ids import OrderId, SellerId, ShopId
 from workers.payout.withdrawals.facts import read_warning_facts
-from workers.query.listing.lists import Selection
+from workers.query.listing.lists import ListFilter
 from workers.query.receipts.suspense import SuspenseFilter, sum_suspense
 from workers.query.records.kept import find_kept
 from workers.query.records.order_details import OrderDetails, read_order_details
@@ -29,7 +29,7 @@ def show_order(visit: Visit) -> Response:
         history = trace_order(connection, shop, order, outbox=False)
         details = read_order_details(connection, shop, order) if history.status else None
         keys = [one["refund_key"] for one in history.states["refunds"]]
-        refunds = REFUNDS.find(connection, keys, Selection())
+        refunds = REFUNDS.find(connection, keys, ListFilter())
         with_cases = (
             [history.status] if isinstance(history.status, OrderStatus) and details and details.cases else []
         )

@@ -21,7 +21,7 @@ from workers.payout.pauses.freeze_store import find_frozen_sellers
 from workers.payout.schedules.store import list_schedules
 from workers.payout.verification.store import find_verdict
 from workers.query.listing.exports import Export
-from workers.query.listing.lists import Selection
+from workers.query.listing.lists import ListFilter
 from workers.query.listing.paging import PAGE_SIZE, Page
 from workers.query.operators.activity import find_actions
 from workers.query.records.status import find_withdrawal_statuses
@@ -50,7 +50,7 @@ def show_seller(visit: Visit) -> Response:
     with visit.reading() as connection:
         profile = _require_seller(connection, shop, seller)
         balances = read_seller_figures(connection, shop, seller)
-        only = Selection(shop, seller, for_operators=True)
+        only = ListFilter(shop, seller, for_operators=True)
         withdrawals = latest = WITHDRAWALS.latest(connection, only, None, _SHOWN)
         if after := visit.query.get("withdrawals"):
             withdrawals = WITHDRAWALS.latest(connection, only, after, _SHOWN)

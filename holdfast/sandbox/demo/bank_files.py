@@ -8,18 +8,18 @@ from contextlib import closing
 from typing import Any
 
 from holdfast.sandbox.demo import clients
-from holdfast.sandbox.demo.checks import Check
+from holdfast.sandbox.demo.checks import Expectation
 from holdfast.sandbox.demo.clients import EventReader, Inbox, Publisher
 from holdfast.sandbox.demo.display import Display, money
 from holdfast.sandbox.demo.errors import wait_until
 from holdfast.sandbox.demo.mock_bank import MockBank
 from holdfast.sandbox.demo.scenario import (
+    DemoOrder,
+    DemoShop,
+    DemoSplit,
     Funding,
-    Order,
     Seller,
-    Shop,
     Signing,
-    Split,
     Withdrawal,
     WithdrawalOutcome,
     reference_prefix,
@@ -31,7 +31,7 @@ _STEP_SECONDS = 120.0
 _IBANS = ("NL30MOCK0000000005", "DE89370400440532013000")
 
 
-def build_shop() -> Shop:
+def build_shop() -> DemoShop:
     """Return a shop with two sellers, who withdraw everything that four buyers paid."""
     shop_id = "quay"
     sellers = tuple(
@@ -46,12 +46,12 @@ def build_shop() -> Shop:
         for number, iban in enumerate(_IBANS, start=1)
     )
     orders = tuple(
-        Order(
+        DemoOrder(
             shop_id=shop_id,
             order_id=f"o-{number}",
             buyer_id=f"b-{number}",
             currency=_CURRENCY,
-            splits=tuple(Split(seller.seller_id, 1_000 * number) for seller in sellers),
+            splits=tuple(DemoSplit(seller.seller_id, 1_000 * number) for seller in sellers),
             bank_reference=f"{reference_prefix(shop_id)}{number:04}",
             protection_days=None,
         )
@@ -74,7 +74,7 @@ def build_shop() -> Shop:
         )
         for seller in sellers
     )
-    return Shop(
+    return DemoShop(
         shop_id=shop_id,
         currency=_CURRENCY,
         signing=Signing.ED25519,
@@ -96,7 +96,7 @@ class BankDays:
         self._inbox = Inbox()
         self._shown: set[str] = set()
 
-    def play(self) -> list[Check]:
+    def play(self) -> list[Expectation]:
         """Run both days and return their checks.
 
         Raises:
@@ -120,7 +120,7 @@ class BankDays:
         finally:
             reader.stop()
 
-    def _sell(self, bank: MockBank, publisher: Publisher, sealing_key: Mapping[str, str]) -> Check:
+    def _sell(self, bank: MockBank, publisher: Publisher, sealing_key: Mapping[str, str]) -> Expectation:
         shop = self._shop
         for seller in shop.sellers:
             publisher.send(clients.seller_enrolled(seller, sealing_key))
@@ -138,7 +138,7 @@ class BankDays:
         )
         return self._reconcile("buyers' payments")
 
-    def _pay_out(self, bank: MockBank, publisher: Publisher, sealing_key: Mapping[str, str]) -> Check:
+    def _pay_out(self, bank: MockBank, publisher: Publisher, sealing_key: Mapping[str, str]) -> Expectation:
         withdrawals = self._shop.withdrawals
         for withdrawal in withdrawals:
             publisher.send(clients.withdrawal_requested(withdrawal, sealing_key))
@@ -151,7 +151,7 @@ class BankDays:
         self._display.report("the statement contains the debits: every payout is settled")
         return self._reconcile("sellers' payouts")
 
-    def _reconcile(self, what: str) -> Check:
+    def _reconcile(self, what: str) -> Expectation:
         """Wait until the ledger matches the latest bank statement."""
         found: dict[str, Any] = {}
 
@@ -168,7 +168,7 @@ class BankDays:
         names = ", ".join(name for name in reversed(files) if name not in self._shown)
         self._shown |= {found["day"], *files}
         closing, ledger = (money(found[name], _CURRENCY) for name in ("closing", "ledger"))
-        return Check(
+        return Expectation(
             f"{found['day']}, {what}: {names}; the bank closes at {closing} {_CURRENCY},"
             f" the ledger has {ledger}, difference {found['difference']}",
             [f"{item['what']} is in transit" for item in found["in_transit"]],

@@ -10,17 +10,17 @@ from typing import Any
 
 from banks.settlements.reports import as_events, read_settlements, recognise
 from holdfast.sandbox.demo import clients
-from holdfast.sandbox.demo.checks import Check
+from holdfast.sandbox.demo.checks import Expectation
 from holdfast.sandbox.demo.clients import BankClient, Inbox, Publisher
 from holdfast.sandbox.demo.display import Display, money
 from holdfast.sandbox.demo.errors import DemoFailed, wait_until
 from holdfast.sandbox.demo.scenario import (
+    DemoOrder,
+    DemoShop,
+    DemoSplit,
     Funding,
-    Order,
     Seller,
-    Shop,
     Signing,
-    Split,
     Withdrawal,
     WithdrawalOutcome,
     reference_prefix,
@@ -51,7 +51,7 @@ _RELEASED_MINOR = 15_000
 _CHARGED_BACK_MINOR = 6_000
 
 
-def build_card_shop() -> Shop:
+def build_card_shop() -> DemoShop:
     """Return a shop with three card orders, whose seller withdraws all that is released."""
     account = (("type", "iban"), ("iban", "DE89370400440532013000"), ("holder_name", "Seller 1"))
     seller = Seller(
@@ -63,12 +63,12 @@ def build_card_shop() -> Shop:
         password="kiosk pass phrase",  # noqa: S106 (of an imaginary seller)
     )
     orders = tuple(
-        Order(
+        DemoOrder(
             shop_id=_SHOP,
             order_id=id_,
             buyer_id="b-1",
             currency=_CURRENCY,
-            splits=(Split("s-01", minor),),
+            splits=(DemoSplit("s-01", minor),),
             bank_reference=f"{reference_prefix(_SHOP)}{id_}",
             protection_days=None,
         )
@@ -83,7 +83,7 @@ def build_card_shop() -> Shop:
         outcome=WithdrawalOutcome.SETTLED,
         note="",
     )
-    return Shop(
+    return DemoShop(
         shop_id=_SHOP,
         currency=_CURRENCY,
         signing=Signing.ED25519,
@@ -99,7 +99,7 @@ def build_card_shop() -> Shop:
 class CardsAct:
     """The demo's card scenario: takes one shop from card orders to a payout, then checks its bank account."""
 
-    shop: Shop
+    shop: DemoShop
     inbox: Inbox
     stage: Stage
     display: Display
@@ -129,7 +129,7 @@ class CardsAct:
         self._report(f"two orders are released, and the seller withdraws {_shown(_RELEASED_MINOR)}")
         bank.close_statement(_ACCOUNT)
 
-    def check(self) -> list[Check]:
+    def check(self) -> list[Expectation]:
         """Compare the ledger with the expected balances, and with the bank's statement."""
         found: dict[str, Any] = {}
 
@@ -145,11 +145,11 @@ class CardsAct:
         wanted |= {AccountKind.INCOMING: _CHARGED_BACK_MINOR, AccountKind.RECEIVED: _CHARGED_BACK_MINOR}
         accounts = {kind: minor for kind, minor in self.stage.account_totals(_SHOP).items() if minor}
         return [
-            Check(
+            Expectation(
                 f"{_SHOP}: card orders, a refund and a chargeback are booked, and the shop paid the fees",
                 [] if accounts == wanted else [f"the accounts are {accounts}, not {wanted}"],
             ),
-            Check(
+            Expectation(
                 f"{_SHOP}: `holdfast reconcile` and `holdfast safeguarding` end with a difference of 0",
                 [f"{name} reports {one}" for name, one in found.items() if one["difference"] != 0],
             ),

@@ -8,7 +8,7 @@ from typing import Any
 from holdfast.sandbox.demo.clients import Event, Inbox
 from holdfast.sandbox.demo.scenario import (
     Balance,
-    Shop,
+    DemoShop,
     Withdrawal,
     WithdrawalOutcome,
     expected_accounts,
@@ -21,7 +21,7 @@ _NEVER = datetime.max.replace(tzinfo=UTC)
 
 
 @dataclass(frozen=True, slots=True)
-class Check:
+class Expectation:
     """One expectation and the problems found with it, if any."""
 
     name: str
@@ -37,7 +37,7 @@ class Check:
         return "; ".join(self.problems[:_SHOWN]) + (f"; and {more} more" if more > 0 else "")
 
 
-def check_holds(shop: Shop, inbox: Inbox) -> Check:
+def check_holds(shop: DemoShop, inbox: Inbox) -> Expectation:
     """Check that every order was held exactly once, for its sellers and amounts."""
     answers: dict[str, list[Event]] = {}
     for event in inbox.of("order.held"):
@@ -52,12 +52,12 @@ def check_holds(shop: Shop, inbox: Inbox) -> Check:
         if held != {split.seller_id: split.amount for split in order.splits}:
             problems.append(f"{order.order_id} was held as {held}")
     holds = sum(len(order.splits) for order in shop.orders)
-    return Check(
+    return Expectation(
         f"{shop.shop_id}: {len(shop.orders):,} orders held exactly once, as {holds:,} holds", problems
     )
 
 
-def check_releases(shop: Shop, inbox: Inbox) -> Check:
+def check_releases(shop: DemoShop, inbox: Inbox) -> Expectation:
     """Check that every releasable hold was released once and never early, and no other was released."""
     due = {
         hold["hold_id"]: (event.data["order_id"], _time(event.data["release_at"]))
@@ -86,10 +86,10 @@ def check_releases(shop: Shop, inbox: Inbox) -> Check:
     ]
     kept = len(shop.orders) - len(may_go)
     but = f"; the {kept} without a bank credit stays held" if kept else ""
-    return Check(f"{shop.shop_id}: {len(may_go):,} orders released, none early{but}", problems)
+    return Expectation(f"{shop.shop_id}: {len(may_go):,} orders released, none early{but}", problems)
 
 
-def check_repeats(shop: Shop, inbox: Inbox) -> Check:
+def check_repeats(shop: DemoShop, inbox: Inbox) -> Expectation:
     """Check that a duplicate order received the original reply, with the original id."""
     answers = {event.data["order_id"]: event.id for event in inbox.of("order.held")}
     repeated = [order.order_id for order in shop.repeated_orders]
@@ -98,50 +98,50 @@ def check_repeats(shop: Shop, inbox: Inbox) -> Check:
         for order_id in repeated
         if order_id not in answers or inbox.deliveries[answers[order_id]] <= 1
     ]
-    return Check(f"{shop.shop_id}: {len(repeated)} exact duplicates changed nothing", problems)
+    return Expectation(f"{shop.shop_id}: {len(repeated)} exact duplicates changed nothing", problems)
 
 
-def check_refusals(shop: Shop, inbox: Inbox, expected: Mapping[str, str]) -> Check:
+def check_refusals(shop: DemoShop, inbox: Inbox, expected: Mapping[str, str]) -> Expectation:
     """Compare the rejections with `expected`, which maps each rejected event's id to its reason."""
     got = {event.data["event_id"]: event.data["reason"] for event in inbox.of("order.rejected")}
     problems = [] if got == dict(expected) else [f"rejections were {got}, expected {dict(expected)}"]
-    return Check(f"{shop.shop_id}: rejected with a reply: {_listed(expected.values())}", problems)
+    return Expectation(f"{shop.shop_id}: rejected with a reply: {_listed(expected.values())}", problems)
 
 
-def check_signatures(shop: Shop, inbox: Inbox) -> Check:
+def check_signatures(shop: DemoShop, inbox: Inbox) -> Expectation:
     count = sum(inbox.deliveries.values())
     problems = [f"{inbox.forged} events had no valid signature"] if inbox.forged else []
-    return Check(f"{shop.shop_id}: Holdfast's signature is valid on all {count:,} events", problems)
+    return Expectation(f"{shop.shop_id}: Holdfast's signature is valid on all {count:,} events", problems)
 
 
-def check_quarantine(found: Mapping[str, str | None], expected: Mapping[str, str]) -> Check:
+def check_quarantine(found: Mapping[str, str | None], expected: Mapping[str, str]) -> Expectation:
     """Compare the quarantine reason of each bad message with the expected one."""
     problems = [
         f"the {what} is quarantined as {found.get(what)}, not as {reason}"
         for what, reason in expected.items()
         if found.get(what) != reason
     ]
-    return Check(f"quarantined without a reply: {_listed(expected)}", problems)
+    return Expectation(f"quarantined without a reply: {_listed(expected)}", problems)
 
 
-def check_withdrawals(shop: Shop, inbox: Inbox) -> Check:
+def check_withdrawals(shop: DemoShop, inbox: Inbox) -> Expectation:
     """Check that every withdrawal has exactly one outcome, the expected one."""
     problems = [
         f"{withdrawal.withdrawal_id} ended as {ended}, not as {withdrawal.outcome.value}"
         for withdrawal in shop.withdrawals
         if (ended := outcomes_of(withdrawal, inbox)) != [withdrawal.outcome.value]
     ]
-    return Check(
+    return Expectation(
         f"{shop.shop_id}: withdrawals: {_listed(w.outcome.value for w in shop.withdrawals)}", problems
     )
 
 
 def check_bank(
-    shops: Iterable[Shop],
+    shops: Iterable[DemoShop],
     inboxes: Mapping[str, Inbox],
     journal: Sequence[Mapping[str, Any]],
     sent_back: Sequence[tuple[int, str]],
-) -> Check:
+) -> Expectation:
     """Check that the bank made exactly one transfer per settled payout and refund, for its amount."""
     made: dict[str, list[tuple[int, str]]] = {}
     for entry in journal:
@@ -158,36 +158,36 @@ def check_bank(
     if others != sorted(sent_back):
         problems.append(f"the bank also made {others}, refunds are {sorted(sent_back)}")
     name = f"the bank's journal: {len(settled)} payouts and {len(sent_back)} refunds, each made once"
-    return Check(name, problems)
+    return Expectation(name, problems)
 
 
-def check_balances(shop: Shop, found: Mapping[str, Balance]) -> Check:
+def check_balances(shop: DemoShop, found: Mapping[str, Balance]) -> Expectation:
     expected = expected_balances(shop)
     problems = [
         f"{seller_id} has {found.get(seller_id)}, not {expected.get(seller_id)}"
         for seller_id in sorted(expected.keys() | found.keys())
         if found.get(seller_id) != expected.get(seller_id)
     ]
-    return Check(f"{shop.shop_id}: the balances of {len(expected)} sellers are as expected", problems)
+    return Expectation(f"{shop.shop_id}: the balances of {len(expected)} sellers are as expected", problems)
 
 
-def check_accounts(shop: Shop, found: Mapping[AccountKind, int]) -> Check:
+def check_accounts(shop: DemoShop, found: Mapping[AccountKind, int]) -> Expectation:
     expected = expected_accounts(shop)
     problems = [
         f"{kind.value} is {found.get(kind, 0)}, not {expected.get(kind, 0)}"
         for kind in AccountKind
         if found.get(kind, 0) != expected.get(kind, 0)
     ]
-    return Check(f"{shop.shop_id}: every ledger account has the expected balance", problems)
+    return Expectation(f"{shop.shop_id}: every ledger account has the expected balance", problems)
 
 
-def check_audit(*, ok: bool, checks: Sequence[Mapping[str, Any]]) -> Check:
+def check_audit(*, ok: bool, checks: Sequence[Mapping[str, Any]]) -> Expectation:
     problems = [
         f"{check['name']}: {check.get('violations', '?')} violations" for check in checks if not check["ok"]
     ]
     if not ok and not problems:
         problems = ["it failed without naming an invariant"]
-    return Check(f"`holdfast audit`: {len(checks)} invariants hold", problems)
+    return Expectation(f"`holdfast audit`: {len(checks)} invariants hold", problems)
 
 
 def outcomes_of(withdrawal: Withdrawal, inbox: Inbox) -> list[str]:
@@ -204,7 +204,7 @@ def outcomes_of(withdrawal: Withdrawal, inbox: Inbox) -> list[str]:
     ]
 
 
-def _ids(shop: Shop) -> set[str]:
+def _ids(shop: DemoShop) -> set[str]:
     return {order.order_id for order in shop.orders}
 
 

@@ -25,7 +25,7 @@ from joserfc.jwk import OKPKey
 from pika.exceptions import AMQPError
 
 from holdfast.sandbox.demo.errors import DemoFailed
-from holdfast.sandbox.demo.scenario import BankBehaviour, Order, Seller, Withdrawal
+from holdfast.sandbox.demo.scenario import BankBehaviour, DemoOrder, Seller, Withdrawal
 from infra.rabbitmq.amqp import parse_broker_url
 
 INBOUND = "holdfast.inbound"
@@ -75,7 +75,7 @@ def event(shop_id: str, event_id: str, type_: str, data: Mapping[str, object]) -
 
 
 def order_paid(
-    order: Order,
+    order: DemoOrder,
     *,
     event_id: str | None = None,
     amount: int | None = None,
@@ -330,7 +330,7 @@ class BankClient:
         self._accounts = accounts or {}
         self._client = httpx.Client(base_url=bank_url, timeout=20, trust_env=False)
 
-    def credit(self, orders: Iterable[Order]) -> None:
+    def credit(self, orders: Iterable[DemoOrder]) -> None:
         """Simulate the buyers' bank transfers that pay for these orders."""
         lines = [
             {"bank_reference": order.bank_reference, "amount": order.amount, "currency": order.currency}

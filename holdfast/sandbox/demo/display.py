@@ -17,7 +17,7 @@ from rich.markup import escape
 from rich.table import Table
 
 from holdfast.sandbox.demo.clients import Inbox
-from holdfast.sandbox.demo.scenario import Shop
+from holdfast.sandbox.demo.scenario import DemoShop
 from ledger.accounts import AccountKind
 from ledger.money import format_minor
 from schemas.currencies import CURRENCY_DIGITS
@@ -38,7 +38,7 @@ class Tally:
 class ShopView:
     """A shop's view of its money, from the events that it sent and received."""
 
-    def __init__(self, shop: Shop, inbox: Inbox) -> None:
+    def __init__(self, shop: DemoShop, inbox: Inbox) -> None:
         self.shop = shop
         self.inbox = inbox
         self._amounts = {order.order_id: order.amount for order in shop.orders}
@@ -140,7 +140,7 @@ class Display:
             ticker.join()
         self._print_table(states_table(views))
 
-    def accounts(self, shops: Sequence[Shop], totals: Mapping[str, Mapping[AccountKind, int]]) -> None:
+    def accounts(self, shops: Sequence[DemoShop], totals: Mapping[str, Mapping[AccountKind, int]]) -> None:
         """Show the ledger's totals, one column a shop."""
         table = _table("ledger account", [f"{shop.shop_id} ({shop.currency})" for shop in shops])
         for kind in AccountKind:

@@ -8,10 +8,18 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from holdfast.sandbox.demo import clients
-from holdfast.sandbox.demo.checks import Check
+from holdfast.sandbox.demo.checks import Expectation
 from holdfast.sandbox.demo.clients import BankClient, Inbox, Message, Publisher
 from holdfast.sandbox.demo.display import Display, money
-from holdfast.sandbox.demo.scenario import Balance, Funding, Order, Shop, Signing, Split, reference_prefix
+from holdfast.sandbox.demo.scenario import (
+    Balance,
+    DemoOrder,
+    DemoShop,
+    DemoSplit,
+    Funding,
+    Signing,
+    reference_prefix,
+)
 from ledger.accounts import AccountKind
 
 _SELLER = "s-01"
@@ -20,22 +28,22 @@ _STEP_SECONDS = 60.0
 _PART_MINOR = 2_000
 
 
-def build_disputes_shop(suffix: str = "") -> Shop:
+def build_disputes_shop(suffix: str = "") -> DemoShop:
     """Return a shop with one order for each possible outcome of a dispute or refund."""
     shop_id = f"wharf{suffix}"
-    return Shop(
+    return DemoShop(
         shop_id=shop_id,
         currency=_CURRENCY,
         signing=Signing.ED25519,
         funding=Funding.CONFIRMED,
         protection_days=3,
         orders=tuple(
-            Order(
+            DemoOrder(
                 shop_id=shop_id,
                 order_id=order_id,
                 buyer_id=f"b-{order_id}",
                 currency=_CURRENCY,
-                splits=(Split(_SELLER, amount),),
+                splits=(DemoSplit(_SELLER, amount),),
                 bank_reference=f"{reference_prefix(shop_id)}{order_id}",
                 protection_days=None,
             )
@@ -50,7 +58,7 @@ def build_disputes_shop(suffix: str = "") -> Shop:
 class DisputesAct:
     """Runs one shop's disputes and checks their results."""
 
-    shop: Shop
+    shop: DemoShop
     inbox: Inbox
     display: Display
 
@@ -90,7 +98,9 @@ class DisputesAct:
         """The amount and currency of each refund that the bank is expected to have paid."""
         return [(self._amount("o-buyer"), _CURRENCY), (_PART_MINOR, _CURRENCY)]
 
-    def check(self, balances: Mapping[str, Balance], accounts: Mapping[AccountKind, int]) -> list[Check]:
+    def check(
+        self, balances: Mapping[str, Balance], accounts: Mapping[AccountKind, int]
+    ) -> list[Expectation]:
         """Compare the results of the disputes with the expected ones."""
         stays = self._amount("o-seller") + self._amount("o-part") - _PART_MINOR
         wanted = Balance(held=0, available=stays, in_payout=0, paid_out=0)
@@ -108,17 +118,17 @@ class DisputesAct:
         cents_wanted = {AccountKind.BANK_CASH: stays, AccountKind.AVAILABLE: stays}
         name = self.shop.shop_id
         return [
-            Check(
+            Expectation(
                 f"{name}: a dispute won by the buyer, one by the seller, a partial refund",
                 [] if found == expected else [f"events show {found}, expected {expected}"],
             ),
-            Check(
+            Expectation(
                 f"{name}: refunds left the ledger, and the remainder is withdrawable",
                 []
                 if balances == {_SELLER: wanted} and cents == cents_wanted
                 else [f"balances {balances}, accounts {cents}, not {wanted} and {cents_wanted}"],
             ),
-            Check(
+            Expectation(
                 f"{name}: Holdfast's signature is valid on all {len(self.inbox.deliveries):,} events",
                 [] if not self.inbox.forged else [f"{self.inbox.forged} invalid signatures"],
             ),

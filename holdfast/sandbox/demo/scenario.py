@@ -55,7 +55,7 @@ class BankBehaviour(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Split:
+class DemoSplit:
     """One seller's share of an order."""
 
     seller_id: str
@@ -63,14 +63,14 @@ class Split:
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class DemoOrder:
     """One order as its shop announces it; `credited` says whether the buyer's money ever arrives."""
 
     shop_id: str
     order_id: str
     buyer_id: str
     currency: str
-    splits: tuple[Split, ...]
+    splits: tuple[DemoSplit, ...]
     bank_reference: str
     protection_days: int | None
     credited: bool = True
@@ -111,7 +111,7 @@ class Withdrawal:
 
 
 @dataclass(frozen=True, slots=True)
-class Shop:
+class DemoShop:
     """A shop, its terms with Holdfast and everything it will send."""
 
     shop_id: str
@@ -119,30 +119,30 @@ class Shop:
     signing: Signing
     funding: Funding
     protection_days: int
-    orders: tuple[Order, ...]
+    orders: tuple[DemoOrder, ...]
     sellers: tuple[Seller, ...]
     withdrawals: tuple[Withdrawal, ...]
 
     @property
-    def single_orders(self) -> tuple[Order, ...]:
+    def single_orders(self) -> tuple[DemoOrder, ...]:
         return self.orders[:-BATCHED_ORDERS]
 
     @property
-    def batches(self) -> list[tuple[Order, ...]]:
+    def batches(self) -> list[tuple[DemoOrder, ...]]:
         batched = self.orders[-BATCHED_ORDERS:]
         return [batched[start : start + BATCH_SIZE] for start in range(0, len(batched), BATCH_SIZE)]
 
     @property
-    def repeated_orders(self) -> tuple[Order, ...]:
+    def repeated_orders(self) -> tuple[DemoOrder, ...]:
         """The demo orders that are sent twice unchanged, to show deduplication."""
         return self.orders[10 : 10 + _DUPLICATES_PER_SHOP]
 
     @property
-    def contested_order(self) -> Order:
+    def contested_order(self) -> DemoOrder:
         """The demo order that is resent with a different amount, to show the conflict's rejection."""
         return self.orders[20]
 
-    def is_released(self, order: Order) -> bool:
+    def is_released(self, order: DemoOrder) -> bool:
         return order.credited or self.funding is Funding.ANNOUNCED
 
 
@@ -162,7 +162,7 @@ def reference_prefix(shop_id: str) -> str:
     return f"{name[:4]}{suffix}/".upper()
 
 
-def build_scenario(suffix: str = "") -> tuple[Shop, Shop]:
+def build_scenario(suffix: str = "") -> tuple[DemoShop, DemoShop]:
     """Build the demo's two main shops, with their sellers, orders and withdrawals.
 
     Args:
@@ -171,11 +171,11 @@ def build_scenario(suffix: str = "") -> tuple[Shop, Shop]:
     return _lantern(f"lantern{suffix}"), _harbour(f"harbour{suffix}")
 
 
-def _lantern(shop_id: str) -> Shop:
+def _lantern(shop_id: str) -> DemoShop:
     """Build the demo shop that requires a bank credit for every release; one of its buyers never pays."""
     orders = _orders(shop_id, "EUR", random.Random(_SEED), typical_minor=4_000)  # noqa: S311 - a story, no secret
     orders[_UNPAID] = replace(
-        orders[_UNPAID], splits=(Split("s-01", 49_900),), protection_days=None, credited=False
+        orders[_UNPAID], splits=(DemoSplit("s-01", 49_900),), protection_days=None, credited=False
     )
     owners = ("Ada Baker", "Noor Visser", "Emil Brandt")
     ibans = ("DE89370400440532013000", "NL91ABNA0417164300", "AT611904300234573201")
@@ -217,7 +217,7 @@ def _lantern(shop_id: str) -> Shop:
             third, 5, released["s-03"] // 2, WithdrawalOutcome.SETTLED, "half of the available balance"
         ),
     )
-    return Shop(
+    return DemoShop(
         shop_id=shop_id,
         currency="EUR",
         signing=Signing.HMAC,
@@ -229,7 +229,7 @@ def _lantern(shop_id: str) -> Shop:
     )
 
 
-def _harbour(shop_id: str) -> Shop:
+def _harbour(shop_id: str) -> DemoShop:
     """Build the demo shop whose orders are released without a bank credit, in a zero-decimal currency."""
     orders = _orders(shop_id, "JPY", random.Random(_SEED + 1), typical_minor=6_000)  # noqa: S311 - a story, no secret
     owners = ("Yamada Hanako", "Sato Kenji")
@@ -258,7 +258,7 @@ def _harbour(shop_id: str) -> Shop:
         _withdrawal(first, 1, released["s-01"], WithdrawalOutcome.SETTLED, "the full available balance"),
         _withdrawal(second, 2, released["s-02"], WithdrawalOutcome.REJECTED_BY_BANK, "to a closed account"),
     )
-    return Shop(
+    return DemoShop(
         shop_id=shop_id,
         currency="JPY",
         signing=Signing.ED25519,
@@ -285,9 +285,9 @@ def _withdrawal(
     )
 
 
-def _orders(shop_id: str, currency: str, chance: random.Random, *, typical_minor: int) -> list[Order]:
+def _orders(shop_id: str, currency: str, chance: random.Random, *, typical_minor: int) -> list[DemoOrder]:
     return [
-        Order(
+        DemoOrder(
             shop_id=shop_id,
             order_id=f"o-{number:04}",
             buyer_id=f"b-{chance.randrange(500):03}",
@@ -300,7 +300,7 @@ def _orders(shop_id: str, currency: str, chance: random.Random, *, typical_minor
     ]
 
 
-def _splits(number: int, chance: random.Random, typical_minor: int) -> tuple[Split, ...]:
+def _splits(number: int, chance: random.Random, typical_minor: int) -> tuple[DemoSplit, ...]:
     # Most orders have one seller, every fourth has several, a few have many.
     count = 1
     if number % 100 == 0:
@@ -309,7 +309,7 @@ def _splits(number: int, chance: random.Random, typical_minor: int) -> tuple[Spl
         count = 2 + chance.randrange(4)
     sellers = sorted(chance.sample(range(1, SELLERS_PER_SHOP + 1), count))
     return tuple(
-        Split(f"s-{seller:02}", max(1, round(chance.lognormvariate(0, 0.8) * typical_minor)))
+        DemoSplit(f"s-{seller:02}", max(1, round(chance.lognormvariate(0, 0.8) * typical_minor)))
         for seller in sellers
     )
 
@@ -321,7 +321,7 @@ def _asked_days(number: int) -> int | None:
     return 5 if number <= 100 else None  # noqa: PLR2004 - part of the story
 
 
-def _released(orders: Iterable[Order], funding: Funding) -> dict[str, int]:
+def _released(orders: Iterable[DemoOrder], funding: Funding) -> dict[str, int]:
     totals: dict[str, int] = defaultdict(int)
     for order in orders:
         for split in order.splits:
@@ -333,7 +333,7 @@ def _released(orders: Iterable[Order], funding: Funding) -> dict[str, int]:
 # --- expected results ---
 
 
-def expected_balances(shop: Shop) -> dict[str, Balance]:
+def expected_balances(shop: DemoShop) -> dict[str, Balance]:
     """Compute where each seller's money must be at the end."""
     held: dict[str, int] = defaultdict(int)
     released = _released(shop.orders, shop.funding)
@@ -352,7 +352,7 @@ def expected_balances(shop: Shop) -> dict[str, Balance]:
     }
 
 
-def expected_accounts(shop: Shop) -> dict[AccountKind, int]:
+def expected_accounts(shop: DemoShop) -> dict[AccountKind, int]:
     """Compute the shop's expected final account totals, each signed by its normal balance."""
     balances = expected_balances(shop).values()
     credited = sum(order.amount for order in shop.orders if order.credited)

@@ -26,11 +26,11 @@ from pydantic import AfterValidator, AmqpDsn, TypeAdapter, ValidationError
 from sqlalchemy import NullPool, create_engine
 
 from banks.keys import read_signing_key
-from holdfast.sandbox.demo.checks import Check
+from holdfast.sandbox.demo.checks import Expectation
 from holdfast.sandbox.demo.clients import Sign, sign_with_ed25519, sign_with_hmac
 from holdfast.sandbox.demo.errors import DemoFailed
 from holdfast.sandbox.demo.insiders import try_as_insiders
-from holdfast.sandbox.demo.scenario import Balance, Shop, Signing, reference_prefix
+from holdfast.sandbox.demo.scenario import Balance, DemoShop, Signing, reference_prefix
 from holdfast.sandbox.errors import LocalServiceError
 from holdfast.sandbox.installation import Installation, local_folder, make_folder
 from holdfast.sandbox.private_bank import BANK_ID
@@ -188,7 +188,7 @@ class Stage:
 
     # --- as the operator ---
 
-    def register(self, shop: Shop) -> Sign:
+    def register(self, shop: DemoShop) -> Sign:
         """Register a shop and its key with the `holdfast` command; return its signing function."""
         command = self._installation.run_command
         self._registered.append(shop.shop_id)
@@ -230,7 +230,7 @@ class Stage:
         key_set = json.loads(self._installation.run_command("keys", "public", "--json"))
         return [dict(jwk) for jwk in key_set["keys"]]
 
-    def balances(self, shop: Shop) -> dict[str, Balance]:
+    def balances(self, shop: DemoShop) -> dict[str, Balance]:
         """Return each seller's balances in the shop's currency, from `holdfast balances`."""
         printed = self._installation.run_command("balances", "--shop", shop.shop_id, "--json")
         names = Balance.__dataclass_fields__
@@ -323,7 +323,7 @@ class Stage:
         with _connect(self._installation.database_url) as connection:
             return connection.execute(statement.encode(), values).fetchall()
 
-    def try_as_insiders(self) -> list[Check]:
+    def try_as_insiders(self) -> list[Expectation]:
         """Run the insider attempts, which corrupt the ledger; skipped if the database is kept."""
         return [] if self._keep or _DATABASE_VARIABLE in self.given else try_as_insiders(self._installation)
 

@@ -10,7 +10,7 @@ from dataclasses import replace
 from holdfast.sandbox.demo import clients
 from holdfast.sandbox.demo.cards import CardsAct, build_card_shop
 from holdfast.sandbox.demo.checks import (
-    Check,
+    Expectation,
     check_accounts,
     check_audit,
     check_balances,
@@ -27,7 +27,14 @@ from holdfast.sandbox.demo.checks import (
 from holdfast.sandbox.demo.clients import BankClient, EventReader, Inbox, Message, Publisher, Sign
 from holdfast.sandbox.demo.display import Display, ShopView, money
 from holdfast.sandbox.demo.disputes import DisputesAct
-from holdfast.sandbox.demo.scenario import Order, Shop, Split, Withdrawal, WithdrawalOutcome, reference_prefix
+from holdfast.sandbox.demo.scenario import (
+    DemoOrder,
+    DemoShop,
+    DemoSplit,
+    Withdrawal,
+    WithdrawalOutcome,
+    reference_prefix,
+)
 from holdfast.sandbox.demo.stage import Stage
 from holdfast.sandbox.demo.web_shop import WebShopAct
 from holdfast.sandbox.demo.working_day import CLIENT_ACCOUNTS, WorkingDay
@@ -46,7 +53,9 @@ _HELD_WHEN_KILLED = 150
 class Story:
     """Runs the demo scenario on a started installation, then checks the results."""
 
-    def __init__(self, stage: Stage, display: Display, shops: Sequence[Shop], disputes_shop: Shop) -> None:
+    def __init__(
+        self, stage: Stage, display: Display, shops: Sequence[DemoShop], disputes_shop: DemoShop
+    ) -> None:
         self._stage = stage
         self._display = display
         self._shops = shops
@@ -68,7 +77,7 @@ class Story:
         self._not_authentic: dict[str, Message] = {}
         self._refused: dict[str, dict[str, str]] = {shop.shop_id: {} for shop in shops}
 
-    def play(self) -> list[Check]:
+    def play(self) -> list[Expectation]:
         """Run the scenario once and return its checks.
 
         Raises:
@@ -170,7 +179,7 @@ class Story:
             self._await_events(shop, "order.held", len(shop.orders))
         self._report(f"all {total:,} orders are held")
 
-    def _publish_orders(self, shop: Shop) -> None:
+    def _publish_orders(self, shop: DemoShop) -> None:
         self._bank.credit(shop.orders[:_CREDITED_AHEAD])
         unpaid = list(shop.orders[_CREDITED_AHEAD:])
         with self._publisher(shop) as publisher:
@@ -227,7 +236,7 @@ class Story:
         for shop in self._shops:
             self._await_events(shop, "order.rejected", len(self._refused[shop.shop_id]))
 
-    def _send_repeats(self, shop: Shop, publisher: Publisher) -> None:
+    def _send_repeats(self, shop: DemoShop, publisher: Publisher) -> None:
         same_event, *same_order = shop.repeated_orders
         publisher.send(clients.single(clients.order_paid(same_event)))
         again = [clients.order_paid(order, event_id=f"{order.event_id}-again") for order in same_order]
@@ -238,7 +247,7 @@ class Story:
         publisher.send(
             clients.batch([*again, clients.order_paid(broken, event_id="broken", amount=broken.amount + 1)])
         )
-        other = replace(shop.contested_order, splits=(Split("s-01", shop.contested_order.amount + 100),))
+        other = replace(shop.contested_order, splits=(DemoSplit("s-01", shop.contested_order.amount + 100),))
         publisher.send(clients.single(clients.order_paid(other, event_id="contest")))
         self._refused[shop.shop_id] = {"contest": "conflicting_duplicate", "broken": "invalid_data"}
 
@@ -273,7 +282,7 @@ class Story:
                 if withdrawal.outcome in {WithdrawalOutcome.SETTLED, WithdrawalOutcome.REJECTED_BY_BANK}:
                     self._await_outcome(shop, withdrawal)
 
-    def _await_outcome(self, shop: Shop, withdrawal: Withdrawal) -> None:
+    def _await_outcome(self, shop: DemoShop, withdrawal: Withdrawal) -> None:
         inbox = self._inboxes[shop.shop_id]
         self._wait(
             shop, lambda: bool(outcomes_of(withdrawal, inbox)), f"the end of {withdrawal.withdrawal_id}"
@@ -292,13 +301,13 @@ class Story:
 
     # --- results ---
 
-    def _check(self) -> list[Check]:
+    def _check(self) -> list[Expectation]:
         totals = {shop.shop_id: self._stage.account_totals(shop.shop_id) for shop in self._shops}
         self._display.accounts(self._shops, totals)
         with ThreadPoolExecutor() as pool:
             audit = pool.submit(self._stage.audit)
             balances = list(pool.map(self._stage.balances, self._shops))
-        checks: list[Check] = []
+        checks: list[Expectation] = []
         for shop, found in zip(self._shops, balances, strict=True):
             inbox = self._inboxes[shop.shop_id]
             checks += [
@@ -323,7 +332,7 @@ class Story:
         checks.append(check_bank(paying, self._inboxes, self._bank.journal(), self._complaints.sent_back))
         if self._stage.suspense_is_empty() is not None:
             problems = [] if self._stage.suspense_is_empty() else ["bank credits that match no order"]
-            checks.append(Check("every bank credit matched an order", problems))
+            checks.append(Expectation("every bank credit matched an order", problems))
         result = audit.result()
         checks.append(check_audit(ok=result.ok, checks=result.checks))
         return checks
@@ -339,13 +348,15 @@ class Story:
     def _sealing_key(self) -> Mapping[str, str]:
         return next(jwk for jwk in self._public_keys if jwk["use"] == "enc")
 
-    def _publisher(self, shop: Shop) -> Publisher:
+    def _publisher(self, shop: DemoShop) -> Publisher:
         return Publisher(self._stage.broker_url(shop.shop_id), self._signs[shop.shop_id])
 
     def _report(self, text: str, *, style: str = "") -> None:
         self._display.report(text, style=style)
 
-    def _await_events(self, shop: Shop, type_: str, count: int, *, timeout_s: float = _STEP_SECONDS) -> None:
+    def _await_events(
+        self, shop: DemoShop, type_: str, count: int, *, timeout_s: float = _STEP_SECONDS
+    ) -> None:
         inbox = self._inboxes[shop.shop_id]
 
         def all_there() -> bool:
@@ -354,17 +365,17 @@ class Story:
         self._wait(shop, all_there, f"{count:,} {type_}", timeout_s=timeout_s)
 
     def _wait(
-        self, shop: Shop, arrived: Callable[[], bool], what: str, *, timeout_s: float = _STEP_SECONDS
+        self, shop: DemoShop, arrived: Callable[[], bool], what: str, *, timeout_s: float = _STEP_SECONDS
     ) -> None:
         inbox = self._inboxes[shop.shop_id]
         inbox.wait_for(arrived, what=f"{what} for {shop.shop_id}", timeout_s=timeout_s)
 
 
-def _answered_again(shop: Shop, inbox: Inbox) -> Callable[[], bool]:
+def _answered_again(shop: DemoShop, inbox: Inbox) -> Callable[[], bool]:
     return lambda: check_repeats(shop, inbox).ok
 
 
-def _order_messages(shop: Shop) -> Iterator[tuple[Message, Sequence[Order]]]:
+def _order_messages(shop: DemoShop) -> Iterator[tuple[Message, Sequence[DemoOrder]]]:
     for order in shop.single_orders:
         yield clients.single(clients.order_paid(order)), [order]
     for orders in shop.batches:

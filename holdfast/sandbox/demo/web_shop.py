@@ -13,11 +13,11 @@ from typing import Any
 import httpx
 
 from holdfast.sandbox.demo import clients
-from holdfast.sandbox.demo.checks import Check
+from holdfast.sandbox.demo.checks import Expectation
 from holdfast.sandbox.demo.clients import BankClient
 from holdfast.sandbox.demo.display import Display, money
 from holdfast.sandbox.demo.errors import DemoFailed, wait_until
-from holdfast.sandbox.demo.scenario import Order, Split, reference_prefix
+from holdfast.sandbox.demo.scenario import DemoOrder, DemoSplit, reference_prefix
 from holdfast.sandbox.demo.stage import Stage
 from holdfast.sandbox.ports import LOOPBACK
 
@@ -74,12 +74,12 @@ class WebShopAct:
         self._endpoint = _Endpoint()
         self._api = httpx.Client(timeout=_REQUEST_SECONDS, trust_env=False)
         self._orders = [
-            Order(
+            DemoOrder(
                 shop_id=_SHOP,
                 order_id=f"o-{n}",
                 buyer_id="b-1",
                 currency=currency,
-                splits=(Split(_SELLER, minor),),
+                splits=(DemoSplit(_SELLER, minor),),
                 bank_reference=f"{reference_prefix(_SHOP)}{n}",
                 protection_days=None,
             )
@@ -124,7 +124,7 @@ class WebShopAct:
             f"{_SHOP}: webhooks report the release of {total} {self._currency}; one failed and was retried"
         )
 
-    def check(self) -> list[Check]:
+    def check(self) -> list[Expectation]:
         """Compare the webhooks and the seller's balance with the orders."""
         got = sorted((event["data"]["order_id"], event["type"]) for event in self._endpoint.events.values())
         wanted = sorted((order.order_id, type_) for order in self._orders for type_ in _EVENTS_OF_AN_ORDER)
@@ -135,7 +135,9 @@ class WebShopAct:
         if [one["available"] for one in answer["balances"]] != [sum(_AMOUNTS_MINOR)]:
             problems.append(f"`GET /v1/balance` answers {answer}")
         return [
-            Check(f"{_SHOP}: every event came as a signed webhook, and the API reports the balance", problems)
+            Expectation(
+                f"{_SHOP}: every event came as a signed webhook, and the API reports the balance", problems
+            )
         ]
 
     def invite_seller(self) -> str:
@@ -144,7 +146,7 @@ class WebShopAct:
         request = {"seller_id": _SELLER, "return_url": "https://webshop.example.com/account"}
         return str(self._send("/seller-links", request, "link-1")["url"])
 
-    def _post(self, order: Order) -> dict[str, Any]:
+    def _post(self, order: DemoOrder) -> dict[str, Any]:
         return self._send("/order.paid", clients.order_paid(order)["data"], order.order_id)
 
     def _send(self, path: str, body: object, idempotency_key: str) -> dict[str, Any]:

@@ -4,11 +4,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from holdfast.sandbox.demo import clients
-from holdfast.sandbox.demo.checks import Check, check_audit
+from holdfast.sandbox.demo.checks import Expectation, check_audit
 from holdfast.sandbox.demo.clients import BankClient, Inbox, Publisher
 from holdfast.sandbox.demo.display import Display
 from holdfast.sandbox.demo.errors import wait_until
-from holdfast.sandbox.demo.scenario import Order, Shop, Split, reference_prefix
+from holdfast.sandbox.demo.scenario import DemoOrder, DemoShop, DemoSplit, reference_prefix
 from holdfast.sandbox.demo.stage import Stage
 
 # By currency. The card shop registers its own.
@@ -23,7 +23,7 @@ _DISPUTED_MINOR = 12_900
 class WorkingDay:
     """Continues the story of the shop that has an unpaid order, once its results are checked."""
 
-    shop: Shop
+    shop: DemoShop
     inbox: Inbox
     stage: Stage
     display: Display
@@ -51,7 +51,7 @@ class WorkingDay:
             "left for you: a withdrawal over its limit, a proposed clawback, two unmatched credits, a dispute"
         )
 
-    def close(self, bank: BankClient) -> list[Check]:
+    def close(self, bank: BankClient) -> list[Expectation]:
         """Close the bank's statements, and check that they cover the client money in every currency."""
         for account in CLIENT_ACCOUNTS.values():
             bank.close_statement(account)
@@ -63,8 +63,8 @@ class WorkingDay:
         failed += [f"{one['currency']} is {one['verdict']}" for one in records if one["verdict"] != "ok"]
         audit = self.stage.audit()
         return [
-            Check("today's statements reconcile, and cover the client money in every currency", failed),
-            Check(
+            Expectation("today's statements reconcile, and cover the client money in every currency", failed),
+            Expectation(
                 "a proposal awaits approval", [] if self.stage.ask("proposal", "list") else ["there is none"]
             ),
             check_audit(ok=audit.ok, checks=audit.checks),
@@ -73,9 +73,9 @@ class WorkingDay:
     def _dispute(self, publisher: Publisher, bank: BankClient) -> None:
         """Dispute an order before it is paid, so that it cannot be released first."""
         shop = self.shop.shop_id
-        splits = (Split("s-02", _DISPUTED_MINOR),)
+        splits = (DemoSplit("s-02", _DISPUTED_MINOR),)
         reference = f"{reference_prefix(shop)}2001"
-        order = Order(
+        order = DemoOrder(
             shop_id=shop,
             order_id="o-2001",
             buyer_id="b-007",

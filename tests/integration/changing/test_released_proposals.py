@@ -14,7 +14,7 @@ import psycopg
 import pytest
 from psycopg import sql
 
-from accounting.actions.fields import Source
+from accounting.actions.fields import ValidationContext
 from accounting.errors import BadUsage
 from holdfast.approvals.catalogue import all_commands
 from infra.postgres.migrate import migrate
@@ -34,7 +34,7 @@ _INSERT = sql.SQL("""
 
 
 def decode(name, content, *, is_stored=True):
-    return all_commands()[name].decode(content, why="ticket 1", source=Source(FILES, is_stored))
+    return all_commands()[name].decode(content, why="ticket 1", source=ValidationContext(FILES, is_stored))
 
 
 @pytest.mark.parametrize("stored", REQUESTS, ids=lambda stored: stored["command"])

@@ -51,7 +51,7 @@ from workers.payment.statement_entries.store import close_statements
 from workers.payout.refunds.commands import send_credit_back
 from workers.payout.sellers.commands import freeze_seller, unfreeze_seller
 from workers.payout.transfers.commands import BorneBy, book_difference
-from workers.payout.transfers.decisions import Source
+from workers.payout.transfers.decisions import TransferSource
 from workers.payout.transfers.platform_payout_commands import execute_shop_payout, propose_shop_payout
 from workers.payout.transfers.store import ShopPayout
 from workers.payout.withdrawals.commands import (
@@ -60,7 +60,7 @@ from workers.payout.withdrawals.commands import (
     execute_approval,
     execute_rejection,
 )
-from workers.payout.withdrawals.decisions import Proposal, Verdict
+from workers.payout.withdrawals.decisions import Proposal, ReviewVerdict
 from workers.payout.withdrawals.refusals import refuse_account
 from workers.payout.withdrawals.seller_payout_commands import (
     Payee,
@@ -232,7 +232,7 @@ def _withdrawals_that_wait(harness: Harness, platform: SellersPlatform) -> None:
             payout_id = harness.value("SELECT payout_id FROM withdrawals WHERE seller_id = :s", s=seller)
             [pending] = lock_pending(work.connection, [payout_id])
             write_proposal(
-                work.connection, payout_id, Proposal(Verdict(verdict), "ada"), why="", now=work.now
+                work.connection, payout_id, Proposal(ReviewVerdict(verdict), "ada"), why="", now=work.now
             )
             mark_decided_by(work.connection, payout_id, by="bob", why="", now=work.now)
             act(work, pending)
@@ -263,7 +263,7 @@ def _money_of_the_shops_own(engine: Engine, shop: str) -> None:
         details=harness.vault.encrypt(b"{}", destination_context(shop, "", "own")),
     )
     for reference in ("goes", "comes back", "waits"):
-        payout = ShopPayout(shop, reference, Source.FEES, 100, "CNY", "own")
+        payout = ShopPayout(shop, reference, TransferSource.FEES, 100, "CNY", "own")
         with harness.transactions.begin("propose_shop_payout") as work:
             propose_shop_payout(work, payout, by="ada", why="")
         if reference != "waits":

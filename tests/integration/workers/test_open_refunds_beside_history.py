@@ -12,7 +12,7 @@ from sqlalchemy import text
 
 from tests.workflow_support.events import order_data, order_paid, refund_requested
 from tests.workflow_support.harness import Harness
-from workers.query.listing.lists import Selection
+from workers.query.listing.lists import ListFilter
 from workers.query.records.refunds import REFUNDS
 from workers.relay.store import find_stuck_refunds
 
@@ -72,6 +72,6 @@ def test_the_overdue_scan_reads_no_finished_refunds(work_of):
 @pytest.mark.parametrize("state", ["with_provider", "waiting"])
 def test_a_list_of_all_shops_reads_no_finished_refunds(work_of, state):
     def read(connection):
-        list(REFUNDS.read(connection, Selection(state=state, limit=50)))
+        list(REFUNDS.read(connection, ListFilter(state=state, limit=50)))
 
     assert OPEN <= work_of(read) < FINISHED // 3

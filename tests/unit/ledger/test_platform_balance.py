@@ -4,7 +4,7 @@ import pytest
 
 from ledger.platform_balance import PlatformBalance
 from workers.payout.transfers.decisions import (
-    Source,
+    TransferSource,
 )
 
 
@@ -26,7 +26,10 @@ from workers.payout.transfers.decisions import (
 def test_a_shop_gets_no_more_than_leaves_everybody_else_covered(
     own: PlatformBalance, fees: int, recovered: int
 ) -> None:
-    assert (own.payable_minor(Source.FEES), own.payable_minor(Source.RECOVERED)) == (fees, recovered)
+    assert (own.payable_minor(TransferSource.FEES), own.payable_minor(TransferSource.RECOVERED)) == (
+        fees,
+        recovered,
+    )
 
 
 def balance(**amounts):
@@ -48,7 +51,7 @@ def balance(**amounts):
     ],
 )
 def test_fees_are_payable_except_for_what_is_missing_or_owed_to_others(deductions, payable):
-    assert balance(fees=500_00, **deductions).payable_minor(Source.FEES) == payable
+    assert balance(fees=500_00, **deductions).payable_minor(TransferSource.FEES) == payable
 
 
 @pytest.mark.parametrize(
@@ -79,14 +82,19 @@ def test_the_deficit_is_what_has_left_the_bank_beyond_the_platform_balance(amoun
 )
 def test_losses_reduce_what_a_shop_owns_but_debts_and_reserves_do_not(amounts, fees, recovered):
     shop = balance(recovered=50_00, **amounts)
-    assert (shop.own_minor(Source.FEES), shop.own_minor(Source.RECOVERED)) == (fees, recovered)
+    assert (shop.own_minor(TransferSource.FEES), shop.own_minor(TransferSource.RECOVERED)) == (
+        fees,
+        recovered,
+    )
 
 
 @pytest.mark.parametrize("fees", [-3, 0, 4, 9])
 @pytest.mark.parametrize("others", [{}, {"recovered": 6}, {"reserve": 2}, {"recovered": 1, "lost": 7}])
 def test_the_deposit_needed_is_the_smallest_that_makes_the_amount_payable(fees, others):
     enough = [
-        paid for paid in range(20) if balance(fees=fees + paid, **others).payable_minor(Source.FEES) >= 5
+        paid
+        for paid in range(20)
+        if balance(fees=fees + paid, **others).payable_minor(TransferSource.FEES) >= 5
     ]
     assert balance(fees=fees, **others).deposit_needed_minor(5) == enough[0]
 

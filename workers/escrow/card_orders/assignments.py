@@ -18,7 +18,7 @@ from workers.escrow.card_orders import store
 from workers.escrow.card_orders.decisions import refuse_loss
 from workers.escrow.card_orders.rebooking import rebook_orders, request_case_update
 from workers.escrow.clawbacks.part_store import find_adjustable_holds
-from workers.escrow.disputes.store import Order, lock_orders
+from workers.escrow.disputes.store import DisputedOrder, lock_orders
 from workers.escrow.disputes.working_set import NotHeldYet
 from workers.refusals import Refused
 from workers.runtime.intake import Known, deduplicate_events, refuse_conflicts
@@ -46,7 +46,7 @@ def receive_losses(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
     losses = [(event, event.data) for event in fresh if isinstance(event.data, LossEvent)]
     keys = [(event.sender_id, data.order_id) for event, data in losses]
     orders = lock_orders(work.connection, keys, exclusive=True)
-    changed: list[Order] = []
+    changed: list[DisputedOrder] = []
     conflicts: list[InboundEvent] = []
     answers: dict[tuple[str, str], UUID | None] = {}
     for (event, data), key in zip(losses, keys, strict=True):
@@ -70,7 +70,7 @@ def receive_losses(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
 
 
 def record_loss(
-    work: UnitOfWork, order: Order | None, data: LossEvent, *, event_id: str | None
+    work: UnitOfWork, order: DisputedOrder | None, data: LossEvent, *, event_id: str | None
 ) -> Recorded | Refused:
     """
     Store and accept a loss event of an exclusively locked order; `rebook_orders` then books it.
@@ -89,7 +89,9 @@ def record_loss(
     return _record(work, order, data, event_id)
 
 
-def _record(work: UnitOfWork, order: Order, data: LossEvent, event_id: str | None) -> Recorded | Refused:
+def _record(
+    work: UnitOfWork, order: DisputedOrder, data: LossEvent, event_id: str | None
+) -> Recorded | Refused:
     losses = store.find_losses(work.connection, order.shop_id, order.order_id)
     known = losses.pop(data.loss_id, None)
     shares: dict[SellerId, int] = {}

@@ -41,7 +41,7 @@ from workers.escrow.holds.resume import resume_orders
 from workers.escrow.holds.store import lock_holds_of_payments, mark_backing
 from workers.payment.orders.store import find_order_currency
 from workers.payment.settlements.handlers import resume_settlements
-from workers.payment.settlements.order_booking import Cause, OrderBooking, emit_refund_failed
+from workers.payment.settlements.order_booking import BookingCause, OrderBooking, emit_refund_failed
 from workers.payment.settlements.order_decisions import CardOrder
 from workers.payment.settlements.store import find_orders, has_open_refund_line
 from workers.payout.refunds import card_store
@@ -222,7 +222,7 @@ class CorrectCardOrder(Command):
         losses = _lock_losses(work, order.payment_id)
         _restore_refunds(work, losses, order)
         booking = OrderBooking(work)
-        cause = Cause(derive_id("corrected", order.payment_id), "correction", work.now)
+        cause = BookingCause(derive_id("corrected", order.payment_id), "correction", work.now)
         position = decide_position(order.totals)
         booking.rebook(order, order.totals, cause, offset_to=position)
         booking.finish()

@@ -18,14 +18,18 @@ from schemas.disputes import DisputeOpened
 from workers.escrow.card_orders import store
 from workers.escrow.card_orders.store import DisputeShare
 from workers.escrow.disputes.decisions import ProtectedHold
-from workers.escrow.disputes.store import Order
+from workers.escrow.disputes.store import DisputedOrder
 from workers.messages import SettleClawbacks
 from workers.ordering.replay_store import find_replay_position
 from workers.payment.settlements.store import find_orders
 
 
 def record_opening(
-    work: UnitOfWork, order: Order, holds: Sequence[ProtectedHold], event: InboundEvent, data: DisputeOpened
+    work: UnitOfWork,
+    order: DisputedOrder,
+    holds: Sequence[ProtectedHold],
+    event: InboundEvent,
+    data: DisputeOpened,
 ) -> None:
     """Record the sellers that an accepted dispute names. The caller has locked the order and its holds."""
     if not order.is_card or _precedes_upgrade(work, event):
@@ -48,7 +52,7 @@ def _precedes_upgrade(work: UnitOfWork, event: InboundEvent) -> bool:
     return signed_at_s is not None and datetime.fromtimestamp(signed_at_s, UTC) < since
 
 
-def find_named_sellers(work: UnitOfWork, order: Order, dispute_id: str) -> list[SellerId] | None:
+def find_named_sellers(work: UnitOfWork, order: DisputedOrder, dispute_id: str) -> list[SellerId] | None:
     """Return the sellers, if any, that an open dispute names; None if `record_opening` left it out."""
     if not order.is_card:
         return None
@@ -60,7 +64,7 @@ def find_named_sellers(work: UnitOfWork, order: Order, dispute_id: str) -> list[
 
 def record_resolution(
     work: UnitOfWork,
-    order: Order,
+    order: DisputedOrder,
     dispute_id: str,
     named: Sequence[SellerId] | None,
     excess_minor: Mapping[SellerId, int],
@@ -86,7 +90,7 @@ def record_resolution(
     _write(work, order, dispute_id, shares)
 
 
-def _write(work: UnitOfWork, order: Order, dispute_id: str, shares: Sequence[DisputeShare]) -> None:
+def _write(work: UnitOfWork, order: DisputedOrder, dispute_id: str, shares: Sequence[DisputeShare]) -> None:
     """Store a dispute's shares. Unless a loss is booked that they may move, they are in force at once."""
     key = order.shop_id, order.order_id
     if not (shares and (order.has_card_difference or order.is_reduced_card)):

@@ -25,10 +25,10 @@ from ledger.ids import ShopId, derive_id
 from workers.escrow.card_orders import store
 from workers.escrow.card_orders.losses import Losses
 from workers.escrow.clawbacks.part_store import find_adjustable_holds
-from workers.escrow.disputes.store import Order
+from workers.escrow.disputes.store import DisputedOrder
 from workers.escrow.holds.store import lock_holds_of_payments, mark_backing
 from workers.messages import SettleClawbacks, UpdateCases
-from workers.payment.settlements.order_booking import Cause, OrderBooking
+from workers.payment.settlements.order_booking import BookingCause, OrderBooking
 from workers.payment.settlements.order_decisions import CardOrder
 from workers.payment.settlements.store import find_orders
 
@@ -41,7 +41,7 @@ def request_case_update(work: UnitOfWork, payment_id: UUID) -> None:
     work.command(ESCROW_RELEASE, UpdateCases(payment_ids=(payment_id,)))
 
 
-def request_rebooking(work: UnitOfWork, order: Order) -> None:
+def request_rebooking(work: UnitOfWork, order: DisputedOrder) -> None:
     """Have a locked card order booked again if its new refund may have changed more than its reserve."""
     if order.has_cases:
         # The refund's notice may have come first, and frozen the order.
@@ -52,7 +52,7 @@ def request_rebooking(work: UnitOfWork, order: Order) -> None:
         work.command(ESCROW_RELEASE, SettleClawbacks(payment_ids=(order.payment_id,)))
 
 
-def rebook_orders(work: UnitOfWork, orders: Collection[Order]) -> None:
+def rebook_orders(work: UnitOfWork, orders: Collection[DisputedOrder]) -> None:
     """
     Book exclusively locked card orders by their totals and all their losses, as far as their shops cover it.
 
@@ -106,7 +106,7 @@ class _Rebooking:
             return False
         if after.position != order.position:
             number = store.count_bookings(work.connection, order.payment_id)
-            cause = Cause(derive_id(f"rebooked:{number}", order.payment_id), _REASON, work.now)
+            cause = BookingCause(derive_id(f"rebooked:{number}", order.payment_id), _REASON, work.now)
             booking = OrderBooking(work)
             booking.rebook(order, totals, cause)
             booking.finish()

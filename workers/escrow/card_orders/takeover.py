@@ -20,12 +20,12 @@ from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import ProtectedHold, RefundOf
 from workers.escrow.disputes.working_set import WorkingSet
 from workers.escrow.holds.store import mark_backing, write_refunded
-from workers.payment.settlements.order_booking import Cause, OrderBooking
+from workers.payment.settlements.order_booking import BookingCause, OrderBooking
 from workers.payment.settlements.order_decisions import CardOrder
 from workers.payment.settlements.store import find_orders
 
 
-def find_takeover(work: UnitOfWork, working_set: WorkingSet, order: store.Order) -> "Takeover | None":
+def find_takeover(work: UnitOfWork, working_set: WorkingSet, order: store.DisputedOrder) -> "Takeover | None":
     """Return how a refund of this locked order would take over its chargeback; None if there is none."""
     if not order.is_reduced_card:
         return None
@@ -35,7 +35,9 @@ def find_takeover(work: UnitOfWork, working_set: WorkingSet, order: store.Order)
     return Takeover(work, working_set, order, card)
 
 
-def holds_to_refund(work: UnitOfWork, working_set: WorkingSet, order: store.Order) -> list[ProtectedHold]:
+def holds_to_refund(
+    work: UnitOfWork, working_set: WorkingSet, order: store.DisputedOrder
+) -> list[ProtectedHold]:
     """Return an order's holds as a refund finds them: without a chargeback that it would take over."""
     takeover = find_takeover(work, working_set, order)
     return takeover.holds if takeover else working_set.holds_of(order)
@@ -45,7 +47,7 @@ class Takeover:
     """A card order with a chargeback, while one refund of it is decided or booked; minor units."""
 
     def __init__(
-        self, work: UnitOfWork, working_set: WorkingSet, order: store.Order, card: CardOrder
+        self, work: UnitOfWork, working_set: WorkingSet, order: store.DisputedOrder, card: CardOrder
     ) -> None:
         self._work = work
         self._working_set = working_set
@@ -113,7 +115,7 @@ class Takeover:
         self._write_holds()
         after = card.with_refund(_by_seller(parts))
         booking = OrderBooking(work)
-        cause = Cause(derive_id("takeover", refund_key), "refund", work.now)
+        cause = BookingCause(derive_id("takeover", refund_key), "refund", work.now)
         booking.rebook(card, after.totals, cause, offset_to=after.position)
         booking.finish()
         mark_backing(work.connection, [card.payment_id])

@@ -17,7 +17,7 @@ from workers.escrow.carry_over.balance_files import BadBalanceFile, BalanceList,
 from workers.escrow.carry_over.decisions import is_total_label
 from workers.escrow.carry_over.review import describe_doubts, describe_erased, review_sellers, summarize
 from workers.escrow.credits.booking import book_carried_balances
-from workers.escrow.credits.store import Credit, lock_credit_ids
+from workers.escrow.credits.store import SellerCredit, lock_credit_ids
 from workers.payment.statement_entries.splitting import claim_for_sellers, lock_credit, require_in_suspense
 from workers.payment.statement_entries.store import CARRY_OVER
 from workers.payment.statement_entries.suspense_store import StoredCredit
@@ -90,7 +90,7 @@ class CarryOverBalances(Command):
 
     def _book(self, context: Context, entry: StoredCredit, balances: BalanceList) -> int:
         credits_ = [
-            Credit(
+            SellerCredit(
                 shop_id=self.shop,
                 credit_id=self._credit_id(seller_id),
                 seller_id=seller_id,

@@ -15,7 +15,7 @@ from schemas.reasons import Reason
 from workers.escrow.clawbacks.store import find_seller_currencies, is_enrolled
 from workers.escrow.credits import store
 from workers.escrow.credits.decisions import decide_credit
-from workers.escrow.credits.store import Credit
+from workers.escrow.credits.store import SellerCredit
 from workers.refusals import Refused
 
 
@@ -24,7 +24,7 @@ def accepted_id(shop_id: ShopId, credit_id: str) -> UUID:
 
 
 def _post_and_emit(
-    work: UnitOfWork, credit: Credit, sources: Mapping[PostingKind, int], paid: DebtPaid
+    work: UnitOfWork, credit: SellerCredit, sources: Mapping[PostingKind, int], paid: DebtPaid
 ) -> None:
     """Post a credit's minor units from each source and the debt that it repaid, and notify the shop."""
     work.post(
@@ -53,7 +53,7 @@ def _post_and_emit(
         emit_debt_paid(work, credit.credit_key, credit.seller, paid)
 
 
-def book_carried_balances(work: UnitOfWork, credits_: Sequence[Credit], *, entry_id: UUID) -> int:
+def book_carried_balances(work: UnitOfWork, credits_: Sequence[SellerCredit], *, entry_id: UUID) -> int:
     """
     Give sellers their shares of a bank credit, after `lock_credit_ids`; return the debts that they repay.
 
@@ -73,7 +73,7 @@ class CreditBooking:
     Lock order: the shops' credit ids, which all currencies share, then platform balances, then debts.
     """
 
-    def __init__(self, work: UnitOfWork, credits_: Sequence[Credit]) -> None:
+    def __init__(self, work: UnitOfWork, credits_: Sequence[SellerCredit]) -> None:
         self._work = work
         self._balances: dict[tuple[ShopId, str], PlatformBalance] = {}
         store.lock_credit_ids(work.connection, (credit.shop_id for credit in credits_))
@@ -81,7 +81,7 @@ class CreditBooking:
             lock_platform_balance(work.connection, *platform)
         self._debts = lock_standing_debts(work.connection, [credit.seller for credit in credits_])
 
-    def book(self, credit: Credit) -> Refused | None:
+    def book(self, credit: SellerCredit) -> Refused | None:
         """Book a new credit and notify the shop, or return why it is refused."""
         work = self._work
         platform = (credit.shop_id, credit.currency)
@@ -113,7 +113,7 @@ class CreditBooking:
         _post_and_emit(work, credit, sources, paid)
         return None
 
-    def _refuse_over_limit(self, credit: Credit) -> Refused | None:
+    def _refuse_over_limit(self, credit: SellerCredit) -> Refused | None:
         connection = self._work.connection
         limit_minor = find_cost_limits(connection, credit.shop_id, credit.currency).credit_limit_minor
         if not limit_minor:
@@ -122,7 +122,7 @@ class CreditBooking:
             return Refused(Reason.OVER_LIMIT, "amount: it exceeds what is left of the daily credit limit")
         return None
 
-    def _refuse_seller(self, credit: Credit) -> Refused | None:
+    def _refuse_seller(self, credit: SellerCredit) -> Refused | None:
         seller = (self._work.connection, credit.shop_id, credit.seller_id)
         if store.is_erased(*seller):
             return Refused(Reason.SELLER_ERASED, "seller_id: the seller is erased")

@@ -20,7 +20,7 @@ from workers.escrow.clawbacks.store import find_owed
 from workers.escrow.credits import store
 from workers.escrow.credits.booking import CreditBooking
 from workers.escrow.credits.decisions import decide_credit
-from workers.escrow.credits.store import Credit
+from workers.escrow.credits.store import SellerCredit
 
 
 class CreditSeller(Command):
@@ -68,7 +68,7 @@ class CreditSeller(Command):
         context.require_shop(self.shop)
         context.require_finalized(Gate.PROMISES, "know no credits to sellers")
         currency = required_currency(self.currency, self.amount)
-        credit = Credit(
+        credit = SellerCredit(
             shop_id=self.shop,
             credit_id=self.credit,
             seller_id=self.seller,

@@ -22,7 +22,7 @@ from schemas.outgoing import CreditRejected
 from schemas.reasons import Reason
 from workers.escrow.credits import store
 from workers.escrow.credits.booking import CreditBooking, accepted_id
-from workers.escrow.credits.store import Credit
+from workers.escrow.credits.store import SellerCredit
 from workers.ordering.decisions import seller_subject
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
 from workers.ordering.replay_store import find_replay_position
@@ -99,10 +99,10 @@ def _book(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
     refuse_conflicts(work, conflicts, _rejection, _find_known)
 
 
-def _credit(event: InboundEvent, day: date | None = None) -> Credit:
+def _credit(event: InboundEvent, day: date | None = None) -> SellerCredit:
     data = event.data_as(CreditRequested)
     content = (SellerId(data.seller_id), data.amount, data.currency, data.reason)
-    return Credit(event.shop_id, data.credit_id, *content, event.envelope.id, day)
+    return SellerCredit(event.shop_id, data.credit_id, *content, event.envelope.id, day)
 
 
 def _find_known(connection: Connection, event: InboundEvent) -> Known | None:

@@ -20,7 +20,7 @@ def credit_key_of(shop_id: ShopId, credit_id: str) -> UUID:
 
 
 @dataclass(frozen=True, slots=True)
-class Credit:
+class SellerCredit:
     """A credit to a seller; minor units. An operators' credit has no `event_id` and no `counted_on`."""
 
     shop_id: ShopId
@@ -46,10 +46,10 @@ class Credit:
         return {"seller_id": self.seller_id, "amount": self.amount_minor, "currency": self.currency}
 
 
-def find_credit(connection: Connection, shop_id: ShopId, credit_id: str) -> Credit | None:
-    query = select(*(seller_credits.c[field.name] for field in fields(Credit)))
+def find_credit(connection: Connection, shop_id: ShopId, credit_id: str) -> SellerCredit | None:
+    query = select(*(seller_credits.c[field.name] for field in fields(SellerCredit)))
     row = connection.execute(query.filter_by(credit_key=credit_key_of(shop_id, credit_id))).one_or_none()
-    return None if row is None else Credit(**row._asdict())
+    return None if row is None else SellerCredit(**row._asdict())
 
 
 def lock_credit_ids(connection: Connection, shop_ids: Iterable[ShopId]) -> None:
@@ -58,7 +58,7 @@ def lock_credit_ids(connection: Connection, shop_ids: Iterable[ShopId]) -> None:
 
 
 def insert_credits(
-    connection: Connection, credits_: Sequence[Credit], *, now: datetime, entry_id: UUID | None = None
+    connection: Connection, credits_: Sequence[SellerCredit], *, now: datetime, entry_id: UUID | None = None
 ) -> None:
     """Store credits; `entry_id` is the bank credit from which they are carried over."""
     shared = {"credited_at": now} | ({} if entry_id is None else {"entry_id": entry_id})
@@ -66,7 +66,7 @@ def insert_credits(
     insert_rows(connection, seller_credits, rows)
 
 
-def sum_requested(connection: Connection, credit: Credit) -> int:
+def sum_requested(connection: Connection, credit: SellerCredit) -> int:
     """Return what the shop's requests have credited so far on this request's day; minor units."""
     same_day = {"shop_id": credit.shop_id, "counted_on": credit.counted_on, "currency": credit.currency}
     return int(connection.scalar(select(func.sum(seller_credits.c.amount_minor)).filter_by(**same_day)) or 0)

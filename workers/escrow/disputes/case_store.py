@@ -9,7 +9,7 @@ from sqlalchemy import Connection, exists, select, update
 
 from infra.postgres.tables import card_notices, disputes
 from ledger.states import DisputeState
-from workers.escrow.disputes.store import Order, mark_resolved
+from workers.escrow.disputes.store import DisputedOrder, mark_resolved
 
 # The `resolution_hash` of a freeze that its case has ended, without a `dispute.resolved`.
 _NO_RESOLUTION: Final = b""
@@ -27,7 +27,7 @@ class CaseFreeze:
     overruled_at: datetime | None
 
 
-def find_freezes(connection: Connection, order: Order) -> list[CaseFreeze]:
+def find_freezes(connection: Connection, order: DisputedOrder) -> list[CaseFreeze]:
     query = disputes.select().filter_by(shop_id=order.shop_id, order_id=order.order_id)
     return [
         CaseFreeze(
@@ -52,7 +52,7 @@ def has_later_notice(connection: Connection, dispute_key: UUID, *, than: datetim
     )
 
 
-def find_shop_dispute_ids(connection: Connection, order: Order) -> list[str]:
+def find_shop_dispute_ids(connection: Connection, order: DisputedOrder) -> list[str]:
     """Return the ids of the order's `dispute.opened` events, also of rejected ones."""
     query = select(disputes.c.dispute_id).filter_by(
         shop_id=order.shop_id, order_id=order.order_id, case_id=None

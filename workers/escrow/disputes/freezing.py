@@ -17,7 +17,7 @@ from workers.escrow.holds.store import find_release_times, mark_allowed
 def freeze_holds(
     work: UnitOfWork,
     working_set: WorkingSet,
-    order: store.Order,
+    order: store.DisputedOrder,
     dispute_key: UUID,
     dispute_id: str,
     *,
@@ -31,7 +31,7 @@ def freeze_holds(
 
 
 def unfreeze_holds(
-    work: UnitOfWork, working_set: WorkingSet, order: store.Order, dispute_key: UUID, dispute_id: str
+    work: UnitOfWork, working_set: WorkingSet, order: store.DisputedOrder, dispute_key: UUID, dispute_id: str
 ) -> None:
     """
     End a dispute on its holds. Those that no other freezes get new timers: theirs may have fired already.
@@ -54,7 +54,7 @@ def unfreeze_holds(
 
 
 def _describe(
-    event_type: type[HoldFrozen], order: store.Order, hold: ProtectedHold, dispute_id: str
+    event_type: type[HoldFrozen], order: store.DisputedOrder, hold: ProtectedHold, dispute_id: str
 ) -> HoldFrozen:
     return event_type(
         hold_id=str(hold.hold_id),

@@ -100,7 +100,7 @@ def lock_balances(
 def evaluate_refund(
     work: UnitOfWork,
     working_set: WorkingSet,
-    order: store.Order,
+    order: store.DisputedOrder,
     asked: Mapping[SellerId, int],
     fees: Mapping[SellerId, int],
     *,
@@ -155,7 +155,7 @@ def evaluate_refund(
 def apply_data_loss(
     work: UnitOfWork,
     event: InboundEvent,
-    order: store.Order,
+    order: store.DisputedOrder,
     holds: Sequence[ProtectedHold],
     decision: GiveBack | Refused,
 ) -> GiveBack | Refused:
@@ -196,7 +196,7 @@ def apply_data_loss(
 def claw_back(
     work: UnitOfWork,
     working_set: WorkingSet,
-    order: store.Order,
+    order: store.DisputedOrder,
     part: RefundOf,
     *,
     refund: NewRefund,
@@ -225,12 +225,12 @@ def claw_back(
     make_clawbacks(work, [clawback])
 
 
-def record_advances(work: UnitOfWork, order: store.Order, parts: Sequence[RefundOf]) -> None:
+def record_advances(work: UnitOfWork, order: store.DisputedOrder, parts: Sequence[RefundOf]) -> None:
     """Count a booked refund's advances as outstanding, until the sellers' debts fall below them."""
     for part in parts:
         if part.advance_minor:
             add_advance(work.connection, _key(order, part.hold.seller_id), part.advance_minor)
 
 
-def _key(order: store.Order, seller_id: SellerId) -> SellerCurrency:
+def _key(order: store.DisputedOrder, seller_id: SellerId) -> SellerCurrency:
     return SellerCurrency(order.shop_id, seller_id, order.currency)

@@ -98,7 +98,12 @@ def cancel(
 
 
 def _refuse_cancellation(
-    work: UnitOfWork, working_set: WorkingSet, order: store.Order, money: OrderMoney, *, by_operators: bool
+    work: UnitOfWork,
+    working_set: WorkingSet,
+    order: store.DisputedOrder,
+    money: OrderMoney,
+    *,
+    by_operators: bool,
 ) -> Refused | None:
     if (
         order.is_reduced_card
@@ -114,7 +119,9 @@ def _refuse_cancellation(
     return refused
 
 
-def close_order(work: UnitOfWork, working_set: WorkingSet, order: store.Order) -> tuple[HeldPart, ...]:
+def close_order(
+    work: UnitOfWork, working_set: WorkingSet, order: store.DisputedOrder
+) -> tuple[HeldPart, ...]:
     """Cancel an order with its disputes, unsent refunds and unreleased holds; return those holds."""
     mark_cancelled(work.connection, order.payment_id, now=work.now)
     store.cancel_disputes(work.connection, order)
@@ -157,7 +164,7 @@ def close_order(work: UnitOfWork, working_set: WorkingSet, order: store.Order) -
 
 def _find_order(
     work: UnitOfWork, working_set: WorkingSet, event: InboundEvent, order_id: str
-) -> store.Order | None:
+) -> store.DisputedOrder | None:
     """Return the event's order, or reject the event."""
     if not event.sender_active:
         reject(work, event, Refused(Reason.SHOP_SUSPENDED, "the shop is suspended"))

@@ -95,7 +95,7 @@ def give_back_parts(
     work: UnitOfWork,
     working_set: WorkingSet,
     event: InboundEvent,
-    order: store.Order,
+    order: store.DisputedOrder,
     decision: GiveBack,
     *,
     origin: str,
@@ -179,7 +179,7 @@ def _emit_refunded(work: UnitOfWork, refund: NewRefund, part: RefundOf) -> None:
 def _refund_row(
     work: UnitOfWork,
     event: InboundEvent,
-    order: store.Order | None,
+    order: store.DisputedOrder | None,
     decision: GiveBack | Refused,
     *,
     origin: str,

@@ -30,7 +30,7 @@ _HOLDS = lookup_sql("holds", "hold_id", {"payment_id": "CAST(:ids AS uuid[])"})
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class DisputedOrder:
     payment_id: UUID
     shop_id: ShopId
     order_id: OrderId
@@ -159,7 +159,7 @@ def find_known_disputes(connection: Connection, keys: Collection[tuple[str, str]
 
 def lock_orders(
     connection: Connection, keys: Iterable[OrderKey], *, exclusive: bool = False
-) -> dict[OrderKey, Order]:
+) -> dict[OrderKey, DisputedOrder]:
     """
     Share-lock received orders in id order, so their funding cannot change until the transaction ends.
 
@@ -169,7 +169,7 @@ def lock_orders(
     """
     ordered = sorted(set(keys))
     return {
-        (row.shop_id, row.order_id): Order(**row._asdict())
+        (row.shop_id, row.order_id): DisputedOrder(**row._asdict())
         for row in connection.execute(
             text(f"""
                 SELECT payment_id, shop_id, order_id, currency, {is_funded_sql("payments")} AS funded,
@@ -291,7 +291,7 @@ def find_open_disputes(connection: Connection, order: OrderKey) -> list[tuple[st
     return [(order[0], dispute_id) for dispute_id in connection.scalars(open_)]
 
 
-def cancel_disputes(connection: Connection, order: Order) -> None:
+def cancel_disputes(connection: Connection, order: DisputedOrder) -> None:
     connection.execute(
         text("""
             UPDATE disputes SET state = 'cancelled'

@@ -55,7 +55,7 @@ class WorkingSet:
     """The locked disputes, orders and holds that one group of dispute and refund events works on."""
 
     disputes: dict[tuple[str, str], store.Dispute]
-    orders: dict[tuple[str, str], store.Order]
+    orders: dict[tuple[str, str], store.DisputedOrder]
     holds: dict[UUID, dict[UUID, ProtectedHold]]
     known_refunds: dict[tuple[str, str], bytes]
     changed: dict[UUID, ProtectedHold] = field(default_factory=dict)
@@ -65,7 +65,7 @@ class WorkingSet:
     # By event key: when a refund counts as requested. None for an imported one, which the bank has paid.
     asked_at: dict[tuple[str, str], datetime | None] = field(default_factory=dict)
 
-    def order(self, shop_id: ShopId, order_id: OrderId) -> store.Order | None:
+    def order(self, shop_id: ShopId, order_id: OrderId) -> store.DisputedOrder | None:
         order = self.orders.get((shop_id, order_id))
         if order is not None and not self.holds[order.payment_id]:
             raise NotHeldYet(f"order {order_id} is received but not held yet")
@@ -76,10 +76,10 @@ class WorkingSet:
         order = self.orders.get((dispute.shop_id, dispute.order_id))
         return dispute.state == DisputeState.OPEN and not (order is not None and order.cancelled)
 
-    def holds_of(self, order: store.Order) -> list[ProtectedHold]:
+    def holds_of(self, order: store.DisputedOrder) -> list[ProtectedHold]:
         return list(self.holds[order.payment_id].values())
 
-    def change(self, order: store.Order, hold: ProtectedHold) -> None:
+    def change(self, order: store.DisputedOrder, hold: ProtectedHold) -> None:
         self.holds[order.payment_id][hold.hold_id] = hold
         self.changed[hold.hold_id] = hold
 

@@ -37,7 +37,7 @@ _ID_SUFFIX = 8
 
 
 def update_freezes(
-    work: UnitOfWork, order: store.Order, notices: Sequence[Notice], losses: Mapping[str, Loss]
+    work: UnitOfWork, order: store.DisputedOrder, notices: Sequence[Notice], losses: Mapping[str, Loss]
 ) -> None:
     """Bring the freezes of a locked order in line with its notices and its losses."""
     connection = work.connection
@@ -73,7 +73,7 @@ def update_freezes(
 
 def _find_freezing(
     connection: Connection,
-    order: store.Order,
+    order: store.DisputedOrder,
     holds: Collection[ProtectedHold],
     notices: Sequence[Notice],
     losses: Mapping[str, Loss],
@@ -105,7 +105,7 @@ def _find_freezing(
 def _open(
     work: UnitOfWork,
     working_set: WorkingSet,
-    order: store.Order,
+    order: store.DisputedOrder,
     notice: Notice,
     holds: Sequence[ProtectedHold],
     *,
@@ -137,7 +137,7 @@ def _open(
 
 
 def _emit_change(
-    work: UnitOfWork, order: store.Order, dispute_id: str, change: Literal["opened", "resolved"]
+    work: UnitOfWork, order: store.DisputedOrder, dispute_id: str, change: Literal["opened", "resolved"]
 ) -> None:
     """Emit what a shop's books expect of any dispute. It answers no event, so `event_id` is its own id."""
     event_id = dispute_answer_id(f"dispute.{change}", order.shop_id, dispute_id)

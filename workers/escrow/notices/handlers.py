@@ -27,7 +27,7 @@ from workers.escrow.card_orders.rebooking import rebook_orders
 from workers.escrow.disputes import case_store
 from workers.escrow.disputes import store as dispute_store
 from workers.escrow.disputes.decisions import ProtectedHold
-from workers.escrow.disputes.store import Order, OrderKey
+from workers.escrow.disputes.store import DisputedOrder, OrderKey
 from workers.escrow.notices import store
 from workers.escrow.notices.decisions import (
     began_with_other_events,
@@ -146,7 +146,7 @@ class _OrderCases:
     """A locked order with its notices. Creating it attaches early ones, and applies those that may be."""
 
     def __init__(
-        self, work: UnitOfWork, order: Order, holds: Collection[ProtectedHold], *, is_finalized: bool
+        self, work: UnitOfWork, order: DisputedOrder, holds: Collection[ProtectedHold], *, is_finalized: bool
     ) -> None:
         self._work = work
         self.order = order

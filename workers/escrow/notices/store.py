@@ -17,7 +17,7 @@ from infra.postgres.tables import card_notices, payments, shops
 from ledger.card_cases import NOTICE_EXPIRY_DAYS, CaseKind, CaseOutcome
 from ledger.ids import ShopId, key_id
 from schemas.notices import NoticeReported
-from workers.escrow.disputes.store import Order, OrderKey
+from workers.escrow.disputes.store import DisputedOrder, OrderKey
 from workers.escrow.holds.release_conditions_store import is_early_notice_sql
 from workers.escrow.notices.decisions import Notice
 
@@ -78,7 +78,7 @@ def insert_notice(
     )
 
 
-def attach_notices(connection: Connection, order: Order) -> None:
+def attach_notices(connection: Connection, order: DisputedOrder) -> None:
     """Give an order the notices of its payment, except those that had expired when it arrived."""
     p = payments.c
     connection.execute(
@@ -90,7 +90,7 @@ def attach_notices(connection: Connection, order: Order) -> None:
     )
 
 
-def mark_applied(connection: Connection, order: Order, *, now: datetime) -> None:
+def mark_applied(connection: Connection, order: DisputedOrder, *, now: datetime) -> None:
     waiting = update(card_notices).filter_by(shop_id=order.shop_id, order_id=order.order_id, applied_at=None)
     connection.execute(waiting.where(text(_has_trusted_key_sql("card_notices"))).values(applied_at=now))
 

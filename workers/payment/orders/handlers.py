@@ -112,7 +112,7 @@ def _receive_round(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
 
 
 def _insert(
-    work: UnitOfWork, rows: Sequence[store.NewPayment], shops: Mapping[str, store.ShopTerms]
+    work: UnitOfWork, rows: Sequence[store.NewPayment], shops: Mapping[str, store.IntakeTerms]
 ) -> set[UUID]:
     """Insert the payments whose order and reference are new; return the ids of the others."""
     repeats: set[UUID] = set()
@@ -124,7 +124,7 @@ def _insert(
 
 
 def _find_refusals(
-    work: UnitOfWork, orders: Sequence[store.NewPayment], shops: Mapping[str, store.ShopTerms]
+    work: UnitOfWork, orders: Sequence[store.NewPayment], shops: Mapping[str, store.IntakeTerms]
 ) -> dict[UUID, Refused]:
     """
     Return the refusals that leave an order's id free, by payment id.
@@ -181,7 +181,7 @@ def _find_unknown_providers(work: UnitOfWork, rows: Sequence[store.NewPayment]) 
 
 
 def _find_wrong_references(
-    work: UnitOfWork, orders: Sequence[store.NewPayment], shops: Mapping[str, store.ShopTerms]
+    work: UnitOfWork, orders: Sequence[store.NewPayment], shops: Mapping[str, store.IntakeTerms]
 ) -> dict[UUID, str]:
     """Other shops' prefixes are queried only for references without a prefix of their own shop."""
     # If no shop has prefixes, only a blank reference is wrong.
@@ -210,7 +210,7 @@ def _find_wrong_references(
 
 
 def _build_orders(
-    events: Sequence[InboundEvent], shops: Mapping[str, store.ShopTerms], now: datetime
+    events: Sequence[InboundEvent], shops: Mapping[str, store.IntakeTerms], now: datetime
 ) -> list[_NewOrder]:
     """Build the rows of new orders. Ids are deterministic, so an order lost in a restore keeps its id."""
 

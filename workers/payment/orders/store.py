@@ -61,7 +61,7 @@ _COPIED: Final = [
 
 
 @dataclass(frozen=True, slots=True)
-class ShopTerms:
+class IntakeTerms:
     """
     A shop's agreed terms.
 
@@ -78,9 +78,9 @@ class ShopTerms:
     unkeyed_exist: bool
 
 
-def find_shop_terms(connection: Connection, shop_ids: Iterable[str]) -> dict[str, ShopTerms]:
+def find_shop_terms(connection: Connection, shop_ids: Iterable[str]) -> dict[str, IntakeTerms]:
     return {
-        row.shop_id: ShopTerms(
+        row.shop_id: IntakeTerms(
             shop_id=row.shop_id,
             active=row.state == ShopState.ACTIVE,
             protection_days=row.protection_days,

@@ -31,9 +31,9 @@ from workers.payment.settlements.decisions import (
     decide_matches,
     ways_to_pay,
 )
-from workers.payment.settlements.order_booking import Cause, OrderBooking
+from workers.payment.settlements.order_booking import BookingCause, OrderBooking
 from workers.payment.settlements.order_decisions import CardOrder, OrderChange
-from workers.payment.settlements.records import BankEntry, Line
+from workers.payment.settlements.records import BankEntry, StoredLine
 from workers.payment.statement_entries import store as entry_store
 from workers.payment.statement_entries.decisions import OpenCredit, OpenDebit, Reversal
 from workers.payment.statement_entries.matching import debit_posting, unblock_orders
@@ -222,7 +222,7 @@ class FundingByCommission:
         self._work = work
         self._shop_id = shop_id
         self._currency = currency
-        self._read: tuple[list[Line], dict[UUID, CardOrder], Cover] | None = None
+        self._read: tuple[list[StoredLine], dict[UUID, CardOrder], Cover] | None = None
         store.lock_clearing(work.connection, shop_id, currency)
         _lock_orders(work, payment_ids)
 
@@ -289,7 +289,7 @@ class _Booking:
         self._work = work
         self._shop_id = shop_id
         self._currency = currency
-        self._changed: dict[UUID, Line] = {}
+        self._changed: dict[UUID, StoredLine] = {}
         self._booked: set[UUID] = set()
         self._orders = OrderBooking(work)
 
@@ -317,7 +317,7 @@ class _Booking:
         for change in plan.orders:
             self._change_order(change)
 
-    def undo(self, lines: Sequence[Line], debit: OpenDebit) -> None:
+    def undo(self, lines: Sequence[StoredLine], debit: OpenDebit) -> None:
         """Reopen the lines of a reversed credit, and all lines that changed the funding of their orders."""
         funded = set()
         for line in lines:
@@ -341,7 +341,7 @@ class _Booking:
                 self._set(reopened, LineState.WAITING, is_booked=True)
         for order in orders.values():
             cause_id = derive_id(f"settlement_reversed:{debit.debit_id}", order.payment_id)
-            self._orders.unfund(order, Cause(cause_id, debit.reason, debit.booked_at))
+            self._orders.unfund(order, BookingCause(cause_id, debit.reason, debit.booked_at))
 
     def finish(self) -> None:
         for line_key in self._booked:
@@ -357,21 +357,21 @@ class _Booking:
             if line.gross_minor > 0 and line.is_fee_open:
                 self._move_fee(line, is_open=False)
 
-    def _reopen(self, line: Line) -> None:
+    def _reopen(self, line: StoredLine) -> None:
         """End a settlement line's manual review, and move its amount out of suspense if it was there."""
         if line.is_suspended:
             self._post(_K.LINE_CLAIMED, line.cause_id, line.open_net_minor)
         self._set(line, LineState.WAITING, is_booked=line.is_suspended)
         line.is_suspended = False
 
-    def _move_for_shop(self, line: Line, gain_minor: int) -> None:
+    def _move_for_shop(self, line: StoredLine, gain_minor: int) -> None:
         if line.kind is LineKind.RESERVE:
             kind = _K.RESERVE_RELEASED if gain_minor > 0 else _K.RESERVE_WITHHELD
         else:
             kind = _K.PROVIDER_FEE_RETURNED if gain_minor > 0 else _K.PROVIDER_FEE
         self._post(kind, line.cause_id, abs(gain_minor))
 
-    def _move_fee(self, line: Line, *, is_open: bool) -> None:
+    def _move_fee(self, line: StoredLine, *, is_open: bool) -> None:
         """Book the provider's fee on a settlement line; with `is_open`, reverse that booking."""
         is_charge = (line.fee_minor > 0) != is_open
         self._post(
@@ -380,7 +380,7 @@ class _Booking:
         line.is_fee_open = is_open
         self._set(line, line.state, is_booked=True)
 
-    def _set(self, line: Line, state: LineState, *, is_booked: bool = False) -> None:
+    def _set(self, line: StoredLine, state: LineState, *, is_booked: bool = False) -> None:
         line.state = state
         self._changed[line.line_key] = line
         if is_booked:

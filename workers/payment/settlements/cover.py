@@ -18,7 +18,7 @@ class _Order(Protocol):
     def exposed_minor(self) -> int: ...
 
 
-class Funding(Protocol):
+class OrderLines(Protocol):
     """An order's lines: what they take out of `clearing`, and their open fees."""
 
     @property
@@ -59,7 +59,7 @@ class Cover:
         self.own_minor -= withheld_minor
         return True
 
-    def take_order(self, change: Funding) -> bool:
+    def take_order(self, change: OrderLines) -> bool:
         """
         Deduct an order's funding from these balances; return False if its cash or its fee is not covered.
 
@@ -78,7 +78,7 @@ class Cover:
         self.own_minor -= max(0, fee_minor - exposed_minor)
         return True
 
-    def take_order_from_commission(self, change: Funding, commission_minor: int) -> bool:
+    def take_order_from_commission(self, change: OrderLines, commission_minor: int) -> bool:
         """
         Deduct the funding of an order that is released at once; False unless its commission covers its fee.
 

@@ -18,7 +18,7 @@ from ledger.states import LineState
 from schemas.provider_settled import SIGN_OF_KIND, LineKind
 from workers.payment.settlements.cover import Cover
 from workers.payment.settlements.order_decisions import CardOrder, OrderChange, change_order
-from workers.payment.settlements.records import BankEntry, Line, Provider, Settlement, UnnamedCredit
+from workers.payment.settlements.records import BankEntry, Provider, Settlement, StoredLine, UnnamedCredit
 
 # How far a credit's booking may be from its report's arrival, if only a text connects them.
 _TEXT_WINDOW: Final = timedelta(days=14)
@@ -164,13 +164,13 @@ class Plan:
     """The changes to settlement lines, fees and orders that one transaction books."""
 
     # Lines whose state changes without a posting, or with one out of suspense.
-    to_review: list[Line] = field(default_factory=list)
-    to_waiting: list[Line] = field(default_factory=list)
-    to_suspense: list[Line] = field(default_factory=list)
-    cancelling: list[Line] = field(default_factory=list)
+    to_review: list[StoredLine] = field(default_factory=list)
+    to_waiting: list[StoredLine] = field(default_factory=list)
+    to_suspense: list[StoredLine] = field(default_factory=list)
+    cancelling: list[StoredLine] = field(default_factory=list)
     # Reserves, and lines that operators gave to the shop.
-    of_shop: list[Line] = field(default_factory=list)
-    fees: list[Line] = field(default_factory=list)
+    of_shop: list[StoredLine] = field(default_factory=list)
+    fees: list[StoredLine] = field(default_factory=list)
     orders: list[OrderChange] = field(default_factory=list)
     # Why lines of known orders cannot be applied, by line key.
     reasons: dict[UUID, str] = field(default_factory=dict)
@@ -184,7 +184,7 @@ _MIN_ORDERS_AT_ONCE: Final = 20_000
 
 
 def decide_lines(
-    lines: Sequence[Line],
+    lines: Sequence[StoredLine],
     orders: Mapping[UUID, CardOrder],
     cover: Cover,
     *,
@@ -219,7 +219,10 @@ def decide_lines(
 
 
 def decide_by_commission(
-    lines: Sequence[Line], orders: Mapping[UUID, CardOrder], cover: Cover, commissions: Mapping[UUID, int]
+    lines: Sequence[StoredLine],
+    orders: Mapping[UUID, CardOrder],
+    cover: Cover,
+    commissions: Mapping[UUID, int],
 ) -> list[OrderChange]:
     """
     Return the orders that their own commission lets be funded; `commissions` has minor units by payment.
@@ -246,7 +249,7 @@ def _funds_in_full(change: OrderChange) -> bool:
     return after.credited_minor == change.totals.amount_minor and not after.excess_minor
 
 
-def sum_excess(lines: Sequence[Line], orders: Mapping[UUID, CardOrder]) -> int:
+def sum_excess(lines: Sequence[StoredLine], orders: Mapping[UUID, CardOrder]) -> int:
     """Return what these open lines of orders will cost the shop beyond their fees; minor units."""
     return sum(
         max(
@@ -258,7 +261,7 @@ def sum_excess(lines: Sequence[Line], orders: Mapping[UUID, CardOrder]) -> int:
     )
 
 
-def _separate_fees(lines: Sequence[Line], changes: Iterable[OrderChange]) -> list[Line]:
+def _separate_fees(lines: Sequence[StoredLine], changes: Iterable[OrderChange]) -> list[StoredLine]:
     """
     Return the lines whose open fee is booked apart from their amount, returned fees first.
 
@@ -277,12 +280,12 @@ def _separate_fees(lines: Sequence[Line], changes: Iterable[OrderChange]) -> lis
 
 
 def _classify(
-    lines: Sequence[Line], orders: Mapping[UUID, CardOrder]
-) -> tuple[Plan, list[OrderChange], list[Line], list[Line]]:
+    lines: Sequence[StoredLine], orders: Mapping[UUID, CardOrder]
+) -> tuple[Plan, list[OrderChange], list[StoredLine], list[StoredLine]]:
     """Sort open lines: return state changes, changes to orders, the shop's lines and unexplained lines."""
-    of_order: dict[UUID, list[Line]] = defaultdict(list)
-    for_shop: list[Line] = []
-    unexplained: list[Line] = []
+    of_order: dict[UUID, list[StoredLine]] = defaultdict(list)
+    for_shop: list[StoredLine] = []
+    unexplained: list[StoredLine] = []
     for line in lines:
         if line.state is LineState.APPLIED:
             continue
@@ -312,9 +315,9 @@ def _classify(
     return plan, changes, for_shop, unexplained
 
 
-def _find_cancelling(lines: Iterable[Line]) -> dict[UUID, Line]:
+def _find_cancelling(lines: Iterable[StoredLine]) -> dict[UUID, StoredLine]:
     """Return the lines without an order whose reference adds up to 0, such as a refunded second charge."""
-    of_reference: dict[str, list[Line]] = defaultdict(list)
+    of_reference: dict[str, list[StoredLine]] = defaultdict(list)
     for line in lines:
         if line.reference is not None and line.payment_id is None and line.kind in SIGN_OF_KIND:
             of_reference[line.reference].append(line)

@@ -41,7 +41,7 @@ REVERSED_BY_PROVIDER: Final = "reversed_by_provider"
 
 
 @dataclass(frozen=True, slots=True)
-class Cause:
+class BookingCause:
     """Why an order's position changes. All ids of the change derive from `cause_id`."""
 
     cause_id: UUID
@@ -94,7 +94,7 @@ class OrderBooking:
         is_loss = after.credited_minor < before
         named = next((line for line in lines[::-1] if (line.gross_minor < 0) == is_loss), lines[0])
         entry_id = next((line.entry_id for line in lines if line.kind is LineKind.PAYMENT), None)
-        self.rebook(order, change.totals, Cause(named.cause_id, named.kind, named.booked_at, entry_id))
+        self.rebook(order, change.totals, BookingCause(named.cause_id, named.kind, named.booked_at, entry_id))
         # A replay may book a surplus together with its refund, after the shop was notified of the surplus.
         paid_minor = order.totals.paid_minor + sum(
             line.gross_minor for line in lines if line.kind is LineKind.PAYMENT
@@ -104,7 +104,7 @@ class OrderBooking:
             self._emit_surplus(order, 0, named.cause_id)
 
     def rebook(
-        self, order: CardOrder, totals: Totals, cause: Cause, *, offset_to: Position | None = None
+        self, order: CardOrder, totals: Totals, cause: BookingCause, *, offset_to: Position | None = None
     ) -> None:
         """
         Book the difference between an order's position and the one that follows from `totals`.
@@ -118,7 +118,7 @@ class OrderBooking:
         credited_minor = before.credited_minor
         if totals.is_paid and not order.is_paid:
             credited_minor = totals.amount_minor
-            paid = Cause(derive_id("paid", cause.cause_id), LineKind.PAYMENT, cause.booked_at)
+            paid = BookingCause(derive_id("paid", cause.cause_id), LineKind.PAYMENT, cause.booked_at)
             self._move(order, paid, credited_minor, credited_minor)
         offset_minor = min(settled_minor, after.credited_minor - credited_minor) if is_offset else 0
         if moved_minor := after.credited_minor - credited_minor - offset_minor:
@@ -159,7 +159,7 @@ class OrderBooking:
             )
         )
 
-    def unfund(self, order: CardOrder, cause: Cause) -> None:
+    def unfund(self, order: CardOrder, cause: BookingCause) -> None:
         """Book an order whose lines are all open again; under pairing, those that settled refunds stay."""
         if order.follows_totals:
             totals = order.totals
@@ -208,7 +208,7 @@ class OrderBooking:
         with_cases = sorted(self._with_cases)
         work.command_for_each(ESCROW_RELEASE, with_cases, lambda ids: UpdateCases(payment_ids=ids))
 
-    def _move(self, order: CardOrder, cause: Cause, minor: int, credited_minor: int) -> None:
+    def _move(self, order: CardOrder, cause: BookingCause, minor: int, credited_minor: int) -> None:
         """Raise or lower an order's credited amount to `credited_minor`, and notify the shop."""
         work = self._work
         cause_id = cause.cause_id
@@ -312,7 +312,7 @@ class OrderBooking:
                 line.settles_refund = True
                 self._paired |= dict.fromkeys(effect.refund_keys, order)
                 continue
-            cause = Cause(line.cause_id, line.kind, line.booked_at)
+            cause = BookingCause(line.cause_id, line.kind, line.booked_at)
             self._move(order, cause, line.gross_minor, effect.credited_minor)
             if line.kind is LineKind.PAYMENT:
                 entry_id = line.entry_id
@@ -354,7 +354,7 @@ class OrderBooking:
         )
 
 
-def _funded(order: CardOrder, cause: Cause, credited_minor: int) -> OrderFunded:
+def _funded(order: CardOrder, cause: BookingCause, credited_minor: int) -> OrderFunded:
     amount_minor = order.totals.amount_minor
     return OrderFunded(
         order_id=order.order_id,

@@ -16,7 +16,7 @@ from ledger.card_cases import Case, deduct_assignments
 from ledger.card_totals import Position, Share, Totals, decide_position
 from ledger.ids import OrderId, SellerId, ShopId
 from schemas.provider_settled import SIGN_OF_KIND, LineKind
-from workers.payment.settlements.records import Line
+from workers.payment.settlements.records import StoredLine
 
 _K = LineKind
 _PAYS: Final = (_K.PAYMENT, _K.CAPTURE_REVERSAL)
@@ -142,7 +142,7 @@ def add_lines(totals: Totals, lines: Iterable[tuple[str, int]]) -> Totals:
 class Effect(Struct, frozen=True, gc=False):
     """A line that is applied. Under pairing it settles refunds, or sets the order's credited amount."""
 
-    line: Line
+    line: StoredLine
     credited_minor: int = 0
     refund_keys: tuple[UUID, ...] = ()
 
@@ -161,7 +161,7 @@ class OrderChange(Struct, frozen=True, gc=False):
     # What it takes out of `clearing`.
     net_minor: int
 
-    def find_unrequested_refunds(self) -> list[Line]:
+    def find_unrequested_refunds(self) -> list[StoredLine]:
         """Return its refund lines if they are charged to sellers for lack of a request."""
         lines = [
             effect.line for effect in self.effects if effect.line.kind is _K.REFUND and not effect.refund_keys
@@ -172,7 +172,9 @@ class OrderChange(Struct, frozen=True, gc=False):
         return lines
 
 
-def change_order(order: CardOrder, lines: Sequence[Line]) -> tuple[OrderChange, list[tuple[Line, str]]]:
+def change_order(
+    order: CardOrder, lines: Sequence[StoredLine]
+) -> tuple[OrderChange, list[tuple[StoredLine, str]]]:
     """Return the combined change of an order's open lines, and those left for review with the reason."""
     ordered = sorted(lines, key=lambda line: _TRIED[line.kind])
     totals = None
@@ -199,7 +201,7 @@ def change_order(order: CardOrder, lines: Sequence[Line]) -> tuple[OrderChange, 
     ), left
 
 
-def _with(totals: Totals, lines: Iterable[Line]) -> Totals:
+def _with(totals: Totals, lines: Iterable[StoredLine]) -> Totals:
     return add_lines(totals, ((line.kind, line.gross_minor) for line in lines))
 
 
@@ -214,7 +216,7 @@ class _Entered:
         for key in order.applied:
             self._count(key)
 
-    def enter(self, line: Line) -> str | None:
+    def enter(self, line: StoredLine) -> str | None:
         """Add a line to the totals, or return why it cannot enter them."""
         kind = line.kind
         minor = abs(line.gross_minor)
@@ -241,10 +243,12 @@ class _Entered:
         self._known.add(key)
 
 
-def _choose_lines(order: CardOrder, lines: Sequence[Line]) -> tuple[list[Line], list[tuple[Line, str]]]:
+def _choose_lines(
+    order: CardOrder, lines: Sequence[StoredLine]
+) -> tuple[list[StoredLine], list[tuple[StoredLine, str]]]:
     """Divide an order's sorted lines into those that enter its totals now, and those that need review."""
     entered = _Entered(order)
-    fitting: list[Line] = []
+    fitting: list[StoredLine] = []
     while True:
         tried = [(line, entered.enter(line)) for line in lines]
         fitting += (line for line, reason in tried if reason is None)
@@ -289,7 +293,7 @@ def _why_unpaired(order: CardOrder) -> str:
     )
 
 
-def _pair_lines(order: CardOrder, lines: Sequence[Line]) -> tuple[list[Effect], list[Line]]:
+def _pair_lines(order: CardOrder, lines: Sequence[StoredLine]) -> tuple[list[Effect], list[StoredLine]]:
     """Apply an order's sorted lines one by one, in a valid sequence; also return the lines left over."""
     left = list(lines)
     credited_minor = order.position.credited_minor
@@ -309,7 +313,7 @@ def _pair_lines(order: CardOrder, lines: Sequence[Line]) -> tuple[list[Effect], 
 
 
 def _pair(
-    line: Line,
+    line: StoredLine,
     totals: Totals,
     credited_minor: int,
     refunds: Mapping[UUID, int],

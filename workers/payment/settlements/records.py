@@ -69,7 +69,7 @@ class UnnamedCredit:
     expected_by: Sequence[ShopId]
 
 
-class Line(Struct, gc=False):
+class StoredLine(Struct, gc=False):
     """
     A line of a settlement; minor units. `payment_id` is the order that it refers to, if that is known.
 

@@ -45,7 +45,7 @@ from ledger.ids import SellerId, ShopId
 from ledger.states import LineState
 from schemas.provider_settled import LineKind
 from workers.payment.settlements.order_decisions import CardOrder, add_lines
-from workers.payment.settlements.records import BankEntry, Line, Provider, Settlement, UnnamedCredit
+from workers.payment.settlements.records import BankEntry, Provider, Settlement, StoredLine, UnnamedCredit
 
 _IDS: Final = "CAST(:ids AS uuid[])"
 _PROVIDERS: Final = select(*providers.c["provider", "shop_id", "format", "payer_account", "statement_text"])
@@ -400,9 +400,10 @@ _SETTLEMENT_OF_LINE: Final = (
 )
 
 
-def _lines(rows: Iterable[Row[Any]]) -> list[Line]:
+def _lines(rows: Iterable[Row[Any]]) -> list[StoredLine]:
     return [
-        Line(**row._asdict() | {"kind": LineKind(row.kind), "state": LineState(row.state)}) for row in rows
+        StoredLine(**row._asdict() | {"kind": LineKind(row.kind), "state": LineState(row.state)})
+        for row in rows
     ]
 
 
@@ -428,7 +429,7 @@ _OPEN_LINES_OF_ORDERS: Final = f"""
 
 def find_open_lines(
     connection: Connection, shop_id: ShopId, currency: str, *, for_lines: Collection[UUID] | None = None
-) -> list[Line]:
+) -> list[StoredLine]:
     """
     Return the lines of a shop's matched settlements with an open amount or fee, the oldest first.
 
@@ -460,7 +461,7 @@ def reopen_cancelled_lines(connection: Connection, shop_id: ShopId, currency: st
     )
 
 
-def find_lines_of_credit(connection: Connection, credit_id: UUID) -> list[Line]:
+def find_lines_of_credit(connection: Connection, credit_id: UUID) -> list[StoredLine]:
     """Return all lines of the settlements that a credit pays."""
     return _lines(
         connection.execute(
@@ -476,7 +477,7 @@ def find_lines_of_credit(connection: Connection, credit_id: UUID) -> list[Line]:
     )
 
 
-def find_line(connection: Connection, line_key: UUID) -> Line:
+def find_line(connection: Connection, line_key: UUID) -> StoredLine:
     query = f"SELECT {_LINE_COLUMNS} FROM settlement_lines AS l {_SETTLEMENT_OF_LINE} WHERE l.line_key = :key"
     [line] = _lines(connection.execute(text(query), {"key": line_key}))
     return line
@@ -491,7 +492,7 @@ _APPLIED_TO_PAYMENT: Final = f"""
 """
 
 
-def find_applied_lines(connection: Connection, payment_ids: Collection[UUID]) -> list[Line]:
+def find_applied_lines(connection: Connection, payment_ids: Collection[UUID]) -> list[StoredLine]:
     """Return the lines of any settlement that were applied to these orders."""
     return _lines(
         connection.execute(
@@ -759,7 +760,7 @@ _LINE_STATE: Final = {
 }
 
 
-def write_lines(connection: Connection, lines: Collection[Line], *, now: datetime) -> None:
+def write_lines(connection: Connection, lines: Collection[StoredLine], *, now: datetime) -> None:
     """Save the current state of these settlement lines."""
     arrays = ", ".join(f"CAST(:{name} AS {type_}[])" for name, type_ in _LINE_STATE.items())
     connection.execute(

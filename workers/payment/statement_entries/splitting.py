@@ -22,7 +22,7 @@ from workers.payment.statement_entries.suspense_store import StoredCredit
 
 
 @dataclass(frozen=True, slots=True)
-class Split:
+class CreditSplit:
     """The result of splitting a credit: a part per order and any remainder; `again` if already split."""
 
     credit_id: UUID
@@ -34,7 +34,7 @@ class Split:
 
 def split_credit(
     work: UnitOfWork, *, bank_id: str, statement_line: str, shop_id: ShopId, order_ids: Sequence[OrderId]
-) -> Split:
+) -> CreditSplit:
     """
     Confirm each order with a part of one credit. Locks the credit, then the payments, as matching does.
 
@@ -56,7 +56,7 @@ def split_credit(
         }
         if all(payment.payment_id in used for payment in payments.values()):
             known = {order_id: _as_part(used[payments[order_id].payment_id]) for order_id in order_ids}
-            return Split(credit.credit_id, credit.currency, known, again=True)
+            return CreditSplit(credit.credit_id, credit.currency, known, again=True)
     require_in_suspense(work, credit)
     amounts = [payments[order_id].missing_minor or payments[order_id].amount_minor for order_id in order_ids]
     if sum(amounts) > credit.amount_minor:
@@ -69,7 +69,7 @@ def split_credit(
         assign_part(
             work, bank_id=bank_id, statement_line=part.statement_line, shop_id=shop_id, order_id=order_id
         )
-    return Split(credit.credit_id, credit.currency, dict(zip(order_ids, parts, strict=True)), rest)
+    return CreditSplit(credit.credit_id, credit.currency, dict(zip(order_ids, parts, strict=True)), rest)
 
 
 @dataclass(frozen=True, slots=True)

@@ -100,13 +100,13 @@ def _find_keys(
 
 
 def _find_matching(
-    work: UnitOfWork, lines: Sequence[store.Line], instructions: Mapping[str, Instruction]
-) -> list[store.Line]:
+    work: UnitOfWork, lines: Sequence[store.LockedEntry], instructions: Mapping[str, Instruction]
+) -> list[store.LockedEntry]:
     """Return the statement entries that match an instruction: the first per instruction and direction."""
     ids = {line.end_to_end_id for line in lines}
     reconciled = store.find_reconciled(work.connection, ids)
     is_only_bank = store.count_banks(work.connection) <= 1
-    matching: list[store.Line] = []
+    matching: list[store.LockedEntry] = []
     for line in lines:
         instruction = instructions.get(line.end_to_end_id)
         movement = (line.end_to_end_id, line.reported.came_back)
@@ -125,7 +125,7 @@ def _book(
     work: UnitOfWork,
     life: LifeCycle[RowT],
     keys: Mapping[str, UUID],
-    lines: Sequence[store.Line],
+    lines: Sequence[store.LockedEntry],
     confirmed: set[UUID],
 ) -> BookingResult[RowT]:
     """Book statement entries as if they were bank responses; add the matching entries' ids to `confirmed`."""
@@ -151,7 +151,7 @@ def _book(
     return outcome
 
 
-def _clear_from_suspense(line: store.Line) -> Posting:
+def _clear_from_suspense(line: store.LockedEntry) -> Posting:
     """Build the posting that clears an entry from suspense, since its instruction already booked the cash."""
     reported = line.reported
     kind = PostingKind.CREDIT_CLAIMED if reported.came_back else PostingKind.DEBIT_EXPLAINED
@@ -166,7 +166,7 @@ def _clear_from_suspense(line: store.Line) -> Posting:
     )
 
 
-def _assign_account(line: store.Line) -> Sequence[Posting]:
+def _assign_account(line: store.LockedEntry) -> Sequence[Posting]:
     """Move the cash of an instruction posted without an account to the account of its statement line."""
     reported = line.reported
     if reported.cash_account is None:

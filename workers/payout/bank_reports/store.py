@@ -14,7 +14,7 @@ from infra.crypto.witnesses import is_cursor_witnessed, witness_cursor
 from infra.postgres.deployment import Gate
 from ledger.ids import derive_id, refund_part_id
 from ledger.postings import PostingKind
-from workers.payout.refunds.store import Attempt, find_attempts
+from workers.payout.refunds.store import RefundAttempt, find_attempts
 from workers.payout.transfers.decisions import Instruction, ReportedEntry
 
 log = structlog.get_logger(__name__)
@@ -23,7 +23,7 @@ _FEED: Final = "returns"
 
 
 @dataclass(frozen=True, slots=True)
-class Line:
+class LockedEntry:
     """A locked statement entry in suspense that refers to one of our bank instructions."""
 
     line_id: UUID
@@ -38,10 +38,10 @@ _TABLES: Final = (
 )
 
 
-def lock_lines(connection: Connection, line_ids: Collection[UUID]) -> list[Line]:
+def lock_lines(connection: Connection, line_ids: Collection[UUID]) -> list[LockedEntry]:
     """Lock entries that are not yet booked, debits before credits, each in id order."""
     return [
-        Line(
+        LockedEntry(
             row.line_id,
             row.end_to_end_id or "",
             ReportedEntry(
@@ -137,7 +137,7 @@ def _find_refunds(connection: Connection, end_to_end_ids: Sequence[str]) -> dict
     return instructions
 
 
-def _postings_of(attempts: Iterable[Attempt]) -> dict[str, list[object]]:
+def _postings_of(attempts: Iterable[RefundAttempt]) -> dict[str, list[object]]:
     """Return the ids of these refund attempts' settlement and return postings, as query parameters."""
     postings = [
         (derive_id(kind, refund_part_id(attempt.refund_key, hold_id, attempt.attempt)), attempt)

@@ -33,7 +33,7 @@ class GateReason(StrEnum):
     CHARGED_BACK = "charged_back"
 
 
-class Stage(StrEnum):
+class TransferStage(StrEnum):
     """Where a transfer is. Only a connector that shares the database shows what it holds."""
 
     HOLDFAST = "holdfast"
@@ -45,7 +45,7 @@ class Stage(StrEnum):
 
 
 # The stages in which a stop certainly wins.
-UNSENT: Final = frozenset({Stage.HOLDFAST, Stage.CONNECTOR, Stage.FILE})
+UNSENT: Final = frozenset({TransferStage.HOLDFAST, TransferStage.CONNECTOR, TransferStage.FILE})
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ class GateAnswer:
 
     verdict: GateVerdict
     reason: GateReason | None = None
-    stage: Stage = Stage.UNKNOWN
+    stage: TransferStage = TransferStage.UNKNOWN
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +74,7 @@ class OpenTransfer:
     amount: int
     currency: str
     since: datetime
-    stage: Stage
+    stage: TransferStage
     verdict: GateVerdict
     reason: GateReason | None
     # Whether it needs two operators' decision, even if another reason comes first.

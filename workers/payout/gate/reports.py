@@ -7,7 +7,7 @@ from typing import Final, cast
 
 from accounting.actions.result import Result
 from accounting.amounts import money
-from workers.payout.gate.decisions import UNSENT, GateVerdict, OpenTransfer, Stage
+from workers.payout.gate.decisions import UNSENT, GateVerdict, OpenTransfer, TransferStage
 
 _NAMED_AT_MOST: Final = 20
 
@@ -21,7 +21,7 @@ def with_stop_report(result: Result, covered: Iterable[OpenTransfer]) -> Result:
     held = [
         transfer
         for transfer in covered
-        if transfer.verdict is not GateVerdict.SEND and transfer.stage is not Stage.REJECTED
+        if transfer.verdict is not GateVerdict.SEND and transfer.stage is not TransferStage.REJECTED
     ]
     stopped = [transfer for transfer in held if transfer.stage in UNSENT]
     gone = [transfer for transfer in held if transfer.stage not in UNSENT]
@@ -29,7 +29,7 @@ def with_stop_report(result: Result, covered: Iterable[OpenTransfer]) -> Result:
     lines += [f"the bank may already have: {line}" for line in describe_transfers(gone)]
     if gone:
         lines.append("ask the bank to recall what it has")
-    if any(transfer.stage is Stage.FILE for transfer in stopped):
+    if any(transfer.stage is TransferStage.FILE for transfer in stopped):
         lines.append("a payment file now waits with all its payments: see `holdfast bank files list`")
     data = {
         **cast("Mapping[str, object]", result.data),
@@ -49,7 +49,7 @@ def describe_leaving(transfers: Iterable[OpenTransfer]) -> list[str]:
 
 def is_unsent(transfer: OpenTransfer) -> bool:
     """Return whether a transfer is certainly or possibly unsent."""
-    return transfer.stage not in {Stage.BANK, Stage.REJECTED}
+    return transfer.stage not in {TransferStage.BANK, TransferStage.REJECTED}
 
 
 def describe_transfer(transfer: OpenTransfer) -> str:

@@ -12,7 +12,7 @@ from sqlalchemy import Connection, Row, text
 
 from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.arrays import text_array
-from workers.payout.gate.decisions import GateAnswer, GateReason, GateVerdict, OpenTransfer, Stage
+from workers.payout.gate.decisions import GateAnswer, GateReason, GateVerdict, OpenTransfer, TransferStage
 from workers.payout.pauses.store import share_pauses
 
 _COLUMNS: Final = """
@@ -99,7 +99,7 @@ def _values(row: Row[Any]) -> dict[str, Any]:
     return {
         "verdict": GateVerdict(row.verdict),
         "reason": row.reason and GateReason(row.reason),
-        "stage": Stage(row.stage),
+        "stage": TransferStage(row.stage),
     }
 
 

@@ -40,7 +40,7 @@ class Term(Enum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Request:
+class PasswordRequest:
     """
     A request with a password, other than a withdrawal.
 
@@ -54,7 +54,7 @@ class Request:
     is_signed: bool
 
 
-def find_refusal(request: Request, term: Term) -> Refused | None:
+def find_refusal(request: PasswordRequest, term: Term) -> Refused | None:
     """Return why a request is refused whatever its password is."""
     is_guarded = request.seller_has_passkey and not request.starts_afresh
     if is_guarded and not request.is_signed:

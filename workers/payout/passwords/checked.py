@@ -27,7 +27,7 @@ class Turn:
     `is_reset_open` is whether that reset may still be used; after that, no password is right.
     """
 
-    attempt: store.Attempt
+    attempt: store.PasswordAttempt
     seller_known: bool
     stored_hash: str | None
     is_reset_open: bool = False
@@ -66,7 +66,7 @@ class Checked:
 class Requests(Protocol):
     """A handler for one kind of password-protected request: refuses it unchecked or acts on the result."""
 
-    def refuse(self, work: UnitOfWork, attempt: store.Attempt, refused: Refused) -> None:
+    def refuse(self, work: UnitOfWork, attempt: store.PasswordAttempt, refused: Refused) -> None:
         """Close an open attempt and reject its request."""
 
     def decide(
@@ -75,7 +75,9 @@ class Requests(Protocol):
         """Act on the check results; return the attempts that are decided."""
 
 
-def take_turn(attempt: store.Attempt, seller: store.Seller | None, term: Term, *, now: datetime) -> Turn:
+def take_turn(
+    attempt: store.PasswordAttempt, seller: store.Seller | None, term: Term, *, now: datetime
+) -> Turn:
     if seller is None:
         return Turn(attempt, seller_known=False, stored_hash=None, term=term)
     return Turn(

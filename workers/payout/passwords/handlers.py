@@ -134,7 +134,7 @@ def _count(
         # Not open any more: decided by an earlier delivery of the same command.
         done = set(attempt_ids).difference((attempt.attempt_id for attempt in attempts), others)
         busy = store.find_sellers_being_checked(work.connection, sellers, besides=ids)
-        counts: list[tuple[store.Attempt, Count]] = []
+        counts: list[tuple[store.PasswordAttempt, Count]] = []
         later: list[UUID] = []
         taken: set[store.SellerKey] = set()
         for attempt in sorted(attempts, key=lambda attempt: not attempt.counted):
@@ -161,9 +161,9 @@ def _count(
 
 def _begin_turn(
     work: UnitOfWork,
-    attempt: store.Attempt,
+    attempt: store.PasswordAttempt,
     seller: store.Seller | None,
-    counts: list[tuple[store.Attempt, Count]],
+    counts: list[tuple[store.PasswordAttempt, Count]],
 ) -> Turn | Refused:
     """Return an attempt's turn, or why it is refused unchecked; append its count if it is a new guess."""
     if attempt.purpose is Purpose.REPEAT:

@@ -10,7 +10,7 @@ from schemas.seller_enrolled import SealedEnrolment
 from schemas.seller_passkey_set import SealedPasskey
 from schemas.seller_password_changed import SealedPasswordChange
 from schemas.withdrawal_requested import SealedWithdrawal
-from workers.payout.passkeys.decisions import Request, find_refusal
+from workers.payout.passkeys.decisions import PasswordRequest, find_refusal
 from workers.payout.passwords.checked import Turn
 from workers.payout.passwords.sealed_requests import SealedContent
 from workers.refusals import Refused
@@ -28,7 +28,7 @@ def check_passkey(
     if isinstance(content, SealedWithdrawal):
         return None
     new = content.new_passkey if isinstance(content, _REGISTERING) else None
-    request = Request(
+    request = PasswordRequest(
         purpose=turn.attempt.purpose,
         starts_afresh=turn.starts_afresh(content),
         has_new_passkey=new is not None,

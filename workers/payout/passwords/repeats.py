@@ -109,7 +109,7 @@ def queue_comparison(
     work.command(PAYOUT_PASSWORD, CheckPassword(attempt_ids=(repeat_id,)))
 
 
-def awaits_first(work: UnitOfWork, attempt: store.Attempt) -> bool:
+def awaits_first(work: UnitOfWork, attempt: store.PasswordAttempt) -> bool:
     """Return whether the attempt repeats a request that is not decided yet."""
     if attempt.purpose is not Purpose.REPEAT:
         return False
@@ -117,7 +117,7 @@ def awaits_first(work: UnitOfWork, attempt: store.Attempt) -> bool:
     return any(first.is_open for first in found.values())
 
 
-def take_turn(work: UnitOfWork, repeat: store.Attempt) -> Turn:
+def take_turn(work: UnitOfWork, repeat: store.PasswordAttempt) -> Turn:
     """Return a turn without its seller, so that its result leaves the seller's lockout alone."""
     first_id = first_attempt_id(repeat.answer_id)
     stored_hash = store.find_fingerprint(work.connection, first_id)
@@ -154,7 +154,7 @@ def _digest(content: SealedContent) -> str:
 class Repeats:
     """Answers repeats after their comparison."""
 
-    def refuse(self, work: UnitOfWork, attempt: store.Attempt, refused: Refused) -> None:
+    def refuse(self, work: UnitOfWork, attempt: store.PasswordAttempt, refused: Refused) -> None:
         """Close an open attempt and reject the repeat; the first request's answer stands."""
         store.mark_decided(work.connection, [attempt.attempt_id], accepted=False, now=work.now)
         rejected = SellerRejected(

@@ -61,7 +61,9 @@ def _find_sealed(event: InboundEvent, opener: Callable[[], Opener]) -> str | Non
     return None if problem else request.sealed
 
 
-def _restore_content(work: UnitOfWork, attempt: store.Attempt, first: InboundEvent, sealed: str) -> None:
+def _restore_content(
+    work: UnitOfWork, attempt: store.PasswordAttempt, first: InboundEvent, sealed: str
+) -> None:
     """Check the first message's ciphertext and signature, and treat another ciphertext as its repeat."""
     signature = first.data.passkey_signature if isinstance(first.data, GuardedRequest) else None
     if (sealed, signature) == (attempt.sealed, attempt.passkey_signature):

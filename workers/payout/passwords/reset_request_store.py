@@ -29,7 +29,7 @@ def is_open_sql(request: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class StoredResetRequest:
     """A request ends when operators approve or decline it, or when the password is changed."""
 
     event_id: str
@@ -50,12 +50,12 @@ def lock_shops(connection: Connection, shop_ids: Iterable[str]) -> None:
     lock_names(connection, "reset requests", shop_ids)
 
 
-def find_latest(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> Request | None:
+def find_latest(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> StoredResetRequest | None:
     """Return a seller's latest request that was not refused on arrival."""
     query = select(_R.event_id, _R.requested_at, _R.ended_at, _R.is_declined).where(_WAS_ACCEPTED)
     query = query.filter_by(shop_id=shop_id, seller_id=seller_id).order_by(_R.requested_at.desc()).limit(1)
     row = connection.execute(query).first()
-    return None if row is None else Request(*row)
+    return None if row is None else StoredResetRequest(*row)
 
 
 def count_recent(

@@ -97,7 +97,7 @@ class NewAttempt:
 
 
 @dataclass(frozen=True, slots=True)
-class Attempt:
+class PasswordAttempt:
     """A locked password attempt that is not decided yet."""
 
     attempt_id: UUID
@@ -178,18 +178,18 @@ def find_open_attempts_in_turn(
     ]
 
 
-def lock_open_attempts(connection: Connection, attempt_ids: Iterable[UUID]) -> list[Attempt]:
+def lock_open_attempts(connection: Connection, attempt_ids: Iterable[UUID]) -> list[PasswordAttempt]:
     """Lock attempts that are not decided yet, oldest first; call `lock_sellers` before."""
     return _lock_attempts(connection, "attempt_id = ANY(CAST(:ids AS uuid[]))", attempt_ids)
 
 
-def lock_held_attempts(connection: Connection, answer_ids: Iterable[UUID]) -> list[Attempt]:
+def lock_held_attempts(connection: Connection, answer_ids: Iterable[UUID]) -> list[PasswordAttempt]:
     """Lock the attempts that will get these answers, if they wait for a replay to reach their messages."""
     is_wanted = "answer_id IN (SELECT unnest(CAST(:ids AS uuid[])))"
     return _lock_attempts(connection, f"{is_wanted} AND {awaits_message_sql('a')}", answer_ids)
 
 
-def _lock_attempts(connection: Connection, condition: str, ids: Iterable[UUID]) -> list[Attempt]:
+def _lock_attempts(connection: Connection, condition: str, ids: Iterable[UUID]) -> list[PasswordAttempt]:
     rows = connection.execute(
         text(f"""
             SELECT attempt_id, shop_id, seller_id, purpose, event_id, answer_id, payout_id, destination_id,
@@ -200,7 +200,7 @@ def _lock_attempts(connection: Connection, condition: str, ids: Iterable[UUID]) 
         """),
         {"ids": uuid_array(ids)},
     )
-    return [Attempt(**row._asdict() | {"purpose": Purpose(row.purpose)}) for row in rows]
+    return [PasswordAttempt(**row._asdict() | {"purpose": Purpose(row.purpose)}) for row in rows]
 
 
 def mark_replayed(connection: Connection, attempt_id: UUID, *, signed_at: datetime | None) -> None:
@@ -279,7 +279,9 @@ def find_destinations_being_added(
     return {(row.shop_id, row.seller_id, row.destination_id) for row in rows}
 
 
-def mark_counted(connection: Connection, counts: Sequence[tuple[Attempt, Count]], *, now: datetime) -> None:
+def mark_counted(
+    connection: Connection, counts: Sequence[tuple[PasswordAttempt, Count]], *, now: datetime
+) -> None:
     """Record attempts as failures before their passwords are checked; at most one attempt per seller."""
     connection.execute(
         text("""

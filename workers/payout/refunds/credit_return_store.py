@@ -84,7 +84,7 @@ class CreditReturn(Repayment):
 
 
 @dataclass(frozen=True, slots=True)
-class Credit:
+class ReturnableCredit:
     """A locked credit; `left_minor` is its amount in suspense: its whole remainder, or its surplus."""
 
     credit_id: UUID
@@ -96,7 +96,7 @@ class Credit:
     awaits_debit: bool
 
 
-def lock_credit(connection: Connection, bank_id: str, statement_line: str) -> Credit | None:
+def lock_credit(connection: Connection, bank_id: str, statement_line: str) -> ReturnableCredit | None:
     credit = connection.execute(
         text(f"""
             SELECT c.credit_id, c.currency, c.payment_id,
@@ -110,7 +110,7 @@ def lock_credit(connection: Connection, bank_id: str, statement_line: str) -> Cr
         """),
         {"bank": bank_id, "line": statement_line},
     ).one_or_none()
-    return None if credit is None else Credit(**credit._asdict())
+    return None if credit is None else ReturnableCredit(**credit._asdict())
 
 
 class EarlierReturn(NamedTuple):
@@ -159,7 +159,12 @@ def find_open_returns(
 
 
 def insert_return(
-    connection: Connection, return_id: UUID, credit: Credit, rule_shop_id: str | None, *, now: datetime
+    connection: Connection,
+    return_id: UUID,
+    credit: ReturnableCredit,
+    rule_shop_id: str | None,
+    *,
+    now: datetime,
 ) -> None:
     """Insert the unsent instruction that returns a locked credit from suspense."""
     row = _unsent(return_id, credit.credit_id, credit.left_minor, credit.currency, now)

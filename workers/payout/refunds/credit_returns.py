@@ -35,7 +35,7 @@ from workers.payout.refunds import credit_return_store as store
 from workers.payout.refunds import store as refund_store
 from workers.payout.refunds.credit_return_store import CreditReturn
 from workers.payout.refunds.decisions import plan_returns, take_in_order
-from workers.payout.refunds.store import OpenPart, Order, Refund, lock_refunds
+from workers.payout.refunds.store import OpenPart, OrderCredits, Refund, lock_refunds
 from workers.payout.transfers import life_cycle
 from workers.payout.transfers.life_cycle import Booked, LifeCycle, TransferTools, book_answers
 from workers.runtime.actors import batch_actor
@@ -183,7 +183,7 @@ def split_refunds(work: UnitOfWork, refund_keys: Iterable[UUID]) -> list[UUID]:
     return return_ids
 
 
-def _split(work: UnitOfWork, refund: Refund, order: Order) -> tuple[list[UUID], Order]:
+def _split(work: UnitOfWork, refund: Refund, order: OrderCredits) -> tuple[list[UUID], OrderCredits]:
     """Create a refund's credit returns; return their ids, and the order with those amounts deducted."""
     netted = min(refund.amount_minor, order.borne_minor) if refund.key in order.refunded_unpaid else 0
     plan = plan_returns(refund.amount_minor - netted, order.credits)

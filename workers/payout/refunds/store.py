@@ -248,7 +248,7 @@ def find_former(connection: Connection, refund_keys: Iterable[UUID]) -> list[str
 
 
 @dataclass(frozen=True, slots=True)
-class Attempt:
+class RefundAttempt:
     """One attempt to send a refund; minor units. `is_over` means that a later attempt has replaced it."""
 
     refund_key: UUID
@@ -261,7 +261,7 @@ class Attempt:
     hold_ids: tuple[UUID, ...]
 
 
-def find_attempts(connection: Connection, end_to_end_ids: Iterable[str]) -> dict[str, Attempt]:
+def find_attempts(connection: Connection, end_to_end_ids: Iterable[str]) -> dict[str, RefundAttempt]:
     """
     Return refund attempts, including superseded ones, by their end-to-end ids.
 
@@ -281,7 +281,7 @@ def find_attempts(connection: Connection, end_to_end_ids: Iterable[str]) -> dict
         {"prefixes": sorted({id_[:_PREFIX_DIGITS] for id_ in ids})},
     ).all()
     return {
-        id_: Attempt(
+        id_: RefundAttempt(
             refund_key=row.refund_key,
             attempt=attempt,
             is_over=attempt < row.attempt,
@@ -309,7 +309,7 @@ class OpenPart:
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class OrderCredits:
     """
     An order's credits, newest first, and the underpayment that its shop covered and has not recovered.
 
@@ -372,7 +372,7 @@ def lock_orders(connection: Connection, refund_keys: Iterable[UUID]) -> dict[UUI
     return found
 
 
-def read_orders(connection: Connection, payment_ids: Collection[UUID]) -> dict[UUID, Order]:
+def read_orders(connection: Connection, payment_ids: Collection[UUID]) -> dict[UUID, OrderCredits]:
     """Read the remaining amounts of the locked credits, by order."""
     credits_: dict[UUID, list[Returnable]] = {payment_id: [] for payment_id in payment_ids}
     for row in connection.execute(
@@ -405,7 +405,7 @@ def read_orders(connection: Connection, payment_ids: Collection[UUID]) -> dict[U
     ):
         credits_[row.payment_id].append(Returnable(row.credit_id, int(row.left_minor)))
     return {
-        row.payment_id: Order(
+        row.payment_id: OrderCredits(
             tuple(credits_[row.payment_id]), max(0, int(row.borne_minor)), frozenset(row.refunded_unpaid)
         )
         for row in connection.execute(

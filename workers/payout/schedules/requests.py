@@ -44,7 +44,7 @@ def refuse_unless_offered(work: UnitOfWork, shop_id: str) -> Refused | None:
 
 
 def set_schedule(
-    work: UnitOfWork, attempt: password_store.Attempt, content: SealedSchedule
+    work: UnitOfWork, attempt: password_store.PasswordAttempt, content: SealedSchedule
 ) -> Refused | None:
     """Start a schedule in place of the seller's in that currency. The seller's row must be locked."""
     key = ScheduleKey(attempt.shop_id, attempt.seller_id, content.schedule_id)

@@ -46,7 +46,7 @@ class SellerRequests:
         self._on_password_change = on_password_change
         self._remove_destination = remove_destination
 
-    def refuse(self, work: UnitOfWork, attempt: password_store.Attempt, refused: Refused) -> None:
+    def refuse(self, work: UnitOfWork, attempt: password_store.PasswordAttempt, refused: Refused) -> None:
         """Close an open attempt and reject its request."""
         _refuse(work, attempt, refused)
 
@@ -141,7 +141,9 @@ class SellerRequests:
             password_store.write_fingerprint(work.connection, attempt.attempt_id, result.fingerprint)
         _accept(work, attempt, change, has_new_passkey=result.new_passkey is not None)
 
-    def _decide_removal(self, work: UnitOfWork, attempt: password_store.Attempt, destination_id: str) -> None:
+    def _decide_removal(
+        self, work: UnitOfWork, attempt: password_store.PasswordAttempt, destination_id: str
+    ) -> None:
         key = (*attempt.seller_key, destination_id)
         known = store.find_destinations(work.connection, [key]).get(key)
         if known is None:
@@ -154,7 +156,7 @@ class SellerRequests:
 
 def _accept(
     work: UnitOfWork,
-    attempt: password_store.Attempt,
+    attempt: password_store.PasswordAttempt,
     change: SellerChange,
     *,
     schedule_id: str | None = None,
@@ -176,7 +178,7 @@ def _accept(
 
 
 def _refuse_new(
-    work: UnitOfWork, attempt: password_store.Attempt, content: SealedEnrolment
+    work: UnitOfWork, attempt: password_store.PasswordAttempt, content: SealedEnrolment
 ) -> Refused | None:
     problem = check_new_destination(
         work.connection,
@@ -211,7 +213,11 @@ def _add_destination(work: UnitOfWork, content: SealedEnrolment, vault: Vault) -
 
 
 def _refuse(
-    work: UnitOfWork, attempt: password_store.Attempt, refused: Refused, *, accepted_password: bool = False
+    work: UnitOfWork,
+    attempt: password_store.PasswordAttempt,
+    refused: Refused,
+    *,
+    accepted_password: bool = False,
 ) -> None:
     password_store.mark_decided(
         work.connection, [attempt.attempt_id], accepted=accepted_password, now=work.now

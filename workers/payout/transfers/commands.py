@@ -28,7 +28,7 @@ from ledger.states import EndVerdict
 from schemas.outgoing import SellerCredited
 from workers.payment.statement_entries import store as entry_store
 from workers.payout.transfers import store
-from workers.payout.transfers.decisions import Source
+from workers.payout.transfers.decisions import TransferSource
 from workers.payout.transfers.life_cycle import CannotResolve, LifeCycle, resolve
 
 RESOLUTION_TEXT: Final = (
@@ -140,7 +140,7 @@ def book_difference(
             cover it.
     """
     shortfall = store.lock_shortfall(work.connection, bank_id, statement_line)
-    if shortfall is None or shortfall.source != Source.SELLER:
+    if shortfall is None or shortfall.source != TransferSource.SELLER:
         return None
     if shortfall.difference_borne_by is not None:
         if shortfall.difference_borne_by != borne_by:

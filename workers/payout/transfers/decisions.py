@@ -10,7 +10,7 @@ from ledger.states import OPEN_STATES, EndVerdict, TransferState
 from workers.payout.instructions import BankStatus, TransferAnswer
 
 
-class Source(StrEnum):
+class TransferSource(StrEnum):
     """The funds that a transfer pays out: a seller's, or the platform balance (fees or clawbacks)."""
 
     SELLER = "seller"
@@ -18,15 +18,15 @@ class Source(StrEnum):
     RECOVERED = "recovered"
 
 
-_OWN_KINDS: dict[Source, dict[PostingKind, PostingKind]] = {
-    Source.FEES: {
+_OWN_KINDS: dict[TransferSource, dict[PostingKind, PostingKind]] = {
+    TransferSource.FEES: {
         PostingKind.PAYOUT_RESERVED: PostingKind.FEES_PAYOUT_RESERVED,
         PostingKind.PAYOUT_SETTLED: PostingKind.SHOP_PAYOUT_SETTLED,
         PostingKind.PAYOUT_FAILED: PostingKind.FEES_PAYOUT_FAILED,
         PostingKind.PAYOUT_RETURNED: PostingKind.FEES_PAYOUT_RETURNED,
         PostingKind.PAYOUT_PAID_LATE: PostingKind.FEES_PAYOUT_PAID_LATE,
     },
-    Source.RECOVERED: {
+    TransferSource.RECOVERED: {
         PostingKind.PAYOUT_RESERVED: PostingKind.RECOVERED_PAYOUT_RESERVED,
         PostingKind.PAYOUT_SETTLED: PostingKind.SHOP_PAYOUT_SETTLED,
         PostingKind.PAYOUT_FAILED: PostingKind.RECOVERED_PAYOUT_FAILED,
@@ -36,9 +36,9 @@ _OWN_KINDS: dict[Source, dict[PostingKind, PostingKind]] = {
 }
 
 
-def posting_kind_for(source: Source, kind: PostingKind) -> PostingKind:
+def posting_kind_for(source: TransferSource, kind: PostingKind) -> PostingKind:
     """Map the posting `kind` of a seller's payout to its equivalent for `source`."""
-    return kind if source is Source.SELLER else _OWN_KINDS[source][kind]
+    return kind if source is TransferSource.SELLER else _OWN_KINDS[source][kind]
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ from ledger.states import OPEN_STATES, EndVerdict, ScheduleEnd, TransferState
 from schemas.outgoing import OUTGOING
 from workers.messages import CheckTransfer, SubmitTransfer
 from workers.payout.earlier_events import defer_delayed_transfers, defer_for_verdicts
-from workers.payout.gate.decisions import GateAnswer, GateReason, GateVerdict, OpenTransfer, Stage
+from workers.payout.gate.decisions import GateAnswer, GateReason, GateVerdict, OpenTransfer, TransferStage
 from workers.payout.gate.reports import is_unsent
 from workers.payout.gate.store import block_uploads, find_open_transfer, find_open_transfers, find_verdicts
 from workers.payout.ids import end_to_end_id_of
@@ -28,7 +28,7 @@ from workers.payout.instructions import TransferInstruction
 from workers.payout.schedules.ending import end_schedules_of_payouts
 from workers.payout.transfers import life_cycle, store
 from workers.payout.transfers.closed_accounts import close_accounts
-from workers.payout.transfers.decisions import Source, posting_kind_for
+from workers.payout.transfers.decisions import TransferSource, posting_kind_for
 from workers.payout.transfers.life_cycle import RESULTS, Booked, LifeCycle, TransferTools, book_answers
 from workers.payout.transfers.platform_cover import cancel_uncovered
 from workers.payout.verification.names import find_mismatches
@@ -126,13 +126,13 @@ def apply_gate(work: UnitOfWork, payout_ids: Sequence[UUID]) -> tuple[list[UUID]
     held = [
         transfer.key
         for transfer in locked
-        if gate[transfer.end_to_end_id].stage in {Stage.CONNECTOR, Stage.FILE}
+        if gate[transfer.end_to_end_id].stage in {TransferStage.CONNECTOR, TransferStage.FILE}
     ]
     work.command_for_each(PAYOUT_BANK, held, lambda ids: CheckTransfer(payout_ids=ids))
     maybe_at_bank = {
         transfer.key
         for transfer in locked
-        if gate[transfer.end_to_end_id].stage in {Stage.BANK, Stage.UNKNOWN}
+        if gate[transfer.end_to_end_id].stage in {TransferStage.BANK, TransferStage.UNKNOWN}
     }
     return [transfer.key for transfer in locked if transfer.key not in maybe_at_bank], sorted(maybe_at_bank)
 
@@ -155,7 +155,7 @@ def cancel_payout(work: UnitOfWork, payout_id: UUID) -> str:
         return "its money is available again"
     if maybe_at_bank:
         return "the bank may already have it; its money returns only if the bank does not know it"
-    if transfer.stage is Stage.FILE:
+    if transfer.stage is TransferStage.FILE:
         return "its payment file waits for `holdfast bank files discard`; its money returns after that"
     return "its money returns when the bank connector has cancelled it"
 
@@ -205,9 +205,9 @@ def _book_outcomes(work: UnitOfWork, booked: Sequence[Booked[store.Transfer]]) -
     for booking in booked:
         work.post(_postings(booking))
         # The contract has no event for platform balance payouts; the operator informs the shop.
-        if booking.row.source is Source.SELLER:
+        if booking.row.source is TransferSource.SELLER:
             _emit(work, booking)
-    withdrawals = [booking for booking in booked if booking.row.source is Source.SELLER]
+    withdrawals = [booking for booking in booked if booking.row.source is TransferSource.SELLER]
     paid_late = [
         booking.row for booking in withdrawals if PostingKind.PAYOUT_PAID_LATE in booking.change.postings
     ]
@@ -239,7 +239,7 @@ def _postings(booking: Booked[store.Transfer]) -> Iterator[Posting]:
     """Yield the postings of a state change; `debit_late_payouts` posts a seller's late payout instead."""
     transfer = booking.row
     for kind in booking.change.postings:
-        if kind is PostingKind.PAYOUT_PAID_LATE and transfer.source is Source.SELLER:
+        if kind is PostingKind.PAYOUT_PAID_LATE and transfer.source is TransferSource.SELLER:
             continue
         yield Posting(
             kind=posting_kind_for(transfer.source, kind),

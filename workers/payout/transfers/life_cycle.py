@@ -26,7 +26,7 @@ from infra.rabbitmq.topology import PAYOUT_BANK
 from ledger.postings import PostingKind
 from ledger.states import OPEN_STATES, SENT_STATES, EndVerdict, TransferState
 from workers.payout.bank import Bank
-from workers.payout.gate.decisions import GateAnswer, GateReason, GateVerdict, Stage
+from workers.payout.gate.decisions import GateAnswer, GateReason, GateVerdict, TransferStage
 from workers.payout.gate.store import pass_gate
 from workers.payout.instructions import BankStatus, TransferAnswer, TransferInstruction
 from workers.payout.transfers.decisions import (
@@ -250,7 +250,7 @@ def fail_cancelled(
     answers = {
         id_: TransferAnswer(BankStatus.REJECTED, answer.reason)
         for id_, answer in gate.items()
-        if answer.verdict is GateVerdict.CANCEL and answer.stage is Stage.HOLDFAST
+        if answer.verdict is GateVerdict.CANCEL and answer.stage is TransferStage.HOLDFAST
     }
     keys = {row.key for row in locked if row.end_to_end_id in answers}
     if keys:

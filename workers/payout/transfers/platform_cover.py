@@ -13,10 +13,10 @@ from accounting.journal.platform_balance import find_platform_balance
 from accounting.journal.unit_of_work import UnitOfWork
 from ledger.ids import ShopId
 from ledger.states import TransferState
-from workers.payout.gate.decisions import UNSENT, GateAnswer, GateReason, GateVerdict, Stage
+from workers.payout.gate.decisions import UNSENT, GateAnswer, GateReason, GateVerdict, TransferStage
 from workers.payout.gate.store import find_open_transfers
 from workers.payout.transfers import store
-from workers.payout.transfers.decisions import Source
+from workers.payout.transfers.decisions import TransferSource
 from workers.payout.transfers.life_cycle import BankCalls
 
 
@@ -25,7 +25,7 @@ def cancel_uncovered(work: UnitOfWork, calls: BankCalls[store.Transfer]) -> Bank
     stoppable = [
         transfer
         for transfer in calls.rows
-        if transfer.source is not Source.SELLER
+        if transfer.source is not TransferSource.SELLER
         and _can_be_cancelled(transfer, calls.gate[transfer.end_to_end_id])
     ]
     if not stoppable:
@@ -44,7 +44,7 @@ def _can_be_cancelled(transfer: store.Transfer, answer: GateAnswer) -> bool:
     if answer.stage in UNSENT:
         return answer.verdict is not GateVerdict.CANCEL
     may_be_resubmitted = transfer.state is not TransferState.SUBMITTED and answer.verdict is GateVerdict.SEND
-    return answer.stage is Stage.UNKNOWN and may_be_resubmitted
+    return answer.stage is TransferStage.UNKNOWN and may_be_resubmitted
 
 
 def _is_overdrawn(connection: Connection, shop_id: ShopId, currency: str) -> bool:
@@ -55,13 +55,13 @@ def _is_overdrawn(connection: Connection, shop_id: ShopId, currency: str) -> boo
         return False
     unsent = Counter[str]()
     for transfer in find_open_transfers(connection, shop_id):
-        if transfer.currency != currency or transfer.stage is Stage.BANK:
+        if transfer.currency != currency or transfer.stage is TransferStage.BANK:
             continue
         if transfer.kind == "shop_payout" and (
-            transfer.verdict is GateVerdict.CANCEL or transfer.stage is Stage.REJECTED
+            transfer.verdict is GateVerdict.CANCEL or transfer.stage is TransferStage.REJECTED
         ):
             left_minor += transfer.amount
-        elif transfer.kind == "withdrawal" and transfer.stage is not Stage.UNKNOWN:
+        elif transfer.kind == "withdrawal" and transfer.stage is not TransferStage.UNKNOWN:
             unsent[transfer.seller] += transfer.amount
     # The gate cancels a debtor's unsent withdrawals, which then pay the debt.
     debts = store.find_debts(connection, shop_id, currency)

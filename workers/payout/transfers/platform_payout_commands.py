@@ -38,7 +38,7 @@ from workers.payout.destinations.store import find_destinations, list_destinatio
 from workers.payout.gate.decisions import GateReason
 from workers.payout.ids import end_to_end_id_of
 from workers.payout.transfers.commands import RESOLUTION_TEXT, ResolveInstruction, resolution_policy
-from workers.payout.transfers.decisions import Source, posting_kind_for
+from workers.payout.transfers.decisions import TransferSource, posting_kind_for
 from workers.payout.transfers.handlers import PAYOUT, cancel_payout, lock_unsent_payout
 from workers.payout.transfers.life_cycle import LifeCycle
 from workers.payout.transfers.store import (
@@ -62,8 +62,8 @@ _Reference = Annotated[
 class PlatformSource(StrEnum):
     """A part of a shop's platform balance."""
 
-    FEES = Source.FEES
-    RECOVERED = Source.RECOVERED
+    FEES = TransferSource.FEES
+    RECOVERED = TransferSource.RECOVERED
 
 
 class _ShopPayoutCommand(Command):
@@ -122,7 +122,9 @@ class ProposeShopPayout(_ShopPayoutCommand):
 
     def facts(self, connection: Connection) -> Facts:
         currency = required_currency(self.currency, self.amount)
-        payable = find_platform_balance(connection, self.shop, currency).payable_minor(Source(self.source))
+        payable = find_platform_balance(connection, self.shop, currency).payable_minor(
+            TransferSource(self.source)
+        )
         return [
             ("Can be paid out", money(payable, currency)),
             *(
@@ -142,7 +144,7 @@ class ProposeShopPayout(_ShopPayoutCommand):
         payout = ShopPayout(
             shop_id=self.shop,
             reference=self.reference,
-            source=Source(self.source),
+            source=TransferSource(self.source),
             amount_minor=minor,
             currency=currency,
             destination_id=self.destination,
@@ -315,7 +317,7 @@ def _refuse_too_much(connection: Connection, payout: ShopPayout) -> None:
     balance = find_platform_balance(connection, payout.shop_id, payout.currency)
     payable = balance.payable_minor(payout.source)
     if payout.amount_minor > payable:
-        other = Source.RECOVERED if payout.source == Source.FEES else Source.FEES
+        other = TransferSource.RECOVERED if payout.source == TransferSource.FEES else TransferSource.FEES
         more_minor = min(balance.payable_minor(other), balance.left_minor - payable)
         more = f"; {other} can pay {money(more_minor, payout.currency)} more" if more_minor > 0 else ""
         raise CommandFailed(

@@ -17,7 +17,7 @@ from ledger.ids import SellerId, ShopId, key_id
 from ledger.states import ShopPayoutState, TransferState
 from workers.payout.gate.decisions import GateReason
 from workers.payout.pauses.store import may_be_paid_sql
-from workers.payout.transfers.decisions import Source
+from workers.payout.transfers.decisions import TransferSource
 from workers.payout.transfers.instruction_store import BankInstruction, InstructionTable
 
 TRANSFERS: Final = InstructionTable(
@@ -39,7 +39,7 @@ class Transfer(BankInstruction):
     """A transfer joined with its withdrawal or platform balance payout."""
 
     payout_id: UUID
-    source: Source
+    source: TransferSource
     reference: str
     destination_id: str
     details_encrypted: bytes
@@ -111,7 +111,7 @@ def lock_transfers(connection: Connection, payout_ids: Iterable[UUID]) -> list[T
     return [
         Transfer.from_row(
             row,
-            source=Source(row.source),
+            source=TransferSource(row.source),
             details_encrypted=bytes(row.details_encrypted),
             # The funds are reserved, so nothing else can spend them.
             may_be_sent=True,
@@ -169,7 +169,7 @@ class ShopPayout:
 
     shop_id: ShopId
     reference: str
-    source: Source
+    source: TransferSource
     amount_minor: int
     currency: str
     destination_id: str
@@ -200,7 +200,7 @@ def lock_shop_payout(connection: Connection, shop_id: ShopId, reference: str) ->
     payout = ShopPayout(
         shop_id=shop_id,
         reference=reference,
-        source=Source(row.source),
+        source=TransferSource(row.source),
         amount_minor=row.amount_minor,
         currency=row.currency,
         destination_id=row.destination_id,

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from accounting.actions import fields
 from accounting.actions.command import Command
-from accounting.actions.context import Context, Request
+from accounting.actions.context import Context, ExecutedProposal
 from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
@@ -90,7 +90,7 @@ class VerifySeller(_RecordVerdict):
         if standing is not None and wanted.items() <= standing.items():
             return self._result(context, "is verified already; nothing is changed", changed=False)
         store.lift_revocation(work.connection, self.shop, self.seller, now=now)
-        verdict = store.Verdict(
+        verdict = store.IdentityVerdict(
             verdict_id=new_id(),
             shop_id=self.shop,
             seller_id=self.seller,
@@ -113,7 +113,7 @@ class VerifySeller(_RecordVerdict):
 
 
 def _refuse_later_verdicts(
-    verdicts: Sequence[store.NamedVerdict], request: Request | None, *, now: datetime
+    verdicts: Sequence[store.NamedVerdict], request: ExecutedProposal | None, *, now: datetime
 ) -> None:
     """Refuse if a later verdict would win, or if a negative one was recorded since the proposal."""
     for verdict in verdicts:
@@ -153,7 +153,7 @@ class UnverifySeller(_RecordVerdict):
         standing = store.find_verdict(work.connection, self.shop, self.seller)
         if standing and standing["by_operators"] and standing["state"] == Verification.UNVERIFIED:
             return self._result(context, "is unverified already; nothing is changed", changed=False)
-        verdict = store.Verdict(
+        verdict = store.IdentityVerdict(
             verdict_id=new_id(),
             shop_id=self.shop,
             seller_id=self.seller,

@@ -39,14 +39,14 @@ def book_verdicts(
         )
     ]
     active = find_active_shops(work.connection, (event.sender_id for event in fresh))
-    accepted: list[tuple[store.Verdict, str | None]] = []
+    accepted: list[tuple[store.IdentityVerdict, str | None]] = []
     for event in fresh:
         data = event.data_as(SellerVerificationChanged)
         name = _check(event, opener, now=work.now, is_shop_active=event.sender_id in active)
         if isinstance(name, Refused):
             work.emit(_answer_id(event), event.shop_id, _rejection(event, name.reason, name.detail))
             continue
-        verdict = store.Verdict(
+        verdict = store.IdentityVerdict(
             verdict_id=_answer_id(event),
             shop_id=event.shop_id,
             seller_id=data.seller_id,
@@ -78,7 +78,7 @@ def lock_verdicts(work: UnitOfWork) -> datetime:
 def record_verdicts(
     work: UnitOfWork,
     vault: Vault | None,
-    verdicts: Sequence[tuple[store.Verdict, str | None]],
+    verdicts: Sequence[tuple[store.IdentityVerdict, str | None]],
     *,
     now: datetime,
 ) -> None:

@@ -23,7 +23,7 @@ class Mismatch:
     holder_name: str = field(repr=False)
 
 
-def encrypt_name(vault: Vault, verdict: store.Verdict, name: str) -> bytes:
+def encrypt_name(vault: Vault, verdict: store.IdentityVerdict, name: str) -> bytes:
     context = verified_name_context(verdict.shop_id, verdict.seller_id, verdict.verdict_id)
     return vault.encrypt(name.encode(), context)
 

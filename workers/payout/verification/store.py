@@ -108,7 +108,7 @@ def find_verdict(connection: Connection, shop_id: str, seller_id: str) -> dict[s
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class IdentityVerdict:
     """A verdict to record; `event_id` is None for one by operators."""
 
     verdict_id: UUID
@@ -121,13 +121,15 @@ class Verdict:
     event_id: str | None
 
 
-def insert_verdicts(connection: Connection, verdicts: Sequence[Verdict], *, now: datetime) -> None:
+def insert_verdicts(connection: Connection, verdicts: Sequence[IdentityVerdict], *, now: datetime) -> None:
     insert_rows(
         connection, seller_verdicts, [{**asdict(verdict), "recorded_at": now} for verdict in verdicts]
     )
 
 
-def insert_names(connection: Connection, names: Sequence[tuple[Verdict, bytes]], *, now: datetime) -> None:
+def insert_names(
+    connection: Connection, names: Sequence[tuple[IdentityVerdict, bytes]], *, now: datetime
+) -> None:
     rows = [
         {
             **{column: getattr(verdict, column) for column in ("shop_id", "seller_id", "verdict_id")},

@@ -9,7 +9,7 @@ from sqlalchemy import Connection
 
 from accounting.actions import fields
 from accounting.actions.command import Command, Facts
-from accounting.actions.context import Context, Session
+from accounting.actions.context import CommandSession, Context
 from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy, SecondCall
@@ -53,7 +53,7 @@ from workers.payout.withdrawals import store
 from workers.payout.withdrawals.decisions import (
     Proposal,
     ReviewStep,
-    Verdict,
+    ReviewVerdict,
     decide_review,
 )
 from workers.payout.withdrawals.facts import read_withdrawal_facts
@@ -62,7 +62,7 @@ from workers.payout.withdrawals.processing import (
     find_needed_for_debts,
     resume_approved,
 )
-from workers.payout.withdrawals.refusals import Refusal, refuse_account
+from workers.payout.withdrawals.refusals import RejectionEffects, refuse_account
 from workers.payout.withdrawals.reviews.checks import check_accounts
 from workers.payout.withdrawals.reviews.decisions import (
     NEEDS_THE_KEY,
@@ -85,7 +85,7 @@ def _review_policy(name: str, *switches: str) -> Policy:
 class _ReviewWithdrawal(Command):
     """One operator's verdict on an unsent withdrawal; it takes effect when a second operator agrees."""
 
-    verdict: ClassVar[Verdict]
+    verdict: ClassVar[ReviewVerdict]
 
     shop: fields.ShopArgument
     withdrawal: fields.WithdrawalArgument
@@ -112,7 +112,7 @@ class _ReviewWithdrawal(Command):
         withdrawal = pending.withdrawal
         draft = pending.proposal
         is_accepted = pending.transfer is not None
-        if is_accepted and verdict is Verdict.REJECT:
+        if is_accepted and verdict is ReviewVerdict.REJECT:
             context.require_finalized(Gate.PROMISES, "would send a rejected payout")
         subject = f"{self.shop}/{self.withdrawal}"
         state = "proposed"
@@ -139,10 +139,10 @@ class _ReviewWithdrawal(Command):
                 text = f"{by} proposed to {action}; it needs a second operator"
             case ReviewStep.DECIDED:
                 store.mark_decided_by(work.connection, withdrawal.payout_id, by=by, **review)
-                state = "approved" if verdict is Verdict.APPROVE else "rejected"
+                state = "approved" if verdict is ReviewVerdict.APPROVE else "rejected"
                 text = f"{state}; {self._apply(work, pending)}"
-                if verdict is Verdict.REJECT:
-                    refusal = Refusal() if self._is_amount_only else refuse_account(work, withdrawal)
+                if verdict is ReviewVerdict.REJECT:
+                    refusal = RejectionEffects() if self._is_amount_only else refuse_account(work, withdrawal)
                 context.record(f"withdrawal_{state}", subject, details)
         amount = money(withdrawal.amount_minor, withdrawal.currency)
         outcome = {"shop": self.shop, "withdrawal": self.withdrawal, "verdict": verdict, "state": state}
@@ -177,7 +177,7 @@ class _ReviewWithdrawal(Command):
             )
         if transfer_store.is_cancelled(connection, payout_id):
             raise CommandFailed(f"{problem}, and is being cancelled")
-        if self.verdict is Verdict.APPROVE and not transfer.in_review:
+        if self.verdict is ReviewVerdict.APPROVE and not transfer.in_review:
             raise CommandFailed(f"{problem}, and needs no review")
         return store.read_accepted(connection, transfer)
 
@@ -200,7 +200,7 @@ class ApproveWithdrawal(_ReviewWithdrawal):
     example = "acme w-1 --why 'ticket 4711'"
     button = "pay the withdrawal"
     form = Form("Approve a withdrawal", "It is paid despite its review.", name="approve-withdrawal")
-    verdict = Verdict.APPROVE
+    verdict = ReviewVerdict.APPROVE
     confirms_warnings = True
 
     def execute(self, context: Context) -> Result:
@@ -233,7 +233,7 @@ class ApproveWithdrawal(_ReviewWithdrawal):
         self, context: Context, pending: store.PendingWithdrawal, findings: Findings
     ) -> list[ReviewWarning]:
         """Return the warnings that void the draft, so that this run proposes anew; refuse to approve it."""
-        if pending.proposal is None or pending.proposal.verdict is not Verdict.APPROVE:
+        if pending.proposal is None or pending.proposal.verdict is not ReviewVerdict.APPROVE:
             return []
         proposed = read_proposed_warnings(context.connection, self.shop, self.withdrawal)
         unseen = find_unseen(findings.warnings, proposed.warnings)
@@ -290,7 +290,7 @@ class RejectWithdrawal(_ReviewWithdrawal):
     example = "acme w-1 --why 'ticket 4711'"
     button = "reject the withdrawal"
     form = Form("Reject a withdrawal", name="reject-withdrawal")
-    verdict = Verdict.REJECT
+    verdict = ReviewVerdict.REJECT
 
     amount_only: Annotated[
         bool,
@@ -301,7 +301,7 @@ class RejectWithdrawal(_ReviewWithdrawal):
     def _is_amount_only(self) -> bool:
         return self.amount_only
 
-    def prepare(self, session: Session) -> None:
+    def prepare(self, session: CommandSession) -> None:
         if may_have_been_paid(session.engine, session.settings, payout_id_of(self.shop, self.withdrawal)):
             approve = command_line("withdrawal approve", self.shop, self.withdrawal, why="paid by the bank")
             raise CommandFailed(

@@ -240,7 +240,7 @@ def apply_data_loss_impact(
             assert_never(impact.state)
 
 
-class Verdict(StrEnum):
+class ReviewVerdict(StrEnum):
     """The operators' verdict on a pending withdrawal."""
 
     APPROVE = "approve"
@@ -251,7 +251,7 @@ class Verdict(StrEnum):
 class Proposal:
     """The maker's verdict; a checker must confirm it."""
 
-    verdict: Verdict
+    verdict: ReviewVerdict
     proposed_by: str
 
 
@@ -263,7 +263,7 @@ class ReviewStep(StrEnum):
     DECIDED = "decided"
 
 
-def decide_review(proposal: Proposal | None, *, verdict: Verdict, by: str) -> ReviewStep:
+def decide_review(proposal: Proposal | None, *, verdict: ReviewVerdict, by: str) -> ReviewStep:
     """Apply dual control: two different operators must agree; a different verdict starts a new proposal."""
     if proposal is None or proposal.verdict is not verdict:
         return ReviewStep.PROPOSED

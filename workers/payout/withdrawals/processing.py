@@ -88,7 +88,7 @@ class WithdrawalRequests:
         self._vault = vault
         self._cooling_off_seconds = cooling_off_seconds
 
-    def refuse(self, work: UnitOfWork, attempt: password_store.Attempt, refused: Refused) -> None:
+    def refuse(self, work: UnitOfWork, attempt: password_store.PasswordAttempt, refused: Refused) -> None:
         """Close an open attempt and reject its withdrawal."""
         password_store.mark_decided(work.connection, [attempt.attempt_id], accepted=False, now=work.now)
         payout_ids = [] if attempt.payout_id is None else [attempt.payout_id]

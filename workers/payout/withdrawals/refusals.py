@@ -22,7 +22,7 @@ from workers.payout.withdrawals.processing import put_in_review
 
 
 @dataclass(frozen=True, slots=True)
-class Refusal:
+class RejectionEffects:
     """What else a rejection affects: pending withdrawals, open transfers, and the schedule that it ended."""
 
     in_review: Sequence[store.Withdrawal] = ()
@@ -44,7 +44,7 @@ class Refusal:
         return with_stop_report(result, self.transfers)
 
 
-def refuse_account(work: UnitOfWork, rejected: store.Withdrawal) -> Refusal:
+def refuse_account(work: UnitOfWork, rejected: store.Withdrawal) -> RejectionEffects:
     """
     Send the seller's other payouts to a rejected withdrawal's account to review, until one is approved.
 
@@ -65,4 +65,4 @@ def refuse_account(work: UnitOfWork, rejected: store.Withdrawal) -> Refusal:
         for transfer in find_open_transfers(work.connection, *rejected.seller)
         if transfer.destination_id in same and transfer.key != rejected.payout_id
     ]
-    return Refusal(in_review, transfers, rejected.schedule_id if ended else None)
+    return RejectionEffects(in_review, transfers, rejected.schedule_id if ended else None)

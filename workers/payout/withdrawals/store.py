@@ -34,7 +34,7 @@ from workers.payout.withdrawals.decisions import (
     KeepPending,
     Proposal,
     Proposed,
-    Verdict,
+    ReviewVerdict,
     cooling_off_until,
 )
 from workers.payout.withdrawals.terms_store import deduct_holdbacks
@@ -436,7 +436,7 @@ def lock_pending(connection: Connection, payout_ids: Iterable[UUID]) -> list[Pen
             withdrawal=_withdrawal_of(row),
             reason=Reason(row.pending_reason),
             until=row.pending_until,
-            proposal=Proposal(Verdict(row.verdict), row.proposed_by) if row.verdict else None,
+            proposal=Proposal(ReviewVerdict(row.verdict), row.proposed_by) if row.verdict else None,
             awaits_unfreezing=row.awaits_unfreezing,
         )
         for row in rows
@@ -450,7 +450,7 @@ def read_accepted(connection: Connection, transfer: OpenTransfer) -> PendingWith
     review = connection.execute(
         select(transfer_reviews).filter_by(payout_id=transfer.key, decided_at=None)
     ).one_or_none()
-    proposal = None if review is None else Proposal(Verdict(review.verdict), review.proposed_by)
+    proposal = None if review is None else Proposal(ReviewVerdict(review.verdict), review.proposed_by)
     return PendingWithdrawal(
         withdrawal, reason=Reason.UNDER_REVIEW, until=None, proposal=proposal, transfer=transfer
     )

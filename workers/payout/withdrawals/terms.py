@@ -19,23 +19,23 @@ class Share:
 
 
 @dataclass(frozen=True, slots=True)
-class Terms:
+class PayoutTerms:
     """What operators have set in one currency, for one seller or for all of a shop's; None is not set."""
 
     minimum_minor: int | None = None
     holdback_minor: int | None = None
     share: Share | None = None
 
-    def over(self, default: "Terms") -> "Terms":
+    def over(self, default: "PayoutTerms") -> "PayoutTerms":
         """Return these terms, with `default` for each value that is not set. A value of 0 is set."""
-        return Terms(
+        return PayoutTerms(
             default.minimum_minor if self.minimum_minor is None else self.minimum_minor,
             default.holdback_minor if self.holdback_minor is None else self.holdback_minor,
             self.share or default.share,
         )
 
 
-def lowers_holdback(old: Terms, new: Terms) -> bool:
+def lowers_holdback(old: PayoutTerms, new: PayoutTerms) -> bool:
     """Return whether the fixed amount, the share or its number of days is smaller in `new`."""
     before = old.share or Share(0, 0)
     after = new.share or Share(0, 0)
@@ -44,7 +44,7 @@ def lowers_holdback(old: Terms, new: Terms) -> bool:
     )
 
 
-def compute_holdback(terms: Terms, released_minor: int) -> int:
+def compute_holdback(terms: PayoutTerms, released_minor: int) -> int:
     """Return the larger of the fixed amount and the share of the recent releases, which is rounded up."""
     share_minor = -(-released_minor * terms.share.bps // BASIS_POINTS) if terms.share else 0
     return max(terms.holdback_minor or 0, share_minor)

@@ -14,7 +14,7 @@ from infra.postgres.deployment import Gate
 from ledger.ids import SellerId, ShopId
 from ledger.money import format_minor
 from workers.payout.withdrawals import terms_store as store
-from workers.payout.withdrawals.terms import Share, Terms, lowers_holdback
+from workers.payout.withdrawals.terms import PayoutTerms, Share, lowers_holdback
 
 _SELLERS_NAMED: Final = 10
 
@@ -26,9 +26,9 @@ class TermsChange:
     shop_id: ShopId
     seller_id: SellerId
     currency: str
-    old: Terms
-    new: Terms
-    default: Terms
+    old: PayoutTerms
+    new: PayoutTerms
+    default: PayoutTerms
     """The shop's terms if the change is for one seller."""
 
     @property
@@ -79,8 +79,10 @@ def lock_change(
         BadUsage: a share would lack its rate or its number of days.
     """
     store.lock_terms(connection, shop_id)
-    old = store.find_terms(connection, shop_id, seller_id).get(currency, Terms())
-    default = store.find_terms(connection, shop_id).get(currency, Terms()) if seller_id else Terms()
+    old = store.find_terms(connection, shop_id, seller_id).get(currency, PayoutTerms())
+    default = (
+        store.find_terms(connection, shop_id).get(currency, PayoutTerms()) if seller_id else PayoutTerms()
+    )
     new = replace(
         old,
         minimum_minor=given.get("minimum", old.minimum_minor),
@@ -114,8 +116,8 @@ def show_terms(
     data = {}
     rows = []
     for currency in sorted(own.keys() | defaults.keys()):
-        terms = own.get(currency, Terms())
-        default = defaults.get(currency, Terms())
+        terms = own.get(currency, PayoutTerms())
+        default = defaults.get(currency, PayoutTerms())
         in_effect = terms.over(default)
         data[currency] = {"inherited": [], **_as_details(terms, default)}
         cells = zip(_describe(terms, currency), _describe(in_effect, currency), strict=True)
@@ -125,7 +127,7 @@ def show_terms(
     return data, [Table(("currency", "minimum#", "holdback#", "holdback share"), rows)] if rows else []
 
 
-def label_terms(by_currency: Mapping[str, Terms]) -> list[tuple[str, str]]:
+def label_terms(by_currency: Mapping[str, PayoutTerms]) -> list[tuple[str, str]]:
     """Return a label and a text for each value that is set."""
     return [
         (label, text)
@@ -139,7 +141,7 @@ def label_terms(by_currency: Mapping[str, Terms]) -> list[tuple[str, str]]:
     ]
 
 
-def _describe(terms: Terms, currency: str) -> tuple[str, str, str]:
+def _describe(terms: PayoutTerms, currency: str) -> tuple[str, str, str]:
     """Return the minimum, the fixed holdback and the share as text; each is empty if it is not set."""
     minimum, fixed = (
         "" if minor is None else money(minor, currency)
@@ -152,7 +154,7 @@ def _describe(terms: Terms, currency: str) -> tuple[str, str, str]:
     return minimum, fixed, f"{percent}% of the releases in the last {period}" if terms.share.bps else "0%"
 
 
-def _as_details(terms: Terms, default: Terms) -> dict[str, object]:
+def _as_details(terms: PayoutTerms, default: PayoutTerms) -> dict[str, object]:
     """Return the values that apply, and the names of any that come from `default`."""
     own = _by_option(terms)
     in_effect = _by_option(terms.over(default))
@@ -160,7 +162,7 @@ def _as_details(terms: Terms, default: Terms) -> dict[str, object]:
     return {**in_effect, **({"inherited": inherited} if inherited else {})}
 
 
-def _by_option(terms: Terms) -> dict[str, int | None]:
+def _by_option(terms: PayoutTerms) -> dict[str, int | None]:
     return {
         "minimum": terms.minimum_minor,
         "holdback": terms.holdback_minor,

@@ -13,7 +13,7 @@ from infra.postgres.tables import withdrawal_terms
 from ledger.accounts import NO_SELLER
 from ledger.ids import SellerId, ShopId
 from ledger.postings import RELEASES
-from workers.payout.withdrawals.terms import Conditions, Share, Terms, compute_holdback
+from workers.payout.withdrawals.terms import Conditions, PayoutTerms, Share, compute_holdback
 
 # The condition on `credit` lets the sum use `postings_of_seller_idx`.
 _CONDITIONS: Final = text(f"""
@@ -71,14 +71,16 @@ def deduct_holdbacks(
     return {key: conditions[key].withdrawable(minor) for key, minor in available.items()}
 
 
-def find_terms(connection: Connection, shop_id: ShopId, seller_id: SellerId = NO_SELLER) -> dict[str, Terms]:
+def find_terms(
+    connection: Connection, shop_id: ShopId, seller_id: SellerId = NO_SELLER
+) -> dict[str, PayoutTerms]:
     """Return by currency what is set for one seller alone or, without a seller, for all of the shop's."""
     query = select(withdrawal_terms).filter_by(shop_id=shop_id, seller_id=seller_id).order_by("currency")
     found = {row.currency: _terms_of(row) for row in connection.execute(query)}
-    return {currency: terms for currency, terms in found.items() if terms != Terms()}
+    return {currency: terms for currency, terms in found.items() if terms != PayoutTerms()}
 
 
-def find_own_terms(connection: Connection, shop_id: ShopId, currency: str) -> dict[SellerId, Terms]:
+def find_own_terms(connection: Connection, shop_id: ShopId, currency: str) -> dict[SellerId, PayoutTerms]:
     """Return what is set for single sellers of a shop."""
     query = select(withdrawal_terms).filter_by(shop_id=shop_id, currency=currency).order_by("seller_id")
     return {row.seller_id: _terms_of(row) for row in connection.execute(query) if row.seller_id}
@@ -90,7 +92,7 @@ def lock_terms(connection: Connection, shop_id: ShopId) -> None:
 
 
 def write_terms(
-    connection: Connection, shop_id: ShopId, seller_id: SellerId, currency: str, terms: Terms
+    connection: Connection, shop_id: ShopId, seller_id: SellerId, currency: str, terms: PayoutTerms
 ) -> None:
     """Set the terms of one currency; they apply from the next withdrawal decision."""
     values = {
@@ -106,6 +108,6 @@ def write_terms(
     )
 
 
-def _terms_of(row: Row[Any]) -> Terms:
+def _terms_of(row: Row[Any]) -> PayoutTerms:
     share = None if row.holdback_bps is None else Share(row.holdback_bps, row.holdback_days)
-    return Terms(row.minimum_minor, row.holdback_minor, share)
+    return PayoutTerms(row.minimum_minor, row.holdback_minor, share)

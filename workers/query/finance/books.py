@@ -11,7 +11,7 @@ from sqlalchemy import Connection, text
 from accounting.journal.balances import lines_at_sql
 from accounting.journal.bank_entries import BankEntry, find_bank_entries
 from accounting.journal.booked_postings import POSTING_COLUMNS, BookedPosting
-from accounting.journal.causes import Cause, CauseReader
+from accounting.journal.causes import CauseReader, PostingCause
 from ledger.ids import ShopId, key_id
 from schemas.fields import format_rfc3339
 from workers.query.finance.adjustments import (
@@ -171,7 +171,7 @@ def _read_journal(
             yield from _journal_lines(posting, cause, entries.get(posting.posting_id))
 
 
-def _journal_lines(posting: BookedPosting, cause: Cause, entry: BankEntry | None) -> Iterator[Record]:
+def _journal_lines(posting: BookedPosting, cause: PostingCause, entry: BankEntry | None) -> Iterator[Record]:
     both = {
         "booked_at": format_rfc3339(posting.booked_at),
         "posting_id": posting.posting_id,

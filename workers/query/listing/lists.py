@@ -32,7 +32,7 @@ Key = Sequence[Any]
 
 
 @dataclass(frozen=True, slots=True)
-class Selection:
+class ListFilter:
     """The filters of a list; None leaves one out. Each is also an SQL parameter."""
 
     shop: str | None = None
@@ -79,7 +79,7 @@ class Index:
     def by_state(self, states: Iterable[str]) -> list["Index"]:
         return [Index(self.table, self.at, self.id, f"state = '{state}'") for state in states]
 
-    def bounds(self, only: Selection, row: str, *, continues: bool) -> list[str]:
+    def bounds(self, only: ListFilter, row: str, *, continues: bool) -> list[str]:
         at = f"{row}.{self.at}"
         last = "CAST(:at AS timestamptz)"
         # The first comparison is for an index that has only the time.
@@ -100,7 +100,7 @@ class Filter(Generic[_Record]):
     sorts: bool = False
 
 
-class Batch(NamedTuple):
+class NextKeys(NamedTuple):
     """The next rows' keys by id, in order. `stopped_at` is set if the sort stopped before the list's end."""
 
     keys: Mapping[UUID, Key]
@@ -118,10 +118,10 @@ class Sort(Protocol):
         connection: Connection,
         listing: "Listing[Any]",
         wanted: Filter[Any],
-        only: Selection,
+        only: ListFilter,
         after: Key | None,
         /,
-    ) -> Iterator[Batch]:
+    ) -> Iterator[NextKeys]:
         """Yield the rows that meet the filter's conditions, from the first after the key `after`."""
 
 
@@ -130,7 +130,7 @@ class ByTime:
     """
     Rows of any shops, latest first; a key is a time and an id.
 
-    With the column `oldest`, it sorts by that, oldest first, and continues only by `Selection.offset`.
+    With the column `oldest`, it sorts by that, oldest first, and continues only by `ListFilter.offset`.
     """
 
     fence: ClassVar[str] = ""
@@ -141,9 +141,9 @@ class ByTime:
         connection: Connection,
         listing: "Listing[Any]",
         wanted: Filter[Any],
-        only: Selection,
+        only: ListFilter,
         after: Key | None,
-    ) -> Iterator[Batch]:
+    ) -> Iterator[NextKeys]:
         row = listing.row
         index = listing.index
         at, id_ = after or (None, None)
@@ -157,7 +157,7 @@ class ByTime:
         """
         values = {**asdict(only), **wanted.values, "at": at, "id": id_}
         for rows in read_batches(connection, text(query), values, size=BATCH):
-            yield Batch({one.id: (one.at, one.id) for one in rows})
+            yield NextKeys({one.id: (one.at, one.id) for one in rows})
 
 
 class BoundedScan:
@@ -175,9 +175,9 @@ class BoundedScan:
         connection: Connection,
         listing: "Listing[Any]",
         wanted: Filter[Any],
-        only: Selection,
+        only: ListFilter,
         after: Key | None,
-    ) -> Iterator[Batch]:
+    ) -> Iterator[NextKeys]:
         if not wanted.ranges:
             return
         at, id_ = after or (None, None)
@@ -193,9 +193,9 @@ class BoundedScan:
         has_more = is_full or any(row.position == MAX_SCANNED for row in rows)
         rows = rows[:-1] if is_full else rows
         keys = {row.id: (row.at, row.id) for row in rows if row.is_wanted}
-        yield Batch(keys, (rows[-1].at, rows[-1].id) if has_more else None)
+        yield NextKeys(keys, (rows[-1].at, rows[-1].id) if has_more else None)
 
-    def _sql(self, listing: "Listing[Any]", wanted: Filter[Any], only: Selection, *, continues: bool) -> str:
+    def _sql(self, listing: "Listing[Any]", wanted: Filter[Any], only: ListFilter, *, continues: bool) -> str:
         """SQL for the wanted entries, and the last that may be scanned."""
         row = listing.row
         index = listing.index
@@ -242,12 +242,12 @@ class Listing(Generic[_Record]):
 
     index: Index
     row: str
-    filter: Callable[[Connection, Selection, str], Filter[_Record]]
-    load: Callable[[Connection, Sequence[UUID], Selection], Iterable[_Record]]
+    filter: Callable[[Connection, ListFilter, str], Filter[_Record]]
+    load: Callable[[Connection, Sequence[UUID], ListFilter], Iterable[_Record]]
     join: str = ""
 
     def page(
-        self, connection: Connection, only: Selection, sort: Sort, after: Key | None, size: int
+        self, connection: Connection, only: ListFilter, sort: Sort, after: Key | None, size: int
     ) -> KeyedPage[_Record]:
         """Return at most `size` records, from the first after the key `after`."""
         records: list[_Record] = []
@@ -261,24 +261,26 @@ class Listing(Generic[_Record]):
             stopped_at = batch.stopped_at
         return KeyedPage(records, keys, stopped_at)
 
-    def latest(self, connection: Connection, only: Selection, cursor: str | None, size: int) -> Page[_Record]:
+    def latest(
+        self, connection: Connection, only: ListFilter, cursor: str | None, size: int
+    ) -> Page[_Record]:
         """Return a page of `LATEST_FIRST`, with its keys as the cursors of `paging`."""
         found = self.page(connection, only, LATEST_FIRST, read_key(cursor, 2) if cursor else None, size)
         return Page(found.records, None if found.next is None else write_key(found.next))
 
-    def read(self, connection: Connection, only: Selection, sort: Sort = LATEST_FIRST) -> Iterator[_Record]:
+    def read(self, connection: Connection, only: ListFilter, sort: Sort = LATEST_FIRST) -> Iterator[_Record]:
         """Yield the records, holding one batch in memory. A filter with `keep` ignores the limit."""
         for _, found in self._batches(connection, only, sort, None):
             yield from found
 
-    def find(self, connection: Connection, ids: Sequence[UUID], only: Selection) -> list[_Record]:
+    def find(self, connection: Connection, ids: Sequence[UUID], only: ListFilter) -> list[_Record]:
         """Return the records with these ids, in that order."""
         found = {self._id(one): one for one in self.load(connection, ids, only)} if ids else {}
         return [found[id_] for id_ in ids]
 
     def _batches(
-        self, connection: Connection, only: Selection, sort: Sort, after: Key | None
-    ) -> Iterator[tuple[Batch, list[_Record]]]:
+        self, connection: Connection, only: ListFilter, sort: Sort, after: Key | None
+    ) -> Iterator[tuple[NextKeys, list[_Record]]]:
         wanted = self.filter(connection, only, sort.fence)
         for batch in sort.select(connection, self, wanted, only, after):
             yield batch, [*filter(wanted.keep, self.find(connection, [*batch.keys], only))]

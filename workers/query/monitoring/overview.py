@@ -8,7 +8,7 @@ from typing import Final
 
 from sqlalchemy import Connection, text
 
-from accounting.day_close.checks import Verdict, sum_opening_balances
+from accounting.day_close.checks import DayOutcome, sum_opening_balances
 from accounting.day_close.store import DayRecord, find_newest_records
 from accounting.facts import is_funded_sql, is_open_hold_sql, is_unfunded_sql, left_of_hold_sql
 from accounting.journal.account_statements import final_from
@@ -147,7 +147,9 @@ def find_bank_checks(connection: Connection, currencies: Iterable[str]) -> dict[
             (one.bank_id, one.key) for one in in_use if (one.currency, one.purpose) == (currency, "clients")
         ]
         checks[currency] = BankCheck(
-            problem=next((one for one in found if one is not None and one.verdict is not Verdict.OK), None),
+            problem=next(
+                (one for one in found if one is not None and one.verdict is not DayOutcome.OK), None
+            ),
             safeguarding=safeguarding,
             checked_until=min(days) if len(days) == len(needed) else None,
             read_until=min(read[one] for one in clients) if clients and read.keys() >= {*clients} else None,

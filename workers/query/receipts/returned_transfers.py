@@ -31,7 +31,7 @@ _SENT: Final = f"""
 
 
 @dataclass(frozen=True, slots=True)
-class Credit:
+class QuotingCredit:
     """A credit in suspense, with every text in which the bank may quote an id; minor units."""
 
     texts: Sequence[str]
@@ -51,7 +51,9 @@ class SentTransfer:
     currency: str
 
 
-def find_returned_transfers(connection: Connection, credits_: Sequence[Credit]) -> list[list[SentTransfer]]:
+def find_returned_transfers(
+    connection: Connection, credits_: Sequence[QuotingCredit]
+) -> list[list[SentTransfer]]:
     """
     Return for each credit the transfers whose ids begin as one that it quotes, the nearest amount first.
 
@@ -73,7 +75,7 @@ def _prefixes(texts: Sequence[str]) -> set[str]:
     return {prefix for one in texts for prefix in _WINDOWS.findall("".join(one.lower().split()))}
 
 
-def _fitting(credit: Credit, transfers: Iterable[SentTransfer]) -> list[SentTransfer]:
+def _fitting(credit: QuotingCredit, transfers: Iterable[SentTransfer]) -> list[SentTransfer]:
     """Banks may deduct charges from a return, but never send back more."""
     fitting = [
         one for one in transfers if one.currency == credit.currency and one.amount >= credit.amount_minor

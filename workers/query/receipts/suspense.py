@@ -36,7 +36,7 @@ from workers.query.listing.filters import equal_to
 from workers.query.listing.paging import follows
 from workers.query.receipts.quoted_orders import QuotedOrder, find_quoted_orders
 from workers.query.receipts.reference_hints import likeness
-from workers.query.receipts.returned_transfers import Credit, SentTransfer, find_returned_transfers
+from workers.query.receipts.returned_transfers import QuotingCredit, SentTransfer, find_returned_transfers
 
 _HINTS: Final = 5
 _ALWAYS: Final = datetime.fromtimestamp(0, UTC)
@@ -258,7 +258,7 @@ def find_suspense(
     texts = [(row["bank_reference"], row["text"] or "") if row["kind"] == "credit" else () for row in rows]
     quoted = find_quoted_orders(connection, texts)
     credits_ = [
-        Credit(its and (*its, row["end_to_end_id"] or ""), row["amount_minor"], row["currency"])
+        QuotingCredit(its and (*its, row["end_to_end_id"] or ""), row["amount_minor"], row["currency"])
         for row, its in zip(rows, texts, strict=True)
     ]
     return [

@@ -14,7 +14,7 @@ from infra.postgres.lookups import FENCE, filter_sql
 from ledger.ids import OrderId, SellerId, ShopId
 from ledger.states import DisputeState
 from workers.query.listing.filters import by_ids_sql, in_any_shop_sql
-from workers.query.listing.lists import Filter, Index, Listing, Selection
+from workers.query.listing.lists import Filter, Index, ListFilter, Listing
 
 DISPUTE_STATES: Final = (*DisputeState, "overdue")
 _IS_OVERDUE: Final = "(d.state = 'open' AND d.opened_at < now() - make_interval(secs => :overdue_seconds))"
@@ -85,12 +85,12 @@ def lacks_line_sql(dispute: str) -> str:
     return f"({dispute}.state = 'open' AND {since} < statement_timestamp() - interval '14 days')"
 
 
-def _load(connection: Connection, ids: Sequence[UUID], only: Selection) -> list[Dispute]:
+def _load(connection: Connection, ids: Sequence[UUID], only: ListFilter) -> list[Dispute]:
     values = {"ids": uuid_array(ids), "overdue_seconds": only.overdue_seconds}
     return [Dispute(**row) for row in connection.execute(_RECORDS, values).mappings()]
 
 
-def _filter(_connection: Connection, only: Selection, fence: str) -> Filter[Dispute]:
+def _filter(_connection: Connection, only: ListFilter, fence: str) -> Filter[Dispute]:
     """The filter `open` includes overdue disputes."""
     by_index = "" if fence else f"AND {in_any_shop_sql('h')}"
     conditions = only.given(

@@ -17,7 +17,7 @@ from ledger.commission import Commission
 from ledger.ids import SellerId, ShopId
 from ledger.states import HoldState
 from workers.escrow.holds.commission_store import commission_sql
-from workers.query.listing.lists import Selection
+from workers.query.listing.lists import ListFilter
 from workers.query.records.cases import CardCase, describe_case, find_cases, notices_of_sql
 from workers.query.records.disputes import DISPUTES, Dispute
 from workers.query.records.order_content import OrderContent, content_sql
@@ -115,7 +115,7 @@ def read_order_details(connection: Connection, shop_id: ShopId, order_id: str) -
     """Return the details of an order that exists."""
     order = connection.execute(_ORDER, {"shop": shop_id, "order": order_id}).one()._asdict()
     payment = {"payment": order.pop("payment_id")}
-    order["disputes"] = DISPUTES.find(connection, order["disputes"], Selection())
+    order["disputes"] = DISPUTES.find(connection, order["disputes"], ListFilter())
     cases = find_cases(connection, [*payment.values()]) if order.pop("has_notices") else {}
     order["cases"] = [describe_case(case) for case in cases.get(payment["payment"], ())]
     holds = connection.execute(_HOLDS, payment).all()

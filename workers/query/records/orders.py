@@ -20,7 +20,7 @@ from ledger.waiting import OrderState, Why
 from workers.escrow.holds.release_conditions_store import funding_sql, is_backed_sql
 from workers.escrow.interruptions.store import due_at_sql
 from workers.query.listing.filters import in_any_shop_sql
-from workers.query.listing.lists import Batch, Filter, Index, Key, Listing, Selection
+from workers.query.listing.lists import Filter, Index, Key, ListFilter, Listing, NextKeys
 from workers.query.records.status import OrderStatus, ShownOrder, load_orders
 
 # The batch size for filters that may discard most rows.
@@ -168,7 +168,7 @@ def _is_in(state: str | None) -> str:
     return f"h.state = ANY('{{{','.join(_HOLD_STATES[state])}}}')"
 
 
-def _filter(connection: Connection, only: Selection, fence: str) -> Filter[OrderStatus]:
+def _filter(connection: Connection, only: ListFilter, fence: str) -> Filter[OrderStatus]:
     """Of a search's filters, only the reference and the time are indexed."""
     conditions = only.given(
         shown=ORDER_STATES[only.shown] if only.shown else "",
@@ -201,7 +201,7 @@ def _filter(connection: Connection, only: Selection, fence: str) -> Filter[Order
     return Filter(conditions, _ranges(only), keep if only.state or only.shown or only.why else None, values)
 
 
-def _ranges(only: Selection) -> list[Index]:
+def _ranges(only: ListFilter) -> list[Index]:
     # A rejected order has no holds, and so no shares.
     rejected = [] if only.seller or only.share_state else _PAYMENTS.by_state([OrderState.REJECTED])
     if only.state == OrderState.REJECTED:
@@ -223,9 +223,9 @@ class ByOrderId:
         connection: Connection,
         _listing: Listing[Any],
         wanted: Filter[Any],
-        only: Selection,
+        only: ListFilter,
         after: Key | None,
-    ) -> Iterator[Batch]:
+    ) -> Iterator[NextKeys]:
         fits = " AND ".join(["p.shop_id = :shop", *wanted.conditions])
         share = Why.DISPUTED if only.share_state == HoldState.FROZEN else only.share_state
         found = f"SELECT payment_id, order_id FROM payments AS p WHERE order_id > :after AND {fits}"
@@ -243,7 +243,7 @@ class ByOrderId:
         values = {**asdict(only), **wanted.values, "after": after[0] if after else ""}
         while True:
             rows = connection.execute(query, values).all()
-            yield Batch({row.payment_id: (row.order_id,) for row in rows})
+            yield NextKeys({row.payment_id: (row.order_id,) for row in rows})
             if len(rows) < _BATCH:
                 return
             values["after"] = rows[-1].order_id

@@ -13,7 +13,7 @@ from infra.postgres.arrays import uuid_array
 from ledger.ids import OrderId, SellerId, ShopId
 from ledger.states import RefundState
 from workers.query.listing.filters import by_ids_sql, in_any_shop_sql
-from workers.query.listing.lists import Filter, Index, Listing, Selection
+from workers.query.listing.lists import Filter, Index, ListFilter, Listing
 
 REFUND_STATES: Final = (*RefundState, "with_provider", "partly_refunded", "charged_back")
 _ADJUSTMENTS: Final = "FROM card_adjustments WHERE (payment_id, refund_key) = (r.payment_id, r.refund_key)"
@@ -76,11 +76,11 @@ class Refund:
     seller_ids: Sequence[SellerId]
 
 
-def _load(connection: Connection, ids: Sequence[UUID], _only: Selection) -> list[Refund]:
+def _load(connection: Connection, ids: Sequence[UUID], _only: ListFilter) -> list[Refund]:
     return [Refund(**row) for row in connection.execute(_RECORDS, {"ids": uuid_array(ids)}).mappings()]
 
 
-def _filter(_connection: Connection, only: Selection, fence: str) -> Filter[Refund]:
+def _filter(_connection: Connection, only: ListFilter, fence: str) -> Filter[Refund]:
     state = only.state or only.shown
     parts = "refund_parts WHERE refund_key = r.refund_key AND seller_id = :seller"
     conditions = only.given(

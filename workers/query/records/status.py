@@ -41,13 +41,13 @@ from ledger.waiting import (
 from workers.escrow.holds.release_conditions_store import is_backed_sql
 from workers.escrow.interruptions.decisions import Cause
 from workers.escrow.interruptions.store import cause_sql, due_at_sql
-from workers.payout.gate.decisions import GateReason, Stage
+from workers.payout.gate.decisions import GateReason, TransferStage
 from workers.payout.gate.store import AWAITS_REVIEW, gate_sql
 from workers.payout.pauses.freeze_store import awaits_unfreezing_sql
 from workers.payout.withdrawals.reviews.decisions import ReviewWarning
 from workers.payout.withdrawals.store import reported_reason_sql
 from workers.query.listing.filters import by_ids_sql, by_names_sql
-from workers.query.listing.lists import Selection
+from workers.query.listing.lists import ListFilter
 from workers.query.receipts.settlements import find_waiting_for_deductions
 from workers.query.records.cases import notices_of_sql
 from workers.query.records.order_content import OrderContent, content_sql
@@ -266,7 +266,7 @@ def find_order_statuses(
     return {(one.shop_id, one.order_id): one for one in found}
 
 
-def load_orders(connection: Connection, ids: Sequence[UUID], only: Selection) -> list[OrderStatus]:
+def load_orders(connection: Connection, ids: Sequence[UUID], only: ListFilter) -> list[OrderStatus]:
     rows = by_ids_sql("payments", "p", "payment_id")
     return _read_orders(connection, rows, {"ids": uuid_array(ids)}, for_operators=only.for_operators)
 
@@ -473,7 +473,7 @@ def find_withdrawal_statuses(
     return {(one.shop_id, one.withdrawal_id): one for one in found}
 
 
-def load_withdrawals(connection: Connection, ids: Sequence[UUID], only: Selection) -> list[WithdrawalStatus]:
+def load_withdrawals(connection: Connection, ids: Sequence[UUID], only: ListFilter) -> list[WithdrawalStatus]:
     rows = by_ids_sql("withdrawals", "w", "payout_id")
     return _read_withdrawals(connection, rows, {"ids": uuid_array(ids)}, for_operators=only.for_operators)
 
@@ -513,7 +513,11 @@ def _read_withdrawals(
 
 def _withdrawal_status(row: Row[Any], gate: Row[Any] | None, *, for_operators: bool) -> WithdrawalStatus:
     is_ready = row.transfer == TransferState.READY
-    stop = gate.reason if gate and (is_ready or gate.stage in {Stage.CONNECTOR, Stage.FILE}) else None
+    stop = (
+        gate.reason
+        if gate and (is_ready or gate.stage in {TransferStage.CONNECTOR, TransferStage.FILE})
+        else None
+    )
     facts = WithdrawalFacts(
         WithdrawalState(row.state),
         row.why,

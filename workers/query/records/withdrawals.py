@@ -8,7 +8,7 @@ from sqlalchemy import Connection
 from ledger.states import WithdrawalState
 from workers.payout.gate.store import AWAITS_REVIEW, gate_sql
 from workers.query.listing.filters import in_any_shop_sql
-from workers.query.listing.lists import Filter, Index, Listing, Selection
+from workers.query.listing.lists import Filter, Index, ListFilter, Listing
 from workers.query.records.status import ShownWithdrawal, WithdrawalStatus, load_withdrawals
 
 _INDEX: Final = Index("withdrawals", "requested_at", "payout_id")
@@ -34,7 +34,7 @@ _CANDIDATES: Final[Mapping[str | None, str]] = {
 }
 
 
-def _filter(_connection: Connection, only: Selection, _fence: str) -> Filter[WithdrawalStatus]:
+def _filter(_connection: Connection, only: ListFilter, _fence: str) -> Filter[WithdrawalStatus]:
     state = only.state or only.shown
     own = [one for one in WithdrawalState if one == state]
     ranges = [_INDEX] if only.seller else _INDEX.by_state(own or WithdrawalState)

@@ -104,7 +104,7 @@ def read_balances(
 
 
 @dataclass(frozen=True, slots=True)
-class Period:
+class PeriodBalance:
     """A seller's opening and closing net balance (withdrawable minus debt) in one currency; minor units."""
 
     currency: str
@@ -186,7 +186,7 @@ def read_periods(
     start: datetime,
     end: datetime,
     after: Reached,
-) -> list[Period]:
+) -> list[PeriodBalance]:
     """Return a seller's opening and closing balances for a period, in each currency they have used."""
     rows = connection.execute(
         text(f"""
@@ -219,7 +219,8 @@ def read_periods(
         },
     )
     return [
-        Period(row.currency, int(row.opening), int(row.closing), int(row.opening + row.told)) for row in rows
+        PeriodBalance(row.currency, int(row.opening), int(row.closing), int(row.opening + row.told))
+        for row in rows
     ]
 
 

@@ -13,7 +13,7 @@ from accounting.journal.postings import SellerCurrency
 from ledger.ids import ShopId
 from workers.payout.pauses.freeze_store import is_frozen_sql
 from workers.query.listing.exports import read_batches
-from workers.query.listing.lists import BATCH, Selection
+from workers.query.listing.lists import BATCH, ListFilter
 from workers.query.listing.paging import Page, page_of, read_key
 from workers.query.sellers.seller_figures import SellerFigures, split_balances
 
@@ -58,7 +58,7 @@ _SELLER_SOURCES: Final = (
 
 
 def read_seller_page(
-    connection: Connection, only: Selection, cursor: str | None, size: int
+    connection: Connection, only: ListFilter, cursor: str | None, size: int
 ) -> Page[ListedSeller]:
     found = read_sellers(connection, replace(only, limit=size + 1), cursor)
     page = page_of([*islice(found, size + 1)], ListedSeller.key, size)
@@ -67,7 +67,7 @@ def read_seller_page(
 
 
 def read_sellers(
-    connection: Connection, only: Selection, cursor: str | None = None
+    connection: Connection, only: ListFilter, cursor: str | None = None
 ) -> Iterator[ListedSeller]:
     """Yield sellers by shop and id, once for each currency. The period applies to their enrolment."""
     filters = {

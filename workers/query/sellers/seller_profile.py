@@ -18,7 +18,13 @@ from ledger.waiting import Why
 from workers.query.listing.exports import Export, Record
 from workers.query.listing.paging import BadCursor, Page, read_key, read_page, write_key
 from workers.query.records.status import AwaitedDelivery, Delay, OrderStatus, find_order_statuses
-from workers.query.sellers.balances import BREAKDOWN, Period, SellerMovement, read_movements, read_periods
+from workers.query.sellers.balances import (
+    BREAKDOWN,
+    PeriodBalance,
+    SellerMovement,
+    read_movements,
+    read_periods,
+)
 
 _HOLDS_A_PAGE: Final = 15
 _CSV_BATCH: Final = 10_000
@@ -95,7 +101,7 @@ class Span(TypedDict):
 class StatementPage:
     """A page of a seller's statement: each movement with the balance after it, in minor units."""
 
-    period: Period
+    period: PeriodBalance
     lines: list[tuple[SellerMovement, int]]
     next: str | None
 
@@ -127,7 +133,7 @@ def read_statement_page(
         if reached[0].tzinfo is None:
             raise BadCursor
     periods = read_periods(connection, shop_id, seller_id, start=start, end=end, after=reached)
-    period = next((one for one in periods if one.currency == currency), Period(currency, 0, 0, 0))
+    period = next((one for one in periods if one.currency == currency), PeriodBalance(currency, 0, 0, 0))
     movements = read_movements(
         connection, shop_id, seller_id, currency, start=start, end=end, after=reached, limit=size + 2
     )

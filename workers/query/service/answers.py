@@ -50,7 +50,7 @@ from workers.query.records.status import (
 )
 from workers.query.sellers.balances import (
     FIRST_KEY,
-    Period,
+    PeriodBalance,
     SellerMovement,
     find_keys,
     is_known,
@@ -374,10 +374,10 @@ def _read_statement_cursor(
 
 
 def _choose_period(
-    periods: Sequence[Period], currency: str | None, *, is_one: bool
-) -> tuple[Period | None, str | None]:
+    periods: Sequence[PeriodBalance], currency: str | None, *, is_one: bool
+) -> tuple[PeriodBalance | None, str | None]:
     """Return the period for `currency` (default: the first), and the next page's currency, if any."""
-    by_currency: Mapping[str, Period] = {period.currency: period for period in periods}
+    by_currency: Mapping[str, PeriodBalance] = {period.currency: period for period in periods}
     if currency is None:
         currency = next(iter(by_currency), None)
     others = [] if is_one else [other for other in by_currency if currency is not None and other > currency]

@@ -23,7 +23,7 @@ _SHOPS: Final = text(f"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Shop(Terms):
+class ListedShop(Terms):
     shop_id: ShopId
     state: Literal["active", "suspended", "closing"]
     created_at: datetime
@@ -40,6 +40,6 @@ class Shop(Terms):
         return Terms.reported(self) | verification | passkey
 
 
-def find_shops(connection: Connection, shop_id: ShopId | None = None) -> list[Shop]:
+def find_shops(connection: Connection, shop_id: ShopId | None = None) -> list[ListedShop]:
     """Return all shops by id, or only this one."""
-    return [Shop(**row) for row in connection.execute(_SHOPS, {"shop": shop_id}).mappings()]
+    return [ListedShop(**row) for row in connection.execute(_SHOPS, {"shop": shop_id}).mappings()]

@@ -144,7 +144,7 @@ class FindingKind(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class UnreproducedEvent:
     """A lost event that a replay has not reproduced, and the `later` one that has taken its `key`."""
 
     kind: FindingKind
@@ -171,10 +171,10 @@ class Withheld:
 
 
 @dataclass(frozen=True, slots=True)
-class Verification:
+class ReplayVerification:
     """What a replay has not reproduced. It is stored as JSON, so a new field anywhere needs a default."""
 
-    findings: tuple[Finding, ...] = ()
+    findings: tuple[UnreproducedEvent, ...] = ()
     withheld: tuple[Withheld, ...] = ()
 
 
@@ -204,7 +204,7 @@ class Rivals:
                 self._first_arrivals.setdefault((key, event.content_hash, booking.answer_id), event)
                 self._by_key[key].append(event)
 
-    def find_displaced(self, lost: Iterable[StreamEvent]) -> Iterator[Finding]:
+    def find_displaced(self, lost: Iterable[StreamEvent]) -> Iterator[UnreproducedEvent]:
         """Yield the lost events that were displaced, each once however often it was sent."""
         reported: set[tuple[Key, bytes]] = set()
         for event in lost:
@@ -215,7 +215,7 @@ class Rivals:
                     is_authentic = self._is_authentic(event)
                     if is_authentic:
                         reported.add((event.id, event.content_hash))
-                    yield Finding(
+                    yield UnreproducedEvent(
                         kind=FindingKind.DISPLACED if is_authentic else FindingKind.UNAUTHENTICATED,
                         sender=event.id.source.partition("#")[0],
                         lost=event.summary,
@@ -299,7 +299,7 @@ class FailedRequest(NamedTuple):
     has_own_row: bool = True
 
 
-def find_unchecked(failed: Sequence[FailedRequest]) -> Iterator[Finding]:
+def find_unchecked(failed: Sequence[FailedRequest]) -> Iterator[UnreproducedEvent]:
     """
     Yield the sellers whose passkey the replay may have failed to register, each with the first such request.
 
@@ -310,6 +310,6 @@ def find_unchecked(failed: Sequence[FailedRequest]) -> Iterator[Finding]:
     for request in failed:
         if request.is_from_page and request.seller in at_risk:
             at_risk.remove(request.seller)
-            yield Finding(
+            yield UnreproducedEvent(
                 FindingKind.UNCHECKED, request.seller[0], request.summary, seller_id=request.seller[1]
             )

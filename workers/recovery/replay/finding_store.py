@@ -12,13 +12,19 @@ from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import lookup_sql
 from schemas.withdrawal_requested import WithdrawalRequested
 from workers.payout.ids import payout_id_of
-from workers.recovery.replay.decisions import Finding, FindingKind, Summary, Verification, Withheld
+from workers.recovery.replay.decisions import (
+    FindingKind,
+    ReplayVerification,
+    Summary,
+    UnreproducedEvent,
+    Withheld,
+)
 
 # A replay's findings count until operators end the data loss that was open when it finished.
 _IS_OPEN = "EXISTS (SELECT FROM forgotten WHERE state <> 'ended' AND found_at <= finished_at)"
 
 
-def record_verification(connection: Connection, replay_id: int, verification: Verification) -> int:
+def record_verification(connection: Connection, replay_id: int, verification: ReplayVerification) -> int:
     """
     Store what a replay has not reproduced, and return the number of findings.
 
@@ -49,7 +55,7 @@ def record_verification(connection: Connection, replay_id: int, verification: Ve
     return len(new.findings)
 
 
-def find_open_findings(connection: Connection) -> list[Finding]:
+def find_open_findings(connection: Connection) -> list[UnreproducedEvent]:
     """Return the findings that keep payouts stopped, in the order in which the lost events arrived."""
     verifications = _find(connection, _IS_OPEN)
     findings = [one for verification in verifications for one in verification.findings]
@@ -68,15 +74,17 @@ def is_unverified(connection: Connection) -> bool:
     return bool(connection.scalar(query))
 
 
-def _find(connection: Connection, condition: str) -> list[Verification]:
+def _find(connection: Connection, condition: str) -> list[ReplayVerification]:
     query = f"""
         SELECT CAST(verification AS text) FROM replays
         WHERE verification IS NOT NULL AND {condition} ORDER BY replay_id
     """
-    return [msgspec.json.decode(one, type=Verification) for one in connection.scalars(text(query))]
+    return [msgspec.json.decode(one, type=ReplayVerification) for one in connection.scalars(text(query))]
 
 
-def _find_displaced_since(connection: Connection, withheld: Sequence[Withheld]) -> Iterator[Finding]:
+def _find_displaced_since(
+    connection: Connection, withheld: Sequence[Withheld]
+) -> Iterator[UnreproducedEvent]:
     """Yield the withheld withdrawals whose id another request has taken since their replay ended."""
     by_id = {payout_id_of(one.shop_id, one.withdrawal_id): one for one in withheld}
     columns = "payout_id, event_id, content_hash, seller_id, destination_id, amount_minor, currency"
@@ -89,7 +97,7 @@ def _find_displaced_since(connection: Connection, withheld: Sequence[Withheld]) 
             later = Summary(
                 WithdrawalRequested.TYPE, row.event_id, f"{content}, {money(row.amount_minor, row.currency)}"
             )
-            yield Finding(
+            yield UnreproducedEvent(
                 kind=FindingKind.DISPLACED_SINCE,
                 sender=f"/shops/{lost.shop_id}",
                 lost=lost.lost,

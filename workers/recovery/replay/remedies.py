@@ -7,7 +7,7 @@ from accounting.amounts import money
 from schemas.inbound import INBOUND
 from workers.payout.instructions import BankStatus, ListedTransfer
 from workers.recovery.decisions import Decision, DiscrepancyKind
-from workers.recovery.replay.decisions import Finding, FindingKind
+from workers.recovery.replay.decisions import FindingKind, UnreproducedEvent
 
 _OF_SELLER: Final = (
     "freeze the seller, and ask them which of their accounts, password and withdrawals are their own. Remove"
@@ -57,7 +57,7 @@ NOT_VERIFIED: Final = Decision(
 )
 
 
-def to_decision(finding: Finding, at_bank: Mapping[str, ListedTransfer] | None) -> Decision:
+def to_decision(finding: UnreproducedEvent, at_bank: Mapping[str, ListedTransfer] | None) -> Decision:
     """Describe a finding; `at_bank` has the bank's transfers by their end-to-end ids, if it has answered."""
     subject = f"{finding.sender} {finding.lost.event_id}"
     if finding.kind is FindingKind.UNCHECKED:
@@ -81,7 +81,7 @@ def transfer_with_taken_id(end_to_end_id: str) -> Decision:
     return Decision(DiscrepancyKind.OTHER_ACCOUNT, end_to_end_id, detail, _TRANSFER_TAKEN)
 
 
-def _remedy(finding: Finding) -> str:
+def _remedy(finding: UnreproducedEvent) -> str:
     if finding.gate_refusal is not None:
         return _FINALIZE
     if finding.kind is FindingKind.DISPLACED_SINCE:

@@ -39,13 +39,13 @@ from workers.payout.earlier_events import wake_earlier_withdrawals
 from workers.recovery.decisions import WAIT_FOR_MONEY
 from workers.recovery.replay import store
 from workers.recovery.replay.coverage import end_loss, find_gap, request_automatically
-from workers.recovery.replay.decisions import Finding, FindingKind, Verification
+from workers.recovery.replay.decisions import FindingKind, ReplayVerification, UnreproducedEvent
 from workers.recovery.replay.extent import Extent, leave_out_known
 from workers.recovery.replay.finding_store import record_verification
 from workers.recovery.replay.lease import LEASE_SECONDS, Lease, ReplayStopped
 from workers.recovery.replay.outcomes import Awaited
-from workers.recovery.replay.store import Progress, Replay
-from workers.recovery.replay.stream_events import Period
+from workers.recovery.replay.store import Replay, ReplayProgress
+from workers.recovery.replay.stream_events import LostPeriod
 from workers.recovery.replay.verification import Verifier
 from workers.recovery.replay.windows import (
     RequestedWithdrawal,
@@ -66,7 +66,7 @@ _RELEASE_SECONDS = 30.0
 _OLD_WORKERS_SECONDS = 30.0
 _COMPARISON_SECONDS = 60.0
 
-_Replay = Callable[[Sequence[RetainedMessage]], Progress]
+_Replay = Callable[[Sequence[RetainedMessage]], ReplayProgress]
 
 
 def replay_next(process: WorkerProcess, stopping: threading.Event) -> bool:
@@ -181,7 +181,7 @@ class _Replaying:
             return
         backlog_end = self._extent(self._reader).find_backlog_end()
         self._go_through(self._replay_stage, skips=self._puts_off, before=backlog_end)
-        self._advance(Progress(reached_at=max(undecided.values())))
+        self._advance(ReplayProgress(reached_at=max(undecided.values())))
         with self._begin_commands() as work:
             wake_earlier_withdrawals(work, undecided)
         self._wait(lambda connection: not find(connection), seconds=_RELEASE_SECONDS)
@@ -204,11 +204,11 @@ class _Replaying:
         for unknown, next_offset in extent.read_unknown(first, end=end, margin=extent.find_margin()):
             for stage in split_into_stages(one for one in unknown if not skips(one)):
                 self._advance(replace(replay_stage(stage), next_offset=stage[-1].message.offset + 1))
-            self._advance(Progress(next_offset=next_offset))
+            self._advance(ReplayProgress(next_offset=next_offset))
 
-    def _in_windows(self, stage: Sequence[RetainedMessage], replay_window: _Replay) -> Progress:
+    def _in_windows(self, stage: Sequence[RetainedMessage], replay_window: _Replay) -> ReplayProgress:
         """Replay a stage's messages, dropping before each window those that no longer need one."""
-        done = Progress()
+        done = ReplayProgress()
         left = list(stage)
         while left := leave_out_known(self._process.engine, [one for one in left if not self._puts_off(one)]):
             window = first_window(left)
@@ -250,7 +250,7 @@ class _Replaying:
         self._put_off.update(message.requesters)
         return True
 
-    def _replay_stage(self, stage: Sequence[RetainedMessage]) -> Progress:
+    def _replay_stage(self, stage: Sequence[RetainedMessage]) -> ReplayProgress:
         """Replay a stage of the first pass."""
         # The holds that fall due during the stage: its earlier withdrawals must not take their money.
         coming: list[UUID] = []
@@ -259,7 +259,9 @@ class _Replaying:
                 coming = store.find_coming_holds(connection, sellers, until=until)
         return self._in_windows(stage, partial(self._replay_in_order, coming=coming))
 
-    def _replay_in_order(self, window: Sequence[RetainedMessage], *, coming: Sequence[UUID]) -> Progress:
+    def _replay_in_order(
+        self, window: Sequence[RetainedMessage], *, coming: Sequence[UUID]
+    ) -> ReplayProgress:
         kind = window[0].kind
         with self._process.engine.connect() as connection:
             waiting = store.find_set_aside_sellers(connection).keys() - self._stalled
@@ -276,7 +278,7 @@ class _Replaying:
             return done.plus(self._publish(later))
         self._decide_set_aside(waiting, before=window)
         # The outcome depends on the holds released by that time, so release those first.
-        self._advance(Progress(reached_at=latest(window, self._is_authentic)))
+        self._advance(ReplayProgress(reached_at=latest(window, self._is_authentic)))
         if kind is ReplayKind.DISPUTE_OR_REFUND:
             # A refund after release also needs the balance that its sellers had then.
             orders = _named(window, "order_id")
@@ -305,14 +307,14 @@ class _Replaying:
 
         if not sellers:
             return
-        self._advance(Progress(reached_at=latest(before, self._is_authentic)))
+        self._advance(ReplayProgress(reached_at=latest(before, self._is_authentic)))
         self._release(partial(store.find_due_holds, sellers=sorted(sellers)))
         self._wait(lambda connection: not find_moving(connection), seconds=_RELEASE_SECONDS)
         # A bank that does not answer delays the replay only once for each seller.
         with self._process.engine.connect() as connection:
             self._stalled |= find_moving(connection)
 
-    def _replay_deferred_stage(self, stage: Sequence[RetainedMessage]) -> Progress:
+    def _replay_deferred_stage(self, stage: Sequence[RetainedMessage]) -> ReplayProgress:
         """Replay a stage of the second pass; withdrawals that nothing can cover take no window."""
         with self._process.engine.connect() as connection:
             possible = set(store.find_possible(connection, _withdrawals(stage)))
@@ -324,7 +326,7 @@ class _Replaying:
         )
         return done.plus(_withhold(withheld))
 
-    def _replay_deferred(self, window: Sequence[RetainedMessage]) -> Progress:
+    def _replay_deferred(self, window: Sequence[RetainedMessage]) -> ReplayProgress:
         """
         Publish the deferred withdrawals once their money is withdrawable.
 
@@ -364,10 +366,10 @@ class _Replaying:
             covered = store.find_covered(connection, _withdrawals(window), coming=coming)
         return [one for one in window if covered.issuperset(one.withdrawals)]
 
-    def _publish(self, window: Sequence[RetainedMessage]) -> Progress:
+    def _publish(self, window: Sequence[RetainedMessage]) -> ReplayProgress:
         """Re-publish a batch of messages, and wait until each has been processed or has failed."""
         if not window:
-            return Progress()
+            return ReplayProgress()
         with self._process.engine.connect() as connection:
             awaited = Awaited(connection, window)
         failpoint("replay: before publish")
@@ -378,7 +380,7 @@ class _Replaying:
         while (not_taken := self._look(awaited)) is None:
             self._pause(since=sent_at)
         log.info("replay_window_done", messages=len(window), seconds=round(time.monotonic() - sent_at, 1))
-        return Progress(published=len(window), not_taken=not_taken)
+        return ReplayProgress(published=len(window), not_taken=not_taken)
 
     def _send_all(self, messages: Sequence[KeptMessage]) -> None:
         for start in range(0, len(messages), _PUBLISH_AT_ONCE):
@@ -447,19 +449,19 @@ class _Replaying:
         if self._stopping.is_set() or self._lease.is_lost:
             raise ReplayStopped
 
-    def _advance(self, progress: Progress) -> None:
+    def _advance(self, progress: ReplayProgress) -> None:
         self._lease.write(
             lambda connection: store.advance_replay(connection, self._replay.replay_id, progress)
         )
 
-    def _verify(self) -> Verification | None:
+    def _verify(self) -> ReplayVerification | None:
         """Compare the lost events with what is booked; None if the stream has deleted some of them."""
         replay = self._now()
         reader = self._reader
         first = replay.first_offset or 0
         last = -1 if replay.last_offset is None else replay.last_offset
         if reader is None or first > last:
-            return Verification()
+            return ReplayVerification()
         extent = self._extent(reader)
 
         def read(offset: int, end: int) -> Iterator[Sequence[KeptMessage]]:
@@ -476,7 +478,7 @@ class _Replaying:
             return bool(self._authenticate(message))
 
         with self._process.engine.connect() as connection:
-            period = Period(replay.since, store.find_ordered_since(connection, replay.since))
+            period = LostPeriod(replay.since, store.find_ordered_since(connection, replay.since))
         verifier = Verifier(
             engine=self._process.engine,
             period=period,
@@ -496,7 +498,7 @@ class _Replaying:
                 store.mark_incomplete(connection, replay_id)
             else:
                 findings = record_verification(connection, replay_id, verification)
-                store.advance_replay(connection, replay_id, Progress(not_taken=findings))
+                store.advance_replay(connection, replay_id, ReplayProgress(not_taken=findings))
             store.finish_replay(connection, self._replay.replay_id)
             done = store.find_replay(connection, self._replay.replay_id)
             end_loss(connection, done)
@@ -524,7 +526,7 @@ class _Replaying:
             return store.find_replay(connection, self._replay.replay_id)
 
 
-def _log_finding(finding: Finding) -> None:
+def _log_finding(finding: UnreproducedEvent) -> None:
     if finding.kind is FindingKind.UNCHECKED:
         shop_id = finding.sender.rpartition("/")[2]
         log.error("replay_may_lack_passkey", shop_id=shop_id, seller_id=finding.seller_id)
@@ -566,7 +568,7 @@ def _withdrawals(window: Sequence[RetainedMessage]) -> list[RequestedWithdrawal]
     return [withdrawal for one in window for withdrawal in one.withdrawals]
 
 
-def _withhold(messages: Sequence[RetainedMessage]) -> Progress:
+def _withhold(messages: Sequence[RetainedMessage]) -> ReplayProgress:
     for one in messages:
         log.warning("replay_withholds_withdrawal", events=[id_ for _, id_ in one.events])
-    return Progress(withheld=len(messages))
+    return ReplayProgress(withheld=len(messages))

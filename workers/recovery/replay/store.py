@@ -57,7 +57,7 @@ class Replay:
 
 
 @dataclass(frozen=True, slots=True)
-class Progress:
+class ReplayProgress:
     """The new stream position and the counts to add after replaying one batch of messages."""
 
     next_offset: int | None = None
@@ -66,7 +66,7 @@ class Progress:
     not_taken: int = 0
     withheld: int = 0
 
-    def plus(self, other: "Progress") -> "Progress":
+    def plus(self, other: "ReplayProgress") -> "ReplayProgress":
         """Return this position with the counts of both."""
         return replace(
             self,
@@ -179,7 +179,7 @@ def begin_replay(
     )
 
 
-def advance_replay(connection: Connection, replay_id: int, progress: Progress) -> None:
+def advance_replay(connection: Connection, replay_id: int, progress: ReplayProgress) -> None:
     """Save a replay's progress. `reached_at` never decreases, and never passes the time it was requested."""
     connection.execute(
         text("""

@@ -102,14 +102,14 @@ class _Evidence(NamedTuple):
     refused: set[tuple[tuple[str, str], bytes]]
 
 
-class Period(NamedTuple):
+class LostPeriod(NamedTuple):
     """The restore point, and the time from which newer events have waited for the lost ones."""
 
     since: datetime
     ordered_since: datetime
 
 
-def examine(connection: Connection, events: Sequence[Unparsed], period: Period) -> list[Examined]:
+def examine(connection: Connection, events: Sequence[Unparsed], period: LostPeriod) -> list[Examined]:
     """Return the events whose id was not booked by the restore point, with their outcomes."""
     since = period.since
     rows = store.find_inbox_rows(connection, [_inbox_key(one) for one in events])
@@ -160,7 +160,7 @@ def _attempt_id(event: InboundEvent, row: InboxRow) -> UUID | None:
 
 
 def _examine(
-    one: Unparsed, event: InboundEvent, row: InboxRow | None, evidence: _Evidence, period: Period
+    one: Unparsed, event: InboundEvent, row: InboxRow | None, evidence: _Evidence, period: LostPeriod
 ) -> Examined:
     outcome = Outcome.ABSENT
     booking = None

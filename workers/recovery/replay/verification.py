@@ -19,16 +19,16 @@ from workers.payout.passkeys.store import find_shops_with_passkeys
 from workers.payout.passwords import repeats
 from workers.recovery.replay.decisions import (
     FailedRequest,
-    Finding,
     FindingKind,
     Key,
+    ReplayVerification,
     Rivals,
     StreamEvent,
-    Verification,
+    UnreproducedEvent,
     Withheld,
     find_unchecked,
 )
-from workers.recovery.replay.stream_events import Examined, Period, Unparsed, examine, split_messages
+from workers.recovery.replay.stream_events import Examined, LostPeriod, Unparsed, examine, split_messages
 
 # Rejections of a page's request that come before the check of its password.
 _UNCHECKED: Final = frozenset({Reason.LOCKED, Reason.PASSKEY_REQUIRED})
@@ -48,19 +48,19 @@ class Verifier:
     """
 
     engine: Engine
-    period: Period
+    period: LostPeriod
     read: Callable[[int, int], Iterator[Sequence[KeptMessage]]]
     is_authentic: Callable[[KeptMessage], bool]
     republish: Callable[[Sequence[KeptMessage], Callable[[], bool]], None]
 
-    def verify(self, first: int, end: int, find_stream_end: Callable[[], int]) -> Verification:
+    def verify(self, first: int, end: int, find_stream_end: Callable[[], int]) -> ReplayVerification:
         """Verify the messages from offset `first` to before `end`."""
         with self.engine.connect() as connection:
             with_passkeys = find_shops_with_passkeys(connection)
         suspects: list[StreamEvent] = []
         failed: list[FailedRequest] = []
         withheld: list[Withheld] = []
-        gated: list[Finding] = []
+        gated: list[UnreproducedEvent] = []
         for chunk in self.read(first, end):
             for one in self._examine_lost(list(split_messages(chunk))):
                 # The lost database has rejected invalid data too.
@@ -74,7 +74,7 @@ class Verifier:
         lost = {(one.sender, one.lost) for one in displaced}
         failed = [one for one in failed if one.has_own_row or (one.seller[0], one.summary) in lost]
         taken = {one.lost.transfer_id for one in displaced if one.is_transfer_taken}
-        return Verification(
+        return ReplayVerification(
             (*displaced, *dict.fromkeys(gated), *find_unchecked(failed)),
             tuple(one for one in withheld if one.lost.transfer_id not in taken),
         )
@@ -91,7 +91,9 @@ class Verifier:
         )
         return self._examine(events)
 
-    def _find_displaced(self, suspects: Sequence[StreamEvent], first: int, end: int) -> list[Finding]:
+    def _find_displaced(
+        self, suspects: Sequence[StreamEvent], first: int, end: int
+    ) -> list[UnreproducedEvent]:
         """Compare them with every event that shares an id or a business key with one of them."""
         keys: set[Key] = {key for one in suspects for key in (one.id, *one.keys)}
         others: list[StreamEvent] = []
@@ -122,13 +124,13 @@ def _withheld(one: Examined) -> list[Withheld]:
     return [Withheld(one.event.shop_id, request.withdrawal_id, one.event.content_hash, one.in_stream.summary)]
 
 
-def _refused_by_gate(one: Examined) -> list[Finding]:
+def _refused_by_gate(one: Examined) -> list[UnreproducedEvent]:
     """The restore may have undone `migrate --finalize`, so that the lost database had accepted the event."""
     detail = (one.rejection or {}).get("detail", "")
     if not (one.in_stream.has_own_row and detail.endswith(_GATE_IS_CLOSED)):
         return []
     sender = one.event.envelope.source
-    return [Finding(FindingKind.DISPLACED, sender, one.in_stream.summary, gate_refusal=detail)]
+    return [UnreproducedEvent(FindingKind.DISPLACED, sender, one.in_stream.summary, gate_refusal=detail)]
 
 
 def _failed_request(one: Examined) -> list[FailedRequest]:

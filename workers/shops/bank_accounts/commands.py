@@ -35,7 +35,7 @@ from workers.shops.collection.store import find_collection_account, lock_ownersh
 _MAX_HOLDER_LENGTH: Final = 70
 
 
-class Purpose(StrEnum):
+class AccountPurpose(StrEnum):
     """Whose money an account holds."""
 
     CLIENTS = "clients"
@@ -120,7 +120,9 @@ class AddBankAccount(_AccountCommand):
     button = "register the bank account"
 
     currency: Annotated[fields.Currency, Option(help="The account's currency (ISO 4217).")]
-    purpose: Annotated[Purpose, Option(help="Whose money it holds. `safeguarding` counts only clients.")]
+    purpose: Annotated[
+        AccountPurpose, Option(help="Whose money it holds. `safeguarding` counts only clients.")
+    ]
     opening: Annotated[
         Annotated[Amount, fields.amount_from(-MAX_AMOUNT_MINOR)] | None,
         fields.amount_option("The opening balance, which counts as your company's money; needs --as-of."),
@@ -174,7 +176,7 @@ class AddBankAccount(_AccountCommand):
             raise CommandFailed(
                 f"account {self.account} of bank {self.bank} is already registered with different settings"
             )
-        covers_shortfalls = self.purpose is Purpose.CLIENTS and (opening_minor or 0) > 0
+        covers_shortfalls = self.purpose is AccountPurpose.CLIENTS and (opening_minor or 0) > 0
         return self._describe(connection, warning=OPENING_BALANCE_NOTE if covers_shortfalls else None)
 
 
@@ -294,7 +296,7 @@ class ChooseReceivingAccount(_AccountCommand):
         named = f"account {self.account} of bank {self.bank}"
         if known["ended_at"] is not None:
             raise CommandFailed(f"{named} has ended")
-        if known["purpose"] != Purpose.CLIENTS:
+        if known["purpose"] != AccountPurpose.CLIENTS:
             raise CommandFailed(f"{named} holds the company's money: buyers must pay into a clients' account")
         if known["currency"] != self.currency:
             raise CommandFailed(f"{named} is in {known['currency']}, not in {self.currency}")

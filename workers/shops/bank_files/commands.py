@@ -17,7 +17,7 @@ from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.payments import completeness_store, file_store
 from banks.iso20022.payments.bank_list import ListedFile, read_bank_list
 from banks.iso20022.payments.completeness_store import Proof
-from banks.iso20022.transport.upload_stages import Resolution, Stage
+from banks.iso20022.transport.upload_stages import Resolution, UploadStage
 from infra.postgres.deployment import Gate
 from schemas.fields import format_rfc3339
 
@@ -123,7 +123,7 @@ class ResolveBankFile(Command):
                 f"{file} is not a payment file that is unknown, or unanswered for a day;"
                 " see `holdfast bank files list`"
             )
-        if outcome is Resolution.RECEIVED and found["upload_stage"] != Stage.UNKNOWN:
+        if outcome is Resolution.RECEIVED and found["upload_stage"] != UploadStage.UNKNOWN:
             raise CommandFailed(
                 f"{file} is already recorded as submitted; ask the bank for its status report"
             )

@@ -7,7 +7,7 @@ from pydantic import Field
 
 from accounting.actions import fields
 from accounting.actions.command import Command
-from accounting.actions.context import Context, Session
+from accounting.actions.context import CommandSession, Context
 from accounting.actions.fields import Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Area, Policy, Resource
@@ -252,7 +252,7 @@ class AddShop(Command):
         # Building it checks its options.
         self._collection()
 
-    def prepare(self, session: Session) -> None:
+    def prepare(self, session: CommandSession) -> None:
         is_production = session.settings.environment is Environment.PRODUCTION
         if is_production and self.funding is Funding.ANNOUNCED and self.exposure is None:
             with session.engine.connect() as connection:
@@ -462,7 +462,7 @@ class UpdateShop(AddShop):
     example = "acme --protection-days 5 --fee-bps 250"
     button = "change the shop's terms"
 
-    def prepare(self, session: Session) -> None:
+    def prepare(self, session: CommandSession) -> None:
         # A mistyped id must not get a queue.
         with session.engine.connect() as connection:
             if not is_shop(connection, self.shop):

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from accounting.actions.command import Rule
-from accounting.actions.context import Request, Session
+from accounting.actions.context import CommandSession, ExecutedProposal
 from accounting.errors import ApprovalRequired, CommandFailed
 from accounting.operators.commands import SetApprovalLimit
 from infra.settings import Settings
@@ -16,7 +16,9 @@ from workers.quarantine.commands import DiscardMessages, ReplayMessages
 
 
 def session_of(engine, command, request=None, **settings):
-    return Session(engine, Settings.model_construct(**settings), command.policy, "why", "ada", None, request)
+    return CommandSession(
+        engine, Settings.model_construct(**settings), command.policy, "why", "ada", None, request
+    )
 
 
 def test_a_command_above_its_limit_is_refused_before_it_executes(engine, monkeypatch):
@@ -37,5 +39,5 @@ def test_only_a_discard_leaves_out_messages_that_arrived_after_its_request(engin
     message = a_message()
     record(engine, message)
     command = kind(reason=message.reason, dry_run=True, why="fixed")
-    earlier = Request(1, "ada", datetime(2026, 1, 1, tzinfo=UTC))
+    earlier = ExecutedProposal(1, "ada", datetime(2026, 1, 1, tzinfo=UTC))
     assert len(command.run(session_of(engine, command, earlier)).data) == selected

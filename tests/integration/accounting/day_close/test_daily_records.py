@@ -12,8 +12,8 @@ import pytest
 from sqlalchemy import create_engine, text
 from sqlalchemy.exc import DBAPIError
 
-from accounting.day_close.checks import Verdict
-from accounting.day_close.store import DayRecord, Kind
+from accounting.day_close.checks import DayOutcome
+from accounting.day_close.store import DayRecord, DayRecordKind
 from accounting.reconciliation import store as reconciliation
 from infra.postgres.engine import read_now
 from infra.postgres.roles import role_name
@@ -254,7 +254,9 @@ def test_day_without_a_record_has_no_evidence(set_up: Holdfast, tmp_path: Path) 
     assert (ran.exit_code, list(tmp_path.iterdir())) == (1, [])
 
 
-def a_record(kind: Kind, verdict: Verdict, difference_minor: int, *, paused: bool = False) -> DayRecord:
+def a_record(
+    kind: DayRecordKind, verdict: DayOutcome, difference_minor: int, *, paused: bool = False
+) -> DayRecord:
     return DayRecord(
         kind=kind,
         subject="",
@@ -271,11 +273,11 @@ def a_record(kind: Kind, verdict: Verdict, difference_minor: int, *, paused: boo
 @pytest.mark.parametrize(
     ("found", "pausing"),
     [
-        (a_record(Kind.SAFEGUARDING, Verdict.SHORTFALL, -1), {"shortfall", "difference"}),
-        (a_record(Kind.SAFEGUARDING, Verdict.OK, 1), set()),
-        (a_record(Kind.SAFEGUARDING, Verdict.NO_ACCOUNT, -1), set()),
-        (a_record(Kind.RECONCILIATION, Verdict.UNEXPLAINED, 1), {"difference"}),
-        (a_record(Kind.RECONCILIATION, Verdict.UNEXPLAINED, 0), set()),
+        (a_record(DayRecordKind.SAFEGUARDING, DayOutcome.SHORTFALL, -1), {"shortfall", "difference"}),
+        (a_record(DayRecordKind.SAFEGUARDING, DayOutcome.OK, 1), set()),
+        (a_record(DayRecordKind.SAFEGUARDING, DayOutcome.NO_ACCOUNT, -1), set()),
+        (a_record(DayRecordKind.RECONCILIATION, DayOutcome.UNEXPLAINED, 1), {"difference"}),
+        (a_record(DayRecordKind.RECONCILIATION, DayOutcome.UNEXPLAINED, 0), set()),
     ],
 )
 def test_pause_condition_is_configurable(found: DayRecord, pausing: set[str]) -> None:

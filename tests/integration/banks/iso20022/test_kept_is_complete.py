@@ -14,7 +14,7 @@ from banks.iso20022.payments.completeness import Completeness
 from banks.iso20022.payments.file_store import give_up_bank_files
 from banks.iso20022.payments.writing import FilesMissing
 from banks.iso20022.transport import kept_copy
-from banks.iso20022.transport.upload_stages import Stage
+from banks.iso20022.transport.upload_stages import UploadStage
 from banks.wire import RequestRefused
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.child_processes import wait_until
@@ -187,7 +187,7 @@ def test_the_banks_list_completes_a_backup_from_any_stage_of_the_file(site, plac
     if place == "started":
         # Only this process knows that nothing has left.
         [file] = connector.kept.names()
-        connector.writer._uploader._advance(file, connector.kept.find_upload(file), Stage.NOT_STARTED)
+        connector.writer._uploader._advance(file, connector.kept.find_upload(file), UploadStage.NOT_STARTED)
     connector.write()
     [file] = connector.kept.names()
     assert connector.paid() == [A]
@@ -280,7 +280,7 @@ def test_an_older_folder_never_overwrites_the_copy(site):
     assert site.start()
     assert site.repeat_and_pay(A) == [A]
     [file] = connector.kept.names()
-    assert connector.kept.find_upload(file).stage is Stage.SUBMITTED
+    assert connector.kept.find_upload(file).stage is UploadStage.SUBMITTED
 
 
 @pytest.mark.parametrize("fails_for", ["true", 'grep -q CstmrCdtTrfInitn "$1"', 'grep -q \'"started\' "$1"'])
@@ -293,7 +293,9 @@ def test_a_failing_copy_delays_the_upload(site, fails_for):
         with pytest.raises(OSError, match=r"copy_command did not copy .*: exit code 3: no space"):
             connector.write()
     assert [*connector.profile.folders.out.iterdir()] == []
-    assert {connector.kept.find_upload(one).stage for one in connector.kept.names()} <= {Stage.NOT_STARTED}
+    assert {connector.kept.find_upload(one).stage for one in connector.kept.names()} <= {
+        UploadStage.NOT_STARTED
+    }
     broken.unlink()
     connector.write()
     assert connector.paid() == [A]

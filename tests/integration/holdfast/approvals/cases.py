@@ -38,7 +38,7 @@ from workers.escrow.clawbacks.commands import AddClawback
 from workers.payment.statement_entries.commands import ReturnCredit
 from workers.payout.instructions import BankStatus
 from workers.payout.sellers.commands import FreezeSeller
-from workers.payout.transfers.decisions import Source
+from workers.payout.transfers.decisions import TransferSource
 from workers.payout.transfers.platform_payout_commands import execute_shop_payout, propose_shop_payout
 from workers.payout.transfers.store import ShopPayout
 from workers.shops.terms.commands import AddShop
@@ -570,7 +570,7 @@ def a_shops_fees(world):
 @case("shop payout end")
 def a_shop_payout_without_a_status(world):
     world.shop_account()
-    payout = ShopPayout(world.shop, "p-1", Source.FEES, 100, "CNY", "main")
+    payout = ShopPayout(world.shop, "p-1", TransferSource.FEES, 100, "CNY", "main")
     with world.at_a_bank(NO_ANSWER) as harness:
         with harness.transactions.begin("pay_shop") as work:
             propose_shop_payout(work, payout, by="ada", why="")

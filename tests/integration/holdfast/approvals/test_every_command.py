@@ -4,7 +4,7 @@ import html
 
 import pytest
 
-from accounting.actions.fields import Source
+from accounting.actions.fields import ValidationContext
 from accounting.audit.invariants import operators as audit
 from accounting.operators.commands import RemoveOperator
 from holdfast.approvals.catalogue import all_commands
@@ -122,7 +122,7 @@ def test_only_a_standing_proposal_and_a_second_operator_execute_it(staff, name, 
     first, printed = staff.propose(ada, *case.maker, *WHY, stdin=case.stdin)
     stored = staff.operator(ada).preview(first).proposal
     command = all_commands()[stored["command"]].decode(
-        stored["content"], why="x", source=Source({"-": case.stdin})
+        stored["content"], why="x", source=ValidationContext({"-": case.stdin})
     )
     assert not approves_in_a_shell(staff, ada, case, printed), "nobody approves their own proposal"
     assert effects() == before

@@ -5,8 +5,8 @@ from datetime import UTC, date, datetime
 
 import pytest
 
-from accounting.day_close.checks import Verdict
-from accounting.day_close.store import DayRecord, Kind, write_record
+from accounting.day_close.checks import DayOutcome
+from accounting.day_close.store import DayRecord, DayRecordKind, write_record
 from tests.integration.holdfast.approvals.cases import World
 from tests.integration.holdfast.approvals.staff import KEY, is_stored, logged
 from tests.workflow_support.commands import execute
@@ -28,7 +28,13 @@ def _no_key(staff, monkeypatch):
 def test_any_operator_gets_signed_evidence(staff, tmp_path):
     nothing = staff.run(staff.sam, "safeguarding", "--evidence", tmp_path)
     assert (nothing.exit_code, "there are no records" in nothing.err) == (1, True)
-    of = {"kind": Kind.SAFEGUARDING, "subject": "", "currency": "EUR", "statements": 1, "verdict": Verdict.OK}
+    of = {
+        "kind": DayRecordKind.SAFEGUARDING,
+        "subject": "",
+        "currency": "EUR",
+        "statements": 1,
+        "verdict": DayOutcome.OK,
+    }
     with staff.harness.engine.begin() as connection:
         for day in (2, 3):
             content = {"requirement": 700, "resource": 700 + day}

@@ -9,7 +9,7 @@ import pytest
 
 from accounting.errors import CommandFailed
 from holdfast import schema
-from holdfast.deploy.installation import Installation, Request
+from holdfast.deploy.installation import Installation, InstallRequest
 from holdfast.deploy.urls import Login, with_login
 from infra.postgres import open_transactions, revisions
 from infra.postgres.migrate import migrate
@@ -105,7 +105,7 @@ def init_request(tmp_path, database_url, broker_url, test_servers):
         f"HOLDFAST_DATABASE_SCHEMA={read_schema()}\nHOLDFAST_PROTECTION_DAY_SECONDS={DAY_SECONDS}\n"
     )
     management_url = test_servers.rabbitmq.management_url
-    return Request(tmp_path, database_url, management_url, is_production=False)
+    return InstallRequest(tmp_path, database_url, management_url, is_production=False)
 
 
 def test_init_goes_on_while_a_newer_schema_admits_it(init_request, rolled_back, owner):

@@ -20,7 +20,7 @@ from standardwebhooks import Webhook
 
 from banks.iso20022.formats.pain001 import read_payment_file
 from holdfast.cli import app as cli
-from holdfast.deploy.installation import Installation, Platform, Request, locked
+from holdfast.deploy.installation import Installation, InstallRequest, Platform, locked
 from holdfast.deploy.manifests import render_files
 from holdfast.deploy.processes import JOBS
 from holdfast.deploy.urls import login_of, with_ca_file
@@ -468,7 +468,7 @@ class TestInterruptedInstallation:
         servers.sql(f"CREATE ROLE ada LOGIN PASSWORD '{servers.password}'")
         folder = tmp_path_factory.mktemp("secrets")
         (folder / "profile.toml").write_text(PROFILE)
-        request = Request(
+        request = InstallRequest(
             folder,
             servers.database_url(),
             servers.management_url,
@@ -681,7 +681,7 @@ class TestTwoInstallationsInOneDatabase:
         folders = {schema: tmp_path_factory.mktemp(schema) for schema in cls.SCHEMAS}
         verifier = make_verifier(servers.password)
         for schema, folder in folders.items():
-            request = Request(
+            request = InstallRequest(
                 folder,
                 servers.database_url(),
                 servers.management_url,

@@ -29,7 +29,7 @@ from tests.integration.infra.rabbitmq.rabbitmq_support import (
     wait_until,
 )
 from workers.quarantine.republishing import replayed_message
-from workers.quarantine.store import Selection, lock_open
+from workers.quarantine.store import RecordFilter, lock_open
 from workers.relay.recorder import record
 
 SECONDS = range(1, 82)
@@ -137,7 +137,7 @@ def _replayed(engine: Engine) -> list[Outgoing]:
     with engine.begin() as connection:
         messages: list[Outgoing] = []
         after: UUID | None = None
-        while records := lock_open(connection, Selection(), after=after, limit=64):
+        while records := lock_open(connection, RecordFilter(), after=after, limit=64):
             messages += map(replayed_message, records)
             after = records[-1].record_id
         connection.execute(text("DELETE FROM recorded_messages"))

@@ -17,7 +17,7 @@ from infra.rabbitmq import declaring, topology
 from infra.rabbitmq.drift import findings_of
 from infra.rabbitmq.management import ManagementApi, ManagementUnavailable
 from infra.rabbitmq.topology import Drift
-from infra.rabbitmq.verification import Verdict, verify_broker
+from infra.rabbitmq.verification import TopologyReport, verify_broker
 from tests.integration.infra.rabbitmq.rabbitmq_support import DAY_SECONDS, amqp, broker_version
 
 pytestmark = pytest.mark.release
@@ -48,29 +48,31 @@ def verified_url(make_vhost: Callable[[], str]) -> str:
 
 
 @pytest.fixture
-def judge(verified_url: str, management_url: str) -> Iterator[Callable[[], Verdict]]:
+def judge(verified_url: str, management_url: str) -> Iterator[Callable[[], TopologyReport]]:
     """Return the verification of a vhost that was as it should be, and is again after the test."""
 
-    def judge_it() -> Verdict:
+    def judge_it() -> TopologyReport:
         return verify_broker(verified_url, management_url, DAY_SECONDS)
 
     yield judge_it
     declaring.apply(verified_url, DAY_SECONDS)
     declaring.declare_shop_queue(verified_url, "acme")
-    assert judge_it() == Verdict((), ())
+    assert judge_it() == TopologyReport((), ())
 
 
-def found(verdict: Verdict, drift: Drift) -> list[str]:
+def found(verdict: TopologyReport, drift: Drift) -> list[str]:
     assert {finding.drift for finding in verdict.findings} <= {drift}, verdict
     assert not verdict.not_checked
     return [finding.name for finding in verdict.findings]
 
 
-def test_a_broker_as_it_should_be_has_no_finding(judge: Callable[[], Verdict]) -> None:
-    assert judge() == Verdict((), ())
+def test_a_broker_as_it_should_be_has_no_finding(judge: Callable[[], TopologyReport]) -> None:
+    assert judge() == TopologyReport((), ())
 
 
-def test_a_missing_binding_of_each_kind_is_found(judge: Callable[[], Verdict], verified_url: str) -> None:
+def test_a_missing_binding_of_each_kind_is_found(
+    judge: Callable[[], TopologyReport], verified_url: str
+) -> None:
     with amqp(verified_url) as channel:
         channel.queue_unbind("payment.intake", "holdfast.routing", "order.paid")
         channel.queue_unbind("delay.rung.1000", "holdfast.delay.rung.0", "*.*.*.*.*.*.*.*.*.*.*.*.*.1.#")
@@ -97,7 +99,7 @@ TO_QUEUES = [binding for binding in topology.topology(DAY_SECONDS).bindings if n
 
 @pytest.mark.parametrize("every", TO_QUEUES[:3], ids=str)
 def test_each_binding_is_looked_for(
-    judge: Callable[[], Verdict], verified_url: str, every: topology.Binding
+    judge: Callable[[], TopologyReport], verified_url: str, every: topology.Binding
 ) -> None:
     with amqp(verified_url) as channel:
         channel.queue_unbind(every.destination, every.source, every.routing_key)
@@ -107,7 +109,7 @@ def test_each_binding_is_looked_for(
 
 
 def test_a_shop_that_reads_another_shops_events_is_found(
-    judge: Callable[[], Verdict], verified_url: str
+    judge: Callable[[], TopologyReport], verified_url: str
 ) -> None:
     with amqp(verified_url) as channel:
         channel.queue_bind("events.acme", "holdfast.events", "other.#")
@@ -119,7 +121,7 @@ def test_a_shop_that_reads_another_shops_events_is_found(
 
 
 def test_a_way_into_our_queues_past_our_exchanges_is_found(
-    judge: Callable[[], Verdict], verified_url: str
+    judge: Callable[[], TopologyReport], verified_url: str
 ) -> None:
     with amqp(verified_url) as channel:
         channel.queue_bind("escrow.release", "amq.topic", "#")
@@ -130,7 +132,9 @@ def test_a_way_into_our_queues_past_our_exchanges_is_found(
             channel.queue_unbind("escrow.release", "amq.topic", "#")
 
 
-def test_a_foreign_queue_and_its_listening_are_found(judge: Callable[[], Verdict], verified_url: str) -> None:
+def test_a_foreign_queue_and_its_listening_are_found(
+    judge: Callable[[], TopologyReport], verified_url: str
+) -> None:
     with amqp(verified_url) as channel:
         channel.queue_declare("eavesdropper", durable=True, arguments=QUORUM)
         channel.queue_bind("eavesdropper", "holdfast.inbound", "#")
@@ -145,7 +149,7 @@ def test_a_foreign_queue_and_its_listening_are_found(judge: Callable[[], Verdict
             channel.queue_delete("eavesdropper")
 
 
-def test_a_foreign_exchange_is_found(judge: Callable[[], Verdict], verified_url: str) -> None:
+def test_a_foreign_exchange_is_found(judge: Callable[[], TopologyReport], verified_url: str) -> None:
     with amqp(verified_url) as channel:
         channel.exchange_declare("holdfast.inbound.copy", exchange_type="topic", durable=True)
     try:
@@ -168,7 +172,9 @@ def test_lanes_of_another_day_are_named_for_what_they_are(
     assert all("once it is empty" in details[lane] for lane in lanes)
 
 
-def test_a_missing_queue_and_exchange_are_found(judge: Callable[[], Verdict], verified_url: str) -> None:
+def test_a_missing_queue_and_exchange_are_found(
+    judge: Callable[[], TopologyReport], verified_url: str
+) -> None:
     with amqp(verified_url) as channel:
         channel.queue_delete("escrow.hold.XQ")
         channel.exchange_delete("holdfast.unrouted")
@@ -191,7 +197,9 @@ def test_a_registered_shop_without_its_queue_is_found(verified_url: str, managem
     }
 
 
-def test_a_shops_queue_with_other_arguments_is_found(judge: Callable[[], Verdict], verified_url: str) -> None:
+def test_a_shops_queue_with_other_arguments_is_found(
+    judge: Callable[[], TopologyReport], verified_url: str
+) -> None:
     with amqp(verified_url) as channel:
         channel.queue_delete("events.acme")
         channel.queue_declare("events.acme", durable=True, arguments=QUORUM)
@@ -215,7 +223,7 @@ def test_a_shops_queue_with_other_arguments_is_found(judge: Callable[[], Verdict
     ids=min,
 )
 def test_a_policy_that_could_lose_messages_is_found_on_each_queue(
-    judge: Callable[[], Verdict],
+    judge: Callable[[], TopologyReport],
     verified_url: str,
     management_url: str,
     definition: dict[str, int],
@@ -241,7 +249,7 @@ def test_a_policy_that_could_lose_messages_is_found_on_each_queue(
 
 
 def test_a_broker_that_is_too_old_is_found(
-    judge: Callable[[], Verdict], monkeypatch: pytest.MonkeyPatch
+    judge: Callable[[], TopologyReport], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with monkeypatch.context() as patched:
         patched.setattr(declaring, "OLDEST_RABBITMQ", (99, 0))
@@ -272,7 +280,7 @@ def test_a_feature_flag_that_is_off_is_found_with_and_without_the_management_api
         node.wait_until_ready()
         if broker_version(node.url()) >= (3, 12):
             declaring.apply(node.url(), DAY_SECONDS)
-            assert verify_broker(node.url(), node.management_url, DAY_SECONDS) == Verdict((), ())
+            assert verify_broker(node.url(), node.management_url, DAY_SECONDS) == TopologyReport((), ())
             return
         # This node refuses every stream, so none is declared here, not even as a probe.
         declaring.apply(node.url(), DAY_SECONDS, streams=False)
@@ -349,7 +357,7 @@ def test_wrong_management_url_gives_one_error_without_the_password(
     ("limit", "problem"), [(16 << 20, "accepts messages above"), (500_000, "above 500000")]
 )
 def test_a_max_message_size_that_is_too_large_or_too_small_is_found(
-    judge: Callable[[], Verdict], node: PrivateRabbitMQ, limit: int, problem: str
+    judge: Callable[[], TopologyReport], node: PrivateRabbitMQ, limit: int, problem: str
 ) -> None:
     def set_limit(size: int) -> None:
         # Brokers before 4.0 read the application's environment, later ones a persistent term.

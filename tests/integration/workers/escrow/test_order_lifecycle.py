@@ -61,7 +61,7 @@ from workers.escrow.disputes.commands import LostRefund, adopt_refund
 from workers.escrow.intake import receive_escrow_events
 from workers.payment.statement_entries.commands import AssignCredit
 from workers.payment.statement_entries.overdue_store import find_matchable_credits
-from workers.query.listing.lists import Selection
+from workers.query.listing.lists import ListFilter
 from workers.query.records.orders import ORDERS, ByOrderId
 from workers.query.records.status import find_order_statuses
 from workers.shops.terms.commands import AddShop
@@ -512,7 +512,7 @@ def test_a_cancellation_ends_holds_refunds_and_disputes(harness, clock):
     assert {"order cancelled", "order.cancelled arrived", f"refund {refund_id} cancelled"} <= set(lines)
     assert f"due for {SELLER}" not in lines
     with harness.engine.connect() as connection:
-        listed = [*ORDERS.read(connection, Selection(shop, state=OrderState.CANCELLED), ByOrderId())]
+        listed = [*ORDERS.read(connection, ListFilter(shop, state=OrderState.CANCELLED), ByOrderId())]
     assert [one.order_id for one in listed] == [order["order_id"]]
     assert refusal(refund(harness, shop, order, 1)) == ("refund.rejected", "not_refundable")
     assert refusal(harness.send_buyer_requests(order_delivered(shop, order)))[1] == "already_resolved"

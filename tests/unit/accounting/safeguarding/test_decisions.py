@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 from accounting.safeguarding.decisions import (
     Clawback,
     ClawedBack,
-    Order,
-    Shop,
+    OrderBalances,
+    ShopFacts,
     Unfunded,
     allocate_clawbacks,
     allocate_missing,
@@ -26,7 +26,7 @@ def minor(amounts):
 
 
 def allocated(missing, **balances):
-    return allocate_missing(Order("acme", "o-1", missing, **minor(balances)))
+    return allocate_missing(OrderBalances("acme", "o-1", missing, **minor(balances)))
 
 
 def unfunded(**amounts):
@@ -139,7 +139,7 @@ def test_the_shop_bears_no_more_than_was_deducted_for_the_order():
 
 
 def shop(missing=None, later=None, in_transit=0, **balances):
-    return Shop(Counter(balances), missing or Unfunded(), later or ClawedBack(), in_transit)
+    return ShopFacts(Counter(balances), missing or Unfunded(), later or ClawedBack(), in_transit)
 
 
 def owed(*shops):

@@ -20,7 +20,7 @@ from banks.iso20022.formats.pain001 import (
 )
 from banks.iso20022.ibans import check_digits, is_iban, is_qr_iban
 from banks.iso20022.payments.reach import describe_reach
-from banks.iso20022.payments.schemes import Refusal, choose_route
+from banks.iso20022.payments.schemes import UnwritableTransfer, choose_route
 from banks.iso20022.profile import Account, BadProfile, Bank, Payments, Profile, read_profile
 from schemas.postal_address import PostalAddress
 from tests.workflow_support.iso_connector import PROFILE
@@ -164,8 +164,10 @@ def test_each_payment_gets_its_service_level_or_a_reason(
     terms = WITH_ADDRESS.model_copy(update=changed)
     account = ACCOUNT.model_copy(update={"currency": currency})
     route = choose_route(payee, amount, account, terms)
-    assert (route.reason if isinstance(route, Refusal) else (route.service_level, route.instant)) == expected
-    if not isinstance(route, Refusal):
+    assert (
+        route.reason if isinstance(route, UnwritableTransfer) else (route.service_level, route.instant)
+    ) == expected
+    if not isinstance(route, UnwritableTransfer):
         payments = [Payment("w-1", amount, route.payee)]
         file = replace(FILE, account=account, payments=payments, service_level=route.service_level)
         written(file, terms)
@@ -360,7 +362,7 @@ def test_a_profile_warns_of_national_rules_for_addresses(iban, currency, terms, 
 def test_the_remedy_for_swiss_banks_pays_nobody_without_an_address(written):
     profile = national_profile(SWISS.account, "CHF", require_domestic_addresses=True)
     [account] = profile.accounts
-    assert choose_route(SWISS, 100, account, profile.payments) == Refusal("BE04")
+    assert choose_route(SWISS, 100, account, profile.payments) == UnwritableTransfer("BE04")
     payee = replace(SWISS, address=PostalAddress(town="Bern", country="CH"))
     content = written(routed([payee], account, profile.payments), profile.payments)
     assert "<TwnNm>Bern</TwnNm><Ctry>CH</Ctry></PstlAdr></Cdtr>" in content
@@ -373,5 +375,5 @@ def test_the_remedy_for_austrian_banks_pays_all_of_sepa_without_our_address(writ
     [account] = profile.accounts
     payees = [GERMAN, SWISS, Payee("A", "GB33BUKB20201555555555"), Payee("A", "RS35260005601001611379")]
     assert "<Dbtr><Nm>A</Nm></Dbtr>" in written(routed(payees, account, profile.payments), profile.payments)
-    assert choose_route(TURKISH, 100, account, profile.payments) == Refusal("AG03")
+    assert choose_route(TURKISH, 100, account, profile.payments) == UnwritableTransfer("AG03")
     assert [*profile.warnings()] == []

@@ -9,7 +9,7 @@ import pytest
 from banks.iso20022.formats.pain001 import Payee
 from banks.iso20022.ibans import SEPA_AREA
 from banks.iso20022.payments.reach import describe_reach
-from banks.iso20022.payments.schemes import Refusal, Route, choose_route
+from banks.iso20022.payments.schemes import Route, UnwritableTransfer, choose_route
 from banks.iso20022.profile import read_profile
 from schemas.postal_address import PostalAddress
 
@@ -35,7 +35,7 @@ def test_the_minimal_profile_reaches_only_ibans_of_the_eea():
 @pytest.mark.parametrize("is_required", [False, True])
 def test_a_profile_can_require_the_address_of_a_domestic_payee(is_required):
     profile = example("us", require_domestic_addresses=is_required)
-    assert (route(profile, AMERICAN) == Refusal("BE04")) is is_required
+    assert (route(profile, AMERICAN) == UnwritableTransfer("BE04")) is is_required
     address = PostalAddress(town="Albany", country="US")
     assert route(profile, replace(AMERICAN, address=address)).payee.address == address
     countries = describe_reach(profile)["currencies"]["USD"]["bank_account"]
@@ -50,7 +50,7 @@ def test_sepa_payments_need_no_domestic_address():
 @pytest.mark.parametrize("name", ["山田 太郎", "曾乐", "محمد", "Acme 株式会社"])
 def test_a_profile_can_refuse_to_guess_how_a_name_is_read(name):
     payee = replace(AMERICAN, name=name)
-    assert route(example("us", guess_readings=False), payee) == Refusal("BE22")
+    assert route(example("us", guess_readings=False), payee) == UnwritableTransfer("BE22")
     assert isinstance(route(example("us", guess_readings=True), payee), Route)
     assert isinstance(route(example("us", guess_readings=False, characters="any"), payee), Route)
 

@@ -13,7 +13,7 @@ import pytest
 from holdfast.cli import app as cli
 from holdfast.cli.commands import doctor
 from holdfast.doctor.diagnosis import Diagnosis, merge_by_name
-from holdfast.doctor.running import Check, run_checks
+from holdfast.doctor.running import DoctorCheck, run_checks
 
 FINE = Diagnosis("fine", True, "all is well")
 
@@ -34,7 +34,7 @@ def hangs() -> Iterator[Diagnosis]:
 
 @pytest.mark.system
 def test_failing_check_reports_one_line_and_hides_nothing() -> None:
-    found = run_checks([Check("broken", fails), Check("fine", fine)], seconds=5)
+    found = run_checks([DoctorCheck("broken", fails), DoctorCheck("fine", fine)], seconds=5)
     assert [(one.name, one.ok) for one in found] == [("before", True), ("broken", False), ("fine", True)]
     assert found[1].detail == "the check failed: ValueError: a mistake"
     assert found[1].remedy
@@ -43,7 +43,7 @@ def test_failing_check_reports_one_line_and_hides_nothing() -> None:
 @pytest.mark.system
 def test_looks_that_hang_take_no_longer_together_than_one() -> None:
     began = time.monotonic()
-    looks = [*(Check(f"hangs {n}", hangs, "look there") for n in range(5)), Check("fine", fine)]
+    looks = [*(DoctorCheck(f"hangs {n}", hangs, "look there") for n in range(5)), DoctorCheck("fine", fine)]
     found = run_checks(looks, seconds=0.5)
     assert time.monotonic() - began < 5
     assert [one.name for one in found if not one.ok] == [f"hangs {n}" for n in range(5)]
@@ -73,7 +73,7 @@ def test_a_check_whose_server_answers_may_pass_the_deadline_with_a_warning() -> 
         may_end.set()
         yield FINE
 
-    checks = [Check("slow", slow, probe=probe_that(fine, fine, last)), Check("fine", fine)]
+    checks = [DoctorCheck("slow", slow, probe=probe_that(fine, fine, last)), DoctorCheck("fine", fine)]
     found = merge_by_name(run_checks(checks, seconds=2, seconds_if_slow=60))
     assert [(one.level, one.detail) for one in found] == [
         ("warning", "up to date; slow: took over 2 s"),
@@ -92,13 +92,15 @@ def test_a_check_whose_server_answers_may_pass_the_deadline_with_a_warning() -> 
     ],
 )
 def test_an_unfinished_check_is_an_error_that_tells_slow_from_down(answers, detail) -> None:
-    found = run_checks([Check("broker", hangs, probe=probe_that(*answers))], seconds=3, seconds_if_slow=5)
+    found = run_checks(
+        [DoctorCheck("broker", hangs, probe=probe_that(*answers))], seconds=3, seconds_if_slow=5
+    )
     assert (found[-1].ok, found[-1].detail) == (False, detail)
 
 
 @pytest.mark.system
 def test_a_server_that_answers_does_not_extend_the_wait_for_one_that_hangs() -> None:
-    checks = [Check("broker", hangs, probe=fine), Check("database", hangs)]
+    checks = [DoctorCheck("broker", hangs, probe=fine), DoctorCheck("database", hangs)]
     found = run_checks(checks, seconds=2, seconds_if_slow=60)
     assert [one.detail for one in found if not one.ok] == [
         "unfinished after 2 s, although the server answers",
@@ -139,7 +141,7 @@ RISK = Diagnosis("payouts", True, "paused", "resume them")
 )
 def test_each_check_is_listed_once_and_only_errors_fail(found, levels, last_line, monkeypatch, capsys):
     exit_code = int("error" in levels)
-    monkeypatch.setattr(doctor, "_CHECKS", [Check("all", lambda: found)])
+    monkeypatch.setattr(doctor, "_CHECKS", [DoctorCheck("all", lambda: found)])
     assert cli.main(["doctor"]) == exit_code
     *lines, last = capsys.readouterr().out.splitlines()
     assert ([line.split()[0] for line in lines if line[0] != " "], last) == (levels, last_line)

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from pydantic import HttpUrl
 
-from holdfast.gateway.answers import Progress
+from holdfast.gateway.answers import EventProgress
 from holdfast.gateway.links import respond_with_link
 from holdfast.gateway.problems import Problem
 from infra.messaging.outbox import StoredEvent
@@ -20,7 +20,7 @@ def respond(now):
         new_id(), "acme", "seller.link_created", now, '{"expires_at": "2026-11-23T08:30:00Z"}'
     )
     page_url = HttpUrl("https://payouts.example.com")
-    progress = [Progress(True, [answer])]
+    progress = [EventProgress(True, [answer])]
     return respond_with_link([], progress, progress, page_url=page_url, token="T", now=now)
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from holdfast.gateway.resources import Obstacle
 from holdfast.sellers.app import STATIC, list_scripts, read_catalogues
-from holdfast.sellers.notices import Cause, Step
+from holdfast.sellers.notices import NoticeCause, Step
 from holdfast.sellers.requests import FIELDS, disclosed
 from holdfast.sellers.views import BANK_PROBLEMS, HOLD_WAITS, PAYOUT_STATES
 from ledger.movements import MovementKind
@@ -84,7 +84,7 @@ def test_every_state_and_movement_has_words():
 @pytest.mark.parametrize("language", CATALOGUES)
 def test_the_first_screen_has_one_text_for_each_reason_why_a_seller_is_not_paid(language):
     texts = {key.removeprefix("notice.") for key in CATALOGUES[language] if key.startswith("notice.")}
-    assert texts == set(Cause)
+    assert texts == set(NoticeCause)
 
 
 def test_every_next_step_has_a_label_and_leads_to_a_screen():
@@ -99,12 +99,12 @@ def test_every_next_step_has_a_label_and_leads_to_a_screen():
 
 def test_whatever_blocks_a_seller_according_to_the_shops_api_has_a_notice():
     notices = {
-        "password_reset": Cause.RESET_OPEN,
-        "cooling_off": Cause.PAYOUT_COOLING_OFF,
+        "password_reset": NoticeCause.RESET_OPEN,
+        "cooling_off": NoticeCause.PAYOUT_COOLING_OFF,
         # The page does not open.
         "shop_suspended": None,
     }
-    assert set(get_args(Obstacle)) - set(Cause) == notices.keys()
+    assert set(get_args(Obstacle)) - set(NoticeCause) == notices.keys()
 
 
 def test_the_scripts_and_the_catalogue_have_the_same_keys():

@@ -9,8 +9,8 @@ import pytest
 from workers.webhooks.decisions import (
     FIRST_REQUESTS,
     REQUEST_SECONDS,
-    Attempt,
     Breaker,
+    DeliveryAttempt,
     adapt_concurrency,
     address_problem,
     check_url,
@@ -97,7 +97,7 @@ def send_backlog(*, workers, seconds, limit=FIRST_REQUESTS):
     for _ in range(100):
         while len(flying) >= limit:
             now, took, position = heapq.heappop(flying)
-            attempt = Attempt("timeout") if took >= REQUEST_SECONDS else Attempt.answered(204)
+            attempt = DeliveryAttempt("timeout") if took >= REQUEST_SECONDS else DeliveryAttempt.answered(204)
             timeouts += not attempt.is_delivered
             limit = adapt_concurrency(limit, attempt, position=position, seconds=took)
         done_at = max(now, heapq.heappop(free_at)) + seconds
@@ -118,11 +118,18 @@ def test_a_receiver_that_turns_slow_is_not_taken_for_down_and_a_parallel_one_get
 
 
 def test_only_2xx_succeeds():
-    assert [code for code in range(100, 1_000) if Attempt.answered(code).is_delivered] == [*range(200, 300)]
+    assert [code for code in range(100, 1_000) if DeliveryAttempt.answered(code).is_delivered] == [
+        *range(200, 300)
+    ]
 
 
 @pytest.mark.parametrize(
-    ("attempt", "events"), [(Attempt("timeout"), 5), (Attempt.answered(503), 5), (Attempt.answered(500), 50)]
+    ("attempt", "events"),
+    [
+        (DeliveryAttempt("timeout"), 5),
+        (DeliveryAttempt.answered(503), 5),
+        (DeliveryAttempt.answered(500), 50),
+    ],
 )
 def test_an_endpoint_is_down_after_a_run_of_failed_new_events_until_one_succeeds(attempt, events):
     breaker, delays = Breaker(), []
@@ -135,7 +142,7 @@ def test_an_endpoint_is_down_after_a_run_of_failed_new_events_until_one_succeeds
         delays.append(breaker.probe_seconds)
         breaker = breaker.after(attempt, is_first=False)
     assert delays == [1, 2, 4, 8, 16, 32, 60, 60, 60]
-    assert breaker.after(Attempt.answered(200), is_first=False) == Breaker()
+    assert breaker.after(DeliveryAttempt.answered(200), is_first=False) == Breaker()
 
 
 @pytest.mark.parametrize(

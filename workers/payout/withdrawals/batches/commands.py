@@ -19,7 +19,7 @@ from workers.payout.destinations.accounts import find_shared_accounts
 from workers.payout.destinations.store import find_active_shops
 from workers.payout.withdrawals.batches import store
 from workers.payout.withdrawals.batches.decisions import Mentioned, find_resets
-from workers.payout.withdrawals.batches.selection import Selection, lock_and_select
+from workers.payout.withdrawals.batches.selection import BatchSelection, lock_and_select
 from workers.payout.withdrawals.processing import resume_approved
 from workers.payout.withdrawals.reviews.decisions import (
     LIMITS,
@@ -40,7 +40,7 @@ _FALSE_ENROLMENTS: Final = (
 )
 
 
-class Batch(TypedDict):
+class BatchLists(TypedDict):
     """The lists that a proposal stores and the JSON output has. A withdrawal has the fields of `Listed`."""
 
     approved: list[dict[str, Any]]
@@ -114,7 +114,7 @@ class ApproveWithdrawalBatch(Command):
 
     def _select_again(
         self, context: Context, details: Mapping[str, Any]
-    ) -> tuple[Selection, Batch, list[str]]:
+    ) -> tuple[BatchSelection, BatchLists, list[str]]:
         """Check a proposal's list again; also return a warning about what has dropped out of it."""
         proposed = details["batch"]
         sharing = {seller for group in proposed["shared_accounts"] for seller in group}
@@ -127,7 +127,7 @@ class ApproveWithdrawalBatch(Command):
 
     def _select(
         self, context: Context, listed: Sequence[store.Listed], mentioned: Mentioned | None
-    ) -> tuple[Selection, Batch]:
+    ) -> tuple[BatchSelection, BatchLists]:
         connection = context.connection
         vault = context.session.vault
         shared = find_shared_accounts(
@@ -137,7 +137,7 @@ class ApproveWithdrawalBatch(Command):
         left_out = selection.left_out
         approved = [one for one in listed if one.withdrawal not in left_out]
         paid_accounts = {(one.seller, one.destination) for one in approved}
-        return selection, Batch(
+        return selection, BatchLists(
             approved=[one._asdict() for one in approved],
             left_out=[
                 one._asdict() | {"reasons": left_out[one.withdrawal]}
@@ -200,7 +200,7 @@ class ApproveWithdrawalBatch(Command):
         return [summary, *resets, *shared, *([left_out] if rows else [])]
 
 
-def _warn_of_selection(selection: Selection) -> list[str]:
+def _warn_of_selection(selection: BatchSelection) -> list[str]:
     """Summarize the warnings about the approvable withdrawals. The proposal's records name every seller."""
     warnings = [one.message for one in set(selection.find(Cause.KEY_REVOKED).values())]
     if sellers := selection.find(Cause.PASSWORD_RESET):
@@ -210,7 +210,7 @@ def _warn_of_selection(selection: Selection) -> list[str]:
     return [*warnings, _FALSE_ENROLMENTS] if selection.approvable else []
 
 
-def _report_shrinkage(batch: Batch) -> list[str]:
+def _report_shrinkage(batch: BatchLists) -> list[str]:
     """Name what has dropped out in the warning, which is stored even if nothing is approved."""
     named = ", ".join(f"{one['withdrawal']} ({', '.join(one['reasons'])})" for one in batch["left_out"])
     return [f"left out since the proposal: {named}"] if named else []

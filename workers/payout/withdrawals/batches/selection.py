@@ -26,7 +26,7 @@ from workers.payout.withdrawals.reviews.store import read_review_facts
 from workers.payout.withdrawals.store import PendingWithdrawal, lock_pending
 
 
-class Selection(NamedTuple):
+class BatchSelection(NamedTuple):
     approvable: list[PendingWithdrawal]
     left_out: dict[str, list[str]]
     """By withdrawal id."""
@@ -51,7 +51,7 @@ def lock_and_select(
     *,
     shared: Iterable[Collection[tuple[SellerId, str]]],
     mentioned: Mentioned | None,
-) -> Selection:
+) -> BatchSelection:
     """Lock the listed withdrawals and their sellers, and select those that wait only for the shop's limit."""
     by_payout = {payout_id_of(shop_id, one.withdrawal): one for one in listed}
     lock_sellers(connection, ((shop_id, one.seller) for one in listed))
@@ -80,4 +80,4 @@ def lock_and_select(
     for id_ in by_payout.keys() - in_review.keys():
         left_out[by_payout[id_].withdrawal] = [NO_LONGER_IN_REVIEW]
     kept = {name: its for name, its in warnings.items() if name not in left_out}
-    return Selection([pending[payout_id_of(shop_id, name)] for name in kept], left_out, kept)
+    return BatchSelection([pending[payout_id_of(shop_id, name)] for name in kept], left_out, kept)

@@ -11,7 +11,7 @@ from infra.postgres.arrays import uuid_array
 from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import withdrawal_reviews
 from ledger.ids import SellerId, ShopId
-from workers.payout.withdrawals.decisions import Verdict
+from workers.payout.withdrawals.decisions import ReviewVerdict
 
 _IS_IN_REVIEW: Final = "w.state = 'pending' AND w.pending_reason = 'over_limit' AND w.over_limit IS NOT NULL"
 
@@ -73,7 +73,7 @@ def insert_approvals(
 ) -> None:
     """Record a finished review for locked withdrawals that have none. The database requires two operators."""
     review = {
-        "verdict": Verdict.APPROVE.value,
+        "verdict": ReviewVerdict.APPROVE.value,
         "proposed_by": proposed_by,
         "proposed_why": why,
         "proposed_at": proposed_at,

@@ -7,7 +7,7 @@ from uuid import UUID
 
 import pytest
 
-from accounting.actions.context import Session
+from accounting.actions.context import CommandSession
 from accounting.actions.fields import RawFile
 from accounting.errors import CommandFailed
 from infra.settings import Settings
@@ -258,7 +258,9 @@ def test_production_needs_a_daily_limit_for_the_whole_shop_in_that_currency(shop
 
 
 def run_within(shop, connection, command):
-    session = Session(shop.harness.engine, Settings.model_construct(), command.policy, "x", "ada", "ben")
+    session = CommandSession(
+        shop.harness.engine, Settings.model_construct(), command.policy, "x", "ada", "ben"
+    )
     return command.run(session, within=connection)
 
 

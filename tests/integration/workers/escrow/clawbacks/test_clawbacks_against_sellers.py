@@ -20,7 +20,7 @@ from tests.workflow_support.harness import Harness
 from workers.escrow.clawbacks.booking import make_clawbacks
 from workers.escrow.clawbacks.store import Clawback
 from workers.payout.withdrawals.commands import execute_rejection
-from workers.payout.withdrawals.decisions import Proposal, Verdict
+from workers.payout.withdrawals.decisions import Proposal, ReviewVerdict
 from workers.payout.withdrawals.store import lock_pending, mark_decided_by, write_proposal
 
 
@@ -212,7 +212,7 @@ def test_money_of_a_payout_that_comes_back_pays_debts_first(
             with harness.transactions.begin("review_withdrawal") as work:
                 [pending] = lock_pending(work.connection, [payout_id])
                 write_proposal(
-                    work.connection, payout_id, Proposal(Verdict.REJECT, "ada"), why="", now=work.now
+                    work.connection, payout_id, Proposal(ReviewVerdict.REJECT, "ada"), why="", now=work.now
                 )
                 mark_decided_by(work.connection, payout_id, by="bob", why="", now=work.now)
                 execute_rejection(work, pending)

@@ -14,7 +14,7 @@ from tests.workflow_support.events import bank_credited, credit_data
 from workers.escrow.holds.exposure_store import find_fitting_again
 from workers.escrow.interruptions.commands import PauseReleases, ResumeReleases
 from workers.escrow.interruptions.store import find_in_force, record_outage, restore_lost
-from workers.query.listing.lists import Selection
+from workers.query.listing.lists import ListFilter
 from workers.query.monitoring.gauges import read_gauges
 from workers.query.records.orders import ORDERS, ByOrderId
 from workers.query.records.status import Delay, find_order_statuses
@@ -147,7 +147,7 @@ def test_the_wait_is_reported_as_part_of_the_period_and_is_no_lag(day, harness):
     day.go_to(13)
     assert day.status(order) == (Why.PERIOD, Delay("outage", day.at(14)))
     with harness.engine.connect() as connection:
-        [listed] = ORDERS.read(connection, Selection(day.shop, why=Why.PERIOD), ByOrderId())
+        [listed] = ORDERS.read(connection, ListFilter(day.shop, why=Why.PERIOD), ByOrderId())
     assert listed.order_id == order["order_id"]
     assert day.gauge("holdfast_oldest_due_hold_seconds") == 0
     day.go_to(14.1)

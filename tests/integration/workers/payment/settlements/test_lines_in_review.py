@@ -12,7 +12,7 @@ from tests.integration.workers.query.query_support import query_tools, send_quer
 from tests.workflow_support.cards import CardShop, audit_findings, line
 from tests.workflow_support.events import an_event, register_signers
 from workers.payment.settlements.commands import BookDeposit, MatchSettlement, ResolveLine
-from workers.query.listing.lists import Selection
+from workers.query.listing.lists import ListFilter
 from workers.query.receipts.settlements import find_open_lines
 from workers.query.records.orders import ORDERS, ByOrderId
 
@@ -95,7 +95,7 @@ def test_the_shop_and_operators_are_told_why_a_card_order_waits(shop, payment, o
     )
     assert (answer.data["why"], answer.data["holds"][0]["why"]) == (why, why)
     with harness.engine.connect() as connection:
-        listed = [one.order_id for one in ORDERS.read(connection, Selection(shop.id, why=why), ByOrderId())]
+        listed = [one.order_id for one in ORDERS.read(connection, ListFilter(shop.id, why=why), ByOrderId())]
     assert listed == [order["order_id"]]
     [own] = [one for one in open_lines(shop) if one["reference"] == order["provider_reference"]]
     assert own["why"] == (why if why.startswith("provider") else "suspense")

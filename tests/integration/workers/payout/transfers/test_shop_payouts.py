@@ -24,7 +24,7 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.races import side_by_side
-from workers.payout.transfers.decisions import Source
+from workers.payout.transfers.decisions import TransferSource
 from workers.payout.transfers.platform_payout_commands import (
     ApproveShopPayout,
 )
@@ -66,7 +66,7 @@ class Till:
         )
         return {row.account: int(row.minor) for row in rows if row.minor}
 
-    def payable(self, source: Source) -> int:
+    def payable(self, source: TransferSource) -> int:
         with self.harness.engine.connect() as connection:
             return find_platform_balance(connection, self.shop, "CNY").payable_minor(source)
 
@@ -167,7 +167,7 @@ def test_returned_payout_goes_back_to_the_platform_balance(till: Till, source: s
     till.bank.sends_back(till.bank.submitted[0].end_to_end_id)
     till.harness.collect_returns()
     assert till.books == ALL
-    assert till.payable(Source(source)) == ALL[source]
+    assert till.payable(TransferSource(source)) == ALL[source]
 
 
 def test_a_time_out_is_asked_for_and_never_sent_again(till_with: Callable[[ScriptedBank], Till]) -> None:
@@ -219,7 +219,7 @@ def test_no_more_leaves_than_is_the_shops(till: Till, source: str) -> None:
         assert till.proposes(ALL[source], source=source, reference=reference).exit_code == 0
     assert till.approves("p-1").exit_code == 0
     assert till.approves("p-2").exit_code == 1, "it is judged again when it is carried out"
-    assert till.payable(Source(source)) == 0
+    assert till.payable(TransferSource(source)) == 0
 
 
 @pytest.mark.typed_names
@@ -256,7 +256,7 @@ def test_clawback_for_a_reversed_credit_is_not_the_shops_money(till: Till) -> No
     order = till.harness.released_order(till.shop, splits={"s-2": 20_000})
     till.harness.send_bank_events(bank_debited(debit_data(order)))
     assert till.books == {"fees": 10_000, "recovered": 25_000}
-    assert (till.payable(Source.FEES), till.payable(Source.RECOVERED)) == (10_000, 5_000)
+    assert (till.payable(TransferSource.FEES), till.payable(TransferSource.RECOVERED)) == (10_000, 5_000)
 
 
 def undo(till: Till, name: str) -> Ran:
@@ -284,18 +284,18 @@ def test_sellers_unpaid_debt_cannot_be_paid_out(till: Till) -> None:
     claim = ("claim", "add", "--shop", till.shop, "--seller", seller, "--amount", "12000")
     till.holdfast(*claim, "--currency", "CNY", "--id", "c-2", *WHY)
     assert till.books == {"fees": 10_000, "recovered": 17_000}
-    assert till.payable(Source.RECOVERED) == 15_000, "fees and what was taken: no more is at the bank"
+    assert till.payable(TransferSource.RECOVERED) == 15_000, "fees and what was taken: no more is at the bank"
 
 
 def test_fees_on_money_that_no_bank_has_confirmed_do_not_leave(till: Till) -> None:
     till.harness.execute("UPDATE shops SET funding = 'announced' WHERE shop_id = :s", s=till.shop)
     order = order_data(splits={"s-3": 10_000})
     till.harness.send_orders(order_paid(till.shop, order))
-    assert till.payable(Source.FEES) == 10_000, "what is protected still is in nobody's way"
+    assert till.payable(TransferSource.FEES) == 10_000, "what is protected still is in nobody's way"
     till.harness.pass_protection(till.shop, str(order["order_id"]))
     till.harness.fire_timers("release_hold")
     assert till.books["fees"] == 11_000
-    assert till.payable(Source.FEES) == 6_000, "15.00 more are withdrawable than that order brought"
+    assert till.payable(TransferSource.FEES) == 6_000, "15.00 more are withdrawable than that order brought"
 
 
 def test_a_part_that_the_bank_took_off_a_hold_is_no_loss_of_the_shop(till: Till) -> None:
@@ -306,7 +306,7 @@ def test_a_part_that_the_bank_took_off_a_hold_is_no_loss_of_the_shop(till: Till)
     for amount in (20_000, 10_000):
         debit = debit_data(order, amount=amount, takes_back=line, statement_line=fresh("debit"))
         till.harness.send_bank_events(bank_debited(debit))
-        assert till.payable(Source.FEES) == 10_000
+        assert till.payable(TransferSource.FEES) == 10_000
 
 
 def test_a_chargeback_after_the_fees_have_left_is_the_shops_debt(till: Till) -> None:
@@ -316,9 +316,9 @@ def test_a_chargeback_after_the_fees_have_left_is_the_shops_debt(till: Till) -> 
     assert "fees" not in till.books
     till.harness.send_bank_events(bank_debited(debit_data(order)))
     assert till.books == {"fees": -2_000, "recovered": 25_000}
-    assert (till.payable(Source.FEES), till.payable(Source.RECOVERED)) == (0, 3_000)
+    assert (till.payable(TransferSource.FEES), till.payable(TransferSource.RECOVERED)) == (0, 3_000)
     till.harness.released_order(till.shop, splits={"s-1": 30_000})
-    assert till.payable(Source.FEES) == 1_000, "new fees cover it first"
+    assert till.payable(TransferSource.FEES) == 1_000, "new fees cover it first"
 
 
 def test_an_account_is_checked_kept_encrypted_and_shown_masked(till: Till) -> None:

@@ -24,7 +24,7 @@ from workers.payout.withdrawals.seller_payout_commands import (
     approve_seller_payout,
     propose_seller_payout,
 )
-from workers.payout.withdrawals.terms import Share, Terms
+from workers.payout.withdrawals.terms import PayoutTerms, Share
 from workers.payout.withdrawals.terms_store import find_conditions, write_terms
 from workers.recovery.replay.store import find_covered, find_sellers_needing_release
 from workers.recovery.replay.windows import RequestedWithdrawal
@@ -33,7 +33,7 @@ INSUFFICIENT = ("withdrawal.rejected", "insufficient_funds")
 BELOW_MINIMUM = ("withdrawal.rejected", "below_minimum")
 
 TERMS = st.builds(
-    Terms,
+    PayoutTerms,
     st.none() | st.integers(0, 300),
     st.none() | st.integers(0, 800),
     st.none() | st.builds(Share, st.integers(0, 10_000), st.integers(1, 90)),
@@ -102,8 +102,8 @@ def test_a_seller_can_withdraw_exactly_the_balance_less_the_holdback(harness, of
 
 def test_a_release_counts_after_the_fee_and_for_exactly_its_days(harness):
     shop = harness.a_shop(fee_bps=1_000)
-    set_terms(harness, shop, Terms(holdback_minor=5, share=Share(1_000, 30)))
-    set_terms(harness, shop, Terms(holdback_minor=9_999), currency="EUR")
+    set_terms(harness, shop, PayoutTerms(holdback_minor=5, share=Share(1_000, 30)))
+    set_terms(harness, shop, PayoutTerms(holdback_minor=9_999), currency="EUR")
     for amount in (3_010, 7_000):
         harness.released_order(shop, splits={"s-1": amount, "s-2": 50_000})
     first, second = (
@@ -125,7 +125,7 @@ def test_a_release_counts_after_the_fee_and_for_exactly_its_days(harness):
 
 def test_concurrent_withdrawals_leave_the_holdback(harness, platform):
     seller = harness.a_seller(platform, available=1_000)
-    set_terms(harness, platform.shop, Terms(share=Share(3_000, 30)))
+    set_terms(harness, platform.shop, PayoutTerms(share=Share(3_000, 30)))
     requests = [platform.withdraws(seller, 300) for _ in range(4)]
     side_by_side(*(lambda one=one: harness.seller_withdraws(one) for one in requests))
     while harness.commands or any(row.command == "check_password" for row in harness.delayed):
@@ -137,7 +137,7 @@ def test_concurrent_withdrawals_leave_the_holdback(harness, platform):
 
 def test_a_closing_shop_has_no_minimum_but_keeps_its_holdback(harness, platform):
     seller = harness.a_seller(platform, available=1_000)
-    set_terms(harness, platform.shop, Terms(minimum_minor=500, holdback_minor=900))
+    set_terms(harness, platform.shop, PayoutTerms(minimum_minor=500, holdback_minor=900))
     assert withdraw(harness, platform, seller, 100) == BELOW_MINIMUM
     close(harness, platform.shop)
     assert withdraw(harness, platform, seller, 101) == INSUFFICIENT
@@ -154,9 +154,9 @@ def test_operators_pay_out_only_what_is_not_held_back_when_they_approve(harness,
             proposed = propose_seller_payout(work, payee, by="ada", why="", first_approver=str, **at_once)
         return [one.amount_minor for one in proposed.values()]
 
-    set_terms(harness, platform.shop, Terms(holdback_minor=100))
+    set_terms(harness, platform.shop, PayoutTerms(holdback_minor=100))
     assert propose() == [900]
-    set_terms(harness, platform.shop, Terms(holdback_minor=300))
+    set_terms(harness, platform.shop, PayoutTerms(holdback_minor=300))
     with harness.transactions.begin("approve_seller_payout") as work:
         approve_seller_payout(work, payee, by="ben", why="", first_approver=str)
     harness.run()
@@ -167,7 +167,7 @@ def test_operators_pay_out_only_what_is_not_held_back_when_they_approve(harness,
 
 def test_a_replay_withholds_what_the_holdback_would_reject_and_releases_holds_for_it(harness, platform):
     seller = harness.a_seller(platform, available=1_000)
-    set_terms(harness, platform.shop, Terms(share=Share(1_000, 30)))
+    set_terms(harness, platform.shop, PayoutTerms(share=Share(1_000, 30)))
     harness.send_orders(order_paid(platform.shop, order_data(splits={seller: 500})))
     covered, short = (RequestedWithdrawal(platform.shop, seller, "CNY", amount) for amount in (900, 901))
     with harness.engine.connect() as connection:
@@ -179,7 +179,7 @@ def test_planned_withdrawals_stay_within_every_limit_and_need_no_review(harness,
     shop = platform.shop
     sellers = [harness.a_seller(platform, available=1_000) for _ in range(6)]
     capped, partly_used, used_up = sellers[:3]
-    set_terms(harness, shop, Terms(minimum_minor=50, holdback_minor=100))
+    set_terms(harness, shop, PayoutTerms(minimum_minor=50, holdback_minor=100))
     set_limits(harness, shop, capped, per_withdrawal=400)
     set_limits(harness, shop, partly_used, per_day=500)
     set_limits(harness, shop, used_up, per_hour=1)

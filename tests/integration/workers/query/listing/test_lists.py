@@ -14,7 +14,7 @@ from ledger.waiting import OrderState, Why
 from tests.integration.command_support.rich_history import history
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
 from tests.workflow_support.harness import ENCRYPTION_KEY, Harness, database_engine
-from workers.query.listing.lists import Selection
+from workers.query.listing.lists import ListFilter
 from workers.query.records.orders import ORDERS, ByOrderId
 from workers.query.records.status import find_order_statuses
 from workers.shops.remaining_store import find_remaining
@@ -61,10 +61,10 @@ def test_no_filter_loses_an_order_that_fits_it(history: Engine) -> None:
         assert len({(one.state, one.why) for one in statuses.values()}) >= 5
         for (shop, order), one in statuses.items():
             for state, why in ((one.state, one.why), (one.state, None), (None, one.why)):
-                assert order in listed_ids(connection, Selection(shop, state=state, why=why))
+                assert order in listed_ids(connection, ListFilter(shop, state=state, why=why))
             for hold in one.holds:
                 assert order in listed_ids(
-                    connection, Selection(shop, hold.seller_id, share_state=hold.state)
+                    connection, ListFilter(shop, hold.seller_id, share_state=hold.state)
                 )
 
 
@@ -76,7 +76,7 @@ def test_a_filter_reads_none_of_the_orders_that_are_over(long_past: Engine, want
     with long_past.connect() as connection:
         shop = connection.scalar(text("SELECT shop_id FROM shops"))
         before = connection.scalar(_READ)
-        listed_ids(connection, Selection(shop, state=state, why=why))
+        listed_ids(connection, ListFilter(shop, state=state, why=why))
         assert connection.scalar(_READ) - before < _PAST_ORDERS / 10
 
 

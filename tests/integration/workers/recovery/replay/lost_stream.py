@@ -8,7 +8,7 @@ from infra.rabbitmq.topology import QUEUE_OF_EVENT
 from schemas.envelope import BATCH_CONTENT_TYPE, SINGLE_CONTENT_TYPE
 from tests.integration.workers.payout.passwords.replay_steps import poll
 from workers.recovery.replay.store import find_arrivals
-from workers.recovery.replay.stream_events import Period
+from workers.recovery.replay.stream_events import LostPeriod
 from workers.recovery.replay.verification import Verifier
 
 
@@ -34,7 +34,7 @@ def verify(harness, events, *, since, lost=None, is_automatic=True, forged=()):
         poll(harness)
         assert is_done()
 
-    period = Period(since, since if is_automatic else harness.value("SELECT max(asked_at) FROM replays"))
+    period = LostPeriod(since, since if is_automatic else harness.value("SELECT max(asked_at) FROM replays"))
     verifier = Verifier(harness.engine, period, read, lambda one: one.offset not in forged, republish)
     return verifier.verify(0, len(events) if lost is None else lost, lambda: len(events))
 

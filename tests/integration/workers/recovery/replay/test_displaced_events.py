@@ -26,7 +26,7 @@ from workers.payout.ids import end_to_end_id_of, payout_id_of
 from workers.payout.instructions import BankStatus, TransferAnswer
 from workers.payout.pauses.commands import ResumePayouts
 from workers.payout.withdrawals.commands import ResolveWithdrawal
-from workers.recovery.replay.decisions import Verification
+from workers.recovery.replay.decisions import ReplayVerification
 from workers.recovery.replay.finding_store import find_open_findings, record_verification
 from workers.recovery.replay.remedies import NOT_VERIFIED, REMEDIES, to_decision
 from workers.recovery.replay.store import find_newest_replay, give_up_replay
@@ -389,7 +389,7 @@ def test_a_replay_by_a_relay_of_an_earlier_release_resumes_nothing(market):
         """)
     assert NOT_VERIFIED in find_decisions(harness.engine, list)[1]
     with replaying(harness):
-        finish(harness, Verification())
+        finish(harness, ReplayVerification())
     assert NOT_VERIFIED not in find_decisions(harness.engine, list)[1]
 
 

@@ -148,7 +148,9 @@ class Site:
             replays.begin_replay(
                 connection, replay.replay_id, first_offset=0, last_offset=last, is_complete=True
             )
-            replays.advance_replay(connection, replay.replay_id, replays.Progress(next_offset=next_offset))
+            replays.advance_replay(
+                connection, replay.replay_id, replays.ReplayProgress(next_offset=next_offset)
+            )
         stopping = threading.Event()
         replaying = threading.Thread(target=replay_next, args=(self.process, stopping))
         replaying.start()
@@ -410,7 +412,7 @@ def test_a_relay_that_lost_its_lease_records_no_progress(site: Site) -> None:
     ask(site)
     replay, expired = lease(site, seconds=0)
     assert lease(site) is not None
-    progress = replays.Progress(next_offset=7)
+    progress = replays.ReplayProgress(next_offset=7)
     with Lease(site.engine, replay.replay_id, expired) as former, pytest.raises(ReplayStopped):
         former.write(lambda connection: replays.advance_replay(connection, replay.replay_id, progress))
     with site.engine.connect() as connection:
@@ -436,5 +438,5 @@ def test_progress_without_a_time_leaves_the_release_limit(site):
     first_limit = ask(site)
     with site.engine.begin() as connection:
         replay = replays.find_newest_replay(connection)
-        replays.advance_replay(connection, replay.replay_id, replays.Progress(next_offset=7))
+        replays.advance_replay(connection, replay.replay_id, replays.ReplayProgress(next_offset=7))
         assert find_release_limit(connection) == first_limit

@@ -10,12 +10,12 @@ from holdfast.sandbox.demo.clients import Event, Inbox, order_paid
 from holdfast.sandbox.demo.scenario import (
     ORDERS_PER_SHOP,
     Balance,
+    DemoOrder,
+    DemoShop,
+    DemoSplit,
     Funding,
-    Order,
     Seller,
-    Shop,
     Signing,
-    Split,
     Withdrawal,
     WithdrawalOutcome,
     build_scenario,
@@ -29,15 +29,15 @@ NOON = datetime(2026, 11, 23, 12, tzinfo=UTC)
 ADA = Seller("acme", "s-1", "EUR", "d-1", (("type", "iban"),), "a pass phrase")
 
 
-def an_order(order_id: str, *splits: tuple[str, int], credited: bool = True) -> Order:
-    parts = tuple(Split(seller_id, amount) for seller_id, amount in splits)
-    return Order("acme", order_id, "b-1", "EUR", parts, f"acme/{order_id}", None, credited)
+def an_order(order_id: str, *splits: tuple[str, int], credited: bool = True) -> DemoOrder:
+    parts = tuple(DemoSplit(seller_id, amount) for seller_id, amount in splits)
+    return DemoOrder("acme", order_id, "b-1", "EUR", parts, f"acme/{order_id}", None, credited)
 
 
 def a_shop(
-    *orders: Order, funding: Funding = Funding.CONFIRMED, withdrawals: tuple[Withdrawal, ...] = ()
-) -> Shop:
-    return Shop("acme", "EUR", Signing.HMAC, funding, 3, orders, (ADA,), withdrawals)
+    *orders: DemoOrder, funding: Funding = Funding.CONFIRMED, withdrawals: tuple[Withdrawal, ...] = ()
+) -> DemoShop:
+    return DemoShop("acme", "EUR", Signing.HMAC, funding, 3, orders, (ADA,), withdrawals)
 
 
 def a_withdrawal(amount: int, outcome: WithdrawalOutcome) -> Withdrawal:
@@ -87,12 +87,12 @@ def test_cash_is_what_was_credited_less_what_was_paid_out() -> None:
 
 @pytest.mark.parametrize("shop", build_scenario(), ids=lambda shop: shop.shop_id)
 class TestScenario:
-    def test_its_assets_equal_what_it_owes(self, shop: Shop) -> None:
+    def test_its_assets_equal_what_it_owes(self, shop: DemoShop) -> None:
         accounts = expected_accounts(shop)
         assets = accounts[AccountKind.INCOMING] + accounts[AccountKind.BANK_CASH]
         assert assets == sum(accounts.values()) - assets
 
-    def test_its_orders_are_a_thousand_different_ones_and_valid(self, shop: Shop) -> None:
+    def test_its_orders_are_a_thousand_different_ones_and_valid(self, shop: DemoShop) -> None:
         assert len({order.order_id for order in shop.orders}) == ORDERS_PER_SHOP
         assert len({order.bank_reference for order in shop.orders}) == ORDERS_PER_SHOP
         invalid = [
@@ -102,12 +102,12 @@ class TestScenario:
         ]
         assert invalid == []
 
-    def test_every_order_is_sent_once_singly_or_in_a_batch(self, shop: Shop) -> None:
+    def test_every_order_is_sent_once_singly_or_in_a_batch(self, shop: DemoShop) -> None:
         assert [*shop.single_orders, *(order for orders in shop.batches for order in orders)] == list(
             shop.orders
         )
 
-    def test_no_withdrawal_that_must_be_paid_asks_for_more_than_there_is(self, shop: Shop) -> None:
+    def test_no_withdrawal_that_must_be_paid_asks_for_more_than_there_is(self, shop: DemoShop) -> None:
         assert all(balance.available >= 0 for balance in expected_balances(shop).values())
         assert all(withdrawal.amount > 0 for withdrawal in shop.withdrawals)
 
@@ -118,7 +118,7 @@ def test_runs_on_one_database_share_no_shop_and_no_bank_reference() -> None:
     assert {o.bank_reference for o in first.orders}.isdisjoint(o.bank_reference for o in second.orders)
 
 
-def held(order: Order, *, event_id: str = "e-1", release_at: datetime = NOON) -> Event:
+def held(order: DemoOrder, *, event_id: str = "e-1", release_at: datetime = NOON) -> Event:
     holds = [
         {
             "hold_id": f"{order.order_id}-{split.seller_id}",
@@ -148,7 +148,7 @@ def test_an_order_held_twice_with_another_amount_or_not_at_all_is_found() -> Non
     # Delivered twice under one id is the contract; answered under two ids is two holds.
     assert check_holds(shop, an_inbox(held(order), held(order))).ok
     assert not check_holds(shop, an_inbox(held(order), held(order, event_id="e-9"))).ok
-    assert not check_holds(shop, an_inbox(held(replace(order, splits=(Split("s-1", 99),))))).ok
+    assert not check_holds(shop, an_inbox(held(replace(order, splits=(DemoSplit("s-1", 99),))))).ok
     assert not check_holds(shop, an_inbox()).ok
 
 

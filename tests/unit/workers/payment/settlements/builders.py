@@ -11,7 +11,7 @@ from ledger.card_totals import Position, Totals, decide_position
 from ledger.states import LineState
 from schemas.provider_settled import LineKind
 from workers.payment.settlements.order_decisions import CardOrder, add_lines
-from workers.payment.settlements.records import Line
+from workers.payment.settlements.records import StoredLine
 
 NOW = datetime(2026, 11, 24, tzinfo=UTC)
 _numbers = itertools.count(1)
@@ -24,7 +24,7 @@ def new_id():
 def line(kind, gross, *, fee=0, order=None, **fields):
     """A waiting line with its own id. `gross` is signed, as in a report."""
     key = new_id()
-    waiting = Line(
+    waiting = StoredLine(
         line_key=key,
         line_id=f"txn_{key.int}",
         kind=kind,

@@ -15,8 +15,8 @@ from workers.payout.transfers.decisions import (
     Instruction,
     NotResolvable,
     ReportedEntry,
-    Source,
     TransferChange,
+    TransferSource,
     check_delay_ms,
     contradicts,
     decide_late,
@@ -216,7 +216,11 @@ def test_a_superseded_attempt_matches_only_the_return_that_is_already_booked():
     assert matches_instruction(entry, replace(superseded, returned_minor=475), is_only_bank=True)
 
 
-OWN_ACCOUNT = {Source.SELLER: "available", Source.FEES: "fees", Source.RECOVERED: "recovered"}
+OWN_ACCOUNT = {
+    TransferSource.SELLER: "available",
+    TransferSource.FEES: "fees",
+    TransferSource.RECOVERED: "recovered",
+}
 
 
 def balances_after(source, *postings):
@@ -229,7 +233,7 @@ def balances_after(source, *postings):
     return {account: amount for account, amount in balances.items() if amount}
 
 
-@pytest.mark.parametrize("source", Source)
+@pytest.mark.parametrize("source", TransferSource)
 def test_a_payout_is_paid_or_goes_back_to_the_balance_that_it_came_from(source):
     assert balances_after(source, _P.PAYOUT_SETTLED) == {"bank_cash": 100_00}
     assert balances_after(source, _P.PAYOUT_FAILED) == {OWN_ACCOUNT[source]: 100_00}
@@ -242,7 +246,7 @@ RESOLVED = {
 }
 
 
-@pytest.mark.parametrize("source", Source)
+@pytest.mark.parametrize("source", TransferSource)
 @pytest.mark.parametrize(
     ("verdict", "status", "is_paid"),
     [

@@ -19,9 +19,9 @@ from workers.payout.withdrawals.decisions import (
     Proposed,
     Reserve,
     ReviewStep,
+    ReviewVerdict,
     SetAside,
     Usage,
-    Verdict,
     WaitUntil,
     allows_minimum,
     apply_data_loss_impact,
@@ -157,17 +157,17 @@ def test_a_limit_is_what_may_go_and_not_one_unit_more(
 @pytest.mark.parametrize(
     ("before", "verdict", "by", "step"),
     [
-        (None, Verdict.APPROVE, "ada", ReviewStep.PROPOSED),
-        (Proposal(Verdict.APPROVE, "ada"), Verdict.APPROVE, "bob", ReviewStep.DECIDED),
-        (Proposal(Verdict.REJECT, "ada"), Verdict.REJECT, "bob", ReviewStep.DECIDED),
-        (Proposal(Verdict.APPROVE, "ada"), Verdict.APPROVE, " ADA ", ReviewStep.ALREADY_PROPOSED),
+        (None, ReviewVerdict.APPROVE, "ada", ReviewStep.PROPOSED),
+        (Proposal(ReviewVerdict.APPROVE, "ada"), ReviewVerdict.APPROVE, "bob", ReviewStep.DECIDED),
+        (Proposal(ReviewVerdict.REJECT, "ada"), ReviewVerdict.REJECT, "bob", ReviewStep.DECIDED),
+        (Proposal(ReviewVerdict.APPROVE, "ada"), ReviewVerdict.APPROVE, " ADA ", ReviewStep.ALREADY_PROPOSED),
         # Whoever disagrees starts anew: no verdict is ever reached by one operator.
-        (Proposal(Verdict.APPROVE, "ada"), Verdict.REJECT, "bob", ReviewStep.PROPOSED),
-        (Proposal(Verdict.REJECT, "ada"), Verdict.APPROVE, "ada", ReviewStep.PROPOSED),
+        (Proposal(ReviewVerdict.APPROVE, "ada"), ReviewVerdict.REJECT, "bob", ReviewStep.PROPOSED),
+        (Proposal(ReviewVerdict.REJECT, "ada"), ReviewVerdict.APPROVE, "ada", ReviewStep.PROPOSED),
     ],
 )
 def test_two_different_operators_decide(
-    before: Proposal | None, verdict: Verdict, by: str, step: ReviewStep
+    before: Proposal | None, verdict: ReviewVerdict, by: str, step: ReviewStep
 ) -> None:
     assert decide_review(before, verdict=verdict, by=by) is step
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from workers.payout.withdrawals.terms import Conditions, Share, Terms, compute_holdback, lowers_holdback
+from workers.payout.withdrawals.terms import Conditions, PayoutTerms, Share, compute_holdback, lowers_holdback
 
-SHOP = Terms(minimum_minor=1_000, holdback_minor=5_000, share=Share(bps=1_000, days=30))
+SHOP = PayoutTerms(minimum_minor=1_000, holdback_minor=5_000, share=Share(bps=1_000, days=30))
 
 
 @pytest.mark.parametrize(
@@ -17,7 +17,7 @@ SHOP = Terms(minimum_minor=1_000, holdback_minor=5_000, share=Share(bps=1_000, d
         (SHOP, 70_000, 8_000, 7_000, 1_000),
         (SHOP, 0, 8_000, 5_000, 3_000),
         pytest.param(SHOP, 70_001, 8_000, 7_001, 999, id="the share is rounded up"),
-        (Terms(), 70_000, 8_000, 0, 8_000),
+        (PayoutTerms(), 70_000, 8_000, 0, 8_000),
     ],
 )
 def test_a_seller_can_withdraw_what_exceeds_the_holdback(terms, released, available, held_back, withdrawable):
@@ -26,23 +26,25 @@ def test_a_seller_can_withdraw_what_exceeds_the_holdback(terms, released, availa
 
 
 def test_a_sellers_own_values_replace_the_shops_even_if_they_are_zero():
-    exempt = Terms(0, 0, Share(0, 30))
+    exempt = PayoutTerms(0, 0, Share(0, 30))
     assert exempt.over(SHOP) == exempt
-    assert Terms().over(SHOP) == SHOP
-    assert Terms(holdback_minor=6_000).over(SHOP) == Terms(1_000, 6_000, Share(1_000, 30))
+    assert PayoutTerms().over(SHOP) == SHOP
+    assert PayoutTerms(holdback_minor=6_000).over(SHOP) == PayoutTerms(1_000, 6_000, Share(1_000, 30))
 
 
 @pytest.mark.parametrize(
     ("old", "new", "is_lower"),
     [
         (SHOP, SHOP, False),
-        (SHOP, Terms(0, 5_001, Share(1_001, 31)), False),
-        (SHOP, Terms(1_000, 4_999, Share(2_000, 60)), True),
-        (SHOP, Terms(1_000, 9_000, Share(999, 60)), True),
-        (SHOP, Terms(1_000, 9_000, Share(2_000, 29)), True),
-        (SHOP, Terms(), True),
-        (Terms(), SHOP, False),
-        pytest.param(Terms(share=Share(0, 30)), Terms(), False, id="a share of 0 held nothing back"),
+        (SHOP, PayoutTerms(0, 5_001, Share(1_001, 31)), False),
+        (SHOP, PayoutTerms(1_000, 4_999, Share(2_000, 60)), True),
+        (SHOP, PayoutTerms(1_000, 9_000, Share(999, 60)), True),
+        (SHOP, PayoutTerms(1_000, 9_000, Share(2_000, 29)), True),
+        (SHOP, PayoutTerms(), True),
+        (PayoutTerms(), SHOP, False),
+        pytest.param(
+            PayoutTerms(share=Share(0, 30)), PayoutTerms(), False, id="a share of 0 held nothing back"
+        ),
     ],
 )
 def test_raising_one_value_does_not_hide_lowering_another(old, new, is_lower):
