@@ -277,10 +277,10 @@ def _find_failed_requests(totals: Totals, outlook: Outlook) -> Counter[SellerId]
 
 def _sum_shares(cases: Sequence[Case]) -> Counter[SellerId]:
     """Return what some cases name for each seller, also where that is 0."""
-    named = Counter[SellerId]()
+    shares_minor = Counter[SellerId]()
     for case in cases:
-        named.update(dict(case.shares))
-    return named
+        shares_minor.update(dict(case.shares))
+    return shares_minor
 
 
 def _sum_unnamed(cases: Sequence[Case]) -> int:

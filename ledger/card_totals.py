@@ -51,7 +51,9 @@ class Share(Struct, frozen=True, gc=False):
 
     def awaited_minor(self, reversed_minor: int) -> int:
         """Return what the provider has yet to reverse of the seller's won disputes."""
-        return sum(max(0, min(minor, until_minor - reversed_minor)) for minor, until_minor in self.won)
+        return sum(
+            max(0, min(won_minor, until_minor - reversed_minor)) for won_minor, until_minor in self.won
+        )
 
 
 class Totals(Struct, frozen=True, gc=False):
@@ -87,7 +89,7 @@ class Totals(Struct, frozen=True, gc=False):
     @property
     def assigned_minor(self) -> int:
         """What assignments and won disputes take of the deductions before any case does."""
-        return sum(one.standing_minor + one.awaited_minor(self.reversed_minor) for one in self.shares)
+        return sum(share.standing_minor + share.awaited_minor(self.reversed_minor) for share in self.shares)
 
 
 class Position(Struct, frozen=True, gc=False):
@@ -128,7 +130,7 @@ def decide_position(totals: Totals) -> Position:
     loss_minor = returned_minor - settled_minor
     if totals.shares:
         assigned = zip(totals.shares, _assign(loss_minor, totals), strict=True)
-        loss_minor -= sum(max(0, minor - share.room_minor) for share, minor in assigned)
+        loss_minor -= sum(max(0, part_minor - share.room_minor) for share, part_minor in assigned)
     undeclared_minor = totals.amount_minor - totals.declared_minor - totals.reimbursed_minor
     credited_minor = totals.amount_minor - min(loss_minor, undeclared_minor)
     net_minor = totals.paid_minor - totals.deducted_minor
@@ -178,14 +180,14 @@ def divide_awaited(
     awaited_minor = sum(share.awaited_minor(totals.reversed_minor) for share in totals.shares)
     others_minor = sum(share.disputed_minor for share in totals.shares if share.seller_id not in seller_ids)
     spare_minor = _find_spare_chargebacks(totals, max(0, unexplained_minor - awaited_minor))
-    named = [share for share in totals.shares if share.seller_id in seller_ids]
+    winning = [share for share in totals.shares if share.seller_id in seller_ids]
     parts = _fill_in_turn(
         max(0, spare_minor - others_minor),
-        [_dispute_limits(share, share.awaited_minor(totals.reversed_minor)) for share in named],
+        [_dispute_limits(share, share.awaited_minor(totals.reversed_minor)) for share in winning],
     )
     until_minor = totals.reversed_minor + awaited_minor
     won = dict.fromkeys(seller_ids, (0, 0))
-    for share, part_minor in zip(named, parts, strict=True):
+    for share, part_minor in zip(winning, parts, strict=True):
         until_minor += part_minor
         won[share.seller_id] = part_minor, until_minor
     return won

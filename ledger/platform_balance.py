@@ -63,11 +63,11 @@ class PlatformBalance:
 
     def payable_minor(self, source: str) -> int:
         """Return how much of the account `source` can be paid to the shop without using others' money."""
-        own: dict[str, int] = {
+        booked_minor: dict[str, int] = {
             AccountKind.FEES: self.fees_minor,
             AccountKind.RECOVERED: self.recovered_minor - self.charged_back_minor,
         }
-        return max(0, min(own[source], self.left_minor))
+        return max(0, min(booked_minor[source], self.left_minor))
 
     def deposit_needed_minor(self, amount_minor: int) -> int:
         """Return the smallest deposit after which this amount is payable from the fees."""

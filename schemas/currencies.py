@@ -27,7 +27,7 @@ _BOOKABLE: Final = {
 
 # Metals, bond units, drawing rights, XTS and XXX have no minor unit ("N.A."), so no integer amount of them
 # means anything: they are left out.
-_CURRENT: Final = {one.code: one.exponent for one in Currency if one.exponent is not None}
+_CURRENT: Final = {currency.code: currency.exponent for currency in Currency if currency.exponent is not None}
 
 CURRENCY_DIGITS: Mapping[str, int] = MappingProxyType(
     _CURRENT | {code: digits for digits, codes in _BOOKABLE.items() for code in codes.split()}

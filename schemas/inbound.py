@@ -128,7 +128,9 @@ def types_in(*queues: str) -> tuple[str, ...]:
 def queues_that_reduce(*assets: Asset) -> tuple[str, ...]:
     """Return the queues of the event types that can reduce any of these assets."""
     declared = [model.HANDLING for model in INBOUND.values()]
-    return tuple(sorted({one.queue for one in declared if not set(assets).isdisjoint(one.reduces)}))
+    return tuple(
+        sorted({handling.queue for handling in declared if not set(assets).isdisjoint(handling.reduces)})
+    )
 
 
 def validate_data(type_: str, data: object) -> EventData | InvalidData:
@@ -164,17 +166,17 @@ def describe_invalid(error: ValidationError) -> str:
 def list_invalid(error: ValidationError) -> tuple[InvalidField, ...]:
     """Name the invalid fields and the reasons, without their values."""
     errors = error.errors(include_input=False, include_url=False, include_context=False)[:_MAX_INVALID_FIELDS]
-    parents = {one["loc"][:depth] for one in errors for depth in range(len(one["loc"]))}
+    parents = {violation["loc"][:depth] for violation in errors for depth in range(len(violation["loc"]))}
     fields = []
-    for one in errors:
-        location = one["loc"]
-        message = one["msg"]
+    for violation in errors:
+        location = violation["loc"]
+        message = violation["msg"]
         # Pydantic counts only an array's valid items.
-        if one["type"] == "too_short" and location in parents:
+        if violation["type"] == "too_short" and location in parents:
             continue
-        if named := _NAMED_FIELD.fullmatch(message):
-            location = (*location, named[1])
-            message = named[2]
+        if rule_match := _NAMED_FIELD.fullmatch(message):
+            location = (*location, rule_match[1])
+            message = rule_match[2]
         fields.append(InvalidField(_path(location), message[:_MAX_DETAIL]))
     return tuple(fields)
 

@@ -47,10 +47,12 @@ class CommandDeferrer:
     ) -> set[UUID]:
         """Defer `command` for the ids whose prerequisite is not met, and return them. The relay sends it."""
         groups: dict[str | None, list[UUID]] = {}
-        for id_, one in prerequisites.items():
-            readiness = decide_readiness(one, processed_until=self._processed_until, pending=self._pending)
+        for id_, prerequisite in prerequisites.items():
+            readiness = decide_readiness(
+                prerequisite, processed_until=self._processed_until, pending=self._pending
+            )
             if readiness is not Readiness.READY:
-                subject = one.subject if readiness is Readiness.AWAITS_EVENT else None
+                subject = prerequisite.subject if readiness is Readiness.AWAITS_EVENT else None
                 groups.setdefault(subject, []).append(id_)
         deferred = [
             store.DeferredCommand(
@@ -66,7 +68,7 @@ class CommandDeferrer:
         ]
         if deferred:
             store.insert_deferred_commands(self._work.connection, deferred)
-        return {id_ for one in deferred for id_ in one.ids}
+        return {id_ for deferred_command in deferred for id_ in deferred_command.ids}
 
 
 def defer_commands(
@@ -80,7 +82,9 @@ def defer_commands(
     """Use a `CommandDeferrer` once. Call this before reading the rows that the awaited events change."""
     if not prerequisites:
         return set()
-    deferrer = CommandDeferrer(work, {one.subject for one in prerequisites.values()}, awaits=awaits)
+    deferrer = CommandDeferrer(
+        work, {prerequisite.subject for prerequisite in prerequisites.values()}, awaits=awaits
+    )
     return deferrer.defer(prerequisites, queue=queue, command=command)
 
 
@@ -130,9 +134,9 @@ class EventDeferrer:
         deferred = [event for event in (*waiting, *unfinished) if event.key not in seen]
         if deferred:
             after = min(
-                work.now, work.processed_until({QUEUE_OF_EVENT[one.envelope.type] for one in deferred})
+                work.now, work.processed_until({QUEUE_OF_EVENT[event.envelope.type] for event in deferred})
             )
-            rows = [_pending_event(work.connection, one, after, awaits=self._awaits) for one in deferred]
+            rows = [_pending_event(work.connection, event, after, awaits=self._awaits) for event in deferred]
             store.save_pending_events(work.connection, rows)
         return [Deferral(event, retry_pause(work.now - first_seen[event.key])) for event in deferred]
 
@@ -183,7 +187,7 @@ def find_earliest_arrivals(
         return {}
     watermark = work.processed_until({QUEUE_OF_EVENT[event.envelope.type] for event in events})
     of_pending = store.find_arrived_after(work.connection, {event.key for event in events})
-    replay = find_replay_position(work.connection) if any(one.is_replayed for one in events) else None
+    replay = find_replay_position(work.connection) if any(event.is_replayed for event in events) else None
     return {
         event.key: min(
             work.now,

@@ -396,14 +396,14 @@ def insert_deferred_commands(connection: Connection, commands: Sequence[Deferred
         [
             {
                 "id": new_id(),
-                "queue": one.queue,
-                "command": one.command,
-                "ids": uuid_array(one.ids),
-                "awaits": list(one.awaits),
-                "since": one.since,
-                "subject": one.subject,
+                "queue": deferred.queue,
+                "command": deferred.command,
+                "ids": uuid_array(deferred.ids),
+                "awaits": list(deferred.awaits),
+                "since": deferred.since,
+                "subject": deferred.subject,
             }
-            for one in commands
+            for deferred in commands
         ],
     )
 

@@ -31,7 +31,9 @@ def find_subjects(connection: Connection, event: InboundEvent) -> list[str]:
     if isinstance(event.data, InvalidData):
         return []
     declared = INBOUND[event.envelope.type].HANDLING.blocks
-    return sorted({key for one in declared for key in _keys(connection, one, event.sender_id, event.data)})
+    return sorted(
+        {key for blocks in declared for key in _keys(connection, blocks, event.sender_id, event.data)}
+    )
 
 
 def _keys(connection: Connection, blocks: Blocks, sender_id: str, data: Any) -> list[str]:  # noqa: ANN401, C901, PLR0911, PLR0912 - any model with the fields that `blocks` names
@@ -63,11 +65,13 @@ def _keys(connection: Connection, blocks: Blocks, sender_id: str, data: Any) -> 
             references = (comparable(data.bank_reference), *(data.other_references or ()))
             orders = [
                 payment_subject(shop_id, order_id)
-                for one in references
-                for shop_id, order_id, _ in store.find_holds_of_entry(connection, sender_id, reference=one)
+                for reference in references
+                for shop_id, order_id, _ in store.find_holds_of_entry(
+                    connection, sender_id, reference=reference
+                )
             ]
             entry = entry_subject(sender_id, data.currency, data.amount)
-            return [entry, *(reference_subject("credited", one) for one in references), *orders]
+            return [entry, *(reference_subject("credited", reference) for reference in references), *orders]
         case Blocks.DEBITED_ORDERS:
             entry = entry_subject(sender_id, data.currency, -data.amount)
             if data.kind not in {None, DebitKind.REVERSAL}:

@@ -70,5 +70,8 @@ def find_shop_debts(connection: Connection, shop_id: ShopId) -> dict[str, int]:
         text("SELECT DISTINCT currency FROM balance_lines WHERE shop_id = :shop ORDER BY 1"),
         {"shop": shop_id},
     ).scalars()
-    left = {one: find_platform_balance(connection, shop_id, one).left_minor for one in currencies.all()}
-    return {currency: -minor for currency, minor in left.items() if minor < 0}
+    backed = {
+        currency: find_platform_balance(connection, shop_id, currency).left_minor
+        for currency in currencies.all()
+    }
+    return {currency: -backed_minor for currency, backed_minor in backed.items() if backed_minor < 0}

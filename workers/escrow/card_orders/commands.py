@@ -102,8 +102,8 @@ class CancelRefund(RefundCommand):
         resume_orders(work, [order.payment_id])
         emit_refund_failed(work, order, parts[0], cause_id, RefundState.CANCELLED.value)
         details = {"order": order.order_id, "amount": refund.amount_minor, "currency": refund.currency}
-        named = {"refund_key": refund.refund_key, self.origin: self.refund_id, "parts": returned}
-        context.record("refund_cancelled", f"{self.shop}/{order.order_id}", details | named)
+        refund_details = {"refund_key": refund.refund_key, self.origin: self.refund_id, "parts": returned}
+        context.record("refund_cancelled", f"{self.shop}/{order.order_id}", details | refund_details)
         return Result(
             details | {"state": RefundState.CANCELLED},
             f"{money(refund.amount_minor, refund.currency)} is returned to the sellers of {order.order_id}",
@@ -315,7 +315,9 @@ class AssignLoss(_LossCommand):
             raise CommandFailed(f"shop {self.shop} has no order {self.order}")
         parts = {seller: amount.minor_in(currency) for seller, amount in self.parts.items()}
         with valid_event():
-            shares = tuple(LossShare(seller_id=seller, amount=minor) for seller, minor in parts.items())
+            shares = tuple(
+                LossShare(seller_id=seller, amount=share_minor) for seller, share_minor in parts.items()
+            )
             data = LossAssigned(loss_id=self.loss, order_id=self.order, shares=shares)
         return self._book(context, data, "assigned", {"parts": parts, "currency": currency})
 

@@ -15,10 +15,10 @@ def refuse_loss(
     shares_minor: Mapping[SellerId, int], splits_minor: Mapping[SellerId, int], *, other_losses: int
 ) -> Refused | None:
     """Return the refusal of an assignment, or of a withdrawal, which has no shares; else None."""
-    for seller_id, minor in shares_minor.items():
+    for seller_id, share_minor in shares_minor.items():
         if seller_id not in splits_minor:
             return Refused(Reason.UNKNOWN_SELLER, f"shares: {seller_id} is not a seller of this order")
-        if minor > splits_minor[seller_id]:
+        if share_minor > splits_minor[seller_id]:
             return Refused(Reason.INVALID_DATA, f"shares: the amount exceeds the split of seller {seller_id}")
     if other_losses >= MAX_LOSSES_PER_ORDER:
         return Refused(Reason.TOO_MANY, f"loss_id: an order can have {MAX_LOSSES_PER_ORDER} losses at most")

@@ -35,8 +35,10 @@ def record_opening(
     if not order.is_card or _precedes_upgrade(work, event):
         return
     splits = {hold.seller_id: hold.amount_minor for hold in holds}
-    named = map(SellerId, data.seller_ids or ())
-    shares = [DisputeShare(seller_id=id_, kind="open", amount=splits[id_]) for id_ in named]
+    seller_ids = map(SellerId, data.seller_ids or ())
+    shares = [
+        DisputeShare(seller_id=seller_id, kind="open", amount=splits[seller_id]) for seller_id in seller_ids
+    ]
     _write(work, order, data.dispute_id, shares)
 
 
@@ -74,18 +76,25 @@ def record_resolution(
     """Record a dispute's end. `excess_minor` has each seller of the resolution, and none if it is won."""
     if named is None:
         return
-    shares = [DisputeShare(seller_id=id_, kind="lost", amount=minor) for id_, minor in excess_minor.items()]
+    shares = [
+        DisputeShare(seller_id=seller_id, kind="lost", amount=lost_minor)
+        for seller_id, lost_minor in excess_minor.items()
+    ]
     for share in (share for share in shares if share["seller_id"] in fees_minor):
         share["fee"] = fees_minor[share["seller_id"]]
     if named and not shares:
         card = find_orders(work.connection, [order.payment_id])[order.payment_id]
         totals = card.requested_totals
         unexplained_minor = store.find_unexplained_chargebacks(
-            work.connection, order.payment_id, standing_minor=sum(one.standing_minor for one in totals.shares)
+            work.connection,
+            order.payment_id,
+            standing_minor=sum(share.standing_minor for share in totals.shares),
         )
         shares = [
-            DisputeShare(seller_id=id_, kind="won", amount=minor, until=until_minor)
-            for id_, (minor, until_minor) in divide_awaited(totals, named, unexplained_minor).items()
+            DisputeShare(seller_id=seller_id, kind="won", amount=awaited_minor, until=until_minor)
+            for seller_id, (awaited_minor, until_minor) in divide_awaited(
+                totals, named, unexplained_minor
+            ).items()
         ]
     _write(work, order, dispute_id, shares)
 

@@ -83,7 +83,7 @@ class Losses:
         holds = {hold.key.seller_id: hold for hold in self.allocation.holds_of[order.payment_id]}
         rooms = {id_: self.room_minor(hold) - refunds_minor.get(id_, 0) for id_, hold in holds.items()}
         shares = divide_chargeback(order.totals, order.position, rooms)
-        return {holds[id_].hold_id: minor for id_, minor in shares.items()}
+        return {holds[seller_id].hold_id: share_minor for seller_id, share_minor in shares.items()}
 
     def find_gain_minor(self, order: CardOrder) -> int:
         """Return by how much `allocate` would raise the sum of the sellers' held and withdrawable money."""
@@ -158,11 +158,11 @@ class Losses:
         for hold_id, share in shares.items():
             hold = allocation.holds[hold_id]
             is_refund = hold.payment_id in refunded
-            if (minor := share - self.borne_minor(hold)) and hold.is_open:
-                take_from_hold(allocation, hold, minor, is_provider_refund=is_refund)
-            elif minor:
+            if (lacking_minor := share - self.borne_minor(hold)) and hold.is_open:
+                take_from_hold(allocation, hold, lacking_minor, is_provider_refund=is_refund)
+            elif lacking_minor:
                 reason = "the provider refunded the buyer" if is_refund else reasons[hold.payment_id]
-                clawbacks.append(clawback_of(hold, minor, reason, is_provider_refund=is_refund))
+                clawbacks.append(clawback_of(hold, lacking_minor, reason, is_provider_refund=is_refund))
         self.clawbacks_made += make_clawbacks(work, clawbacks)
         self.fee_gain_minor -= sum(clawback.fee_minor for clawback in clawbacks)
         allocation.save()

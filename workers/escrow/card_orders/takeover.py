@@ -79,12 +79,12 @@ class Takeover:
         retaken = {}
         for hold in self._losses.released:
             share = self._losses.lifted_share(hold)
-            minor = amounts[hold.hold_id]
+            chargeback_minor = amounts[hold.hold_id]
             if part := part_of.get(hold.hold_id):
                 share = share.with_refund(part.amount_minor, part.named_fee_minor)
                 share = share.plus(-part.amount_minor, -part.fee_minor)
-            fee_minor = share.fee_in(minor)
-            retaken[hold.hold_id] = minor - fee_minor, fee_minor
+            fee_minor = share.fee_in(chargeback_minor)
+            retaken[hold.hold_id] = chargeback_minor - fee_minor, fee_minor
         return retaken
 
     def find_spendable(self, parts: Sequence[RefundOf]) -> dict[SellerId, int]:

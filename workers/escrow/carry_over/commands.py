@@ -68,7 +68,9 @@ class CarryOverBalances(Command):
         amount = f"{money(balances.total_minor, balances.currency)} of {self.line}"
         if entry.booked_as == CARRY_OVER:
             carried = store.find_carried_balances(context.connection, self.shop)
-            self._require_same(balances, [one for one in carried if one.entry_id == entry.credit_id])
+            self._require_same(
+                balances, [balance for balance in carried if balance.entry_id == entry.credit_id]
+            )
             text = f"{amount} is already carried over to {sellers}; no money was moved"
             return Result(details | {"repaid": 0, "again": True}, text)
         self._require_fitting_entry(context, entry, balances)
@@ -94,13 +96,13 @@ class CarryOverBalances(Command):
                 shop_id=self.shop,
                 credit_id=self._credit_id(seller_id),
                 seller_id=seller_id,
-                amount_minor=minor,
+                amount_minor=balance_minor,
                 currency=balances.currency,
                 reason=self.why,
             )
-            for seller_id, minor in balances.amounts_minor.items()
+            for seller_id, balance_minor in balances.amounts_minor.items()
         ]
-        if used := store.find_used_credit_id(context.connection, [one.credit_key for one in credits_]):
+        if used := store.find_used_credit_id(context.connection, [credit.credit_key for credit in credits_]):
             raise CommandFailed(
                 f"shop {self.shop} has used the id {used} for another credit: send this transfer back with"
                 " `holdfast suspense return`, and make a new one"
@@ -115,10 +117,15 @@ class CarryOverBalances(Command):
         return f"carry-over-{key_id('carry_over', self.bank, self.line, seller_id).hex}"
 
     def _require_same(self, balances: BalanceList, booked: list[store.CarriedBalance]) -> None:
-        listed = {(seller, minor, balances.currency) for seller, minor in balances.amounts_minor.items()}
+        listed = {
+            (seller, balance_minor, balances.currency)
+            for seller, balance_minor in balances.amounts_minor.items()
+        }
         if not booked:
             raise CommandFailed(f"credit {self.line} is already carried over to another shop")
-        if differing := listed ^ {(one.seller_id, one.amount_minor, one.currency) for one in booked}:
+        if differing := listed ^ {
+            (balance.seller_id, balance.amount_minor, balance.currency) for balance in booked
+        }:
             raise CommandFailed(
                 f"credit {self.line} is already carried over with another list, which differs for seller"
                 f" {min(differing)[0]}: correct an amount with `holdfast clawback add` and"
@@ -143,8 +150,8 @@ class CarryOverBalances(Command):
         if excess_minor := balances.total_minor - entry.amount_minor:
             totals = (
                 f": line {balances.lines[seller_id]} looks like a total row"
-                for seller_id, minor in reversed(balances.amounts_minor.items())
-                if is_total_label(seller_id) or minor == excess_minor == entry.amount_minor
+                for seller_id, balance_minor in reversed(balances.amounts_minor.items())
+                if is_total_label(seller_id) or balance_minor == excess_minor == entry.amount_minor
             )
             raise CommandFailed(
                 f"{self.file.name} adds up to {money(balances.total_minor, entry.currency)}, which is"

@@ -53,16 +53,18 @@ def find_doubts(
     total_minor = sum(amounts_minor.values())
     # A listed seller from an earlier carry-over must not match their own id.
     spellings = {
-        without_zeros(one): one for one in sorted(similar) if one in known or one not in amounts_minor
+        without_zeros(similar_id): similar_id
+        for similar_id in sorted(similar)
+        if similar_id in known or similar_id not in amounts_minor
     }
     doubts = {}
-    for seller_id, minor in amounts_minor.items():
+    for seller_id, balance_minor in amounts_minor.items():
         if seller_id in known:
             continue
         if other := spellings.get(without_zeros(seller_id)):
             doubts[seller_id] = f"differs from the known seller {other} only by leading zeros"
         elif is_total_label(seller_id) or (
-            2 * minor == total_minor and len(amounts_minor) >= _MIN_ROWS_WITH_SUM
+            2 * balance_minor == total_minor and len(amounts_minor) >= _MIN_ROWS_WITH_SUM
         ):
             doubts[seller_id] = "looks like a total row"
         elif cause := next((cause for cause, form in _DAMAGE.items() if form.fullmatch(seller_id)), None):

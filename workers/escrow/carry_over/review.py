@@ -38,14 +38,14 @@ def review_sellers(
     listed = amounts_minor.keys()
     known = store.find_known_sellers(connection, shop_id, {*listed, *map(without_zeros, listed)})
     carried = store.find_carried_balances(connection, shop_id)
-    similar = known | {one.seller_id for one in carried}
+    similar = known | {balance.seller_id for balance in carried}
     if any(seller_id.isdecimal() for seller_id in listed - known):
         similar |= store.find_sellers_with_leading_zero(connection, shop_id)
     return ListedSellers(
         known=listed & known,
         doubts=find_doubts(amounts_minor, known=known, similar=similar),
         enrolments=store.find_enrolments(connection, shop_id, listed),
-        carried=[one for one in carried if one.seller_id in listed],
+        carried=[balance for balance in carried if balance.seller_id in listed],
     )
 
 
@@ -60,23 +60,25 @@ def summarize(
         "sha256": sha256(file.content).hexdigest(),
         "skipped": balances.skipped,
         "known": len(sellers.known),
-        "enrolled": sum(not one.is_erased for one in sellers.enrolments),
-        "carried_over_before": len({one.seller_id for one in sellers.carried if one.entry_id != entry_id}),
+        "enrolled": sum(not enrolment.is_erased for enrolment in sellers.enrolments),
+        "carried_over_before": len(
+            {balance.seller_id for balance in sellers.carried if balance.entry_id != entry_id}
+        ),
     }
 
 
 def describe_doubts(file: RawFile, balances: BalanceList, sellers: ListedSellers) -> str | None:
-    named = [f"{id_} in line {balances.lines[id_]} {cause}" for id_, cause in sellers.doubts.items()]
-    return f"{file.name} has doubtful ids: {_first_of(named)}" if named else None
+    mentions = [f"{id_} in line {balances.lines[id_]} {cause}" for id_, cause in sellers.doubts.items()]
+    return f"{file.name} has doubtful ids: {_first_of(mentions)}" if mentions else None
 
 
 def describe_erased(file: RawFile, balances: BalanceList, sellers: ListedSellers) -> str | None:
-    erased = {one.seller_id for one in sellers.enrolments if one.is_erased}
+    erased = {enrolment.seller_id for enrolment in sellers.enrolments if enrolment.is_erased}
     if not erased:
         return None
-    named = [f"{id_} in line {line}" for id_, line in balances.lines.items() if id_ in erased]
+    mentions = [f"{id_} in line {line}" for id_, line in balances.lines.items() if id_ in erased]
     return (
-        f"{file.name} names erased sellers ({_first_of(named)}): list them under new ids, or pay them from"
+        f"{file.name} names erased sellers ({_first_of(mentions)}): list them under new ids, or pay them from"
         " the previous system"
     )
 
@@ -100,7 +102,7 @@ def check_list(connection: Connection, shop_id: ShopId, file: RawFile, balances:
         f"  carried over before: {figures['carried_over_before']:,}",
         f"balances of 0, skipped: {balances.skipped:,}",
         f"SHA-256: {figures['sha256']}",
-        *(f"line {one['line']}: {one['seller']} {one['cause']}" for one in doubtful[:DOUBTS_SHOWN]),
+        *(f"line {doubt['line']}: {doubt['seller']} {doubt['cause']}" for doubt in doubtful[:DOUBTS_SHOWN]),
     ]
     failure = describe_erased(file, balances, sellers)
     if doubtful and not failure:

@@ -117,13 +117,13 @@ class AddClawback(Command):
         else:
             self._refuse_other_content(booked, name)
         what = f"{money(self.amount.minor, currency)} from seller {self.seller} of {self.shop}"
-        named = f"{claim_id} (id {name})" if name else claim_id
+        label = f"{claim_id} (id {name})" if name else claim_id
         outcome = {"taken": booked.taken_minor, "owed": owed_minor, "again": again}
         return Result(
             {**details, "shop": self.shop, "seller": self.seller, **amount, **outcome},
-            f"the clawback of {what} is already booked as {named}; no money was moved"
+            f"the clawback of {what} is already booked as {label}; no money was moved"
             if again
-            else f"clawed back {what}: {named}; the seller now owes {money(owed_minor, currency)}",
+            else f"clawed back {what}: {label}; the seller now owes {money(owed_minor, currency)}",
         )
 
     def _lock_hold(self, connection: Connection) -> SellerHold | None:
@@ -191,12 +191,12 @@ class AddClawback(Command):
             )
 
     def _refuse_other_content(self, known: BookedClawback, name: str | None) -> None:
-        named = name or f"of order {self.order}"
+        label = name or f"of order {self.order}"
         if known.returned_at is not None:
-            raise CommandFailed(f"clawback {named} was undone; use a different --id for a new one")
+            raise CommandFailed(f"clawback {label} was undone; use a different --id for a new one")
         if (known.key, known.amount_minor, known.order_id) != (self.key, self.amount.minor, self.order):
             raise CommandFailed(
-                f"clawback {named} already exists with different details:"
+                f"clawback {label} already exists with different details:"
                 f" {money(known.amount_minor, known.currency)} from seller {known.seller_id}"
                 + (f" for order {known.order_id}" if known.order_id else "")
             )

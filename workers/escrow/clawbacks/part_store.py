@@ -232,7 +232,7 @@ def mark_parts_returned(
         """),
         {
             "ids": list(released),
-            "released": [minor for minor, _ in outcomes],
+            "released": [released_minor for released_minor, _ in outcomes],
             "owed": [owed for _, owed in outcomes],
             "now": now,
         },

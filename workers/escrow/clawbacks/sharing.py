@@ -291,22 +291,22 @@ def _release_late(allocation: Allocation, parts: Sequence[TakenPart]) -> dict[UU
         coming.append((hold.key, part.amount_minor - hold.release_late(part.amount_minor)))
     paid = pay_debts(allocation.work, coming)
     returned: dict[UUID, tuple[int, int] | None] = {}
-    for part, (key, minor), debt in zip(parts, coming, paid, strict=True):
-        _post(allocation, part, PostingKind.PART_RELEASED, minor)
-        _post(allocation, part, PostingKind.PART_FEE_TAKEN, part.amount_minor - minor)
+    for part, (key, seller_minor), debt in zip(parts, coming, paid, strict=True):
+        _post(allocation, part, PostingKind.PART_RELEASED, seller_minor)
+        _post(allocation, part, PostingKind.PART_FEE_TAKEN, part.amount_minor - seller_minor)
         _post(allocation, part, PostingKind.CLAIM_PAID, debt.amount_minor)
-        returned[part.part_id] = (minor, debt.owed_minor)
+        returned[part.part_id] = (seller_minor, debt.owed_minor)
         allocation.work.emit(
             derive_id(EventKind.SELLER_DEBIT_REVERSED, part.part_id),
             key.shop_id,
             SellerDebitReversed(
                 seller_id=key.seller_id,
-                amount=minor,
+                amount=seller_minor,
                 owed=debt.owed_minor,
                 currency=key.currency,
                 order_id=allocation.holds[part.hold_id].order_id,
                 debt_paid=debt.amount_minor or None,
-                fee_restored=part.amount_minor - minor or None,
+                fee_restored=part.amount_minor - seller_minor or None,
                 provider_refund=part.is_provider_refund or None,
             ),
         )

@@ -180,8 +180,8 @@ def find_chargeback_clawbacks(connection: Connection, payment_ids: Sequence[UUID
 
 def _to_reverse(connection: Connection, rows: Sequence[Row[Any]]) -> list[ActiveClawback]:
     """Return clawbacks as they are reversed, in this order. A hold's must all be reversed together."""
-    named = {row.hold_id for row in rows if row.named_minor is not None}
-    shares = {hold_id: find_released_share(connection, hold_id) for hold_id in named}
+    holds_with_named_fee = {row.hold_id for row in rows if row.named_minor is not None}
+    shares = {hold_id: find_released_share(connection, hold_id) for hold_id in holds_with_named_fee}
     clawbacks = []
     for row in rows:
         clawback = _active_clawback_of(row)
@@ -301,8 +301,10 @@ def find_clawback(connection: Connection, claim_id: UUID) -> BookedClawback | No
 
 def find_named_clawback(connection: Connection, shop_id: ShopId, name: str) -> BookedClawback | None:
     """Return the clawback with this name, or else with this id."""
-    named = (claims.c.name == name) | (cast(claims.c.claim_id, Text) == name)
-    query = _BOOKED.where(claims.c.shop_id == shop_id, named).order_by(claims.c.name.is_(None)).limit(1)
+    has_name_or_id = (claims.c.name == name) | (cast(claims.c.claim_id, Text) == name)
+    query = (
+        _BOOKED.where(claims.c.shop_id == shop_id, has_name_or_id).order_by(claims.c.name.is_(None)).limit(1)
+    )
     row = connection.execute(query).one_or_none()
     return None if row is None else BookedClawback(**row._asdict())
 

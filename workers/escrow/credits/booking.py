@@ -34,10 +34,10 @@ def _post_and_emit(
             shop_id=credit.shop_id,
             seller_id=credit.seller_id,
             currency=credit.currency,
-            amount_minor=minor,
+            amount_minor=amount_minor,
         )
-        for kind, minor in (*sources.items(), (PostingKind.SELLER_CREDIT_NETTED, paid.amount_minor))
-        if minor
+        for kind, amount_minor in (*sources.items(), (PostingKind.SELLER_CREDIT_NETTED, paid.amount_minor))
+        if amount_minor
     )
     event_id = accepted_id(credit.shop_id, credit.credit_id)
     accepted = CreditAccepted(

@@ -301,8 +301,8 @@ def _as_refunds(parts: Mapping[SellerId, int], fees: Mapping[SellerId, int]) -> 
     if strangers := sorted(fees.keys() - parts.keys()):
         raise BadUsage(f"--fee: seller {strangers[0]} has no --part")
     return tuple(
-        RefundPart(seller_id=seller, amount=minor, **({"fee": fees[seller]} if seller in fees else {}))
-        for seller, minor in parts.items()
+        RefundPart(seller_id=seller, amount=amount_minor, **({"fee": fees[seller]} if seller in fees else {}))
+        for seller, amount_minor in parts.items()
     )
 
 

@@ -142,10 +142,16 @@ def decide_resolution(
     for hold in holds if named is not None else ():
         # A hold that was already refunded in full had nothing to freeze.
         was_empty = hold.state is HoldState.REFUNDED and (not named or hold.seller_id in named)
-        minor = asked.get(hold.seller_id, 0)
-        if (was_empty or hold.hold_id in frozen_ids) and hold.remaining_minor < minor <= hold.amount_minor:
-            excess[hold.seller_id] = minor - hold.remaining_minor
-    refunds = {id_: minor - excess[id_] for id_, minor in asked.items() if minor > excess[id_]}
+        asked_minor = asked.get(hold.seller_id, 0)
+        if (
+            was_empty or hold.hold_id in frozen_ids
+        ) and hold.remaining_minor < asked_minor <= hold.amount_minor:
+            excess[hold.seller_id] = asked_minor - hold.remaining_minor
+    refunds = {
+        seller_id: asked_minor - excess[seller_id]
+        for seller_id, asked_minor in asked.items()
+        if asked_minor > excess[seller_id]
+    }
     return decide_refund((hold for hold in holds if hold.hold_id in frozen_ids), refunds), excess
 
 

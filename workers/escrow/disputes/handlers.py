@@ -336,9 +336,11 @@ def _resolve_dispute(
     if order is None:
         raise NotHeldYet(f"order {dispute.order_id} of a dispute cannot be found")
     hold_ids = store.find_disputed_holds(work.connection, dispute.dispute_key)
-    named = find_named_sellers(work, order, data.dispute_id)
+    disputed_sellers = find_named_sellers(work, order, data.dispute_id)
     asked = {SellerId(refund.seller_id): refund.amount for refund in data.refunds}
-    decision, excess = decide_resolution(holds_to_refund(work, working_set, order), hold_ids, named, asked)
+    decision, excess = decide_resolution(
+        holds_to_refund(work, working_set, order), hold_ids, disputed_sellers, asked
+    )
     decision = (
         refuse_unsupported_fees(work, data) or _refuse_overtaken(work, event, data, dispute) or decision
     )
@@ -348,7 +350,7 @@ def _resolve_dispute(
     if decision.parts:
         refund = name_fees(decision, asked, named_fees(data))
         give_back_parts(work, working_set, event, order, refund, origin="dispute", refund_id=data.dispute_id)
-    record_resolution(work, order, data.dispute_id, named, excess, fees_minor=named_fees(data))
+    record_resolution(work, order, data.dispute_id, disputed_sellers, excess, fees_minor=named_fees(data))
     store.mark_resolved(
         work.connection, dispute.dispute_key, resolution_hash=event.content_hash, now=work.now
     )

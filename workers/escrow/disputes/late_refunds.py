@@ -115,7 +115,7 @@ def evaluate_refund(
         if hold.refundable_until is not None and hold.seller_id in asked
     }
     of_held = decide_refund(
-        holds, {seller: minor for seller, minor in asked.items() if seller not in released}
+        holds, {seller: asked_minor for seller, asked_minor in asked.items() if seller not in released}
     )
     if isinstance(of_held, Refused):
         return of_held

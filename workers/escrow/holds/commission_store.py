@@ -17,13 +17,13 @@ def commission_sql(hold: str) -> str:
 def commission_ceiling_sql(hold: str) -> str:
     """SQL for the commission on what is left of the hold, rounded up. A test compares it with the rule."""
     amount = f"{hold}.amount_minor"
-    named = f"{hold}.named_minor"
+    named_sum = f"{hold}.named_minor"
     rate = f"""CAST(coalesce({hold}.split_fee_minor, {hold}.fee_bps) AS numeric)
         / CASE WHEN {hold}.split_fee_minor IS NULL THEN {BASIS_POINTS} ELSE {amount} END"""
-    rest_fee = f"least(greatest(ceil({amount} * {rate}) - {hold}.named_fee_minor, 0), {amount} - {named})"
-    left = left_of_hold_sql(hold)
-    return f"""ceil(CASE WHEN {named} > 0 THEN {left} * {rest_fee} / greatest({amount} - {named}, 1)
-                         ELSE {left} * {rate} END)"""
+    rest_fee = f"least(greatest(ceil({amount} * {rate}) - {hold}.named_fee_minor, 0), {amount} - {named_sum})"
+    kept = left_of_hold_sql(hold)
+    return f"""ceil(CASE WHEN {named_sum} > 0 THEN {kept} * {rest_fee} / greatest({amount} - {named_sum}, 1)
+                         ELSE {kept} * {rate} END)"""
 
 
 def add_named_refund(connection: Connection, hold_id: UUID, amount_minor: int, fee_minor: int | None) -> None:

@@ -95,10 +95,14 @@ def decide_cases(
 
 def find_naming_notice(notices: Sequence[Notice], splits_minor: Mapping[SellerId, int]) -> Notice | None:
     """Return the notice whose shares count: of those that name the sellers sent last, the latest."""
-    naming = [one for one in notices[::-1] if one.shares and not find_stranger(one.shares, splits_minor)]
+    naming = [
+        notice for notice in notices[::-1] if notice.shares and not find_stranger(notice.shares, splits_minor)
+    ]
     # Of equals, `max` returns the one that was sent last.
     return max(
-        (one for one in naming if one.shares.keys() == naming[0].shares.keys()), key=_rank, default=None
+        (notice for notice in naming if notice.shares.keys() == naming[0].shares.keys()),
+        key=_rank,
+        default=None,
     )
 
 
@@ -111,13 +115,13 @@ def _decide_case(notices: Sequence[Notice], splits_minor: Mapping[SellerId, int]
     """
     latest = max(notices, key=_rank)
     naming = find_naming_notice(notices, splits_minor)
-    named = sorted(naming.shares.items()) if naming else []
-    named_minor = sum(minor for _, minor in named)
+    shares = sorted(naming.shares.items()) if naming else []
+    named_minor = sum(share_minor for _, share_minor in shares)
     whole_minor = max(named_minor, naming.amount_minor if naming and naming.currency == currency else 0)
     is_estimate = latest.currency != currency
     amount_minor = (whole_minor or sum(splits_minor.values())) if is_estimate else latest.amount_minor
     risen_minor = named_minor * max(amount_minor, whole_minor) // max(1, whole_minor)
-    parts = share_out(min(amount_minor, risen_minor), [minor for _, minor in named])
+    parts = share_out(min(amount_minor, risen_minor), [share_minor for _, share_minor in shares])
     return Case(
         case_id=latest.case_id,
         kind=latest.kind,
@@ -125,7 +129,8 @@ def _decide_case(notices: Sequence[Notice], splits_minor: Mapping[SellerId, int]
         amount_minor=amount_minor,
         occurred_at_us=(latest.occurred_at - _EPOCH) // timedelta(microseconds=1),
         shares=tuple(
-            (id_, min(minor, splits_minor[id_])) for (id_, _), minor in zip(named, parts, strict=True)
+            (seller_id, min(part_minor, splits_minor[seller_id]))
+            for (seller_id, _), part_minor in zip(shares, parts, strict=True)
         ),
         is_estimate=is_estimate,
     )

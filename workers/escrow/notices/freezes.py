@@ -49,16 +49,18 @@ def update_freezes(
     ended: list[CaseFreeze] = []
     for case_id, last in {notice.case_id: notice for notice in notices}.items():
         wanted = [hold for hold in holds if hold.seller_id in sellers[case_id]]
-        own = [freeze for freeze in freezes if freeze.case_id == case_id]
-        current = next((freeze for freeze in own if freeze.is_open), None)
+        case_freezes = [freeze for freeze in freezes if freeze.case_id == case_id]
+        current = next((freeze for freeze in case_freezes if freeze.is_open), None)
         dispute_key = current.dispute_key if current else None
         if current and (not wanted or wanted != [hold for hold in holds if dispute_key in hold.disputes]):
             ended.append(current)
             dispute_key = None
         received_at = max(notice.received_at for notice in notices if notice.case_id == case_id)
-        is_overruled = any(one.overruled_at and one.overruled_at >= received_at for one in own)
+        is_overruled = any(
+            freeze.overruled_at and freeze.overruled_at >= received_at for freeze in case_freezes
+        )
         if wanted and not dispute_key and not is_overruled:
-            dispute_key = _open(work, working_set, order, last, wanted, number=len(own))
+            dispute_key = _open(work, working_set, order, last, wanted, number=len(case_freezes))
         awaits_line = case_id in freezing and freezing[case_id].outcome is not CaseOutcome.OPEN
         if dispute_key and awaits_line:
             since = (current and current.awaits_line_since) or work.now

@@ -136,9 +136,11 @@ def _update_orders(work: UnitOfWork, keys: Sequence[OrderKey]) -> dict[OrderKey,
         if order.is_card
     }
     if is_finalized:
-        rebook_orders(work, [one.order for one in cases.values() if one.write_cases()])
-        for one in cases.values():
-            update_freezes(work, one.order, one.notices, one.losses)
+        rebook_orders(
+            work, [order_cases.order for order_cases in cases.values() if order_cases.write_cases()]
+        )
+        for order_cases in cases.values():
+            update_freezes(work, order_cases.order, order_cases.notices, order_cases.losses)
     return cases
 
 
@@ -226,7 +228,9 @@ class _OrderCases:
 
 
 def _proportions(shares: Mapping[SellerId, int]) -> dict[SellerId, Fraction]:
-    return {seller_id: Fraction(minor, sum(shares.values())) for seller_id, minor in shares.items()}
+    return {
+        seller_id: Fraction(share_minor, sum(shares.values())) for seller_id, share_minor in shares.items()
+    }
 
 
 def _answer_id(event: InboundEvent) -> UUID:

@@ -51,7 +51,7 @@ class EndPostponement(Command):
         )
         return [
             ("Postponed orders", f"{found[0].among if found else 0:,}"),
-            *((f"Order {one.order_id}", f"to {format_rfc3339(one.deliver_by)}") for one in found),
+            *((f"Order {order.order_id}", f"to {format_rfc3339(order.deliver_by)}") for order in found),
         ]
 
     def execute(self, context: Context) -> Result:
@@ -79,10 +79,10 @@ class EndPostponement(Command):
             work.emit(event_ids[order], self.shop, ended)
         details = {"order": self.order, "since": self.since, "orders": len(orders)}
         context.record("postponement_ended", self.shop, details)
-        left = found[0].among - len(found)
+        remaining_orders = found[0].among - len(found)
         return Result(
             {"shop": self.shop, "orders": sorted(orders)},
             f"the postponement of {f'order {self.order}' if self.order else f'{len(orders):,} order(s)'} of"
             f" shop {self.shop} has ended; a full protection period follows",
-            warning=f"{left:,} more are left: run it again" if left else None,
+            warning=f"{remaining_orders:,} more are left: run it again" if remaining_orders else None,
         )

@@ -59,21 +59,25 @@ def decide_postponement(
     shipments: Sequence[Shipment], seller_ids: Sequence[str] | None, deliver_by: datetime
 ) -> Postpone | Refused:
     """Decide `order.postponed`. A date before a hold's deadline leaves that hold as it is."""
-    if not {one.seller_id for one in shipments}.issuperset(seller_ids or ()):
+    if not {shipment.seller_id for shipment in shipments}.issuperset(seller_ids or ()):
         return Refused(Reason.UNKNOWN_SELLER, "seller_ids: not a seller of this order")
-    if any(one.delivery_days is None for one in shipments):
+    if any(shipment.delivery_days is None for shipment in shipments):
         return Refused(Reason.INVALID_DATA, "order_id: the order's period does not start at delivery")
     awaited = [
-        one for one in shipments if one.is_awaited and one.seller_id in (seller_ids or [one.seller_id])
+        shipment
+        for shipment in shipments
+        if shipment.is_awaited and shipment.seller_id in (seller_ids or [shipment.seller_id])
     ]
     if not awaited:
         return Refused(Reason.ALREADY_RESOLVED, "this part is delivered, released, refunded or cancelled")
-    moved = [one for one in awaited if one.deadline < deliver_by]
-    for one in moved:
-        if one.latest_deadline < deliver_by:
+    moved = [shipment for shipment in awaited if shipment.deadline < deliver_by]
+    for shipment in moved:
+        if shipment.latest_deadline < deliver_by:
             return Refused(
                 Reason.OVER_LIMIT,
-                f"deliver_by: the shop's --postpone-days of {one.postpone_days} allow at most"
-                f" {format_rfc3339(one.latest_deadline)}",
+                f"deliver_by: the shop's --postpone-days of {shipment.postpone_days} allow at most"
+                f" {format_rfc3339(shipment.latest_deadline)}",
             )
-    return Postpone(tuple(one.hold_id for one in awaited), tuple(one.hold_id for one in moved))
+    return Postpone(
+        tuple(shipment.hold_id for shipment in awaited), tuple(shipment.hold_id for shipment in moved)
+    )

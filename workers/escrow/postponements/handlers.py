@@ -28,7 +28,7 @@ def postpone(
     """Move the deadlines of an order whose holds are locked, and answer; or return why not."""
     shipments = store.find_shipments(work.connection, payment_id)
     if event.is_replayed and _may_have_lost_term(work, event.shop_id):
-        shipments = [replace(one, postpone_days=MAX_POSTPONE_DAYS) for one in shipments]
+        shipments = [replace(shipment, postpone_days=MAX_POSTPONE_DAYS) for shipment in shipments]
     decision = decide_postponement(shipments, data.seller_ids, data.deliver_by)
     if isinstance(decision, Refused):
         return decision

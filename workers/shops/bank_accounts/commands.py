@@ -198,8 +198,12 @@ class AssignCash(_AccountCommand):
     why: fields.RequiredWhyOption
 
     def find_currency(self, connection: Connection) -> str | None:
-        accounts = (one for one in store.find_bank_accounts(connection) if one["bank"] == self.bank)
-        return next((one["currency"] for one in accounts if comparable(one["account"]) == self.key), None)
+        accounts = (
+            account for account in store.find_bank_accounts(connection) if account["bank"] == self.bank
+        )
+        return next(
+            (account["currency"] for account in accounts if comparable(account["account"]) == self.key), None
+        )
 
     def execute(self, context: Context) -> Result:
         work = context.work
@@ -293,13 +297,13 @@ class ChooseReceivingAccount(_AccountCommand):
         )
 
     def _check_bank_account(self, known: dict[str, Any]) -> None:
-        named = f"account {self.account} of bank {self.bank}"
+        label = f"account {self.account} of bank {self.bank}"
         if known["ended_at"] is not None:
-            raise CommandFailed(f"{named} has ended")
+            raise CommandFailed(f"{label} has ended")
         if known["purpose"] != AccountPurpose.CLIENTS:
-            raise CommandFailed(f"{named} holds the company's money: buyers must pay into a clients' account")
+            raise CommandFailed(f"{label} holds the company's money: buyers must pay into a clients' account")
         if known["currency"] != self.currency:
-            raise CommandFailed(f"{named} is in {known['currency']}, not in {self.currency}")
+            raise CommandFailed(f"{label} is in {known['currency']}, not in {self.currency}")
 
 
 class ChoosePayoutAccount(_AccountCommand):

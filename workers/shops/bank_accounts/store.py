@@ -58,9 +58,11 @@ def find_accounts_with_cash(connection: Connection, as_of: datetime | None) -> l
             {} if as_of is None else {"as_of": as_of},
         )
     }
-    for one in find_operating_accounts(connection, None):
-        if one.opening_day is not None and (as_of is None or as_of.date() > one.opening_day):
-            booked[f"{one.bank_id}/{one.key}", one.currency] = read_balance(connection, one, before=as_of)
+    for operating in find_operating_accounts(connection, None):
+        if operating.opening_day is not None and (as_of is None or as_of.date() > operating.opening_day):
+            booked[f"{operating.bank_id}/{operating.key}", operating.currency] = read_balance(
+                connection, operating, before=as_of
+            )
     accounts = find_bank_accounts(connection)
     known = [
         row | {"cash": booked.get((f"{row['bank']}/{comparable(row['account'])}", row["currency"]), 0)}
@@ -68,9 +70,9 @@ def find_accounts_with_cash(connection: Connection, as_of: datetime | None) -> l
     ]
     blank = dict.fromkeys(("bank", "account", "purpose", "opening", "as_of", "added_at", "ended_at"))
     return known + [
-        blank | {"currency": currency, "cash": minor, "payouts": False}
-        for (account, currency), minor in booked.items()
-        if account is None and minor
+        blank | {"currency": currency, "cash": cash_minor, "payouts": False}
+        for (account, currency), cash_minor in booked.items()
+        if account is None and cash_minor
     ]
 
 

@@ -229,7 +229,7 @@ class ConfirmBankList(Command):
         if not losses:
             raise CommandFailed("no data loss is unresolved, or no bank connector uses this database")
         until = format_rfc3339(max(loss.until for loss in losses))
-        if any(one["details"].get("lost_until") != until for one in context.approved_effect or ()):
+        if any(action["details"].get("lost_until") != until for action in context.approved_effect or ()):
             raise CommandFailed("more data was lost since this was proposed: ask the bank for a new list")
         known = completeness_store.find_archived(connection, [file.message_id for file in listed])
         new = [file for file in listed if file.message_id not in known]

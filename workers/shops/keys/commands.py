@@ -171,7 +171,7 @@ class AddShopKey(_AddKey, _OfShop):
     ]
 
     def execute(self, context: Context) -> Result:
-        return _register(context, self, sorted({one.value for one in self.scope}))
+        return _register(context, self, sorted({scope.value for scope in self.scope}))
 
 
 class AddShopApiKey(_OfShop):
@@ -213,7 +213,7 @@ class AddShopApiKey(_OfShop):
             raise BadUsage(str(error)) from None
 
     def execute(self, context: Context) -> Result:
-        return _register(context, self, sorted({one.value for one in self.scope}))
+        return _register(context, self, sorted({scope.value for scope in self.scope}))
 
 
 class AddBankKey(_AddKey, _OfBank):

@@ -290,7 +290,7 @@ class AddShop(Command):
             "exposure": store.lock_exposure_limit(connection, self.shop, self._currency) or 0,
             "tolerance": store.lock_tolerance(connection, self.shop, self._currency),
         }
-        return all(minor <= before[name] for name, minor in self._limits.items())
+        return all(limit_minor <= before[name] for name, limit_minor in self._limits.items())
 
     def execute(self, context: Context) -> Result:
         lock_ownership(context.connection)
@@ -321,7 +321,9 @@ class AddShop(Command):
         changed = len(context.session.actions) > recorded
         what = "is registered" if before is None else "has new terms" if changed else "is unchanged"
         described = _describe(terms)
-        described += [f"{name} {money(minor, self._currency)}" for name, minor in self._limits.items()]
+        described += [
+            f"{name} {money(limit_minor, self._currency)}" for name, limit_minor in self._limits.items()
+        ]
         described += requirements
         queue = shop_queue(self.shop)[0].name
         return Result(
