@@ -128,16 +128,14 @@ def deduct_assignments(cases: Sequence[Case], assigned_minor: Mapping[str, int])
     If 20.00 of a dispute of 30.00 is assigned, the case takes only the other 10.00. An assignment replaces an
     amount in another currency. A won or failed case keeps its amount, against which reversals are counted.
     """
-    return tuple(
-        structs.replace(
-            case,
-            amount_minor=0 if case.is_estimate else max(0, case.amount_minor - minor),
-            assigned_minor=minor,
-        )
-        if case.stands and (minor := assigned_minor.get(case.case_id))
-        else case
-        for case in cases
-    )
+    return tuple(_deduct_assignment(case, assigned_minor.get(case.case_id)) for case in cases)
+
+
+def _deduct_assignment(case: Case, assigned_minor: int | None) -> Case:
+    if not (case.stands and assigned_minor):
+        return case
+    unassigned_minor = 0 if case.is_estimate else max(0, case.amount_minor - assigned_minor)
+    return structs.replace(case, amount_minor=unassigned_minor, assigned_minor=assigned_minor)
 
 
 def list_standing(cases: Sequence[Case]) -> list[Case]:
@@ -268,7 +266,8 @@ def reduce_lines(
     needed_refunds_minor = min(named_minor, foreign_minor, available_minor)
 
     needed_chargebacks_minor = max(loss_minor - needed_refunds_minor, disputed_minor)
-    charged_back_minor = max(0, min(chargebacks_minor, loss_minor, needed_chargebacks_minor))
+    taken_chargebacks_minor = min(chargebacks_minor, loss_minor, needed_chargebacks_minor)
+    charged_back_minor = max(0, taken_chargebacks_minor)
     return structs.replace(
         lines, refunds_minor=loss_minor - charged_back_minor, chargebacks_minor=charged_back_minor
     )

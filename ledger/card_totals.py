@@ -51,9 +51,11 @@ class Share(Struct, frozen=True, gc=False):
 
     def awaited_minor(self, reversed_minor: int) -> int:
         """Return what the provider has yet to reverse of the seller's won disputes."""
-        return sum(
-            max(0, min(won_minor, until_minor - reversed_minor)) for won_minor, until_minor in self.won
-        )
+        awaited_minor = 0
+        for won_minor, until_minor in self.won:
+            unreversed_minor = min(won_minor, until_minor - reversed_minor)
+            awaited_minor += max(0, unreversed_minor)
+        return awaited_minor
 
 
 class Totals(Struct, frozen=True, gc=False):
@@ -151,21 +153,34 @@ def divide_chargeback(
     loss_minor = chargeback_minor + position.excess_minor
     shares = totals.shares
     assigned = _assign(loss_minor, totals)
-    borne = _fill(
-        chargeback_minor, [min(minor, one.room_minor) for one, minor in zip(shares, assigned, strict=True)]
-    )
-    spare = [
-        min(sum(limits), one.room_minor) - minor
-        for one, limits, minor in zip(shares, _limits(totals), borne, strict=True)
+
+    # Each seller bears what is assigned to them, as far as their room reaches.
+    bearable = [
+        min(assigned_minor, share.room_minor) for share, assigned_minor in zip(shares, assigned, strict=True)
     ]
-    kept = _fill(max(0, chargeback_minor - sum(borne) - (loss_minor - sum(assigned))), spare)
-    named = dict.fromkeys(rooms_minor, 0)
-    for one, minor, more_minor in zip(shares, borne, kept, strict=True):
-        named[one.seller_id] = min(minor + more_minor, rooms_minor[one.seller_id])
-    rest = _fill(
-        chargeback_minor - sum(borne) - sum(kept), [rooms_minor[id_] - minor for id_, minor in named.items()]
-    )
-    return {id_: minor + more for (id_, minor), more in zip(named.items(), rest, strict=True)}
+    borne = _fill(chargeback_minor, bearable)
+
+    # They also keep what waits for the shop, as far as their shares reach.
+    spare = [
+        min(sum(limits), share.room_minor) - borne_minor
+        for share, limits, borne_minor in zip(shares, _limits(totals), borne, strict=True)
+    ]
+    unassigned_minor = loss_minor - sum(assigned)
+    waiting_minor = max(0, chargeback_minor - sum(borne) - unassigned_minor)
+    kept = _fill(waiting_minor, spare)
+
+    by_shares = dict.fromkeys(rooms_minor, 0)
+    for share, borne_minor, kept_minor in zip(shares, borne, kept, strict=True):
+        by_shares[share.seller_id] = min(borne_minor + kept_minor, rooms_minor[share.seller_id])
+
+    # The remainder falls on all sellers, in proportion to what each has left.
+    remainder_minor = chargeback_minor - sum(borne) - sum(kept)
+    unused_rooms = [rooms_minor[seller_id] - share_minor for seller_id, share_minor in by_shares.items()]
+    in_proportion = _fill(remainder_minor, unused_rooms)
+    return {
+        seller_id: by_shares[seller_id] + part_minor
+        for seller_id, part_minor in zip(by_shares, in_proportion, strict=True)
+    }
 
 
 def divide_awaited(
@@ -200,10 +215,9 @@ def _find_spare_chargebacks(totals: Totals, chargebacks_minor: int) -> int:
     spare_minor = match_cases(totals.cases, deductions).spare_chargebacks_minor
     without_spare = structs.replace(deductions, chargebacks_minor=chargebacks_minor - spare_minor)
     rooms = _rooms_for_cases(totals)
-    further = attribute_loss(totals.cases, rooms, deductions) - attribute_loss(
-        totals.cases, rooms, without_spare
-    )
-    return spare_minor - further.total()
+    borne_with_spare = attribute_loss(totals.cases, rooms, deductions)
+    borne_without_spare = attribute_loss(totals.cases, rooms, without_spare)
+    return spare_minor - (borne_with_spare - borne_without_spare).total()
 
 
 def _rooms_for_cases(totals: Totals) -> dict[SellerId, int]:
@@ -221,11 +235,20 @@ def _limits(totals: Totals) -> list[tuple[int, ...]]:
     if totals.cases:
         deductions = find_deductions(totals, assigned_minor=totals.assigned_minor)
         of_cases = attribute_loss(totals.cases, _rooms_for_cases(totals), deductions)
-    return [
-        (share.standing_minor, minor, *_dispute_limits(share, minor), share.withdrawn_minor)
-        for share in totals.shares
-        for minor in (share.awaited_minor(totals.reversed_minor) + of_cases.get(share.seller_id, 0),)
-    ]
+    limits: list[tuple[int, ...]] = []
+    for share in totals.shares:
+        reported_minor = share.awaited_minor(totals.reversed_minor) + of_cases.get(share.seller_id, 0)
+        within_room_minor, beyond_room_minor = _dispute_limits(share, reported_minor)
+        limits.append(
+            (
+                share.standing_minor,
+                reported_minor,
+                within_room_minor,
+                beyond_room_minor,
+                share.withdrawn_minor,
+            )
+        )
+    return limits
 
 
 def find_deductions(
@@ -237,16 +260,15 @@ def find_deductions(
     With `surplus_minor`, only that much of the surplus does. `assigned_minor` is what assignments and won
     disputes explain.
     """
-    more_minor = totals.paid_minor - totals.amount_minor
-    counted_minor = more_minor if surplus_minor is None else min(more_minor, surplus_minor)
-    loss_minor = max(
-        0, totals.deducted_minor - max(0, counted_minor + totals.declared_minor) - assigned_minor
-    )
+    paid_beyond_minor = totals.paid_minor - totals.amount_minor
+    counted_minor = paid_beyond_minor if surplus_minor is None else min(paid_beyond_minor, surplus_minor)
+    explained_minor = max(0, counted_minor + totals.declared_minor)
+    loss_minor = max(0, totals.deducted_minor - explained_minor - assigned_minor)
     lines = Deductions(
         # What a short payment lacks counts as refunded.
-        refunds_minor=totals.deducted_minor - totals.charged_back_minor + max(0, -more_minor),
+        refunds_minor=totals.deducted_minor - totals.charged_back_minor + max(0, -paid_beyond_minor),
         chargebacks_minor=totals.charged_back_minor,
-        declared_minor=totals.declared_minor + totals.reimbursed_minor + max(0, more_minor),
+        declared_minor=totals.declared_minor + totals.reimbursed_minor + max(0, paid_beyond_minor),
         refund_reversals_minor=totals.refund_reversed_minor,
         chargeback_reversals_minor=totals.reversed_minor,
     )
@@ -256,19 +278,21 @@ def find_deductions(
 
 def _dispute_limits(share: Share, awaited_minor: int) -> tuple[int, int]:
     """Split a disputed amount into what its seller has left, and the rest, which would fall on the shop."""
-    left_minor = share.room_minor - share.standing_minor - awaited_minor
-    own_minor = max(0, min(share.disputed_minor, left_minor))
-    return own_minor, share.disputed_minor - own_minor
+    unused_room_minor = share.room_minor - share.standing_minor - awaited_minor
+    fitting_minor = min(share.disputed_minor, unused_room_minor)
+    within_room_minor = max(0, fitting_minor)
+    return within_room_minor, share.disputed_minor - within_room_minor
 
 
-def _fill_in_turn(minor: int, limits_minor: Sequence[Sequence[int]]) -> list[int]:
+def _fill_in_turn(amount_minor: int, limits_minor: Sequence[Sequence[int]]) -> list[int]:
     """Divide an amount over everyone's first limit, the rest over their second, and so on."""
     parts = [0] * len(limits_minor)
     for turn in zip(*limits_minor, strict=True):
-        parts = [sum(pair) for pair in zip(parts, _fill(minor - sum(parts), turn), strict=True)]
+        added = _fill(amount_minor - sum(parts), turn)
+        parts = [sum(pair) for pair in zip(parts, added, strict=True)]
     return parts
 
 
-def _fill(minor: int, limits_minor: Sequence[int]) -> list[int]:
+def _fill(amount_minor: int, limits_minor: Sequence[int]) -> list[int]:
     """Divide an amount in proportion to some limits, and up to their sum."""
-    return share_out(min(minor, sum(limits_minor)), limits_minor)
+    return share_out(min(amount_minor, sum(limits_minor)), limits_minor)

@@ -31,7 +31,8 @@ _PREFIX_MASK = (1 << 8 * _TIME_PREFIX_BYTES) - 1
 _VERSION_OCTETS = slice(6, None, _ID_BYTES)
 _VARIANT_OCTETS = slice(8, None, _ID_BYTES)
 # Tables for `bytes.translate` that set these bits.
-_VERSION_7, _VERSION_8 = (bytes(version << 4 | octet & 0x0F for octet in range(256)) for version in (7, 8))
+_VERSION_7 = bytes(0x70 | octet & 0x0F for octet in range(256))
+_VERSION_8 = bytes(0x80 | octet & 0x0F for octet in range(256))
 _VARIANT = bytes(0x80 | octet & 0x3F for octet in range(256))
 
 
@@ -65,14 +66,12 @@ def derive_ids(kinds: Iterable[str], parents: Iterable[UUID]) -> list[UUID]:
 
 def derive_id_bytes(kinds: Iterable[str], parents: Iterable[UUID]) -> Sequence[bytes]:
     """Derive ids like `derive_ids`, but as raw bytes: building a UUID object costs as much as the hash."""
-    return _stamped(
-        [
-            raw[:_TIME_PREFIX_BYTES] + sha256(kind.encode() + b"|" + raw).digest()[:_RANDOM_BYTES]
-            for kind, parent in zip(kinds, parents, strict=True)
-            for raw in (parent.int.to_bytes(_ID_BYTES),)
-        ],
-        _VERSION_8,
-    )
+    raw_parents = [parent.int.to_bytes(_ID_BYTES) for parent in parents]
+    raw_ids = [
+        parent[:_TIME_PREFIX_BYTES] + sha256(kind.encode() + b"|" + parent).digest()[:_RANDOM_BYTES]
+        for kind, parent in zip(kinds, raw_parents, strict=True)
+    ]
+    return _stamped(raw_ids, _VERSION_8)
 
 
 def key_id(kind: str, *parts: str) -> UUID:

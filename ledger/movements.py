@@ -33,30 +33,35 @@ class MovementKind(StrEnum):
 # These accounts sum to a seller's net balance: withdrawable minus owed.
 OWN_ACCOUNTS: Final = frozenset({AccountKind.AVAILABLE, AccountKind.RECEIVABLE})
 
-_K = PostingKind
-_M = MovementKind
 _MOVEMENTS: Final = {
-    _K.RELEASED: _M.RELEASED,
+    PostingKind.RELEASED: MovementKind.RELEASED,
     # Money that the bank reversed and credited again after the release.
-    _K.PART_RELEASED: _M.RELEASED,
-    _K.PAYOUT_RESERVED: _M.WITHDRAWN,
-    _K.PAYOUT_PAID_LATE: _M.WITHDRAWN,
-    _K.PAYOUT_CANCELLED: _M.WITHDRAWAL_CANCELLED,
-    _K.PAYOUT_FAILED: _M.WITHDRAWAL_FAILED,
-    _K.PAYOUT_RETURNED: _M.WITHDRAWAL_RETURNED,
-    _K.DIFFERENCE_RETURNED: _M.WITHDRAWAL_RETURNED,
-    _K.CLAIM_TAKEN: _M.CLAIMED,
-    _K.CLAIM_OWED: _M.CLAIMED,
-    _K.CLAIM_RETURNED: _M.CLAIM_REVERSED,
-    _K.CLAIM_WAIVED: _M.CLAIM_REVERSED,
-    _K.REPAYMENT_RECEIVED: _M.DEBT_PAID,
-    _K.REPAYMENT_REVERSED: _M.CLAIMED,
-    _K.SELLER_CREDITED: _M.CREDITED,
-    _K.SELLER_CREDITED_RECOVERED: _M.CREDITED,
-    _K.CARRIED_OVER: _M.CARRIED_OVER,
+    PostingKind.PART_RELEASED: MovementKind.RELEASED,
+    PostingKind.PAYOUT_RESERVED: MovementKind.WITHDRAWN,
+    PostingKind.PAYOUT_PAID_LATE: MovementKind.WITHDRAWN,
+    PostingKind.PAYOUT_CANCELLED: MovementKind.WITHDRAWAL_CANCELLED,
+    PostingKind.PAYOUT_FAILED: MovementKind.WITHDRAWAL_FAILED,
+    PostingKind.PAYOUT_RETURNED: MovementKind.WITHDRAWAL_RETURNED,
+    PostingKind.DIFFERENCE_RETURNED: MovementKind.WITHDRAWAL_RETURNED,
+    PostingKind.CLAIM_TAKEN: MovementKind.CLAIMED,
+    PostingKind.CLAIM_OWED: MovementKind.CLAIMED,
+    PostingKind.CLAIM_RETURNED: MovementKind.CLAIM_REVERSED,
+    PostingKind.CLAIM_WAIVED: MovementKind.CLAIM_REVERSED,
+    PostingKind.REPAYMENT_RECEIVED: MovementKind.DEBT_PAID,
+    PostingKind.REPAYMENT_REVERSED: MovementKind.CLAIMED,
+    PostingKind.SELLER_CREDITED: MovementKind.CREDITED,
+    PostingKind.SELLER_CREDITED_RECOVERED: MovementKind.CREDITED,
+    PostingKind.CARRIED_OVER: MovementKind.CARRIED_OVER,
 }
 # Repaid from money that arrived with the same cause and time.
-_PAY_DEBTS: Final = frozenset({_K.CLAIM_PAID, _K.DEBT_REPAID, _K.REPAYMENT_NETTED, _K.SELLER_CREDIT_NETTED})
+_PAY_DEBTS: Final = frozenset(
+    {
+        PostingKind.CLAIM_PAID,
+        PostingKind.DEBT_REPAID,
+        PostingKind.REPAYMENT_NETTED,
+        PostingKind.SELLER_CREDIT_NETTED,
+    }
+)
 
 
 def effect_of(kind: PostingKind, amount_minor: int) -> int:

@@ -58,7 +58,8 @@ class PlatformBalance:
     def own_minor(self, source: str) -> int:
         """Return the shop's part of the account `source`, payable once no debt or reserve blocks it."""
         total_minor = max(0, self.fees_minor + self.recovered_minor - self.lost_minor)
-        fees_minor = max(0, min(self.fees_minor, total_minor))
+        unlost_fees_minor = min(self.fees_minor, total_minor)
+        fees_minor = max(0, unlost_fees_minor)
         return fees_minor if source == AccountKind.FEES else total_minor - fees_minor
 
     def payable_minor(self, source: str) -> int:
@@ -67,13 +68,17 @@ class PlatformBalance:
             AccountKind.FEES: self.fees_minor,
             AccountKind.RECOVERED: self.recovered_minor - self.charged_back_minor,
         }
-        return max(0, min(booked_minor[source], self.left_minor))
+        backed_minor = min(booked_minor[source], self.left_minor)
+        return max(0, backed_minor)
 
     def deposit_needed_minor(self, amount_minor: int) -> int:
         """Return the smallest deposit after which this amount is payable from the fees."""
-        return max(0, amount_minor - min(self.fees_minor, self.left_minor))
+        backed_fees_minor = min(self.fees_minor, self.left_minor)
+        return max(0, amount_minor - backed_fees_minor)
 
     def reversible_minor(self, *, seller_owes_minor: int) -> int:
         """Return the largest manual clawback that can be reversed; waiving a debt needs no cash."""
         cash_minor = self.payable_minor(AccountKind.RECOVERED)
-        return max(0, min(self.recovered_minor - self.charged_back_minor, cash_minor + seller_owes_minor))
+        clawed_back_minor = self.recovered_minor - self.charged_back_minor
+        covered_minor = min(clawed_back_minor, cash_minor + seller_owes_minor)
+        return max(0, covered_minor)
