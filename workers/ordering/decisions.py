@@ -97,4 +97,5 @@ def decide_readiness(
 
 def retry_pause(waited: timedelta) -> timedelta:
     """Return how long a deferred event waits for its next attempt: a quarter of its wait so far."""
-    return max(_SHORTEST_PAUSE, min(_LONGEST_PAUSE, waited / 4))
+    pause = min(_LONGEST_PAUSE, waited / 4)
+    return max(_SHORTEST_PAUSE, pause)

@@ -54,18 +54,20 @@ class CommandDeferrer:
             if readiness is not Readiness.READY:
                 subject = prerequisite.subject if readiness is Readiness.AWAITS_EVENT else None
                 groups.setdefault(subject, []).append(id_)
-        deferred = [
-            store.DeferredCommand(
-                queue=queue,
-                command=command.NAME,
-                ids=chunk,
-                awaits=self._awaits,
-                since=max(prerequisites[id_].since for id_ in chunk),
-                subject=subject,
-            )
-            for subject, ids in groups.items()
-            for chunk in (ids[start : start + MAX_IDS] for start in range(0, len(ids), MAX_IDS))
-        ]
+        deferred = []
+        for subject, ids in groups.items():
+            for start in range(0, len(ids), MAX_IDS):
+                chunk = ids[start : start + MAX_IDS]
+                deferred.append(
+                    store.DeferredCommand(
+                        queue=queue,
+                        command=command.NAME,
+                        ids=chunk,
+                        awaits=self._awaits,
+                        since=max(prerequisites[id_].since for id_ in chunk),
+                        subject=subject,
+                    )
+                )
         if deferred:
             store.insert_deferred_commands(self._work.connection, deferred)
         return {id_ for deferred_command in deferred for id_ in deferred_command.ids}

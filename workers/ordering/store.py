@@ -15,13 +15,15 @@ from infra.messaging.queue_progress import NEVER
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
-from ledger.ids import new_id
+from ledger.ids import OrderId, SellerId, ShopId, new_id
 from schemas.disputes import RefundRequested
 from schemas.envelope import SIGNATURE_HEADER
 from schemas.seller_link_requested import SellerLinkRequested
+from workers.business_keys import SellerKey
 from workers.ordering.decisions import AGENT_QUEUES, AWAITED_QUEUES
 from workers.ordering.recovery_store import is_refund_set_aside_sql
 
+# The source and the id of an event, as in `InboundEvent.key`.
 EventKey = tuple[str, str]
 
 # For a row of `pending_events`. A request of the seller page whose link is missing waits until an open replay
@@ -190,7 +192,7 @@ def find_holds_of_entry(
     reference: str,
     takes_back: str | None = None,
     debit_minor: int | None = None,
-) -> list[tuple[str, str, str | None]]:
+) -> list[tuple[ShopId, OrderId, SellerId | None]]:
     """
     Return shop, order and seller of the holds that a bank entry may concern; `reference` is normalised.
 
@@ -336,7 +338,7 @@ _AWAITS_REFUND_REQUEST: Final = f"""
 
 def find_charged_back_sellers(
     connection: Connection, *, now: datetime, for_refunds: bool = False
-) -> set[tuple[str, str]]:
+) -> set[SellerKey]:
     """
     Return the (shop, seller) keys with a recent chargeback that is not clawed back yet.
 

@@ -19,7 +19,8 @@ from workers.escrow.card_orders.decisions import refuse_loss
 from workers.escrow.card_orders.rebooking import rebook_orders, request_case_update
 from workers.escrow.clawbacks.part_store import find_adjustable_holds
 from workers.escrow.disputes.store import DisputedOrder, lock_orders
-from workers.escrow.disputes.working_set import NotHeldYet
+from workers.escrow.disputes.working_set import NotHeldYet, order_key
+from workers.ordering.store import EventKey
 from workers.refusals import Refused
 from workers.runtime.intake import Known, deduplicate_events, refuse_conflicts
 
@@ -44,11 +45,11 @@ def receive_losses(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
         find_known=_find_known,
     )
     losses = [(event, event.data) for event in fresh if isinstance(event.data, LossEvent)]
-    keys = [(event.sender_id, data.order_id) for event, data in losses]
+    keys = [order_key(event, data) for event, data in losses]
     orders = lock_orders(work.connection, keys, exclusive=True)
     changed: list[DisputedOrder] = []
     conflicts: list[InboundEvent] = []
-    answers: dict[tuple[str, str], UUID | None] = {}
+    answers: dict[EventKey, UUID | None] = {}
     for (event, data), key in zip(losses, keys, strict=True):
         outcome: Recorded | Refused = Refused(Reason.SHOP_SUSPENDED, "the shop is suspended")
         if event.sender_active:
@@ -59,7 +60,8 @@ def receive_losses(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
         elif outcome is Recorded.CONFLICT:
             conflicts.append(event)
         else:
-            answers[event.key] = answer_id = _accepted_id(event.shop_id, data)
+            answer_id = _accepted_id(event.shop_id, data)
+            answers[event.key] = answer_id
             if outcome is Recorded.NEW:
                 changed.append(orders[key])
             else:

@@ -90,7 +90,7 @@ class CancelRefund(RefundCommand):
         cause_id = refund.refund_key
         for part in (part for part in parts if part.open_minor):
             cause_id = _return_part(work, losses, booking, order, part)
-            part.cancelled_minor = part.cancelled_minor + part.open_minor
+            part.cancelled_minor += part.open_minor
             part.open_minor = 0
         card_store.write_ended(work.connection, parts)
         card_store.write_open(work.connection, parts, now=work.now)
@@ -147,12 +147,14 @@ def _return_part(
     return booking.adjust(order, PostingKind.CARD_REFUND_CANCELLED, claim_id, part.open_minor, part)
 
 
-def _count_named(work: UnitOfWork, hold: AdjustableHold, part: CardPart, minor: int, *, sign: int) -> None:
+def _count_named(
+    work: UnitOfWork, hold: AdjustableHold, part: CardPart, portion_minor: int, *, sign: int
+) -> None:
     """Add a portion of a part that names a fee to its hold's commission, or with `sign` -1 remove it."""
-    fee = fee_of_portion(minor, amount_minor=part.amount_minor, named_fee_minor=part.named_fee_minor)
+    fee = fee_of_portion(portion_minor, amount_minor=part.amount_minor, named_fee_minor=part.named_fee_minor)
     if fee is not None:
-        hold.share = hold.share.with_refund(sign * minor, sign * fee)
-        add_named_refund(work.connection, hold.hold_id, sign * minor, sign * fee)
+        hold.share = hold.share.with_refund(sign * portion_minor, sign * fee)
+        add_named_refund(work.connection, hold.hold_id, sign * portion_minor, sign * fee)
 
 
 def _reduce_clawback(

@@ -68,13 +68,13 @@ def record_resolution(
     work: UnitOfWork,
     order: DisputedOrder,
     dispute_id: str,
-    named: Sequence[SellerId] | None,
+    seller_ids: Sequence[SellerId] | None,
     excess_minor: Mapping[SellerId, int],
     *,
     fees_minor: Mapping[SellerId, int],
 ) -> None:
     """Record a dispute's end. `excess_minor` has each seller of the resolution, and none if it is won."""
-    if named is None:
+    if seller_ids is None:
         return
     shares = [
         DisputeShare(seller_id=seller_id, kind="lost", amount=lost_minor)
@@ -82,7 +82,7 @@ def record_resolution(
     ]
     for share in (share for share in shares if share["seller_id"] in fees_minor):
         share["fee"] = fees_minor[share["seller_id"]]
-    if named and not shares:
+    if seller_ids and not shares:
         card = find_orders(work.connection, [order.payment_id])[order.payment_id]
         totals = card.requested_totals
         unexplained_minor = store.find_unexplained_chargebacks(
@@ -93,7 +93,7 @@ def record_resolution(
         shares = [
             DisputeShare(seller_id=seller_id, kind="won", amount=awaited_minor, until=until_minor)
             for seller_id, (awaited_minor, until_minor) in divide_awaited(
-                totals, named, unexplained_minor
+                totals, seller_ids, unexplained_minor
             ).items()
         ]
     _write(work, order, dispute_id, shares)

@@ -8,6 +8,7 @@ therefore depend neither on the order of events nor on the parts in which the pr
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 from uuid import UUID
 
 from accounting.journal.debts import lock_debts
@@ -25,6 +26,13 @@ from workers.escrow.holds.resume import resume_orders, set_timer
 from workers.escrow.holds.store import find_release_times
 from workers.payment.orders.store import mark_card_chargebacks_allocated
 from workers.payment.settlements.order_decisions import CardOrder
+
+
+class SellerAndFee(NamedTuple):
+    """An amount of a released hold, divided into the seller's part and the shop's."""
+
+    seller_minor: int
+    fee_minor: int
 
 
 class Losses:
@@ -73,10 +81,10 @@ class Losses:
                 lifted.release_late(part.amount_minor)
         return lifted.share
 
-    def returned_minor(self, hold: AdjustableHold) -> tuple[int, int]:
+    def find_returned(self, hold: AdjustableHold) -> SellerAndFee:
         """Return what the seller and the shop get back if a released hold's share is lifted."""
-        fee = self.lifted_share(hold).fee_minor - hold.share.fee_minor
-        return self.borne_minor(hold) - fee, fee
+        fee_minor = self.lifted_share(hold).fee_minor - hold.share.fee_minor
+        return SellerAndFee(seller_minor=self.borne_minor(hold) - fee_minor, fee_minor=fee_minor)
 
     def divide(self, order: CardOrder, refunds_minor: Mapping[SellerId, int] = {}) -> dict[UUID, int]:
         """Return each hold's share of a paid order's chargeback, once `refunds_minor` have left the holds."""
@@ -100,9 +108,10 @@ class Losses:
                 gain_minor -= min(clawback_of(hold, more_minor, "").amount_minor, available[hold.key])
             elif more_minor < 0:
                 # The whole share is returned and pays the seller's debt first. Then the new one is taken.
-                returned, _ = self.returned_minor(hold)
-                retaken = share - self.lifted_share(hold).fee_in(share)
-                gain_minor += max(-available[hold.key], max(0, returned - debts[hold.key]) - retaken)
+                returned_minor = self.find_returned(hold).seller_minor
+                retaken_minor = share - self.lifted_share(hold).fee_in(share)
+                after_debt_minor = max(0, returned_minor - debts[hold.key])
+                gain_minor += max(-available[hold.key], after_debt_minor - retaken_minor)
         return gain_minor
 
     def lift(self, hold_ids: Collection[UUID]) -> None:
@@ -158,7 +167,8 @@ class Losses:
         for hold_id, share in shares.items():
             hold = allocation.holds[hold_id]
             is_refund = hold.payment_id in refunded
-            if (lacking_minor := share - self.borne_minor(hold)) and hold.is_open:
+            lacking_minor = share - self.borne_minor(hold)
+            if lacking_minor and hold.is_open:
                 take_from_hold(allocation, hold, lacking_minor, is_provider_refund=is_refund)
             elif lacking_minor:
                 reason = "the provider refunded the buyer" if is_refund else reasons[hold.payment_id]

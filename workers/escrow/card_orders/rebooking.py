@@ -21,7 +21,8 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import ESCROW_RELEASE
 from ledger.accounts import AccountKind
 from ledger.card_totals import decide_position
-from ledger.ids import ShopId, derive_id
+from ledger.ids import derive_id
+from workers.business_keys import ShopCurrency
 from workers.escrow.card_orders import store
 from workers.escrow.card_orders.losses import Losses
 from workers.escrow.clawbacks.part_store import find_adjustable_holds
@@ -85,7 +86,7 @@ class _Rebooking:
 
     def __init__(self, work: UnitOfWork) -> None:
         self._work = work
-        self._payable: dict[tuple[ShopId, str], int] = {}
+        self._payable: dict[ShopCurrency, int] = {}
 
     def book(self, order: CardOrder, *, is_requested: bool) -> bool:
         """Book an order with its requested shares, or with those in force; False if that is not covered."""

@@ -18,6 +18,7 @@ from infra.postgres.lookups import lookup_sql
 from infra.postgres.tables import losses
 from ledger.card_cases import Case
 from ledger.ids import OrderId, SellerId, ShopId
+from workers.business_keys import OrderKey
 
 _PAYMENTS: Final = lookup_sql("payments", "*", {"payment_id": "CAST(:ids AS uuid[])"})
 _OF_ORDER: Final = "(shop_id, order_id) = (:shop, :order)"
@@ -123,8 +124,8 @@ def mark_booked(connection: Connection, shop_id: ShopId, order_id: OrderId, case
     )
 
 
-def find_orders_to_rebook(connection: Connection, payment_ids: Collection[UUID]) -> list[tuple[str, str]]:
-    """Return the (shop, order) keys of the card orders with a waiting loss, or with lines but no funding."""
+def find_orders_to_rebook(connection: Connection, payment_ids: Collection[UUID]) -> list[OrderKey]:
+    """Return the card orders with a waiting loss, or with lines but no funding."""
     rows = connection.execute(
         text(f"""
             SELECT shop_id, order_id FROM ({_PAYMENTS}) AS p

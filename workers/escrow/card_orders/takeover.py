@@ -14,7 +14,7 @@ from accounting.journal.postings import lock_available
 from accounting.journal.unit_of_work import UnitOfWork
 from ledger.ids import SellerId, derive_id
 from ledger.states import HoldState
-from workers.escrow.card_orders.losses import Losses
+from workers.escrow.card_orders.losses import Losses, SellerAndFee
 from workers.escrow.clawbacks.decisions import ReleasedShare
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import ProtectedHold, RefundOf
@@ -67,11 +67,11 @@ class Takeover:
 
     def find_returned_fees_minor(self, parts: Sequence[RefundOf]) -> int:
         """Return the fees that the chargeback has cost the shop, and that the refund can therefore use."""
-        returned_minor = sum(self._losses.returned_minor(hold)[1] for hold in self._losses.released)
+        returned_minor = sum(self._losses.find_returned(hold).fee_minor for hold in self._losses.released)
         # What is left of the chargeback takes its share of these again.
-        return returned_minor - sum(fee_minor for _, fee_minor in self._find_retaken(parts).values())
+        return returned_minor - sum(retaken.fee_minor for retaken in self._find_retaken(parts).values())
 
-    def _find_retaken(self, parts: Sequence[RefundOf]) -> dict[UUID, tuple[int, int]]:
+    def _find_retaken(self, parts: Sequence[RefundOf]) -> dict[UUID, SellerAndFee]:
         """Return what the rest of the chargeback takes from the seller and the fee of each released hold."""
         asked = _by_seller(parts)
         part_of = {part.hold.hold_id: part for part in parts}
@@ -84,7 +84,9 @@ class Takeover:
                 share = share.with_refund(part.amount_minor, part.named_fee_minor)
                 share = share.plus(-part.amount_minor, -part.fee_minor)
             fee_minor = share.fee_in(chargeback_minor)
-            retaken[hold.hold_id] = chargeback_minor - fee_minor, fee_minor
+            retaken[hold.hold_id] = SellerAndFee(
+                seller_minor=chargeback_minor - fee_minor, fee_minor=fee_minor
+            )
         return retaken
 
     def find_spendable(self, parts: Sequence[RefundOf]) -> dict[SellerId, int]:
@@ -94,10 +96,11 @@ class Takeover:
         spendable = {}
         for part in (part for part in parts if part.is_late):
             hold = self._losses.allocation.holds[part.hold.hold_id]
-            returned_minor = self._losses.returned_minor(hold)[0]
-            retaken_minor = retaken[hold.hold_id][0]
+            returned_minor = self._losses.find_returned(hold).seller_minor
+            retaken_minor = retaken[hold.hold_id].seller_minor
             # Returned money pays the seller's debt first.
-            kept_minor = max(retaken_minor, min(returned_minor, debts[hold.key]))
+            repaid_minor = min(returned_minor, debts[hold.key])
+            kept_minor = max(retaken_minor, repaid_minor)
             spendable[hold.key.seller_id] = (
                 self._working_set.available[hold.key] + returned_minor - kept_minor
             )

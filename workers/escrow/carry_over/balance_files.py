@@ -198,8 +198,9 @@ def _read_header(file: InMemory) -> Header:
     if header is None:
         raise BadBalanceFile("has no header with the columns seller_id, amount and currency: save it as CSV")
     if missing := [name for name in _COLUMNS if name not in header.columns]:
+        columns = "columns" if len(missing) > 1 else "column"
         raise BadBalanceFile(
-            f"line {header.line}: the header lacks the column{'s' * (len(missing) > 1)} {', '.join(missing)},"
+            f"line {header.line}: the header lacks the {columns} {', '.join(missing)},"
             f" and has {', '.join(filter(None, header.columns))[:200]!r}: rename or add columns"
         )
     return header
@@ -306,8 +307,8 @@ def _read_seller(cell: str, earlier_lines: dict[SellerId, int]) -> SellerId:
         raise BadBalanceFile(f"seller_id {error}") from None
 
 
-def _check_currency(named: str, currency: str) -> None:
-    if named not in CURRENCY_DIGITS:
+def _check_currency(cell: str, currency: str) -> None:
+    if cell not in CURRENCY_DIGITS:
         raise BadBalanceFile("currency must be an ISO 4217 code such as EUR")
-    if named != currency:
-        raise BadBalanceFile(f"currency is {named}, but {currency} above: use one file for each currency")
+    if cell != currency:
+        raise BadBalanceFile(f"currency is {cell}, but {currency} above: use one file for each currency")

@@ -64,7 +64,8 @@ class CarryOverBalances(Command):
         lock_credit_ids(context.connection, [self.shop])
         listed = review_sellers(context.connection, self.shop, balances.amounts_minor)
         details = {"shop": self.shop, **summarize(self.file, balances, listed, entry_id=entry.credit_id)}
-        sellers = f"{len(balances.lines):,} seller{'s' * (len(balances.lines) > 1)} of {self.shop}"
+        noun = "sellers" if len(balances.lines) > 1 else "seller"
+        sellers = f"{len(balances.lines):,} {noun} of {self.shop}"
         amount = f"{money(balances.total_minor, balances.currency)} of {self.line}"
         if entry.booked_as == CARRY_OVER:
             carried = store.find_carried_balances(context.connection, self.shop)
@@ -139,8 +140,9 @@ class CarryOverBalances(Command):
                 f"{self.line} is only a part of a transfer: give the balances one of their own"
             )
         if order := store.find_named_order(context.connection, entry.credit_id):
+            shop_id, order_id = order
             raise CommandFailed(
-                f"credit {self.line} names order {order[1]} of shop {order[0]}, so it may be a buyer's money:"
+                f"credit {self.line} names order {order_id} of shop {shop_id}, so it may be a buyer's money:"
                 " use a transfer whose reference and text name no order"
             )
         if entry.currency != balances.currency:

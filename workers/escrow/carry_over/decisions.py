@@ -52,11 +52,10 @@ def find_doubts(
     """
     total_minor = sum(amounts_minor.values())
     # A listed seller from an earlier carry-over must not match their own id.
-    spellings = {
-        without_zeros(similar_id): similar_id
-        for similar_id in sorted(similar)
-        if similar_id in known or similar_id not in amounts_minor
-    }
+    other_ids = [
+        seller_id for seller_id in sorted(similar) if seller_id in known or seller_id not in amounts_minor
+    ]
+    spellings = {without_zeros(seller_id): seller_id for seller_id in other_ids}
     doubts = {}
     for seller_id, balance_minor in amounts_minor.items():
         if seller_id in known:

@@ -83,9 +83,9 @@ def describe_erased(file: RawFile, balances: BalanceList, sellers: ListedSellers
     )
 
 
-def _first_of(named: list[str]) -> str:
-    more = f", and {len(named) - _IN_MESSAGE:,} more" if len(named) > _IN_MESSAGE else ""
-    return ", ".join(named[:_IN_MESSAGE]) + more
+def _first_of(mentions: list[str]) -> str:
+    more = f", and {len(mentions) - _IN_MESSAGE:,} more" if len(mentions) > _IN_MESSAGE else ""
+    return ", ".join(mentions[:_IN_MESSAGE]) + more
 
 
 def check_list(connection: Connection, shop_id: ShopId, file: RawFile, balances: BalanceList) -> Result:
@@ -106,8 +106,9 @@ def check_list(connection: Connection, shop_id: ShopId, file: RawFile, balances:
     ]
     failure = describe_erased(file, balances, sellers)
     if doubtful and not failure:
+        noun = "ids" if len(doubtful) > 1 else "id"
         failure = (
-            f"{file.name} has {len(doubtful):,} doubtful id{'s' * (len(doubtful) > 1)}, and a booked list"
+            f"{file.name} has {len(doubtful):,} doubtful {noun}, and a booked list"
             " cannot be changed: export it again, with seller_id as text and without totals"
         )
     return Result({"shop": shop_id, **figures, "doubtful": doubtful}, text, failure=failure)

@@ -11,7 +11,8 @@ from accounting.reconciliation.other_reference_store import named_orders_sql
 from accounting.reconciliation.standing_rule_store import quoted_orders_sql
 from infra.postgres.arrays import text_array, uuid_array
 from infra.postgres.lookups import FENCE
-from ledger.ids import OrderId, SellerId, ShopId
+from ledger.ids import SellerId, ShopId
+from workers.business_keys import OrderKey
 
 # `nobody` is no shop's order, so a quoted reference counts only if it looks like one, unlike `2026`.
 _NAMED_ORDER: Final = text(f"""
@@ -25,7 +26,7 @@ _NAMED_ORDER: Final = text(f"""
 """)
 
 
-def find_named_order(connection: Connection, credit_id: UUID) -> tuple[ShopId, OrderId] | None:
+def find_named_order(connection: Connection, credit_id: UUID) -> OrderKey | None:
     """Return an order that has one of a bank credit's references, or an unpaid one that its text quotes."""
     row = connection.execute(_NAMED_ORDER, {"credit": credit_id}).first()
     return None if row is None else (row.shop_id, row.order_id)

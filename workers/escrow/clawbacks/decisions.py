@@ -60,7 +60,8 @@ class ReleasedShare:
         """
         surplus_minor = self.fee_minor - self.commission.on(max(0, self._kept_minor - amount_minor))
         lacking_minor = amount_minor - max(0, self.seller_minor)
-        return min(amount_minor, self.fee_minor, max(0, surplus_minor, lacking_minor))
+        due_minor = max(0, surplus_minor, lacking_minor)
+        return min(amount_minor, self.fee_minor, due_minor)
 
     def fee_restored(self, amount_minor: int, *, unnamed_minor: int) -> int:
         """
@@ -71,8 +72,9 @@ class ReleasedShare:
         """
         if not self.commission.is_named:
             return unnamed_minor
-        lacking_minor = self.commission.on(self._kept_minor + amount_minor) - self.fee_minor
-        return min(amount_minor, max(0, lacking_minor))
+        commission_minor = self.commission.on(self._kept_minor + amount_minor)
+        lacking_minor = max(0, commission_minor - self.fee_minor)
+        return min(amount_minor, lacking_minor)
 
     def plus(self, amount_minor: int, fee_minor: int) -> "ReleasedShare":
         """Return it after an amount has come back, of which `fee_minor` is the shop's."""

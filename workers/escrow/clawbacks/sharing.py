@@ -190,14 +190,14 @@ def take_from_hold(
     _emit(allocation, part, EventKind.HOLD_REDUCED, HoldReduced)
 
 
-def return_to_hold(allocation: Allocation, hold: AdjustableHold, minor: int) -> UUID:
+def return_to_hold(allocation: Allocation, hold: AdjustableHold, cancelled_minor: int) -> UUID:
     """
     Return a cancelled amount of a refund to the hold that it came from; return the cause of the postings.
 
     It takes the way of a reversed chargeback, so it is released at once if the hold has been.
     """
-    part = _take_part(allocation, hold, minor, PostingKind.REFUND_TAKEN_BACK)
-    hold.taken_back_minor += minor
+    part = _take_part(allocation, hold, cancelled_minor, PostingKind.REFUND_TAKEN_BACK)
+    hold.taken_back_minor += cancelled_minor
     put_back(allocation, [part])
     return part.part_id
 
@@ -329,20 +329,17 @@ def _emit(allocation: Allocation, part: TakenPart, kind: EventKind, event_type: 
     )
 
 
-def _post(allocation: Allocation, part: TakenPart, kind: PostingKind, minor: int) -> None:
+def _post(allocation: Allocation, part: TakenPart, kind: PostingKind, amount_minor: int) -> None:
     key = allocation.holds[part.hold_id].key
     # This fee posting bypasses the hold, so neither of its accounts belongs to the seller.
     seller_id = NO_SELLER if kind is PostingKind.PART_FEE_TAKEN else key.seller_id
-    if minor:
-        allocation.work.post(
-            [
-                Posting(
-                    kind=kind,
-                    cause_id=part.part_id,
-                    shop_id=key.shop_id,
-                    seller_id=seller_id,
-                    currency=key.currency,
-                    amount_minor=minor,
-                )
-            ]
+    if amount_minor:
+        posting = Posting(
+            kind=kind,
+            cause_id=part.part_id,
+            shop_id=key.shop_id,
+            seller_id=seller_id,
+            currency=key.currency,
+            amount_minor=amount_minor,
         )
+        allocation.work.post([posting])

@@ -205,13 +205,11 @@ def _active_clawback_of(row: Row[Any]) -> ActiveClawback:
 
 
 def without_known(connection: Connection, clawbacks: Sequence[Clawback]) -> list[Clawback]:
-    known = {
-        row.claim_id
-        for row in connection.execute(
-            text("SELECT claim_id FROM claims WHERE claim_id = ANY(CAST(:ids AS uuid[]))"),
-            {"ids": [clawback.claim_id for clawback in clawbacks]},
-        )
-    }
+    rows = connection.execute(
+        text("SELECT claim_id FROM claims WHERE claim_id = ANY(CAST(:ids AS uuid[]))"),
+        {"ids": [clawback.claim_id for clawback in clawbacks]},
+    )
+    known = {row.claim_id for row in rows}
     return [clawback for clawback in clawbacks if clawback.claim_id not in known]
 
 

@@ -12,6 +12,7 @@ from ledger.platform_balance import PlatformBalance
 from ledger.postings import Posting, PostingKind
 from schemas.outgoing import CreditAccepted
 from schemas.reasons import Reason
+from workers.business_keys import ShopCurrency
 from workers.escrow.clawbacks.store import find_seller_currencies, is_enrolled
 from workers.escrow.credits import store
 from workers.escrow.credits.decisions import decide_credit
@@ -75,7 +76,7 @@ class CreditBooking:
 
     def __init__(self, work: UnitOfWork, credits_: Sequence[SellerCredit]) -> None:
         self._work = work
-        self._balances: dict[tuple[ShopId, str], PlatformBalance] = {}
+        self._balances: dict[ShopCurrency, PlatformBalance] = {}
         store.lock_credit_ids(work.connection, (credit.shop_id for credit in credits_))
         for platform in sorted({(credit.shop_id, credit.currency) for credit in credits_}):
             lock_platform_balance(work.connection, *platform)

@@ -42,5 +42,6 @@ def decide_credit(
     clawed_back_minor = max(0, balance.recovered_minor - balance.charged_back_minor)
     before_fees_minor = min(cash_minor, clawed_back_minor - balance.owed_minor) if by_operators else 0
     beyond_fees_minor = cash_minor - max(0, balance.fees_minor)
-    recovered_minor = min(debt_minor + max(0, before_fees_minor, beyond_fees_minor), clawed_back_minor)
+    recovered_cash_minor = max(0, before_fees_minor, beyond_fees_minor)
+    recovered_minor = min(debt_minor + recovered_cash_minor, clawed_back_minor)
     return CreditParts(amount_minor - recovered_minor, recovered_minor, debt_minor)

@@ -26,7 +26,7 @@ from workers.escrow.credits.store import SellerCredit
 from workers.ordering.decisions import seller_subject
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
 from workers.ordering.replay_store import find_replay_position
-from workers.ordering.store import find_charged_back_sellers
+from workers.ordering.store import EventKey, find_charged_back_sellers
 from workers.refusals import Refused
 from workers.runtime.intake import Known, deduplicate_events, first_difference, refuse_conflicts
 
@@ -55,7 +55,7 @@ def _await_chargebacks(work: UnitOfWork, events: Sequence[InboundEvent], queue: 
     """Defer requests until earlier events of `queue`, which may lower the platform balance, are booked."""
     # A replay has already awaited all that arrived before a replayed event.
     sellers = {
-        event.key: (event.sender_id, event.data.seller_id)
+        event.key: (event.shop_id, SellerId(event.data.seller_id))
         for event in events
         if isinstance(event.data, CreditRequested) and event.sender_active and not event.is_replayed
     }
@@ -82,7 +82,7 @@ def _book(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
     credits_ = [_credit(event, at.astimezone(UTC).date()) for event, at in zip(events, times, strict=True)]
     booking = CreditBooking(work, credits_)
     conflicts: list[InboundEvent] = []
-    rejected: dict[tuple[str, str], UUID | None] = {}
+    rejected: dict[EventKey, UUID | None] = {}
     for event, credit in zip(events, credits_, strict=True):
         known = store.find_credit(work.connection, credit.shop_id, credit.credit_id)
         if known is not None and known.content != credit.content:
@@ -91,9 +91,8 @@ def _book(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
             answer_id = accepted_id(credit.shop_id, credit.credit_id)
             work.answer_again([answer_id], shop_id=event.shop_id, event_id=event.envelope.id)
         elif refused := booking.book(credit) if event.sender_active else _SUSPENDED:
-            answer_id = rejected[event.key] = key_id(
-                "credit_rejected", event.envelope.source, event.envelope.id
-            )
+            answer_id = key_id("credit_rejected", event.envelope.source, event.envelope.id)
+            rejected[event.key] = answer_id
             work.emit(answer_id, event.shop_id, _rejection(event, refused.reason, refused.detail))
     change_answers(work.connection, rejected)
     refuse_conflicts(work, conflicts, _rejection, _find_known)
@@ -101,8 +100,16 @@ def _book(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
 
 def _credit(event: InboundEvent, day: date | None = None) -> SellerCredit:
     data = event.data_as(CreditRequested)
-    content = (SellerId(data.seller_id), data.amount, data.currency, data.reason)
-    return SellerCredit(event.shop_id, data.credit_id, *content, event.envelope.id, day)
+    return SellerCredit(
+        shop_id=event.shop_id,
+        credit_id=data.credit_id,
+        seller_id=SellerId(data.seller_id),
+        amount_minor=data.amount,
+        currency=data.currency,
+        reason=data.reason,
+        event_id=event.envelope.id,
+        counted_on=day,
+    )
 
 
 def _find_known(connection: Connection, event: InboundEvent) -> Known | None:

@@ -44,11 +44,17 @@ def find_freezes(connection: Connection, order: DisputedOrder) -> list[CaseFreez
 
 def has_later_notice(connection: Connection, dispute_key: UUID, *, than: datetime) -> bool:
     """Return whether a dispute is a freeze whose case has a notice that the shop sent after this time."""
-    d = disputes.c
-    n = card_notices.c
-    of_case = (n.shop_id == d.shop_id) & (n.order_id == d.order_id) & (n.case_id == d.case_id)
+    dispute = disputes.c
+    notice = card_notices.c
+    of_case = (
+        (notice.shop_id == dispute.shop_id)
+        & (notice.order_id == dispute.order_id)
+        & (notice.case_id == dispute.case_id)
+    )
     return bool(
-        connection.scalar(select(exists().where(d.dispute_key == dispute_key, of_case, n.sent_at > than)))
+        connection.scalar(
+            select(exists().where(dispute.dispute_key == dispute_key, of_case, notice.sent_at > than))
+        )
     )
 
 

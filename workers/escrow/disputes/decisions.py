@@ -129,19 +129,20 @@ def decide_refund(holds: Iterable[ProtectedHold], asked: Mapping[SellerId, int])
 def decide_resolution(
     holds: Sequence[ProtectedHold],
     frozen_ids: Collection[UUID],
-    named: Collection[SellerId] | None,
+    disputed_sellers: Collection[SellerId] | None,
     asked: Mapping[SellerId, int],
 ) -> tuple[GiveBack | Refused, dict[SellerId, int]]:
     """
     Decide `dispute.resolved`: return its refund, and what it asks beyond each seller's rest.
 
-    Only a card dispute, for which `named` is not None, may ask more, up to the split. If 30.00 of a split of
-    60.00 is refunded already, a resolution of 60.00 refunds 30.00 and has an excess of 30.00.
+    Only a card dispute, for which `disputed_sellers` is not None, may ask more, up to the split. If 30.00 of
+    a split of 60.00 is refunded already, a resolution of 60.00 refunds 30.00 and has an excess of 30.00.
     """
     excess = dict.fromkeys(asked, 0)
-    for hold in holds if named is not None else ():
+    for hold in holds if disputed_sellers is not None else ():
         # A hold that was already refunded in full had nothing to freeze.
-        was_empty = hold.state is HoldState.REFUNDED and (not named or hold.seller_id in named)
+        is_disputed = not disputed_sellers or hold.seller_id in disputed_sellers
+        was_empty = hold.state is HoldState.REFUNDED and is_disputed
         asked_minor = asked.get(hold.seller_id, 0)
         if (
             was_empty or hold.hold_id in frozen_ids
@@ -157,18 +158,14 @@ def decide_resolution(
 
 def name_fees(decision: GiveBack, asked: Mapping[SellerId, int], fees: Mapping[SellerId, int]) -> GiveBack:
     """Give the parts of a refund their named fees. One that is less than was asked gets its portion."""
-    return GiveBack(
-        tuple(
-            replace(
-                part,
-                named_fee_minor=fee_of_portion(
-                    part.amount_minor, amount_minor=asked[seller_id], named_fee_minor=fees.get(seller_id)
-                ),
-            )
-            for part in decision.parts
-            for seller_id in (part.hold.seller_id,)
+    parts = []
+    for part in decision.parts:
+        seller_id = part.hold.seller_id
+        named_fee_minor = fee_of_portion(
+            part.amount_minor, amount_minor=asked[seller_id], named_fee_minor=fees.get(seller_id)
         )
-    )
+        parts.append(replace(part, named_fee_minor=named_fee_minor))
+    return GiveBack(tuple(parts))
 
 
 def decide_late_refund(

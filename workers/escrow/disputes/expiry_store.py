@@ -23,6 +23,7 @@ from accounting.reconciliation.statement_store import HAS_ALL_LINES
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT
 from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE, filter_sql, lookup_sql
+from workers.business_keys import OrderKey
 
 _ACCOUNT: Final = "bank_id, account_key, currency"
 
@@ -122,7 +123,7 @@ def find_expired(connection: Connection, *, now: datetime, limit: int) -> list[U
 
 def find_expired_orders(
     connection: Connection, payment_ids: Collection[UUID], *, now: datetime
-) -> list[tuple[str, str]]:
+) -> list[OrderKey]:
     """Return the shop and order id of each of these payments that its shop's rule cancels."""
     values = {"ids": uuid_array(payment_ids), "now": now, "limit": len(payment_ids)}
     return sorted((row.shop_id, row.order_id) for row in connection.execute(text(_OF_GIVEN), values))

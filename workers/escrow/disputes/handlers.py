@@ -47,6 +47,7 @@ from workers.escrow.disputes.working_set import (
     answer_again,
     answer_id,
     find_known,
+    order_key,
     reject,
     rejection_of,
 )
@@ -99,7 +100,7 @@ def receive_or_defer(
 def await_orders(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[Deferral]:
     """Defer events whose order is not held yet, or whose `order.paid` may still be queued."""
     asking = [
-        (event, (event.sender_id, event.data.order_id))
+        (event, order_key(event, event.data))
         for event in events
         if isinstance(event.data, NAMES_ORDER)
         and (event.sender_active or isinstance(event.data, DisputeOpened | OrderPostponed))
@@ -118,7 +119,7 @@ def await_orders(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[Defer
 def _await_disputes(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[Deferral]:
     """Defer dispute resolutions whose `dispute.opened` event may not have been processed yet."""
     resolving = [
-        (event, (event.sender_id, event.data.dispute_id))
+        (event, (event.shop_id, event.data.dispute_id))
         for event in events
         if isinstance(event.data, DisputeResolved) and event.sender_active
     ]
@@ -133,7 +134,7 @@ def _await_disputes(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[De
 def _await_credits(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[Deferral]:
     """Defer cancellations until the bank's earlier events are booked; one may be the order's credit."""
     orders = {
-        event.key: (event.sender_id, event.data.order_id)
+        event.key: order_key(event, event.data)
         for event in events
         if isinstance(event.data, OrderCancelled) and event.sender_active
     }
@@ -161,16 +162,13 @@ def _await_chargebacks(work: UnitOfWork, events: Sequence[InboundEvent], queue: 
     if not refunds:
         return []
     released = store.find_refundable_sellers(
-        work.connection, {(event.sender_id, data.order_id) for event, data in refunds}
+        work.connection, {order_key(event, data) for event, data in refunds}
     )
-    late = [
-        (event, data.order_id, sellers)
-        for event, data in refunds
-        if (
-            sellers := released.get((event.sender_id, data.order_id), set())
-            & {refund.seller_id for refund in data.refunds}
-        )
-    ]
+    late = []
+    for event, data in refunds:
+        asked = {SellerId(refund.seller_id) for refund in data.refunds}
+        if sellers := released.get(order_key(event, data), set()) & asked:
+            late.append((event, data.order_id, sellers))
     if not late:
         return []
     subjects = {event.key: payment_subject(event.sender_id, order_id) for event, order_id, _ in late}
@@ -179,7 +177,7 @@ def _await_chargebacks(work: UnitOfWork, events: Sequence[InboundEvent], queue: 
     unfinished = {
         event.key: event
         for event, _, sellers in late
-        if any((event.sender_id, seller_id) in charged_back for seller_id in sellers)
+        if any((event.shop_id, seller_id) in charged_back for seller_id in sellers)
     }
     others = [event for event, _, _ in late if event.key not in unfinished]
     return deferrer.defer(others, unfinished=list(unfinished.values()))
@@ -224,42 +222,33 @@ def receive_round(
 def _lock(work: UnitOfWork, events: Sequence[InboundEvent]) -> WorkingSet:
     """Lock disputes, then payments, then all holds, each in id order. All code uses this lock order."""
     dispute_keys = [
-        (event.sender_id, event.data.dispute_id)
+        (event.shop_id, event.data.dispute_id)
         for event in events
         if isinstance(event.data, DisputeOpened | DisputeResolved)
     ]
-    cancelled = [
-        (event.sender_id, event.data.order_id) for event in events if isinstance(event.data, OrderCancelled)
-    ]
+    cancelled = [order_key(event, event.data) for event in events if isinstance(event.data, OrderCancelled)]
     dispute_keys += [key for order in cancelled for key in store.find_open_disputes(work.connection, order)]
     disputes = store.lock_disputes(work.connection, dispute_keys)
-    order_keys = {
-        (event.sender_id, event.data.order_id) for event in events if isinstance(event.data, NAMES_ORDER)
-    } | {(dispute.shop_id, dispute.order_id) for dispute in disputes.values()}
+    order_keys = {order_key(event, event.data) for event in events if isinstance(event.data, NAMES_ORDER)} | {
+        (dispute.shop_id, dispute.order_id) for dispute in disputes.values()
+    }
     may_change = any(
         isinstance(event.data, OrderCancelled | RefundRequested | DisputeResolved) for event in events
     )
     orders = store.lock_orders(work.connection, order_keys, exclusive=may_change)
-    return WorkingSet(
-        disputes,
-        orders,
-        store.lock_holds_of(work.connection, [order.payment_id for order in orders.values()]),
-        store.find_refund_contents(
-            work.connection,
-            [
-                (event.sender_id, event.data.refund_id)
-                for event in events
-                if isinstance(event.data, RefundRequested)
-            ],
-        ),
-    )
+    holds = store.lock_holds_of(work.connection, [order.payment_id for order in orders.values()])
+    refund_keys = [
+        (event.shop_id, event.data.refund_id) for event in events if isinstance(event.data, RefundRequested)
+    ]
+    known_refunds = store.find_refund_contents(work.connection, refund_keys)
+    return WorkingSet(disputes=disputes, orders=orders, holds=holds, known_refunds=known_refunds)
 
 
 def _open_dispute(
     work: UnitOfWork, working_set: WorkingSet, event: InboundEvent, data: DisputeOpened
 ) -> bool:
     """Freeze the disputed holds. Return False if the dispute id exists with different content."""
-    known = working_set.disputes.get((event.sender_id, data.dispute_id))
+    known = working_set.disputes.get((event.shop_id, data.dispute_id))
     if known is not None:
         if known.content_hash != event.content_hash:
             return False
@@ -318,7 +307,7 @@ def _resolve_dispute(
     work: UnitOfWork, working_set: WorkingSet, event: InboundEvent, data: DisputeResolved
 ) -> bool:
     """Book the resolution's refunds and unfreeze the rest. Return False if already resolved differently."""
-    dispute = working_set.disputes.get((event.sender_id, data.dispute_id))
+    dispute = working_set.disputes.get((event.shop_id, data.dispute_id))
     # A freeze that its case has ended has an empty hash.
     if dispute is not None and dispute.resolution_hash:
         if dispute.resolution_hash != event.content_hash:

@@ -39,7 +39,7 @@ from workers.escrow.disputes.decisions import (
     decide_refund,
     name_fees,
 )
-from workers.escrow.disputes.working_set import WorkingSet
+from workers.escrow.disputes.working_set import WorkingSet, order_key
 from workers.escrow.holds.overdue_store import has_due_holds
 from workers.ordering.handlers import find_earliest_arrivals
 from workers.ordering.recovery_store import find_recovery
@@ -71,7 +71,7 @@ def lock_balances(
         if not isinstance(event.data, RefundRequested):
             continue
         asked_at = working_set.asked_at[event.key] = arrivals.get(event.key)
-        order = working_set.orders.get((event.sender_id, event.data.order_id))
+        order = working_set.orders.get(order_key(event, event.data))
         if order is not None:
             sellers = {refund.seller_id for refund in event.data.refunds}
             holds = [hold for hold in working_set.holds_of(order) if hold.seller_id in sellers]

@@ -18,7 +18,7 @@ from schemas.reasons import Reason
 from workers.escrow.clawbacks.sharing import deduct_from_refunds
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import OrderMoney, decide_delivery, refuse_cancellation
-from workers.escrow.disputes.working_set import WorkingSet, reject
+from workers.escrow.disputes.working_set import WorkingSet, order_key, reject
 from workers.escrow.holds.resume import set_timers
 from workers.escrow.holds.store import find_release_times, mark_delivered
 from workers.payment.orders.store import mark_cancelled
@@ -62,7 +62,7 @@ def deliver(work: UnitOfWork, working_set: WorkingSet, event: InboundEvent, data
 
 def repeat_schedules(work: UnitOfWork, duplicate: InboundEvent, data: OrderDelivered) -> None:
     """Re-publish every `hold.scheduled` event for a duplicate delivery; the inbox records only one."""
-    hold_ids = store.find_hold_ids(work.connection, (duplicate.sender_id, data.order_id), data.seller_ids)
+    hold_ids = store.find_hold_ids(work.connection, order_key(duplicate, data), data.seller_ids)
     answer_ids = [hold_scheduled_id(hold_id) for hold_id in hold_ids]
     work.emit_again([*answer_ids, *(copy_id(id_, duplicate.envelope.id) for id_ in answer_ids)])
 

@@ -10,6 +10,7 @@ from sqlalchemy import Connection, text
 from accounting.journal.postings import SellerCurrency
 from infra.postgres.arrays import uuid_array
 from workers.ordering.recovery_store import is_refund_set_aside_sql, restore_point_sql
+from workers.ordering.store import EventKey
 
 
 class DeferredRefund(NamedTuple):
@@ -19,12 +20,14 @@ class DeferredRefund(NamedTuple):
     is_set_aside: bool = False
 
 
-def find_deferred(connection: Connection, key: tuple[str, str]) -> DeferredRefund:
+def find_deferred(connection: Connection, key: EventKey) -> DeferredRefund:
+    source, event_id = key
     query = text(f"""
         SELECT {restore_point_sql("e.first_seen_at")}, {is_refund_set_aside_sql("e")}
         FROM pending_events AS e WHERE (source, event_id) = (:source, :id)
     """)
-    return DeferredRefund(*connection.execute(query, {"source": key[0], "id": key[1]}).one_or_none() or ())
+    row = connection.execute(query, {"source": source, "id": event_id}).one_or_none()
+    return DeferredRefund() if row is None else DeferredRefund(*row)
 
 
 def may_have_paid_withdrawal(connection: Connection, key: SellerCurrency) -> bool:

@@ -52,7 +52,7 @@ def request_refund(
     work: UnitOfWork, working_set: WorkingSet, event: InboundEvent, data: RefundRequested
 ) -> bool:
     """Refund part of an order. Return False if the refund id exists with different content."""
-    known = working_set.known_refunds.get((event.sender_id, data.refund_id))
+    known = working_set.known_refunds.get((event.shop_id, data.refund_id))
     if known is not None:
         if known != event.content_hash:
             return False
@@ -147,14 +147,13 @@ def _part_rows(event: InboundEvent, decision: GiveBack) -> list[RefundPart]:
     places = {part.seller_id: place for place, part in enumerate(asked)}
     return [
         RefundPart(
-            hold_id=hold.hold_id,
-            seller_id=hold.seller_id,
+            hold_id=part.hold.hold_id,
+            seller_id=part.hold.seller_id,
             amount_minor=part.amount_minor,
             named_fee_minor=part.named_fee_minor,
-            place=places.get(hold.seller_id),
+            place=places.get(part.hold.seller_id),
         )
         for part in decision.parts
-        for hold in (part.hold,)
     ]
 
 

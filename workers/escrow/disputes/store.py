@@ -16,11 +16,14 @@ from infra.postgres.bulk import insert_rows
 from infra.postgres.lookups import FENCE, filter_sql, lookup_sql
 from infra.postgres.references import comparable_sql
 from infra.postgres.tables import dispute_holds, disputes, refunds
-from ledger.ids import OrderId, ShopId
+from ledger.ids import OrderId, SellerId, ShopId
 from ledger.states import HoldState
+from workers.business_keys import OrderKey
 from workers.escrow.disputes.decisions import OrderMoney, ProtectedHold
 
-OrderKey = tuple[str, str]  # shop id, order id
+# The second part is the shop's own id of the dispute, or of the refund request.
+DisputeKey = tuple[ShopId, str]
+RefundRequestKey = tuple[ShopId, str]
 
 _SHOPS = "CAST(:shops AS text[])"
 _IDS = "CAST(:ids AS text[])"
@@ -73,9 +76,14 @@ class Dispute:
     resolution_hash: bytes | None
 
 
-def find_dispute(
-    connection: Connection, shop_id: ShopId, dispute_id: str
-) -> tuple[str, dict[str, object]] | None:
+class StoredRequest(NamedTuple):
+    """The event that opened a dispute or requested a refund. `content` has the event's own field names."""
+
+    event_id: str
+    content: dict[str, object]
+
+
+def find_dispute(connection: Connection, shop_id: ShopId, dispute_id: str) -> StoredRequest | None:
     """Return the id of the event that opened a dispute, and the event's stored fields."""
     row = connection.execute(
         text("""
@@ -84,12 +92,12 @@ def find_dispute(
         """),
         {"shop": shop_id, "dispute": dispute_id},
     ).one_or_none()
-    return row and (row.event_id, {"order_id": row.order_id, "reason": row.complaint})
+    if row is None:
+        return None
+    return StoredRequest(row.event_id, {"order_id": row.order_id, "reason": row.complaint})
 
 
-def find_refund(
-    connection: Connection, shop_id: ShopId, refund_id: str
-) -> tuple[str, dict[str, object]] | None:
+def find_refund(connection: Connection, shop_id: ShopId, refund_id: str) -> StoredRequest | None:
     """Return the id of the event that requested a refund, and the refund's order."""
     row = connection.execute(
         text("""
@@ -98,7 +106,7 @@ def find_refund(
         """),
         {"shop": shop_id, "refund": refund_id},
     ).one_or_none()
-    return row and (row.event_id, {"order_id": row.order_id})
+    return None if row is None else StoredRequest(row.event_id, {"order_id": row.order_id})
 
 
 def find_whether_held(connection: Connection, keys: Collection[OrderKey]) -> dict[OrderKey, bool]:
@@ -129,9 +137,11 @@ def find_bank_references(connection: Connection, keys: Collection[OrderKey]) -> 
     return {(row.shop_id, row.order_id): row.bank_reference for row in rows}
 
 
-def find_refundable_sellers(connection: Connection, keys: Collection[OrderKey]) -> dict[OrderKey, set[str]]:
+def find_refundable_sellers(
+    connection: Connection, keys: Collection[OrderKey]
+) -> dict[OrderKey, set[SellerId]]:
     """Return, by order, the sellers whose hold is released under terms that allow refunds after that."""
-    found: dict[OrderKey, set[str]] = {}
+    found: dict[OrderKey, set[SellerId]] = {}
     for row in connection.execute(
         text(f"""
             SELECT h.shop_id, h.order_id, h.seller_id FROM ({_ORDERS}) AS p
@@ -144,8 +154,8 @@ def find_refundable_sellers(connection: Connection, keys: Collection[OrderKey]) 
     return found
 
 
-def find_known_disputes(connection: Connection, keys: Collection[tuple[str, str]]) -> set[tuple[str, str]]:
-    """Return those of the (shop, dispute) keys that are booked, in any state."""
+def find_known_disputes(connection: Connection, keys: Collection[DisputeKey]) -> set[DisputeKey]:
+    """Return those of the disputes that are booked, in any state."""
     rows = connection.execute(
         text("""
             SELECT shop_id, dispute_id
@@ -275,20 +285,21 @@ def find_order_money(connection: Connection, payment_id: UUID) -> OrderMoney:
 
 def find_hold_ids(connection: Connection, order: OrderKey, seller_ids: Sequence[str] | None) -> list[UUID]:
     """Return the ids of an order's holds for these sellers; None means all sellers."""
+    shop_id, order_id = order
     rows = connection.execute(
         text("""
             SELECT hold_id, seller_id FROM holds
             WHERE payment_id = (SELECT payment_id FROM payments WHERE (shop_id, order_id) = (:shop, :order))
         """),
-        {"shop": order[0], "order": order[1]},
+        {"shop": shop_id, "order": order_id},
     )
     return [row.hold_id for row in rows if seller_ids is None or row.seller_id in seller_ids]
 
 
-def find_open_disputes(connection: Connection, order: OrderKey) -> list[tuple[str, str]]:
-    """Return the (shop, dispute) keys of an order's open disputes."""
-    open_ = select(disputes.c.dispute_id).filter_by(shop_id=order[0], order_id=order[1], state="open")
-    return [(order[0], dispute_id) for dispute_id in connection.scalars(open_)]
+def find_open_disputes(connection: Connection, order: OrderKey) -> list[DisputeKey]:
+    shop_id, order_id = order
+    open_ = select(disputes.c.dispute_id).filter_by(shop_id=shop_id, order_id=order_id, state="open")
+    return [(shop_id, dispute_id) for dispute_id in connection.scalars(open_)]
 
 
 def cancel_disputes(connection: Connection, order: DisputedOrder) -> None:
@@ -301,8 +312,8 @@ def cancel_disputes(connection: Connection, order: DisputedOrder) -> None:
     )
 
 
-def lock_disputes(connection: Connection, keys: Iterable[tuple[str, str]]) -> dict[tuple[str, str], Dispute]:
-    """Lock known disputes in key order; keys are (shop, dispute)."""
+def lock_disputes(connection: Connection, keys: Iterable[DisputeKey]) -> dict[DisputeKey, Dispute]:
+    """Lock known disputes in key order."""
     ordered = sorted(set(keys))
     return {
         (row.shop_id, row.dispute_id): Dispute(
@@ -365,9 +376,9 @@ def find_disputed_holds(connection: Connection, dispute_key: UUID) -> set[UUID]:
 
 
 def find_refund_contents(
-    connection: Connection, keys: Iterable[tuple[str, str]]
-) -> dict[tuple[str, str], bytes]:
-    """Return the content hash of each known refund request; keys are (shop, refund)."""
+    connection: Connection, keys: Iterable[RefundRequestKey]
+) -> dict[RefundRequestKey, bytes]:
+    """Return the content hash of each known refund request."""
     ordered = sorted(set(keys))
     return {
         (row.shop_id, row.refund_id): bytes(row.content_hash)

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 from datetime import datetime
+from typing import Protocol
 from uuid import UUID
 
 from sqlalchemy import Connection
@@ -24,8 +25,10 @@ from schemas.outgoing import (
 )
 from schemas.reasons import Reason
 from schemas.told import OutgoingData
+from workers.business_keys import OrderKey, ShopCurrency
 from workers.escrow.disputes import store
 from workers.escrow.disputes.decisions import ProtectedHold, RefundCover
+from workers.ordering.store import EventKey
 from workers.refusals import Refused
 from workers.runtime.intake import Known, first_difference
 
@@ -46,6 +49,16 @@ _UPDATE_REJECTIONS = {
 }
 
 
+class _NamesOrder(Protocol):
+    @property
+    def order_id(self) -> str: ...
+
+
+def order_key(event: InboundEvent, data: _NamesOrder) -> OrderKey:
+    """Return the key of the order that a shop's event names in its `data`."""
+    return event.shop_id, OrderId(data.order_id)
+
+
 class NotHeldYet(Exception):
     """The order is received but its holds are not booked yet."""
 
@@ -54,16 +67,16 @@ class NotHeldYet(Exception):
 class WorkingSet:
     """The locked disputes, orders and holds that one group of dispute and refund events works on."""
 
-    disputes: dict[tuple[str, str], store.Dispute]
-    orders: dict[tuple[str, str], store.DisputedOrder]
+    disputes: dict[store.DisputeKey, store.Dispute]
+    orders: dict[OrderKey, store.DisputedOrder]
     holds: dict[UUID, dict[UUID, ProtectedHold]]
-    known_refunds: dict[tuple[str, str], bytes]
+    known_refunds: dict[store.RefundRequestKey, bytes]
     changed: dict[UUID, ProtectedHold] = field(default_factory=dict)
-    # The locked balances that refunds after release draw on, in minor units; `cover` by shop and currency.
+    # The locked balances that refunds after release draw on, in minor units.
     available: dict[SellerCurrency, int] = field(default_factory=dict)
-    cover: dict[tuple[ShopId, str], RefundCover] = field(default_factory=dict)
-    # By event key: when a refund counts as requested. None for an imported one, which the bank has paid.
-    asked_at: dict[tuple[str, str], datetime | None] = field(default_factory=dict)
+    cover: dict[ShopCurrency, RefundCover] = field(default_factory=dict)
+    # When a refund counts as requested. None for an imported one, which the bank has paid.
+    asked_at: dict[EventKey, datetime | None] = field(default_factory=dict)
 
     def order(self, shop_id: ShopId, order_id: OrderId) -> store.DisputedOrder | None:
         order = self.orders.get((shop_id, order_id))
@@ -106,19 +119,19 @@ def find_known(connection: Connection, event: InboundEvent) -> Known | None:
         case DisputeOpened(dispute_id=id_, order_id=order_id, reason=reason):
             known = store.find_dispute(connection, event.shop_id, id_)
             requested = {"order_id": order_id, "reason": reason}
-            last = "seller_ids"
+            other_field = "seller_ids"
         case DisputeResolved(dispute_id=id_):
             # The id of the event that resolved a dispute is not stored.
             return Known(event.envelope.id, "refunds")
         case RefundRequested(refund_id=id_, order_id=order_id):
             known = store.find_refund(connection, event.shop_id, id_)
             requested = {"order_id": order_id}
-            last = "refunds"
+            other_field = "refunds"
         case OrderDelivered() | OrderPostponed() | OrderCancelled():
             return None
         case _:
             raise TypeError(f"{event.envelope.type} is not a dispute or refund event")
-    return known and Known(known[0], first_difference(known[1], requested) or last)
+    return known and Known(known.event_id, first_difference(known.content, requested) or other_field)
 
 
 def rejection_of(event: InboundEvent, reason: Reason, detail: str) -> OutgoingData:

@@ -12,7 +12,7 @@ source order is no longer known.
 
 from collections.abc import Collection, Iterable
 from itertools import groupby
-from typing import Final, NamedTuple
+from typing import Final
 from uuid import UUID
 
 from sqlalchemy import Connection, text
@@ -24,13 +24,8 @@ from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE
 from ledger.ids import ShopId
 from ledger.release_conditions import Waiting, find_fitting
+from workers.business_keys import ShopCurrency
 from workers.escrow.interruptions.store import due_at_sql
-
-
-class ShopCurrency(NamedTuple):
-    shop_id: ShopId
-    currency: str
-
 
 # The part of a clawback that was not taken at once counts as recovered as far as the seller no longer owes
 # it.
@@ -82,14 +77,14 @@ def find_over_limit(connection: Connection, holds: Collection[tuple[UUID, ShopCu
     Shops with a limit are locked in key order until the transaction ends, so no other transaction adds to
     their exposure. Shops without a limit cost only a lookup.
     """
-    asked = {key.shop_id for _, key in holds}
+    asked = {shop_id for _, (shop_id, _) in holds}
     bounded = _find_bounds(connection, asked).keys()
     if not bounded:
         return set()
     lock_names(connection, "exposure", set(bounded))
     # Read after taking the lock, to see the previous holder's releases.
     fitting = _find_fitting(connection, asked, [hold_id for hold_id, _ in holds])
-    return {hold_id for hold_id, key in holds if key.shop_id in bounded and hold_id not in fitting}
+    return {hold_id for hold_id, (shop_id, _) in holds if shop_id in bounded and hold_id not in fitting}
 
 
 def find_fitting_again(connection: Connection) -> list[UUID]:
@@ -115,7 +110,7 @@ def find_fitting_again(connection: Connection) -> list[UUID]:
 def find_exposed(connection: Connection, shops: Iterable[str]) -> dict[ShopCurrency, int]:
     """Return each shop's exposure in minor units; shops without unfunded releases are omitted."""
     return {
-        ShopCurrency(row.shop_id, row.currency): int(row.exposed_minor)
+        (row.shop_id, row.currency): int(row.exposed_minor)
         for row in connection.execute(text(_EXPOSED), {"shops": sorted(set(shops))})
     }
 
@@ -167,9 +162,9 @@ def _find_fitting(connection: Connection, shops: Collection[str], asked: Collect
     exposed = find_exposed(connection, shops)
     queue = connection.execute(text(_QUEUE), {"shops": sorted(shops), "asked": uuid_array(asked)})
     fitting: set[UUID] = set()
-    for key, rows in groupby(queue, key=lambda row: ShopCurrency(row.shop_id, row.currency)):
-        if key.shop_id in bounds:
-            room_minor = bounds[key.shop_id].get(key.currency, 0) - exposed.get(key, 0)
+    for (shop_id, currency), rows in groupby(queue, key=lambda row: (row.shop_id, row.currency)):
+        if shop_id in bounds:
+            room_minor = bounds[shop_id].get(currency, 0) - exposed.get((shop_id, currency), 0)
             waiting = (Waiting(row.hold_id, row.amount_minor) for row in rows)
             fitting |= find_fitting(waiting, room_minor=room_minor)
     return fitting

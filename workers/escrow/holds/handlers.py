@@ -39,7 +39,7 @@ from schemas.outgoing import (
 )
 from workers.escrow.holds import store
 from workers.escrow.holds.decisions import Funding, NewHold, Payment, decide_holds, group_by_period
-from workers.escrow.holds.exposure_store import ShopCurrency, find_over_limit
+from workers.escrow.holds.exposure_store import find_over_limit
 from workers.escrow.holds.provider_fee_store import AwaitingFee, find_awaiting_fee
 from workers.escrow.holds.provider_fees import FeesFromCommission, group_by_balance
 from workers.escrow.holds.release_conditions import (
@@ -291,11 +291,12 @@ def _defer_newly_allowed(
 
     They wait for the events that arrived until then. Only the lock shows which holds these are.
     """
-    later = {
-        hold.hold_id: Prerequisite(since, order_subject(hold.shop_id, hold.order_id))
-        for hold in (release.hold for release in releases)
-        if (since := last_allowed_at(hold, now=work.now)) > hold.release_at
-    }
+    later: dict[UUID, Prerequisite] = {}
+    for release in releases:
+        hold = release.hold
+        since = last_allowed_at(hold, now=work.now)
+        if since > hold.release_at:
+            later[hold.hold_id] = Prerequisite(since, order_subject(hold.shop_id, hold.order_id))
     deferred = deferrer.defer(later, queue=ESCROW_RELEASE, command=ReleaseHold)
     unblocked = [
         release.hold.hold_id
@@ -327,7 +328,7 @@ def _start_periods(work: UnitOfWork, hold_ids: Sequence[UUID]) -> None:
 def _find_over_limit(work: UnitOfWork, holds: Sequence[Hold]) -> Collection[UUID]:
     """Return the holds over their shop's exposure limit; checks only due, unfunded `announced` holds."""
     without_credit = [
-        (hold.hold_id, ShopCurrency(hold.shop_id, hold.currency))
+        (hold.hold_id, (hold.shop_id, hold.currency))
         for hold in holds
         if not (hold.funded or hold.charged_back)
         and hold.funding is Funding.ANNOUNCED
@@ -364,10 +365,10 @@ def _release(work: UnitOfWork, releases: Sequence[Release]) -> None:
     if not releases:
         return
     store.mark_released(work.connection, releases, now=work.now)
+    holds = [release.hold for release in releases]
     coming = [
         (SellerCurrency(hold.shop_id, hold.seller_id, hold.currency), release.seller_minor)
-        for release in releases
-        for hold in [release.hold]
+        for hold, release in zip(holds, releases, strict=True)
     ]
     debts_paid = pay_debts(work, coming)
     work.post(
@@ -380,8 +381,7 @@ def _release(work: UnitOfWork, releases: Sequence[Release]) -> None:
                 currency=hold.currency,
                 amount_minor=amount,
             )
-            for release, paid in zip(releases, debts_paid, strict=True)
-            for hold in [release.hold]
+            for hold, release, paid in zip(holds, releases, debts_paid, strict=True)
             for kind, amount in (
                 (_RELEASED, release.seller_minor),
                 (_FEE_TAKEN, release.fee_minor),
@@ -390,9 +390,7 @@ def _release(work: UnitOfWork, releases: Sequence[Release]) -> None:
             if amount
         ]
     )
-    event_ids = derive_ids(
-        repeat(EventKind.HOLD_RELEASED, len(releases)), [release.hold.hold_id for release in releases]
-    )
+    event_ids = derive_ids(repeat(EventKind.HOLD_RELEASED, len(holds)), [hold.hold_id for hold in holds])
     for event_id, release, (key, _), paid in zip(event_ids, releases, coming, debts_paid, strict=True):
         hold = release.hold
         if paid.amount_minor:

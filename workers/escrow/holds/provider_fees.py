@@ -13,6 +13,7 @@ from uuid import UUID
 from msgspec import structs
 
 from accounting.journal.unit_of_work import UnitOfWork
+from workers.business_keys import ShopCurrency
 from workers.escrow.holds import store
 from workers.escrow.holds.provider_fee_store import AwaitingFee
 from workers.escrow.holds.release_conditions import Hold, Release
@@ -21,7 +22,7 @@ from workers.payment.settlements.booking import FundingByCommission
 
 def group_by_balance(holds: Sequence[AwaitingFee]) -> list[list[AwaitingFee]]:
     """Group holds by shop and currency. Each group has its own locks, and so its own transaction."""
-    groups: dict[tuple[str, str], list[AwaitingFee]] = {}
+    groups: dict[ShopCurrency, list[AwaitingFee]] = {}
     for hold in holds:
         groups.setdefault((hold.shop_id, hold.currency), []).append(hold)
     return list(groups.values())
@@ -40,11 +41,12 @@ class FeesFromCommission:
     def assume_funded(self, locked: Sequence[Hold]) -> list[Hold]:
         """Return the holds as they would be had their orders been funded when the provider paid."""
         self._unfunded = {hold.hold_id for hold in locked if not hold.funded}
-        return [
-            structs.replace(hold, funded=True, allowed_at=max(paid_at, hold.allowed_at or paid_at))
-            for hold in locked
-            for paid_at in (self._holds[hold.hold_id].paid_at,)
-        ]
+        funded = []
+        for hold in locked:
+            paid_at = self._holds[hold.hold_id].paid_at
+            allowed_at = max(paid_at, hold.allowed_at or paid_at)
+            funded.append(structs.replace(hold, funded=True, allowed_at=allowed_at))
+        return funded
 
     def keep_covered(self, releases: Sequence[Release]) -> list[Release]:
         """Return the releases whose orders can be funded, and record that the others are blocked."""

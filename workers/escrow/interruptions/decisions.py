@@ -52,4 +52,5 @@ def end_of_wait(started_at: datetime, ended_at: datetime, *, day_seconds: int) -
 
     They wait as long again as it lasted, because senders back off: their retries must arrive first.
     """
-    return ended_at + min(max(ended_at - started_at, _SHORTEST_WAIT), timedelta(seconds=day_seconds))
+    wait = max(ended_at - started_at, _SHORTEST_WAIT)
+    return ended_at + min(wait, timedelta(seconds=day_seconds))

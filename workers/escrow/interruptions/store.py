@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from datetime import datetime
-from typing import Any, Final
+from typing import Final, TypedDict, cast
 
 from sqlalchemy import Connection, select, text, update
 
@@ -142,8 +142,23 @@ def end_pause(connection: Connection, shop_id: ShopId | None, *, now: datetime) 
     return waits_until
 
 
-def find_interruptions(connection: Connection) -> list[dict[str, Any]]:
-    """Describe the interruptions that delay releases now; `shop` is None for all shops."""
+class ListedInterruption(TypedDict):
+    """A pause or an outage, as the JSON output has it."""
+
+    cause: str
+    # None for all shops.
+    shop: ShopId | None
+    started_at: datetime
+    ended_at: datetime | None
+    # None until it has ended.
+    waits_until: datetime | None
+    # Only a pause has these two.
+    paused_by: str | None
+    reason: str | None
+
+
+def find_interruptions(connection: Connection) -> list[ListedInterruption]:
+    """Describe the interruptions that delay releases now."""
     rows = connection.execute(
         text(f"""
             SELECT i.cause, nullif(i.shop_id, '{ALL_SHOPS}') AS shop, i.started_at, i.ended_at,
@@ -154,4 +169,4 @@ def find_interruptions(connection: Connection) -> list[dict[str, Any]]:
             WHERE {_IS_IN_FORCE} ORDER BY i.started_at, i.shop_id
         """)
     )
-    return [row._asdict() for row in rows]
+    return [cast("ListedInterruption", row._asdict()) for row in rows]

@@ -36,9 +36,15 @@ MAX_NOTICES_PER_PAYMENT: Final = 1_000
 # An outcome dated far ahead would outrank every other until then. This much allows for two clocks.
 _MAX_AHEAD: Final = timedelta(minutes=5)
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
-_O = CaseOutcome
 # Of two outcomes with the same time, the later one in this list counts.
-_TIES: Final = (_O.OPEN, _O.ENDED, _O.REFUNDED, _O.LOST, _O.FAILED, _O.WON)
+_TIES: Final = (
+    CaseOutcome.OPEN,
+    CaseOutcome.ENDED,
+    CaseOutcome.REFUNDED,
+    CaseOutcome.LOST,
+    CaseOutcome.FAILED,
+    CaseOutcome.WON,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +146,7 @@ def _rank(notice: Notice) -> tuple[bool, bool, datetime, int, int, str]:
     """An inquiry and an open outcome reopen nothing, whatever their time. The last two only break ties."""
     return (
         notice.kind is not CaseKind.INQUIRY,
-        notice.outcome is not _O.OPEN,
+        notice.outcome is not CaseOutcome.OPEN,
         notice.occurred_at,
         _TIES.index(notice.outcome),
         notice.amount_minor,
@@ -158,7 +164,7 @@ def find_freezing(totals: Totals, outlook: Outlook, refunded_minor: Mapping[Sell
     The cases of `totals` have their whole amounts. `refunded_minor` is what the shop has declared for each
     seller whose money is still held.
     """
-    open_cases = [case for case in totals.cases if case.outcome is _O.OPEN]
+    open_cases = [case for case in totals.cases if case.outcome is CaseOutcome.OPEN]
     lacking = _find_lacking_lines(totals, outlook, refunded_minor)
     charged_ids = find_fully_charged_sellers(totals, outlook) if lacking else set()
     return open_cases + [
@@ -189,7 +195,7 @@ def _find_lacking_lines(
     return [
         case
         for case in list_standing(totals.cases)
-        if case.outcome in {_O.LOST, _O.REFUNDED}
+        if case.outcome in {CaseOutcome.LOST, CaseOutcome.REFUNDED}
         and case.case_id in (lacking_named_ids if case.shares else lacking_unnamed_ids)
     ]
 

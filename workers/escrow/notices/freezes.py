@@ -41,7 +41,9 @@ def update_freezes(
 ) -> None:
     """Bring the freezes of a locked order in line with its notices and its losses."""
     connection = work.connection
-    working_set = WorkingSet({}, {}, store.lock_holds_of(connection, [order.payment_id]), {})
+    working_set = WorkingSet(
+        disputes={}, orders={}, holds=store.lock_holds_of(connection, [order.payment_id]), known_refunds={}
+    )
     # An emptied hold counts: a reversal, or a refund's cancellation, fills it again.
     holds = [hold for hold in working_set.holds_of(order) if hold.state not in _ENDED]
     freezing, sellers = _find_freezing(connection, order, working_set.holds_of(order), notices, losses)

@@ -22,12 +22,13 @@ from ledger.ids import SellerId, key_id
 from schemas.notices import NoticeReported
 from schemas.outgoing import NoticeAccepted, NoticeRejected
 from schemas.reasons import Reason
+from workers.business_keys import OrderKey
 from workers.escrow.card_orders import store as loss_store
 from workers.escrow.card_orders.rebooking import rebook_orders
 from workers.escrow.disputes import case_store
 from workers.escrow.disputes import store as dispute_store
 from workers.escrow.disputes.decisions import ProtectedHold
-from workers.escrow.disputes.store import DisputedOrder, OrderKey
+from workers.escrow.disputes.store import DisputedOrder
 from workers.escrow.notices import store
 from workers.escrow.notices.decisions import (
     began_with_other_events,
@@ -39,7 +40,7 @@ from workers.escrow.notices.decisions import (
 from workers.escrow.notices.freezes import update_freezes
 from workers.messages import UpdateCases
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
-from workers.ordering.store import find_card_order
+from workers.ordering.store import EventKey, find_card_order
 from workers.runtime.actors import batch_actor
 from workers.runtime.intake import deduplicate_events, refuse_keeping_key
 
@@ -52,17 +53,17 @@ def receive_notices(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[De
     connection = work.connection
     valid = [(event, event.data) for event in events if isinstance(event.data, NoticeReported)]
     store.lock_payment_references(
-        connection, [(event.sender_id, data.provider, data.provider_reference) for event, data in valid]
+        connection, [(event.shop_id, data.provider, data.provider_reference) for event, data in valid]
     )
     payments = {
         event.key: find_card_order(connection, event.sender_id, data.provider, data.provider_reference)
         for event, data in valid
     }
-    keys = {
-        event.key: (event.sender_id, payment.order_id)
-        for event, _ in valid
-        if (payment := payments[event.key]) is not None and payment.order_id is not None
-    }
+    keys: dict[EventKey, OrderKey] = {}
+    for event, _ in valid:
+        payment = payments[event.key]
+        if payment is not None and payment.order_id is not None:
+            keys[event.key] = (event.shop_id, payment.order_id)
     is_held = dispute_store.find_whether_held(connection, keys.values())
     unheld = [event for event, _ in valid if event.key in keys and not is_held[keys[event.key]]]
     deferred = EventDeferrer(work, {}, awaits=PAYMENT_INTAKE).defer([], unfinished=unheld) if unheld else []
@@ -77,12 +78,13 @@ def receive_notices(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[De
     ]
     cases = _update_orders(work, [keys[event.key] for event, _ in stored if event.key in keys])
     for event, data in stored:
-        key = keys.get(event.key)
+        order_id = None
+        warning = None
+        if key := keys.get(event.key):
+            _, order_id = key
+            warning = cases[key].find_warning(data)
         accepted = NoticeAccepted(
-            case_id=data.case_id,
-            order_id=key[1] if key else None,
-            event_id=event.envelope.id,
-            warning=cases[key].find_warning(data) if key else None,
+            case_id=data.case_id, order_id=order_id, event_id=event.envelope.id, warning=warning
         )
         work.emit(_answer_id(event), event.shop_id, accepted)
     return deferred

@@ -17,9 +17,13 @@ from infra.postgres.tables import card_notices, payments, shops
 from ledger.card_cases import NOTICE_EXPIRY_DAYS, CaseKind, CaseOutcome
 from ledger.ids import ShopId, key_id
 from schemas.notices import NoticeReported
-from workers.escrow.disputes.store import DisputedOrder, OrderKey
+from workers.business_keys import OrderKey
+from workers.escrow.disputes.store import DisputedOrder
 from workers.escrow.holds.release_conditions_store import is_early_notice_sql
 from workers.escrow.notices.decisions import Notice
+
+# The shop, its provider, and the provider's reference of the payment.
+CardPaymentKey = tuple[ShopId, str, str]
 
 _N: Final = card_notices.c
 _PAYMENTS: Final = lookup_sql("payments", "shop_id, order_id", {"payment_id": "CAST(:ids AS uuid[])"})
@@ -34,8 +38,8 @@ def _notice_key(event: InboundEvent) -> UUID:
     return key_id("notice", event.sender_id, event.content_hash.hex())
 
 
-def lock_payment_references(connection: Connection, keys: Collection[tuple[str, str, str]]) -> None:
-    """Lock the notices of (shop, provider, reference) keys, which may lack an order; before other locks."""
+def lock_payment_references(connection: Connection, keys: Collection[CardPaymentKey]) -> None:
+    """Lock the notices of some card payments, which may lack an order; before other locks."""
     lock_names(connection, "notices", [" ".join(key) for key in keys])
 
 

@@ -9,7 +9,7 @@ from infra.messaging.inbox import change_answers
 from infra.messaging.ingress import InboundEvent
 from infra.postgres.deployment import Gate
 from infra.rabbitmq.topology import ESCROW_DISPUTE
-from ledger.ids import derive_id
+from ledger.ids import OrderId, derive_id
 from ledger.protection_period import MAX_POSTPONE_DAYS
 from schemas.order_updates import OrderDelivered, OrderPostponed
 from schemas.outgoing import PostponementAccepted
@@ -62,7 +62,7 @@ def await_postponements(work: UnitOfWork, events: Sequence[InboundEvent]) -> lis
     They await no other pending event of their order: that may itself wait for the end of a replay.
     """
     orders = {
-        event.key: (event.sender_id, event.data.order_id)
+        event.key: (event.shop_id, OrderId(event.data.order_id))
         for event in events
         if isinstance(event.data, OrderDelivered) and event.sender_active
     }

@@ -11,6 +11,7 @@ from infra.postgres.arrays import uuid_array
 from infra.postgres.lookups import FENCE, lookup_sql
 from ledger.ids import ShopId, each_once
 from schemas.outgoing import PostponedHold
+from workers.business_keys import OrderKey
 from workers.escrow.postponements.decisions import Shipment
 
 _ORDERS = lookup_sql(
@@ -62,10 +63,8 @@ def may_have_lost_terms(connection: Connection, shop_id: str) -> bool:
     return bool(connection.scalar(query, {"shop": shop_id}))
 
 
-def find_late_orders(
-    connection: Connection, keys: Collection[tuple[str, str]], *, now: datetime
-) -> set[tuple[str, str]]:
-    """Return the (shop, order) keys with a period that has begun by default, and could still be postponed."""
+def find_late_orders(connection: Connection, keys: Collection[OrderKey], *, now: datetime) -> set[OrderKey]:
+    """Return the orders with a period that has begun by default, and could still be postponed."""
     rows = connection.execute(
         text(f"""
             SELECT h.shop_id, h.order_id FROM ({_ORDERS}) AS p

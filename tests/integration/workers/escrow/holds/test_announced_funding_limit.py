@@ -17,7 +17,7 @@ from tests.workflow_support.events import (
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.races import side_by_side
 from workers.escrow.clawbacks.commands import AddClawback
-from workers.escrow.holds.exposure_store import ShopCurrency, count_released_without_credit, find_exposed
+from workers.escrow.holds.exposure_store import count_released_without_credit, find_exposed
 from workers.relay.reconciler import sweep
 
 BOUND = 1_000
@@ -55,7 +55,7 @@ def released(harness: Harness, shop: str) -> list[int]:
 
 def exposed(harness: Harness, shop: str) -> int:
     with harness.engine.connect() as connection:
-        return find_exposed(connection, [shop]).get(ShopCurrency(shop, "CNY"), 0)
+        return find_exposed(connection, [shop]).get((shop, "CNY"), 0)
 
 
 def look_again(harness: Harness) -> None:
