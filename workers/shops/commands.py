@@ -1,7 +1,5 @@
 """Operator commands that change a shop's state: suspend, resume and close."""
 
-from typing import Any
-
 from accounting.actions import fields
 from accounting.actions.command import Command
 from accounting.actions.context import Context
@@ -14,7 +12,7 @@ from infra.postgres.deployment import Gate
 from ledger.ids import ShopId, new_id
 from schemas.outgoing import ShopClosing
 from workers.shops import store
-from workers.shops.remaining_store import find_remaining
+from workers.shops.remaining_store import RemainingBalance, find_remaining
 
 
 class SuspendShop(Command):
@@ -97,7 +95,7 @@ class CloseShop(Command):
         )
 
 
-def describe_remaining(shop: ShopId, remaining: list[dict[str, Any]]) -> str | Table:
+def describe_remaining(shop: ShopId, remaining: list[RemainingBalance]) -> str | Table:
     """Format the money that a shop and its sellers still have as a table, or report that there is none."""
     if not remaining:
         return f"shop {shop} has no money remaining"

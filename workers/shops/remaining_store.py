@@ -1,13 +1,13 @@
 """SQL for the money that must still be paid out, or in, before a closed shop is empty."""
 
-from typing import Any
+from typing import TypedDict
 
 from sqlalchemy import Connection, text
 
 from accounting.facts import is_funded_sql, left_of_hold_sql, left_of_refund_sql
 from accounting.journal.platform_balance import find_platform_balance
 from ledger.accounts import AccountKind
-from ledger.ids import ShopId
+from ledger.ids import SellerId, ShopId
 
 _PLATFORM_ACCOUNTS = (AccountKind.FEES, AccountKind.RECOVERED)
 
@@ -40,7 +40,18 @@ _REMAINING = f"""
 """
 
 
-def find_remaining(connection: Connection, shop_id: ShopId) -> list[dict[str, Any]]:
+class RemainingBalance(TypedDict):
+    """Money that is still here, as the JSON output has it; minor units."""
+
+    # None if it is not kept for a single seller.
+    seller: SellerId | None
+    # An account, or `surplus`.
+    what: str
+    currency: str
+    amount: int
+
+
+def find_remaining(connection: Connection, shop_id: ShopId) -> list[RemainingBalance]:
     """
     Return the money of a shop, its sellers and its buyers that is still here; minor units.
 
@@ -48,19 +59,16 @@ def find_remaining(connection: Connection, shop_id: ShopId) -> list[dict[str, An
     100.00, the buyer has the 100.00 that `recovered` shows.
     """
     rows = [
-        {
-            "seller": row.seller_id or None,
-            "what": row.what,
-            "currency": row.currency,
-            "amount": int(row.amount),
-        }
+        RemainingBalance(
+            seller=row.seller_id or None, what=row.what, currency=row.currency, amount=int(row.amount)
+        )
         for row in connection.execute(text(f"{_REMAINING} ORDER BY 2, 1, 3"), {"shop": shop_id})
     ]
     for currency in {row["currency"] for row in rows if row["what"] in _PLATFORM_ACCOUNTS}:
-        own = find_platform_balance(connection, shop_id, currency).own_minor
+        balance = find_platform_balance(connection, shop_id, currency)
         for row in rows:
             if row["currency"] == currency and row["what"] in _PLATFORM_ACCOUNTS:
-                row["amount"] = own(row["what"])
+                row["amount"] = balance.own_minor(row["what"])
     return [row for row in rows if row["amount"]]
 
 

@@ -2,7 +2,7 @@
 
 import re
 from enum import StrEnum
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 from pydantic import AfterValidator
 from sqlalchemy import Connection
@@ -78,7 +78,7 @@ class _AccountCommand(Command):
     def key(self) -> str:
         return comparable(self.account)
 
-    def _lock_registered(self, connection: Connection) -> dict[str, Any]:
+    def _lock_registered(self, connection: Connection) -> store.RegisteredAccount:
         lock_ownership(connection)
         known = store.lock_bank_account(connection, self.bank, self.key)
         if known is None:
@@ -172,7 +172,7 @@ class AddBankAccount(_AccountCommand):
                     work, bank_id=self.bank, account_key=self.key, currency=self.currency, after=self.as_of
                 )
             explain_waiting(work, self.key)
-        elif known["ended_at"] is not None or given != {name: known[name] for name in given}:
+        elif known["ended_at"] is not None or given != {name: known.get(name) for name in given}:
             raise CommandFailed(
                 f"account {self.account} of bank {self.bank} is already registered with different settings"
             )
@@ -296,7 +296,7 @@ class ChooseReceivingAccount(_AccountCommand):
             f"{buyers} are asked to pay {self.currency} to {self.holder}, account {self.account}",
         )
 
-    def _check_bank_account(self, known: dict[str, Any]) -> None:
+    def _check_bank_account(self, known: store.RegisteredAccount) -> None:
         label = f"account {self.account} of bank {self.bank}"
         if known["ended_at"] is not None:
             raise CommandFailed(f"{label} has ended")

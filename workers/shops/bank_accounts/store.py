@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from datetime import date, datetime
-from typing import Any
+from typing import TypedDict, cast
 
 from sqlalchemy import Connection, Table, func, insert, select, text, update
 
@@ -23,18 +23,49 @@ _ACCOUNTS = select(
 )
 
 
-def lock_bank_account(connection: Connection, bank_id: str, account_key: str) -> dict[str, Any] | None:
+class RegisteredAccount(TypedDict):
+    """A bank account, as the JSON output has it."""
+
+    bank: str
+    account: str
+    currency: str
+    purpose: str
+    # The balance at the end of the day `as_of`, in minor units.
+    opening: int | None
+    as_of: date | None
+    # Whether payouts in its currency are made from it.
+    payouts: bool
+    added_at: datetime
+    ended_at: datetime | None
+
+
+def lock_bank_account(connection: Connection, bank_id: str, account_key: str) -> RegisteredAccount | None:
     locked = _ACCOUNTS.filter_by(bank_id=bank_id, account_key=account_key).with_for_update()
     row = connection.execute(locked).mappings().one_or_none()
-    return None if row is None else dict(row)
+    return None if row is None else cast("RegisteredAccount", dict(row))
 
 
-def find_bank_accounts(connection: Connection) -> list[dict[str, Any]]:
+def find_bank_accounts(connection: Connection) -> list[RegisteredAccount]:
     ordered = _ACCOUNTS.order_by(bank_accounts.c.bank_id, bank_accounts.c.account)
-    return [dict(row) for row in connection.execute(ordered).mappings()]
+    return [cast("RegisteredAccount", dict(row)) for row in connection.execute(ordered).mappings()]
 
 
-def find_accounts_with_cash(connection: Connection, as_of: datetime | None) -> list[dict[str, Any]]:
+class AccountWithCash(TypedDict):
+    """A `RegisteredAccount` with its `cash` in minor units, or the cash that names no account."""
+
+    bank: str | None
+    account: str | None
+    currency: str
+    purpose: str | None
+    opening: int | None
+    as_of: date | None
+    payouts: bool
+    added_at: datetime | None
+    ended_at: datetime | None
+    cash: int
+
+
+def find_accounts_with_cash(connection: Connection, as_of: datetime | None) -> list[AccountWithCash]:
     """
     Return the bank accounts with their ledger cash balances, now or from postings before `as_of`.
 
@@ -63,17 +94,30 @@ def find_accounts_with_cash(connection: Connection, as_of: datetime | None) -> l
             booked[f"{operating.bank_id}/{operating.key}", operating.currency] = read_balance(
                 connection, operating, before=as_of
             )
-    accounts = find_bank_accounts(connection)
-    known = [
-        row | {"cash": booked.get((f"{row['bank']}/{comparable(row['account'])}", row["currency"]), 0)}
-        for row in accounts
-    ]
-    blank = dict.fromkeys(("bank", "account", "purpose", "opening", "as_of", "added_at", "ended_at"))
-    return known + [
-        blank | {"currency": currency, "cash": cash_minor, "payouts": False}
+    accounts: list[AccountWithCash] = []
+    for registered in find_bank_accounts(connection):
+        ledger_account = f"{registered['bank']}/{comparable(registered['account'])}"
+        accounts.append({**registered, "cash": booked.get((ledger_account, registered["currency"]), 0)})
+    return accounts + [
+        _describe_unassigned(currency, cash_minor)
         for (account, currency), cash_minor in booked.items()
         if account is None and cash_minor
     ]
+
+
+def _describe_unassigned(currency: str, cash_minor: int) -> AccountWithCash:
+    return AccountWithCash(
+        bank=None,
+        account=None,
+        purpose=None,
+        opening=None,
+        as_of=None,
+        added_at=None,
+        ended_at=None,
+        currency=currency,
+        cash=cash_minor,
+        payouts=False,
+    )
 
 
 def insert_bank_account(

@@ -136,8 +136,8 @@ class AddCollection(_CollectionCommand):
         other = store.find_overlapping_prefix(connection, prefix, but_of=self.shop)
         if other is not None:
             raise CommandFailed(
-                f"prefix {prefix} overlaps with {other[0]}, which is or was shop {other[1]}'s: choose"
-                " one that neither starts with it nor is the start of it"
+                f"prefix {prefix} overlaps with {other.prefix}, which is or was shop {other.shop_id}'s:"
+                " choose one that neither starts with it nor is the start of it"
             )
         orders, example = store.find_open_orders_of_others(connection, prefix, but_of=self.shop)
         if orders:

@@ -1,8 +1,8 @@
 """SQL for collection accounts and reference prefixes, which attribute a credit to a shop."""
 
 from dataclasses import dataclass
-from datetime import timedelta
-from typing import Any
+from datetime import datetime, timedelta
+from typing import NamedTuple, TypedDict, cast
 
 from sqlalchemy import Connection, Table, exists, func, or_, select, text, union_all, update
 from sqlalchemy.dialects.postgresql import insert
@@ -38,14 +38,19 @@ def find_shops_with_neither(connection: Connection) -> list[str]:
 # --- prefixes ---
 
 
-def find_overlapping_prefix(connection: Connection, prefix: str, *, but_of: str) -> tuple[str, str] | None:
+class OwnedPrefix(NamedTuple):
+    prefix: str
+    shop_id: ShopId
+
+
+def find_overlapping_prefix(connection: Connection, prefix: str, *, but_of: str) -> OwnedPrefix | None:
     """Return another shop's prefix that overlaps this one (either starts with the other), and that shop."""
     c = reference_prefixes.c
     overlaps = or_(func.starts_with(c.prefix, prefix), func.starts_with(prefix, c.prefix))
     row = connection.execute(
         select(c.prefix, c.shop_id).where(c.shop_id != but_of, overlaps).order_by(c.prefix).limit(1)
     ).one_or_none()
-    return None if row is None else (row.prefix, row.shop_id)
+    return None if row is None else OwnedPrefix(row.prefix, row.shop_id)
 
 
 def find_open_orders_of_others(connection: Connection, prefix: str, *, but_of: str) -> tuple[int, str]:
@@ -143,19 +148,50 @@ def mark_unidentified(connection: Connection, shop_id: ShopId) -> None:
     connection.execute(shop.values(identified_since=None, grace_until=None))
 
 
-def find_ownership(connection: Connection, shop_id: ShopId) -> dict[str, Any]:
+class ListedPrefix(TypedDict):
+    prefix: str
+    since: datetime
+    ended_at: datetime | None
+
+
+class ListedCollectionAccount(TypedDict):
+    bank: str
+    account: str
+    since: datetime
+    ended_at: datetime | None
+
+
+class Ownership(TypedDict):
+    """What identifies a shop's incoming transfers, as the JSON output has it."""
+
+    shop: ShopId
+    reference_prefixes: list[ListedPrefix]
+    collection_accounts: list[ListedCollectionAccount]
+    # Until when orders and credits may omit them.
+    grace_until: datetime | None
+
+
+def find_ownership(connection: Connection, shop_id: ShopId) -> Ownership:
     """Return a shop's current and ended prefixes and collection accounts, oldest first."""
-    p = reference_prefixes.c
-    a = collection_accounts.c
-    prefixes = select(p.prefix, p.since, p.ended_at).filter_by(shop_id=shop_id).order_by(p.since, p.prefix)
-    accounts = (
-        select(a.bank_id.label("bank"), a.account, a.since, a.ended_at)
+    prefix = reference_prefixes.c
+    prefixes = (
+        select(prefix.prefix, prefix.since, prefix.ended_at)
         .filter_by(shop_id=shop_id)
-        .order_by(a.since, a.account)
+        .order_by(prefix.since, prefix.prefix)
     )
-    return {
-        "shop": shop_id,
-        "reference_prefixes": [dict(row) for row in connection.execute(prefixes).mappings()],
-        "collection_accounts": [dict(row) for row in connection.execute(accounts).mappings()],
-        "grace_until": connection.scalar(select(shops.c.grace_until).filter_by(shop_id=shop_id)),
-    }
+    account = collection_accounts.c
+    accounts = (
+        select(account.bank_id.label("bank"), account.account, account.since, account.ended_at)
+        .filter_by(shop_id=shop_id)
+        .order_by(account.since, account.account)
+    )
+    return Ownership(
+        shop=shop_id,
+        reference_prefixes=[
+            cast("ListedPrefix", dict(row)) for row in connection.execute(prefixes).mappings()
+        ],
+        collection_accounts=[
+            cast("ListedCollectionAccount", dict(row)) for row in connection.execute(accounts).mappings()
+        ],
+        grace_until=connection.scalar(select(shops.c.grace_until).filter_by(shop_id=shop_id)),
+    )
