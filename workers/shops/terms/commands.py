@@ -1,7 +1,8 @@
 """The operator commands that register a shop and set its terms, exposure limits and tolerances."""
 
-from dataclasses import replace
-from typing import Annotated, ClassVar, Final
+from dataclasses import asdict, replace
+from enum import Enum
+from typing import Annotated, Any, ClassVar, Final
 
 from pydantic import Field
 
@@ -41,7 +42,7 @@ from workers.shops.terms.store import Terms
 from workers.shops.terms.verification import Requirement, set_requirement
 
 # The defaults of `shop add`, which must not change; `shop create` overrides some.
-_DEFAULT_TERMS: Final = Terms(MAX_PROTECTION_DAYS, Funding.CONFIRMED.value, 0)
+_DEFAULT_TERMS: Final = Terms(protection_days=MAX_PROTECTION_DAYS, funding=Funding.CONFIRMED.value, fee_bps=0)
 _MAX_FEE_BPS: Final = 10_000
 _MAX_DELIVERY_DAYS: Final = 90
 _MAX_REFUND_DAYS: Final = 3_650
@@ -344,28 +345,19 @@ class AddShop(Command):
     def _will_have_page(self, context: Context) -> bool:
         return bool(find_shops_with_page(context.connection, [self.shop]))
 
+    def _override(self, known: Terms) -> Terms:
+        """Return the terms with the given options in their place. Each term has an option of its name."""
+        given: dict[str, Any] = {}
+        for name in asdict(known):
+            option = getattr(self, name)
+            if option is not None:
+                given[name] = option.value if isinstance(option, Enum) else option
+        return replace(known, **given)
+
     def _write_terms(self, context: Context, before: Terms | None) -> Terms:
         """Store the current or default terms, overridden by the given options, and return them."""
         known = before or _DEFAULT_TERMS
-        terms = Terms(
-            protection_days=known.protection_days if self.protection_days is None else self.protection_days,
-            funding=known.funding if self.funding is None else self.funding.value,
-            fee_bps=known.fee_bps if self.fee_bps is None else self.fee_bps,
-            period_starts=known.period_starts if self.period_starts is None else self.period_starts.value,
-            delivery_days=known.delivery_days if self.delivery_days is None else self.delivery_days,
-            refund_days=known.refund_days if self.refund_days is None else self.refund_days,
-            scheduled_payouts=known.scheduled_payouts
-            if self.scheduled_payouts is None
-            else self.scheduled_payouts,
-            accept_overpayments=known.accept_overpayments
-            if self.accept_overpayments is None
-            else self.accept_overpayments,
-            return_after_days=known.return_after_days
-            if self.return_after_days is None
-            else self.return_after_days,
-            unpaid_days=known.unpaid_days if self.unpaid_days is None else self.unpaid_days,
-            postpone_days=known.postpone_days if self.postpone_days is None else self.postpone_days,
-        )
+        terms = self._override(known)
         _check_terms(context, terms, known)
         if before is None:
             if not store.insert_shop(context.connection, self.shop, terms):
