@@ -366,21 +366,29 @@ class ResolveLine(Command):
                 f"each line in review names an order, such as {found[0].order_id}: resolve them one by one"
             )
         review_store.assign_to_shop(context.connection, [line.line_key for line in lines])
-        each = {"order": None, "currency": currency}
+        common = {"order": None, "currency": currency}
         context.record_each(
             _RESOLVED,
             [
-                (self._subject(line), each | {"amount": line.gross_minor, "reference": line.order_reference})
+                (
+                    self._subject(line),
+                    common | {"amount": line.gross_minor, "reference": line.order_reference},
+                )
                 for line in lines
             ],
         )
         gained_minor = sum(max(0, line.gross_minor) for line in lines)
         cost_minor = -sum(min(0, line.gross_minor) for line in lines)
-        left = len(found) - len(lines)
+        still_in_review = len(found) - len(lines)
         return Result(
-            {"lines": len(lines), "left": left, "amount": gained_minor - cost_minor, "currency": currency},
+            {
+                "lines": len(lines),
+                "left": still_in_review,
+                "amount": gained_minor - cost_minor,
+                "currency": currency,
+            },
             f"shop {shop_id} gains {money(gained_minor, currency)} and bears {money(cost_minor, currency)};"
-            f" lines assigned: {len(lines)}, still in review: {left}",
+            f" lines assigned: {len(lines)}, still in review: {still_in_review}",
         )
 
     def _assign_to_order(

@@ -70,8 +70,8 @@ class Cover:
         exposed_minor = change.order.exposed_minor
         if fee_minor > max(0, min(self.fees_minor, max(0, self.own_minor) + exposed_minor)):
             return False
-        left_minor = min(self.fees_minor, self.own_minor + exposed_minor) - fee_minor
-        if not self._has(change.net_minor, max(0, left_minor)):
+        payable_after_minor = min(self.fees_minor, self.own_minor + exposed_minor) - fee_minor
+        if not self._has(change.net_minor, max(0, payable_after_minor)):
             return False
         self.clearing_minor -= change.net_minor
         self.fees_minor -= fee_minor

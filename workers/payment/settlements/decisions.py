@@ -41,14 +41,17 @@ def ways_to_pay(settlement: Settlement, waiting: Iterable[Settlement]) -> dict[i
     `waiting` includes `settlement` and is in order of arrival.
     """
     ways: dict[int, tuple[Settlement, ...]] = {settlement.net_minor: (settlement,)}
-    same = [
+    of_provider = [
         other
         for other in waiting
         if (other.provider, other.bank_id) == (settlement.provider, settlement.bank_id)
     ]
-    negative = [other for other in same if other.net_minor < 0]
+    negative = [other for other in of_provider if other.net_minor < 0]
     if negative and settlement.net_minor > 0:
-        for carried in (negative, same[same.index(negative[0]) : same.index(settlement)]):
+        for carried in (
+            negative,
+            of_provider[of_provider.index(negative[0]) : of_provider.index(settlement)],
+        ):
             ways.setdefault(
                 settlement.net_minor + sum(other.net_minor for other in carried), (settlement, *carried)
             )
@@ -96,8 +99,8 @@ def decide_matches(
         for entry in by_amount[settlement.bank_id, amount_minor]
         if (fit := _find_fit(group, entry, with_text, unnamed.get(entry.entry_id)))
     ]
-    named = {id_ for fit in fits if fit.is_named for id_ in fit.ends}
-    fits = [fit for fit in fits if fit.is_named or named.isdisjoint(fit.ends)]
+    named_ids = {id_ for fit in fits if fit.is_named for id_ in fit.ends}
+    fits = [fit for fit in fits if fit.is_named or named_ids.isdisjoint(fit.ends)]
     uses = Counter(id_ for fit in fits for id_ in fit.ids)
     alike: dict[object, list[_Fit]] = defaultdict(list)
     for fit in fits:
@@ -124,14 +127,18 @@ def _find_fit(
     is_from_elsewhere = entry.counter_account and settlement.payer_account
     if credit is None or is_from_elsewhere or abs(entry.booked_at - settlement.received_at) > _TEXT_WINDOW:
         return None
-    shown = [one for one in with_text if _carries(_words(entry.wording), _words(one.statement_text or ""))]
-    if any(one.provider == settlement.provider for one in shown):
+    recognized = [
+        provider
+        for provider in with_text
+        if _carries(_words(entry.wording), _words(provider.statement_text or ""))
+    ]
+    if any(provider.provider == settlement.provider for provider in recognized):
         # The connector publishes a payer's account only if some provider is registered with it.
-        is_shared = entry.counter_account or any(one.shop_id != shop_id for one in shown)
-        is_own = credit.account_shop_id == shop_id or not is_shared
-        return _Fit(group, entry, is_named, is_proven=is_own and shop_id not in credit.expected_by)
+        is_shared = entry.counter_account or any(provider.shop_id != shop_id for provider in recognized)
+        is_for_this_shop = credit.account_shop_id == shop_id or not is_shared
+        return _Fit(group, entry, is_named, is_proven=is_for_this_shop and shop_id not in credit.expected_by)
     # A provider without a registered text may use the same one.
-    is_rival = shown and all(one.provider != settlement.provider for one in with_text)
+    is_rival = recognized and all(provider.provider != settlement.provider for provider in with_text)
     return _Fit(group, entry, is_named, is_proven=False) if is_rival else None
 
 
@@ -299,10 +306,10 @@ def _classify(
     unexplained = [line for line in unexplained if line.line_key not in cancelling]
     changes: list[OrderChange] = []
     reasons: dict[UUID, str] = {}
-    for payment_id, its_lines in of_order.items():
-        change, left = change_order(orders[payment_id], its_lines)
-        unexplained += (line for line, _ in left)
-        reasons |= {line.line_key: reason for line, reason in left}
+    for payment_id, order_lines in of_order.items():
+        change, to_review = change_order(orders[payment_id], order_lines)
+        unexplained += (line for line, _ in to_review)
+        reasons |= {line.line_key: reason for line, reason in to_review}
         if change.effects:
             changes.append(change)
     explained = [*for_shop, *(effect.line for change in changes for effect in change.effects)]

@@ -92,16 +92,20 @@ class OrderBooking:
         before = order.position.credited_minor if order.is_paid else order.totals.amount_minor
         after = decide_position(change.totals)
         is_loss = after.credited_minor < before
-        named = next((line for line in lines[::-1] if (line.gross_minor < 0) == is_loss), lines[0])
+        cause_line = next((line for line in lines[::-1] if (line.gross_minor < 0) == is_loss), lines[0])
         entry_id = next((line.entry_id for line in lines if line.kind is LineKind.PAYMENT), None)
-        self.rebook(order, change.totals, BookingCause(named.cause_id, named.kind, named.booked_at, entry_id))
+        self.rebook(
+            order,
+            change.totals,
+            BookingCause(cause_line.cause_id, cause_line.kind, cause_line.booked_at, entry_id),
+        )
         # A replay may book a surplus together with its refund, after the shop was notified of the surplus.
         paid_minor = order.totals.paid_minor + sum(
             line.gross_minor for line in lines if line.kind is LineKind.PAYMENT
         )
         may_have_had_surplus = paid_minor > order.totals.amount_minor and len(lines) > 1
         if may_have_had_surplus and _overpaid_minor(order.position) == _overpaid_minor(after) == 0:
-            self._emit_surplus(order, 0, named.cause_id)
+            self._emit_surplus(order, 0, cause_line.cause_id)
 
     def rebook(
         self, order: CardOrder, totals: Totals, cause: BookingCause, *, offset_to: Position | None = None
@@ -137,12 +141,12 @@ class OrderBooking:
                     funded=funded,
                 )
             )
-        for minor, rises, falls in (
+        for change_minor, rises, falls in (
             (after.surplus_minor - before.surplus_minor, _K.CARD_SURPLUS_RECEIVED, _K.CARD_SURPLUS_RETURNED),
             (after.excess_minor - before.excess_minor, _K.CARD_EXCESS_BORNE, _K.CARD_EXCESS_RETURNED),
         ):
-            if minor:
-                self.adjust(order, rises if minor > 0 else falls, cause.cause_id, abs(minor))
+            if change_minor:
+                self.adjust(order, rises if change_minor > 0 else falls, cause.cause_id, abs(change_minor))
         if _overpaid_minor(after) != _overpaid_minor(before):
             self._emit_surplus(order, _overpaid_minor(after), cause.cause_id)
         if _is_loss_moved(order.totals, totals) or (order.is_paid and not totals.is_paid):
@@ -289,17 +293,17 @@ class OrderBooking:
             moves = [(_K.CARD_REFUND_REOPENED, -settling.minor)]
             parts = parts[::-1]
         causes: dict[UUID, UUID] = {}
-        for kind, minor in moves:
+        for kind, moved_minor in moves:
             shares = take_in_order(
-                minor, [p.open_minor if settling.minor > 0 else p.settled_minor for p in parts]
+                moved_minor, [part.open_minor if settling.minor > 0 else part.settled_minor for part in parts]
             )
-            if sum(shares) != minor:
+            if sum(shares) != moved_minor:
                 raise RuntimeError(f"the refunds of order {settling.order.order_id} do not match its totals")
-            for part, share in zip(parts, shares, strict=True):
-                if share:
-                    part.open_minor -= share if settling.minor > 0 else -share
+            for part, share_minor in zip(parts, shares, strict=True):
+                if share_minor:
+                    part.open_minor -= share_minor if settling.minor > 0 else -share_minor
                     causes[part.refund_key] = self.adjust(
-                        settling.order, kind, settling.cause_id, share, part
+                        settling.order, kind, settling.cause_id, share_minor, part
                     )
         return causes
 

@@ -94,15 +94,17 @@ class CardOrder(Struct, frozen=True, gc=False):
         """Return the order after a refund has taken over its chargeback; the shop's cost is unchanged."""
         totals = self.totals
         position = self.position
-        minor = sum(parts_minor.values())
+        refund_minor = sum(parts_minor.values())
         shares = tuple(
             structs.replace(share, room_minor=share.room_minor - parts_minor.get(share.seller_id, 0))
             for share in totals.shares
         )
-        offset_minor = min(minor, self.chargeback_minor)
+        offset_minor = min(refund_minor, self.chargeback_minor)
         return structs.replace(
             self,
-            totals=structs.replace(totals, declared_minor=totals.declared_minor + minor, shares=shares),
+            totals=structs.replace(
+                totals, declared_minor=totals.declared_minor + refund_minor, shares=shares
+            ),
             position=Position(
                 position.credited_minor + offset_minor,
                 position.settled_minor + offset_minor,
@@ -180,13 +182,13 @@ def change_order(
     totals = None
     excess_minor = 0
     if order.follows_totals:
-        fitting, left = _choose_lines(order, ordered)
+        fitting, to_review = _choose_lines(order, ordered)
         effects = [Effect(line) for line in fitting]
         totals = _with(order.totals, fitting)
         excess_minor = decide_position(totals).excess_minor - order.position.excess_minor
     else:
         effects, unpaired = _pair_lines(order, ordered)
-        left = [(line, _why_unpaired(order)) for line in unpaired]
+        to_review = [(line, _why_unpaired(order)) for line in unpaired]
     funding = [effect.line for effect in effects if effect.line.gross_minor > 0]
     fee_minor = sum(line.open_fee_minor for line in funding)
     net_minor = sum(effect.line.gross_minor for effect in effects) - fee_minor
@@ -198,7 +200,7 @@ def change_order(
         funds=funds,
         fee_minor=fee_minor + excess_minor,
         net_minor=net_minor,
-    ), left
+    ), to_review
 
 
 def _with(totals: Totals, lines: Iterable[StoredLine]) -> Totals:
@@ -219,17 +221,17 @@ class _Entered:
     def enter(self, line: StoredLine) -> str | None:
         """Add a line to the totals, or return why it cannot enter them."""
         kind = line.kind
-        minor = abs(line.gross_minor)
+        line_minor = abs(line.gross_minor)
         key = (line.line_id, kind, line.gross_minor)
         after = _with(self.totals, [line])
         reverses = _REVERSES.get(kind)
         # A provider may use an id again for what it has reversed.
         may_repeat_minor = self._repeated[reverses] if reverses else self._sums[_REVERSED_BY[kind]]
-        if key in self._known and self._repeated[kind] + minor > may_repeat_minor:
+        if key in self._known and self._repeated[kind] + line_minor > may_repeat_minor:
             return "a line with the same id and amount is already applied to the order"
-        if reverses and self._sums[kind] + minor > self._sums[reverses]:
+        if reverses and self._sums[kind] + line_minor > self._sums[reverses]:
             return f"it reverses more than the order's {reverses} lines add up to"
-        if kind is _K.REFUND and _may_repeat_reimbursement(after, minor):
+        if kind is _K.REFUND and _may_repeat_reimbursement(after, line_minor):
             return "the shop has paid a refund of at least this amount another way"
         self._count(key)
         self.totals = after
@@ -252,10 +254,10 @@ def _choose_lines(
     while True:
         tried = [(line, entered.enter(line)) for line in lines]
         fitting += (line for line, reason in tried if reason is None)
-        left = [(line, reason) for line, reason in tried if reason is not None]
-        if len(left) in {0, len(lines)}:
+        to_review = [(line, reason) for line, reason in tried if reason is not None]
+        if len(to_review) in {0, len(lines)}:
             break
-        lines = [line for line, _ in left]
+        lines = [line for line, _ in to_review]
     totals = entered.totals
     rest_minor = decide_position(totals).rest_minor
     if not (totals.is_paid or order.is_paid or abs(rest_minor) <= abs(order.position.rest_minor)):
@@ -263,15 +265,15 @@ def _choose_lines(
         cause = (
             "the order is cancelled" if totals.is_cancelled else "the order's payments are below its amount"
         )
-        return [], left + [(line, f"{cause}, and its lines do not add up to 0") for line in fitting]
+        return [], to_review + [(line, f"{cause}, and its lines do not add up to 0") for line in fitting]
     # Operators should see a second charge, and it may belong to another order.
     spare_minor = min(rest_minor, totals.paid_minor - totals.amount_minor) if totals.is_paid else 0
     for line in fitting[::-1]:
         if line.kind is _K.PAYMENT and line.gross_minor <= spare_minor:
             fitting.remove(line)
-            left.append((line, "the order is paid without this payment"))
+            to_review.append((line, "the order is paid without this payment"))
             spare_minor -= line.gross_minor
-    return fitting, left
+    return fitting, to_review
 
 
 def _may_repeat_reimbursement(totals: Totals, refund_minor: int) -> bool:
@@ -295,21 +297,21 @@ def _why_unpaired(order: CardOrder) -> str:
 
 def _pair_lines(order: CardOrder, lines: Sequence[StoredLine]) -> tuple[list[Effect], list[StoredLine]]:
     """Apply an order's sorted lines one by one, in a valid sequence; also return the lines left over."""
-    left = list(lines)
+    unpaired = list(lines)
     credited_minor = order.position.credited_minor
     refunds = dict(order.refunds)
     applied = set(order.applied)
     effects: list[Effect] = []
     while effect := next(
-        filter(None, (_pair(line, order.totals, credited_minor, refunds, applied) for line in left)), None
+        filter(None, (_pair(line, order.totals, credited_minor, refunds, applied) for line in unpaired)), None
     ):
         effects.append(effect)
-        left.remove(effect.line)
+        unpaired.remove(effect.line)
         applied.add((effect.line.line_id, effect.line.kind, effect.line.gross_minor))
         credited_minor = effect.credited_minor
         for refund_key in effect.refund_keys:
             del refunds[refund_key]
-    return effects, left
+    return effects, unpaired
 
 
 def _pair(
@@ -331,9 +333,9 @@ def _pair(
         was_charged_back = any(kind == _K.CHARGEBACK for _, kind, _ in applied)
         return Effect(line, after_minor) if was_charged_back and after_minor == amount_minor else None
     if line.kind is _K.REFUND and credited_minor:
-        same = [key for key, open_minor in refunds.items() if open_minor == -line.gross_minor]
-        if same or sum(refunds.values()) == -line.gross_minor:
-            return Effect(line, credited_minor, tuple(same[:1] or refunds))
+        equal_refunds = [key for key, open_minor in refunds.items() if open_minor == -line.gross_minor]
+        if equal_refunds or sum(refunds.values()) == -line.gross_minor:
+            return Effect(line, credited_minor, tuple(equal_refunds[:1] or refunds))
     if line.kind is _K.REFUND and -line.gross_minor <= totals.reimbursed_minor:
         return None
     return Effect(line, after_minor) if after_minor >= 0 else None

@@ -179,8 +179,10 @@ def find_offset_line(connection: Connection, provider: str, settlement_id: str) 
         """),
         {"provider": provider, "settlement": settlement_id},
     )
-    offset = (r for r in rows if r.booked_at is None or r.entry_id == _shop_payment_id(r.settlement_key))
-    return next((OffsetLine(row.line_id, row.net_minor, row.currency) for row in offset), None)
+    offsets = (
+        row for row in rows if row.booked_at is None or row.entry_id == _shop_payment_id(row.settlement_key)
+    )
+    return next((OffsetLine(row.line_id, row.net_minor, row.currency) for row in offsets), None)
 
 
 class Offset(NamedTuple):

@@ -97,9 +97,11 @@ def lock_clearing(connection: Connection, shop_id: ShopId, currency: str) -> Non
 def lock_incomplete(connection: Connection, rows: Mapping[UUID, Mapping[str, object]]) -> set[UUID]:
     """Insert the settlements that are new, lock all in key order, and return those that still lack lines."""
     insert_rows(connection, settlements, [rows[key] for key in sorted(rows)], skip_existing=True)
-    s = settlements.c
-    query = select(s.settlement_key, s.lines_received < s.line_count).where(s.settlement_key.in_(rows))
-    locked = connection.execute(query.order_by(s.settlement_key).with_for_update())
+    settlement = settlements.c
+    query = select(settlement.settlement_key, settlement.lines_received < settlement.line_count).where(
+        settlement.settlement_key.in_(rows)
+    )
+    locked = connection.execute(query.order_by(settlement.settlement_key).with_for_update())
     return {key for key, is_incomplete in locked if is_incomplete}
 
 
@@ -111,12 +113,15 @@ def insert_lines(connection: Connection, rows: Sequence[Mapping[str, object]]) -
     for key, gross_minor, fee_minor in written:
         count, net_minor = totals.get(key, (0, 0))
         totals[key] = count + 1, net_minor + gross_minor - fee_minor
-    s = settlements.c
+    settlement = settlements.c
     for key, (count, net_minor) in totals.items():
         connection.execute(
             update(settlements)
             .filter_by(settlement_key=key)
-            .values(lines_received=s.lines_received + count, received_minor=s.received_minor + net_minor)
+            .values(
+                lines_received=settlement.lines_received + count,
+                received_minor=settlement.received_minor + net_minor,
+            )
         )
 
 
@@ -312,8 +317,8 @@ def lock_unused_entry(connection: Connection, entry: BankEntry) -> BankEntry | N
 def lock_named_entry(connection: Connection, bank_id: str, statement_line: str) -> BankEntry | None:
     """Lock the entry with this id if all of it is in suspense."""
     for query in (_UNUSED_CREDITS, _UNUSED_DEBITS):
-        named = text(f"{query} AND (bank_id, statement_line) = (:bank, :line) FOR UPDATE")
-        if row := connection.execute(named, {"bank": bank_id, "line": statement_line}).one_or_none():
+        by_entry_id = text(f"{query} AND (bank_id, statement_line) = (:bank, :line) FOR UPDATE")
+        if row := connection.execute(by_entry_id, {"bank": bank_id, "line": statement_line}).one_or_none():
             return BankEntry(**row._asdict())
     return None
 

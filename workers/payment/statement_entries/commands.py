@@ -250,8 +250,8 @@ class SplitCredit(_SplittingCommand):
                 details = {"credit_id": part.id, "bank": self.bank, "currency": split.currency}
                 context.record("credit_assigned", f"{self.shop}/{order}", details | parts[-1])
         if not split.again:
-            every = [*split.parts.values(), *filter(None, [split.rest])]
-            self._record_split(context, split.credit_id, every, split.currency)
+            all_parts = [*split.parts.values(), *filter(None, [split.rest])]
+            self._record_split(context, split.credit_id, all_parts, split.currency)
         amount_minor = sum(part.amount_minor for part in split.parts.values())
         return self._with_rest(
             {"shop": self.shop, "amount": amount_minor, "parts": parts, "again": split.again},

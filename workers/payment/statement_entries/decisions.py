@@ -121,9 +121,15 @@ def decide_matches(credits_: Iterable[OpenCredit], payments: Iterable[UnfundedPa
             )
             owned.update(match.payment.payment_id for match in pairs)
             matches += pairs
-        unowned = [p for p in payments_of_key if p.accepts_unassigned and p.payment_id not in owned]
+        unowned = [
+            payment
+            for payment in payments_of_key
+            if payment.accepts_unassigned and payment.payment_id not in owned
+        ]
         if len({payment.shop_id for payment in unowned}) == 1:
-            matches += _pair_if_enough([c for c in credits_of_key if c.shop_id is None], unowned)
+            matches += _pair_if_enough(
+                [credit for credit in credits_of_key if credit.shop_id is None], unowned
+            )
     return matches
 
 
@@ -163,21 +169,21 @@ def decide_shortages(
             waiting[payment.reference, payment.currency].append(payment)
     matches: list[Match] = []
     taken: set[UUID] = set()
-    by_least = sorted(credits_, key=lambda credit: (-credit.amount_minor, credit.credit_id))
-    for credit in by_least:
-        could_be = [
+    largest_first = sorted(credits_, key=lambda credit: (-credit.amount_minor, credit.credit_id))
+    for credit in largest_first:
+        candidates = [
             payment
             for payment in waiting[credit.reference, credit.currency]
             if payment.shop_id == credit.shop_id or (credit.shop_id is None and payment.accepts_unassigned)
         ]
-        if credit.is_unmatchable or len(could_be) != 1 or could_be[0].payment_id in taken:
+        if credit.is_unmatchable or len(candidates) != 1 or candidates[0].payment_id in taken:
             continue
-        [payment] = could_be
-        short = payment.order_minor - credit.amount_minor
-        tolerance = tolerances.get((payment.shop_id, payment.currency), 0)
-        if 0 < short <= max(tolerance, refunds_minor.get(payment.payment_id, 0)):
+        [payment] = candidates
+        short_minor = payment.order_minor - credit.amount_minor
+        tolerance_minor = tolerances.get((payment.shop_id, payment.currency), 0)
+        if 0 < short_minor <= max(tolerance_minor, refunds_minor.get(payment.payment_id, 0)):
             taken.add(payment.payment_id)
-            matches.append(Match(credit, payment, short))
+            matches.append(Match(credit, payment, short_minor))
     return matches
 
 
@@ -319,15 +325,15 @@ class Credited:
 
 def remaining_after(orders: Mapping[UUID, Credited], pairs: Iterable[Reversal]) -> dict[UUID, int]:
     """Apply the debits in order; return, per debit, the amount of its order that remains credited."""
-    left = {
+    credited_minor = {
         order.payment_id: order.amount_minor - order.missing_minor - order.short_minor
         for order in orders.values()
     }
     remaining: dict[UUID, int] = {}
     for pair in pairs:
         if pair.payment_id is not None:
-            left[pair.payment_id] -= pair.of_order_minor
-            remaining[pair.debit.debit_id] = left[pair.payment_id]
+            credited_minor[pair.payment_id] -= pair.of_order_minor
+            remaining[pair.debit.debit_id] = credited_minor[pair.payment_id]
     return remaining
 
 
@@ -340,7 +346,7 @@ def decide_reversals(debits: Iterable[OpenDebit], credits_: Iterable[ReversibleC
     gets the second payment back and the order stays funded. Otherwise exactly one credit must fit. If several
     fit, or the amount differs, operators decide.
     """
-    reversible = sorted(credits_, key=lambda c: (not c.is_unused, c.credit.credit_id))
+    reversible = sorted(credits_, key=lambda candidate: (not candidate.is_unused, candidate.credit.credit_id))
     by_line: dict[tuple[str, str, str], list[ReversibleCredit]] = defaultdict(list)
     by_reference: dict[tuple[str, str, str], list[ReversibleCredit]] = defaultdict(list)
     for candidate in reversible:
@@ -349,22 +355,24 @@ def decide_reversals(debits: Iterable[OpenDebit], credits_: Iterable[ReversibleC
         if not candidate.is_part:
             reference_key = (candidate.bank_id, candidate.credit.currency, candidate.credit.reference)
             by_reference[reference_key].append(candidate)
-    left = {candidate.credit.credit_id: candidate.credit.amount_minor for candidate in reversible}
-    surplus = {candidate.credit.credit_id: candidate.surplus_minor for candidate in reversible}
+    unreversed_minor = {candidate.credit.credit_id: candidate.credit.amount_minor for candidate in reversible}
+    surplus_minor = {candidate.credit.credit_id: candidate.surplus_minor for candidate in reversible}
     pairs: list[Reversal] = []
-    for debit in sorted(debits, key=lambda d: (d.takes_back is None, d.debit_id)):
+    for debit in sorted(debits, key=lambda debit: (debit.takes_back is None, debit.debit_id)):
         if debit.takes_back is None:
             candidates = by_reference[debit.bank_id, debit.currency, debit.reference]
         else:
             candidates = by_line[debit.bank_id, debit.currency, debit.takes_back]
-        fitting = [credit for credit in candidates if _fits(debit, credit, left[credit.credit.credit_id])]
+        fitting = [
+            credit for credit in candidates if _fits(debit, credit, unreversed_minor[credit.credit.credit_id])
+        ]
         chosen = next((credit for credit in fitting if credit.is_unused), None)
         if chosen is None and len(fitting) == 1:
             [chosen] = fitting
         if chosen is not None:
-            pair = reversal_of(debit, chosen, surplus[chosen.credit.credit_id])
-            left[chosen.credit.credit_id] -= debit.amount_minor
-            surplus[chosen.credit.credit_id] -= pair.surplus_minor
+            pair = reversal_of(debit, chosen, surplus_minor[chosen.credit.credit_id])
+            unreversed_minor[chosen.credit.credit_id] -= debit.amount_minor
+            surplus_minor[chosen.credit.credit_id] -= pair.surplus_minor
             pairs.append(pair)
     return pairs
 

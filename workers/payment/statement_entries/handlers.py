@@ -199,8 +199,8 @@ def _receive_credits(
         lambda ids: MatchCredits(credit_ids=ids),
         delay_ms=_MATCH_AGAIN_MS,
     )
-    named = [row.credit_id for row in suspended if row.account or row.collection_account]
-    return store.find_at_wrong_bank(work.connection, named) if named else []
+    with_account = [row.credit_id for row in suspended if row.account or row.collection_account]
+    return store.find_at_wrong_bank(work.connection, with_account) if with_account else []
 
 
 def _on_accounts(

@@ -103,7 +103,9 @@ def book_reversals(
                 moved.append((PostingKind.DEBIT_EXPLAINED, HOUSE, pair.of_order_minor))
             elif pair.surplus_minor:
                 moved.append((PostingKind.CREDIT_TAKEN_BACK, HOUSE, pair.surplus_minor))
-            work.post(debit_posting(kind, pair.debit, owner, minor) for kind, owner, minor in moved)
+            work.post(
+                debit_posting(kind, pair.debit, owner, amount_minor) for kind, owner, amount_minor in moved
+            )
             _emit_unfunded(work, pair.debit, order, remaining[pair.debit.debit_id])
         elif pair.is_repayment:
             if not is_new:
@@ -121,21 +123,25 @@ def _split_debits(
 ) -> list[Reversal]:
     """Replace each reversal of a split credit by reversals of its parts, each with a part of the debit."""
     reversals = [pair for pair in pairs if not pair.parts]
-    left: dict[str, ReversibleCredit] = {}
+    remainders: dict[str, ReversibleCredit] = {}
     for pair in (pair for pair in pairs if pair.parts):
         debit = pair.debit
-        credits_ = [left.get(part.statement_line, part) for part in pair.parts]
-        every = zip(credits_, share_reversal(debit.amount_minor, credits_), strict=True)
-        shares = [(credit, minor) for credit, minor in every if minor]
+        credits_ = [remainders.get(part.statement_line, part) for part in pair.parts]
+        all_shares = zip(credits_, share_reversal(debit.amount_minor, credits_), strict=True)
+        shares = [(credit, share_minor) for credit, share_minor in all_shares if share_minor]
         parts = part_store.split_entry(
-            work.connection, "bank_debits", debit.debit_id, [minor for _, minor in shares], now=work.now
+            work.connection,
+            "bank_debits",
+            debit.debit_id,
+            [share_minor for _, share_minor in shares],
+            now=work.now,
         )
         if debit.debit_id not in arrived_now:
             work.post([debit_posting(PostingKind.DEBIT_EXPLAINED, debit, HOUSE)])
-        for (credit, minor), part in zip(shares, parts, strict=True):
-            of_part = replace(debit, debit_id=part.id, amount_minor=minor)
+        for (credit, share_minor), part in zip(shares, parts, strict=True):
+            of_part = replace(debit, debit_id=part.id, amount_minor=share_minor)
             reversals.append(reversal_of(of_part, credit, credit.surplus_minor))
-            left[credit.statement_line] = left_after(credit, reversals[-1])
+            remainders[credit.statement_line] = left_after(credit, reversals[-1])
     return reversals
 
 
@@ -231,7 +237,7 @@ def match_references(
     payments = store.lock_unfunded_payments(work.connection, with_credit)
     open_credits = leave_out_freed(open_credits, payments)
     matched = confirm_matches(work, decide_matches(open_credits, payments), arrived_now=arrived_now)
-    differing = [c.credit_id for c in open_credits if c.credit_id not in matched]
+    differing = [credit.credit_id for credit in open_credits if credit.credit_id not in matched]
     acceptable = find_acceptable(work, differing) if differing else []
     if not differences_follow:
         work.command_for_each(PAYMENT_MATCH, acceptable, lambda ids: MatchCredits(credit_ids=ids))
@@ -251,7 +257,9 @@ def match_other_references(work: UnitOfWork, credit_ids: Sequence[UUID]) -> None
     if not draft:
         return
     credits_ = store.lock_open_credits(connection, (), credit_ids=draft)
-    payments = {one.payment_id: one for one in store.lock_payments_to_fund(connection, draft.values())}
+    payments = {
+        payment.payment_id: payment for payment in store.lock_payments_to_fund(connection, draft.values())
+    }
     paid = store.find_paid_orders(connection, draft)
     # An order takes one credit; its duplicates stay in suspense.
     matches = [
@@ -301,7 +309,7 @@ def confirm_matches(
     if not matches:
         return set()
     store.mark_matched(work.connection, matches, now=work.now)
-    booking_times = store.find_booking_times(work.connection, [m.credit.credit_id for m in matches])
+    booking_times = store.find_booking_times(work.connection, [match.credit.credit_id for match in matches])
     for match in matches:
         _confirm(
             work,
@@ -314,7 +322,11 @@ def confirm_matches(
         ESCROW_RELEASE,
         sorted(
             released_unfunded
-            | {m.payment.payment_id for m in matches if m.payment.charged_back or m.payment.lacks_a_part}
+            | {
+                match.payment.payment_id
+                for match in matches
+                if match.payment.charged_back or match.payment.lacks_a_part
+            }
         ),
         lambda ids: SettleClawbacks(payment_ids=ids),
     )
@@ -381,8 +393,8 @@ def lock_payable_fees(work: UnitOfWork, balances: Iterable[ShopCurrency]) -> dic
     payable: dict[ShopCurrency, int] = {}
     for shop_id, currency in sorted(set(balances)):
         lock_platform_balance(work.connection, shop_id, currency)
-        own = find_platform_balance(work.connection, shop_id, currency)
-        payable[shop_id, currency] = own.payable_minor(AccountKind.FEES)
+        platform_balance = find_platform_balance(work.connection, shop_id, currency)
+        payable[shop_id, currency] = platform_balance.payable_minor(AccountKind.FEES)
     return payable
 
 
@@ -415,7 +427,9 @@ def accept_differences(work: UnitOfWork, credit_ids: Sequence[UUID]) -> None:
     credits_ = [credit for credit in credits_ if credit.reference not in waiting]
     overpayment_store.mark_combined(work.connection, matches)
     accepted = confirm_matches(work, matches)
-    emit_amount_mismatches(work, [c.credit_id for c in credits_ if c.credit_id not in accepted])
+    emit_amount_mismatches(
+        work, [credit.credit_id for credit in credits_ if credit.credit_id not in accepted]
+    )
 
 
 def _defer_behind_orders(
@@ -449,9 +463,13 @@ def _match_sums(
     paid = overpayment_store.find_paid_in_full(work.connection, locked)
     matches: list[Match] = []
     for payment in payments:
-        own = [locked[id_] for id_ in paid.get(payment.payment_id, ()) if id_ in locked]
-        tolerance = tolerances.get((payment.shop_id, payment.currency), 0)
-        matches += decide_sum(own, payment, max(tolerance, refunds.get(payment.payment_id, 0)))
+        order_credits = [
+            locked[credit_id] for credit_id in paid.get(payment.payment_id, ()) if credit_id in locked
+        ]
+        tolerance_minor = tolerances.get((payment.shop_id, payment.currency), 0)
+        matches += decide_sum(
+            order_credits, payment, max(tolerance_minor, refunds.get(payment.payment_id, 0))
+        )
     return matches
 
 

@@ -48,18 +48,18 @@ def split_entry(
     now: datetime,
 ) -> list[Part]:
     """Replace a locked entry by parts of these amounts; return them in the same order."""
-    id_, own_column = _PER_TABLE[table]
+    id_column, extra_column = _PER_TABLE[table]
     ids = [derive_id(f"entry_part:{number}", entry_id) for number in range(len(amounts_minor))]
     rows = connection.execute(
         text(f"""
             INSERT INTO {table}
-                ({id_}, statement_line, amount_minor, part_of, received_at, {_COPIED}, {own_column})
+                ({id_column}, statement_line, amount_minor, part_of, received_at, {_COPIED}, {extra_column})
             SELECT part.id, left(statement_line, {_NAME_CHARACTERS}) || :suffix || part.number, part.minor,
-                   statement_line, :now, {_COPIED}, {own_column}
+                   statement_line, :now, {_COPIED}, {extra_column}
             FROM {table}, unnest(CAST(:ids AS uuid[]), CAST(:amounts AS bigint[]))
                 WITH ORDINALITY AS part (id, minor, number)
-            WHERE {id_} = :entry
-            RETURNING {id_} AS id, statement_line, amount_minor
+            WHERE {id_column} = :entry
+            RETURNING {id_column} AS id, statement_line, amount_minor
         """),
         {
             "entry": entry_id,

@@ -115,9 +115,13 @@ def repay_debt(
         cause_id = part.id
     store.mark_booked(work.connection, "bank_credits", part.id, store.REPAYMENT)
     work.post([_house_posting(PostingKind.CREDIT_CLAIMED, cause_id, credit, part.amount_minor)])
-    left_minor = book_repayment(work, cause_id, seller, part.amount_minor, credit.cash_account)
+    still_owed_minor = book_repayment(work, cause_id, seller, part.amount_minor, credit.cash_account)
     return Repaid(
-        credit_id=credit.credit_id, part=part, currency=credit.currency, owed_minor=left_minor, rest=rest
+        credit_id=credit.credit_id,
+        part=part,
+        currency=credit.currency,
+        owed_minor=still_owed_minor,
+        rest=rest,
     )
 
 
@@ -128,7 +132,7 @@ def claim_for_sellers(work: UnitOfWork, credit: StoredCredit, shop_id: ShopId) -
     Only these postings move cash, and their cause is the entry, so they count on the bank's day.
     """
     cause_id = credit.match_id or credit.credit_id
-    minor = credit.amount_minor
+    amount_minor = credit.amount_minor
     store.mark_booked(work.connection, "bank_credits", credit.credit_id, store.CARRY_OVER)
     work.post(
         Posting(
@@ -137,7 +141,7 @@ def claim_for_sellers(work: UnitOfWork, credit: StoredCredit, shop_id: ShopId) -
             shop_id=owner,
             seller_id=NO_SELLER,
             currency=credit.currency,
-            amount_minor=minor,
+            amount_minor=amount_minor,
             account=credit.cash_account,
         )
         for kind, owner in ((PostingKind.CREDIT_CLAIMED, HOUSE), (PostingKind.CARRY_OVER_RECEIVED, shop_id))
@@ -189,8 +193,10 @@ def _split(
             " `holdfast suspense accept` or `holdfast suspense return`"
         )
     rest_minor = credit.amount_minor - sum(amounts_minor)
-    every = [*amounts_minor, rest_minor] if rest_minor else amounts_minor
-    parts = part_store.split_entry(work.connection, "bank_credits", credit.credit_id, every, now=work.now)
+    parts_minor = [*amounts_minor, rest_minor] if rest_minor else amounts_minor
+    parts = part_store.split_entry(
+        work.connection, "bank_credits", credit.credit_id, parts_minor, now=work.now
+    )
     work.post([_house_posting(PostingKind.CREDIT_CLAIMED, credit.credit_id, credit, credit.amount_minor)])
     work.post(
         _house_posting(PostingKind.CREDIT_SUSPENDED, part.id, credit, part.amount_minor) for part in parts

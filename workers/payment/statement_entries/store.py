@@ -124,18 +124,21 @@ def lock_reversible_credits(
 
 
 def _as_reversible(row: Row[Any], parts: Sequence[Row[Any]] = ()) -> ReversibleCredit:
-    left_minor = sum(entry.amount_minor - entry.taken_minor for entry in parts or [row])
+    unreversed_minor = sum(entry.amount_minor - entry.taken_minor for entry in parts or [row])
     return ReversibleCredit(
         bank_id=row.bank_id,
         statement_line=row.statement_line,
         account=row.account,
         credit=OpenCredit(
-            credit_id=row.credit_id, reference=row.reference, amount_minor=left_minor, currency=row.currency
+            credit_id=row.credit_id,
+            reference=row.reference,
+            amount_minor=unreversed_minor,
+            currency=row.currency,
         ),
         payment_id=row.payment_id,
         allows_partial=row.allows_partial,
         surplus_minor=row.surplus_minor,
-        gone_minor=row.amount_minor - left_minor,
+        gone_minor=row.amount_minor - unreversed_minor,
         is_part=row.part_of is not None,
         is_repayment=row.booked_as == REPAYMENT,
         parts=tuple(map(_as_reversible, parts)),
@@ -238,8 +241,10 @@ def mark_reversed(
         },
     )
     # Each order's remaining credit, as of its last debit.
-    left = {pair.payment_id: remaining[pair.debit.debit_id] for pair in pairs if pair.payment_id is not None}
-    payments.mark_charged_back(connection, left, now=now)
+    credited_minor = {
+        pair.payment_id: remaining[pair.debit.debit_id] for pair in pairs if pair.payment_id is not None
+    }
+    payments.mark_charged_back(connection, credited_minor, now=now)
 
 
 def lock_credited(connection: Connection, payment_ids: Sequence[UUID]) -> dict[UUID, Credited]:
@@ -509,8 +514,8 @@ def find_cash_accounts(
     connection: Connection, rows: Iterable[NewCredit | NewDebit]
 ) -> dict[tuple[str, str, str], str]:
     """Map each registered (bank, normalized number, currency) that these entries name to `bank/number`."""
-    named = sorted({(row.bank_id, comparable(row.account)) for row in rows if row.account})
-    if not named:
+    account_keys = sorted({(row.bank_id, comparable(row.account)) for row in rows if row.account})
+    if not account_keys:
         return {}
     return {
         (row.bank_id, row.account_key, row.currency): f"{row.bank_id}/{row.account_key}"
@@ -520,7 +525,10 @@ def find_cash_accounts(
                 WHERE (bank_id, account_key) IN (
                     SELECT * FROM unnest(CAST(:banks AS text[]), CAST(:accounts AS text[])))
             """),
-            {"banks": [bank for bank, _ in named], "accounts": [account for _, account in named]},
+            {
+                "banks": [bank for bank, _ in account_keys],
+                "accounts": [account for _, account in account_keys],
+            },
         )
     }
 
@@ -959,7 +967,10 @@ def free_credits(connection: Connection, credits_: Iterable[tuple[UUID, int]]) -
 
 def _given(credits_: Iterable[tuple[UUID, int]]) -> dict[str, list[object]]:
     given = list(credits_)
-    return {"ids": [id_ for id_, _ in given], "minors": [minor for _, minor in given]}
+    return {
+        "ids": [credit_id for credit_id, _ in given],
+        "minors": [amount_minor for _, amount_minor in given],
+    }
 
 
 def find_posted_minor(connection: Connection, posting_id: UUID) -> int | None:

@@ -130,17 +130,19 @@ def accept_credit(
     """
     credit, payment = _lock_both(work, bank_id, statement_line, shop_id, order_id)
     if credit.payment_id == payment.payment_id:
-        netted = suspense_store.find_netted(
+        netted_minor = suspense_store.find_netted(
             work.connection, payment.payment_id, payment.short_minor, now=work.now
         )
-        return replace(_assigned(credit, payment.short_minor - credit.surplus_minor, netted), again=True)
+        return replace(
+            _assigned(credit, payment.short_minor - credit.surplus_minor, netted_minor), again=True
+        )
     _require_unmatched(credit, payment, statement_line, order_id)
-    short = payment.amount_minor - credit.amount_minor
-    if credit.currency != payment.currency or short == 0:
+    short_minor = payment.amount_minor - credit.amount_minor
+    if credit.currency != payment.currency or short_minor == 0:
         raise CommandFailed(f"{_two_amounts(credit, payment)}: there is no difference to accept")
-    netted = _cover_shortage(work, payment, short)
-    _confirm(work, credit, payment, short)
-    return _assigned(credit, short, netted)
+    netted_minor = _cover_shortage(work, payment, short_minor)
+    _confirm(work, credit, payment, short_minor)
+    return _assigned(credit, short_minor, netted_minor)
 
 
 def combine_credits(
@@ -162,18 +164,18 @@ def combine_credits(
     for (credit, _), line in zip(found, dict.fromkeys(statement_lines), strict=True):
         _require_unmatched(credit, payment, line, order_id)
     first, *others = sorted((credit for credit, _ in found), key=lambda credit: -credit.amount_minor)
-    together = first.amount_minor + sum(credit.amount_minor for credit in others)
-    short = payment.amount_minor - together
-    smallest = min(credit.amount_minor for credit in others)
-    if {credit.currency for credit, _ in found} != {payment.currency} or -short >= smallest:
+    total_minor = first.amount_minor + sum(credit.amount_minor for credit in others)
+    short_minor = payment.amount_minor - total_minor
+    smallest_minor = min(credit.amount_minor for credit in others)
+    if {credit.currency for credit, _ in found} != {payment.currency} or -short_minor >= smallest_minor:
         amounts = " + ".join(money(credit.amount_minor, credit.currency) for credit, _ in found)
         raise CommandFailed(
             f"the credits are {amounts} and the order is {money(payment.amount_minor, payment.currency)}:"
             " omit the credits that are not needed"
         )
-    netted = _cover_shortage(work, payment, short)
-    _confirm(work, first, payment, short, others)
-    return [_assigned(first, short, netted), *(_assigned(credit, 0) for credit in others)]
+    netted_minor = _cover_shortage(work, payment, short_minor)
+    _confirm(work, first, payment, short_minor, others)
+    return [_assigned(first, short_minor, netted_minor), *(_assigned(credit, 0) for credit in others)]
 
 
 def _lock_both(
@@ -224,17 +226,17 @@ def _two_amounts(credit: StoredCredit, payment: StoredPayment) -> str:
 
 def _cover_shortage(work: UnitOfWork, payment: StoredPayment, short_minor: int) -> int:
     """Return the part of a shortage that unsent refunds offset; refuse it if fees cannot cover the rest."""
-    netted = suspense_store.find_netted(work.connection, payment.payment_id, short_minor, now=work.now)
-    if short_minor > netted:
-        [payable] = lock_payable_fees(work, [(payment.shop_id, payment.currency)]).values()
-        if (borne_minor := short_minor - netted) > payable:
+    netted_minor = suspense_store.find_netted(work.connection, payment.payment_id, short_minor, now=work.now)
+    if short_minor > netted_minor:
+        [payable_minor] = lock_payable_fees(work, [(payment.shop_id, payment.currency)]).values()
+        if (borne_minor := short_minor - netted_minor) > payable_minor:
             balance = find_platform_balance(work.connection, payment.shop_id, payment.currency)
             deposit = money(balance.deposit_needed_minor(borne_minor), payment.currency)
             raise CommandFailed(
                 f"the shortage is {borne_minor}, but the fees of shop {payment.shop_id} cover only"
-                f" {payable} {payment.currency} (minor units): it needs a deposit of {deposit}"
+                f" {payable_minor} {payment.currency} (minor units): it needs a deposit of {deposit}"
             )
-    return netted
+    return netted_minor
 
 
 def _confirm(
@@ -349,8 +351,8 @@ def _reverse(work: UnitOfWork, debit: OpenDebit, takes_back: str) -> int:
     bank_id = debit.bank_id
     credits_ = store.lock_reversible_credits(work.connection, (), {(bank_id, takes_back)})
     if not credits_:
-        named = suspense_store.lock_credits(work.connection, bank_id, [takes_back]).get(takes_back)
-        if named is not None and named.booked_as == store.CARRY_OVER:
+        stored_credit = suspense_store.lock_credits(work.connection, bank_id, [takes_back]).get(takes_back)
+        if stored_credit is not None and stored_credit.booked_as == store.CARRY_OVER:
             raise CommandFailed(
                 f"credit {takes_back} was carried over to sellers, who keep it: pay the amount in again, and"
                 " book that credit and this debit with `holdfast book funding`"
@@ -359,12 +361,12 @@ def _reverse(work: UnitOfWork, debit: OpenDebit, takes_back: str) -> int:
             f"bank {bank_id} has reported no credit {takes_back}, or has already reversed all of it"
         )
     [credit] = credits_
-    left = credit.credit
-    cost_minor = max(debit.amount_minor - left.amount_minor, 0)
-    if left.currency != debit.currency or cost_minor > credit.gone_minor:
+    unreversed = credit.credit
+    cost_minor = max(debit.amount_minor - unreversed.amount_minor, 0)
+    if unreversed.currency != debit.currency or cost_minor > credit.gone_minor:
         raise CommandFailed(
             f"the debit is {money(debit.amount_minor, debit.currency)}, the credit was"
-            f" {money(left.amount_minor + credit.gone_minor, left.currency)}"
+            f" {money(unreversed.amount_minor + credit.gone_minor, unreversed.currency)}"
         )
     of_credit = replace(debit, amount_minor=debit.amount_minor - cost_minor)
     for pair in book_reversals(work, [reversal_of(of_credit, credit, credit.surplus_minor)]):

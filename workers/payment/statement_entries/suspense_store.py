@@ -86,8 +86,10 @@ def lock_payments(
     connection: Connection, shop_id: ShopId, order_ids: Sequence[OrderId]
 ) -> dict[str, StoredPayment]:
     """Lock payments in id order; return them by order."""
-    p = payments.c
-    query = select(*p[StoredPayment._fields]).where(p.shop_id == shop_id, p.order_id.in_(order_ids))
+    payment = payments.c
+    query = select(*payment[StoredPayment._fields]).where(
+        payment.shop_id == shop_id, payment.order_id.in_(order_ids)
+    )
     return {
         row.order_id: StoredPayment(**row._asdict())
         for row in connection.execute(query.order_by("payment_id").with_for_update())
@@ -146,13 +148,13 @@ class StoredEntry(NamedTuple):
 def lock_entry(connection: Connection, bank_id: str, statement_line: str) -> StoredEntry | None:
     """Lock an entry, and read its remaining amount. A debit precedes a credit with the same id."""
     found = None
-    for table, id_, minor, in_suspense in (
+    for table, id_column, amount_sql, in_suspense in (
         ("bank_credits", "credit_id", left_of_credit_sql("bank_credits"), _CREDIT_IN_SUSPENSE),
         ("bank_debits", "debit_id", "amount_minor", "credit_id IS NULL"),
     ):
         row = connection.execute(
             text(f"""
-                SELECT {id_} AS line_id, {minor} AS amount_minor, currency, booked_as,
+                SELECT {id_column} AS line_id, {amount_sql} AS amount_minor, currency, booked_as,
                        {in_suspense} AS in_suspense, {table == "bank_credits"} AS is_credit,
                        CASE kind WHEN 'transfer' THEN end_to_end_id END AS transfer_id
                 FROM {table} WHERE (bank_id, statement_line) = (:bank, :line) FOR UPDATE
