@@ -59,8 +59,8 @@ class BareDecimal(ValueError):
             hint = f"{currency} has {digits} digits after the point"
         else:
             major = f"{whole}.{fraction} {currency}"
-            minor = int(whole + fraction.ljust(digits, "0"))
-            hint = f"{major} is {minor} or '{major}'"
+            amount_minor = int(whole + fraction.ljust(digits, "0"))
+            hint = f"{major} is {amount_minor} or '{major}'"
         super().__init__(f"give whole minor units, or major units with their currency: {hint}")
 
 
@@ -107,8 +107,8 @@ def common_currency(currency: str | None, *amounts: Amount | None) -> str | None
     Raises:
         BadUsage: they give different currencies.
     """
-    named = {currency, *(amount.currency for amount in amounts if amount is not None)}
-    codes = sorted(code for code in named if code is not None)
+    currencies = {currency, *(amount.currency for amount in amounts if amount is not None)}
+    codes = sorted(code for code in currencies if code is not None)
     if len(codes) > 1:
         raise BadUsage(f"--currency and all amounts must name one currency, not {' and '.join(codes)}")
     return codes[0] if codes else None

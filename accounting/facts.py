@@ -34,8 +34,8 @@ def lacks_money_sql(payment: str) -> str:
 
 def credited_sql(payment: str) -> str:
     """The funded amount of the order: 70 for an order of 100 after a chargeback of 30."""
-    left = f"{payment}.amount_minor - {payment}.missing_minor"
-    return f"CASE WHEN {is_unfunded_sql(payment)} THEN 0 ELSE {left} END"
+    credited = f"{payment}.amount_minor - {payment}.missing_minor"
+    return f"CASE WHEN {is_unfunded_sql(payment)} THEN 0 ELSE {credited} END"
 
 
 def is_open_hold_sql(hold: str) -> str:

@@ -46,9 +46,11 @@ def find_bound(connection: Connection, kind: BoundKind, currency: str) -> Bound:
 
 def find_bounds(connection: Connection) -> list[dict[str, Any]]:
     """Return all approval limits; `*` is the default for all other currencies."""
-    c = bounds.c
-    query = select(c.kind, c.currency, c.amount_minor.label("amount"), c.per_day_minor.label("per_day"))
-    return [dict(row) for row in connection.execute(query.order_by(c.kind, c.currency)).mappings()]
+    bound = bounds.c
+    query = select(
+        bound.kind, bound.currency, bound.amount_minor.label("amount"), bound.per_day_minor.label("per_day")
+    )
+    return [dict(row) for row in connection.execute(query.order_by(bound.kind, bound.currency)).mappings()]
 
 
 def write_bound(connection: Connection, kind: BoundKind, currency: str, bound: Bound) -> None:

@@ -160,7 +160,7 @@ class BaseCommand(BaseModel):
         for option, value in content.items():
             is_flag = cls.model_fields[option].annotation in (bool, bool | None)
             values = value if isinstance(value, list) else [value]
-            if not all(isinstance(one, bool if is_flag else str) for one in values):
+            if not all(isinstance(argument, bool if is_flag else str) for argument in values):
                 raise BadUsage(f"`{name}`: the value of {option} is not a valid command-line value")
         try:
             return cls.model_validate({**content, "why": why} if why else content, context=source)
@@ -239,9 +239,9 @@ def _as_text(value: object) -> object:
         case bool():
             return value
         case Mapping():
-            return [f"{key}={one}" for key, one in value.items()]
+            return [f"{key}={setting}" for key, setting in value.items()]
         case list() | tuple():
-            return [_as_text(one) for one in value]
+            return [_as_text(element) for element in value]
         case InputFile():
             return value.name
         case datetime():

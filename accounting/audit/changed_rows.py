@@ -118,7 +118,9 @@ def _among(table: str, *columns: str) -> str:
 
     Beside an OR, `IN` would read the whole table for each row once it no longer fits in `work_mem`.
     """
-    return f"EXISTS (SELECT FROM {table} WHERE {' AND '.join(f'{one} = r.{one}' for one in columns)})"
+    return (
+        f"EXISTS (SELECT FROM {table} WHERE {' AND '.join(f'{column} = r.{column}' for column in columns)})"
+    )
 
 
 def _is_touched(column: str) -> str:
@@ -374,7 +376,9 @@ def copy_chain(connection: Connection, since: Since) -> int:
 
 
 def _columns_of(table: str) -> str:
-    return ", ".join(one.name for one in metadata.tables[table].columns if one.name not in _SECRET_COLUMNS)
+    return ", ".join(
+        column.name for column in metadata.tables[table].columns if column.name not in _SECRET_COLUMNS
+    )
 
 
 def _copy(connection: Connection, since: Since, name: str, keys: str, rows: str) -> None:

@@ -122,7 +122,7 @@ def prove_inbox(
                 broken.append(f"signed messages {row.proof_id} can't be read")
                 continue
             messages += len(kept)
-            by_secret += sum(_is_by_secret(one, keys) for one in kept)
+            by_secret += sum(_is_by_secret(kept_message, keys) for kept_message in kept)
             broken += find_faults(connection, row, kept, keys)
         if since is not None and rows[-1].received_at < since:
             break
@@ -230,24 +230,28 @@ def find_faults(
     bodies: list[bytes] = []
     of_agents: list[Envelope] = []
     notices: list[tuple[Envelope, int]] = []
-    for one in kept:
-        if one.was_dropped:
+    for kept_message in kept:
+        if kept_message.was_dropped:
             continue
         try:
-            in_it = _read(one.message.body)
-            fault = _check_signature(one, in_it[0][0], keys.get(one.message.key_id), row.received_at)
+            its_events = _read(kept_message.message.body)
+            fault = _check_signature(
+                kept_message, its_events[0][0], keys.get(kept_message.message.key_id), row.received_at
+            )
         except MalformedMessage as error:
             fault = error.detail
         if fault is not None:
-            yield f"message {one.message.webhook_id}: {fault}"
+            yield f"message {kept_message.message.webhook_id}: {fault}"
         else:
-            events += in_it
-            bodies.append(one.message.body)
+            events += its_events
+            bodies.append(kept_message.message.body)
             notices += [
-                (event, one.message.timestamp) for event, _ in in_it if event.type == NoticeReported.TYPE
+                (event, kept_message.message.timestamp)
+                for event, _ in its_events
+                if event.type == NoticeReported.TYPE
             ]
-            if AGENT_SCOPE in keys[one.message.key_id].scopes:
-                of_agents += [event for event, _ in in_it]
+            if AGENT_SCOPE in keys[kept_message.message.key_id].scopes:
+                of_agents += [event for event, _ in its_events]
     if not events:
         return
     yield from find_changed_lines(connection, events)
@@ -292,9 +296,9 @@ def _find_changed(
                 proven.add(key)
     # An id may appear twice with different content: the first was accepted and the second refused.
     unproven = doubted.keys() - proven
-    own = sum(known[key][2] == proof_id for key in proven)
+    verified_rows = sum(known[key][2] == proof_id for key in proven)
     missing = {doubted[key].type for key in unproven - known.keys()}
-    if missing and _may_be_missing(connection, missing, proof_id, own):
+    if missing and _may_be_missing(connection, missing, proof_id, verified_rows):
         unproven &= known.keys()
     for key, event in doubted.items():
         if key in unproven:

@@ -138,11 +138,11 @@ def run_audit(
     in_order: Mapping[str, int] = (
         {} if mark is None else check_incrementally(connection, CHECKS, mark, on_check)
     )
-    left = [check for check in CHECKS if check.name not in in_order]
-    of_balances = [check for check in left if check.name in BALANCES | {SEALED}]
+    to_run = [check for check in CHECKS if check.name not in in_order]
+    of_balances = [check for check in to_run if check.name in BALANCES | {SEALED}]
     tasks = [partial(_check_balances, checks=of_balances, on_check=on_check)]
     tasks += [
-        partial(_run_checks, check=check, on_check=on_check) for check in left if check not in of_balances
+        partial(_run_checks, check=check, on_check=on_check) for check in to_run if check not in of_balances
     ]
     results = spread.map(tasks) if spread else [task(connection) for task in tasks]
     found = {finding.check.name: finding for findings in results for finding in findings}
@@ -165,7 +165,7 @@ def _check_balances(
     """Verify the subtotals, then check balances from them, so that not every check scans all postings."""
     findings = []
     are_proven = True
-    for check in sorted(checks, key=lambda one: one.name != SEALED):
+    for check in sorted(checks, key=lambda check: check.name != SEALED):
         on_check(check.name)
         finding = _run(connection, check, entries=ENTRIES_BY_SUBTOTALS if are_proven else "")
         if are_proven and not finding.ok:

@@ -106,13 +106,13 @@ def reconcile_day(
     `statements` must be sorted by `in_order`. Return None if no statement ends on that day, or if the day is
     not after the account's opening day.
     """
-    of_day = [one for one in statements if one.last_day == day]
+    of_day = [statement for statement in statements if statement.last_day == day]
     if not of_day or day <= (account.opening_day or date.min):
         return None
-    before = [one for one in statements if one.last_day < day]
+    before = [statement for statement in statements if statement.last_day < day]
     opening = before[-1].closing_minor if before else account.opening_minor
     continuous = opening in {None, of_day[0].opening_minor} and all(
-        one.closing_minor == following.opening_minor for one, following in pairwise(of_day)
+        statement.closing_minor == following.opening_minor for statement, following in pairwise(of_day)
     )
     return Reconciled(
         account=account,
@@ -126,12 +126,14 @@ def reconcile_day(
 def in_order(statements: Sequence[Statement]) -> list[Statement]:
     """Order each day's statements so that each opens with the last closing balance; numbers are optional."""
     ordered: list[Statement] = []
-    for _, of_day in groupby(statements, lambda one: one.last_day):
-        left = list(of_day)
-        while left:
+    for _, of_day in groupby(statements, lambda statement: statement.last_day):
+        unplaced = list(of_day)
+        while unplaced:
             ended_at = ordered[-1].closing_minor if ordered else None
-            following = next((one for one in left if one.opening_minor == ended_at), left[0])
-            left.remove(following)
+            following = next(
+                (statement for statement in unplaced if statement.opening_minor == ended_at), unplaced[0]
+            )
+            unplaced.remove(following)
             ordered.append(following)
     return ordered
 
@@ -197,9 +199,10 @@ def safeguard_day(
 def sum_opening_balances(accounts: Iterable[OperatingAccount], currency: str, day: date) -> int:
     """Return the registered opening balances that a currency's client accounts have by a day; minor units."""
     return sum(
-        one.opening_minor or 0
-        for one in accounts
-        if (one.purpose, one.currency) == ("clients", currency) and (one.opening_day or date.max) <= day
+        account.opening_minor or 0
+        for account in accounts
+        if (account.purpose, account.currency) == ("clients", currency)
+        and (account.opening_day or date.max) <= day
     )
 
 
@@ -211,15 +214,15 @@ def _read_resource(connection: Connection, account: OperatingAccount, day: date)
     """
     since = account.opening_day or date.min
     statements = in_order(find_statements(connection, account))
-    last = next((one for one in reversed(statements) if since < one.last_day <= day), None)
+    last = next((statement for statement in reversed(statements) if since < statement.last_day <= day), None)
     if last is None:
         is_open = account.opening_day is not None and account.opening_day <= day
         return read_cash(connection, account, day).ledger_minor if is_open else 0
-    then = read_cash(connection, account, last.last_day)
-    there = last.closing_minor - sum(item.amount_minor for item in then.in_transit)
+    cash_then = read_cash(connection, account, last.last_day)
+    at_bank_minor = last.closing_minor - sum(item.amount_minor for item in cash_then.in_transit)
     if last.last_day == day:
-        return there
-    return there + read_cash(connection, account, day).ledger_minor - then.ledger_minor
+        return at_bank_minor
+    return at_bank_minor + read_cash(connection, account, day).ledger_minor - cash_then.ledger_minor
 
 
 def check_day(
@@ -232,13 +235,15 @@ def check_day(
     be new, or REPEATABLE READ.
     """
     require_snapshot(connection)
-    accounts = [one for one in find_operating_accounts(connection, None) if one.currency == currency]
+    accounts = [
+        account for account in find_operating_accounts(connection, None) if account.currency == currency
+    ]
     reconciled = (
         reconcile_day(connection, account, in_order(find_statements(connection, account)), day)
         for account in accounts
     )
-    clients = [one for one in accounts if one.purpose == "clients"]
+    clients = [account for account in accounts if account.purpose == "clients"]
     return (
-        [one for one in reconciled if one is not None],
+        [reconciliation for reconciliation in reconciled if reconciliation is not None],
         safeguard_day(connection, currency, day, clients) if clients else None,
     )

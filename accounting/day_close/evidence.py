@@ -73,7 +73,9 @@ def sign_evidence(connection: Connection, vault: Vault, day: date | None) -> Evi
         raise NoEvidence("there is no signing key: run `holdfast keys rotate`")
     if day is None:
         newest = find_newest_records(connection)
-        day = max((one.day for one in newest if one.kind is DayRecordKind.SAFEGUARDING), default=None)
+        day = max(
+            (record.day for record in newest if record.kind is DayRecordKind.SAFEGUARDING), default=None
+        )
     clients = find_day_records(connection, DayRecordKind.SAFEGUARDING, day, day) if day else []
     accounts = find_day_records(connection, DayRecordKind.RECONCILIATION, day, day) if day else []
     if day is None or not (clients or accounts):
@@ -83,8 +85,8 @@ def sign_evidence(connection: Connection, vault: Vault, day: date | None) -> Evi
     pack = {
         "day": day,
         "made_at": read_now(connection),
-        "safeguarding": [one.as_json() for one in clients],
-        "reconciliations": [one.as_json() for one in accounts],
+        "safeguarding": [record.as_json() for record in clients],
+        "reconciliations": [record.as_json() for record in accounts],
         "month": month,
         # The newest signed head of the hash chain, which covers everything recorded up to a minute earlier.
         "chain_head": json.loads(write_line(head)) if head else None,
@@ -143,9 +145,9 @@ def _sum_up_month(connection: Connection, day: date) -> list[dict[str, Any]]:
     """Return the figures for a monthly regulatory return, by currency, from each day's last record so far."""
     first = day.replace(day=1)
     by_currency: dict[str, list[DayRecord]] = {}
-    for one in _newest(find_day_records(connection, DayRecordKind.SAFEGUARDING, first, day)):
-        by_currency.setdefault(one.currency, []).append(one)
-    own = {
+    for record in _newest(find_day_records(connection, DayRecordKind.SAFEGUARDING, first, day)):
+        by_currency.setdefault(record.currency, []).append(record)
+    operator_funds = {
         currency: [
             item.amount_minor for item in find_operator_funds_booked(connection, currency, day, since=first)
         ]
@@ -156,15 +158,15 @@ def _sum_up_month(connection: Connection, day: date) -> list[dict[str, Any]]:
             "currency": currency,
             "days_on_record": len(days),
             **{
-                f"{which}_{what}": choose(one.content[what] for one in days)
+                f"{which}_{what}": choose(record.content[what] for record in days)
                 for what in ("requirement", "resource")
                 for which, choose in (("highest", max), ("lowest", min))
             },
-            "days_with_shortfall": sum(one.verdict is DayOutcome.SHORTFALL for one in days),
-            "largest_shortfall": max(0, *(-one.difference_minor for one in days)),
-            "largest_excess": max(0, *(one.difference_minor for one in days)),
-            "own_money_paid_in": sum(amount for amount in own[currency] if amount > 0),
-            "own_money_taken_out": sum(-amount for amount in own[currency] if amount < 0),
+            "days_with_shortfall": sum(record.verdict is DayOutcome.SHORTFALL for record in days),
+            "largest_shortfall": max(0, *(-record.difference_minor for record in days)),
+            "largest_excess": max(0, *(record.difference_minor for record in days)),
+            "own_money_paid_in": sum(amount for amount in operator_funds[currency] if amount > 0),
+            "own_money_taken_out": sum(-amount for amount in operator_funds[currency] if amount < 0),
         }
         for currency, days in sorted(by_currency.items())
     ]
@@ -173,26 +175,26 @@ def _sum_up_month(connection: Connection, day: date) -> list[dict[str, Any]]:
 def _newest(records: Sequence[DayRecord]) -> list[DayRecord]:
     """Keep only the last record of each day, account and currency."""
     found: dict[tuple[date, str, str], DayRecord] = {}
-    for one in records:
-        found.setdefault((one.day, one.subject, one.currency), one)
+    for record in records:
+        found.setdefault((record.day, record.subject, record.currency), record)
     return list(found.values())
 
 
 def _rows(records: Sequence[DayRecord]) -> Iterator[Sequence[object]]:
     """Return one row per figure and per in-transit or open item; amounts are in minor units."""
-    for one in records:
-        found = one.content
-        of = (one.day, one.kind, found.get("bank"), found.get("account"), one.currency)
-        figures = found.get("by", {}) | {
-            name: found[name]
+    for record in records:
+        content = record.content
+        row_start = (record.day, record.kind, content.get("bank"), content.get("account"), record.currency)
+        figures = content.get("by", {}) | {
+            name: content[name]
             for name in ("opening", "closing", "ledger", "requirement", "resource", "difference")
-            if name in found
+            if name in content
         }
         for what, amount in figures.items():
-            yield (*of, what, amount, None, None)
+            yield (*row_start, what, amount, None, None)
         for part in ("in_transit", "open", "booked"):
-            for item in found.get(part, ()):
-                yield (*of, f"{part}: {item['what']}", item["amount"], item["id"], item.get("since"))
+            for item in content.get(part, ()):
+                yield (*row_start, f"{part}: {item['what']}", item["amount"], item["id"], item.get("since"))
 
 
 def _rows_of_month(day: date, month: Sequence[Mapping[str, Any]]) -> Iterator[Sequence[object]]:

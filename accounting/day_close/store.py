@@ -84,20 +84,23 @@ def as_records(
     connection: Connection, reconciled: Sequence[Reconciled], safeguarded: Safeguarded | None
 ) -> list[DayRecord]:
     """Build the records for one currency: each account's reconciliation, and the safeguarding result."""
-    complete = {id(one): sum(statement.is_complete for statement in one.statements) for one in reconciled}
+    complete = {
+        id(reconciliation): sum(statement.is_complete for statement in reconciliation.statements)
+        for reconciliation in reconciled
+    }
     records = [
         DayRecord(
             kind=DayRecordKind.RECONCILIATION,
-            subject=f"{one.account.bank_id}/{one.account.key}",
-            currency=one.account.currency,
-            day=one.day,
-            statements=complete[id(one)],
-            verdict=one.verdict,
-            difference_minor=one.difference_minor or 0,
-            content=one.as_json(with_ages=True),
-            carried=carry_forward(connection, one.account, one.day).as_json(),
+            subject=f"{reconciliation.account.bank_id}/{reconciliation.account.key}",
+            currency=reconciliation.account.currency,
+            day=reconciliation.day,
+            statements=complete[id(reconciliation)],
+            verdict=reconciliation.verdict,
+            difference_minor=reconciliation.difference_minor or 0,
+            content=reconciliation.as_json(with_ages=True),
+            carried=carry_forward(connection, reconciliation.account, reconciliation.day).as_json(),
         )
-        for one in reconciled
+        for reconciliation in reconciled
     ]
     if safeguarded is not None:
         records.append(
@@ -106,7 +109,11 @@ def as_records(
                 subject="",
                 currency=safeguarded.currency,
                 day=safeguarded.day,
-                statements=sum(complete[id(one)] for one in reconciled if one.account.purpose == "clients"),
+                statements=sum(
+                    complete[id(reconciliation)]
+                    for reconciliation in reconciled
+                    if reconciliation.account.purpose == "clients"
+                ),
                 verdict=safeguarded.verdict,
                 difference_minor=safeguarded.difference_minor,
                 content=safeguarded.as_json(),

@@ -83,9 +83,13 @@ def read_statement(
         {"shop": shop_id, "seller": seller_id, "start": start, "end": end},
     )
     rows = [BookedPosting(*row) for row in found]
-    named = CauseReader(connection, before=end).name(rows)
-    causes = {row.posting_id: cause for row, cause in zip(rows, named, strict=True)}
-    lines = {id_: one.name for id_, one in find_bank_entries(connection, rows, before=end).items() if one}
+    row_causes = CauseReader(connection, before=end).name(rows)
+    causes = {row.posting_id: cause for row, cause in zip(rows, row_causes, strict=True)}
+    lines = {
+        posting_id: bank_entry.name
+        for posting_id, bank_entry in find_bank_entries(connection, rows, before=end).items()
+        if bank_entry
+    }
     for row in rows:
         for account, sign in ((row.debit, -1), (row.credit, 1)):
             key = _key(shop_id, row.seller_id, account, row.currency, row.account or "")

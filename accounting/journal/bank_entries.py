@@ -84,15 +84,17 @@ def find_bank_entries(
         rows = connection.execute(text(_BY_ID), {"ids": [*ids], "before": before})
         return {row.id: (row.name, row.day, row.received_at) for row in rows}
 
-    cash = [one for one in postings if AccountKind.BANK_CASH in (one.debit, one.credit)]
+    cash = [posting for posting in postings if AccountKind.BANK_CASH in (posting.debit, posting.credit)]
     # Most causes are an entry's own id, and need no other lookup.
-    of_entries = (one for one in cash if CauseKind.BANK_ENTRY in PURPOSE_OF[PostingKind(one.kind)].causes)
-    entries = read_entries({one.cause_id for one in of_entries})
-    others = [one for one in cash if one.cause_id not in entries]
-    named = CauseReader(connection, before=before).find(others)
-    causes = [(one.cause_id, cause) for one, cause in zip(others, named, strict=True)]
-    transfers = {id_: cause.end_to_end_id for id_, cause in causes if cause.end_to_end_id}
-    rebooked = {id_: cause.entry_id for id_, cause in causes if cause.entry_id}
+    of_entries = (
+        posting for posting in cash if CauseKind.BANK_ENTRY in PURPOSE_OF[PostingKind(posting.kind)].causes
+    )
+    entries = read_entries({posting.cause_id for posting in of_entries})
+    others = [posting for posting in cash if posting.cause_id not in entries]
+    other_causes = CauseReader(connection, before=before).find(others)
+    causes = [(posting.cause_id, cause) for posting, cause in zip(others, other_causes, strict=True)]
+    transfers = {cause_id: cause.end_to_end_id for cause_id, cause in causes if cause.end_to_end_id}
+    rebooked = {cause_id: cause.entry_id for cause_id, cause in causes if cause.entry_id}
     confirmations = {
         (row.id, row.is_credit): row
         for row in connection.execute(text(_CONFIRMATIONS), {"ids": [*transfers.values()], "before": before})
@@ -100,12 +102,12 @@ def find_bank_entries(
     entries |= read_entries({*rebooked.values(), *(row.entry_id for row in confirmations.values())})
 
     found: dict[UUID, BankEntry | None] = {}
-    for one in cash:
-        if entry := entries.get(rebooked.get(one.cause_id, one.cause_id)):
-            found[one.posting_id] = BankEntry(*entry, one.booked_at)
-        elif one.cause_id in transfers:
-            row = confirmations.get((transfers[one.cause_id], one.debit == AccountKind.BANK_CASH))
-            found[one.posting_id] = (
-                BankEntry(*entries[row.entry_id], max(row.booked_at, one.booked_at)) if row else None
+    for posting in cash:
+        if entry := entries.get(rebooked.get(posting.cause_id, posting.cause_id)):
+            found[posting.posting_id] = BankEntry(*entry, posting.booked_at)
+        elif posting.cause_id in transfers:
+            row = confirmations.get((transfers[posting.cause_id], posting.debit == AccountKind.BANK_CASH))
+            found[posting.posting_id] = (
+                BankEntry(*entries[row.entry_id], max(row.booked_at, posting.booked_at)) if row else None
             )
     return found

@@ -163,7 +163,7 @@ _SETTLEMENT_LINES: Final = f"""
 
 def _derive_line_bookings(row: Row[Any]) -> _Causes:
     order = PostingCause(row.shop_id, row.order_id)
-    for label in (f"{part}:{n}" for part in ("line", "fee") for n in range(row.bookings + 1)):
+    for label in (f"{part}:{booking}" for part in ("line", "fee") for booking in range(row.bookings + 1)):
         yield derive_id(label, row.line_key), order
 
 
@@ -240,7 +240,7 @@ class CauseReader:
                 by_key[id_] = PostingCause(**fields)
         for kind in _DERIVED:
             self._derive(kind, {_prefix(id_) for id_ in wanted[kind] - by_key.keys()})
-        return [by_key.get(one.cause_id) or self._find_derived(one) for one in postings]
+        return [by_key.get(posting.cause_id) or self._find_derived(posting) for posting in postings]
 
     def _read(self, query: str, ids: Collection[UUID]) -> Iterable[Row[Any]]:
         values = {"ids": uuid_array(ids), "before": self._before}
@@ -251,7 +251,9 @@ class CauseReader:
         query, derive = _DERIVED[kind]
         earlier = self._derived[kind]
         known = self._derived[kind] = {prefix: earlier.get(prefix, {}) for prefix in prefixes}
-        for row in self._read(query, [UUID(int=one << _HASH_BITS) for one in prefixes - earlier.keys()]):
+        for row in self._read(
+            query, [UUID(int=prefix << _HASH_BITS) for prefix in prefixes - earlier.keys()]
+        ):
             known[_prefix(row.id)].update(derive(row))
 
     def _find_derived(self, posting: BookedPosting) -> PostingCause:

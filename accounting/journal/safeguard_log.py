@@ -164,13 +164,13 @@ def _value_when_added(column: Column[Any]) -> str:
 
 
 def _present_rows(table: str) -> str:
-    key = ", ".join(f"to_jsonb({one.name}) #>> '{{}}'" for one in metadata.tables[table].primary_key)
-    image = ", ".join(f"'{one.name}', {one.name}" for one in _logged_columns(table))
+    key = ", ".join(f"to_jsonb({column.name}) #>> '{{}}'" for column in metadata.tables[table].primary_key)
+    image = ", ".join(f"'{column.name}', {column.name}" for column in _logged_columns(table))
     return f"SELECT '{table}', ARRAY[{key}], jsonb_build_object({image}) FROM {table}"
 
 
 def _defaults(table: str) -> str:
-    pairs = ", ".join(f"'{one.name}', {_value_when_added(one)}" for one in _logged_columns(table))
+    pairs = ", ".join(f"'{column.name}', {_value_when_added(column)}" for column in _logged_columns(table))
     return f"('{table}', jsonb_build_object({pairs}))"
 
 
@@ -206,7 +206,9 @@ ROWS_MATCH_THE_LOG: Final = f"""
     ) AS compared
 """
 
-_ROUTINES: Final = " ".join(f"WHEN '{table}' THEN {one.routine}" for table, one in SAFEGUARDS.items())
+_ROUTINES: Final = " ".join(
+    f"WHEN '{table}' THEN {safeguard.routine}" for table, safeguard in SAFEGUARDS.items()
+)
 IS_ROUTINE: Final = f"coalesce(CASE table_name {_ROUTINES} END, false)"
 _ACTION_EXPLAINS: Final = " ".join(
     f"WHEN '{action}' THEN table_name = ANY({_array(tables)})"

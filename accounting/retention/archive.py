@@ -64,7 +64,7 @@ class Archive:
     def signed_content(self) -> bytes:
         """The content that is signed; its prefix distinguishes it from anything else Holdfast signs."""
         moments = map(_stamp, (self.since, self.until, self.archived_at))
-        hashes = ((one or b"").hex() for one in (self.file_hash, self.places_hash, self.evidence_hash))
+        hashes = ((digest or b"").hex() for digest in (self.file_hash, self.places_hash, self.evidence_hash))
         parts = ("holdfast-archive-1", self.archive_id, self.kind, self.row_count, self.link_id)
         return "|".join(map(str, (*parts, *moments, *hashes))).encode()
 
@@ -180,4 +180,6 @@ def _read(path: Path, archive: Archive) -> bytes:
 
 def list_files(folder: Path) -> frozenset[str]:
     """Return the names of a folder's files, except hidden ones."""
-    return frozenset(one.name for one in folder.iterdir() if one.is_file() and not one.name.startswith("."))
+    return frozenset(
+        path.name for path in folder.iterdir() if path.is_file() and not path.name.startswith(".")
+    )

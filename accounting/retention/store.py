@@ -39,7 +39,7 @@ class _Source:
 
 def _columns(table: str, **expressions: str) -> str:
     """SQL for a table's columns, but for the transaction id, which is specific to a server."""
-    names = [one.name for one in metadata.tables[table].columns if one.name != "xact"]
+    names = [column.name for column in metadata.tables[table].columns if column.name != "xact"]
     return ", ".join(f"{expressions.get(name, f'r.{name}')} AS {name}" for name in names)
 
 
@@ -266,7 +266,10 @@ def find_chained(connection: Connection, archives: Sequence[Archive], *, head_li
                     USING (archive_id)
                 WHERE removed_at IS NULL
             """),
-            {"after": min((one.link_id for one in archives), default=head_link_id), "head": head_link_id},
+            {
+                "after": min((archive.link_id for archive in archives), default=head_link_id),
+                "head": head_link_id,
+            },
         ).scalars()
     )
 
@@ -275,13 +278,13 @@ class NeededEvents:
     """The events from before a time that the outbox, a webhook endpoint or a data-loss checkpoint needs."""
 
     def __init__(self, connection: Connection, *, before: datetime) -> None:
-        named = text(f"""
+        needed = text(f"""
             SELECT CAST(event_id AS text) FROM events WHERE occurred_at < :before AND event_id IN (
                 SELECT unnest(event_ids) FROM outbox WHERE type IN {ARCHIVED_EVENT_TYPES}
                 UNION ALL SELECT event_id FROM high_water_marks
                 UNION ALL SELECT event_id FROM webhook_deliveries WHERE ended_at IS NULL)
         """)
-        self._ids = set(connection.scalars(named, {"before": before}))
+        self._ids = set(connection.scalars(needed, {"before": before}))
         # Later events may still be in their shop's queue, from which `webhooks` takes only ids.
         queued = text("""
             SELECT shop_id, CASE WHEN drained_at IS NULL THEN 'epoch' ELSE checked_until END AS after

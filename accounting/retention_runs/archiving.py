@@ -169,22 +169,22 @@ class _Run:
         pending = store.find_pending(self.snapshot)
         chained = store.find_chained(self.snapshot, pending, head_link_id=self.head_link_id)
         for kind in Kind:
-            archives = [one for one in pending if one.kind is kind]
+            archives = [archive for archive in pending if archive.kind is kind]
             needed = None
             if archives and kind is Kind.EVENTS:
                 needed = store.NeededEvents(self.snapshot, before=archives[-1].until)
             # Strictly oldest first: the audit relies on one time before which a kind's rows are deleted.
             goes_on = self._has_files(kind, archives)
-            for one in archives:
+            for archive in archives:
                 # The setting may have been raised or unset since.
-                is_due = one.archive_id in chained and one.until <= cutoffs.get(kind, _BEGINNING)
+                is_due = archive.archive_id in chained and archive.until <= cutoffs.get(kind, _BEGINNING)
                 try:
-                    goes_on = goes_on and is_due and self._remove_rows(one, needed)
+                    goes_on = goes_on and is_due and self._remove_rows(archive, needed)
                 except BadArchive as error:
                     self.outcome.problems.append(str(error))
                     goes_on = False
                 if not goes_on:
-                    self.outcome.waiting[kind] += one.row_count
+                    self.outcome.waiting[kind] += archive.row_count
 
     def _has_files(self, kind: Kind, archives: Sequence[Archive]) -> bool:
         """
@@ -192,24 +192,24 @@ class _Run:
 
         No row of the kind may then be deleted in this run, since the folder may be losing its files.
         """
-        for one in archives:
+        for archive in archives:
             # A damaged hidden file counts as missing.
             with suppress(BadArchive):
-                reveal(self.folder, one)
-        missing = [one for one in archives if not (self.folder / one.name).exists()]
+                reveal(self.folder, archive)
+        missing = [archive for archive in archives if not (self.folder / archive.name).exists()]
         if not missing:
             return True
         since = missing[0].since
         until = missing[-1].until
         with closing(store.read_old_rows(self.snapshot, kind, since=since, until=until)) as rows:
             row = next(rows, None)
-            for one in missing:
+            for archive in missing:
                 of_period = []
-                while row is not None and row.moment < one.until:
-                    if row.moment >= one.since:
+                while row is not None and row.moment < archive.until:
+                    if row.moment >= archive.since:
                         of_period.append(row)
                     row = next(rows, None)
-                self.outcome.problems.append(self._rewrite(one, of_period))
+                self.outcome.problems.append(self._rewrite(archive, of_period))
         return False
 
     def _rewrite(self, archive: Archive, rows: Sequence[store.OldRow]) -> str:

@@ -36,10 +36,10 @@ def read_balances(connection: Connection, cutoff: Cutoff) -> Balances:
     by_shop: dict[str, Counter[str]] = defaultdict(Counter)
     unnamed_minor = 0
     for shop_id, cash_account, debit, credit, total in connection.execute(text(_TOTALS), cutoff):
-        for account, minor in ((debit, -int(total)), (credit, int(total))):
-            by_shop[shop_id][account] += minor
+        for account, change_minor in ((debit, -int(total)), (credit, int(total))):
+            by_shop[shop_id][account] += change_minor
             if account == AccountKind.BANK_CASH and cash_account is None:
-                unnamed_minor -= minor
+                unnamed_minor -= change_minor
     return Balances(by_shop, unnamed_minor)
 
 
@@ -59,7 +59,12 @@ def read_in_transit(connection: Connection, cutoff: Cutoff) -> Counter[str]:
     A settlement's cash counts on the bank's day, and its lines when they are booked. If a provider deducts a
     refund of 30.00 on Monday, and that line is booked on Tuesday, 30.00 are in transit on Monday.
     """
-    return Counter({shop_id: int(minor) for shop_id, minor in connection.execute(text(_IN_TRANSIT), cutoff)})
+    return Counter(
+        {
+            shop_id: int(in_transit_minor)
+            for shop_id, in_transit_minor in connection.execute(text(_IN_TRANSIT), cutoff)
+        }
+    )
 
 
 # The two parts of `counted_sql` are summed separately, so that PostgreSQL can sum the ledger in parallel.

@@ -136,17 +136,19 @@ def allocate_clawbacks(
     rest. If 180.00 are taken on Tuesday from a seller who had 130.00 on Monday, 130.00 count on Monday.
     """
     by_shop: defaultdict[str, ClawedBack] = defaultdict(ClawedBack)
-    withdrawable = {(one.shop_id, one.seller_id): max(0, one.withdrawable_minor) for one in clawbacks}
-    deducted = {one.payment_id: one.deducted_minor for one in clawbacks}
-    for one, due_minor in _find_due(clawbacks, to_claw_back):
-        of_seller = min(due_minor, withdrawable[one.shop_id, one.seller_id])
-        withdrawable[one.shop_id, one.seller_id] -= of_seller
-        if one.deducted_minor:
-            of_shop = min(one.gross_minor - of_seller, deducted[one.payment_id])
-            deducted[one.payment_id] -= of_shop
-            by_shop[one.shop_id].from_shop_minor += of_shop
+    withdrawable = {
+        (clawback.shop_id, clawback.seller_id): max(0, clawback.withdrawable_minor) for clawback in clawbacks
+    }
+    deducted = {clawback.payment_id: clawback.deducted_minor for clawback in clawbacks}
+    for clawback, due_minor in _find_due(clawbacks, to_claw_back):
+        of_seller = min(due_minor, withdrawable[clawback.shop_id, clawback.seller_id])
+        withdrawable[clawback.shop_id, clawback.seller_id] -= of_seller
+        if clawback.deducted_minor:
+            of_shop = min(clawback.gross_minor - of_seller, deducted[clawback.payment_id])
+            deducted[clawback.payment_id] -= of_shop
+            by_shop[clawback.shop_id].from_shop_minor += of_shop
         else:
-            by_shop[one.shop_id].from_sellers_minor += of_seller
+            by_shop[clawback.shop_id].from_sellers_minor += of_seller
     return by_shop
 
 
@@ -159,21 +161,25 @@ def _find_due(
     A provider's deduction has each hold's first clawback. Other reversals have their order's clawbacks in
     turn, and those of one moment in proportion: if 50.00 of 200.00 were reversed by then, a quarter counts.
     """
-    left = Counter(to_claw_back)
+    outstanding_minor = Counter(to_claw_back)
     deducted_holds: set[UUID] = set()
-    for _, group in groupby(clawbacks, lambda one: one.made_at):
+    for _, group in groupby(clawbacks, lambda clawback: clawback.made_at):
         of_moment = list(group)
-        together: Counter[UUID] = Counter()
-        for one in of_moment:
-            together[one.payment_id] += one.gross_minor
-        for one in of_moment:
-            if not one.deducted_minor:
-                share = one.amount_minor * max(0, left[one.payment_id]) // together[one.payment_id]
-                yield one, min(one.taken_minor, share)
-            elif one.hold_id not in deducted_holds:
-                deducted_holds.add(one.hold_id)
-                yield one, one.taken_minor
-        left.subtract(together)
+        together_minor: Counter[UUID] = Counter()
+        for clawback in of_moment:
+            together_minor[clawback.payment_id] += clawback.gross_minor
+        for clawback in of_moment:
+            if not clawback.deducted_minor:
+                share_minor = (
+                    clawback.amount_minor
+                    * max(0, outstanding_minor[clawback.payment_id])
+                    // together_minor[clawback.payment_id]
+                )
+                yield clawback, min(clawback.taken_minor, share_minor)
+            elif clawback.hold_id not in deducted_holds:
+                deducted_holds.add(clawback.hold_id)
+                yield clawback, clawback.taken_minor
+        outstanding_minor.subtract(together_minor)
 
 
 class ShopFacts(NamedTuple):

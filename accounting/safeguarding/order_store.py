@@ -35,7 +35,7 @@ def find_unfunded_orders(connection: Connection, cutoff: Cutoff) -> Iterator[Ord
     options = {"yield_per": _ORDERS_PER_FETCH}
     with connection.execute(text(_ORDERS), cutoff, execution_options=options) as rows:
         for row in rows:
-            yield OrderBalances._make([int(one) if isinstance(one, Decimal) else one for one in row])
+            yield OrderBalances._make([int(value) if isinstance(value, Decimal) else value for value in row])
 
 
 def settlement_lines_sql(payment_id: str) -> str:

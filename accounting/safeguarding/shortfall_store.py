@@ -64,6 +64,6 @@ def find_shortfalls(connection: Connection) -> dict[str, int]:
         if row.most_lacking <= row.buffer:
             continue
         deficits = (find_deficit(connection, shop_id, row.currency) for shop_id in row.shops or ())
-        if (minor := sum(deficits) - int(row.buffer)) > 0:
-            shortfalls[row.currency] = minor
+        if (shortfall_minor := sum(deficits) - int(row.buffer)) > 0:
+            shortfalls[row.currency] = shortfall_minor
     return shortfalls

@@ -53,7 +53,7 @@ def read_requirement(connection: Connection, currency: str, day: date) -> Requir
     clawbacks = find_later_clawbacks(connection, cutoff)
 
     unfunded: dict[str, Unfunded] = defaultdict(Unfunded)
-    to_claw_back: dict[UUID, int] = {one.payment_id: 0 for one in clawbacks}
+    to_claw_back: dict[UUID, int] = {clawback.payment_id: 0 for clawback in clawbacks}
     for order in find_unfunded_orders(connection, cutoff):
         allocated = allocate_missing(order)
         unfunded[order.shop_id] += allocated
