@@ -21,6 +21,7 @@ from ledger.ids import OrderId, ShopId
 from ledger.states import ShopState
 from schemas.one_pass import FastOrder
 from schemas.order_paid import OrderPaid
+from workers.business_keys import OrderKey
 from workers.runtime.intake import Known, first_difference
 from workers.shops.store import SHOP_STATE
 
@@ -188,8 +189,8 @@ def find_order_currency(connection: Connection, shop_id: ShopId, order_id: Order
     return connection.scalar(select(payments.c.currency).filter_by(shop_id=shop_id, order_id=order_id))
 
 
-def find_contents(connection: Connection, orders: Iterable[tuple[str, str]]) -> dict[tuple[str, str], bytes]:
-    """Return the content hash of each known order; keys are `(shop_id, order_id)`."""
+def find_contents(connection: Connection, orders: Iterable[OrderKey]) -> dict[OrderKey, bytes]:
+    """Return the content hash of each known order."""
     keys = sorted(set(orders))
     return {
         (row.shop_id, row.order_id): bytes(row.content_hash)
@@ -200,7 +201,7 @@ def find_contents(connection: Connection, orders: Iterable[tuple[str, str]]) -> 
                     SELECT * FROM unnest(CAST(:shops AS text[]), CAST(:orders AS text[]))
                 )
             """),
-            {"shops": [shop for shop, _ in keys], "orders": [order for _, order in keys]},
+            {"shops": [shop_id for shop_id, _ in keys], "orders": [order_id for _, order_id in keys]},
         )
     }
 

@@ -28,6 +28,9 @@ _REVERSES: Final = {
 _REVERSED_BY: Final = {kind: reversal for reversal, kind in _REVERSES.items()}
 _TRIED: Final = {kind: at for at, kind in enumerate(SIGN_OF_KIND)}
 
+# A line's id, kind and gross amount. If all three recur, the provider has repeated the line.
+_LineIdentity = tuple[str, str, int]
+
 
 class CardOrder(Struct, frozen=True, gc=False):
     """An order that is paid through a provider; minor units."""
@@ -48,8 +51,8 @@ class CardOrder(Struct, frozen=True, gc=False):
     refunds: tuple[tuple[UUID, int], ...]
     # The part of a chargeback that pairing took from open refunds.
     taken_from_refunds_minor: int
-    # The id, kind and gross amount of each line that was applied to it.
-    applied: tuple[tuple[str, str, int], ...]
+    # The lines that were applied to it.
+    applied: tuple[_LineIdentity, ...]
     # The shares of `totals` once the assignments, withdrawals and disputes that wait for cover are booked.
     requested_shares: tuple[Share, ...] = ()
     requested_cases: tuple[Case, ...] = ()
@@ -213,7 +216,7 @@ class _Entered:
     def __init__(self, order: CardOrder) -> None:
         self.totals = order.totals
         self._sums: dict[str, int] = defaultdict(int)
-        self._known: set[tuple[str, str, int]] = set()
+        self._known: set[_LineIdentity] = set()
         self._repeated: dict[str, int] = defaultdict(int)
         for key in order.applied:
             self._count(key)
@@ -237,7 +240,7 @@ class _Entered:
         self.totals = after
         return None
 
-    def _count(self, key: tuple[str, str, int]) -> None:
+    def _count(self, key: _LineIdentity) -> None:
         _, kind, gross_minor = key
         self._sums[kind] += abs(gross_minor)
         if key in self._known:
@@ -319,7 +322,7 @@ def _pair(
     totals: Totals,
     credited_minor: int,
     refunds: Mapping[UUID, int],
-    applied: Collection[tuple[str, str, int]],
+    applied: Collection[_LineIdentity],
 ) -> Effect | None:
     """Return a settlement line's effect on an order in the given state; None if it cannot apply."""
     amount_minor = totals.amount_minor

@@ -11,6 +11,9 @@ from ledger.ids import ShopId, derive_id
 from ledger.states import LineState
 from schemas.provider_settled import LineKind
 
+# A provider's name, and its reference for an order.
+ProviderReference = tuple[str, str]
+
 
 @dataclass(frozen=True, slots=True)
 class Settlement:

@@ -44,8 +44,16 @@ from ledger.card_totals import Position, Share, Totals, decide_position
 from ledger.ids import SellerId, ShopId
 from ledger.states import LineState
 from schemas.provider_settled import LineKind
+from workers.business_keys import ShopCurrency
 from workers.payment.settlements.order_decisions import CardOrder, add_lines
-from workers.payment.settlements.records import BankEntry, Provider, Settlement, StoredLine, UnnamedCredit
+from workers.payment.settlements.records import (
+    BankEntry,
+    Provider,
+    ProviderReference,
+    Settlement,
+    StoredLine,
+    UnnamedCredit,
+)
 
 _IDS: Final = "CAST(:ids AS uuid[])"
 _PROVIDERS: Final = select(*providers.c["provider", "shop_id", "format", "payer_account", "statement_text"])
@@ -187,7 +195,7 @@ def find_unfinished(connection: Connection, *, with_lines: bool, cancelled: Wind
     )
 
 
-def find_awaiting_orders(connection: Connection, references: Collection[tuple[str, str]]) -> list[UUID]:
+def find_awaiting_orders(connection: Connection, references: Collection[ProviderReference]) -> list[UUID]:
     """
     Return the lines in suspense for one of these (provider, reference) keys.
 
@@ -216,7 +224,7 @@ def are_positive_lines(connection: Connection, keys: Collection[UUID]) -> bool:
     return bool(connection.scalar(query, {"ids": uuid_array(keys)}) == len(keys))
 
 
-def find_shops(connection: Connection, settlement_keys: Collection[UUID]) -> list[tuple[ShopId, str]]:
+def find_shops(connection: Connection, settlement_keys: Collection[UUID]) -> list[ShopCurrency]:
     """Return the shops and currencies of settlements, or of lines, whose provider is registered."""
     rows = connection.execute(
         text(f"""

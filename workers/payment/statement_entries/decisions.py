@@ -4,10 +4,16 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
+from typing import NewType
 from uuid import UUID
 
 from ledger.ids import OrderId, ShopId
 from ledger.money import share_out
+from workers.business_keys import ShopCurrency
+
+BankId = NewType("BankId", str)
+# A bank, and its id for a statement entry.
+EntryKey = tuple[BankId, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +99,8 @@ def leave_out_freed(
 
 # Reference, amount and currency: what a credit and its payment have in common.
 _Key = tuple[str, int, str]
+# What they have in common if the amounts differ.
+_ReferenceCurrency = tuple[str, str]
 
 
 def decide_matches(credits_: Iterable[OpenCredit], payments: Iterable[UnfundedPayment]) -> list[Match]:
@@ -154,16 +162,16 @@ def _pair(credits_: Sequence[OpenCredit], payments: Sequence[UnfundedPayment]) -
 def decide_shortages(
     credits_: Iterable[OpenCredit],
     payments: Iterable[UnfundedPayment],
-    tolerances: Mapping[tuple[str, str], int],
+    tolerances: Mapping[ShopCurrency, int],
     refunds_minor: Mapping[UUID, int] = {},
 ) -> list[Match]:
     """
-    Pair payments with underpaying credits within the shop's tolerance, keyed by (shop, currency).
+    Pair payments with underpaying credits within the shop's tolerance.
 
     A shortage is also excused by the payment's unsent refunds, `refunds_minor`. The smallest shortage wins. A
     credit that no account or reference assigns to a shop is skipped if it could match payments of several.
     """
-    waiting: dict[tuple[str, str], list[UnfundedPayment]] = defaultdict(list)
+    waiting: dict[_ReferenceCurrency, list[UnfundedPayment]] = defaultdict(list)
     for payment in payments:
         if not payment.lacks_a_part:
             waiting[payment.reference, payment.currency].append(payment)
@@ -213,7 +221,7 @@ class OpenDebit:
     """A bank debit; minor units. `takes_back` is the statement entry that it reverses, if it names one."""
 
     debit_id: UUID
-    bank_id: str
+    bank_id: BankId
     reference: str
     amount_minor: int
     currency: str
@@ -238,7 +246,7 @@ class ReversibleCredit:
     set if it repaid a seller's debt.
     """
 
-    bank_id: str
+    bank_id: BankId
     statement_line: str
     account: str | None
     credit: OpenCredit
@@ -337,6 +345,10 @@ def remaining_after(orders: Mapping[UUID, Credited], pairs: Iterable[Reversal]) 
     return remaining
 
 
+# Bank, currency, and the entry id or the reference by which a debit names its credit.
+_ReversalKey = tuple[BankId, str, str]
+
+
 def decide_reversals(debits: Iterable[OpenDebit], credits_: Iterable[ReversibleCredit]) -> list[Reversal]:
     """
     Pair debits with the credits that they reverse, wholly or in part: same bank, account and currency.
@@ -347,8 +359,8 @@ def decide_reversals(debits: Iterable[OpenDebit], credits_: Iterable[ReversibleC
     fit, or the amount differs, operators decide.
     """
     reversible = sorted(credits_, key=lambda candidate: (not candidate.is_unused, candidate.credit.credit_id))
-    by_line: dict[tuple[str, str, str], list[ReversibleCredit]] = defaultdict(list)
-    by_reference: dict[tuple[str, str, str], list[ReversibleCredit]] = defaultdict(list)
+    by_line: dict[_ReversalKey, list[ReversibleCredit]] = defaultdict(list)
+    by_reference: dict[_ReversalKey, list[ReversibleCredit]] = defaultdict(list)
     for candidate in reversible:
         by_line[candidate.bank_id, candidate.credit.currency, candidate.statement_line].append(candidate)
         # The bank knows only the whole credit.

@@ -27,6 +27,7 @@ from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
 from workers.ordering.store import find_credited_references, find_ordered_references
 from workers.payment.settlements.handlers import receive_parts, resume_settlements
 from workers.payment.statement_entries import store
+from workers.payment.statement_entries.decisions import BankId
 from workers.payment.statement_entries.matching import (
     accept_differences,
     debit_posting,
@@ -337,20 +338,10 @@ def _credit_row(event: InboundEvent, now: datetime) -> store.NewCredit:
     )
 
 
-# Bank, normalized account, statement.
-StatementKey = tuple[str, str, str]
-
-# Fields that must be equal when a statement is reported again.
-_STATEMENT_CONTENT: Final = (
-    "sequence", "first_day", "last_day", "currency",
-    "opening_minor", "closing_minor", "credits_minor", "debits_minor", "entries",
-)  # fmt: skip
-
-
-def _statement_key(event: InboundEvent) -> StatementKey:
+def _statement_key(event: InboundEvent) -> store.StatementKey:
     """Return the business key of a statement."""
     statement = event.data_as(BankStatementClosed)
-    return event.sender_id, comparable(statement.account), statement.statement_id
+    return BankId(event.sender_id), comparable(statement.account), statement.statement_id
 
 
 def _receive_statements(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
@@ -366,7 +357,7 @@ def _receive_statements(work: UnitOfWork, events: Sequence[InboundEvent]) -> Non
     written = store.insert_statements(work.connection, list(rows.values()))
     known = store.find_statements(work.connection, by_key.keys() - written)
     for key, stored in known.items():
-        if any(stored[name] != rows[key][name] for name in _STATEMENT_CONTENT):
+        if stored != store.StatementContent.from_row(rows[key]):
             refuse(
                 work,
                 by_key[key],
@@ -377,7 +368,7 @@ def _receive_statements(work: UnitOfWork, events: Sequence[InboundEvent]) -> Non
             )
 
 
-def _statement_row(key: StatementKey, event: InboundEvent, now: datetime) -> dict[str, object]:
+def _statement_row(key: store.StatementKey, event: InboundEvent, now: datetime) -> dict[str, object]:
     statement = event.data_as(BankStatementClosed)
     bank_id, account_key, statement_id = key
     return {

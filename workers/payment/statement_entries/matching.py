@@ -13,6 +13,7 @@ from ledger.event_ids import EventKind
 from ledger.ids import ShopId, derive_id
 from ledger.postings import Posting, PostingKind
 from schemas.outgoing import OrderFunded, OrderPaymentDiffers, OrderUnfunded
+from workers.business_keys import ShopCurrency
 from workers.escrow.holds.resume import resume_orders
 from workers.messages import MatchCredits, SettleClawbacks
 from workers.ordering.decisions import Prerequisite, payment_subject
@@ -380,10 +381,6 @@ def _confirm(work: UnitOfWork, match: Match, *, booked_at: datetime, from_suspen
     )
 
 
-# A shop and a currency.
-ShopCurrency = tuple[ShopId, str]
-
-
 def lock_payable_fees(work: UnitOfWork, balances: Iterable[ShopCurrency]) -> dict[ShopCurrency, int]:
     """
     Lock platform balances in key order; return the shortage that each shop's fees can cover (minor units).
@@ -455,7 +452,7 @@ def _match_sums(
     work: UnitOfWork,
     credits_: Sequence[OpenCredit],
     payments: Sequence[UnfundedPayment],
-    tolerances: Mapping[tuple[str, str], int],
+    tolerances: Mapping[ShopCurrency, int],
     refunds: Mapping[UUID, int],
 ) -> list[Match]:
     """Match the orders that are paid in full, where their shops accept overpayments."""

@@ -1,9 +1,9 @@
 """SQL for statement entries (`bank_credits`, `bank_debits`) and statements: recording and matching them."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from datetime import date, datetime
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, Self
 from uuid import UUID
 
 from sqlalchemy import Connection, Row, select, text, update
@@ -32,9 +32,12 @@ from infra.postgres.tables import bank_credits, bank_debits, bank_statements, po
 from ledger.ids import OrderId, ShopId, derive_id
 from ledger.postings import PostingKind
 from ledger.references import comparable
+from workers.business_keys import ShopCurrency
 from workers.payment.orders import store as payments
 from workers.payment.statement_entries.decisions import (
+    BankId,
     Credited,
+    EntryKey,
     Match,
     OpenCredit,
     OpenDebit,
@@ -44,6 +47,10 @@ from workers.payment.statement_entries.decisions import (
 )
 
 EntryTable = Literal["bank_credits", "bank_debits"]
+# Bank, normalized account number, currency.
+_AccountKey = tuple[BankId, str, str]
+# Bank, normalized account number, statement id.
+StatementKey = tuple[BankId, str, str]
 
 _TABLES: Final = {"bank_credits": bank_credits, "bank_debits": bank_debits}
 _ID_OF: Final = {"bank_credits": "credit_id", "bank_debits": "debit_id"}
@@ -99,7 +106,7 @@ _AWAITS_CREDIT: Final = filter_sql(
 
 
 def lock_reversible_credits(
-    connection: Connection, references: Iterable[str], lines: Collection[tuple[str, str]]
+    connection: Connection, references: Iterable[str], lines: Collection[EntryKey]
 ) -> list[ReversibleCredit]:
     """Lock, in id order, the unreversed credits that have one of these references or statement entry ids."""
 
@@ -276,7 +283,7 @@ def lock_open_refunds(connection: Connection, payment_ids: Sequence[UUID]) -> No
 
 
 def find_payments_like(
-    connection: Connection, references: Iterable[str], lines: Collection[tuple[str, str]]
+    connection: Connection, references: Iterable[str], lines: Collection[EntryKey]
 ) -> list[UUID]:
     """Return the payments with these references, or funded by credits with these references or entry ids."""
     return [
@@ -468,7 +475,7 @@ _TYPES: Final = {"value_date": "date"}
 class _NewEntry:
     """Fields common to all entries. Details that a bank may report later are None until then."""
 
-    bank_id: str
+    bank_id: BankId
     statement_line: str
     content_hash: bytes
     bank_reference: str
@@ -512,7 +519,7 @@ class NewDebit(_NewEntry):
 
 def find_cash_accounts(
     connection: Connection, rows: Iterable[NewCredit | NewDebit]
-) -> dict[tuple[str, str, str], str]:
+) -> dict[_AccountKey, str]:
     """Map each registered (bank, normalized number, currency) that these entries name to `bank/number`."""
     account_keys = sorted({(row.bank_id, comparable(row.account)) for row in rows if row.account})
     if not account_keys:
@@ -544,8 +551,8 @@ def insert_entries(
 
 
 def find_contents(
-    connection: Connection, table: EntryTable, lines: Iterable[tuple[str, str]]
-) -> dict[tuple[str, str], EntryContent]:
+    connection: Connection, table: EntryTable, lines: Iterable[EntryKey]
+) -> dict[EntryKey, EntryContent]:
     """Lock known entries of `bank_credits` or `bank_debits`, in id order, and return their content."""
     keys = sorted(set(lines))
     return {
@@ -714,8 +721,8 @@ def find_tolerable(connection: Connection, credit_ids: Collection[UUID]) -> list
     )
 
 
-def find_tolerances(connection: Connection, shops: Iterable[str]) -> dict[tuple[str, str], int]:
-    """Return the underpayment tolerance by (shop, currency); minor units."""
+def find_tolerances(connection: Connection, shops: Iterable[ShopId]) -> dict[ShopCurrency, int]:
+    """Return these shops' underpayment tolerances; minor units."""
     return {
         (row.shop_id, row.currency): row.tolerance_minor
         for row in connection.execute(
@@ -745,14 +752,33 @@ def find_differing(connection: Connection, credit_ids: Collection[UUID]) -> list
     ]
 
 
+@dataclass(frozen=True, slots=True)
+class StatementContent:
+    """The columns that must be equal when a statement is reported again; minor units."""
+
+    sequence: int | None
+    first_day: date
+    last_day: date
+    currency: str
+    opening_minor: int
+    closing_minor: int
+    credits_minor: int
+    debits_minor: int
+    entries: int
+
+    @classmethod
+    def from_row(cls, row: Mapping[str, Any]) -> Self:
+        return cls(**{field.name: row[field.name] for field in fields(cls)})
+
+
 def find_statements(
-    connection: Connection, keys: Collection[tuple[str, str, str]]
-) -> dict[tuple[str, str, str], Mapping[str, object]]:
-    """Return stored statements, keyed by bank, normalized account and statement id."""
+    connection: Connection, keys: Collection[StatementKey]
+) -> dict[StatementKey, StatementContent]:
+    """Return the content of those statements that are stored."""
     if not keys:
         return {}
     return {
-        (row["bank_id"], row["account_key"], row["statement_id"]): dict(row)
+        (row.bank_id, row.account_key, row.statement_id): StatementContent.from_row(row._asdict())
         for row in connection.execute(
             text("""
                 SELECT * FROM bank_statements
@@ -760,15 +786,17 @@ def find_statements(
                     SELECT * FROM unnest(CAST(:banks AS text[]), CAST(:accounts AS text[]),
                                          CAST(:statements AS text[])))
             """),
-            dict(zip(("banks", "accounts", "statements"), map(list, zip(*keys, strict=True)), strict=True)),
-        ).mappings()
+            {
+                "banks": [bank_id for bank_id, _, _ in keys],
+                "accounts": [account_key for _, account_key, _ in keys],
+                "statements": [statement_id for _, _, statement_id in keys],
+            },
+        )
     }
 
 
-def insert_statements(
-    connection: Connection, rows: Sequence[Mapping[str, object]]
-) -> set[tuple[str, str, str]]:
-    """Insert the statements that are new; return their keys, as `find_statements` takes them."""
+def insert_statements(connection: Connection, rows: Sequence[Mapping[str, object]]) -> set[StatementKey]:
+    """Insert the statements that are new; return their keys."""
     key = ("bank_id", "account_key", "statement_id")
     return {
         (row.bank_id, row.account_key, row.statement_id)
