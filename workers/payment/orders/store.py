@@ -261,8 +261,8 @@ def mark_cancelled(connection: Connection, payment_id: UUID, *, now: datetime) -
     connection.execute(update(payments).where(payments.c.payment_id == payment_id).values(cancelled_at=now))
 
 
-def mark_charged_back(connection: Connection, left: Mapping[UUID, int], *, now: datetime) -> None:
-    """Record chargebacks on locked payments; `left` is the minor units still credited, and 0 unfunds one."""
+def mark_charged_back(connection: Connection, credited_minor: Mapping[UUID, int], *, now: datetime) -> None:
+    """Record chargebacks on locked payments; `credited_minor` is what each keeps, and 0 unfunds one."""
     connection.execute(
         text(f"""
             UPDATE payments SET missing_minor = CASE given.rest WHEN 0 THEN 0
@@ -273,7 +273,7 @@ def mark_charged_back(connection: Connection, left: Mapping[UUID, int], *, now: 
             FROM unnest(CAST(:payments AS uuid[]), CAST(:rests AS bigint[])) AS given(payment_id, rest)
             WHERE {has_key_sql("payments.payment_id", "given.payment_id")}
         """),
-        {"payments": list(left), "rests": list(left.values()), "now": now},
+        {"payments": list(credited_minor), "rests": list(credited_minor.values()), "now": now},
     )
 
 

@@ -121,14 +121,15 @@ def book_entry(
     kinds: tuple[PostingKind, PostingKind],
 ) -> None:
     """Move a locked bank entry from suspense to a shop; `kinds` is the posting kind for (credit, debit)."""
+    credit_kind, debit_kind = kinds
     if entry.amount_minor > 0:
         entry_store.mark_booked(work.connection, "bank_credits", entry.entry_id, booked_as)
-        moved = ((_K.CREDIT_CLAIMED, HOUSE), (kinds[0], shop_id))
+        moved = ((_K.CREDIT_CLAIMED, HOUSE), (credit_kind, shop_id))
     else:
         blocking = entry_store.lock_open_debits(work.connection, (), debit_ids=[entry.entry_id])
         entry_store.mark_booked(work.connection, "bank_debits", entry.entry_id, booked_as)
         unblock_orders(work, blocking)
-        moved = ((_K.DEBIT_EXPLAINED, HOUSE), (kinds[1], shop_id))
+        moved = ((_K.DEBIT_EXPLAINED, HOUSE), (debit_kind, shop_id))
     work.post(
         Posting(
             kind=kind,
@@ -188,15 +189,19 @@ def _await_refund_requests(work: UnitOfWork, shop_id: ShopId, plan: Plan) -> set
         for line in change.find_unrequested_refunds()
     }
     new = leave_out_deferred(work.connection, ApplySettlements.NAME, list(unexpected))
-    prerequisites = {
-        key: Prerequisite(since, order_subject(shop_id, order.order_id))
-        for key in new
-        for order, since in (unexpected[key],)
-    }
+    prerequisites: dict[UUID, Prerequisite] = {}
+    for line_key in new:
+        order, received_at = unexpected[line_key]
+        prerequisites[line_key] = Prerequisite(received_at, order_subject(shop_id, order.order_id))
     deferred = defer_commands(
         work, prerequisites, awaits=(ESCROW_DISPUTE,), queue=PAYMENT_MATCH, command=ApplySettlements
     )
-    return {unexpected[key][0].payment_id for key in deferred | (unexpected.keys() - new)}
+    deferred_earlier = unexpected.keys() - new
+    waiting: set[UUID] = set()
+    for line_key in deferred | deferred_earlier:
+        order, _ = unexpected[line_key]
+        waiting.add(order.payment_id)
+    return waiting
 
 
 def _lock_orders(work: UnitOfWork, payment_ids: Sequence[UUID]) -> list[UUID]:
@@ -208,7 +213,9 @@ def _lock_orders(work: UnitOfWork, payment_ids: Sequence[UUID]) -> list[UUID]:
 def _read_cover(work: UnitOfWork, shop_id: ShopId, currency: str, among: Collection[UUID] | None) -> Cover:
     balance = find_platform_balance(work.connection, shop_id, currency, among=among)
     clearing_minor = store.find_clearing(work.connection, shop_id, currency)
-    return Cover(clearing_minor, balance.fees_minor, balance.cover_minor)
+    return Cover(
+        clearing_minor=clearing_minor, fees_minor=balance.fees_minor, at_bank_minor=balance.cover_minor
+    )
 
 
 class FundingByCommission:

@@ -91,24 +91,25 @@ def decide_matches(
     by_amount: dict[tuple[str, int], list[BankEntry]] = defaultdict(list)
     for entry in entries:
         by_amount[entry.bank_id, entry.amount_minor].append(entry)
-    fits = [
-        fit
-        for settlement in waiting
-        if settlement.net_minor
-        for amount_minor, group in ways_to_pay(settlement, waiting).items()
-        for entry in by_amount[settlement.bank_id, amount_minor]
-        if (fit := _find_fit(group, entry, with_text, unnamed.get(entry.entry_id)))
-    ]
+    fits: list[_Fit] = []
+    for settlement in waiting:
+        if not settlement.net_minor:
+            continue
+        for amount_minor, group in ways_to_pay(settlement, waiting).items():
+            for entry in by_amount[settlement.bank_id, amount_minor]:
+                fit = _find_fit(group, entry, with_text, unnamed.get(entry.entry_id))
+                if fit is not None:
+                    fits.append(fit)
     named_ids = {id_ for fit in fits if fit.is_named for id_ in fit.ends}
     fits = [fit for fit in fits if fit.is_named or named_ids.isdisjoint(fit.ends)]
     uses = Counter(id_ for fit in fits for id_ in fit.ids)
     alike: dict[object, list[_Fit]] = defaultdict(list)
     for fit in fits:
         alike[fit.ids if fit.is_named else (fit.group[0].provider, fit.entry.amount_minor)].append(fit)
-    return [
-        *(SettlementMatch((settlement,), None) for settlement in waiting if not settlement.net_minor),
-        *(SettlementMatch(fit.group, fit.entry) for same in alike.values() for fit in _pair(same, uses)),
-    ]
+    matches = [SettlementMatch((settlement,), None) for settlement in waiting if not settlement.net_minor]
+    for alike_fits in alike.values():
+        matches += [SettlementMatch(fit.group, fit.entry) for fit in _pair(alike_fits, uses)]
+    return matches
 
 
 def _find_fit(
@@ -118,7 +119,7 @@ def _find_fit(
     credit: UnnamedCredit | None,
 ) -> _Fit | None:
     settlement = group[0]
-    shop_id = group[0].shop_id
+    shop_id = settlement.shop_id
     if entry.shop_id not in {None, shop_id}:
         return None
     is_named = _carries(entry.wording, settlement.settlement_id)
@@ -144,7 +145,8 @@ def _find_fit(
 
 def _pair(alike: Sequence[_Fit], uses: Mapping[UUID, int]) -> list[_Fit]:
     """Pair one provider's equal payouts with their entries by age, if equally many and uncontested."""
-    if any(count != uses[id_] for id_, count in Counter(id_ for fit in alike for id_ in fit.ids).items()):
+    uses_among_alike = Counter(id_ for fit in alike for id_ in fit.ids)
+    if any(count != uses[id_] for id_, count in uses_among_alike.items()):
         return []
     fits = {(fit.group, fit.entry): fit for fit in alike if fit.is_named or not fit.group[0].is_returned}
     groups = list(dict.fromkeys(group for group, _ in fits))
@@ -152,8 +154,13 @@ def _pair(alike: Sequence[_Fit], uses: Mapping[UUID, int]) -> list[_Fit]:
     paid = [settlement for group in groups for settlement in group]
     if len(groups) != len(entries) or len(paid) != len(set(paid)):
         return []
-    pairs = [fit for key in zip(groups, entries, strict=True) if (fit := fits.get(key)) and fit.is_proven]
-    return pairs if len(pairs) == len(groups) else []
+    pairs: list[_Fit] = []
+    for group, entry in zip(groups, entries, strict=True):
+        fit = fits.get((group, entry))
+        if fit is None or not fit.is_proven:
+            return []
+        pairs.append(fit)
+    return pairs
 
 
 def _words(text: str) -> str:
@@ -238,9 +245,10 @@ def decide_by_commission(
     """
     if decide_lines(lines, orders, cover, only=()):
         return []
+    _, changes, _, _ = _classify(lines, orders)
     return [
         change
-        for change in _classify(lines, orders)[1]
+        for change in changes
         if change.order.payment_id in commissions
         and _funds_in_full(change)
         and cover.take_order_from_commission(change, commissions[change.order.payment_id])
@@ -258,14 +266,14 @@ def _funds_in_full(change: OrderChange) -> bool:
 
 def sum_excess(lines: Sequence[StoredLine], orders: Mapping[UUID, CardOrder]) -> int:
     """Return what these open lines of orders will cost the shop beyond their fees; minor units."""
-    return sum(
-        max(
-            0,
-            change.fee_minor
-            - sum(effect.line.open_fee_minor for effect in change.effects if effect.line.gross_minor > 0),
+    _, changes, _, _ = _classify(lines, orders)
+    excess_minor = 0
+    for change in changes:
+        open_fees_minor = sum(
+            effect.line.open_fee_minor for effect in change.effects if effect.line.gross_minor > 0
         )
-        for change in _classify(lines, orders)[1]
-    )
+        excess_minor += max(0, change.fee_minor - open_fees_minor)
+    return excess_minor
 
 
 def _separate_fees(lines: Sequence[StoredLine], changes: Iterable[OrderChange]) -> list[StoredLine]:
@@ -328,9 +336,8 @@ def _find_cancelling(lines: Iterable[StoredLine]) -> dict[UUID, StoredLine]:
     for line in lines:
         if line.reference is not None and line.payment_id is None and line.kind in SIGN_OF_KIND:
             of_reference[line.reference].append(line)
-    return {
-        line.line_key: line
-        for group in of_reference.values()
-        if not sum(line.gross_minor for line in group)
-        for line in group
-    }
+    cancelling: dict[UUID, StoredLine] = {}
+    for group in of_reference.values():
+        if not sum(line.gross_minor for line in group):
+            cancelling |= {line.line_key: line for line in group}
+    return cancelling

@@ -58,7 +58,7 @@ class _Settling:
 
     order: CardOrder
     cause_id: UUID
-    minor: int
+    settled_minor: int
     offset_minor: int
     # The provider has reversed a deduction, so a refund that reopens has failed.
     has_failed: bool
@@ -135,7 +135,7 @@ class OrderBooking:
                 _Settling(
                     order=order,
                     cause_id=cause.cause_id,
-                    minor=settled_minor,
+                    settled_minor=settled_minor,
                     offset_minor=offset_minor,
                     has_failed=has_failed,
                     funded=funded,
@@ -180,21 +180,32 @@ class OrderBooking:
             self._funding.append(CardFunding(order.payment_id, 0))
 
     def adjust(
-        self, order: CardOrder, kind: PostingKind, parent_id: UUID, minor: int, part: CardPart | None = None
+        self,
+        order: CardOrder,
+        kind: PostingKind,
+        parent_id: UUID,
+        amount_minor: int,
+        part: CardPart | None = None,
     ) -> UUID:
         """Post an amount for an order, or for one part of its refunds; return the posting's cause."""
         adjustment_id = derive_id(f"{kind}:{part.refund_key}:{part.hold_id}" if part else kind, parent_id)
-        self._post(order, kind, adjustment_id, minor, part.seller_id if part else NO_SELLER)
+        self._post(order, kind, adjustment_id, amount_minor, part.seller_id if part else NO_SELLER)
         self._adjustments.append(
-            {"adjustment_id": adjustment_id, "payment_id": order.payment_id, "kind": kind.value}
-            | {"refund_key": part and part.refund_key, "amount_minor": minor, "booked_at": self._work.now}
+            {
+                "adjustment_id": adjustment_id,
+                "payment_id": order.payment_id,
+                "kind": kind.value,
+                "refund_key": part and part.refund_key,
+                "amount_minor": amount_minor,
+                "booked_at": self._work.now,
+            }
         )
         return adjustment_id
 
     def finish(self) -> None:
         """Write the changes, and resume the releases and clawbacks that depend on them."""
         work = self._work
-        connection = self._work.connection
+        connection = work.connection
         self._settle_refunds()
         self._settle_paired_refunds()
         store.insert_movements(connection, self._movements)
@@ -212,24 +223,30 @@ class OrderBooking:
         with_cases = sorted(self._with_cases)
         work.command_for_each(ESCROW_RELEASE, with_cases, lambda ids: UpdateCases(payment_ids=ids))
 
-    def _move(self, order: CardOrder, cause: BookingCause, minor: int, credited_minor: int) -> None:
+    def _move(self, order: CardOrder, cause: BookingCause, change_minor: int, credited_minor: int) -> None:
         """Raise or lower an order's credited amount to `credited_minor`, and notify the shop."""
         work = self._work
         cause_id = cause.cause_id
-        self._post(order, _K.CARD_FUNDED if minor > 0 else _K.CARD_UNFUNDED, cause_id, abs(minor))
+        kind = _K.CARD_FUNDED if change_minor > 0 else _K.CARD_UNFUNDED
+        self._post(order, kind, cause_id, abs(change_minor))
         self._movements.append(
-            {"movement_id": cause_id, "payment_id": order.payment_id, "amount_minor": minor}
-            | {"reason": str(cause.reason), "moved_at": work.now}
+            {
+                "movement_id": cause_id,
+                "payment_id": order.payment_id,
+                "amount_minor": change_minor,
+                "reason": str(cause.reason),
+                "moved_at": work.now,
+            }
         )
-        if minor < 0 or order.was_reversed:
+        if change_minor < 0 or order.was_reversed:
             self._reversed.add(order.payment_id)
-        if minor > 0:
+        if change_minor > 0:
             funded = _funded(order, cause, credited_minor)
             work.emit(derive_id(EventKind.ORDER_FUNDED, cause_id), order.shop_id, funded)
             return
         unfunded = OrderUnfunded(
             order_id=order.order_id,
-            amount=-minor,
+            amount=-change_minor,
             remaining=credited_minor,
             currency=order.currency,
             booked_at=cause.booked_at,
@@ -237,17 +254,19 @@ class OrderBooking:
         )
         work.emit(derive_id(EventKind.ORDER_UNFUNDED, cause_id), order.shop_id, unfunded)
 
-    def _emit_surplus(self, order: CardOrder, minor: int, cause_id: UUID) -> None:
+    def _emit_surplus(self, order: CardOrder, surplus_minor: int, cause_id: UUID) -> None:
         """
-        Notify the shop that an order's surplus is now `minor`.
+        Notify the shop that an order's surplus is now `surplus_minor`.
 
         A shop may take `order.payment_differs` for an unpaid order, and neither it nor `credited` in
         `order.funded` can say that a surplus is gone. So cards have an event of their own.
         """
         # An older worker would book the surplus's refund silently, and leave the shop with a stale figure.
         if Gate.RELEASE_0_10.is_open(self._work.connection):
-            changed = OrderSurplusChanged(order_id=order.order_id, surplus=minor, currency=order.currency)
-            event_id = surplus_changed_id(cause_id, _overpaid_minor(order.position), minor)
+            changed = OrderSurplusChanged(
+                order_id=order.order_id, surplus=surplus_minor, currency=order.currency
+            )
+            event_id = surplus_changed_id(cause_id, _overpaid_minor(order.position), surplus_minor)
             self._work.emit(event_id, order.shop_id, changed)
 
     def _settle_refunds(self) -> None:
@@ -272,7 +291,7 @@ class OrderBooking:
             for refund_key, cause_id in causes.items():
                 parts = of_refund[refund_key]
                 changed += parts
-                if settling.minor > 0 and not any(part.open_minor for part in parts):
+                if settling.settled_minor > 0 and not any(part.open_minor for part in parts):
                     ended.append((settling.order, parts[0], cause_id))
                 elif settling.has_failed:
                     emit_refund_failed(work, settling.order, parts[0], cause_id, REVERSED_BY_PROVIDER)
@@ -287,21 +306,22 @@ class OrderBooking:
         """Settle the oldest parts, or reopen the newest; return a cause for each refund that has changed."""
         moves = [
             (_K.CARD_REFUND_OFFSET, settling.offset_minor),
-            (_K.CARD_REFUND_SETTLED, settling.minor - settling.offset_minor),
+            (_K.CARD_REFUND_SETTLED, settling.settled_minor - settling.offset_minor),
         ]
-        if settling.minor < 0:
-            moves = [(_K.CARD_REFUND_REOPENED, -settling.minor)]
+        if settling.settled_minor < 0:
+            moves = [(_K.CARD_REFUND_REOPENED, -settling.settled_minor)]
             parts = parts[::-1]
         causes: dict[UUID, UUID] = {}
         for kind, moved_minor in moves:
-            shares = take_in_order(
-                moved_minor, [part.open_minor if settling.minor > 0 else part.settled_minor for part in parts]
-            )
+            movable_minor = [
+                part.open_minor if settling.settled_minor > 0 else part.settled_minor for part in parts
+            ]
+            shares = take_in_order(moved_minor, movable_minor)
             if sum(shares) != moved_minor:
                 raise RuntimeError(f"the refunds of order {settling.order.order_id} do not match its totals")
             for part, share_minor in zip(parts, shares, strict=True):
                 if share_minor:
-                    part.open_minor -= share_minor if settling.minor > 0 else -share_minor
+                    part.open_minor -= share_minor if settling.settled_minor > 0 else -share_minor
                     causes[part.refund_key] = self.adjust(
                         settling.order, kind, settling.cause_id, share_minor, part
                     )
@@ -342,7 +362,12 @@ class OrderBooking:
             _emit_refund_settled(work, order, parts[0], _settled_id(parts[0]))
 
     def _post(
-        self, order: CardOrder, kind: PostingKind, cause_id: UUID, minor: int, seller_id: SellerId = NO_SELLER
+        self,
+        order: CardOrder,
+        kind: PostingKind,
+        cause_id: UUID,
+        amount_minor: int,
+        seller_id: SellerId = NO_SELLER,
     ) -> None:
         self._work.post(
             [
@@ -352,7 +377,7 @@ class OrderBooking:
                     shop_id=order.shop_id,
                     seller_id=seller_id,
                     currency=order.currency,
-                    amount_minor=minor,
+                    amount_minor=amount_minor,
                 )
             ]
         )
@@ -386,7 +411,8 @@ def _is_loss_moved(before: Totals, after: Totals) -> bool:
 
 def _has_refund_failed(before: Totals, after: Totals) -> bool:
     """Return whether refunds reopen for another reason than lost funding or the capture of a missing part."""
-    paid_minor = min(after.paid_minor, max(before.paid_minor, after.amount_minor))
+    fully_captured_minor = max(before.paid_minor, after.amount_minor)
+    paid_minor = min(after.paid_minor, fully_captured_minor)
     captured = structs.replace(after, paid_minor=paid_minor, deducted_minor=before.deducted_minor)
     return after.is_paid and decide_position(after).settled_minor < decide_position(captured).settled_minor
 

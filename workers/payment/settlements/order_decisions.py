@@ -109,9 +109,9 @@ class CardOrder(Struct, frozen=True, gc=False):
                 totals, declared_minor=totals.declared_minor + refund_minor, shares=shares
             ),
             position=Position(
-                position.credited_minor + offset_minor,
-                position.settled_minor + offset_minor,
-                position.rest_minor,
+                credited_minor=position.credited_minor + offset_minor,
+                settled_minor=position.settled_minor + offset_minor,
+                rest_minor=position.rest_minor,
             ),
         )
 
@@ -196,14 +196,15 @@ def change_order(
     fee_minor = sum(line.open_fee_minor for line in funding)
     net_minor = sum(effect.line.gross_minor for effect in effects) - fee_minor
     funds = bool(funding) or excess_minor > 0
-    return OrderChange(
+    change = OrderChange(
         order=order,
         effects=tuple(effects),
         totals=totals,
         funds=funds,
         fee_minor=fee_minor + excess_minor,
         net_minor=net_minor,
-    ), to_review
+    )
+    return change, to_review
 
 
 def _with(totals: Totals, lines: Iterable[StoredLine]) -> Totals:

@@ -633,7 +633,13 @@ def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
     if applied:
         totals = add_lines(totals, ((kind, gross_minor) for _, kind, gross_minor in applied))
     settled_minor = declared_minor - int(row.open or 0) - taken_minor
-    position = Position(row.credited, settled_minor, row.card_rest_minor or 0)
+    position = Position(
+        credited_minor=row.credited, settled_minor=settled_minor, rest_minor=row.card_rest_minor or 0
+    )
+    assigned_minor: dict[str, int] = {}
+    for _, case, assigned in row.cases or ():
+        if assigned:
+            assigned_minor[case["case_id"]] = sum(share["amount"] for share in assigned)
     return CardOrder(
         payment_id=row.payment_id,
         shop_id=row.shop_id,
@@ -651,11 +657,7 @@ def _order(row: Row[Any], *, is_finalized: bool) -> CardOrder:
         applied=applied,
         requested_shares=requested,
         requested_cases=tuple(convert(case, Case) for _, case, _ in row.cases or ()),
-        assigned_minor={
-            case["case_id"]: sum(share["amount"] for share in assigned)
-            for _, case, assigned in row.cases or ()
-            if assigned
-        },
+        assigned_minor=assigned_minor,
     )
 
 
@@ -667,14 +669,20 @@ def _share(
     *,
     is_booked: bool,
 ) -> Share:
-    own = [part[1:] for part in parts if part[0] == is_booked]
+    losses = [
+        (kind, amount_minor, until_minor)
+        for was_booked, kind, amount_minor, until_minor in parts
+        if was_booked == is_booked
+    ]
     return Share(
-        seller_id,
-        room_minor,
-        standing_minor=sum(minor for kind, minor, _ in own if kind == "standing"),
-        withdrawn_minor=sum(minor for kind, minor, _ in own if kind == "withdrawn"),
-        disputed_minor=max((minor for kind, minor, _ in own if kind == "open"), default=0),
-        won=tuple(sorted((minor, until_minor) for kind, minor, until_minor in own if kind == "won")),
+        seller_id=seller_id,
+        room_minor=room_minor,
+        standing_minor=sum(amount_minor for kind, amount_minor, _ in losses if kind == "standing"),
+        withdrawn_minor=sum(amount_minor for kind, amount_minor, _ in losses if kind == "withdrawn"),
+        disputed_minor=max((amount_minor for kind, amount_minor, _ in losses if kind == "open"), default=0),
+        won=tuple(
+            sorted((amount_minor, until_minor) for kind, amount_minor, until_minor in losses if kind == "won")
+        ),
         split_minor=split_minor,
     )
 

@@ -253,9 +253,10 @@ class SplitCredit(_SplittingCommand):
             all_parts = [*split.parts.values(), *filter(None, [split.rest])]
             self._record_split(context, split.credit_id, all_parts, split.currency)
         amount_minor = sum(part.amount_minor for part in split.parts.values())
+        funds = "already funds" if split.again else "funds"
         return self._with_rest(
             {"shop": self.shop, "amount": amount_minor, "parts": parts, "again": split.again},
-            f"{money(amount_minor, split.currency)} of {self.line} {'already ' * split.again}funds"
+            f"{money(amount_minor, split.currency)} of {self.line} {funds}"
             f" {len(parts)} orders of {self.shop}",
             split.rest,
             split.currency,
@@ -298,9 +299,10 @@ class RepayDebt(_SplittingCommand):
             context.record("debt_repaid", f"{self.shop}/{self.seller}", details | entry)
         if repaid.rest is not None:
             self._record_split(context, repaid.credit_id, [part, repaid.rest], currency)
+        repays = "already repays" if repaid.again else "repays"
         return self._with_rest(
             details | {"again": repaid.again},
-            f"{money(part.amount_minor, currency)} of {self.line} {'already ' * repaid.again}repays the debt"
+            f"{money(part.amount_minor, currency)} of {self.line} {repays} the debt"
             f" of {self.seller}, who now owes {money(repaid.owed_minor, currency)}",
             repaid.rest,
             currency,

@@ -159,18 +159,21 @@ def _return_shortages(
         for pair in pairs
         if pair.payment_id is not None and remaining[pair.debit.debit_id] == 0
     }
-    work.post(
-        Posting(
-            kind=PostingKind.SHORTAGE_RETURNED,
-            cause_id=debit_id,
-            shop_id=order.shop_id,
-            seller_id=NO_SELLER,
-            currency=order.currency,
-            amount_minor=order.short_minor,
-        )
-        for payment_id, debit_id in emptied_by.items()
-        for order in (orders[payment_id],)
-        if order.short_minor
+    for payment_id, debit_id in emptied_by.items():
+        order = orders[payment_id]
+        if order.short_minor:
+            work.post([shortage_return_posting(order, debit_id)])
+
+
+def shortage_return_posting(order: Credited, cause_id: UUID) -> Posting:
+    """Build the posting that gives a shop back the shortage that it covered for an order."""
+    return Posting(
+        kind=PostingKind.SHORTAGE_RETURNED,
+        cause_id=cause_id,
+        shop_id=order.shop_id,
+        seller_id=NO_SELLER,
+        currency=order.currency,
+        amount_minor=order.short_minor,
     )
 
 
@@ -203,9 +206,9 @@ def _emit_unfunded(work: UnitOfWork, debit: OpenDebit, order: Credited, remainin
 
 
 def debit_posting(
-    kind: PostingKind, debit: store.NewDebit | OpenDebit, owner: ShopId, minor: int | None = None
+    kind: PostingKind, debit: store.NewDebit | OpenDebit, owner: ShopId, part_minor: int | None = None
 ) -> Posting:
-    amount_minor = debit.amount_minor if minor is None else minor
+    amount_minor = debit.amount_minor if part_minor is None else part_minor
     return Posting(
         kind=kind,
         cause_id=debit.debit_id,
@@ -319,18 +322,13 @@ def confirm_matches(
             from_suspense=match.credit.credit_id not in arrived_now,
         )
     released_unfunded = resume_orders(work, [match.payment.payment_id for match in matches])
-    work.command_for_each(
-        ESCROW_RELEASE,
-        sorted(
-            released_unfunded
-            | {
-                match.payment.payment_id
-                for match in matches
-                if match.payment.charged_back or match.payment.lacks_a_part
-            }
-        ),
-        lambda ids: SettleClawbacks(payment_ids=ids),
-    )
+    credited_again = {
+        match.payment.payment_id
+        for match in matches
+        if match.payment.charged_back or match.payment.lacks_a_part
+    }
+    unsettled = sorted(released_unfunded | credited_again)
+    work.command_for_each(ESCROW_RELEASE, unsettled, lambda ids: SettleClawbacks(payment_ids=ids))
     return {match.credit.credit_id for match in matches}
 
 
@@ -439,11 +437,12 @@ def _defer_behind_orders(
         if not 0 < match.short_minor <= refunds.get(match.payment.payment_id, 0)
     }
     new = leave_out_deferred(work.connection, MatchCredits.NAME, [*by_rule])
-    prerequisites = {
-        credit_id: Prerequisite(received_at, payment_subject(payment.shop_id, payment.order_id))
-        for credit_id, received_at in overpayment_store.find_arrivals(work.connection, new).items()
-        for payment in [by_rule[credit_id].payment]
-    }
+    prerequisites: dict[UUID, Prerequisite] = {}
+    for credit_id, received_at in overpayment_store.find_arrivals(work.connection, new).items():
+        payment = by_rule[credit_id].payment
+        prerequisites[credit_id] = Prerequisite(
+            received_at, payment_subject(payment.shop_id, payment.order_id)
+        )
     ready = prerequisites.keys() - deferrer.defer(prerequisites, queue=PAYMENT_MATCH, command=MatchCredits)
     return {match.payment.reference for credit_id, match in by_rule.items() if credit_id not in ready}
 

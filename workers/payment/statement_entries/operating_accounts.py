@@ -72,8 +72,6 @@ def count_since_opening(
 
 def assign_cash_accounts(work: UnitOfWork, table: store.EntryTable, line_ids: Sequence[UUID]) -> None:
     """Move an entry's cash from unassigned cash to its account, once that account is known."""
-    arrives = PostingKind.CASH_ARRIVED
-    leaves = PostingKind.CASH_LEFT
     for line in store.set_cash_accounts(work.connection, table, line_ids):
         # For a debit, restore the unassigned cash and charge the debit's own account.
         into, out_of = (line.cash_account, None) if table == "bank_credits" else (None, line.cash_account)
@@ -88,7 +86,7 @@ def assign_cash_accounts(work: UnitOfWork, table: store.EntryTable, line_ids: Se
                 amount_minor=line.amount_minor,
                 account=account,
             )
-            for kind, account in ((leaves, out_of), (arrives, into))
+            for kind, account in ((PostingKind.CASH_LEFT, out_of), (PostingKind.CASH_ARRIVED, into))
         )
 
 

@@ -62,7 +62,8 @@ class MatchReturn(Command):
             shortfall = {"short": sent.amount_minor - credit.amount_minor}
             context.record("return_matched", f"{self.bank}/{self.line}", details | shortfall)
         amount = money(credit.amount_minor, credit.currency)
-        text = f"{amount} of {self.line} is {'already ' * again}matched as the return of {self.transfer}"
+        matched = "already matched" if again else "matched"
+        text = f"{amount} of {self.line} is {matched} as the return of {self.transfer}"
         return Result(details | {"again": again}, text)
 
     def _require_fitting(self, connection: Connection, credit: StoredCredit) -> Instruction:

@@ -132,7 +132,6 @@ def claim_for_sellers(work: UnitOfWork, credit: StoredCredit, shop_id: ShopId) -
     Only these postings move cash, and their cause is the entry, so they count on the bank's day.
     """
     cause_id = credit.match_id or credit.credit_id
-    amount_minor = credit.amount_minor
     store.mark_booked(work.connection, "bank_credits", credit.credit_id, store.CARRY_OVER)
     work.post(
         Posting(
@@ -141,7 +140,7 @@ def claim_for_sellers(work: UnitOfWork, credit: StoredCredit, shop_id: ShopId) -
             shop_id=owner,
             seller_id=NO_SELLER,
             currency=credit.currency,
-            amount_minor=amount_minor,
+            amount_minor=credit.amount_minor,
             account=credit.cash_account,
         )
         for kind, owner in ((PostingKind.CREDIT_CLAIMED, HOUSE), (PostingKind.CARRY_OVER_RECEIVED, shop_id))

@@ -35,6 +35,7 @@ from workers.payment.statement_entries.matching import (
     book_reversals,
     confirm_matches,
     lock_payable_fees,
+    shortage_return_posting,
     unblock_orders,
 )
 from workers.payment.statement_entries.suspense_store import StoredCredit, StoredPayment
@@ -158,7 +159,7 @@ def combine_credits(
     """
     suspense_store.lock_credits(work.connection, bank_id, statement_lines)
     found = [_lock_both(work, bank_id, line, shop_id, order_id) for line in dict.fromkeys(statement_lines)]
-    payment = found[0][1]
+    _, payment = found[0]
     if all(credit.payment_id == payment.payment_id for credit, _ in found):
         return [replace(_assigned(credit, 0), again=True) for credit, _ in found]
     for (credit, _), line in zip(found, dict.fromkeys(statement_lines), strict=True):
@@ -260,10 +261,10 @@ def _confirm(
 
 def _assigned(credit: StoredCredit, short_minor: int, netted_minor: int = 0) -> Assigned:
     return Assigned(
-        credit.credit_id,
-        credit.amount_minor,
-        credit.currency,
-        max(short_minor, 0),
+        credit_id=credit.credit_id,
+        amount_minor=credit.amount_minor,
+        currency=credit.currency,
+        short_minor=max(short_minor, 0),
         surplus_minor=max(-short_minor, 0),
         netted_minor=netted_minor,
     )
@@ -271,10 +272,10 @@ def _assigned(credit: StoredCredit, short_minor: int, netted_minor: int = 0) -> 
 
 def _open_credit(credit: StoredCredit) -> OpenCredit:
     return OpenCredit(
-        credit.credit_id,
-        comparable(credit.bank_reference),
-        credit.amount_minor,
-        credit.currency,
+        credit_id=credit.credit_id,
+        reference=comparable(credit.bank_reference),
+        amount_minor=credit.amount_minor,
+        currency=credit.currency,
         cash_account=credit.cash_account,
         match_id=credit.match_id,
     )
@@ -373,11 +374,10 @@ def _reverse(work: UnitOfWork, debit: OpenDebit, takes_back: str) -> int:
         seller = store.find_repaid_debt(work.connection, pair.credit.credit_id)
         reverse_repayment(work, pair.debit.debit_id, seller, pair.debit.amount_minor, debit.cash_account)
     if cost_minor:
-        cost = PostingKind.COST_BOOKED
         work.post(
             [
                 Posting(
-                    kind=cost,
+                    kind=PostingKind.COST_BOOKED,
                     cause_id=debit.debit_id,
                     shop_id=HOUSE,
                     seller_id=NO_SELLER,
@@ -440,19 +440,7 @@ def undo_match(work: UnitOfWork, *, bank_id: str, statement_line: str) -> Undone
     for credit in credits_:
         freed = _free(work, credit, order)
     if order.short_minor:
-        returned = PostingKind.SHORTAGE_RETURNED
-        work.post(
-            [
-                Posting(
-                    kind=returned,
-                    cause_id=freed,
-                    shop_id=order.shop_id,
-                    seller_id=NO_SELLER,
-                    currency=order.currency,
-                    amount_minor=order.short_minor,
-                )
-            ]
-        )
+        work.post([shortage_return_posting(order, freed)])
     mark_unfunded(work.connection, payment_id)
     refund_store.hold_back_refunds(work.connection, [payment_id], now=work.now)
     amount_minor = sum(credit.amount_minor for credit in credits_)
@@ -550,10 +538,10 @@ def book_entry(work: UnitOfWork, *, bank_id: str, statement_line: str, as_: Book
         raise CommandFailed(f"bank {bank_id} has reported no statement entry {statement_line}")
     is_credit = row.is_credit
     booked = BookedEntry(
-        row.line_id,
-        row.amount_minor,
-        row.currency,
-        is_credit,
+        line_id=row.line_id,
+        amount_minor=row.amount_minor,
+        currency=row.currency,
+        is_credit=is_credit,
         again=row.booked_as == as_,
         transfer_id=row.transfer_id,
     )

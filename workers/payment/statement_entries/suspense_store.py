@@ -197,7 +197,8 @@ def find_netted(connection: Connection, payment_id: UUID, short_minor: int, *, n
         """),
         {"id": payment_id, "now": now},
     ).scalar_one()
-    return max(0, min(short_minor, int(refunded)))
+    netted_minor = min(short_minor, int(refunded))
+    return max(0, netted_minor)
 
 
 class Movements(NamedTuple):
