@@ -142,7 +142,7 @@ class Context:
     def record_each(self, action: str, changes: Iterable[tuple[str, Mapping[str, object]]]) -> None:
         """Log one action for each subject and its details, in one statement."""
         session = self.session
-        request = self.session.request
+        request = session.request
         approval = {"second_operator": self.approver} if self.approver else {}
         actions = [
             Action(

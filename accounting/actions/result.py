@@ -54,12 +54,11 @@ def moment(instant: datetime | None) -> str:
 def command_line(command: str, *arguments: object, **options: object) -> str:
     """Return a command line that a shell runs as printed, even if an id has spaces or begins with `-`."""
     words = [str(argument) for argument in arguments]
-    option_words = [
-        word for name, value in options.items() for word in (f"--{name.replace('_', '-')}", str(value))
-    ]
-    rest = (
-        [*option_words, "--", *words]
-        if any(word.startswith("-") for word in words)
-        else [*words, *option_words]
-    )
+    option_words: list[str] = []
+    for name, value in options.items():
+        option_words += [f"--{name.replace('_', '-')}", str(value)]
+    if any(word.startswith("-") for word in words):
+        rest = [*option_words, "--", *words]
+    else:
+        rest = [*words, *option_words]
     return shlex.join(["holdfast", *command.split(), *rest])

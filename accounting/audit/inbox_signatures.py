@@ -56,6 +56,8 @@ _INBOX_ROWS: Final = lookup_sql(
 
 # An event, and the hash of its content.
 _Hashed = tuple[Envelope, bytes]
+# The source and the event id of an inbox row.
+_InboxKey = tuple[str, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,20 +182,21 @@ def prove_inbox_in_portions(
     broken: list[str] = []
     messages = by_secret = resumed = 0
     for portion, following in zip_longest(portions, portions[1:]):
-        counted = known.get(portion.digest)
-        if counted is not None:
-            proven[portion.digest] = counted
-            resumed += counted[0]
+        if portion.digest in known:
+            portion_messages, portion_by_secret = known[portion.digest]
+            proven[portion.digest] = portion_messages, portion_by_secret
+            resumed += portion_messages
         else:
             below = following.first if following else None
             proof = prove_inbox(connection, newest=None, first=portion.first, below=below)
-            counted = proof.messages, proof.by_secret
+            portion_messages = proof.messages
+            portion_by_secret = proof.by_secret
             broken += proof.broken
             if not proof.broken:
-                proven[portion.digest] = counted
+                proven[portion.digest] = portion_messages, portion_by_secret
                 keep(proven)
-        messages = messages + counted[0]
-        by_secret = by_secret + counted[1]
+        messages += portion_messages
+        by_secret += portion_by_secret
     return Proof(messages=messages, by_secret=by_secret, unread_rows=0, broken=tuple(broken), resumed=resumed)
 
 
@@ -273,13 +276,13 @@ def find_faults(
 def _find_changed(
     connection: Connection,
     events: Sequence[_Hashed],
-    known: Mapping[tuple[str, str], tuple[str, bytes, UUID | None]],
+    known: Mapping[_InboxKey, tuple[str, bytes, UUID | None]],
     proof_id: UUID,
     bodies: Sequence[bytes],
 ) -> Iterator[str]:
     """Report the events of one row of messages that differ from the inbox or are missing from it."""
-    proven: set[tuple[str, str]] = set()
-    doubted: dict[tuple[str, str], Envelope] = {}
+    proven: set[_InboxKey] = set()
+    doubted: dict[_InboxKey, Envelope] = {}
     for event, signed_hash in events:
         key = inbox_source(event.source, event.type), event.id
         type_, content_hash, taken_by = known.get(key, ("", b"", proof_id))
@@ -305,19 +308,19 @@ def _find_changed(
             yield f"event {event.source} {event.id} differs from its signed message"
 
 
-def _may_be_missing(connection: Connection, types: set[str], proof_id: UUID, own: int) -> bool:
+def _may_be_missing(connection: Connection, types: set[str], proof_id: UUID, verified_rows: int) -> bool:
     """
     Return whether signed events of these types may lack an inbox row.
 
     A batch of disputes, refunds, debits or sellers' requests can be booked in several transactions, and
-    retention deletes the ids that a duplicate would refer to. Either way the `own` verified rows must be all
+    retention deletes the ids that a duplicate would refer to. Either way the `verified_rows` must be all
     that these messages added.
     """
     is_booked_in_parts = types <= _BOOKED_IN_PARTS
     if not is_booked_in_parts and find_archived_before(connection, Kind.INBOX) is None:
         return False
     added = text("SELECT events FROM signed_messages WHERE proof_id = :proof")
-    return bool(connection.execute(added, {"proof": proof_id}).scalar_one() == own)
+    return bool(connection.execute(added, {"proof": proof_id}).scalar_one() == verified_rows)
 
 
 def _content_type(body: bytes) -> str:
@@ -357,7 +360,8 @@ def _check_signature(
     if key is None:
         return "its key was never registered"
     if key.sender != first.sender:
-        return f"its key belongs to {key.sender[0]} {key.sender[1]}"
+        sender_kind, sender_id = key.sender
+        return f"its key belongs to {sender_kind} {sender_id}"
     if not _was_valid(key, received_at, signed_at_s=signed.timestamp):
         return "its key was not valid at that time"
     if key.material is None:

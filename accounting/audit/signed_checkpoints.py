@@ -66,7 +66,7 @@ def prove_heads(connection: Connection, mark: Checkpoint | None) -> HeadsProof:
     broken: list[str] = []
     while heads := find_signed_heads(connection, above=above):
         above = heads[-1].head.link_id
-        count = count + len(heads)
+        count += len(heads)
         for signed in heads:
             if is_signed_by(signed, keys):
                 newest = signed.head

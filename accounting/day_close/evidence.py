@@ -28,6 +28,7 @@ from accounting.day_close.store import (
 )
 from accounting.errors import CommandFailed
 from accounting.journal.chain import find_newest_signed_head
+from accounting.reconciliation.store import Item
 from accounting.safeguarding.store import find_operator_funds_booked
 from infra.crypto.chain_heads import sign, verifies, write_line
 from infra.crypto.encryption import Vault
@@ -148,28 +149,34 @@ def _sum_up_month(connection: Connection, day: date) -> list[dict[str, Any]]:
     for record in _newest(find_day_records(connection, DayRecordKind.SAFEGUARDING, first, day)):
         by_currency.setdefault(record.currency, []).append(record)
     operator_funds = {
-        currency: [
-            item.amount_minor for item in find_operator_funds_booked(connection, currency, day, since=first)
-        ]
+        currency: find_operator_funds_booked(connection, currency, day, since=first)
         for currency in by_currency
     }
     return [
-        {
-            "currency": currency,
-            "days_on_record": len(days),
-            **{
-                f"{which}_{what}": choose(record.content[what] for record in days)
-                for what in ("requirement", "resource")
-                for which, choose in (("highest", max), ("lowest", min))
-            },
-            "days_with_shortfall": sum(record.verdict is DayOutcome.SHORTFALL for record in days),
-            "largest_shortfall": max(0, *(-record.difference_minor for record in days)),
-            "largest_excess": max(0, *(record.difference_minor for record in days)),
-            "own_money_paid_in": sum(amount for amount in operator_funds[currency] if amount > 0),
-            "own_money_taken_out": sum(-amount for amount in operator_funds[currency] if amount < 0),
-        }
+        _sum_up_currency(currency, days, operator_funds[currency])
         for currency, days in sorted(by_currency.items())
     ]
+
+
+def _sum_up_currency(
+    currency: str, days: Sequence[DayRecord], operator_funds: Sequence[Item]
+) -> dict[str, Any]:
+    requirements_minor = [record.content["requirement"] for record in days]
+    resources_minor = [record.content["resource"] for record in days]
+    funds_minor = [booked.amount_minor for booked in operator_funds]
+    return {
+        "currency": currency,
+        "days_on_record": len(days),
+        "highest_requirement": max(requirements_minor),
+        "lowest_requirement": min(requirements_minor),
+        "highest_resource": max(resources_minor),
+        "lowest_resource": min(resources_minor),
+        "days_with_shortfall": sum(record.verdict is DayOutcome.SHORTFALL for record in days),
+        "largest_shortfall": max(0, *(-record.difference_minor for record in days)),
+        "largest_excess": max(0, *(record.difference_minor for record in days)),
+        "own_money_paid_in": sum(amount for amount in funds_minor if amount > 0),
+        "own_money_taken_out": sum(-amount for amount in funds_minor if amount < 0),
+    }
 
 
 def _newest(records: Sequence[DayRecord]) -> list[DayRecord]:

@@ -84,17 +84,13 @@ def as_records(
     connection: Connection, reconciled: Sequence[Reconciled], safeguarded: Safeguarded | None
 ) -> list[DayRecord]:
     """Build the records for one currency: each account's reconciliation, and the safeguarding result."""
-    complete = {
-        id(reconciliation): sum(statement.is_complete for statement in reconciliation.statements)
-        for reconciliation in reconciled
-    }
     records = [
         DayRecord(
             kind=DayRecordKind.RECONCILIATION,
             subject=f"{reconciliation.account.bank_id}/{reconciliation.account.key}",
             currency=reconciliation.account.currency,
             day=reconciliation.day,
-            statements=complete[id(reconciliation)],
+            statements=_count_complete(reconciliation),
             verdict=reconciliation.verdict,
             difference_minor=reconciliation.difference_minor or 0,
             content=reconciliation.as_json(with_ages=True),
@@ -103,23 +99,26 @@ def as_records(
         for reconciliation in reconciled
     ]
     if safeguarded is not None:
+        of_clients = [
+            reconciliation for reconciliation in reconciled if reconciliation.account.purpose == "clients"
+        ]
         records.append(
             DayRecord(
                 kind=DayRecordKind.SAFEGUARDING,
                 subject="",
                 currency=safeguarded.currency,
                 day=safeguarded.day,
-                statements=sum(
-                    complete[id(reconciliation)]
-                    for reconciliation in reconciled
-                    if reconciliation.account.purpose == "clients"
-                ),
+                statements=sum(map(_count_complete, of_clients)),
                 verdict=safeguarded.verdict,
                 difference_minor=safeguarded.difference_minor,
                 content=safeguarded.as_json(),
             )
         )
     return records
+
+
+def _count_complete(reconciliation: Reconciled) -> int:
+    return sum(statement.is_complete for statement in reconciliation.statements)
 
 
 def try_begin_day_close(connection: Connection) -> bool:

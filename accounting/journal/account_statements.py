@@ -93,7 +93,8 @@ def read_statement(
     for row in rows:
         for account, sign in ((row.debit, -1), (row.credit, 1)):
             key = _key(shop_id, row.seller_id, account, row.currency, row.account or "")
-            if seller_id is None or key[0]:
+            account_seller_id, _, _, _ = key
+            if seller_id is None or account_seller_id:
                 changes[key].append((sign * _direction(account) * row.amount_minor, row))
     return [
         _add_up(key, openings.get(key, 0), changes.get(key, ()), causes, lines)
@@ -119,12 +120,37 @@ def _add_up(
 ) -> AccountStatement:
     movements: list[Movement] = []
     balance_minor = opening_minor
-    for change, row in sorted(changes, key=lambda one: (one[1].booked_at, one[0] < 0, one[1].posting_id)):
-        balance_minor += change
+    for change_minor, row in sorted(changes, key=_inflows_first):
+        balance_minor += change_minor
         cause = causes[row.posting_id]
-        about = (cause.order_id, cause.withdrawal_id, row.posting_id, lines.get(row.posting_id))
-        movements.append(Movement(row.booked_at, row.kind, change, balance_minor, *about))
-    return AccountStatement(*key, opening_minor, tuple(movements), balance_minor)
+        movements.append(
+            Movement(
+                booked_at=row.booked_at,
+                kind=row.kind,
+                amount_minor=change_minor,
+                balance_minor=balance_minor,
+                order_id=cause.order_id,
+                withdrawal_id=cause.withdrawal_id,
+                posting_id=row.posting_id,
+                bank_line=lines.get(row.posting_id),
+            )
+        )
+    seller_id, account, currency, lies_on = key
+    return AccountStatement(
+        seller_id=seller_id,
+        account=account,
+        currency=currency,
+        lies_on=lies_on,
+        opening_minor=opening_minor,
+        movements=tuple(movements),
+        closing_minor=balance_minor,
+    )
+
+
+def _inflows_first(change: tuple[int, BookedPosting]) -> tuple[datetime, bool, UUID]:
+    """Sort changes by booking time, and those of one time with the inflows first."""
+    change_minor, row = change
+    return row.booked_at, change_minor < 0, row.posting_id
 
 
 def read_balances_at(
@@ -133,15 +159,14 @@ def read_balances_at(
     """Return each account's balance from the postings booked before `at`."""
     values = {"shop": shop_id, "seller": seller_id, "at": at}
     of_accounts = _BALANCES_AT.format(lines=lines_at_sql(of_named_sellers=seller_id is not None))
-    rows = [
-        row
-        for statement in (of_accounts, *((_CASH_AT,) if shop_id == HOUSE else ()))
-        for row in connection.execute(text(statement), values)
-    ]
+    rows = list(connection.execute(text(of_accounts), values))
+    if shop_id == HOUSE:
+        rows += connection.execute(text(_CASH_AT), values)
     balances: dict[AccountKey, int] = defaultdict(int)
     for row in rows:
         key = _key(shop_id, row.seller_id, row.account, row.currency, row.lies_on)
-        if seller_id is None or key[0]:
+        account_seller_id, _, _, _ = key
+        if seller_id is None or account_seller_id:
             balances[key] += _direction(row.account) * int(row.net)
     return dict(balances)
 

@@ -51,24 +51,55 @@ _HASH_OF_AN_EVENT: Final = f"""
                       'UTF8'))
 """
 
+_HASH_OF_AN_ACTION: Final = _hash(
+    "'action'",
+    "action_id",
+    _epoch("acted_at"),
+    "operator",
+    "action",
+    "subject",
+    "reason",
+    "CAST(details AS text)",
+    "database_login",
+    "proposal_id",
+)
+_HASH_OF_A_DAY: Final = _hash(
+    "'day'",
+    "record_id",
+    "kind",
+    "subject",
+    "currency",
+    "day",
+    "number",
+    "statements",
+    "verdict",
+    "difference_minor",
+    "paused_payouts",
+    "CAST(content AS text)",
+    _epoch("recorded_at"),
+    "CAST(carried AS text)",
+)
+_HASH_OF_AN_ARCHIVE: Final = _hash(
+    "'archive'",
+    "archive_id",
+    "kind",
+    _epoch("since"),
+    _epoch("until"),
+    "row_count",
+    "places",
+    "encode(file_hash, 'hex')",
+    "encode(evidence_hash, 'hex')",
+    "link_id",
+    _epoch("archived_at"),
+    "kid",
+    "encode(signature, 'hex')",
+)
+
 # An action's number is zero-padded to a UUID.
 RECORDS: Final = f"""(
     SELECT CAST(lpad(to_hex(action_id), 32, '0') AS uuid) AS row_id, xact, acted_at AS moment,
            'action ' || action_id AS name,
-           {
-    _hash(
-        "'action'",
-        "action_id",
-        _epoch("acted_at"),
-        "operator",
-        "action",
-        "subject",
-        "reason",
-        "CAST(details AS text)",
-        "database_login",
-        "proposal_id",
-    )
-} AS row_hash
+           {_HASH_OF_AN_ACTION} AS row_hash
     FROM operator_actions
     UNION ALL
     SELECT credit_id, xact, received_at, 'credit ' || bank_id || '/' || statement_line,
@@ -85,44 +116,11 @@ RECORDS: Final = f"""(
     UNION ALL
     SELECT record_id, xact, recorded_at,
            concat_ws(' ', kind, nullif(subject, ''), 'of', day, 'number', number),
-           {
-    _hash(
-        "'day'",
-        "record_id",
-        "kind",
-        "subject",
-        "currency",
-        "day",
-        "number",
-        "statements",
-        "verdict",
-        "difference_minor",
-        "paused_payouts",
-        "CAST(content AS text)",
-        _epoch("recorded_at"),
-        "CAST(carried AS text)",
-    )
-}
+           {_HASH_OF_A_DAY}
     FROM day_records
     UNION ALL
     SELECT archive_id, xact, archived_at, 'archive ' || archive_id,
-           {
-    _hash(
-        "'archive'",
-        "archive_id",
-        "kind",
-        _epoch("since"),
-        _epoch("until"),
-        "row_count",
-        "places",
-        "encode(file_hash, 'hex')",
-        "encode(evidence_hash, 'hex')",
-        "link_id",
-        _epoch("archived_at"),
-        "kid",
-        "encode(signature, 'hex')",
-    )
-}
+           {_HASH_OF_AN_ARCHIVE}
     FROM archives
 )"""
 

@@ -59,12 +59,12 @@ class AddOperator(Command):
         roles = sorted({role.value for role in self.role})
         store.lock_operators(connection)
         known = store.find_operator(connection, name, login)
-        if known is not None and not (is_same_person(known["operator"], name) and known["login"] == login):
+        if known is not None and not (is_same_person(known.name, name) and known.login == login):
             raise CommandFailed(
-                f"{known['operator']} is already an operator with the login {known['login']}: remove"
+                f"{known.name} is already an operator with the login {known.login}: remove"
                 " that operator first"
             )
-        if known is None or known["roles"] != roles:
+        if known is None or known.roles != roles:
             if not store.is_login(connection, login):
                 raise CommandFailed(
                     f"the database has no login {login}: CREATE ROLE {login} LOGIN PASSWORD '…' IN ROLE"

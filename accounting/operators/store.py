@@ -1,6 +1,7 @@
 """SQL for operators: their logins, roles and registration dates."""
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Any, Final
 
 from sqlalchemy import Connection, text
@@ -24,21 +25,24 @@ def lock_operators(connection: Connection) -> None:
     )
 
 
-def find_operator(connection: Connection, name: str, login: str) -> dict[str, Any] | None:
+@dataclass(frozen=True, slots=True)
+class RegisteredOperator:
+    name: str
+    login: str
+    roles: list[str]
+
+
+def find_operator(connection: Connection, name: str, login: str) -> RegisteredOperator | None:
     """Return the operator who has this name or this login."""
-    row = (
-        connection.execute(
-            text("""
+    row = connection.execute(
+        text("""
             SELECT name AS operator, login, roles FROM operators
             WHERE removed_at IS NULL AND (person = :person OR login = :login)
             ORDER BY person = :person DESC LIMIT 1
         """),
-            {"person": person(name), "login": login},
-        )
-        .mappings()
-        .one_or_none()
-    )
-    return None if row is None else dict(row)
+        {"person": person(name), "login": login},
+    ).one_or_none()
+    return None if row is None else RegisteredOperator(name=row.operator, login=row.login, roles=row.roles)
 
 
 def may_register_alone(connection: Connection) -> bool:

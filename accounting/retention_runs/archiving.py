@@ -281,10 +281,12 @@ class _Run:
     ) -> None:
         content = compress([row.line for row in rows])
         places = _places(rows)
+        since, until = period
         unsigned = Archive(
-            new_id(),
-            kind,
-            *period,
+            archive_id=new_id(),
+            kind=kind,
+            since=since,
+            until=until,
             row_count=len(rows),
             file_hash=hashlib.sha256(content).digest(),
             places_hash=None if places is None else hashlib.sha256(places.encode()).digest(),

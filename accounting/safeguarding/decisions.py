@@ -80,7 +80,8 @@ def allocate_missing(order: OrderBalances) -> Unfunded:
     held = min(order.held_minor, unrecovered)
     refundable = min(order.refundable_minor, unrecovered - held)
     lost = order.missing_minor - received - held - refundable
-    to_claw_back = max(0, min(lost, order.reversed_minor) - recovered)
+    lost_by_reversal = min(lost, order.reversed_minor)
+    to_claw_back = max(0, lost_by_reversal - recovered)
     return Unfunded(
         received_minor=received,
         held_minor=held,
