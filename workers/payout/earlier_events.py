@@ -76,7 +76,9 @@ def defer_new_attempts(
     changes. An enrolment waits only where it could overtake a change, or a request that a restore has lost.
     """
     withdrawals = [attempt for attempt in attempts if attempt.purpose == Purpose.WITHDRAWAL]
-    unhindered = _find_unhindered(work, [one for one in attempts if one.purpose == Purpose.ENROLMENT])
+    unhindered = _find_unhindered(
+        work, [attempt for attempt in attempts if attempt.purpose == Purpose.ENROLMENT]
+    )
     changes = [
         attempt
         for attempt in attempts
@@ -111,7 +113,7 @@ def _find_unhindered(work: UnitOfWork, enrolments: Sequence[UncheckedRequest]) -
     """
     if enrolments and may_have_lost_data(work.connection):
         enrolments = [enrolment for enrolment in enrolments if enrolment.is_replayed]
-    sellers = {one.attempt_id: (one.shop_id, one.seller_id) for one in enrolments}
+    sellers = {enrolment.attempt_id: (enrolment.shop_id, enrolment.seller_id) for enrolment in enrolments}
     return sellers.keys() - store.find_open_attempts(work.connection, sellers, _CHANGES)
 
 
@@ -128,15 +130,15 @@ def defer_attempts(work: UnitOfWork, attempt_ids: Collection[UUID]) -> set[UUID]
     deferred = defer_new_attempts(work, attempts, preceding_replayed=preceding)
     ready = [attempt for attempt in attempts if attempt.attempt_id not in deferred]
     in_order = {
-        one.attempt_id: store.OpenAttempt(
-            shop_id=one.shop_id,
-            seller_id=one.seller_id,
-            purpose=one.purpose,
-            requested_at=one.requested_at,
-            arrived_after=one.arrived_after,
+        attempt.attempt_id: store.OpenAttempt(
+            shop_id=attempt.shop_id,
+            seller_id=attempt.seller_id,
+            purpose=attempt.purpose,
+            requested_at=attempt.requested_at,
+            arrived_after=attempt.arrived_after,
         )
-        for one in ready
-        if one.is_catching_up
+        for attempt in ready
+        if attempt.is_catching_up
     }
     withdrawals = {
         attempt.attempt_id: (attempt.shop_id, attempt.seller_id)
@@ -149,7 +151,7 @@ def defer_attempts(work: UnitOfWork, attempt_ids: Collection[UUID]) -> set[UUID]
         if attempt.needs_enrolment and attempt.attempt_id not in in_order
     }
     later = sorted(
-        {one.attempt_id for one in ready if one.waits_for_replay or one.follows_run}
+        {attempt.attempt_id for attempt in ready if attempt.waits_for_replay or attempt.follows_run}
         | _find_unsettled(work, withdrawals, in_order=in_order)
         | _find_not_in_turn(work, in_order)
         | _find_behind_refunds(work, {id_: withdrawals[id_] for id_ in preceding & withdrawals.keys()})
@@ -369,18 +371,20 @@ def _find_not_in_turn(work: UnitOfWork, requests: Mapping[UUID, store.OpenAttemp
     """
     if not requests:
         return set()
-    sellers = {(one.shop_id, one.seller_id) for one in requests.values()}
+    sellers = {(attempt.shop_id, attempt.seller_id) for attempt in requests.values()}
     # By seller, and by whether the request that looks it up is a withdrawal.
-    first: dict[tuple[str, str, bool], tuple[datetime, datetime]] = {}
-    for one in sorted(store.find_attempts_of_sellers(work.connection, sellers), key=_place):
-        first.setdefault((one.shop_id, one.seller_id, False), _place(one))
-        if one.purpose != Purpose.WITHDRAWAL:
-            first.setdefault((one.shop_id, one.seller_id, True), _place(one))
+    first_places: dict[tuple[str, str, bool], tuple[datetime, datetime]] = {}
+    for attempt in sorted(store.find_attempts_of_sellers(work.connection, sellers), key=_place):
+        first_places.setdefault((attempt.shop_id, attempt.seller_id, False), _place(attempt))
+        if attempt.purpose != Purpose.WITHDRAWAL:
+            first_places.setdefault((attempt.shop_id, attempt.seller_id, True), _place(attempt))
     return {
         id_
-        for id_, one in requests.items()
-        if first.get((one.shop_id, one.seller_id, one.purpose == Purpose.WITHDRAWAL), _place(one))
-        < _place(one)
+        for id_, attempt in requests.items()
+        if first_places.get(
+            (attempt.shop_id, attempt.seller_id, attempt.purpose == Purpose.WITHDRAWAL), _place(attempt)
+        )
+        < _place(attempt)
     }
 
 

@@ -129,21 +129,21 @@ def _book(
     confirmed: set[UUID],
 ) -> BookingResult[RowT]:
     """Book statement entries as if they were bank responses; add the matching entries' ids to `confirmed`."""
-    ours = [line for line in lines if line.end_to_end_id in keys]
-    row_keys = [keys[line.end_to_end_id] for line in ours]
+    instructed_lines = [line for line in lines if line.end_to_end_id in keys]
+    row_keys = [keys[line.end_to_end_id] for line in instructed_lines]
     answers = {
         line.end_to_end_id: TransferAnswer(
             BankStatus.RETURNED if line.reported.came_back else BankStatus.SETTLED,
             returned_minor=line.reported.amount_minor if line.reported.came_back else None,
         )
-        for line in ours
+        for line in instructed_lines
     }
     outcome = book(work, life, row_keys, answers, asked_at=work.now)
     states = {row.end_to_end_id: row.state for row in life.lock(work.connection, row_keys)}
     booked = {booking.row.end_to_end_id for booking in outcome.booked}
     confirmed.update(
         line.line_id
-        for line in ours
+        for line in instructed_lines
         # A refund's return is read from the ledger, and this transaction has not posted it yet.
         if states.get(line.end_to_end_id) in (_CREDITED_BACK if line.reported.came_back else _DEBITED)
         or line.end_to_end_id in booked

@@ -49,12 +49,12 @@ def keep_comparing_payees(engine: Engine, tools: TransferTools, stopping: thread
 
 def compare_payees(engine: Engine, tools: TransferTools) -> None:
     """Make the comparisons that are due, and act on each mismatch. Several processes may do so at once."""
-    recalled = [one for one in poll(engine, find_recalled_payments) if one.is_open]
-    if due := [one.end_to_end_id for one in recalled if not one.differs]:
+    recalled = [payment for payment in poll(engine, find_recalled_payments) if payment.is_open]
+    if due := [payment.end_to_end_id for payment in recalled if not payment.differs]:
         for life in LIFE_CYCLES:
             _repeat_requests(engine, life, due, tools)
-        recalled = [one for one in poll(engine, find_recalled_payments) if one.is_open]
-    if differing := [one.end_to_end_id for one in recalled if one.differs]:
+        recalled = [payment for payment in poll(engine, find_recalled_payments) if payment.is_open]
+    if differing := [payment.end_to_end_id for payment in recalled if payment.differs]:
         with engine.begin() as connection:
             pause_all(
                 connection, by="holdfast", why="a lost payment went to another account; see `recover report`"

@@ -21,15 +21,15 @@ class OpenBusiness:
 def find_obstacles(business: OpenBusiness) -> list[str]:
     """Return each reason why the seller cannot be erased now; none if they can."""
     obstacles = [
-        f"{money(minor, balance.currency)} {what}"
+        f"{money(amount_minor, balance.currency)} {what}"
         for balance in business.balances
-        for minor, what in (
+        for amount_minor, what in (
             (balance.available, "is available"),
             (balance.held, "is held for open orders"),
             (balance.in_payout, "is being paid out"),
             (balance.owed, "is owed by the seller"),
         )
-        if minor
+        if amount_minor
     ]
     if business.unfinished_payouts:
         obstacles.append(f"unfinished payouts: {business.unfinished_payouts}")

@@ -68,6 +68,6 @@ def describe_transfers(transfers: Sequence[OpenTransfer]) -> list[str]:
     for transfer in ordered[_NAMED_AT_MOST:]:
         totals[transfer.currency] += transfer.amount
     if totals:
-        amounts = ", ".join(money(minor, currency) for currency, minor in sorted(totals.items()))
+        amounts = ", ".join(money(total_minor, currency) for currency, total_minor in sorted(totals.items()))
         lines.append(f"{len(ordered) - _NAMED_AT_MOST} more, of {amounts}")
     return lines

@@ -103,7 +103,11 @@ def require_links(
     linked = store.find_linked(work.connection, _find_arrivals(work, asking))
     # A duplicate gets its first answer again, whatever has become of the link.
     seen = find_seen(work.connection, subjects.keys())
-    unlinked = [event for event, has in zip(asking, linked, strict=True) if not has and event.key not in seen]
+    unlinked = [
+        event
+        for event, has_link in zip(asking, linked, strict=True)
+        if not has_link and event.key not in seen
+    ]
     deferrals = deferrer.defer(unlinked)
     if rejected := leave_out(unlinked, deferrals):
         for event in deduplicate_events(

@@ -155,8 +155,11 @@ class ResetPassword(Command):
             *read_seller_facts(connection, self.shop, self.seller),
             *([("Last request for a reset", utc(request.requested_at))] if request else []),
             *(
-                ("Undecided request", f"event {one.event_id}, {utc(one.at)}" + ", refused" * one.is_refused)
-                for one in store.find_undecided(connection, self.shop, self.seller)
+                (
+                    "Undecided request",
+                    f"event {undecided.event_id}, {utc(undecided.at)}" + ", refused" * undecided.is_refused,
+                )
+                for undecided in store.find_undecided(connection, self.shop, self.seller)
             ),
             ("Available", available or "nothing"),
         ]
@@ -215,7 +218,9 @@ class ResetPassword(Command):
 
     def _decline(self, context: Context, event: str, now: datetime) -> Result:
         connection = context.connection
-        if event in {one.event_id for one in store.find_undecided(connection, self.shop, self.seller)}:
+        if event in {
+            request.event_id for request in store.find_undecided(connection, self.shop, self.seller)
+        }:
             store.decline_reset(connection, self.shop, self.seller, event, now=now)
             # Not `password_reset_cancelled`, from which a replay concludes that an approved reset is void.
             context.record("password_reset_declined", self._subject, {"event_id": event})
@@ -228,8 +233,8 @@ class ResetPassword(Command):
     def _report_undecided(self, context: Context, state: str, text: str) -> Result:
         if undecided := store.find_undecided(context.connection, self.shop, self.seller):
             text += (
-                f". Still undecided: {', '.join(one.event_id for one in undecided)}. If the shop confirms"
-                " that the seller controls the account, decline each with --cancel --event ID"
+                f". Still undecided: {', '.join(request.event_id for request in undecided)}. If the shop"
+                " confirms that the seller controls the account, decline each with --cancel --event ID"
             )
         return self._result(state, text)
 

@@ -93,22 +93,24 @@ def check_passwords(
     A shop's flood of attempts delays only its own sellers, and guesses against a seller delay only that
     seller. Attempts not reached within `_PATIENCE_SECONDS` go to the back of the queue.
     """
-    left = list(dict.fromkeys(id_ for command in commands for id_ in command.attempt_ids))
+    remaining_ids = list(dict.fromkeys(id_ for command in commands for id_ in command.attempt_ids))
     with transactions.begin("order_password_checks") as work:
-        deferred = defer_attempts(work, left)
-    left = [id_ for id_ in left if id_ not in deferred]
+        deferred = defer_attempts(work, remaining_ids)
+    remaining_ids = [id_ for id_ in remaining_ids if id_ not in deferred]
     began = time.monotonic()
-    while left:
+    while remaining_ids:
         impatient = time.monotonic() - began > _PATIENCE_SECONDS
-        turns, done = _count(transactions, left, tools, put_back=impatient)
+        turns, done = _count(transactions, remaining_ids, tools, put_back=impatient)
         failpoint("password: before check")
         checked = [
             result for result in tools.pool.map(lambda turn: _check(turn, tools), turns) if result is not None
         ]
         failpoint("password: checked")
         done |= _decide(transactions, checked, tools)
-        done |= {turn.attempt.attempt_id for turn in turns} - {c.turn.attempt.attempt_id for c in checked}
-        left = [id_ for id_ in left if id_ not in done]
+        done |= {turn.attempt.attempt_id for turn in turns} - {
+            result.turn.attempt.attempt_id for result in checked
+        }
+        remaining_ids = [id_ for id_ in remaining_ids if id_ not in done]
         if not (turns or done):
             break
 
@@ -192,10 +194,10 @@ def _begin_turn(
 
 def _requeue(work: UnitOfWork, ids: Sequence[UUID], received: Sequence[UUID], *, delay_ms: int = 0) -> None:
     """Requeue those of the attempts that this worker received; the others still have their own commands."""
-    own = set(received)
+    received_ids = set(received)
     work.command_for_each(
         PAYOUT_PASSWORD,
-        [id_ for id_ in ids if id_ in own],
+        [id_ for id_ in ids if id_ in received_ids],
         lambda chunk: CheckPassword(attempt_ids=chunk),
         delay_ms=delay_ms,
     )
@@ -287,12 +289,18 @@ def _decide(transactions: Transactions, checked: Sequence[Checked], tools: Passw
             store.clear_failures(work.connection, [result.turn.attempt.seller_key for result in right])
             _rehash(work, right, tools.vault)
         # Our key has expired since the intake, or a password or passkey is missing. This was not a guess.
-        unread = [r.turn.attempt.seller_key for r in results if r.content is None and r.turn.seller_known]
+        unread = [
+            result.turn.attempt.seller_key
+            for result in results
+            if result.content is None and result.turn.seller_known
+        ]
         if unread:
             store.undo_count(work.connection, unread)
         for requests in dict.fromkeys(tools.requests.values()):
             decided |= requests.decide(
-                work, [r for r in results if tools.requests[r.turn.attempt.purpose] is requests], sellers
+                work,
+                [result for result in results if tools.requests[result.turn.attempt.purpose] is requests],
+                sellers,
             )
     results = [
         result

@@ -69,5 +69,5 @@ def book_reset_requests(
 def _keep_refused(work: UnitOfWork, shop_id: ShopId, seller_id: SellerId, event_id: str) -> None:
     """A thief can cause the refusal of the owner's request, so reviewers must still be warned of it."""
     undecided = find_undecided(work.connection, shop_id, seller_id)
-    if not any(one.is_refused and one.at > work.now - REFUSAL_COVERS for one in undecided):
+    if not any(request.is_refused and request.at > work.now - REFUSAL_COVERS for request in undecided):
         store.insert_refused(work.connection, shop_id, seller_id, event_id, now=work.now)

@@ -184,8 +184,8 @@ def insert_refund_returns(
     ids = [derive_id(f"refund_return:{attempt}:{refund_key}", credit_id) for credit_id, _ in plan]
     of_refund = {"refund_key": refund_key, "refund_attempt": attempt}
     rows = [
-        {**_unsent(return_id, credit_id, minor, currency, now), **of_refund}
-        for return_id, (credit_id, minor) in zip(ids, plan, strict=True)
+        {**_unsent(return_id, credit_id, amount_minor, currency, now), **of_refund}
+        for return_id, (credit_id, amount_minor) in zip(ids, plan, strict=True)
     ]
     insert_rows(connection, credit_returns, rows)
     return ids

@@ -129,10 +129,10 @@ def _postings(booking: Booked[CreditReturn]) -> Iterator[Posting]:
         PostingKind.PAYOUT_RETURNED: (PostingKind.CREDIT_CAME_AGAIN, booking.came_back_minor),
     }
     amounts = dict(moved[kind] for kind in booking.change.postings if kind in moved)
-    lost = booking.row.amount_minor - booking.came_back_minor
-    if PostingKind.CREDIT_CAME_AGAIN in amounts and lost:
-        amounts[PostingKind.RETURN_COST_BORNE] = lost
-    for kind, minor in amounts.items():
+    lost_minor = booking.row.amount_minor - booking.came_back_minor
+    if PostingKind.CREDIT_CAME_AGAIN in amounts and lost_minor:
+        amounts[PostingKind.RETURN_COST_BORNE] = lost_minor
+    for kind, amount_minor in amounts.items():
         account = booking.row.cash_account if moves_cash(kind) else None
         yield Posting(
             kind=kind,
@@ -140,7 +140,7 @@ def _postings(booking: Booked[CreditReturn]) -> Iterator[Posting]:
             shop_id=HOUSE,
             seller_id=NO_SELLER,
             currency=booking.row.currency,
-            amount_minor=minor,
+            amount_minor=amount_minor,
             account=account,
         )
 
@@ -185,27 +185,27 @@ def split_refunds(work: UnitOfWork, refund_keys: Iterable[UUID]) -> list[UUID]:
 
 def _split(work: UnitOfWork, refund: Refund, order: OrderCredits) -> tuple[list[UUID], OrderCredits]:
     """Create a refund's credit returns; return their ids, and the order with those amounts deducted."""
-    netted = min(refund.amount_minor, order.borne_minor) if refund.key in order.refunded_unpaid else 0
-    plan = plan_returns(refund.amount_minor - netted, order.credits)
-    uncovered = refund.amount_minor - sum(minor for _, minor in plan)
-    borne = min(uncovered, order.borne_minor)
+    netted_minor = min(refund.amount_minor, order.borne_minor) if refund.key in order.refunded_unpaid else 0
+    plan = plan_returns(refund.amount_minor - netted_minor, order.credits)
+    uncovered_minor = refund.amount_minor - sum(return_minor for _, return_minor in plan)
+    borne_minor = min(uncovered_minor, order.borne_minor)
     parts = refund_store.read_parts(work.connection, [refund.key])
-    shares = take_in_order(borne, [part.open_minor for part in parts])
-    cause = [refund_part_id(refund.key, part.hold_id, refund.attempt) for part in parts]
-    _post(work, PostingKind.SHORTAGE_REFUNDED, refund.shop_id, refund.currency, cause, parts, shares)
+    shares = take_in_order(borne_minor, [part.open_minor for part in parts])
+    causes = [refund_part_id(refund.key, part.hold_id, refund.attempt) for part in parts]
+    _post(work, PostingKind.SHORTAGE_REFUNDED, refund.shop_id, refund.currency, causes, parts, shares)
     for part, share in zip(parts, shares, strict=True):
         part.open_minor -= share
-    refund_store.mark_split(work.connection, refund.key, borne_minor=borne, now=work.now)
+    refund_store.mark_split(work.connection, refund.key, borne_minor=borne_minor, now=work.now)
     refund_store.write_parts(work.connection, parts)
     ids = store.insert_refund_returns(
         work.connection, refund.key, refund.attempt, plan, currency=refund.currency, now=work.now
     )
-    given = dict(plan)
-    left = tuple(
-        replace(credit, left_minor=credit.left_minor - given.get(credit.credit_id, 0))
+    returned_by_credit = dict(plan)
+    remaining_credits = tuple(
+        replace(credit, left_minor=credit.left_minor - returned_by_credit.get(credit.credit_id, 0))
         for credit in order.credits
     )
-    return ids, replace(order, credits=left, borne_minor=order.borne_minor - borne)
+    return ids, replace(order, credits=remaining_credits, borne_minor=order.borne_minor - borne_minor)
 
 
 def _follow_refunds(work: UnitOfWork, booked: Sequence[Booked[CreditReturn]]) -> None:
@@ -218,19 +218,19 @@ def _follow_refunds(work: UnitOfWork, booked: Sequence[Booked[CreditReturn]]) ->
     for booking in booked:
         row = booking.row
         parts = by_refund[row.refund_key]
-        cause = [refund_part_id(row.return_id, part.hold_id) for part in parts]
+        causes = [refund_part_id(row.return_id, part.hold_id) for part in parts]
         sent: list[int] | None = None
         if not _LEFT.isdisjoint(booking.change.postings):
             sent = take_in_order(row.amount_minor, [part.open_minor for part in parts])
-            _post(work, PostingKind.REFUND_SETTLED, row.shop_id, row.currency, cause, parts, sent, row)
-            for part, minor in zip(parts, sent, strict=True):
-                part.open_minor -= minor
+            _post(work, PostingKind.REFUND_SETTLED, row.shop_id, row.currency, causes, parts, sent, row)
+            for part, share_minor in zip(parts, sent, strict=True):
+                part.open_minor -= share_minor
         if PostingKind.PAYOUT_RETURNED in booking.change.postings:
             sent = sent or refund_store.find_sent(work.connection, row.return_id, parts)
             back = share_out(booking.came_back_minor, sent)
-            _post(work, PostingKind.REFUND_RETURNED, row.shop_id, row.currency, cause, parts, back, row)
-            for part, minor in zip(parts, back, strict=True):
-                part.open_minor += minor
+            _post(work, PostingKind.REFUND_RETURNED, row.shop_id, row.currency, causes, parts, back, row)
+            for part, share_minor in zip(parts, back, strict=True):
+                part.open_minor += share_minor
     if all_parts:
         refund_store.write_parts(work.connection, all_parts)
         _end(work, keys)
@@ -254,11 +254,11 @@ def _post(  # noqa: PLR0917 - three callers
             shop_id=shop_id,
             seller_id=part.seller_id,
             currency=currency,
-            amount_minor=minor,
+            amount_minor=share_minor,
             account=account,
         )
-        for cause, part, minor in zip(causes, parts, shares, strict=True)
-        if minor
+        for cause, part, share_minor in zip(causes, parts, shares, strict=True)
+        if share_minor
     )
 
 

@@ -31,8 +31,8 @@ def plan_returns(amount_minor: int, credits_: Iterable[Returnable]) -> list[tupl
 def take_in_order(amount_minor: int, open_minor: Sequence[int]) -> list[int]:
     """Deduct an amount from parts, in order; return the deduction from each."""
     taken = []
-    for minor in open_minor:
-        share = min(amount_minor, minor)
+    for part_minor in open_minor:
+        share = min(amount_minor, part_minor)
         taken.append(share)
         amount_minor -= share
     return taken

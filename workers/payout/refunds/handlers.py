@@ -110,20 +110,20 @@ def _follow(work: UnitOfWork, booked: Sequence[Booked[store.Refund]]) -> None:
                 shop_id=refund.shop_id,
                 seller_id=part.seller_id,
                 currency=refund.currency,
-                amount_minor=minor,
+                amount_minor=share_minor,
                 account=refund.cash_account,
             )
             for kind in booking.change.postings
             if kind in _POSTINGS
-            for part, minor in zip(
+            for part, share_minor in zip(
                 refund.parts, came_back if kind is PostingKind.PAYOUT_RETURNED else sent, strict=True
             )
-            if minor
+            if share_minor
         )
         if booking.change.state is TransferState.RETURNED and came_back != sent:
             still_open += [
-                (refund.refund_key, part.hold_id, minor)
-                for part, minor in zip(refund.parts, came_back, strict=True)
+                (refund.refund_key, part.hold_id, share_minor)
+                for part, share_minor in zip(refund.parts, came_back, strict=True)
             ]
         _emit(work, refund, booking.change.state, booking.answer)
     if still_open:

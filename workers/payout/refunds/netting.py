@@ -32,9 +32,9 @@ def reverse_netting(work: UnitOfWork, over_netted: Sequence[store.OverNetted]) -
     for order in over_netted:
         excess_minor = order.excess_minor
         for refund in store.find_netted_refunds(work.connection, order):
-            minor = min(excess_minor, refund.borne_minor)
-            if minor and _reopen(work, refund, minor):
-                excess_minor -= minor
+            reversed_minor = min(excess_minor, refund.borne_minor)
+            if reversed_minor and _reopen(work, refund, reversed_minor):
+                excess_minor -= reversed_minor
                 changed += 1
     return changed
 

@@ -169,7 +169,9 @@ def lock_refunds(connection: Connection, refund_keys: Iterable[UUID]) -> list[Re
         Refund.from_row(row, seller_id=NO_SELLER, parts=tuple(parts.get(row.refund_key, ())))
         for row in connection.execute(text(_REFUNDS_BY_KEY), {"keys": keys})
     ]
-    came_back = _find_settled(connection, [r for r in found if r.state is TransferState.FAILED])
+    came_back = _find_settled(
+        connection, [refund for refund in found if refund.state is TransferState.FAILED]
+    )
     return [
         replace(refund, state=TransferState.RETURNED) if refund.refund_key in came_back else refund
         for refund in found
@@ -227,7 +229,7 @@ def leave_open(connection: Connection, parts: Sequence[tuple[UUID, UUID, int]]) 
         {
             "keys": [key for key, _, _ in parts],
             "holds": [hold_id for _, hold_id, _ in parts],
-            "minor": [minor for _, _, minor in parts],
+            "minor": [open_minor for _, _, open_minor in parts],
         },
     )
 
@@ -677,7 +679,7 @@ def write_unsent_parts(connection: Connection, parts: Sequence[UnsentPart], *, n
         """),
         {
             "keys": list(by_refund),
-            "minor": [minor for _, minor in by_refund.values()],
+            "minor": [open_minor for _, open_minor in by_refund.values()],
             "states": [state for state, _ in by_refund.values()],
             "now": now,
         },
@@ -707,7 +709,7 @@ def lock_with_payment(
     connection: Connection, shop_id: ShopId, origin: str, refund_id: str
 ) -> LockedRefund | None:
     """Lock the payment and then its refund, in the same order as a chargeback."""
-    named = {"shop": shop_id, "origin": origin, "refund": refund_id}
+    parameters = {"shop": shop_id, "origin": origin, "refund": refund_id}
     connection.execute(
         text("""
             SELECT 1 FROM payments WHERE payment_id = (
@@ -715,7 +717,7 @@ def lock_with_payment(
                 WHERE shop_id = :shop AND origin = :origin AND refund_id = :refund
             ) FOR UPDATE
         """),
-        named,
+        parameters,
     )
     refund = connection.execute(
         text(f"""
@@ -729,7 +731,7 @@ def lock_with_payment(
             WHERE r.shop_id = :shop AND r.origin = :origin AND r.refund_id = :refund
             FOR UPDATE OF r
         """),
-        named,
+        parameters,
     ).one_or_none()
     return None if refund is None else LockedRefund(**refund._asdict())
 
@@ -778,7 +780,10 @@ def find_refund_sellers(connection: Connection, refund_key: UUID) -> dict[Seller
     """Return a refund's amount per seller, in minor units."""
     part = refund_parts.c
     query = select(part.seller_id, func.sum(part.amount_minor)).where(part.refund_key == refund_key)
-    return {seller_id: int(minor) for seller_id, minor in connection.execute(query.group_by(part.seller_id))}
+    return {
+        seller_id: int(amount_minor)
+        for seller_id, amount_minor in connection.execute(query.group_by(part.seller_id))
+    }
 
 
 def touch_waiting(

@@ -188,12 +188,12 @@ def _charge_shortfall(work: UnitOfWork, shortfall: store.Shortfall, borne_by: Bo
             return
         case BorneBy.SHOP:
             lock_platform_balance(work.connection, shortfall.shop_id, shortfall.currency)
-            own = find_platform_balance(work.connection, shortfall.shop_id, shortfall.currency)
-            bearable = own.payable_minor(AccountKind.FEES)
-            if shortfall.missing_minor > bearable:
+            platform_balance = find_platform_balance(work.connection, shortfall.shop_id, shortfall.currency)
+            bearable_minor = platform_balance.payable_minor(AccountKind.FEES)
+            if shortfall.missing_minor > bearable_minor:
                 raise CommandFailed(
                     f"the shortfall is {money(shortfall.missing_minor, shortfall.currency)}, but the"
-                    f" shop's fees cover only {money(bearable, shortfall.currency)}"
+                    f" shop's fees cover only {money(bearable_minor, shortfall.currency)}"
                 )
             kind = PostingKind.DIFFERENCE_BORNE
             owner = shortfall.shop_id
@@ -234,11 +234,11 @@ def _credit_seller(
             shop_id=key.shop_id,
             seller_id=key.seller_id,
             currency=key.currency,
-            amount_minor=amount_minor,
-            account=on,
+            amount_minor=posted_minor,
+            account=cash_account,
         )
-        for kind, amount_minor, on in amounts
-        if amount_minor
+        for kind, posted_minor, cash_account in amounts
+        if posted_minor
     )
     work.emit(
         derive_id(EventKind.SELLER_CREDITED, cause),

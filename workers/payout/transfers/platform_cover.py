@@ -50,8 +50,8 @@ def _can_be_cancelled(transfer: store.Transfer, answer: GateAnswer) -> bool:
 def _is_overdrawn(connection: Connection, shop_id: ShopId, currency: str) -> bool:
     """Return whether the balance stays negative after the cancellations that are already due."""
     # Read first, so that a cancellation that is booked meanwhile does not count twice.
-    left_minor = find_platform_balance(connection, shop_id, currency).left_minor
-    if left_minor >= 0:
+    balance_minor = find_platform_balance(connection, shop_id, currency).left_minor
+    if balance_minor >= 0:
         return False
     unsent = Counter[str]()
     for transfer in find_open_transfers(connection, shop_id):
@@ -60,9 +60,11 @@ def _is_overdrawn(connection: Connection, shop_id: ShopId, currency: str) -> boo
         if transfer.kind == "shop_payout" and (
             transfer.verdict is GateVerdict.CANCEL or transfer.stage is TransferStage.REJECTED
         ):
-            left_minor += transfer.amount
+            balance_minor += transfer.amount
         elif transfer.kind == "withdrawal" and transfer.stage is not TransferStage.UNKNOWN:
             unsent[transfer.seller] += transfer.amount
     # The gate cancels a debtor's unsent withdrawals, which then pay the debt.
     debts = store.find_debts(connection, shop_id, currency)
-    return left_minor + sum(min(minor, unsent[seller_id]) for seller_id, minor in debts.items()) < 0
+    return (
+        balance_minor + sum(min(debt_minor, unsent[seller_id]) for seller_id, debt_minor in debts.items()) < 0
+    )

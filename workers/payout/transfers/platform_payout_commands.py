@@ -140,12 +140,12 @@ class ProposeShopPayout(_ShopPayoutCommand):
     def execute(self, context: Context) -> Result:
         context.require_shop(self.shop)
         currency = required_currency(self.currency, self.amount)
-        minor = self.amount.minor
+        amount_minor = self.amount.minor
         payout = ShopPayout(
             shop_id=self.shop,
             reference=self.reference,
             source=TransferSource(self.source),
-            amount_minor=minor,
+            amount_minor=amount_minor,
             currency=currency,
             destination_id=self.destination,
         )
@@ -159,10 +159,11 @@ class ProposeShopPayout(_ShopPayoutCommand):
         if is_new:
             self._record(context, "shop_payout_proposed", payout)
         lead = f"{context.operator} proposes" if is_new else "already proposed:"
-        rest = "it needs a second operator" if is_open else f"it was {stored.state} by {stored.decided_by}"
+        status = "it needs a second operator" if is_open else f"it was {stored.state} by {stored.decided_by}"
         return Result(
             {"shop": self.shop, "reference": self.reference, "again": not is_new},
-            f"{self._name}: {lead} {money(minor, currency)} of {self.source} to {self.destination}; {rest}",
+            f"{self._name}: {lead} {money(amount_minor, currency)} of {self.source} to {self.destination};"
+            f" {status}",
         )
 
 

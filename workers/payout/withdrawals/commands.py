@@ -207,7 +207,7 @@ class ApproveWithdrawal(_ReviewWithdrawal):
         pending, findings = self._lock_and_check(context)
         unseen = self._find_unseen(context, pending, findings)
         result = self._review(context, pending, findings.as_details(), is_draft_void=bool(unseen))
-        lines = [f"warning: {one.message}" for one in findings.warnings]
+        lines = [f"warning: {warning.message}" for warning in findings.warnings]
         if not findings.has_checked_account:
             lines.append(f"not checked without operators' logins: {NEEDS_THE_KEY}")
         return replace(result, text=[str(result.text), *lines])
@@ -242,7 +242,7 @@ class ApproveWithdrawal(_ReviewWithdrawal):
         if unseen and request and maker and not is_same_person(maker, context.operator):
             raise CommandFailed(
                 f"withdrawal {self.withdrawal} is not approved, because {maker} has not seen this warning:"
-                f" {'; '.join(one.message for one in unseen)}. To pay it nevertheless, run `holdfast"
+                f" {'; '.join(warning.message for warning in unseen)}. To pay it nevertheless, run `holdfast"
                 f" proposal reject {request.proposal_id}` if that is still open, and propose it again"
             )
         return unseen

@@ -78,12 +78,17 @@ def plan_amount(amount_minor: int, limited_by: Sequence[tuple[Limits, Usage]]) -
     run that fits a fresh day is therefore never cut. A larger one must be, and takes what is left if that is
     at least half of a day's limit: in a busy shop it might never find a whole day unused.
     """
-    whole = fresh = now = amount_minor
+    whole_minor = fresh_day_minor = today_minor = amount_minor
     for limits, usage in limited_by:
-        whole = cap_to_limits(Limits(limits.per_withdrawal_minor), Usage(), whole)
-        fresh = cap_to_limits(limits, Usage(), fresh)
-        now = cap_to_limits(limits, usage, now)
-    return now if now == whole or (fresh < whole and 2 * now >= fresh) else 0
+        whole_minor = cap_to_limits(Limits(limits.per_withdrawal_minor), Usage(), whole_minor)
+        fresh_day_minor = cap_to_limits(limits, Usage(), fresh_day_minor)
+        today_minor = cap_to_limits(limits, usage, today_minor)
+    return (
+        today_minor
+        if today_minor == whole_minor
+        or (fresh_day_minor < whole_minor and 2 * today_minor >= fresh_day_minor)
+        else 0
+    )
 
 
 def allows_minimum(limits: Iterable[Limits], minimum_minor: int) -> bool:

@@ -73,7 +73,7 @@ def read_warning_facts(
     proposed = read_proposed_warnings(connection, shop_id, withdrawal_id) if is_proposed else None
     current = read_warnings(connection, [payout_id])[payout_id]
     earlier = proposed.warnings if proposed else []
-    warnings = {one.cause: one for one in (*earlier, *current)}
+    warnings = {warning.cause: warning for warning in (*earlier, *current)}
     facts = [
         _as_fact(warnings[cause], is_current=warnings[cause] in current)
         for cause in Cause
@@ -164,7 +164,9 @@ def describe_verdict(verdict: Mapping[str, Any] | None) -> str:
 
 def _describe_limits(limits: Limits, currency: str) -> str:
     amounts = ((limits.per_withdrawal_minor, "per withdrawal"), (limits.per_day_minor, "per day"))
-    parts = [f"{money(minor, currency)} {per}" for minor, per in amounts if minor is not None]
+    parts = [
+        f"{money(limit_minor, currency)} {per}" for limit_minor, per in amounts if limit_minor is not None
+    ]
     if limits.per_hour_count is not None:
         parts.append(f"{limits.per_hour_count} withdrawals per hour")
     return ", ".join(parts) or "none"

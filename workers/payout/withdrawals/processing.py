@@ -216,7 +216,9 @@ def decide_withdrawals(
     unverified = _find_unverified(work, checked)
     mismatched = find_mismatches(work.connection, vault, (withdrawal.destination for withdrawal in checked))
     with_refusals = {key for key, changed in changes.items() if changed.has_refusals}
-    refused = find_refused(work.connection, vault, {one.destination for one in checked} & with_refusals)
+    refused = find_refused(
+        work.connection, vault, {withdrawal.destination for withdrawal in checked} & with_refusals
+    )
     impacts = recovery_store.find_impacts(work.connection, [withdrawal.payout_id for withdrawal in checked])
     used_by_shops = dict(spending.used_by_shops)
     decisions: dict[UUID, Decision] = {}

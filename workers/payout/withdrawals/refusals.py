@@ -32,12 +32,14 @@ class RejectionEffects:
     def add_to(self, data: Mapping[str, object], text: str) -> Result:
         """Return the rejection's result with a list of these."""
         lines = [text]
-        for one in self.in_review:
-            amount = money(one.amount_minor, one.currency)
-            lines.append(f"sent to review: withdrawal {one.shop_id}/{one.withdrawal_id}, {amount}")
+        for withdrawal in self.in_review:
+            amount = money(withdrawal.amount_minor, withdrawal.currency)
+            lines.append(
+                f"sent to review: withdrawal {withdrawal.shop_id}/{withdrawal.withdrawal_id}, {amount}"
+            )
         if self.schedule_id:
             lines.append(f"ended: schedule {self.schedule_id}")
-        ids = [one.withdrawal_id for one in self.in_review]
+        ids = [withdrawal.withdrawal_id for withdrawal in self.in_review]
         result = Result(
             {**data, "sent_to_review": ids, "ended_schedule": self.schedule_id}, lines if lines[1:] else text
         )

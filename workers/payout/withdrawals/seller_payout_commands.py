@@ -94,7 +94,10 @@ class _SellerPayoutCommand(Command):
         drafts = store.find_seller_payouts(connection, self.shop, self.seller, lock=False).values()
         withdrawable = store.find_withdrawable(connection, self.shop, self.seller, now=datetime.now(UTC))
         return [
-            *(("Withdrawable", money(minor, currency)) for currency, minor in withdrawable.items()),
+            *(
+                ("Withdrawable", money(amount_minor, currency))
+                for currency, amount_minor in withdrawable.items()
+            ),
             *(
                 (f"Notice for {money(draft.amount_minor, draft.currency)} ends", utc(draft.not_before))
                 for draft in drafts
@@ -208,9 +211,9 @@ class AddSellerDestination(Command):
                 f" closing shop; run `holdfast shop close {self.shop}` first"
             )
         amounts = [
-            money(minor, balance.currency)
+            money(total_minor, balance.currency)
             for balance in read_seller_balances(connection, self.shop, {self.seller})
-            if (minor := balance.available + balance.held + balance.in_payout)
+            if (total_minor := balance.available + balance.held + balance.in_payout)
         ]
         if not amounts:
             raise CommandFailed(f"seller {self.seller} of {self.shop} has no money to pay out")
@@ -393,19 +396,19 @@ def approve_seller_payout(
     paid: dict[UUID, Proposed] = {}
     objections: list[str] = []
     for payout_id, payout in proposed.items():
-        left = available.get(keys[payout.currency], 0)
+        available_minor = available.get(keys[payout.currency], 0)
         objection = find_objection(
             payout,
             destination_id=payee.destination_id,
             by=by,
             now=work.certain_now,
             is_frozen=is_frozen,
-            available_minor=left,
+            available_minor=available_minor,
         )
         if objection is not None:
             objections.append(objection)
             continue
-        paid[payout_id] = replace(payout, amount_minor=min(payout.amount_minor, left))
+        paid[payout_id] = replace(payout, amount_minor=min(payout.amount_minor, available_minor))
     if not paid:
         raise NotYet(objections[0])
     for payout_id, payout in paid.items():

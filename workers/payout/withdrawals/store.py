@@ -583,9 +583,9 @@ def find_withdrawable(
     rows = connection.execute(query.where(balance.available_minor > 0).order_by(balance.currency))
     available = {SellerCurrency(shop_id, seller_id, row.currency): int(row.available_minor) for row in rows}
     return {
-        key.currency: minor
-        for key, minor in deduct_holdbacks(connection, available, now=now).items()
-        if minor
+        key.currency: withdrawable_minor
+        for key, withdrawable_minor in deduct_holdbacks(connection, available, now=now).items()
+        if withdrawable_minor
     }
 
 

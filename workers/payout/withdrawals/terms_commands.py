@@ -58,11 +58,15 @@ class TermsChange:
         """Name the sellers whom the shop's new holdback does not reach in full."""
         if self.seller_id:
             return None
-        own = store.find_own_terms(connection, self.shop_id, self.currency)
-        lower = [seller for seller, terms in own.items() if lowers_holdback(self.new, terms.over(self.new))]
+        terms_by_seller = store.find_own_terms(connection, self.shop_id, self.currency)
+        lower = [
+            seller
+            for seller, terms in terms_by_seller.items()
+            if lowers_holdback(self.new, terms.over(self.new))
+        ]
         more = f" and {len(lower) - _SELLERS_NAMED} more" if lower[_SELLERS_NAMED:] else ""
-        named = ", ".join(lower[:_SELLERS_NAMED]) + more
-        return f"these sellers keep their own, lower holdback: {named}" if lower else None
+        seller_list = ", ".join(lower[:_SELLERS_NAMED]) + more
+        return f"these sellers keep their own, lower holdback: {seller_list}" if lower else None
 
 
 def lock_change(
@@ -111,18 +115,24 @@ def show_terms(
     connection: Connection, shop_id: ShopId, seller_id: SellerId
 ) -> tuple[Mapping[str, object], list[Table]]:
     """Return the terms that apply, as JSON by currency and as text. Inherited values are marked."""
-    own = store.find_terms(connection, shop_id, seller_id)
+    own_terms = store.find_terms(connection, shop_id, seller_id)
     defaults = store.find_terms(connection, shop_id)
     data = {}
     rows = []
-    for currency in sorted(own.keys() | defaults.keys()):
-        terms = own.get(currency, PayoutTerms())
+    for currency in sorted(own_terms.keys() | defaults.keys()):
+        terms = own_terms.get(currency, PayoutTerms())
         default = defaults.get(currency, PayoutTerms())
         in_effect = terms.over(default)
         data[currency] = {"inherited": [], **_as_details(terms, default)}
         cells = zip(_describe(terms, currency), _describe(in_effect, currency), strict=True)
         rows.append(
-            (currency, *(mine or (f"{shops} (the shop's)" if shops else "none") for mine, shops in cells))
+            (
+                currency,
+                *(
+                    own_text or (f"{applying_text} (the shop's)" if applying_text else "none")
+                    for own_text, applying_text in cells
+                ),
+            )
         )
     return data, [Table(("currency", "minimum#", "holdback#", "holdback share"), rows)] if rows else []
 
@@ -144,8 +154,8 @@ def label_terms(by_currency: Mapping[str, PayoutTerms]) -> list[tuple[str, str]]
 def _describe(terms: PayoutTerms, currency: str) -> tuple[str, str, str]:
     """Return the minimum, the fixed holdback and the share as text; each is empty if it is not set."""
     minimum, fixed = (
-        "" if minor is None else money(minor, currency)
-        for minor in (terms.minimum_minor, terms.holdback_minor)
+        "" if amount_minor is None else money(amount_minor, currency)
+        for amount_minor in (terms.minimum_minor, terms.holdback_minor)
     )
     if terms.share is None:
         return minimum, fixed, ""
@@ -156,9 +166,9 @@ def _describe(terms: PayoutTerms, currency: str) -> tuple[str, str, str]:
 
 def _as_details(terms: PayoutTerms, default: PayoutTerms) -> dict[str, object]:
     """Return the values that apply, and the names of any that come from `default`."""
-    own = _by_option(terms)
+    own_values = _by_option(terms)
     in_effect = _by_option(terms.over(default))
-    inherited = [name for name, value in in_effect.items() if value != own[name]]
+    inherited = [name for name, value in in_effect.items() if value != own_values[name]]
     return {**in_effect, **({"inherited": inherited} if inherited else {})}
 
 

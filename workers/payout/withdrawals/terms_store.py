@@ -68,7 +68,7 @@ def deduct_holdbacks(
 ) -> dict[SellerCurrency, int]:
     """Return what can be withdrawn of these available balances; minor units."""
     conditions = find_conditions(connection, available, now=now)
-    return {key: conditions[key].withdrawable(minor) for key, minor in available.items()}
+    return {key: conditions[key].withdrawable(available_minor) for key, available_minor in available.items()}
 
 
 def find_terms(

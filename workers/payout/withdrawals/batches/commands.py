@@ -99,7 +99,7 @@ class ApproveWithdrawalBatch(Command):
         approvable = selection.approvable
         totals = {
             "withdrawals": len(approvable),
-            "amount": sum(one.withdrawal.amount_minor for one in approvable),
+            "amount": sum(pending.withdrawal.amount_minor for pending in approvable),
             "currency": self.currency,
             "cooling_off": self._approve(context, approvable),
         }
@@ -118,7 +118,7 @@ class ApproveWithdrawalBatch(Command):
         """Check a proposal's list again; also return a warning about what has dropped out of it."""
         proposed = details["batch"]
         sharing = {seller for group in proposed["shared_accounts"] for seller in group}
-        listed = [store.Listed(**one) for one in proposed["approved"]]
+        listed = [store.Listed(**withdrawal) for withdrawal in proposed["approved"]]
         mentioned = Mentioned(sharing, find_resets(proposed), details.get("key_revoked_at"))
         selection, batch = self._select(context, listed, mentioned)
         warnings = _report_shrinkage(batch)
@@ -131,26 +131,26 @@ class ApproveWithdrawalBatch(Command):
         connection = context.connection
         vault = context.session.vault
         shared = find_shared_accounts(
-            connection, vault, self.shop, {(one.seller, one.destination) for one in listed}
+            connection, vault, self.shop, {(candidate.seller, candidate.destination) for candidate in listed}
         )
         selection = lock_and_select(connection, vault, self.shop, listed, shared=shared, mentioned=mentioned)
         left_out = selection.left_out
-        approved = [one for one in listed if one.withdrawal not in left_out]
-        paid_accounts = {(one.seller, one.destination) for one in approved}
+        approved = [candidate for candidate in listed if candidate.withdrawal not in left_out]
+        paid_accounts = {(candidate.seller, candidate.destination) for candidate in approved}
         return selection, BatchLists(
-            approved=[one._asdict() for one in approved],
+            approved=[candidate._asdict() for candidate in approved],
             left_out=[
-                one._asdict() | {"reasons": left_out[one.withdrawal]}
-                for one in listed
-                if one.withdrawal in left_out
+                candidate._asdict() | {"reasons": left_out[candidate.withdrawal]}
+                for candidate in listed
+                if candidate.withdrawal in left_out
             ],
             shared_accounts=[
                 sorted({seller for seller, _ in group}) for group in shared if group & paid_accounts
             ],
             warnings={
-                name: labels
-                for name, its in selection.warnings.items()
-                if (labels := [one.label for one in its if one.cause not in LIMITS])
+                withdrawal_id: labels
+                for withdrawal_id, warnings in selection.warnings.items()
+                if (labels := [warning.label for warning in warnings if warning.cause not in LIMITS])
             },
         )
 
@@ -172,7 +172,7 @@ class ApproveWithdrawalBatch(Command):
         request = context.session.request
         store.insert_approvals(
             context.connection,
-            (one.withdrawal.payout_id for one in approvable),
+            (pending.withdrawal.payout_id for pending in approvable),
             proposed_by=context.operator,
             proposed_at=context.now if request is None else request.proposed_at,
             approved_by=context.approver,
@@ -189,20 +189,28 @@ class ApproveWithdrawalBatch(Command):
         if data["cooling_off"]:
             summary += f"; {data['cooling_off']:,} still cooling off"
         rows = [
-            (one["withdrawal"], one["seller"], money(one["amount"], self.currency), ", ".join(one["reasons"]))
-            for one in data["left_out"]
+            (
+                withdrawal["withdrawal"],
+                withdrawal["seller"],
+                money(withdrawal["amount"], self.currency),
+                ", ".join(withdrawal["reasons"]),
+            )
+            for withdrawal in data["left_out"]
         ]
         left_out = Table(("withdrawal", "seller", "amount#", "reason"), rows, "left out")
         shared = [
-            f"these sellers share an account number: {', '.join(one)}" for one in data["shared_accounts"]
+            f"these sellers share an account number: {', '.join(sellers)}"
+            for sellers in data["shared_accounts"]
         ]
-        resets = [f"warning: seller {seller}: {one.message}" for seller, one in find_resets(data).items()]
+        resets = [
+            f"warning: seller {seller}: {warning.message}" for seller, warning in find_resets(data).items()
+        ]
         return [summary, *resets, *shared, *([left_out] if rows else [])]
 
 
 def _warn_of_selection(selection: BatchSelection) -> list[str]:
     """Summarize the warnings about the approvable withdrawals. The proposal's records name every seller."""
-    warnings = [one.message for one in set(selection.find(Cause.KEY_REVOKED).values())]
+    warnings = [warning.message for warning in set(selection.find(Cause.KEY_REVOKED).values())]
     if sellers := selection.find(Cause.PASSWORD_RESET):
         warnings.append(f"operators recently reset the password of {name_sellers(sellers)}")
     if sellers := selection.find(Cause.SHARED_ACCOUNT):
@@ -212,5 +220,7 @@ def _warn_of_selection(selection: BatchSelection) -> list[str]:
 
 def _report_shrinkage(batch: BatchLists) -> list[str]:
     """Name what has dropped out in the warning, which is stored even if nothing is approved."""
-    named = ", ".join(f"{one['withdrawal']} ({', '.join(one['reasons'])})" for one in batch["left_out"])
-    return [f"left out since the proposal: {named}"] if named else []
+    dropped = ", ".join(
+        f"{withdrawal['withdrawal']} ({', '.join(withdrawal['reasons'])})" for withdrawal in batch["left_out"]
+    )
+    return [f"left out since the proposal: {dropped}"] if dropped else []

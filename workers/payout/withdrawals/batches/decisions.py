@@ -40,9 +40,11 @@ class Mentioned:
 def find_resets(batch: Mapping[str, Any]) -> dict[str, ReviewWarning]:
     """Return a stored batch's warnings of a password reset, by seller. Release 0.9 stored none."""
     return {
-        one["seller"]: warning
-        for one in batch["approved"]
-        for warning in map(ReviewWarning.from_label, batch.get("warnings", {}).get(one["withdrawal"], ()))
+        withdrawal["seller"]: warning
+        for withdrawal in batch["approved"]
+        for warning in map(
+            ReviewWarning.from_label, batch.get("warnings", {}).get(withdrawal["withdrawal"], ())
+        )
         if warning.cause is Cause.PASSWORD_RESET
     }
 
@@ -52,9 +54,9 @@ def find_reasons(
 ) -> set[str]:
     """Return why a batch must leave one withdrawal out; `mentioned` is None until there is a proposal."""
     reasons = {
-        one.cause.value
-        for one in warnings
-        if one.cause not in _ALLOWED or (mentioned is not None and mentioned.lacks(seller_id, one))
+        warning.cause.value
+        for warning in warnings
+        if warning.cause not in _ALLOWED or (mentioned is not None and mentioned.lacks(seller_id, warning))
     }
     return reasons | {REVIEW_BEGUN} if facts.has_review and not facts.is_rejection_proposed else reasons
 

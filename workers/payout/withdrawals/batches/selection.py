@@ -36,9 +36,9 @@ class BatchSelection(NamedTuple):
     def find(self, cause: Cause) -> dict[str, ReviewWarning]:
         """Return the warnings with this cause, by seller."""
         return {
-            one.withdrawal.seller_id: warning
-            for one in self.approvable
-            for warning in self.warnings[one.withdrawal.withdrawal_id]
+            pending.withdrawal.seller_id: warning
+            for pending in self.approvable
+            for warning in self.warnings[pending.withdrawal.withdrawal_id]
             if warning.cause is cause
         }
 
@@ -53,31 +53,41 @@ def lock_and_select(
     mentioned: Mentioned | None,
 ) -> BatchSelection:
     """Lock the listed withdrawals and their sellers, and select those that wait only for the shop's limit."""
-    by_payout = {payout_id_of(shop_id, one.withdrawal): one for one in listed}
-    lock_sellers(connection, ((shop_id, one.seller) for one in listed))
-    pending = {one.withdrawal.payout_id: one for one in lock_pending(connection, by_payout)}
+    by_payout = {payout_id_of(shop_id, candidate.withdrawal): candidate for candidate in listed}
+    lock_sellers(connection, ((shop_id, candidate.seller) for candidate in listed))
+    pending = {locked.withdrawal.payout_id: locked for locked in lock_pending(connection, by_payout)}
     in_review = {id_: pending[id_].withdrawal for id_ in keep_in_review(connection, pending)}
     # No freeze, verdict or debt can now arise until the batch has committed.
     share_pauses(connection)
     lock_standing_debts(connection, map(balance_key, in_review.values()))
-    checks = check_accounts(connection, vault, {one.destination for one in in_review.values()}, shared)
+    checks = check_accounts(
+        connection, vault, {withdrawal.destination for withdrawal in in_review.values()}, shared
+    )
     candidates = []
     warnings = {}
     for id_, facts in read_review_facts(connection, in_review).items():
-        one = in_review[id_]
-        warnings[one.withdrawal_id] = its = find_warnings(facts, checks[one.destination])
+        withdrawal = in_review[id_]
+        warnings[withdrawal.withdrawal_id] = found_warnings = find_warnings(
+            facts, checks[withdrawal.destination]
+        )
         candidates.append(
             Candidate(
-                one.withdrawal_id,
-                one.seller_id,
-                one.amount_minor,
+                withdrawal.withdrawal_id,
+                withdrawal.seller_id,
+                withdrawal.amount_minor,
                 seller_limits=facts.seller_limits,
                 seller_usage=facts.seller_usage,
-                exclusions=find_reasons(one.seller_id, facts, its, mentioned),
+                exclusions=find_reasons(withdrawal.seller_id, facts, found_warnings, mentioned),
             )
         )
     left_out = find_exclusions(candidates)
     for id_ in by_payout.keys() - in_review.keys():
         left_out[by_payout[id_].withdrawal] = [NO_LONGER_IN_REVIEW]
-    kept = {name: its for name, its in warnings.items() if name not in left_out}
-    return BatchSelection([pending[payout_id_of(shop_id, name)] for name in kept], left_out, kept)
+    kept = {
+        withdrawal_id: found_warnings
+        for withdrawal_id, found_warnings in warnings.items()
+        if withdrawal_id not in left_out
+    }
+    return BatchSelection(
+        [pending[payout_id_of(shop_id, withdrawal_id)] for withdrawal_id in kept], left_out, kept
+    )

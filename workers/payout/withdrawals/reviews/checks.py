@@ -26,7 +26,9 @@ def check_accounts(
     """
     accounts = find_changes(connection, destinations)
     mismatched = find_mismatches(connection, vault, accounts)
-    refused = find_refused(connection, vault, (key for key, one in accounts.items() if one.has_refusals))
+    refused = find_refused(
+        connection, vault, (key for key, changes in accounts.items() if changes.has_refusals)
+    )
     owners: dict[tuple[str, str], frozenset[str]] = {}
     for group in shared:
         owners |= dict.fromkeys(group, frozenset(seller for seller, _ in group))

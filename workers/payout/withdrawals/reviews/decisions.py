@@ -183,19 +183,19 @@ def find_unseen(warnings: Iterable[ReviewWarning], seen: Collection[ReviewWarnin
     A limit does not, since approving one withdrawal may use it up for the next. Nor does what stops the
     payout in spite of an approval.
     """
-    return [one for one in warnings if one not in seen and one.cause not in LIMITS | _STOPS]
+    return [warning for warning in warnings if warning not in seen and warning.cause not in LIMITS | _STOPS]
 
 
 def name_sellers(sellers: Collection[str]) -> str:
     """Name the first ten sellers, and count the rest."""
-    named = ", ".join(sorted(sellers)[:_SELLERS_NAMED])
-    rest = len(sellers) - _SELLERS_NAMED
-    return f"{named} and {rest:,} more" if rest > 0 else named
+    first_ids = ", ".join(sorted(sellers)[:_SELLERS_NAMED])
+    more_count = len(sellers) - _SELLERS_NAMED
+    return f"{first_ids} and {more_count:,} more" if more_count > 0 else first_ids
 
 
 def summarize(warnings: Sequence[ReviewWarning]) -> str:
     """Return the causes in words, for a row of a list: `reset requested, limit per day`."""
-    causes = ("limit " * (one.cause in STORED_LIMITS) + one.cause for one in warnings)
+    causes = ("limit " * (warning.cause in STORED_LIMITS) + warning.cause for warning in warnings)
     return ", ".join(causes).replace("_", " ")
 
 

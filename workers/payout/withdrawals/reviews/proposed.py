@@ -18,7 +18,7 @@ class Findings(NamedTuple):
     has_checked_account: bool
 
     def as_details(self) -> dict[str, object]:
-        labels = {"warnings": [one.label for one in self.warnings]}
+        labels = {"warnings": [warning.label for warning in self.warnings]}
         return {**labels} if self.has_checked_account else {**labels, "not_checked": NEEDS_THE_KEY}
 
 
@@ -31,5 +31,7 @@ def read_proposed_warnings(connection: Connection, shop_id: ShopId, withdrawal_i
         # Release 0.9 recorded none. Its author has at least seen the stored causes.
         row = find_withdrawal(connection, shop_id, withdrawal_id)
         stored = [row.over_limit, row.mismatched_verdict and Cause.NAME_MISMATCH] if row else []
-        return Findings([ReviewWarning(Cause(str(one))) for one in stored if one], has_checked_account=False)
+        return Findings(
+            [ReviewWarning(Cause(str(cause))) for cause in stored if cause], has_checked_account=False
+        )
     return Findings([*map(ReviewWarning.from_label, details["warnings"])], "not_checked" not in details)

@@ -108,7 +108,7 @@ def _book(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
     active = seller_store.find_active_shops(connection, (event.sender_id for event in events))
     offering = store.find_scheduling_shops(connection, active)
     booked = withdrawal_store.find_contents(
-        connection, ((e.shop_id, e.data_as(WithdrawalRequested).withdrawal_id) for e in events)
+        connection, ((event.shop_id, event.data_as(WithdrawalRequested).withdrawal_id) for event in events)
     )
     rows: list[withdrawal_store.NewWithdrawal] = []
     advanced: dict[ScheduleKey, tuple[UUID, date]] = {}

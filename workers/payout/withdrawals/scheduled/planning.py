@@ -85,7 +85,7 @@ class Planner:
             # Runs under way come first, because they will use part of their shops' limits.
             under_way = [
                 *store.find_undecided_balances(connection),
-                *(due[i].balance for i in self._unbooked),
+                *(due[id_].balance for id_ in self._unbooked),
             ]
             amounts = plan_withdrawals(
                 connection, [*under_way, *(run.balance for run in ready.values())], now=now
@@ -108,18 +108,20 @@ class Planner:
 def _find_due(connection: Connection, shop_ids: Collection[str], today: date) -> dict[str, _Due]:
     candidates = store.find_candidates(connection, shop_ids, today=today)
     return {
-        run_id(candidate.schedule.key, on): _Due(candidate, on)
+        run_id(candidate.schedule.key, due_date): _Due(candidate, due_date)
         for candidate in candidates
-        if (on := candidate.schedule.open_due_date(today)) is not None
+        if (due_date := candidate.schedule.open_due_date(today)) is not None
     }
 
 
 def is_late(connection: Connection, candidate: store.Candidate, *, now: datetime) -> bool:
     """Return whether a schedule missed its run on an earlier day, and will still make it."""
-    on = candidate.schedule.open_due_date(utc_date(now))
-    if on is None or on == utc_date(now):
+    due_date = candidate.schedule.open_due_date(utc_date(now))
+    if due_date is None or due_date == utc_date(now):
         return False
-    return not _find_skipped(connection, {run_id(candidate.schedule.key, on): _Due(candidate, on)}, now)
+    return not _find_skipped(
+        connection, {run_id(candidate.schedule.key, due_date): _Due(candidate, due_date)}, now
+    )
 
 
 def _find_skipped(connection: Connection, due: Mapping[str, _Due], now: datetime) -> set[str]:
@@ -132,7 +134,7 @@ def _find_skipped(connection: Connection, due: Mapping[str, _Due], now: datetime
     late = {id_: run for id_, run in due.items() if run.day_ended_at <= now}
     if not late:
         return set()
-    then = store.find_available_without_credits(
+    available_at_day_end = store.find_available_without_credits(
         connection, {run.balance: run.day_ended_at for run in late.values()}
     )
     conditions = find_conditions(connection, (run.balance for run in late.values()), now=now)
@@ -143,7 +145,8 @@ def _find_skipped(connection: Connection, due: Mapping[str, _Due], now: datetime
         return (
             run.candidate.may_run
             and (decided_at is None or decided_at < run.day_ended_at)
-            and applying.withdrawable(then.get(run.balance, 0)) >= max(applying.minimum_minor, 1)
+            and applying.withdrawable(available_at_day_end.get(run.balance, 0))
+            >= max(applying.minimum_minor, 1)
         )
 
     return {id_ for id_, run in late.items() if not was_possible(run)}
