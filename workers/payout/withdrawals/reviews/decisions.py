@@ -6,7 +6,7 @@ can choose which one is stored. The stored cause therefore adds a warning, and n
 """
 
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from typing import Final, NamedTuple, Self
@@ -108,37 +108,41 @@ class AccountChecks:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReviewFacts:
-    """A withdrawal's stored causes, and the current facts about it; amounts are in minor units."""
+    """
+    A withdrawal's stored causes, and the current facts about it; amounts are in minor units.
+
+    No field has a default, because a fact that was not read would then mean "no warning".
+    """
 
     amount_minor: int
     requested_at: datetime
     now: datetime
-    stored_cause: str | None = None
-    had_name_mismatch: bool = False
+    stored_cause: str | None
+    had_name_mismatch: bool
 
-    reset_requested_at: datetime | None = None
+    reset_requested_at: datetime | None
     """The seller's latest request or proposal of a reset that operators have not approved or declined."""
-    reset_at: datetime | None = None
+    reset_at: datetime | None
     """The latest approved reset that was not cancelled."""
-    is_new_after_reset: bool = False
-    password_replaced_at: datetime | None = None
+    is_new_after_reset: bool
+    password_replaced_at: datetime | None
     """The latest change or approved reset after the withdrawal's request."""
-    is_changing_password: bool = False
-    key_revoked_at: datetime | None = None
-    is_refused: bool = False
-    is_removed: bool = False
-    is_rejection_proposed: bool = False
-    has_review: bool = False
+    is_changing_password: bool
+    key_revoked_at: datetime | None
+    is_refused: bool
+    is_removed: bool
+    is_rejection_proposed: bool
+    has_review: bool
     """It has a review of its own, or another withdrawal of its seller has an undecided one."""
-    is_unverified: bool = False
-    is_frozen: bool = False
-    has_debt: bool = False
+    is_unverified: bool
+    is_frozen: bool
+    has_debt: bool
 
-    seller_limits: Limits = field(default_factory=Limits)
-    seller_usage: Usage = field(default_factory=Usage)
+    seller_limits: Limits
+    seller_usage: Usage
     """The seller's other withdrawals on its UTC day, and those within an hour before or after it."""
-    shop_limits: Limits = field(default_factory=Limits)
-    shop_usage: Usage = field(default_factory=Usage)
+    shop_limits: Limits
+    shop_usage: Usage
 
 
 def find_warnings(facts: ReviewFacts, checks: AccountChecks | None = None) -> list[ReviewWarning]:

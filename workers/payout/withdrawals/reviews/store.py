@@ -102,20 +102,37 @@ def read_review_facts(connection: Connection, payout_ids: Collection[UUID]) -> d
     changing = find_open_attempts(connection, sellers, [Purpose.PASSWORD_CHANGE], with_held=True)
     limits = find_seller_limits(connection, sorted(set(map(_balance_of, rows))))
     of_shops = _read_shop_limits(connection, rows)
-    return {
-        row.payout_id: ReviewFacts(
-            **{name: value for name, value in row._asdict().items() if name in ReviewFacts.__slots__},
+    facts: dict[UUID, ReviewFacts] = {}
+    for row in rows:
+        shop_limits, shop_usage = of_shops.get(row.payout_id, (Limits(), Usage()))
+        facts[row.payout_id] = ReviewFacts(
+            amount_minor=row.amount_minor,
+            requested_at=row.requested_at,
+            now=row.now,
+            stored_cause=row.stored_cause,
+            had_name_mismatch=row.had_name_mismatch,
+            reset_requested_at=row.reset_requested_at,
+            reset_at=row.reset_at,
+            is_new_after_reset=row.is_new_after_reset,
+            password_replaced_at=row.password_replaced_at,
             is_changing_password=row.payout_id in changing,
+            key_revoked_at=row.key_revoked_at,
+            is_refused=row.is_refused,
+            is_removed=row.is_removed,
+            is_rejection_proposed=row.is_rejection_proposed,
+            has_review=row.has_review,
             is_unverified=sellers[row.payout_id] in unverified,
+            is_frozen=row.is_frozen,
+            has_debt=row.has_debt,
             seller_limits=limits.get(_balance_of(row), Limits()),
             seller_usage=Usage(row.day_minor, row.hour_count),
-            **of_shops.get(row.payout_id, {}),
+            shop_limits=shop_limits,
+            shop_usage=shop_usage,
         )
-        for row in rows
-    }
+    return facts
 
 
-def _read_shop_limits(connection: Connection, rows: Sequence[Row[Any]]) -> dict[UUID, dict[str, Any]]:
+def _read_shop_limits(connection: Connection, rows: Sequence[Row[Any]]) -> dict[UUID, tuple[Limits, Usage]]:
     """
     Return the shop's limits and its day's usage for each withdrawal whose stored cause may hide them.
 
@@ -135,7 +152,8 @@ def _read_shop_limits(connection: Connection, rows: Sequence[Row[Any]]) -> dict[
         for shop, currency, day in set(days.values())
     }
     return {
-        id_: {"shop_limits": limits[key[:2]], "shop_usage": Usage(used[key])} for id_, key in days.items()
+        payout_id: (limits[shop, currency], Usage(day_minor=used[shop, currency, day]))
+        for payout_id, (shop, currency, day) in days.items()
     }
 
 

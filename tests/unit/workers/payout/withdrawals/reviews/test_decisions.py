@@ -1,5 +1,6 @@
 """No stored cause hides a warning, and no warning expires while its withdrawal waits."""
 
+from dataclasses import MISSING, fields, replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -34,10 +35,44 @@ FACTS = {
     "seller_limit": {"seller_limits": Limits(per_day_minor=100), "seller_usage": Usage(11)},
     "shop_limit": {"shop_limits": Limits(per_withdrawal_minor=89)},
 }
+WITHOUT_WARNINGS = ReviewFacts(
+    amount_minor=90,
+    requested_at=NOW,
+    now=NOW,
+    stored_cause=None,
+    had_name_mismatch=False,
+    reset_requested_at=None,
+    reset_at=None,
+    is_new_after_reset=False,
+    password_replaced_at=None,
+    is_changing_password=False,
+    key_revoked_at=None,
+    is_refused=False,
+    is_removed=False,
+    is_rejection_proposed=False,
+    has_review=False,
+    is_unverified=False,
+    is_frozen=False,
+    has_debt=False,
+    seller_limits=Limits(),
+    seller_usage=Usage(),
+    shop_limits=Limits(),
+    shop_usage=Usage(),
+)
 
 
 def facts(**given):
-    return ReviewFacts(**{"amount_minor": 90, "requested_at": NOW, "now": NOW} | given)
+    return replace(WITHOUT_WARNINGS, **given)
+
+
+def test_no_fact_has_a_default():
+    """A fact that its reader forgets would otherwise mean "no warning"."""
+    optional = [
+        fact.name
+        for fact in fields(ReviewFacts)
+        if fact.default is not MISSING or fact.default_factory is not MISSING
+    ]
+    assert optional == []
 
 
 def causes(*arguments):
