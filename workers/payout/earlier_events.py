@@ -9,9 +9,11 @@ from accounting.journal.unit_of_work import UnitOfWork
 from infra.messaging.commands import Command
 from infra.messaging.queue_progress import NEVER
 from infra.rabbitmq.topology import PAYOUT_BANK, PAYOUT_PASSWORD
+from ledger.ids import SellerId, ShopId
 from ledger.states import Purpose
 from schemas.handling import Asset
 from schemas.inbound import queues_that_reduce
+from workers.business_keys import SellerKey
 from workers.messages import (
     CheckPassword,
     DecideScheduledPayouts,
@@ -43,8 +45,8 @@ class _Payout(NamedTuple):
     With `precedes_replayed`, a replayed withdrawal waits for this one, and so does the replay.
     """
 
-    shop_id: str
-    seller_id: str
+    shop_id: ShopId
+    seller_id: SellerId
     since: datetime
     precedes_replayed: bool = False
 
@@ -55,9 +57,9 @@ class UncheckedRequest(Protocol):
     @property
     def attempt_id(self) -> UUID: ...
     @property
-    def shop_id(self) -> str: ...
+    def shop_id(self) -> ShopId: ...
     @property
-    def seller_id(self) -> str: ...
+    def seller_id(self) -> SellerId: ...
     @property
     def purpose(self) -> str: ...
     @property
@@ -280,7 +282,7 @@ def defer_refunds(work: UnitOfWork, refund_keys: Iterable[UUID]) -> set[UUID]:
     )
 
 
-def wake_earlier_withdrawals(work: UnitOfWork, sellers: Collection[tuple[str, str]]) -> None:
+def wake_earlier_withdrawals(work: UnitOfWork, sellers: Collection[SellerKey]) -> None:
     """
     Send the commands of these sellers' undecided withdrawals again, because the replay now awaits them.
 
@@ -341,7 +343,7 @@ def _await_sellers(
     return deferred.union(later)
 
 
-def _find_behind_refunds(work: UnitOfWork, sellers: Mapping[UUID, tuple[str, str]]) -> set[UUID]:
+def _find_behind_refunds(work: UnitOfWork, sellers: Mapping[UUID, SellerKey]) -> set[UUID]:
     """
     Return the ids whose seller has a pending refund that has failed, or whose order is held.
 
@@ -372,25 +374,25 @@ def _find_not_in_turn(work: UnitOfWork, requests: Mapping[UUID, store.OpenAttemp
     if not requests:
         return set()
     sellers = {(attempt.shop_id, attempt.seller_id) for attempt in requests.values()}
-    # By seller, and by whether the request that looks it up is a withdrawal.
-    first_places: dict[tuple[str, str, bool], tuple[datetime, datetime]] = {}
+    first_attempts: dict[SellerKey, tuple[datetime, datetime]] = {}
+    first_changes: dict[SellerKey, tuple[datetime, datetime]] = {}
     for attempt in sorted(store.find_attempts_of_sellers(work.connection, sellers), key=_place):
-        first_places.setdefault((attempt.shop_id, attempt.seller_id, False), _place(attempt))
+        seller = (attempt.shop_id, attempt.seller_id)
+        first_attempts.setdefault(seller, _place(attempt))
         if attempt.purpose != Purpose.WITHDRAWAL:
-            first_places.setdefault((attempt.shop_id, attempt.seller_id, True), _place(attempt))
-    return {
-        id_
-        for id_, attempt in requests.items()
-        if first_places.get(
-            (attempt.shop_id, attempt.seller_id, attempt.purpose == Purpose.WITHDRAWAL), _place(attempt)
-        )
-        < _place(attempt)
-    }
+            first_changes.setdefault(seller, _place(attempt))
+    not_in_turn: set[UUID] = set()
+    for id_, request in requests.items():
+        first_places = first_changes if request.purpose == Purpose.WITHDRAWAL else first_attempts
+        first_place = first_places.get((request.shop_id, request.seller_id))
+        if first_place is not None and first_place < _place(request):
+            not_in_turn.add(id_)
+    return not_in_turn
 
 
 def _find_unsettled(
     work: UnitOfWork,
-    sellers: Mapping[UUID, tuple[str, str]],
+    sellers: Mapping[UUID, SellerKey],
     *,
     in_order: Collection[UUID] = (),
     with_held: bool = False,

@@ -12,6 +12,7 @@ from infra.postgres.arrays import uuid_array
 from infra.rabbitmq.topology import PAYMENT_INTAKE
 from ledger.ids import OrderId, SellerId, ShopId
 from ledger.states import Purpose
+from workers.business_keys import SellerKey
 from workers.ordering.recovery_store import is_refund_set_aside_sql, is_set_aside_sql
 from workers.ordering.replay_store import (
     follows_lost_backlog,
@@ -23,7 +24,7 @@ from workers.ordering.replay_store import (
 
 
 def find_undecided_unreplayed(
-    connection: Connection, sellers: Collection[tuple[str, str]]
+    connection: Connection, sellers: Collection[SellerKey]
 ) -> tuple[list[UUID], list[UUID]]:
     """Return the ids of these sellers' undecided runs and withdrawal attempts that are not replayed."""
     given = "unnest(CAST(:shops AS text[]), CAST(:sellers AS text[])) AS given(shop_id, seller_id)"
@@ -58,9 +59,7 @@ class OpenAttempt(NamedTuple):
     arrived_after: datetime | None
 
 
-def find_attempts_of_sellers(
-    connection: Connection, sellers: Collection[tuple[str, str]]
-) -> list[OpenAttempt]:
+def find_attempts_of_sellers(connection: Connection, sellers: Collection[SellerKey]) -> list[OpenAttempt]:
     """Return these sellers' undecided attempts, except repeats and those that are set aside."""
     rows = connection.execute(
         text(f"""
@@ -231,7 +230,7 @@ def find_transfers_needing_verdicts(
 
 def find_open_attempts(
     connection: Connection,
-    sellers: Mapping[UUID, tuple[str, str]],
+    sellers: Mapping[UUID, SellerKey],
     purposes: Iterable[Purpose],
     *,
     with_held: bool = False,

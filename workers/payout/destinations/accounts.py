@@ -10,7 +10,7 @@ from infra.crypto.destinations import destination_context
 from infra.crypto.encryption import Vault
 from ledger.ids import SellerId, ShopId
 from workers.payout.destinations import store
-from workers.payout.destinations.decisions import normalise_number
+from workers.payout.destinations.decisions import AccountNumber, normalise_number
 from workers.payout.destinations.store import DestinationKey
 
 
@@ -21,17 +21,19 @@ def find_refused(connection: Connection, vault: Vault, keys: Iterable[Destinatio
     One that has the number of a refused destination, even of a removed one, is marked as refused too.
     """
     refused: set[DestinationKey] = set()
-    for shop, seller, destination in sorted(set(keys)):
-        owner = ShopId(shop), SellerId(seller)
-        rows = store.find_with_refused(connection, (*owner, destination))
+    for key in sorted(set(keys)):
+        shop_id, seller_id, destination_id = key
+        rows = store.find_with_refused(connection, key)
         numbers = {
-            row.destination_id: _read_number(vault, (*owner, row.destination_id), row.details_encrypted)
+            row.destination_id: _read_number(
+                vault, (shop_id, seller_id, row.destination_id), row.details_encrypted
+            )
             for row in rows
         }
         for row in rows:
-            if row.refused_payout_id and numbers[row.destination_id] == numbers.get(destination):
-                store.mark_refused(connection, (*owner, destination), row.refused_payout_id)
-                refused.add((*owner, destination))
+            if row.refused_payout_id and numbers[row.destination_id] == numbers.get(destination_id):
+                store.mark_refused(connection, key, row.refused_payout_id)
+                refused.add(key)
                 break
     return refused
 
@@ -51,12 +53,12 @@ def find_shared_accounts(
     `by_ending` takes all that end in the same two characters instead, so it also finds an IBAN's national
     form. That decrypts about 1 % of the shop's accounts for each given one.
     """
-    by_number: dict[tuple[str, str], set[tuple[SellerId, str]]] = defaultdict(set)
+    by_number: dict[AccountNumber, set[tuple[SellerId, str]]] = defaultdict(set)
     similar = store.find_with_same_masks(connection, shop_id, given, by_ending=by_ending)
     for seller, destination, encrypted in similar:
         by_number[_read_number(vault, (shop_id, seller, destination), encrypted)].add((seller, destination))
     return [group for group in by_number.values() if len({seller for seller, _ in group}) > 1]
 
 
-def _read_number(vault: Vault, key: tuple[ShopId, SellerId, str], encrypted: bytes) -> tuple[str, str]:
+def _read_number(vault: Vault, key: DestinationKey, encrypted: bytes) -> AccountNumber:
     return normalise_number(json.loads(vault.decrypt(encrypted, destination_context(*key))))

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from schwifty import IBAN
 from schwifty.exceptions import SchwiftyException
@@ -30,7 +30,14 @@ def find_destination_problem(
     return None
 
 
-def normalise_number(destination: Mapping[str, Any]) -> tuple[str, str]:
+class AccountNumber(NamedTuple):
+    """What identifies a bank account, whichever form a seller gave it in."""
+
+    country: str
+    number: str
+
+
+def normalise_number(destination: Mapping[str, Any]) -> AccountNumber:
     """
     Return a stored destination's country and account number, in a form that is the same for its IBAN.
 
@@ -40,8 +47,8 @@ def normalise_number(destination: Mapping[str, Any]) -> tuple[str, str]:
     try:
         iban = IBAN(number)
     except SchwiftyException:
-        return destination.get("country", ""), number.lstrip("0")
-    return iban.country_code, (iban.account_code or str(iban.bban)).lstrip("0")
+        return AccountNumber(destination.get("country", ""), number.lstrip("0"))
+    return AccountNumber(iban.country_code, (iban.account_code or str(iban.bban)).lstrip("0"))
 
 
 def is_closed_account(reason: str | None) -> bool:

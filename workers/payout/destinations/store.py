@@ -13,7 +13,8 @@ from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import destinations
 from ledger.ids import SellerId, ShopId
 
-DestinationKey = tuple[str, str, str]  # shop id, seller id, destination id
+# The third part is the destination's id.
+DestinationKey = tuple[ShopId, SellerId, str]
 
 _IS_GIVEN: Final = "(shop_id, seller_id, destination_id) = (:shop_id, :seller_id, :destination_id)"
 
@@ -52,9 +53,9 @@ def find_destinations(
                 )
             """),
             {
-                "shops": [key[0] for key in ordered],
-                "sellers": [key[1] for key in ordered],
-                "destinations": [key[2] for key in ordered],
+                "shops": [shop_id for shop_id, _, _ in ordered],
+                "sellers": [seller_id for _, seller_id, _ in ordered],
+                "destinations": [destination_id for _, _, destination_id in ordered],
             },
         )
     }

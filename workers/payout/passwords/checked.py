@@ -11,6 +11,7 @@ from infra.crypto.passkeys import Passkey, StoredPasskey
 from ledger.states import Purpose
 from schemas.reasons import Reason
 from schemas.seller_password_changed import SealedPasswordChange
+from workers.business_keys import SellerKey
 from workers.payout.passkeys.decisions import Term
 from workers.payout.passwords import store
 from workers.payout.passwords.decisions import may_enrol_again
@@ -70,7 +71,7 @@ class Requests(Protocol):
         """Close an open attempt and reject its request."""
 
     def decide(
-        self, work: UnitOfWork, results: Sequence[Checked], sellers: Mapping[store.SellerKey, store.Seller]
+        self, work: UnitOfWork, results: Sequence[Checked], sellers: Mapping[SellerKey, store.Seller]
     ) -> set[UUID]:
         """Act on the check results; return the attempts that are decided."""
 

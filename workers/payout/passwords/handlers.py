@@ -31,6 +31,7 @@ from schemas.seller_passkey_set import SealedPasskey
 from schemas.seller_password_changed import SealedPasswordChange
 from schemas.seller_schedules import SealedSchedule
 from schemas.withdrawal_requested import SealedWithdrawal
+from workers.business_keys import SellerKey
 from workers.messages import CheckPassword
 from workers.payout.earlier_events import defer_attempts
 from workers.payout.passkeys.decisions import RESET_CANCELLED, Term
@@ -138,7 +139,7 @@ def _count(
         busy = store.find_sellers_being_checked(work.connection, sellers, besides=ids)
         counts: list[tuple[store.PasswordAttempt, Count]] = []
         later: list[UUID] = []
-        taken: set[store.SellerKey] = set()
+        taken: set[SellerKey] = set()
         for attempt in sorted(attempts, key=lambda attempt: not attempt.counted):
             if attempt.seller_key in taken:
                 continue
@@ -314,9 +315,7 @@ def _decide(transactions: Transactions, checked: Sequence[Checked], tools: Passw
     return decided
 
 
-def _apply_reset(
-    result: Checked, sellers: Mapping[store.SellerKey, store.Seller], *, now: datetime
-) -> Checked:
+def _apply_reset(result: Checked, sellers: Mapping[SellerKey, store.Seller], *, now: datetime) -> Checked:
     """Treat a password as wrong if operators reset or erased it, or its reset ended, during the check."""
     turn = result.turn
     if result.ok and turn.seller_known:

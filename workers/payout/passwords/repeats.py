@@ -30,6 +30,7 @@ from schemas.seller_enrolled import SellerEnrolled
 from schemas.seller_passkey_set import SellerPasskeySet
 from schemas.seller_password_changed import SellerPasswordChanged
 from schemas.unicode_text import nfc
+from workers.business_keys import SellerKey
 from workers.messages import CheckPassword
 from workers.payout.passwords import store
 from workers.payout.passwords.checked import Checked, Turn
@@ -170,7 +171,7 @@ class Repeats:
         self,
         work: UnitOfWork,
         results: Sequence[Checked],
-        sellers: Mapping[store.SellerKey, store.Seller],  # noqa: ARG002 - their locks are all that is needed
+        sellers: Mapping[SellerKey, store.Seller],  # noqa: ARG002 - their locks are all that is needed
     ) -> set[UUID]:
         """Publish the first answer again, or reject each repeat; return their attempts."""
         for result in results:

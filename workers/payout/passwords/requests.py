@@ -6,13 +6,14 @@ from datetime import timedelta
 
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.rabbitmq.topology import PAYOUT_PASSWORD
+from workers.business_keys import SellerKey
 from workers.messages import CheckPassword
 from workers.payout.earlier_events import defer_new_attempts
 from workers.payout.passwords import store
 from workers.payout.passwords.decisions import is_locked
 
 
-def find_locked(work: UnitOfWork, sellers: Mapping[store.SellerKey, store.Seller]) -> set[store.SellerKey]:
+def find_locked(work: UnitOfWork, sellers: Mapping[SellerKey, store.Seller]) -> set[SellerKey]:
     """
     Return the sellers who are locked out.
 

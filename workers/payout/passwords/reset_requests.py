@@ -49,19 +49,20 @@ def book_reset_requests(
     # An older worker would take a refused request for the seller's latest, and count it towards the limits.
     keeps_refused = Gate.RELEASE_0_10.is_open(connection)
     for event, key in requests:
+        shop_id, seller_id = key
         refused = refuse_reset_request(
-            store.count_recent(connection, *key, now=work.now),
+            store.count_recent(connection, shop_id, seller_id, now=work.now),
             shop_active=event.shop_id in active,
             seller_known=key in sellers,
         ) or (None if is_finalized else _NOT_FINALIZED)
         if refused is not None:
             if keeps_refused and key in sellers:
-                _keep_refused(work, *key, event.envelope.id)
+                _keep_refused(work, shop_id, seller_id, event.envelope.id)
             refuse(work, event, answer_id(event), refused.reason, refused.detail, rejection=rejection)
             continue
-        store.insert_request(connection, *key, event.envelope.id, now=work.now)
+        store.insert_request(connection, shop_id, seller_id, event.envelope.id, now=work.now)
         answer = SellerResetPending(
-            seller_id=key[1], event_id=event.envelope.id, expires_at=work.now + REQUEST_MAX_AGE
+            seller_id=seller_id, event_id=event.envelope.id, expires_at=work.now + REQUEST_MAX_AGE
         )
         work.emit(answer_id(event), event.shop_id, answer)
 

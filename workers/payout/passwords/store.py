@@ -14,11 +14,12 @@ from infra.postgres.bulk import insert_rows
 from infra.postgres.tables import password_attempts, sellers
 from ledger.ids import SellerId, ShopId
 from ledger.states import AttemptState, Purpose
+from workers.business_keys import SellerKey
 from workers.ordering.recovery_store import is_set_aside_sql
 from workers.ordering.replay_store import awaits_message_sql, is_held_sql, waits_for_replay
+from workers.payout.destinations.store import DestinationKey
 from workers.payout.passwords.decisions import Count, may_enrol_again
 
-SellerKey = tuple[ShopId, SellerId]  # shop id, seller id
 # In the order of `StoredPasskey`.
 _PASSKEY_COLUMNS: Final = ("passkey_id", "passkey_host", "passkey_set_at", "passkey_encrypted")
 
@@ -260,8 +261,8 @@ def find_sellers_being_checked(
 
 
 def find_destinations_being_added(
-    connection: Connection, keys: Iterable[tuple[str, str, str]]
-) -> set[tuple[str, str, str]]:
+    connection: Connection, keys: Iterable[DestinationKey]
+) -> set[DestinationKey]:
     """Return those of the (shop, seller, destination) keys whose enrolment is about to be decided."""
     shops, sellers, destinations = map(list, zip(*keys, strict=True))
     rows = connection.execute(
@@ -441,8 +442,9 @@ def change_password(
 
 def write_passkey(connection: Connection, key: SellerKey, passkey: StoredPasskey) -> None:
     """Store a locked seller's passkey in place of any other."""
+    shop_id, seller_id = key
     values = dict(zip(_PASSKEY_COLUMNS, astuple(passkey), strict=True))
-    connection.execute(update(sellers).filter_by(shop_id=key[0], seller_id=key[1]).values(values))
+    connection.execute(update(sellers).filter_by(shop_id=shop_id, seller_id=seller_id).values(values))
 
 
 def replace_hashes(connection: Connection, hashes: Sequence[tuple[SellerKey, str, str, bytes]]) -> None:

@@ -19,6 +19,7 @@ from infra.postgres.advisory_locks import AdvisoryLock, lock_key
 from infra.postgres.tables import payout_pauses
 from ledger.ids import ShopId
 from ledger.states import Freeze
+from workers.business_keys import SellerKey
 from workers.payout.pauses.decisions import DataLossStop
 
 # Stands for every shop in `payout_pauses`; no shop can be called that.
@@ -34,7 +35,7 @@ def may_have_lost_data(connection: Connection) -> bool:
     )
 
 
-def find_frozen(connection: Connection, sellers: Iterable[tuple[str, str]]) -> dict[tuple[str, str], Freeze]:
+def find_frozen(connection: Connection, sellers: Iterable[SellerKey]) -> dict[SellerKey, Freeze]:
     """
     Return the frozen sellers among these (shop, seller) keys.
 

@@ -8,6 +8,7 @@ import structlog
 
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.rabbitmq.topology import PAYMENT_BANK, PAYOUT_BANK
+from workers.business_keys import ShopCurrency
 from workers.messages import ReturnDueCredits
 from workers.ordering.decisions import Prerequisite, order_subject
 from workers.ordering.handlers import defer_commands
@@ -46,7 +47,7 @@ def return_due_credits(transactions: Transactions, commands: Sequence[ReturnDueC
 
 def find_due_returns(work: UnitOfWork, credit_ids: Collection[UUID]) -> list[store.DueReturn]:
     """Return which of these credits are due, and together fit their shops' daily limits."""
-    used = Counter[tuple[str, str]]()
+    used = Counter[ShopCurrency]()
     chosen = []
     for credit in store.find_due_returns(work.connection, credit_ids, now=work.now, due_by=work.certain_now):
         if used[credit.shop_id, credit.currency] + credit.amount_minor <= credit.headroom_minor:

@@ -6,9 +6,9 @@ from uuid import UUID
 
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.postgres.deployment import Gate
-from ledger.ids import SellerId, ShopId
 from ledger.states import ScheduleEnd
 from schemas.outgoing import SellerScheduleEnded
+from workers.business_keys import SellerKey
 from workers.payout.schedules import store
 from workers.payout.schedules.decisions import ScheduleKey, ended_event_id
 
@@ -18,18 +18,19 @@ _NEWER_REASONS: Final = frozenset({ScheduleEnd.PAYOUT_REJECTED, ScheduleEnd.DEST
 
 def end_schedules(
     work: UnitOfWork,
-    seller: tuple[str, str],
+    seller: SellerKey,
     reason: ScheduleEnd,
     *,
     destination_id: str | None = None,
     currency: str | None = None,
 ) -> int:
     """
-    End the active schedules of a (shop, seller), or those of one destination or currency; return how many.
+    End the active schedules of a seller, or those of one destination or currency; return how many.
 
     The seller's row must be locked, so that no schedule is set and no run is decided meanwhile.
     """
-    active = store.find_active(work.connection, ShopId(seller[0]), SellerId(seller[1]))
+    shop_id, seller_id = seller
+    active = store.find_active(work.connection, shop_id, seller_id)
     keys = [
         schedule.key
         for schedule in active

@@ -20,6 +20,7 @@ from schemas.seller_destination_removed import SealedDestinationRemoval
 from schemas.seller_enrolled import SealedEnrolment
 from schemas.seller_passkey_set import SealedPasskey
 from schemas.seller_schedules import SealedSchedule
+from workers.business_keys import SellerKey
 from workers.payout.destinations import store
 from workers.payout.destinations.validation import check_new_destination
 from workers.payout.passwords import store as password_store
@@ -38,7 +39,7 @@ class SellerRequests:
         self,
         vault: Vault,
         *,
-        on_password_change: Callable[[UnitOfWork, password_store.SellerKey], object],
+        on_password_change: Callable[[UnitOfWork, SellerKey], object],
         remove_destination: Callable[[UnitOfWork, store.DestinationKey], object],
     ) -> None:
         """The two callbacks run in the request's transaction, to act on the seller's open withdrawals."""
@@ -54,7 +55,7 @@ class SellerRequests:
         self,
         work: UnitOfWork,
         results: Sequence[Checked],
-        sellers: Mapping[password_store.SellerKey, password_store.Seller],
+        sellers: Mapping[SellerKey, password_store.Seller],
     ) -> set[UUID]:
         """Act on the check results; return the attempts that are decided."""
         return {

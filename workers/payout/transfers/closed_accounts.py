@@ -14,4 +14,7 @@ def close_accounts(work: UnitOfWork, came_back: Iterable[tuple[DestinationKey, s
     """Take the bank's reasons for payouts that came back; mark each closed account and end its schedules."""
     for key in sorted({key for key, reason in came_back if is_closed_account(reason)}):
         store.mark_closed(work.connection, key, now=work.now)
-        end_schedules(work, key[:2], ScheduleEnd.DESTINATION_CLOSED, destination_id=key[2])
+        shop_id, seller_id, destination_id = key
+        end_schedules(
+            work, (shop_id, seller_id), ScheduleEnd.DESTINATION_CLOSED, destination_id=destination_id
+        )

@@ -15,6 +15,7 @@ from infra.postgres.tables import receivables, shop_payouts, transfers
 from ledger.accounts import NO_SELLER
 from ledger.ids import SellerId, ShopId, key_id
 from ledger.states import ShopPayoutState, TransferState
+from workers.payout.destinations.store import DestinationKey
 from workers.payout.gate.decisions import GateReason
 from workers.payout.pauses.store import may_be_paid_sql
 from workers.payout.transfers.decisions import TransferSource
@@ -50,7 +51,7 @@ class Transfer(BankInstruction):
         return self.payout_id
 
     @property
-    def destination_key(self) -> tuple[str, str, str]:
+    def destination_key(self) -> DestinationKey:
         return self.shop_id, self.seller_id, self.destination_id
 
     @property
@@ -131,7 +132,7 @@ def mark_cancelled(connection: Connection, payout_ids: Sequence[UUID], reason: G
 
 def add_return_reasons(
     connection: Connection, reasons: Mapping[str, str]
-) -> list[tuple[tuple[str, str, str], str]]:
+) -> list[tuple[DestinationKey, str]]:
     """
     Give locked, returned transfers that have no reason the one listed for their end-to-end id.
 

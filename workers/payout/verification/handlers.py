@@ -11,7 +11,7 @@ from infra.crypto.sealed import Opener
 from infra.messaging.ingress import InboundEvent
 from infra.postgres.engine import read_now
 from infra.rabbitmq.topology import PAYOUT_BANK
-from ledger.ids import key_id
+from ledger.ids import SellerId, key_id
 from schemas.outgoing import SellerAccepted, SellerRejected
 from schemas.reasons import Reason
 from schemas.seller_verification_changed import SealedVerification, SellerVerificationChanged
@@ -49,7 +49,7 @@ def book_verdicts(
         verdict = store.IdentityVerdict(
             verdict_id=_answer_id(event),
             shop_id=event.shop_id,
-            seller_id=data.seller_id,
+            seller_id=SellerId(data.seller_id),
             status=data.status,
             decided_at=data.decided_at,
             valid_until=data.valid_until,

@@ -31,11 +31,14 @@ class CompareNames(Disclosure):
                 f"no account of seller {self.seller} needs a name review: each has the verified name or was"
                 " approved, or the seller is not verified"
             )
-        accounts = [
-            {"destination_id": key[2], "account": masked, "holder_name": found[key].holder_name}
-            for key, masked in masks.items()
-            if key in found
-        ]
+        accounts = []
+        for key, masked in masks.items():
+            if key in found:
+                _, _, destination_id = key
+                holder_name = found[key].holder_name
+                accounts.append(
+                    {"destination_id": destination_id, "account": masked, "holder_name": holder_name}
+                )
         details = {"destinations": [account["destination_id"] for account in accounts]}
         context.record("names_compared", f"{self.shop}/{self.seller}", details)
         return {"verified_name": next(iter(found.values())).verified_name or None, "accounts": accounts}

@@ -9,6 +9,7 @@ from sqlalchemy import Connection
 
 from infra.crypto.destinations import destination_context, verified_name_context
 from infra.crypto.encryption import Vault
+from ledger.ids import SellerId, ShopId
 from workers.payout.destinations.store import DestinationKey
 from workers.payout.verification import store
 from workers.payout.verification.name_matching import is_same_name
@@ -38,7 +39,9 @@ def decrypt_name(
     return vault.decrypt(verdict.name_encrypted, context).decode()
 
 
-def find_verified_name(connection: Connection, vault: Vault, shop_id: str, seller_id: str) -> str | None:
+def find_verified_name(
+    connection: Connection, vault: Vault, shop_id: ShopId, seller_id: SellerId
+) -> str | None:
     """Return the latest name under which a seller was verified, even if that verdict no longer counts."""
     verified = [
         verdict

@@ -19,10 +19,9 @@ from infra.postgres.lookups import FENCE
 from infra.postgres.tables import seller_verdicts, verified_names
 from ledger.ids import SellerId, ShopId
 from ledger.states import Verification
+from workers.business_keys import SellerKey
 from workers.payout.destinations.store import DestinationKey
 from workers.payout.gate.store import gate_sql
-
-SellerKey = tuple[str, str]  # shop id, seller id
 
 _GIVEN: Final = "unnest(CAST(:shops AS text[]), CAST(:sellers AS text[])) AS given(shop_id, seller_id)"
 _GIVEN_DESTINATIONS: Final = """
@@ -89,12 +88,12 @@ def find_unverified(
     return {seller for seller, state in states.items() if state is not Verification.VERIFIED}
 
 
-def find_verification(connection: Connection, shop_id: str, seller_id: str) -> Verification | None:
+def find_verification(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> Verification | None:
     """Return a seller's state; None if the shop does not require verification."""
     return find_verifications(connection, [(shop_id, seller_id)]).get((shop_id, seller_id))
 
 
-def find_verdict(connection: Connection, shop_id: str, seller_id: str) -> dict[str, Any] | None:
+def find_verdict(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> dict[str, Any] | None:
     """Return the verdict that counts for a seller, for display; None if there is none."""
     row = connection.execute(
         text(f"""
@@ -112,8 +111,8 @@ class IdentityVerdict:
     """A verdict to record; `event_id` is None for one by operators."""
 
     verdict_id: UUID
-    shop_id: str
-    seller_id: str
+    shop_id: ShopId
+    seller_id: SellerId
     status: str
     decided_at: datetime
     valid_until: datetime | None
@@ -141,7 +140,7 @@ def insert_names(
     insert_rows(connection, verified_names, rows)
 
 
-def lift_revocation(connection: Connection, shop_id: str, seller_id: str, *, now: datetime) -> None:
+def lift_revocation(connection: Connection, shop_id: ShopId, seller_id: SellerId, *, now: datetime) -> None:
     """End the precedence of an operator's `unverified` verdict over all others."""
     connection.execute(
         update(seller_verdicts)
@@ -160,7 +159,7 @@ class NamedVerdict(NamedTuple):
     name_encrypted: bytes | None
 
 
-def list_verdicts(connection: Connection, shop_id: str, seller_id: str) -> list[NamedVerdict]:
+def list_verdicts(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> list[NamedVerdict]:
     """Return all of a seller's verdicts with their encrypted names, the earliest decision first."""
     v = seller_verdicts.c
     n = verified_names.c
@@ -233,10 +232,12 @@ def find_approved_mismatches(
 
 
 def _destination_keys(keys: Collection[DestinationKey]) -> dict[str, object]:
-    return {**_keys([key[:2] for key in keys]), "destinations": text_array([key[2] for key in keys])}
+    sellers = [(shop_id, seller_id) for shop_id, seller_id, _ in keys]
+    destination_ids = [destination_id for _, _, destination_id in keys]
+    return {**_keys(sellers), "destinations": text_array(destination_ids)}
 
 
-def find_in_force_since(connection: Connection, shop_id: str, seller_id: str) -> datetime | None:
+def find_in_force_since(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> datetime | None:
     """Return since when the seller's present verdict has applied; None if there is none."""
     return connection.execute(
         text("""

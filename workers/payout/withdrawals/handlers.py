@@ -18,11 +18,13 @@ from schemas.outgoing import WithdrawalRejected
 from schemas.reasons import Reason
 from schemas.told import OutgoingData
 from schemas.withdrawal_requested import WithdrawalRequested
+from workers.business_keys import SellerKey
 from workers.messages import ResumeWithdrawal
 from workers.ordering.decisions import seller_subject
 from workers.ordering.handlers import Deferral, EventDeferrer, leave_out
 from workers.ordering.replay_store import is_replay_open
 from workers.payout.destinations import store as seller_store
+from workers.payout.destinations.store import DestinationKey
 from workers.payout.earlier_events import defer_resumptions, wake_earlier_withdrawals
 from workers.payout.ids import other_event_ids, withdrawal_answer_id
 from workers.payout.links.handlers import require_links
@@ -48,7 +50,6 @@ from workers.runtime.actors import batch_actor
 from workers.runtime.intake import Known, deduplicate_events, first_difference, refuse_conflicts
 from workers.runtime.rounds import in_rounds
 
-_DestinationKey = tuple[str, str, str]
 _NEEDED_FOR_DEBT: Final = Refused(
     Reason.INSUFFICIENT_FUNDS, "the seller incurred a debt while the withdrawal was pending"
 )
@@ -80,15 +81,13 @@ def receive_withdrawals(
         replayed = [
             event for event in events if event.is_replayed and isinstance(event.data, WithdrawalRequested)
         ]
-        wake_earlier_withdrawals(
-            work, {(event.sender_id, event.data_as(WithdrawalRequested).seller_id) for event in replayed}
-        )
+        wake_earlier_withdrawals(work, {_seller_key(event) for event in replayed})
     return deferrals
 
 
 def _await_destinations(
     work: UnitOfWork, events: Sequence[InboundEvent]
-) -> tuple[list[Deferral], set[_DestinationKey]]:
+) -> tuple[list[Deferral], set[DestinationKey]]:
     """
     Defer withdrawals to an unknown destination while an earlier enrolment may be about to add it.
 
@@ -106,7 +105,7 @@ def _await_destinations(
     enrolling = password_store.find_destinations_being_added(work.connection, map(_destination_key, valid))
     known = seller_store.find_destinations(work.connection, map(_destination_key, valid))
     unknown = [event for event in valid if _destination_key(event) not in known]
-    unchecked: set[_DestinationKey] = set()
+    unchecked: set[DestinationKey] = set()
     if unknown and is_replay_open(work.connection):
         unchecked = {_destination_key(event) for event in unknown if not event.is_replayed}
         unknown = [event for event in unknown if event.is_replayed]
@@ -163,7 +162,7 @@ def _book_withdrawals(
     events: Sequence[InboundEvent],
     opener: Callable[[], Opener],
     *,
-    unchecked: set[_DestinationKey],
+    unchecked: set[DestinationKey],
 ) -> None:
     """Insert the withdrawals; reject those that are refused, and queue the others' password checks."""
     if not events:
@@ -195,26 +194,23 @@ def _decide_requests(
     events: Sequence[InboundEvent],
     opener: Callable[[], Opener],
     *,
-    unchecked: set[_DestinationKey],
+    unchecked: set[DestinationKey],
 ) -> list[_Request]:
     """Check what needs no password: the shop, the seller, the destination and the sealed field."""
     shops = seller_store.find_active_shops(work.connection, (event.sender_id for event in events))
-    sellers = password_store.find_sellers(
-        work.connection,
-        ((event.shop_id, SellerId(event.data_as(WithdrawalRequested).seller_id)) for event in events),
-    )
+    sellers = password_store.find_sellers(work.connection, (_seller_key(event) for event in events))
     locked = find_locked(work, sellers)
     stored = seller_store.find_destinations(work.connection, (_destination_key(event) for event in events))
     destinations = unchecked | {key for key, destination in stored.items() if not destination.is_removed}
     requests: list[_Request] = []
     for event in events:
         data = event.data_as(WithdrawalRequested)
-        seller = sellers.get((event.shop_id, SellerId(data.seller_id)))
+        seller = sellers.get(_seller_key(event))
         decision = decide_request(
             shop_active=event.sender_id in shops,
             seller_known=seller is not None,
             destination_known=_destination_key(event) in destinations,
-            locked=(event.sender_id, data.seller_id) in locked,
+            locked=_seller_key(event) in locked,
             erased=seller is not None and seller.is_erased,
             sealed_problem=check_sealed(opener, data, shop_id=event.shop_id, event_id=event.envelope.id),
         )
@@ -244,9 +240,13 @@ def _answer_duplicates(work: UnitOfWork, duplicates: Sequence[_Request]) -> None
     refuse_conflicts(work, conflicts, _withdrawal_rejection, _find_known)
 
 
-def _destination_key(event: InboundEvent) -> _DestinationKey:
+def _seller_key(event: InboundEvent) -> SellerKey:
+    return event.shop_id, SellerId(event.data_as(WithdrawalRequested).seller_id)
+
+
+def _destination_key(event: InboundEvent) -> DestinationKey:
     request = event.data_as(WithdrawalRequested)
-    return event.sender_id, request.seller_id, request.destination_id
+    return event.shop_id, SellerId(request.seller_id), request.destination_id
 
 
 def _withdrawal_attempt(

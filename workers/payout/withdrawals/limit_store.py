@@ -15,10 +15,9 @@ from infra.postgres.tables import withdrawal_limits
 from ledger.accounts import NO_SELLER
 from ledger.ids import SellerId, ShopId
 from ledger.postings import MAX_AMOUNT_MINOR
+from workers.business_keys import ShopCurrency
 from workers.payout.withdrawals.decisions import Limits, Usage, plan_amount
 from workers.payout.withdrawals.terms_store import find_conditions
-
-ShopCurrency = tuple[str, str]
 
 
 @dataclass(frozen=True, slots=True)

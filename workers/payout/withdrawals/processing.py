@@ -26,6 +26,7 @@ from ledger.states import ScheduleEnd, WithdrawalState
 from schemas.outgoing import WithdrawalAccepted, WithdrawalPending, WithdrawalRejected
 from schemas.reasons import Reason
 from schemas.withdrawal_requested import WithdrawalRequested
+from workers.business_keys import SellerKey, ShopCurrency
 from workers.messages import ResumeWithdrawal, SubmitTransfer
 from workers.ordering.replay_store import find_replay_position
 from workers.payout.destinations import store as seller_store
@@ -99,7 +100,7 @@ class WithdrawalRequests:
         self,
         work: UnitOfWork,
         results: Sequence[Checked],
-        sellers: Mapping[password_store.SellerKey, password_store.Seller],
+        sellers: Mapping[SellerKey, password_store.Seller],
     ) -> set[UUID]:
         """Act on the check results; return the attempts that are decided or set aside."""
         if not results:
@@ -132,7 +133,7 @@ class WithdrawalRequests:
         self,
         work: UnitOfWork,
         withdrawals: Sequence[store.Withdrawal],
-        sellers: Collection[password_store.SellerKey],
+        sellers: Collection[SellerKey],
     ) -> None:
         """Decide locked withdrawals that a schedule authorises, at most one for each locked seller."""
         decisions = decide_withdrawals(
@@ -197,7 +198,7 @@ def decide_withdrawals(
     withdrawals: Sequence[store.Withdrawal],
     *,
     authorised: Collection[UUID],
-    known_sellers: Collection[password_store.SellerKey],
+    known_sellers: Collection[SellerKey],
     cooling_off_seconds: int,
     vault: Vault,
 ) -> dict[UUID, Decision]:
@@ -260,7 +261,7 @@ def _counts_towards_limits(decision: Decision) -> bool:
     return isinstance(decision, Reserve) or (isinstance(decision, KeepPending) and not decision.review_cause)
 
 
-def _find_unverified(work: UnitOfWork, withdrawals: Iterable[store.Withdrawal]) -> set[tuple[str, str]]:
+def _find_unverified(work: UnitOfWork, withdrawals: Iterable[store.Withdrawal]) -> set[SellerKey]:
     """Check expiry at the time that a replay has reached: the bank may have paid a replayed withdrawal."""
     sellers = (withdrawal.seller for withdrawal in withdrawals)
     replay = find_replay_position(work.connection)
@@ -269,7 +270,7 @@ def _find_unverified(work: UnitOfWork, withdrawals: Iterable[store.Withdrawal]) 
 
 def _find_exceeded(
     spending: limit_store.Spending,
-    used_by_shops: dict[limit_store.ShopCurrency, Usage],
+    used_by_shops: dict[ShopCurrency, Usage],
     withdrawal: store.Withdrawal,
 ) -> Limit | None:
     key = balance_key(withdrawal)
@@ -351,7 +352,7 @@ def pend(work: UnitOfWork, waiting: Sequence[tuple[store.Withdrawal, KeepPending
             _emit_pending(work, withdrawal, decision.reason, _REVIEW_DETAILS[decision.reason])
 
 
-def send_to_review(work: UnitOfWork, seller: password_store.SellerKey) -> int:
+def send_to_review(work: UnitOfWork, seller: SellerKey) -> int:
     """
     Put a locked seller's pending withdrawals into manual review; return how many there are.
 
@@ -388,10 +389,11 @@ def remove_destination(work: UnitOfWork, key: seller_store.DestinationKey) -> Re
     the rows do not show which earlier withdrawals were sent, so these are not cancelled here: each transfer
     fails later, once the bank confirms that it never received it.
     """
+    shop_id, seller_id, destination_id = key
     seller_store.mark_destination_removed(work.connection, key, now=work.now)
     removal = _stop_withdrawals(work, key)
     # After the transfers, which is the order in which a bank's answer locks them.
-    end_schedules(work, key[:2], ScheduleEnd.DESTINATION_REMOVED, destination_id=key[2])
+    end_schedules(work, (shop_id, seller_id), ScheduleEnd.DESTINATION_REMOVED, destination_id=destination_id)
     return removal
 
 

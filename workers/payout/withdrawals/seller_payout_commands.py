@@ -26,7 +26,13 @@ from ledger.ids import SellerId, ShopId, derive_id
 from ledger.postings import MAX_AMOUNT_MINOR
 from ledger.states import SellerPayoutState
 from schemas.outgoing import SellerPayoutProposed
-from workers.payout.destinations.store import find_destinations, lift_refusal, list_destinations
+from workers.business_keys import SellerKey
+from workers.payout.destinations.store import (
+    DestinationKey,
+    find_destinations,
+    lift_refusal,
+    list_destinations,
+)
 from workers.payout.passwords import store as password_store
 from workers.payout.pauses.store import find_frozen
 from workers.payout.sellers.commands import (
@@ -56,11 +62,11 @@ class Payee:
     destination_id: str
 
     @property
-    def seller(self) -> tuple[ShopId, SellerId]:
+    def seller(self) -> SellerKey:
         return self.shop_id, self.seller_id
 
     @property
-    def destination(self) -> tuple[ShopId, SellerId, str]:
+    def destination(self) -> DestinationKey:
         return self.shop_id, self.seller_id, self.destination_id
 
 

@@ -23,6 +23,8 @@ from ledger.ids import SellerId, ShopId, new_id
 from ledger.states import SellerPayoutState, WithdrawalState
 from schemas.reasons import Reason
 from schemas.withdrawal_requested import WithdrawalRequested
+from workers.business_keys import SellerKey
+from workers.payout.destinations.store import DestinationKey
 from workers.payout.gate.decisions import OpenTransfer
 from workers.payout.gate.store import AWAITS_REVIEW
 from workers.payout.passwords.reset_store import awaits_first_review_sql
@@ -38,6 +40,9 @@ from workers.payout.withdrawals.decisions import (
     cooling_off_until,
 )
 from workers.payout.withdrawals.terms_store import deduct_holdbacks
+
+# The second part is the shop's id for the withdrawal.
+_WithdrawalKey = tuple[ShopId, str]
 
 # The `over_limit` of a withdrawal whose seller's password was changed while it was pending. It is stored like
 # one over a limit, which workers of every release leave to operators.
@@ -89,11 +94,11 @@ class Withdrawal:
     schedule_id: str | None = None
 
     @property
-    def seller(self) -> tuple[ShopId, SellerId]:
+    def seller(self) -> SellerKey:
         return self.shop_id, self.seller_id
 
     @property
-    def destination(self) -> tuple[ShopId, SellerId, str]:
+    def destination(self) -> DestinationKey:
         return self.shop_id, self.seller_id, self.destination_id
 
     def content_hash(self) -> bytes:
@@ -128,8 +133,8 @@ def insert_withdrawals(connection: Connection, rows: Sequence[NewWithdrawal]) ->
     return {row.payout_id for row in written}
 
 
-def find_contents(connection: Connection, keys: Iterable[tuple[str, str]]) -> dict[tuple[str, str], bytes]:
-    """Return the content hash of each known withdrawal; keys are (shop, withdrawal)."""
+def find_contents(connection: Connection, keys: Iterable[_WithdrawalKey]) -> dict[_WithdrawalKey, bytes]:
+    """Return the content hash of each known withdrawal."""
     ordered = sorted(set(keys))
     return {
         (row.shop_id, row.withdrawal_id): bytes(row.content_hash)
@@ -228,8 +233,8 @@ class Changes:
 
 
 def find_changes(
-    connection: Connection, destinations: Iterable[tuple[str, str, str]]
-) -> dict[tuple[str, str, str], Changes]:
+    connection: Connection, destinations: Iterable[DestinationKey]
+) -> dict[DestinationKey, Changes]:
     """Return the cooling-off inputs of each (shop, seller, destination) that is enrolled and not removed."""
     keys = sorted(set(destinations))
     rows = connection.execute(
@@ -305,7 +310,7 @@ def mark_pending(
     )
 
 
-def find_pending_of_seller(connection: Connection, seller: tuple[str, str]) -> list[UUID]:
+def find_pending_of_seller(connection: Connection, seller: SellerKey) -> list[UUID]:
     """Return the payout ids of a seller's pending withdrawals."""
     shop_id, seller_id = seller
     return list(
@@ -320,7 +325,7 @@ def find_pending_of_seller(connection: Connection, seller: tuple[str, str]) -> l
     )
 
 
-def find_unreviewed_to_refused(connection: Connection, seller: tuple[str, str]) -> list[UUID]:
+def find_unreviewed_to_refused(connection: Connection, seller: SellerKey) -> list[UUID]:
     """Return a seller's pending withdrawals to refused accounts that would continue without operators."""
     shop_id, seller_id = seller
     return list(
@@ -336,7 +341,7 @@ def find_unreviewed_to_refused(connection: Connection, seller: tuple[str, str]) 
     )
 
 
-def find_open_to_destination(connection: Connection, key: tuple[str, str, str]) -> list[UUID]:
+def find_open_to_destination(connection: Connection, key: DestinationKey) -> list[UUID]:
     """Return the reserved withdrawals to a destination that have no final outcome yet."""
     shop_id, seller_id, destination_id = key
     return list(
@@ -404,7 +409,7 @@ class PendingWithdrawal:
         return self.proposal is not None
 
     @property
-    def seller(self) -> tuple[str, str]:
+    def seller(self) -> SellerKey:
         return self.withdrawal.shop_id, self.withdrawal.seller_id
 
 

@@ -29,10 +29,15 @@ def check_accounts(
     refused = find_refused(
         connection, vault, (key for key, changes in accounts.items() if changes.has_refusals)
     )
-    owners: dict[tuple[str, str], frozenset[str]] = {}
+    owners: dict[tuple[SellerId, str], frozenset[SellerId]] = {}
     for group in shared:
         owners |= dict.fromkeys(group, frozenset(seller for seller, _ in group))
-    return {
-        key: AccountChecks(key in mismatched, key in refused, owners.get(key[1:], frozenset()) - {key[1]})
-        for key in destinations
-    }
+    checks: dict[DestinationKey, AccountChecks] = {}
+    for key in destinations:
+        _, seller_id, destination_id = key
+        checks[key] = AccountChecks(
+            is_name_mismatch=key in mismatched,
+            is_refused=key in refused,
+            shared_with=owners.get((seller_id, destination_id), frozenset()) - {seller_id},
+        )
+    return checks
