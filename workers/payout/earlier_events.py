@@ -78,9 +78,8 @@ def defer_new_attempts(
     changes. An enrolment waits only where it could overtake a change, or a request that a restore has lost.
     """
     withdrawals = [attempt for attempt in attempts if attempt.purpose == Purpose.WITHDRAWAL]
-    unhindered = _find_unhindered(
-        work, [attempt for attempt in attempts if attempt.purpose == Purpose.ENROLMENT]
-    )
+    enrolments = [attempt for attempt in attempts if attempt.purpose == Purpose.ENROLMENT]
+    unhindered = _find_unhindered(work, enrolments)
     changes = [
         attempt
         for attempt in attempts
@@ -93,18 +92,17 @@ def defer_new_attempts(
         )
         for attempt in withdrawals
     }
-    return _defer_payouts(work, payouts, queue=PAYOUT_PASSWORD, command=CheckPassword) | defer_commands(
-        work,
-        {
-            attempt.attempt_id: Prerequisite(
-                _arrival(attempt), seller_subject(attempt.shop_id, attempt.seller_id)
-            )
-            for attempt in changes
-        },
-        awaits=_BEFORE_CHANGES,
-        queue=PAYOUT_PASSWORD,
-        command=CheckPassword,
+    deferred_withdrawals = _defer_payouts(work, payouts, queue=PAYOUT_PASSWORD, command=CheckPassword)
+    prerequisites = {
+        attempt.attempt_id: Prerequisite(
+            _arrival(attempt), seller_subject(attempt.shop_id, attempt.seller_id)
+        )
+        for attempt in changes
+    }
+    deferred_changes = defer_commands(
+        work, prerequisites, awaits=_BEFORE_CHANGES, queue=PAYOUT_PASSWORD, command=CheckPassword
     )
+    return deferred_withdrawals | deferred_changes
 
 
 def _find_unhindered(work: UnitOfWork, enrolments: Sequence[UncheckedRequest]) -> set[UUID]:
@@ -362,7 +360,8 @@ def _place(attempt: store.OpenAttempt) -> tuple[datetime, datetime]:
     change only if it certainly arrived before it.
     """
     is_withdrawal = attempt.purpose == Purpose.WITHDRAWAL
-    return attempt.requested_at if is_withdrawal else attempt.arrived_after or NEVER, attempt.requested_at
+    arrival = attempt.requested_at if is_withdrawal else (attempt.arrived_after or NEVER)
+    return arrival, attempt.requested_at
 
 
 def _find_not_in_turn(work: UnitOfWork, requests: Mapping[UUID, store.OpenAttempt]) -> set[UUID]:
@@ -407,6 +406,8 @@ def _find_unsettled(
         return set()
     charged_back = find_charged_back_sellers(work.connection, now=work.now)
     others = {id_: seller for id_, seller in sellers.items() if id_ not in in_order}
-    return {id_ for id_, seller in sellers.items() if seller in charged_back} | store.find_open_attempts(
+    behind_clawbacks = {id_ for id_, seller in sellers.items() if seller in charged_back}
+    behind_attempts = store.find_open_attempts(
         work.connection, others, _ENROLMENTS_AND_CHANGES, with_held=with_held
     )
+    return behind_clawbacks | behind_attempts

@@ -172,7 +172,8 @@ def _assign_account(line: store.LockedEntry) -> Sequence[Posting]:
     if reported.cash_account is None:
         return ()
     # A debit was posted against unassigned cash and moves to the account; a return is the reverse.
-    out_of, into = (None, reported.cash_account) if reported.came_back else (reported.cash_account, None)
+    out_of = None if reported.came_back else reported.cash_account
+    into = reported.cash_account if reported.came_back else None
     cause = derive_id("account_proved", line.line_id)
     return [
         Posting(

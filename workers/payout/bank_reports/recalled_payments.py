@@ -44,7 +44,9 @@ def keep_comparing_payees(engine: Engine, tools: TransferTools, stopping: thread
         with suppress(SQLAlchemyError):
             compare_payees(engine, tools)
         # A round reads every recalled payment that no request has met: all of them, in a rebuilt journal.
-        pause_seconds = min(max(_PAUSE_SECONDS, 20 * (time.monotonic() - began)), _LONGEST_PAUSE_SECONDS)
+        round_seconds = time.monotonic() - began
+        wanted_seconds = max(_PAUSE_SECONDS, 20 * round_seconds)
+        pause_seconds = min(wanted_seconds, _LONGEST_PAUSE_SECONDS)
 
 
 def compare_payees(engine: Engine, tools: TransferTools) -> None:

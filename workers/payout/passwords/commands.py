@@ -151,18 +151,14 @@ class ResetPassword(Command):
         available = ", ".join(
             money(balance.available, balance.currency) for balance in balances if balance.available
         )
-        return [
-            *read_seller_facts(connection, self.shop, self.seller),
-            *([("Last request for a reset", utc(request.requested_at))] if request else []),
-            *(
-                (
-                    "Undecided request",
-                    f"event {undecided.event_id}, {utc(undecided.at)}" + ", refused" * undecided.is_refused,
-                )
-                for undecided in store.find_undecided(connection, self.shop, self.seller)
-            ),
-            ("Available", available or "nothing"),
-        ]
+        facts = read_seller_facts(connection, self.shop, self.seller)
+        if request:
+            facts.append(("Last request for a reset", utc(request.requested_at)))
+        for undecided in store.find_undecided(connection, self.shop, self.seller):
+            refused = ", refused" if undecided.is_refused else ""
+            facts.append(("Undecided request", f"event {undecided.event_id}, {utc(undecided.at)}{refused}"))
+        facts.append(("Available", available or "nothing"))
+        return facts
 
     def execute(self, context: Context) -> Result:
         connection = context.work.connection
@@ -218,9 +214,8 @@ class ResetPassword(Command):
 
     def _decline(self, context: Context, event: str, now: datetime) -> Result:
         connection = context.connection
-        if event in {
-            request.event_id for request in store.find_undecided(connection, self.shop, self.seller)
-        }:
+        undecided = store.find_undecided(connection, self.shop, self.seller)
+        if event in {request.event_id for request in undecided}:
             store.decline_reset(connection, self.shop, self.seller, event, now=now)
             # Not `password_reset_cancelled`, from which a replay concludes that an approved reset is void.
             context.record("password_reset_declined", self._subject, {"event_id": event})

@@ -108,9 +108,8 @@ def check_passwords(
         ]
         failpoint("password: checked")
         done |= _decide(transactions, checked, tools)
-        done |= {turn.attempt.attempt_id for turn in turns} - {
-            result.turn.attempt.attempt_id for result in checked
-        }
+        checked_ids = {result.turn.attempt.attempt_id for result in checked}
+        done |= {turn.attempt.attempt_id for turn in turns} - checked_ids
         remaining_ids = [id_ for id_ in remaining_ids if id_ not in done]
         if not (turns or done):
             break

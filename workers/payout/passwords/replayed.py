@@ -33,11 +33,11 @@ def admit_held(work: UnitOfWork, events: Sequence[InboundEvent], opener: Callabl
         return
     seen = find_arrived(work.connection, {event.key: event.envelope.type for event in replayed})
     # Of several events with one answer, the first counts.
-    firsts = {
-        answer_id: event
-        for event in reversed(replayed)
-        if event.key in seen and (answer_id := seen[event.key].answer_id)
-    }
+    firsts: dict[UUID, InboundEvent] = {}
+    for event in reversed(replayed):
+        answer_id = seen[event.key].answer_id if event.key in seen else None
+        if answer_id is not None:
+            firsts[answer_id] = event
     admitted: list[UUID] = []
     for attempt in store.lock_held_attempts(work.connection, firsts):
         first = firsts[attempt.answer_id]

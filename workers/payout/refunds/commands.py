@@ -86,19 +86,26 @@ class _FailedRefundCommand(RefundCommand):
         return context.above_limit(BoundKind.REFUNDS, self.shop, parts, refund.currency)
 
     def _report(self, context: Context, action: str, resolved: ResolvedRefund, text: str) -> Result:
-        order = resolved.order_id
-        amount = {"amount": resolved.amount_minor, "currency": resolved.currency}
-        refund = {
+        details = {
             "shop": self.shop,
-            "order": order,
+            "order": resolved.order_id,
             "refund_key": resolved.refund_key,
             self.origin: self.refund_id,
+            "attempt": resolved.attempt,
+            "end_to_end_id": resolved.end_to_end_id,
+            "amount": resolved.amount_minor,
+            "currency": resolved.currency,
         }
-        attempt = {"attempt": resolved.attempt}
-        bank_id = {"end_to_end_id": resolved.end_to_end_id}
-        context.record(action, f"{self.shop}/{order}", {**refund, **attempt, **bank_id, **amount})
+        context.record(action, f"{self.shop}/{resolved.order_id}", details)
         return Result(
-            {"order": order, "state": resolved.state, **attempt, **amount, **bank_id},
+            {
+                "order": resolved.order_id,
+                "state": resolved.state,
+                "attempt": resolved.attempt,
+                "amount": resolved.amount_minor,
+                "currency": resolved.currency,
+                "end_to_end_id": resolved.end_to_end_id,
+            },
             f"{money(resolved.amount_minor, resolved.currency)} {text}",
         )
 

@@ -282,22 +282,22 @@ def find_attempts(connection: Connection, end_to_end_ids: Iterable[str]) -> dict
         """),
         {"prefixes": sorted({id_[:_PREFIX_DIGITS] for id_ in ids})},
     ).all()
-    return {
-        id_: RefundAttempt(
-            refund_key=row.refund_key,
-            attempt=attempt,
-            is_over=attempt < row.attempt,
-            was_sent=row.state not in {"waiting", "ready", "cancelled"},
-            open_minor=row.open_minor,
-            currency=row.currency,
-            cash_account=row.cash_account,
-            hold_ids=tuple(row.hold_ids),
-        )
-        for row in rows
-        for attempt in range(row.attempt + 1)
-        for id_ in (refund_attempt_id(row.refund_key, attempt),)
-        if id_ in ids
-    }
+    attempts: dict[str, RefundAttempt] = {}
+    for row in rows:
+        for attempt in range(row.attempt + 1):
+            end_to_end_id = refund_attempt_id(row.refund_key, attempt)
+            if end_to_end_id in ids:
+                attempts[end_to_end_id] = RefundAttempt(
+                    refund_key=row.refund_key,
+                    attempt=attempt,
+                    is_over=attempt < row.attempt,
+                    was_sent=row.state not in {"waiting", "ready", "cancelled"},
+                    open_minor=row.open_minor,
+                    currency=row.currency,
+                    cash_account=row.cash_account,
+                    hold_ids=tuple(row.hold_ids),
+                )
+    return attempts
 
 
 @dataclass(slots=True)
@@ -665,10 +665,8 @@ def write_unsent_parts(connection: Connection, parts: Sequence[UnsentPart], *, n
     """Write the amount still to send for each part and each refund, and each refund's state."""
     by_refund: dict[UUID, tuple[str, int]] = {}
     for part in parts:
-        by_refund[part.refund_key] = (
-            part.state,
-            by_refund.get(part.refund_key, ("", 0))[1] + part.open_minor,
-        )
+        _, earlier_minor = by_refund.get(part.refund_key, ("", 0))
+        by_refund[part.refund_key] = (part.state, earlier_minor + part.open_minor)
     leave_open(connection, [(part.refund_key, part.hold_id, part.open_minor) for part in parts])
     connection.execute(
         text(f"""

@@ -52,11 +52,13 @@ class Recurrence:
 
     def first_from(self, start: date) -> date:
         """Return the first due date that is not before `start`."""
-        return next(on for days in range(32) if self.is_due(on := start + days * _DAY))
+        dates = (start + days * _DAY for days in range(32))
+        return next(filter(self.is_due, dates))
 
     def last_until(self, end: date) -> date:
         """Return the last due date that is not after `end`."""
-        return next(on for days in range(32) if self.is_due(on := end - days * _DAY))
+        dates = (end - days * _DAY for days in range(32))
+        return next(filter(self.is_due, dates))
 
 
 class ScheduleKey(NamedTuple):

@@ -57,7 +57,14 @@ def set_schedule(
     recurrence = Recurrence(content.interval, content.day)
     start = store.find_signing_day(work.connection, attempt.attempt_id) or utc_date(work.now)
     new = Schedule(
-        *key, content.destination_id, content.currency, recurrence, recurrence.first_from(start), work.now
+        shop_id=key.shop_id,
+        seller_id=key.seller_id,
+        schedule_id=key.schedule_id,
+        destination_id=content.destination_id,
+        currency=content.currency,
+        recurrence=recurrence,
+        next_due=recurrence.first_from(start),
+        set_at=work.now,
     )
     if store.is_id_used(work.connection, key):
         return _refuse_unless_repeated(new, store.find_schedules(work.connection, [key]).get(key))

@@ -87,9 +87,9 @@ def receive_seller_events(
 def _book_cancellations(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:
     """Cancel schedules, even for a suspended shop or a locked seller: that only stops money."""
     cancellations = [
-        (event, ScheduleKey(event.shop_id, SellerId(data.seller_id), data.schedule_id))
+        (event, ScheduleKey(event.shop_id, SellerId(event.data.seller_id), event.data.schedule_id))
         for event in events
-        if isinstance(data := event.data, SellerScheduleCancelled)
+        if isinstance(event.data, SellerScheduleCancelled)
     ]
     if not cancellations:
         return

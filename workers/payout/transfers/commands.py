@@ -217,14 +217,14 @@ def _charge_shortfall(work: UnitOfWork, shortfall: store.Shortfall, borne_by: Bo
 
 
 def _credit_seller(
-    work: UnitOfWork, shortfall: store.Shortfall, cause: UUID, minor: int, account: str | None
+    work: UnitOfWork, shortfall: store.Shortfall, cause: UUID, amount_minor: int, account: str | None
 ) -> None:
     """Credit the seller: pay the seller's debts first, and make the rest withdrawable."""
-    store.add_made_good(work.connection, shortfall.payout_id, minor)
+    store.add_made_good(work.connection, shortfall.payout_id, amount_minor)
     key = SellerCurrency(shortfall.shop_id, shortfall.seller_id, shortfall.currency)
-    [paid] = pay_debts(work, [(key, minor)])
+    [paid] = pay_debts(work, [(key, amount_minor)])
     amounts = [
-        (PostingKind.DIFFERENCE_RETURNED, minor, account),
+        (PostingKind.DIFFERENCE_RETURNED, amount_minor, account),
         (PostingKind.CLAIM_PAID, paid.amount_minor, None),
     ]
     work.post(
@@ -244,7 +244,10 @@ def _credit_seller(
         derive_id(EventKind.SELLER_CREDITED, cause),
         key.shop_id,
         SellerCredited(
-            seller_id=key.seller_id, amount=minor, currency=key.currency, withdrawal_id=shortfall.reference
+            seller_id=key.seller_id,
+            amount=amount_minor,
+            currency=key.currency,
+            withdrawal_id=shortfall.reference,
         ),
     )
     if paid.amount_minor:

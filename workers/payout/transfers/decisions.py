@@ -129,10 +129,11 @@ def mismatches_transfer(answer: TransferAnswer, *, amount_minor: int, currency: 
 
     A returned amount must be positive and no more than the amount sent.
     """
+    returned_minor = amount_minor if answer.returned_minor is None else answer.returned_minor
     return (
         answer.amount_minor not in {None, amount_minor}
         or answer.currency not in {None, currency}
-        or not 1 <= (amount_minor if answer.returned_minor is None else answer.returned_minor) <= amount_minor
+        or not 1 <= returned_minor <= amount_minor
     )
 
 

@@ -241,15 +241,14 @@ def _postings(booking: Booked[store.Transfer]) -> Iterator[Posting]:
     for kind in booking.change.postings:
         if kind is PostingKind.PAYOUT_PAID_LATE and transfer.source is TransferSource.SELLER:
             continue
+        is_return = kind is PostingKind.PAYOUT_RETURNED
         yield Posting(
             kind=posting_kind_for(transfer.source, kind),
             cause_id=transfer.payout_id,
             shop_id=transfer.shop_id,
             seller_id=transfer.seller_id,
             currency=transfer.currency,
-            amount_minor=booking.came_back_minor
-            if kind is PostingKind.PAYOUT_RETURNED
-            else transfer.amount_minor,
+            amount_minor=booking.came_back_minor if is_return else transfer.amount_minor,
             account=transfer.cash_account if moves_cash(kind) else None,
         )
 

@@ -65,6 +65,5 @@ def _is_overdrawn(connection: Connection, shop_id: ShopId, currency: str) -> boo
             unsent[transfer.seller] += transfer.amount
     # The gate cancels a debtor's unsent withdrawals, which then pay the debt.
     debts = store.find_debts(connection, shop_id, currency)
-    return (
-        balance_minor + sum(min(debt_minor, unsent[seller_id]) for seller_id, debt_minor in debts.items()) < 0
-    )
+    repaid_minor = sum(min(debt_minor, unsent[seller_id]) for seller_id, debt_minor in debts.items())
+    return balance_minor + repaid_minor < 0

@@ -122,9 +122,8 @@ class ProposeShopPayout(_ShopPayoutCommand):
 
     def facts(self, connection: Connection) -> Facts:
         currency = required_currency(self.currency, self.amount)
-        payable = find_platform_balance(connection, self.shop, currency).payable_minor(
-            TransferSource(self.source)
-        )
+        balance = find_platform_balance(connection, self.shop, currency)
+        payable = balance.payable_minor(TransferSource(self.source))
         return [
             ("Can be paid out", money(payable, currency)),
             *(

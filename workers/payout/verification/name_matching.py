@@ -114,4 +114,5 @@ def _may_join(words: Sequence[str]) -> bool:
     """A single letter is an initial, except in `O Brien`; numbers stay apart."""
     if _UNSPACED.fullmatch("".join(words)):
         return True
-    return all(word.isalpha() and len(word) > 1 for word in words[words[0] == "o" :])
+    without_prefix = words[1:] if words[0] == "o" else words
+    return all(word.isalpha() and len(word) > 1 for word in without_prefix)

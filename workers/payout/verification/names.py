@@ -80,8 +80,8 @@ def read_mismatches(
     approved: set[DestinationKey] = set()
     for earlier in store.find_approved_mismatches(connection, mismatched) if mismatched else ():
         key = (earlier.shop_id, earlier.seller_id, earlier.destination_id)
-        verdict_id = mismatched[key].verdict_id
-        name = mismatched[key].verified_name
-        if earlier.verdict_id == verdict_id or is_same_name(name, decrypt_name(vault, earlier) or ""):
+        current = mismatched[key]
+        is_same_verdict = earlier.verdict_id == current.verdict_id
+        if is_same_verdict or is_same_name(current.verified_name, decrypt_name(vault, earlier) or ""):
             approved.add(key)
     return {key: mismatch for key, mismatch in mismatched.items() if key not in approved}

@@ -172,9 +172,9 @@ class _ReviewWithdrawal(Command):
         state = _find_withdrawal(connection, self.shop, self.withdrawal).state
         problem = f"withdrawal {self.withdrawal} of shop {self.shop} is not pending: it is {state}"
         if transfer is None:
-            raise CommandFailed(
-                problem + ", and has been sent or has failed" * (state == WithdrawalState.ACCEPTED)
-            )
+            if state == WithdrawalState.ACCEPTED:
+                problem += ", and has been sent or has failed"
+            raise CommandFailed(problem)
         if transfer_store.is_cancelled(connection, payout_id):
             raise CommandFailed(f"{problem}, and is being cancelled")
         if self.verdict is ReviewVerdict.APPROVE and not transfer.in_review:

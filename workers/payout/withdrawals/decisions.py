@@ -83,12 +83,10 @@ def plan_amount(amount_minor: int, limited_by: Sequence[tuple[Limits, Usage]]) -
         whole_minor = cap_to_limits(Limits(limits.per_withdrawal_minor), Usage(), whole_minor)
         fresh_day_minor = cap_to_limits(limits, Usage(), fresh_day_minor)
         today_minor = cap_to_limits(limits, usage, today_minor)
-    return (
-        today_minor
-        if today_minor == whole_minor
-        or (fresh_day_minor < whole_minor and 2 * today_minor >= fresh_day_minor)
-        else 0
-    )
+    if today_minor == whole_minor:
+        return today_minor
+    must_be_cut = fresh_day_minor < whole_minor
+    return today_minor if must_be_cut and 2 * today_minor >= fresh_day_minor else 0
 
 
 def allows_minimum(limits: Iterable[Limits], minimum_minor: int) -> bool:

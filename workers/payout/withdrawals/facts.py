@@ -57,7 +57,8 @@ def read_withdrawal_facts(connection: Connection, shop_id: ShopId, withdrawal_id
 def _describe_waiting(connection: Connection, withdrawal: store.StoredWithdrawal) -> str | None:
     transfer = find_open_transfer(connection, end_to_end_id_of(withdrawal.payout_id))
     if transfer is not None and is_unsent(transfer):
-        return "accepted, and not sent yet" + "; in review" * transfer.in_review
+        review = "; in review" if transfer.in_review else ""
+        return f"accepted, and not sent yet{review}"
     if withdrawal.state != "pending":
         return None
     # The column `over_limit` holds every cause of a review.
@@ -153,9 +154,9 @@ def describe_verdict(verdict: Mapping[str, Any] | None) -> str:
     """Describe the result of `find_verdict` in one line."""
     if verdict is None:
         return "unverified: there is no verdict"
+    decider = " by operators" if verdict["by_operators"] else ""
     parts = [
-        f"{verdict['state']}: decided {utc(verdict['decided_at'])}"
-        + " by operators" * verdict["by_operators"],
+        f"{verdict['state']}: decided {utc(verdict['decided_at'])}{decider}",
         verdict["valid_until"] and f"valid until {utc(verdict['valid_until'])}",
         verdict["reference"] and f"reference {verdict['reference']}",
     ]

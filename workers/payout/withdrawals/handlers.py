@@ -144,8 +144,8 @@ def _find_known(connection: Connection, event: InboundEvent) -> Known | None:
     known = store.find_request(connection, event.shop_id, request.withdrawal_id)
     if known is None:
         return None
-    event_id, content = known
-    return Known(event_id, first_difference(content, {name: getattr(request, name) for name in content}))
+    repeated = {name: getattr(request, name) for name in known.content}
+    return Known(known.event_id, first_difference(known.content, repeated))
 
 
 @dataclass(frozen=True, slots=True)

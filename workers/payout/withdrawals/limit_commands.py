@@ -38,7 +38,9 @@ def _check_number(value: str, *, least: int = 0, most: int) -> str:
 
 
 def _as_number(value: Amount | str) -> int | None:
-    return value.minor if isinstance(value, Amount) else None if value == _NONE else int(value)
+    if isinstance(value, Amount):
+        return value.minor
+    return None if value == _NONE else int(value)
 
 
 _Count = Annotated[str, AfterValidator(partial(_check_number, most=_MAX_PER_HOUR))]

@@ -105,7 +105,11 @@ class WithdrawalRequests:
         """Act on the check results; return the attempts that are decided or set aside."""
         if not results:
             return set()
-        by_payout = {id_: result for result in results if (id_ := result.turn.attempt.payout_id) is not None}
+        by_payout = {
+            result.turn.attempt.payout_id: result
+            for result in results
+            if result.turn.attempt.payout_id is not None
+        }
         locked = store.lock_withdrawals(work.connection, by_payout)
         by_payout = {id_: result for id_, result in by_payout.items() if id_ in locked}
         decisions = decide_withdrawals(
@@ -216,10 +220,7 @@ def decide_withdrawals(
     conditions = find_conditions(work.connection, balances, now=work.certain_now)
     unverified = _find_unverified(work, checked)
     mismatched = find_mismatches(work.connection, vault, (withdrawal.destination for withdrawal in checked))
-    with_refusals = {key for key, changed in changes.items() if changed.has_refusals}
-    refused = find_refused(
-        work.connection, vault, {withdrawal.destination for withdrawal in checked} & with_refusals
-    )
+    refused = _find_refused(work, vault, checked, changes)
     impacts = recovery_store.find_impacts(work.connection, [withdrawal.payout_id for withdrawal in checked])
     used_by_shops = dict(spending.used_by_shops)
     decisions: dict[UUID, Decision] = {}
@@ -261,6 +262,18 @@ def _counts_towards_limits(decision: Decision) -> bool:
     return isinstance(decision, Reserve) or (isinstance(decision, KeepPending) and not decision.review_cause)
 
 
+def _find_refused(
+    work: UnitOfWork,
+    vault: Vault,
+    withdrawals: Iterable[store.Withdrawal],
+    changes: Mapping[seller_store.DestinationKey, store.Changes],
+) -> set[seller_store.DestinationKey]:
+    """Compare account numbers only for the sellers of whom operators have refused one."""
+    with_refusals = {key for key, changed in changes.items() if changed.has_refusals}
+    destinations = {withdrawal.destination for withdrawal in withdrawals}
+    return find_refused(work.connection, vault, destinations & with_refusals)
+
+
 def _find_unverified(work: UnitOfWork, withdrawals: Iterable[store.Withdrawal]) -> set[SellerKey]:
     """Check expiry at the time that a replay has reached: the bank may have paid a replayed withdrawal."""
     sellers = (withdrawal.seller for withdrawal in withdrawals)
@@ -277,10 +290,10 @@ def _find_exceeded(
     shop = (withdrawal.shop_id, withdrawal.currency)
     of_seller = spending.of_sellers.get(key, Limits())
     of_shop = spending.of_shops.get(shop, Limits())
-    amount = withdrawal.amount_minor
-    return find_exceeded(of_seller, spending.used_by_sellers.get(key, Usage()), amount) or find_exceeded(
-        of_shop, used_by_shops.get(shop, Usage()), amount
-    )
+    seller_usage = spending.used_by_sellers.get(key, Usage())
+    shop_usage = used_by_shops.get(shop, Usage())
+    seller_limit = find_exceeded(of_seller, seller_usage, withdrawal.amount_minor)
+    return seller_limit or find_exceeded(of_shop, shop_usage, withdrawal.amount_minor)
 
 
 def reserve(work: UnitOfWork, withdrawals: Iterable[store.Withdrawal]) -> None:

@@ -216,11 +216,11 @@ class AddSellerDestination(Command):
                 f"shop {self.shop} is {state}: operators may register an account only for the sellers of a"
                 f" closing shop; run `holdfast shop close {self.shop}` first"
             )
-        amounts = [
-            money(total_minor, balance.currency)
-            for balance in read_seller_balances(connection, self.shop, {self.seller})
-            if (total_minor := balance.available + balance.held + balance.in_payout)
-        ]
+        amounts = []
+        for balance in read_seller_balances(connection, self.shop, {self.seller}):
+            total_minor = balance.available + balance.held + balance.in_payout
+            if total_minor:
+                amounts.append(money(total_minor, balance.currency))
         if not amounts:
             raise CommandFailed(f"seller {self.seller} of {self.shop} has no money to pay out")
         for account in list_destinations(
@@ -433,11 +433,11 @@ def _lock_proposed(
 ) -> dict[UUID, Proposed]:
     """Lock the open proposals; refuse a removed destination, or a mismatch that they did not show."""
     _lock(work, payee)
-    proposed = {
-        payout_id: replace(payout, proposed_by=maker)
-        for payout_id, payout in store.find_seller_payouts(work.connection, *payee.seller, lock=True).items()
-        if (maker := first_approver(payout.proposed_by)) is not None
-    }
+    proposed: dict[UUID, Proposed] = {}
+    for payout_id, payout in store.find_seller_payouts(work.connection, *payee.seller, lock=True).items():
+        maker = first_approver(payout.proposed_by)
+        if maker is not None:
+            proposed[payout_id] = replace(payout, proposed_by=maker)
     if not proposed:
         propose = command_line("seller payout propose", *payee.seller, destination=payee.destination_id)
         raise CommandFailed(f"no payout to seller {payee.seller_id} is proposed: run `{propose}` first")

@@ -1,6 +1,6 @@
 """SQL for withdrawals, their reviews, and operators' payouts to the sellers of a closing shop."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, fields
 from datetime import datetime, timedelta
 from typing import Any, Final, NamedTuple
@@ -150,10 +150,17 @@ def find_contents(connection: Connection, keys: Iterable[_WithdrawalKey]) -> dic
     }
 
 
-def find_request(
-    connection: Connection, shop_id: ShopId, withdrawal_id: str
-) -> tuple[str, dict[str, object]] | None:
-    """Return the id of the event that requested a withdrawal, and its content in field order."""
+@dataclass(frozen=True, slots=True)
+class StoredRequest:
+    """The event that requested a withdrawal."""
+
+    event_id: str
+    content: Mapping[str, object]
+    """By the event's field names, in their order."""
+
+
+def find_request(connection: Connection, shop_id: ShopId, withdrawal_id: str) -> StoredRequest | None:
+    """Return the request that has used a withdrawal id, if any."""
     row = connection.execute(
         text("""
             SELECT event_id, seller_id, amount_minor, currency, destination_id FROM withdrawals
@@ -163,12 +170,13 @@ def find_request(
     ).one_or_none()
     if row is None:
         return None
-    return row.event_id, {
+    content = {
         "seller_id": row.seller_id,
         "amount": row.amount_minor,
         "currency": row.currency,
         "destination_id": row.destination_id,
     }
+    return StoredRequest(row.event_id, content)
 
 
 def lock_withdrawals(connection: Connection, payout_ids: Iterable[UUID]) -> dict[UUID, Withdrawal]:

@@ -59,7 +59,8 @@ class Conditions:
 
     def held_back(self, available_minor: int) -> int:
         """Return the part of an available balance that cannot be withdrawn."""
-        return max(0, min(self.holdback_minor, available_minor))
+        covered_minor = min(self.holdback_minor, available_minor)
+        return max(0, covered_minor)
 
     def withdrawable(self, available_minor: int) -> int:
         """Return the rest of an available balance. It may be less than the minimum."""

@@ -2,10 +2,11 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from sqlalchemy import Connection
 
+from accounting.actions.command import Facts
 from accounting.actions.context import Context
 from accounting.actions.result import Table
 from accounting.amounts import money
@@ -50,7 +51,8 @@ class TermsChange:
         context.require_finalized(Gate.SELLER_FEATURES, "would ignore a minimum or a holdback")
         store.write_terms(context.connection, self.shop_id, self.seller_id, self.currency, self.new)
         # The approver must see what applies, which for one seller includes the shop's values.
-        before, after = (_as_details(terms, self.default) for terms in (self.old, self.new))
+        before = _as_details(self.old, self.default)
+        after = _as_details(self.new, self.default)
         details = {"currency": self.currency, "before": before, "after": after}
         context.record("withdrawal_limits_changed", subject, details)
 
@@ -84,9 +86,8 @@ def lock_change(
     """
     store.lock_terms(connection, shop_id)
     old = store.find_terms(connection, shop_id, seller_id).get(currency, PayoutTerms())
-    default = (
-        store.find_terms(connection, shop_id).get(currency, PayoutTerms()) if seller_id else PayoutTerms()
-    )
+    shop_terms = store.find_terms(connection, shop_id) if seller_id else {}
+    default = shop_terms.get(currency, PayoutTerms())
     new = replace(
         old,
         minimum_minor=given.get("minimum", old.minimum_minor),
@@ -124,44 +125,49 @@ def show_terms(
         default = defaults.get(currency, PayoutTerms())
         in_effect = terms.over(default)
         data[currency] = {"inherited": [], **_as_details(terms, default)}
-        cells = zip(_describe(terms, currency), _describe(in_effect, currency), strict=True)
-        rows.append(
-            (
-                currency,
-                *(
-                    own_text or (f"{applying_text} (the shop's)" if applying_text else "none")
-                    for own_text, applying_text in cells
-                ),
-            )
-        )
+        texts = zip(_describe(terms, currency), _describe(in_effect, currency), strict=True)
+        cells = [_format_cell(own_text, applying_text) for own_text, applying_text in texts]
+        rows.append((currency, *cells))
     return data, [Table(("currency", "minimum#", "holdback#", "holdback share"), rows)] if rows else []
 
 
-def label_terms(by_currency: Mapping[str, PayoutTerms]) -> list[tuple[str, str]]:
+def _format_cell(own_text: str, applying_text: str) -> str:
+    if own_text:
+        return own_text
+    return f"{applying_text} (the shop's)" if applying_text else "none"
+
+
+def label_terms(by_currency: Mapping[str, PayoutTerms]) -> Facts:
     """Return a label and a text for each value that is set."""
-    return [
-        (label, text)
-        for currency, terms in by_currency.items()
-        for label, text in zip(
-            ("Minimum withdrawal", "Holdback", f"Holdback share ({currency})"),
-            _describe(terms, currency),
-            strict=True,
-        )
-        if text
-    ]
+    labelled: Facts = []
+    for currency, terms in by_currency.items():
+        texts = _describe(terms, currency)
+        if texts.minimum:
+            labelled.append(("Minimum withdrawal", texts.minimum))
+        if texts.holdback:
+            labelled.append(("Holdback", texts.holdback))
+        if texts.share:
+            labelled.append((f"Holdback share ({currency})", texts.share))
+    return labelled
 
 
-def _describe(terms: PayoutTerms, currency: str) -> tuple[str, str, str]:
-    """Return the minimum, the fixed holdback and the share as text; each is empty if it is not set."""
-    minimum, fixed = (
-        "" if amount_minor is None else money(amount_minor, currency)
-        for amount_minor in (terms.minimum_minor, terms.holdback_minor)
-    )
+class _TermTexts(NamedTuple):
+    """The minimum, the fixed holdback and the share as text; each is empty if it is not set."""
+
+    minimum: str
+    holdback: str
+    share: str
+
+
+def _describe(terms: PayoutTerms, currency: str) -> _TermTexts:
+    minimum = "" if terms.minimum_minor is None else money(terms.minimum_minor, currency)
+    fixed = "" if terms.holdback_minor is None else money(terms.holdback_minor, currency)
     if terms.share is None:
-        return minimum, fixed, ""
+        return _TermTexts(minimum, fixed, share="")
     percent = format_minor(terms.share.bps, 2).rstrip("0").rstrip(".")
     period = "day" if terms.share.days == 1 else f"{terms.share.days} days"
-    return minimum, fixed, f"{percent}% of the releases in the last {period}" if terms.share.bps else "0%"
+    share = f"{percent}% of the releases in the last {period}" if terms.share.bps else "0%"
+    return _TermTexts(minimum, fixed, share)
 
 
 def _as_details(terms: PayoutTerms, default: PayoutTerms) -> dict[str, object]:

@@ -147,11 +147,7 @@ class ApproveWithdrawalBatch(Command):
             shared_accounts=[
                 sorted({seller for seller, _ in group}) for group in shared if group & paid_accounts
             ],
-            warnings={
-                withdrawal_id: labels
-                for withdrawal_id, warnings in selection.warnings.items()
-                if (labels := [warning.label for warning in warnings if warning.cause not in LIMITS])
-            },
+            warnings=_label_warnings(selection),
         )
 
     def _require_no_stop(self, context: Context) -> None:
@@ -185,7 +181,8 @@ class ApproveWithdrawalBatch(Command):
         summary = f"approved nothing: no withdrawal in {self.currency} waits only for the shop's limit"
         if count := data["withdrawals"]:
             amount = money(data["amount"], self.currency)
-            summary = f"approved {count:,} withdrawal{'s' * (count > 1)} of shop {self.shop} for {amount}"
+            noun = "withdrawals" if count > 1 else "withdrawal"
+            summary = f"approved {count:,} {noun} of shop {self.shop} for {amount}"
         if data["cooling_off"]:
             summary += f"; {data['cooling_off']:,} still cooling off"
         rows = [
@@ -206,6 +203,15 @@ class ApproveWithdrawalBatch(Command):
             f"warning: seller {seller}: {warning.message}" for seller, warning in find_resets(data).items()
         ]
         return [summary, *resets, *shared, *([left_out] if rows else [])]
+
+
+def _label_warnings(selection: BatchSelection) -> dict[str, list[str]]:
+    """Return the labels of the warnings besides limits, for each approvable withdrawal that has any."""
+    labels_by_id: dict[str, list[str]] = {}
+    for withdrawal_id, warnings in selection.warnings.items():
+        if labels := [warning.label for warning in warnings if warning.cause not in LIMITS]:
+            labels_by_id[withdrawal_id] = labels
+    return labels_by_id
 
 
 def _warn_of_selection(selection: BatchSelection) -> list[str]:

@@ -39,14 +39,13 @@ class Mentioned:
 
 def find_resets(batch: Mapping[str, Any]) -> dict[str, ReviewWarning]:
     """Return a stored batch's warnings of a password reset, by seller. Release 0.9 stored none."""
-    return {
-        withdrawal["seller"]: warning
-        for withdrawal in batch["approved"]
-        for warning in map(
-            ReviewWarning.from_label, batch.get("warnings", {}).get(withdrawal["withdrawal"], ())
-        )
-        if warning.cause is Cause.PASSWORD_RESET
-    }
+    resets: dict[str, ReviewWarning] = {}
+    for withdrawal in batch["approved"]:
+        for label in batch.get("warnings", {}).get(withdrawal["withdrawal"], ()):
+            warning = ReviewWarning.from_label(label)
+            if warning.cause is Cause.PASSWORD_RESET:
+                resets[withdrawal["seller"]] = warning
+    return resets
 
 
 def find_reasons(
@@ -58,7 +57,9 @@ def find_reasons(
         for warning in warnings
         if warning.cause not in _ALLOWED or (mentioned is not None and mentioned.lacks(seller_id, warning))
     }
-    return reasons | {REVIEW_BEGUN} if facts.has_review and not facts.is_rejection_proposed else reasons
+    if facts.has_review and not facts.is_rejection_proposed:
+        reasons.add(REVIEW_BEGUN)
+    return reasons
 
 
 @dataclass(frozen=True, slots=True)

@@ -60,21 +60,19 @@ def lock_and_select(
     # No freeze, verdict or debt can now arise until the batch has committed.
     share_pauses(connection)
     lock_standing_debts(connection, map(balance_key, in_review.values()))
-    checks = check_accounts(
-        connection, vault, {withdrawal.destination for withdrawal in in_review.values()}, shared
-    )
+    destinations = {withdrawal.destination for withdrawal in in_review.values()}
+    checks = check_accounts(connection, vault, destinations, shared)
     candidates = []
     warnings = {}
     for id_, facts in read_review_facts(connection, in_review).items():
         withdrawal = in_review[id_]
-        warnings[withdrawal.withdrawal_id] = found_warnings = find_warnings(
-            facts, checks[withdrawal.destination]
-        )
+        found_warnings = find_warnings(facts, checks[withdrawal.destination])
+        warnings[withdrawal.withdrawal_id] = found_warnings
         candidates.append(
             Candidate(
-                withdrawal.withdrawal_id,
-                withdrawal.seller_id,
-                withdrawal.amount_minor,
+                withdrawal_id=withdrawal.withdrawal_id,
+                seller_id=withdrawal.seller_id,
+                amount_minor=withdrawal.amount_minor,
                 seller_limits=facts.seller_limits,
                 seller_usage=facts.seller_usage,
                 exclusions=find_reasons(withdrawal.seller_id, facts, found_warnings, mentioned),
@@ -88,6 +86,5 @@ def lock_and_select(
         for withdrawal_id, found_warnings in warnings.items()
         if withdrawal_id not in left_out
     }
-    return BatchSelection(
-        [pending[payout_id_of(shop_id, withdrawal_id)] for withdrawal_id in kept], left_out, kept
-    )
+    approvable = [pending[payout_id_of(shop_id, withdrawal_id)] for withdrawal_id in kept]
+    return BatchSelection(approvable=approvable, left_out=left_out, warnings=kept)

@@ -199,7 +199,9 @@ def name_sellers(sellers: Collection[str]) -> str:
 
 def summarize(warnings: Sequence[ReviewWarning]) -> str:
     """Return the causes in words, for a row of a list: `reset requested, limit per day`."""
-    causes = ("limit " * (warning.cause in STORED_LIMITS) + warning.cause for warning in warnings)
+    causes = (
+        f"limit {warning.cause}" if warning.cause in STORED_LIMITS else warning.cause for warning in warnings
+    )
     return ", ".join(causes).replace("_", " ")
 
 

@@ -92,13 +92,12 @@ def _leave_out_rivals(work: UnitOfWork, events: Sequence[InboundEvent]) -> list[
     The first amount stays. A rejection would tell the shop that a withdrawal failed which is being paid.
     """
     seen = find_seen(work.connection, {event.key for event in events})
-    return [
-        event
-        for event in events
-        if (first := seen.get(event.key)) is None
-        or first.answer_id != _answer_id(event)
-        or first.content_hash == event.content_hash
-    ]
+    kept: list[InboundEvent] = []
+    for event in events:
+        first = seen.get(event.key)
+        if first is None or first.answer_id != _answer_id(event) or first.content_hash == event.content_hash:
+            kept.append(event)
+    return kept
 
 
 def _book(work: UnitOfWork, events: Sequence[InboundEvent]) -> None:

@@ -29,14 +29,16 @@ def find_wait(
     connection: Connection, schedule: Schedule, conditions: Conditions, available_minor: int, *, now: datetime
 ) -> RunWait | None:
     """Return what an active schedule waits for besides its due date, given its seller's balance now."""
-    shop = schedule.shop_id
-    seller = schedule.seller_id
-    if not store.find_scheduling_shops(connection, [shop]):
+    if not store.find_scheduling_shops(connection, [schedule.shop_id]):
         return RunWait.DISABLED
-    limits = find_limits_of(connection, SellerCurrency(shop, seller, schedule.currency))
+    limits = find_limits_of(
+        connection, SellerCurrency(schedule.shop_id, schedule.seller_id, schedule.currency)
+    )
     if not allows_minimum(limits, conditions.minimum_minor):
         return RunWait.LIMITED
-    candidates = store.find_candidates(connection, [shop], today=date.max, seller_id=seller)
+    candidates = store.find_candidates(
+        connection, [schedule.shop_id], today=date.max, seller_id=schedule.seller_id
+    )
     [candidate] = [other for other in candidates if other.schedule.key == schedule.key]
     if not candidate.may_run:
         return RunWait.BLOCKED

@@ -106,12 +106,12 @@ class Planner:
 
 
 def _find_due(connection: Connection, shop_ids: Collection[str], today: date) -> dict[str, _Due]:
-    candidates = store.find_candidates(connection, shop_ids, today=today)
-    return {
-        run_id(candidate.schedule.key, due_date): _Due(candidate, due_date)
-        for candidate in candidates
-        if (due_date := candidate.schedule.open_due_date(today)) is not None
-    }
+    due: dict[str, _Due] = {}
+    for candidate in store.find_candidates(connection, shop_ids, today=today):
+        due_date = candidate.schedule.open_due_date(today)
+        if due_date is not None:
+            due[run_id(candidate.schedule.key, due_date)] = _Due(candidate, due_date)
+    return due
 
 
 def is_late(connection: Connection, candidate: store.Candidate, *, now: datetime) -> bool:
