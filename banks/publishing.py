@@ -87,9 +87,9 @@ class EventPublisher:
     def _publish(self, events: Sequence[BankEvent]) -> bool:
         """Publish events of one type; return whether the broker confirmed all of them."""
         signed = [
-            one
+            signed_batch
             for at in range(0, len(events), MAX_BATCH_EVENTS)
-            for one in self._sign(events[at : at + MAX_BATCH_EVENTS])
+            for signed_batch in self._sign(events[at : at + MAX_BATCH_EVENTS])
         ]
         outcomes = self._publisher.publish(
             [message for _, message in signed], timeout_s=_PUBLISH_TIMEOUT_SECONDS

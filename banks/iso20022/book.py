@@ -164,25 +164,29 @@ class JournalBook:
 
     def _take(self, connection: Connection, request: TransferRequest, content_hash: str) -> None:
         destination = request.destination
-        named = request.from_account
-        if named is None and isinstance(destination, ReturnOfCredit):
-            named = destination.account
-        account = self._profile.account(named, request.currency)
+        account_number = request.from_account
+        if account_number is None and isinstance(destination, ReturnOfCredit):
+            account_number = destination.account
+        account = self._profile.account(account_number, request.currency)
         route: Route | UnwritableTransfer
-        if account is None and not (named and self._profile.any_account):
-            route = UnwritableTransfer(UNKNOWN_ACCOUNT if named else WRONG_CURRENCY)
+        if account is None and not (account_number and self._profile.any_account):
+            route = UnwritableTransfer(UNKNOWN_ACCOUNT if account_number else WRONG_CURRENCY)
         elif account is not None and account.currency != request.currency:
             route = UnwritableTransfer(WRONG_CURRENCY)
         elif isinstance(payee := self._payee(connection, request), UnwritableTransfer):
             route = payee
         else:
-            debtor = debtor_account(self._profile, named or "", request.currency)
+            debtor = debtor_account(self._profile, account_number or "", request.currency)
             route = choose_route(payee, request.amount, debtor, self._profile.payments)
-        refused = route.reason if isinstance(route, UnwritableTransfer) else None
+        refusal_reason = route.reason if isinstance(route, UnwritableTransfer) else None
         # A journal that was restored may lack the payer of a refund that has long been paid.
-        if refused and self._recall(connection) and store.find_transfer(connection, request.end_to_end_id):
+        if (
+            refusal_reason
+            and self._recall(connection)
+            and store.find_transfer(connection, request.end_to_end_id)
+        ):
             return
-        if refused and self._is_in_doubt(connection):
+        if refusal_reason and self._is_in_doubt(connection):
             raise in_doubt(request.end_to_end_id)
         store.insert_rows(
             connection,
@@ -193,14 +197,14 @@ class JournalBook:
                     "content_hash": content_hash,
                     "amount_minor": request.amount,
                     "currency": request.currency,
-                    "account": account.id if account else named or "",
+                    "account": account.id if account else account_number or "",
                     **route_columns(self._vault, request.end_to_end_id, route, self._text(destination)),
                 }
             ],
             returning="end_to_end_id",
         )
-        if refused:
-            log.warning("transfer_not_possible", end_to_end_id=request.end_to_end_id, reason=refused)
+        if refusal_reason:
+            log.warning("transfer_not_possible", end_to_end_id=request.end_to_end_id, reason=refusal_reason)
 
     def _payee(self, connection: Connection, request: TransferRequest) -> Payee | UnwritableTransfer:
         match request.destination:

@@ -136,7 +136,9 @@ def _file_name(pattern: str) -> str:
 
 
 def _copy_command(arguments: tuple[str, ...]) -> tuple[str, ...]:
-    if not any("{path}" in one for one in arguments[1:]) or any("\0" in one for one in arguments):
+    if not any("{path}" in argument for argument in arguments[1:]) or any(
+        "\0" in argument for argument in arguments
+    ):
         raise ValueError(
             "must be a program and arguments with {path}:"
             ' ["rclone", "copyto", "--ignore-times", "{path}", "a:b/{name}"]'
@@ -397,7 +399,9 @@ class Profile(_Part):
         keys = [(comparable(account.id), account.currency) for account in self.accounts]
         if len(set(keys)) != len(keys):
             raise ValueError("accounts: one is listed twice with the same currency")
-        if self.payments.service_level == "SEPA" and not any(a.currency == "EUR" for a in self.accounts):
+        if self.payments.service_level == "SEPA" and not any(
+            account.currency == "EUR" for account in self.accounts
+        ):
             raise ValueError('payments.service_level: "SEPA" is for euros, and no account is in EUR')
         folders = [self.folders.out, self.folders.incoming, self.folders.done, self.folders.refused]
         if len({*folders, self.folders.kept}) != len(folders) + 1:
@@ -421,10 +425,10 @@ class Profile(_Part):
         yield from self._swiss_address_warnings()
         yield from self._austrian_schema_warnings()
         terms = self.payments
-        is_german = {one.bank_country for one in self.accounts} <= {"AT", "CH", "DE", "LI"}
+        is_german = {account.bank_country for account in self.accounts} <= {"AT", "CH", "DE", "LI"}
         if terms.characters != "sepa":
             return
-        if scripts := sorted({script for one in self.accounts if (script := one.domestic_script)}):
+        if scripts := sorted({script for account in self.accounts if (script := account.domestic_script)}):
             yield (
                 f"payments.characters: domestic payments usually need names in {' or '.join(scripts)},"
                 ' but only Latin letters are written, and the seller page accepts no others; set it to "any"'
@@ -474,12 +478,18 @@ class Profile(_Part):
         if not number:
             return next((account for account in self.accounts if account.currency == currency), None)
         key = comparable(number)
-        named = [a for a in self.accounts if key in (comparable(a.id), comparable(f"{a.id}/{a.currency}"))]
-        return next((account for account in named if account.currency == currency), next(iter(named), None))
+        matching = [
+            account
+            for account in self.accounts
+            if key in (comparable(account.id), comparable(f"{account.id}/{account.currency}"))
+        ]
+        return next(
+            (account for account in matching if account.currency == currency), next(iter(matching), None)
+        )
 
     def registered_id(self, account: Account) -> str:
         """Return an account's id in Holdfast: `NUMBER`, or `NUMBER/USD` for an additional currency."""
-        first = next(one for one in self.accounts if comparable(one.id) == comparable(account.id))
+        first = next(listed for listed in self.accounts if comparable(listed.id) == comparable(account.id))
         return account.id if first.currency == account.currency else f"{account.id}/{account.currency}"
 
 

@@ -145,7 +145,8 @@ class RetentionPass:
             period = (row["account"], row["first_day"], row["last_day"])
             Overlaps(connection, self._profile, name).import_earlier_files(*period, new=())
             if any(
-                one["file"] == name for one in extract_store.find_files_without_extracts(connection, *period)
+                earlier_file["file"] == name
+                for earlier_file in extract_store.find_files_without_extracts(connection, *period)
             ):
                 return False
         return True

@@ -285,10 +285,10 @@ def _interface(settings: Settings, profile: Profile) -> tuple[Address, str | Non
         raise CannotStart(
             "interface.certificate is required if HOLDFAST_BANK_URL is https, and not allowed otherwise"
         )
-    named = None
+    authorization = None
     if url.username or url.password:
         pair = f"{unquote(url.username or '')}:{unquote(url.password or '')}"
-        named = f"Basic {base64.b64encode(pair.encode()).decode()}"
+        authorization = f"Basic {base64.b64encode(pair.encode()).decode()}"
     elif settings.environment is Environment.PRODUCTION:
         raise CannotStart(
             "HOLDFAST_BANK_URL must have a user and a password in production: https://user:…@host"
@@ -299,7 +299,7 @@ def _interface(settings: Settings, profile: Profile) -> tuple[Address, str | Non
         certificate,
         profile.interface.certificate_key,
     )
-    return address, named
+    return address, authorization
 
 
 def _bank_side(profile: Profile) -> BankSide:

@@ -23,7 +23,7 @@ _LOOK_AHEAD: Final = 5
 def fetch_batches(fetch: Fetch, *, key: str, url: str, merchant_account: str, first_batch: int) -> None:
     """Deliver the report of each batch from `first_batch` that has none yet."""
     folder = f"{url}/reports/download/MerchantAccount/{quote(merchant_account, safe='')}"
-    delivered = {int(one) for one in fetch.record.delivered if one.isdecimal()}
+    delivered = {int(settlement_id) for settlement_id in fetch.record.delivered if settlement_id.isdecimal()}
     number = first_batch
     highest = max([first_batch - 1, *delivered])
     missing: list[int] = []
@@ -45,9 +45,9 @@ def fetch_batches(fetch: Fetch, *, key: str, url: str, merchant_account: str, fi
     if highest < first_batch and not (delivered or fetch.problems):
         raise FetchFailed(f"Adyen has no report of batch {first_batch}: check it and the merchant account")
     fetch.problems += [
-        f"Adyen has later reports, but none of batch {one}: generate it, or raise --first-batch"
-        for one in missing
-        if one < highest
+        f"Adyen has later reports, but none of batch {batch_number}: generate it, or raise --first-batch"
+        for batch_number in missing
+        if batch_number < highest
     ]
 
 

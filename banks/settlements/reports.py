@@ -102,14 +102,14 @@ def read_settlements(report: Report, name: str) -> list[Settlement]:
         Unreadable: any row is invalid; the message names its line, the column and the cause.
     """
     layout = report.layout
-    if missing := [one for one in layout.required if normalize(one) not in report.header.columns]:
+    if missing := [column for column in layout.required if normalize(column) not in report.header.columns]:
         raise Unreadable(
             f"looks like a report in the {layout.format} format, but lacks the columns {', '.join(missing)}:"
             f" export {layout.export} with these columns"
         )
-    named = provider_in_name(report, name)
+    file_provider = provider_in_name(report, name)
     if layout.provider is None and (
-        name.lower().startswith(_DEFAULT_NAMES) or not re.fullmatch(OWNER_ID_PATTERN, named)
+        name.lower().startswith(_DEFAULT_NAMES) or not re.fullmatch(OWNER_ID_PATTERN, file_provider)
     ):
         raise Unreadable(
             f"is a report in the {layout.format} format, but its name does not begin with a provider's:"
@@ -120,14 +120,16 @@ def read_settlements(report: Report, name: str) -> list[Settlement]:
     collected: dict[tuple[str, str], _Collected] = {}
     for row in rows:
         try:
-            provider = _read_provider(row, layout.provider) if layout.provider else named
+            provider = _read_provider(row, layout.provider) if layout.provider else file_provider
             key = provider, _read_settlement_id(row, layout)
             currency = row[layout.currency].upper()
             entry = _read_entry(report, row, currency, mark)
             _add(collected.setdefault(key, _Collected(currency)), key[1], currency, entry)
         except BadRow as error:
             raise Unreadable(f"line {row.line}: {error}") from None
-    settlements = [_complete(*key, layout, one) for key, one in sorted(collected.items())]
+    settlements = [
+        _complete(*key, layout, settlement_rows) for key, settlement_rows in sorted(collected.items())
+    ]
     _refuse_rounded_references(settlements)
     return [settlement for settlement in settlements if settlement.lines]
 

@@ -122,20 +122,20 @@ def _rows(payout: _Object, transactions: Iterator[_Object]) -> Iterator[Sequence
         return Decimal(minor).scaleb(-_DIGITS[currency.upper()])
 
     net_minor = 0
-    for one in transactions:
-        if one["currency"] != currency:
+    for transaction in transactions:
+        if transaction["currency"] != currency:
             raise FetchFailed(f"not all of its transactions are in {currency.upper()}")
-        source = one.get("source") or {}
-        category = one["reporting_category"]
+        source = transaction.get("source") or {}
+        category = transaction["reporting_category"]
         if isinstance(source, str):
             # Some sources cannot be expanded, but without its own a payment would name no order.
             if category == "charge":
                 raise FetchFailed(f"Stripe did not expand {source}: check the key's permissions")
             source = {"id": source}
         if category != "payout" or source.get("id") not in (None, payout["id"]):
-            net_minor += one["net"]
-            ids = (payout["id"], one["id"], category, source.get("id"), source.get("payment_intent"))
-            amounts = (major(one[name]) for name in ("amount", "fee", "net"))
+            net_minor += transaction["net"]
+            ids = (payout["id"], transaction["id"], category, source.get("id"), source.get("payment_intent"))
+            amounts = (major(transaction[name]) for name in ("amount", "fee", "net"))
             yield [*ids, currency, source.get("currency"), *amounts]
     if net_minor != payout["amount"]:
         raise FetchFailed(

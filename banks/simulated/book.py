@@ -111,7 +111,7 @@ class Book:
         with self._changed:
             # Kept in the order of the journal.
             later = (transfer for transfer in self._transfers.values() if transfer.seq > seq)
-            return [{"seq": one.seq, **one.answer()} for one in islice(later, limit)]
+            return [{"seq": transfer.seq, **transfer.answer()} for transfer in islice(later, limit)]
 
     def behave(self, request: BehaviourRequest) -> None:
         """Set the behaviour for transfers to one destination, or the default for those without a rule."""
@@ -173,9 +173,9 @@ class Book:
         while not stopping.is_set():
             with self._changed:
                 self._do_what_is_due(time.time())
-                left = self._due[0][0] - time.time() if self._due else _LONGEST_SLEEP_SECONDS
-                if left > 0 and not stopping.is_set():
-                    self._changed.wait(min(left, _LONGEST_SLEEP_SECONDS))
+                remaining_seconds = self._due[0][0] - time.time() if self._due else _LONGEST_SLEEP_SECONDS
+                if remaining_seconds > 0 and not stopping.is_set():
+                    self._changed.wait(min(remaining_seconds, _LONGEST_SLEEP_SECONDS))
 
     def _do_what_is_due(self, now: float) -> None:
         while self._due and self._due[0][0] <= now:

@@ -89,13 +89,13 @@ class Journal:
 
     def read_json_array(self) -> Iterator[bytes]:
         """Yield the journal's current content as one JSON array, without holding it in memory."""
-        left = self._size
+        remaining_bytes = self._size
         yield b"["
         separator = b""
         with self.path.open("rb") as file:
-            while left > 0:
+            while remaining_bytes > 0:
                 line = file.readline()
-                left -= len(line)
+                remaining_bytes -= len(line)
                 # Each line is a JSON array; strip its brackets to join them into one.
                 yield separator + line.strip()[1:-1]
                 separator = b",\n"

@@ -82,8 +82,11 @@ class Statements:
 
     def closing(self, account: str, currency: str, journal_id: str, today: date) -> list[Entry]:
         """Return an account's statements to close: one per currency, or an empty one in `currency`."""
-        currencies = [of for key, of in self._open if key == comparable(account)]
-        return [self._closing(account, of, journal_id, today) for of in currencies or [currency]]
+        currencies = [open_currency for key, open_currency in self._open if key == comparable(account)]
+        return [
+            self._closing(account, open_currency, journal_id, today)
+            for open_currency in currencies or [currency]
+        ]
 
     def close(self, entry: Entry) -> list[str]:
         """Open the next statement with this one's closing balance; return this one's lines."""

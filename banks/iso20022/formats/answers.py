@@ -184,7 +184,7 @@ def _status(fields: Fields, name: str) -> Status | None:
     reasons = [reason.strip()[:_MAX_CODE] for path in paths for reason in fields.all(path)]
     codes = [reason.upper() if reason.upper() in _DUPLICATE else reason_code(reason) for reason in reasons]
     has_text = codes != reasons or any(text.strip() for text in fields.all("StsRsnInf/AddtlInf"))
-    duplicate = next((one for one in codes if one.upper() in _DUPLICATE), None)
+    duplicate = next((candidate for candidate in codes if candidate.upper() in _DUPLICATE), None)
     if duplicate and code in _REJECTING:
         return Status(code, duplicate, has_text, doubt="a duplicate; the original may be executed")
     return Status(code, next(iter(codes), ""), has_text)
@@ -192,7 +192,9 @@ def _status(fields: Fields, name: str) -> Status | None:
 
 def _rejected_count(fields: Fields) -> int:
     counts = zip(fields.all("NbOfTxsPerSts/DtldSts"), fields.all("NbOfTxsPerSts/DtldNbOfTxs"), strict=False)
-    return sum(int(n) for code, n in counts if code.strip() in _REJECTING and n.strip().isdecimal())
+    return sum(
+        int(count) for code, count in counts if code.strip() in _REJECTING and count.strip().isdecimal()
+    )
 
 
 def _instant(text: str, zone: tzinfo) -> datetime | None:
@@ -216,7 +218,7 @@ def by_file(report: StatusReport, our_files: Collection[str]) -> list[StatusRepo
         batch_id = as_ours(batch.batch_id, our_files)
         message_id = batch_id if batch_id in our_files else report.message_id
         batches.setdefault(message_id, []).append(batch)
-    return [replace(report, message_id=name, batches=its) for name, its in batches.items()]
+    return [replace(report, message_id=name, batches=file_batches) for name, file_batches in batches.items()]
 
 
 def payment_statuses(report: StatusReport, payments: Collection[str]) -> dict[str, Status]:
@@ -230,22 +232,27 @@ def payment_statuses(report: StatusReport, payments: Collection[str]) -> dict[st
     if general is not None and general.code in _REJECTING and general.reason.upper() in _DUPLICATE:
         return dict.fromkeys(payments, general)
     known = set(payments)
-    listed = [(as_ours(name, known), status) for batch in report.batches for name, status in batch.payments]
-    own: dict[str, Status] = {}
-    for name, status in listed:
-        if name in known:
-            own[name] = _specific_status(status, general, own.get(name))
-    rejected = sum(status.code in _REJECTING for status in own.values())
+    listed = [
+        (as_ours(end_to_end_id, known), status)
+        for batch in report.batches
+        for end_to_end_id, status in batch.payments
+    ]
+    specific: dict[str, Status] = {}
+    for end_to_end_id, status in listed:
+        if end_to_end_id in known:
+            specific[end_to_end_id] = _specific_status(status, general, specific.get(end_to_end_id))
+    rejected = sum(status.code in _REJECTING for status in specific.values())
     is_complete = rejected >= report.rejected_count and not any(
-        name not in known and status.outcome is not PaymentOutcome.ACCEPTED for name, status in listed
+        end_to_end_id not in known and status.outcome is not PaymentOutcome.ACCEPTED
+        for end_to_end_id, status in listed
     )
     if general is not None and general.code == "PART":
         # Banks list the payments that they did not accept, so the others are accepted if that list is usable.
-        has_exceptions = any(status.outcome is not PaymentOutcome.ACCEPTED for status in own.values())
+        has_exceptions = any(status.outcome is not PaymentOutcome.ACCEPTED for status in specific.values())
         general = Status("ACCP") if has_exceptions and is_complete else general
     elif not is_complete and (general is None or general.outcome is PaymentOutcome.ACCEPTED):
         general = Status("PART")
-    return own if general is None else dict.fromkeys(payments, general) | own
+    return specific if general is None else dict.fromkeys(payments, general) | specific
 
 
 def _general_status(report: StatusReport) -> Status | None:
@@ -317,7 +324,7 @@ def summary(payments: Sequence[SentPayment], remark: str = "") -> tuple[str, str
 
 
 def _holds(held: Mapping[str, Sequence[str]], total: int) -> Iterator[str]:
-    for reason, ids in sorted(held.items(), key=lambda item: len(item[1]))[:_NAMED_AT_MOST]:
+    for reason, ids in sorted(held.items(), key=lambda hold: len(hold[1]))[:_NAMED_AT_MOST]:
         more = f" and {len(ids) - _NAMED_AT_MOST} more" if len(ids) > _NAMED_AT_MOST else ""
-        named = ", ".join(ids[:_NAMED_AT_MOST]) + more
-        yield f"{len(ids)} of {total} payments held at the bank with {reason}: {named}"
+        shown_ids = ", ".join(ids[:_NAMED_AT_MOST]) + more
+        yield f"{len(ids)} of {total} payments held at the bank with {reason}: {shown_ids}"

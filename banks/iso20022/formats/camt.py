@@ -189,7 +189,9 @@ def _with_bai_balances(
     if not (opening or closing) or (statement.opening_minor, statement.closing_minor) != (None, None):
         return statement
     try:
-        opening_minor, closing_minor = (_balance(one, statement.currency) for one in (opening, closing))
+        opening_minor, closing_minor = (
+            _balance(balance, statement.currency) for balance in (opening, closing)
+        )
     except Unreadable:
         # A proprietary type may mean something else at this bank.
         return statement
@@ -223,9 +225,11 @@ def _ends(
 def _balance(fields: Fields | None, currency: str) -> int | None:
     if fields is None:
         return None
-    named = fields.first("Amt@Ccy") or currency
-    if named != currency:
-        raise Unreadable(f"Bal/Amt: in {named}, and the account is in {currency}", line=fields.line)
+    balance_currency = fields.first("Amt@Ccy") or currency
+    if balance_currency != currency:
+        raise Unreadable(
+            f"Bal/Amt: in {balance_currency}, and the account is in {currency}", line=fields.line
+        )
     amount = _amount(fields, "Amt", currency)
     return -amount if fields.first("CdtDbtInd") == "DBIT" else amount
 
@@ -289,7 +293,7 @@ def _entry(fields: Fields, statement: Statement, details: list[Detail], zone: tz
 
 def _detail(fields: Fields, entry_currency: str) -> Detail:
     # Version 02 has the booked amount deeper; what was instructed is another amount where there are charges.
-    path = next((p for p in ("Amt", "AmtDtls/TxAmt/Amt") if fields.has(p)), None)
+    path = next((candidate for candidate in ("Amt", "AmtDtls/TxAmt/Amt") if fields.has(candidate)), None)
     currency = fields.first(f"{path}@Ccy") if path else ""
     return Detail(
         end_to_end_id=given(fields.first("Refs/EndToEndId")),

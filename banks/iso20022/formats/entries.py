@@ -107,7 +107,7 @@ class Entry:
     @property
     def transaction_id(self) -> str:
         """The bank's id of the first transaction."""
-        return next((one.transaction_id or one.servicer_reference for one in self.details), "")
+        return next((detail.transaction_id or detail.servicer_reference for detail in self.details), "")
 
     @property
     def as_release_0_3(self) -> "Entry":

@@ -123,24 +123,28 @@ def read_statements(path: Path, encoding: str | None = None) -> Iterator[tuple[S
     statement: Statement | None = None
     ended = 0
     encoding = None if shows_encoding(path) else encoding
-    for one in _fields(path, encoding):
-        if one.tag in ("20", "25", "25P", "28", "28C", "60", "60F", "60M") and statement is not None:
-            raise Unreadable("the previous statement has no closing balance (:62F:)", line=one.line)
-        if one.tag in ("20", "25", "25P", "28", "28C"):
-            header = ({} if one.tag == "20" else header) | {one.tag[:2]: one.text.partition("\n")[0].strip()}
-        elif one.tag.startswith("60"):
-            statement = _opened(header, _balance(one), one.line)
-        elif one.tag.startswith(("61", "62")):
+    for swift_field in _fields(path, encoding):
+        if swift_field.tag in ("20", "25", "25P", "28", "28C", "60", "60F", "60M") and statement is not None:
+            raise Unreadable("the previous statement has no closing balance (:62F:)", line=swift_field.line)
+        if swift_field.tag in ("20", "25", "25P", "28", "28C"):
+            header = ({} if swift_field.tag == "20" else header) | {
+                swift_field.tag[:2]: swift_field.text.partition("\n")[0].strip()
+            }
+        elif swift_field.tag.startswith("60"):
+            statement = _opened(header, _balance(swift_field), swift_field.line)
+        elif swift_field.tag.startswith(("61", "62")):
             if statement is None:
-                raise Unreadable(f":{one.tag}: has no opening balance (:60F:) before it", line=one.line)
-            if one.tag == "61":
-                entry = _entry(one, statement.currency, encoding)
+                raise Unreadable(
+                    f":{swift_field.tag}: has no opening balance (:60F:) before it", line=swift_field.line
+                )
+            if swift_field.tag == "61":
+                entry = _entry(swift_field, statement.currency, encoding)
                 # A value date in place of the booking date may lie before the statement.
                 if entry.written_day is not None and entry.booked_on < statement.first_day:
                     statement = replace(statement, first_day=entry.booked_on)
                 yield statement, entry
             else:
-                yield _closed(statement, _balance(one), one.line), None
+                yield _closed(statement, _balance(swift_field), swift_field.line), None
                 header = {}
                 statement = None
                 ended += 1
@@ -312,9 +316,9 @@ def _shown_ibans(one: _Field, narrative: str, detail: Detail) -> tuple[str, ...]
         texts += re.split(r"\?\d\d", _PAYERS_NUMBERED.sub("", narrative))
     elif _ANY_SUBFIELD.match(narrative) or _SUBFIELD.match(narrative):
         before, *parts = _SUBFIELD.split(narrative.partition("/REMI/")[0])
-        named = zip(parts[::2], parts[1::2], strict=True)
+        subfields = zip(parts[::2], parts[1::2], strict=True)
         if parts or "/REMI/" in narrative:
-            texts += [before, *(value for name, value in named if name not in _PAYERS_SUBFIELDS)]
+            texts += [before, *(value for name, value in subfields if name not in _PAYERS_SUBFIELDS)]
     found = {iban for text in texts for iban in find_ibans(text)}
     # Banks copy the payer's end-to-end id into :61:.
     return tuple(sorted(iban for iban in found if iban not in detail.end_to_end_id))

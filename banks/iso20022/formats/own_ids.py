@@ -59,7 +59,12 @@ def searched_text(entry: Entry | None, details: Iterable[Detail]) -> str:
     if entry is not None:
         fields += [entry.information, entry.reference, entry.batch_message_id]
         fields += [entry.batch_payment_information_id]
-    for one in details:
-        fields += ["".join(one.text), "".join(one.other_remittance), *one.structured, one.information]
-        fields += [one.end_to_end_id, one.message_id, one.payment_information_id]
+    for detail in details:
+        fields += [
+            "".join(detail.text),
+            "".join(detail.other_remittance),
+            *detail.structured,
+            detail.information,
+        ]
+        fields += [detail.end_to_end_id, detail.message_id, detail.payment_information_id]
     return "".join("|".join(fields).split()).upper()

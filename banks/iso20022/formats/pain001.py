@@ -118,9 +118,9 @@ class _Writer:
         return escape(_written(value, self._terms)[:most].strip() or "NOTPROVIDED")
 
     def _party(self, name: str, address: PostalAddress | None) -> str:
-        named = f"<Nm>{self.text(name, MAX_NAME)}</Nm>"
+        name_element = f"<Nm>{self.text(name, MAX_NAME)}</Nm>"
         if address is None:
-            return named
+            return name_element
         parts = (
             ("StrtNm", address.street, 70),
             ("BldgNb", address.building_number, 16),
@@ -134,7 +134,7 @@ class _Writer:
             for tag, value, most in parts
             if value and is_writable(value, self._terms)
         )
-        return f"{named}<PstlAdr>{written}</PstlAdr>"
+        return f"{name_element}<PstlAdr>{written}</PstlAdr>"
 
     def lines(self) -> Iterator[str]:
         file = self._file
@@ -226,7 +226,9 @@ def has_payees(content: bytes) -> bool:
 def without_payees(content: bytes, *, spared: Collection[str]) -> bytes:
     """Return a payment file whose payments have only their id and amount, but for the `spared` ids."""
     return _PAYMENT.sub(
-        lambda one: one[0] if one[2].decode(errors="replace") in spared else one[1] + one[3],
+        lambda payment: (
+            payment[0] if payment[2].decode(errors="replace") in spared else payment[1] + payment[3]
+        ),
         content,
     )
 

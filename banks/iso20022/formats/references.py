@@ -70,9 +70,13 @@ def _typed_text(entry: Entry, detail: Detail) -> str:
 
 def _widened(reference: str, sources: Sequence[str]) -> str:
     """Return the ISO 11649 reference that a pattern has matched a part of, or else that match."""
-    creditors = {one for source in sources for one in find_creditor_references(source)}
-    around = [one for one in creditors if reference in one]
-    return around[0] if len(around) == 1 and not reference.startswith("RF") else reference
+    creditor_references = {
+        creditor_reference for source in sources for creditor_reference in find_creditor_references(source)
+    }
+    enclosing = [
+        creditor_reference for creditor_reference in creditor_references if reference in creditor_reference
+    ]
+    return enclosing[0] if len(enclosing) == 1 and not reference.startswith("RF") else reference
 
 
 class ReferenceFinder:
@@ -107,14 +111,14 @@ class ReferenceFinder:
             if len(found) > 1:
                 return ""
             return (found.pop() if is_exact else _widened(found.pop(), usual))[:MAX_REFERENCE]
-        structured = {one.strip() for one in detail.structured}
+        structured = {reference.strip() for reference in detail.structured}
         if len(structured) > 1:
             return ""
         remittance = payer_text(text) or " ".join(dict.fromkeys(detail.other_remittance))
         # The bank's own remarks count only if they are a single word.
         remark = "" if " " in detail.information else detail.information
         candidates = (*structured, remittance, written, detail.end_to_end_id, remark)
-        chosen = next((one for one in candidates if one), "")
+        chosen = next((candidate for candidate in candidates if candidate), "")
         if not is_exact:
             typed = _typed_text(entry, detail) if chosen == payer_text(text) != "" else chosen
             # Only the chosen field is searched, because it may be a reference of an unknown form.
@@ -131,24 +135,28 @@ class ReferenceFinder:
         sources |= {*detail.structured, *ids}
         # Check digits make it safe to let a reference end with its line.
         spaced = map(" ".join, (*wrapped, entry.subfields))
-        found = {one for text in sources.union(spaced) for one in find_creditor_readings(text)}
+        found = {reading for text in sources.union(spaced) for reading in find_creditor_readings(text)}
         for source in sources - {"", reference} if self.has_patterns else ():
             creditors = find_creditor_readings(source)
             found.update(
-                one
-                for one in self._matches([source]) | self._retyped(source)
-                if not any(without_separators(one) in whole for whole in creditors)
+                candidate
+                for candidate in self._matches([source]) | self._retyped(source)
+                if not any(without_separators(candidate) in whole for whole in creditors)
             )
-        found = {comparable(one.strip()) for one in (*found, *detail.structured)} - {comparable(reference)}
-        others = sorted(one for one in found if re.fullmatch(OTHER_REFERENCE_PATTERN, one))
+        found = {comparable(candidate.strip()) for candidate in (*found, *detail.structured)} - {
+            comparable(reference)
+        }
+        others = sorted(candidate for candidate in found if re.fullmatch(OTHER_REFERENCE_PATTERN, candidate))
         # A part of them could hide that two orders are named.
         return tuple(others) if len(others) <= MAX_OTHER_REFERENCES else ()
 
     def with_quoted(self, text: str, entry: Entry, detail: Detail) -> str:
         """Add to the text of an ambiguous credit the references that it lacks, for the standing rules."""
         others = [*detail.other_remittance, detail.information, text_of(entry.information.splitlines())]
-        quoted = {one.strip() for one in detail.structured} | self._matches(others)
-        lacking = sorted(one for one in quoted if without_separators(one) not in without_separators(text))
+        quoted = {reference.strip() for reference in detail.structured} | self._matches(others)
+        lacking = sorted(
+            reference for reference in quoted if without_separators(reference) not in without_separators(text)
+        )
         if not lacking or len(text + ALSO_QUOTED) >= MAX_TEXT:
             return text
         return text + ALSO_QUOTED + ", ".join(lacking)
@@ -165,11 +173,11 @@ class ReferenceFinder:
     def _retyped(self, text: str) -> set[str]:
         creditors = find_creditor_references(text)
         return creditors | {
-            one
+            reference
             for pattern in self._loose
-            for one in pattern.find(text)
-            if (self._respells or one in text.upper())
-            and not any(without_separators(one) in whole for whole in creditors)
+            for reference in pattern.find(text)
+            if (self._respells or reference in text.upper())
+            and not any(without_separators(reference) in whole for whole in creditors)
         }
 
     def _matches(self, sources: Sequence[str]) -> set[str]:

@@ -58,7 +58,7 @@ def find_creditor_references(text: str) -> set[str]:
         valid = set(filter(is_creditor_reference, _readings(text, start)))
         # Among other words too, the beginnings of a valid reference in groups of four are no references.
         if (printed := _PRINTED.match(text, start)) and (whole := without_separators(printed[0])) in valid:
-            valid = {one for one in valid if len(one) >= len(whole)}
+            valid = {reference for reference in valid if len(reference) >= len(whole)}
         found |= valid
     return found
 
@@ -106,10 +106,10 @@ class LoosePattern:
         text = _DATE.sub("|", text.upper())
         found: set[str] = set()
         for start in _START.finditer(text):
-            bare = [one for one in _readings(text, start.start()) if self.bare.fullmatch(one)]
+            bare = [reading for reading in _readings(text, start.start()) if self.bare.fullmatch(reading)]
             # After check digits it is the inside of another reference.
             if bare and not _AFTER_CHECK_DIGITS.search(without_separators(text[: start.start()])):
-                found.update(spelling for one in bare for spelling in self._spellings(one))
+                found.update(spelling for reading in bare for spelling in self._spellings(reading))
         return found
 
     def _spellings(self, bare: str) -> Iterator[str]:
@@ -125,10 +125,12 @@ class LoosePattern:
 def loosen(pattern: str) -> LoosePattern | None:
     """Return None for a pattern that allows separators anywhere, because they then tell references apart."""
     elements = _ELEMENT.findall(pattern)
-    separators = tuple(_LITERAL_SEPARATORS[one] for one in elements if one in _LITERAL_SEPARATORS)
-    bare = ["(?:)" if one in _LITERAL_SEPARATORS else one for one in elements]
+    separators = tuple(_LITERAL_SEPARATORS[element] for element in elements if element in _LITERAL_SEPARATORS)
+    bare = ["(?:)" if element in _LITERAL_SEPARATORS else element for element in elements]
     try:
-        is_free = any(one[0] in "\\[." and any(re.fullmatch(one, sign) for sign in "-.") for one in bare)
+        is_free = any(
+            element[0] in "\\[." and any(re.fullmatch(element, sign) for sign in "-.") for element in bare
+        )
         loose = LoosePattern(re.compile(pattern), re.compile("".join(bare)), separators)
     except re.error:
         return None

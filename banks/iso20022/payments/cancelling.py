@@ -28,19 +28,29 @@ def cancel_payments(connection: Connection, kept: KeptFiles) -> None:
             if row["end_to_end_id"] not in kept.cancellations
         ]
         kept.record_cancellations(new)
-        for one in new:
-            log.info("payment_cancelled", end_to_end_id=one.end_to_end_id, reason=one.reason)
+        for cancellation in new:
+            log.info(
+                "payment_cancelled", end_to_end_id=cancellation.end_to_end_id, reason=cancellation.reason
+            )
     if kept.cancellations:
         recorded = (kept.cancellations.get(id_) for id_ in gate_store.find_unfiled(connection))
-        if cancelled := {one.end_to_end_id: one.reason for one in recorded if one is not None}:
+        if cancelled := {
+            cancellation.end_to_end_id: cancellation.reason
+            for cancellation in recorded
+            if cancellation is not None
+        }:
             gate_store.reject_unfiled(connection, cancelled)
 
 
 def recall_cancellation(connection: Connection, kept: KeptFiles, end_to_end_id: str) -> bool:
     """Import a cancelled payment that the journal lacks; return whether there is one with this id."""
-    if (one := kept.cancellations.get(end_to_end_id)) is None:
+    if (cancellation := kept.cancellations.get(end_to_end_id)) is None:
         return False
-    row = {"end_to_end_id": end_to_end_id, "amount_minor": one.amount_minor, "currency": one.currency}
-    row |= {"account": "", "instant": False, "state": "rejected", "reason": one.reason}
+    row = {
+        "end_to_end_id": end_to_end_id,
+        "amount_minor": cancellation.amount_minor,
+        "currency": cancellation.currency,
+    }
+    row |= {"account": "", "instant": False, "state": "rejected", "reason": cancellation.reason}
     store.insert_rows(connection, "transfers", [row], returning="end_to_end_id")
     return True

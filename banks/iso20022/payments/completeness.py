@@ -171,7 +171,7 @@ class Completeness:
         extended = {
             self._extend(replace(file, payments=lacking))
             for file in listed
-            if (lacking := [one for one in file.payments if one.end_to_end_id not in filed])
+            if (lacking := [payment for payment in file.payments if payment.end_to_end_id not in filed])
         }
         with self._engine.begin() as connection:
             self._recall_payments(connection, extended=extended)
@@ -190,9 +190,11 @@ class Completeness:
             kept.keep(name, self._reconstruct(replace(file, message_id=name)), _LISTED)
             return name
         stored = read_payment_file(kept.path(name))
-        payments = {one.end_to_end_id: one for one in file.payments} | {
-            one.end_to_end_id: ListedPayment(one.end_to_end_id, one.amount_minor, one.payee_account)
-            for one in stored.payments
+        payments = {payment.end_to_end_id: payment for payment in file.payments} | {
+            payment.end_to_end_id: ListedPayment(
+                payment.end_to_end_id, payment.amount_minor, payment.payee_account
+            )
+            for payment in stored.payments
         }
         whole = ListedFile(name, stored.currency, stored.account, [*payments.values()])
         kept.rewrite(name, self._reconstruct(whole))
@@ -202,7 +204,8 @@ class Completeness:
         """Return a payment file with all that a journal recalls from one. It is never uploaded."""
         now = datetime.now(UTC)
         payments = [
-            Payment(one.end_to_end_id, one.amount_minor, Payee("", one.account)) for one in file.payments
+            Payment(payment.end_to_end_id, payment.amount_minor, Payee("", payment.account))
+            for payment in file.payments
         ]
         account = debtor_account(self._profile, file.from_account, file.currency)
         account = account.model_copy(update={"currency": file.currency})

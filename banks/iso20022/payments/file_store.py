@@ -71,7 +71,7 @@ def find_bank_files(connection: Connection, *, limit: int, after: str | None = N
     last = f"(SELECT at FROM ({_FILES}) AS named WHERE file = :after LIMIT 1)"
     is_next = "true" if after is None else f"at <= {last} AND (at < {last} OR file > :after)"
     page = "ORDER BY at DESC, file LIMIT :limit"
-    pages = (f"(SELECT * FROM ({one}) AS files WHERE {is_next} {page})" for one in (_INCOMING, _OUTGOING))
+    pages = (f"(SELECT * FROM ({query}) AS files WHERE {is_next} {page})" for query in (_INCOMING, _OUTGOING))
     rows = connection.execute(text(f"{' UNION ALL '.join(pages)} {page}"), {"limit": limit, "after": after})
     return [dict(row) for row in rows.mappings()]
 

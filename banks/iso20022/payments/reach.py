@@ -27,9 +27,9 @@ def describe_reach(profile: Profile) -> dict[str, object] | None:
     for currency in sorted({account.currency for account in profile.accounts}):
         # Routes depend only on these countries, and a profile may have 1,000 accounts.
         accounts = {
-            (one.bank_country, iban_country(one.id)): one
-            for one in profile.accounts
-            if one.currency == currency
+            (account.bank_country, iban_country(account.id)): account
+            for account in profile.accounts
+            if account.currency == currency
         }.values()
         currencies[currency] = {
             "iban": _countries(_with_iban, accounts, terms),

@@ -103,11 +103,16 @@ def renew_routing(
     if profile.any_account or polled_at is None:
         return None
     # Routes depend only on these, and a profile may have 1,000 accounts.
-    accounts = {(one.currency, one.bank_country, iban_country(one.id)): one for one in profile.accounts}
+    accounts = {
+        (account.currency, account.bank_country, iban_country(account.id)): account
+        for account in profile.accounts
+    }
     renewed = Routing(
         accounts=tuple(
-            Account(id=one.id, currency=one.currency, holder="A", bic=one.bic, country=one.country)
-            for one in accounts.values()
+            Account(
+                id=account.id, currency=account.currency, holder="A", bic=account.bic, country=account.country
+            )
+            for account in accounts.values()
         ),
         terms=Payments(initiating_party="A", **{key: getattr(profile.payments, key) for key in _KEYS}),
         since=now,

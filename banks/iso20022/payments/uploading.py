@@ -188,7 +188,9 @@ class Uploader:
 
     def _start(self, message_id: str, upload: Upload) -> Upload:
         """Pass the point of no return, unless the file may not leave now. Every attempt begins here."""
-        payments = {one.end_to_end_id for one in read_payment_file(self._kept.path(message_id)).payments}
+        payments = {
+            payment.end_to_end_id for payment in read_payment_file(self._kept.path(message_id)).payments
+        }
         with self._engine.begin() as connection:
             # A stop either has committed and is seen here, or waits and finds the upload started.
             gate_store.block_stops(connection)

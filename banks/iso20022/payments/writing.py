@@ -54,10 +54,10 @@ class FilesMissing(CannotStart):
     """Sent payment files are missing from the archive. Writing stops, or payments could be repeated."""
 
     def __init__(self, message_ids: Sequence[str]) -> None:
-        named = ", ".join(message_ids[:_NAMED_AT_MOST])
+        shown_ids = ", ".join(message_ids[:_NAMED_AT_MOST])
         more = f" and {len(message_ids) - _NAMED_AT_MOST} more" if len(message_ids) > _NAMED_AT_MOST else ""
         super().__init__(
-            f"the folder of kept files lacks {named}{more}: restore the folder, or have two "
+            f"the folder of kept files lacks {shown_ids}{more}: restore the folder, or have two "
             "operators declare the files lost (`holdfast bank files lost`)"
         )
         self.message_ids = message_ids
@@ -245,7 +245,7 @@ class PaymentWriter:
 
     def _is_any_due(self, connection: Connection, now: datetime) -> bool:
         """Return whether a file would be due if the gate let every payment pass."""
-        return any(self._is_due(one, now) for one in store.find_waiting(connection, ask_gate=False))
+        return any(self._is_due(waiting, now) for waiting in store.find_waiting(connection, ask_gate=False))
 
     def _find_due(self, connection: Connection, now: datetime) -> list[Mapping[str, Any]]:
         """Return the groups of waiting payments that are due for a file."""

@@ -34,7 +34,7 @@ def split(entry: Entry) -> Parts:
     if len(details) > 1 and all(amounts) and sum(amounts) == entry.amount_minor:
         # The stated number is wrong, or counts rejected transactions.
         return Parts(_parts(entry, amounts))
-    if not 0 < sum(amounts) < entry.amount_minor or any(_is_opposite(entry, one) for one in details):
+    if not 0 < sum(amounts) < entry.amount_minor or any(_is_opposite(entry, detail) for detail in details):
         return _unsplit(entry)
     return Parts([*_parts(entry, amounts), _rest(entry, entry.amount_minor - sum(amounts))])
 
@@ -52,22 +52,31 @@ def split_as_release_0_2(entry: Entry) -> Parts:
 def _splits(entry: Entry) -> Iterator[Parts]:
     """Yield each interpretation of the transactions' amounts, signs and charges that adds up to the entry."""
     details = entry.details
-    usual = [_amount(entry, one) for one in details]
-    instructed = [one.instructed_minor or amount for one, amount in zip(details, usual, strict=True)]
-    of_details = sum(one.charges_minor for one in details)
-    for charges in dict.fromkeys((0, entry.charges_minor, of_details, entry.charges_minor + of_details)):
+    booked = [_amount(entry, detail) for detail in details]
+    instructed = [detail.instructed_minor or amount for detail, amount in zip(details, booked, strict=True)]
+    detail_charges = sum(detail.charges_minor for detail in details)
+    for charges in dict.fromkeys(
+        (0, entry.charges_minor, detail_charges, entry.charges_minor + detail_charges)
+    ):
         # Charges reduce a credit and increase a debit.
         gross = entry.amount_minor + (charges if entry.is_credit else -charges)
-        for given in (usual, instructed):
+        for given in (booked, instructed):
             if None in given:
                 continue
             amounts = [amount or 0 for amount in given]
-            signed = [-a if _is_opposite(entry, one) else a for one, a in zip(details, amounts, strict=True)]
-            yield from (Parts(_parts(entry, one), charges) for one in (amounts, signed) if sum(one) == gross)
-    rest = entry.amount_minor - sum(amount or 0 for amount in usual)
-    is_plain = not (entry.charges_minor or of_details or any(_is_opposite(entry, one) for one in details))
-    if entry.batch_size == len(details) and usual.count(None) == 1 and rest > 0 and is_plain:
-        yield Parts(_parts(entry, [rest if amount is None else amount for amount in usual]))
+            signed = [
+                -amount if _is_opposite(entry, detail) else amount
+                for detail, amount in zip(details, amounts, strict=True)
+            ]
+            yield from (
+                Parts(_parts(entry, candidate), charges)
+                for candidate in (amounts, signed)
+                if sum(candidate) == gross
+            )
+    unexplained_minor = entry.amount_minor - sum(amount or 0 for amount in booked)
+    is_plain = not (entry.charges_minor or detail_charges or any(_is_opposite(entry, one) for one in details))
+    if entry.batch_size == len(details) and booked.count(None) == 1 and unexplained_minor > 0 and is_plain:
+        yield Parts(_parts(entry, [unexplained_minor if amount is None else amount for amount in booked]))
 
 
 def _booked(entry: Entry, detail: Detail) -> int | None:
@@ -93,8 +102,8 @@ def _parts(entry: Entry, amounts: Sequence[int]) -> list[Detail]:
 
 
 def _whole(entry: Entry) -> Parts:
-    one = entry.details[0] if entry.details else Detail()
-    return Parts([replace(one, amount_minor=entry.amount_minor, is_credit=entry.is_credit)])
+    detail = entry.details[0] if entry.details else Detail()
+    return Parts([replace(detail, amount_minor=entry.amount_minor, is_credit=entry.is_credit)])
 
 
 def _rest(entry: Entry, amount_minor: int, text: tuple[str, ...] = ()) -> Detail:
@@ -146,29 +155,31 @@ class Breakdown:
 
 def choose_breakdown(batch: OpenBatch, candidates: Sequence[Breakdown]) -> list[Breakdown]:
     """Select the camt.054 entries that itemise a batch, by the bank's reference or else by message id."""
-    ours = [one for one in candidates if one.entry.currency == batch.currency]
-    named = [one for one in ours if one.message_id == batch.breakdown_id != ""]
+    in_currency = [breakdown for breakdown in candidates if breakdown.entry.currency == batch.currency]
+    by_message = [breakdown for breakdown in in_currency if breakdown.message_id == batch.breakdown_id != ""]
     by_reference = {
-        one.content: one
-        for one in ours
-        if one.entry.servicer_reference == batch.servicer_reference != ""
+        breakdown.content: breakdown
+        for breakdown in in_currency
+        if breakdown.entry.servicer_reference == batch.servicer_reference != ""
         # Some banks restart their references every day.
-        and (one.entry.booked_on == batch.booked_on or one.message_id == batch.breakdown_id != "")
+        and (breakdown.entry.booked_on == batch.booked_on or breakdown.message_id == batch.breakdown_id != "")
     }
-    whole = [one for one in by_reference.values() if one.entry.signed_minor == batch.entry_minor]
+    whole = [
+        breakdown for breakdown in by_reference.values() if breakdown.entry.signed_minor == batch.entry_minor
+    ]
     if whole:
         # Several entries are pages of one notification, each with some of the transactions.
         return whole
-    if sum(one.entry.signed_minor for one in by_reference.values()) == batch.entry_minor:
+    if sum(breakdown.entry.signed_minor for breakdown in by_reference.values()) == batch.entry_minor:
         return [*by_reference.values()]
-    if sum(one.entry.signed_minor for one in named) == batch.entry_minor:
-        return named
-    return [one for one in named if one.entry.signed_minor == batch.entry_minor][:1]
+    if sum(breakdown.entry.signed_minor for breakdown in by_message) == batch.entry_minor:
+        return by_message
+    return [breakdown for breakdown in by_message if breakdown.entry.signed_minor == batch.entry_minor][:1]
 
 
 def entries_of(batch: OpenBatch, chosen: Sequence[Breakdown]) -> list[Entry]:
     """Return the chosen camt.054 entries, merged into one if they are pages of the same entry."""
-    entries = [one.entry for one in chosen]
+    entries = [breakdown.entry for breakdown in chosen]
     if sum(entry.signed_minor for entry in entries) == batch.entry_minor:
         return entries
     details = tuple(detail for entry in entries for detail in entry.details)
@@ -180,11 +191,11 @@ def not_shown(batch: OpenBatch, parts: Sequence[Shown]) -> list[int] | None:
 
     Return None if the statement itemised a transaction that is not among `parts`.
     """
-    left = Counter(batch.shown)
+    unmatched = Counter(batch.shown)
     positions = []
     for position, part in enumerate(parts):
-        if left[part]:
-            left[part] -= 1
+        if unmatched[part]:
+            unmatched[part] -= 1
         else:
             positions.append(position)
-    return None if left.total() else positions
+    return None if unmatched.total() else positions

@@ -145,8 +145,8 @@ class StatementBook:
         except (FileNotFoundError, Unreadable):
             surveys = []
         if any(
-            surveys[at].movements != one.extract.entries if surveys[at:] else True
-            for at, one in tallies.items()
+            surveys[position].movements != tally.extract.entries if surveys[position:] else True
+            for position, tally in tallies.items()
         ):
             summary.warnings.append(
                 f"{file} has entries that are not booked yet, but can't be read from the folder done:"
@@ -258,16 +258,16 @@ class _Reading:
         return f"{statement.id_day:%Y%m%d}-{printable(statement.statement_id)}{page}"[:MAX_ID]
 
     def _as_read(self) -> ReadStatement:
-        one = self.surveyed.statement
+        statement = self.surveyed.statement
         return ReadStatement(
             statement_id=self._statement_id(),
-            currency=one.currency,
-            first_day=one.first_day,
-            last_day=one.last_day,
-            sequence=one.sequence,
-            page=one.page,
-            opening_minor=one.opening_minor,
-            closing_minor=one.closing_minor,
+            currency=statement.currency,
+            first_day=statement.first_day,
+            last_day=statement.last_day,
+            sequence=statement.sequence,
+            page=statement.page,
+            opening_minor=statement.opening_minor,
+            closing_minor=statement.closing_minor,
             entries_minor=self.surveyed.net_minor,
         )
 
@@ -283,9 +283,9 @@ class _Reading:
             self.connection, statement.account, *with_nearby_days(days)
         )
         self.nearby = nearby
-        own = (self.file, statement.statement_id, statement.page, True)
+        this_waiting_page = (self.file, statement.statement_id, statement.page, True)
         for row in nearby if self.tally is not None and self.tally.is_earlier else ():
-            if (row["file"], row["page_of"], row["page"], row["awaits_pages"]) == own:
+            if (row["file"], row["page_of"], row["page"], row["awaits_pages"]) == this_waiting_page:
                 self.waiting_page, self.stored_id = row, row["statement_id"]
         self.separate = adjoining(self._as_read(), [*map(reading_store.as_read_statement, nearby)])
         if statement.is_paged and self.before is None and not self.rules.as_release_0_2:
@@ -296,7 +296,7 @@ class _Reading:
         self.overlapping = {row["statement_id"] for row in nearby} - self.separate - self.other_pages
         self.overlapping |= {self._statement_id(day) for day in self.surveyed.days}
         other_currency = next(
-            (r["currency"] for r in nearby if r["currency"] not in (statement.currency, "")), ""
+            (row["currency"] for row in nearby if row["currency"] not in (statement.currency, "")), ""
         )
         if other_currency and self.surveyed.is_listed:
             raise Unreadable(
@@ -584,7 +584,7 @@ def _as_first_read(surveys: Sequence[Survey], rules: Rules) -> Sequence[Survey]:
             statement = replace(bare, account=statement.account, currency=statement.currency)
         return replace(statement, states_period=True) if rules.as_release_0_7 else statement
 
-    return [replace(one, statement=as_first_read(one.statement)) for one in surveys]
+    return [replace(surveyed, statement=as_first_read(surveyed.statement)) for surveyed in surveys]
 
 
 def _in_batches(read: Iterator[tuple[object, Entry | None]]) -> Iterator[list[Entry]]:

@@ -98,7 +98,7 @@ def count_entries(
     for key, sightings in shown.items():
         keep_alive()
         showing = [*dict.fromkeys(extract for extract, _ in sightings)]
-        bookings = [[one] for one in sightings]
+        bookings = [[sighting] for sighting in sightings]
         is_certain = True
         if len(showing) > 1:
             bookings, is_certain = history.bookings(sightings)
@@ -285,7 +285,9 @@ class _Run:
         common = self.content & other.content
         if common in (self.content, other.content) and (ours[0] == theirs[0] or ours[1] == theirs[1]):
             return True
-        if common == other.content and {*theirs} <= {b for chain in self.offsets for b in chain.balances}:
+        if common == other.content and {*theirs} <= {
+            balance for chain in self.offsets for balance in chain.balances
+        }:
             return True
         return _net(common.elements()) in (
             (ours[1] or 0) - (theirs[0] or 0),
@@ -340,14 +342,16 @@ class _History:
 
     def _is_certain(self, runs: dict[_Chain, _Run], chosen: Collection[_Run]) -> bool:
         """Whether these chains can show no more of an entry than the chosen runs do."""
-        if not all(any(by.covers(run) for by in chosen) for run in {*runs.values()}.difference(chosen)):
+        if not all(
+            any(counted.covers(run) for counted in chosen) for run in {*runs.values()}.difference(chosen)
+        ):
             return False
-        for one, other in combinations(runs, 2):
-            if runs[one] is runs[other]:
-                is_counted_once = bool(self._overlap(one, other))
+        for first, second in combinations(runs, 2):
+            if runs[first] is runs[second]:
+                is_counted_once = bool(self._overlap(first, second))
             else:
-                is_counted_once = not (runs[one] in chosen and runs[other] in chosen)
-            if is_counted_once and self._may_be_separate(one, other):
+                is_counted_once = not (runs[first] in chosen and runs[second] in chosen)
+            if is_counted_once and self._may_be_separate(first, second):
                 return False
         return True
 
@@ -372,7 +376,10 @@ class _History:
         for run in runs:
             for chain, start in run.offsets.items():
                 offsets = accumulate((len(extract.entries) for extract in chain.extracts), initial=start)
-                places |= {one: (run, chain, at) for one, at in zip(chain.extracts, offsets, strict=False)}
+                places |= {
+                    extract: (run, chain, offset)
+                    for extract, offset in zip(chain.extracts, offsets, strict=False)
+                }
         return places
 
     def _overlap(self, one: _Chain, other: _Chain) -> set[int]:
@@ -384,8 +391,15 @@ class _History:
 
     def _merge(self, one: _Run, other: _Run, *, end_to_end: bool) -> _Run | None:
         """Merge two runs, unless that would separate entries that may be the same."""
-        pairs = [(a, b, one.offsets[a] - other.offsets[b]) for a, b in product(one.offsets, other.offsets)]
-        shifts = {base + offset for a, b, base in pairs for offset in self._overlap(a, b)}
+        pairs = [
+            (our_chain, their_chain, one.offsets[our_chain] - other.offsets[their_chain])
+            for our_chain, their_chain in product(one.offsets, other.offsets)
+        ]
+        shifts = {
+            base + offset
+            for our_chain, their_chain, base in pairs
+            for offset in self._overlap(our_chain, their_chain)
+        }
         if not shifts and end_to_end and _precedes(one.last, other.first):
             shifts = {one.length}
         elif not shifts and end_to_end and _precedes(other.last, one.first):
@@ -393,9 +407,15 @@ class _History:
         if len(shifts) != 1:
             return None
         [shift] = shifts
-        for a, b, base in pairs:
-            is_overlapping = -len(b.entries) < shift - base < len(a.entries) and a.entries and b.entries
-            if not self._overlap(a, b) and (is_overlapping or _may_be_reordered(a, b)):
+        for our_chain, their_chain, base in pairs:
+            is_overlapping = (
+                -len(their_chain.entries) < shift - base < len(our_chain.entries)
+                and our_chain.entries
+                and their_chain.entries
+            )
+            if not self._overlap(our_chain, their_chain) and (
+                is_overlapping or _may_be_reordered(our_chain, their_chain)
+            ):
                 return None
         return _Run(one.offsets | {chain: offset + shift for chain, offset in other.offsets.items()})
 
@@ -403,7 +423,10 @@ class _History:
         """Whether chains that seem to overlap could also follow each other, because a balance recurs."""
         if (one, other) not in self._may_follow:
             # A statement that ends with its opening balance could always follow its own copy.
-            is_copy = any(a.opening == a.closing and _is_copy(a, b) for a, b in ((one, other), (other, one)))
+            is_copy = any(
+                copy.opening == copy.closing and _is_copy(copy, original)
+                for copy, original in ((one, other), (other, one))
+            )
             self._may_follow[one, other] = not is_copy and (
                 self._leads(one, other) or self._leads(other, one)
             )
@@ -411,11 +434,11 @@ class _History:
 
     def _leads(self, one: _Chain, other: _Chain) -> bool:
         """Whether the entries of the days between two chains lead from one's end to the other's start."""
-        first = one.last_day
-        last = other.first.last_day
-        if one.closing is None or other.opening is None or first > last:
+        first_day = one.last_day
+        last_day = other.first.last_day
+        if one.closing is None or other.opening is None or first_day > last_day:
             return False
-        steps = self._steps(first, last)
+        steps = self._steps(first_day, last_day)
         reached = {one.closing}
         waiting = [one.closing]
         while waiting and other.opening not in reached:
@@ -437,7 +460,9 @@ class _History:
 
 def _is_copy(one: _Chain, of: _Chain) -> bool:
     originals = {(extract.name, extract.opening_minor): extract.entries for extract in of.extracts}
-    return all(originals.get((e.name, e.opening_minor)) == e.entries for e in one.extracts)
+    return all(
+        originals.get((extract.name, extract.opening_minor)) == extract.entries for extract in one.extracts
+    )
 
 
 def _most_in_separate_periods(by_run: dict[_Run, dict[int, list[tuple[Extract, int]]]]) -> Collection[_Run]:
@@ -445,7 +470,10 @@ def _most_in_separate_periods(by_run: dict[_Run, dict[int, list[tuple[Extract, i
     periods = {}
     for run, positions in by_run.items():
         extracts = [extract for same in positions.values() for extract, _ in same]
-        periods[run] = min(one.first_day for one in extracts), max(one.last_day for one in extracts)
+        periods[run] = (
+            min(extract.first_day for extract in extracts),
+            max(extract.last_day for extract in extracts),
+        )
 
     def weight(runs: Sequence[_Run]) -> tuple[int, int]:
         return sum(len(by_run[run]) for run in runs), sum(run.length for run in runs)

@@ -140,8 +140,13 @@ def explain(entry: Entry, account: str, known: Known, rules: Rules) -> list[Line
     """Classify a bank entry into the statement lines to publish: one, or one per transaction of a batch."""
     if rules.as_release_0_3:
         entry = entry.as_release_0_3
-    elif any(as_ours(one.end_to_end_id, known.transfers) != one.end_to_end_id for one in entry.details):
-        details = [replace(d, end_to_end_id=as_ours(d.end_to_end_id, known.transfers)) for d in entry.details]
+    elif any(
+        as_ours(detail.end_to_end_id, known.transfers) != detail.end_to_end_id for detail in entry.details
+    ):
+        details = [
+            replace(detail, end_to_end_id=as_ours(detail.end_to_end_id, known.transfers))
+            for detail in entry.details
+        ]
         entry = replace(entry, details=tuple(details))
     return _Explanation(entry, account, known, rules).lines()
 
@@ -149,7 +154,9 @@ def explain(entry: Entry, account: str, known: Known, rules: Rules) -> list[Line
 def named_files(entry: Entry) -> list[str]:
     """Return the content of the fields in which a bank names the payment file of a debit."""
     names = [entry.batch_message_id, entry.batch_payment_information_id, entry.reference]
-    return names + [name for d in entry.details for name in (d.message_id, d.payment_information_id)]
+    return names + [
+        name for detail in entry.details for name in (detail.message_id, detail.payment_information_id)
+    ]
 
 
 def explain_breakdown(
@@ -163,7 +170,8 @@ def explain_breakdown(
     for entry in entries:
         of_entry = explain(entry, account, known, rules)
         known = known_after(
-            known, {str(n): one for n, one in enumerate(of_entry) if one.settles or one.returns}
+            known,
+            {str(position): line for position, line in enumerate(of_entry) if line.settles or line.returns},
         )
         lines += of_entry
     if len(entries) == 1 and any(line.is_open for line in lines):
@@ -203,7 +211,10 @@ def known_after(known: Known, told: Mapping[str, Line]) -> Known:
     files = known.files
     if settled and files:
         files = {
-            name: [replace(one, is_debited=one.is_debited or one.end_to_end_id in settled) for one in of_file]
+            name: [
+                replace(transfer, is_debited=transfer.is_debited or transfer.end_to_end_id in settled)
+                for transfer in of_file
+            ]
             for name, of_file in files.items()
         }
     if not (transfers or credits_ or settled):
@@ -232,7 +243,7 @@ class _Explanation:
             if of_file:
                 return of_file
         lines: list[Line] = []
-        named: set[str] = set()
+        seen_ids: set[str] = set()
         for shown in parts.details:
             of_part = self
             if shown.is_credit is not entry.is_credit:
@@ -241,8 +252,8 @@ class _Explanation:
                 of_part = replace(self, entry=opposite)
             part = of_part.with_quoted_id(shown, is_whole=is_whole)
             # Only the first part with a given end-to-end id can match our transfer.
-            lines += of_part.lines_of(part, is_first=part.end_to_end_id not in named, is_whole=is_whole)
-            named.add(part.end_to_end_id)
+            lines += of_part.lines_of(part, is_first=part.end_to_end_id not in seen_ids, is_whole=is_whole)
+            seen_ids.add(part.end_to_end_id)
         if parts.charges_minor:
             charges = self._described(
                 Detail(amount_minor=parts.charges_minor, is_several=True), is_whole=False
@@ -267,11 +278,16 @@ class _Explanation:
             if all(map(self._may_be_our_debit, entry.details or [Detail()])):
                 names += file_ids_in(searched_text(entry, entry.details))
         of_file = next((files[name] for name in names if name in files), ())
-        left = [transfer for transfer in of_file if not transfer.is_debited and self._is_about(transfer)]
-        accepted = [transfer for transfer in left if not transfer.is_refused]
+        undebited = [transfer for transfer in of_file if not transfer.is_debited and self._is_about(transfer)]
+        accepted = [transfer for transfer in undebited if not transfer.is_refused]
         released = [transfer for transfer in accepted if not transfer.is_held]
         transfers = next(
-            (some for some in (accepted, left, released) if _sum(some) == entry.amount_minor), ()
+            (
+                candidates
+                for candidates in (accepted, undebited, released)
+                if _sum(candidates) == entry.amount_minor
+            ),
+            (),
         )
         if not shown <= {transfer.end_to_end_id for transfer in transfers}:
             return []
@@ -297,7 +313,7 @@ class _Explanation:
             fitting = quoted if self._is_return(detail) or self.entry.is_reversal else []
         else:
             amounts = (detail.amount_minor, detail.instructed_minor) if self._may_be_our_debit(detail) else ()
-            fitting = [one for one in quoted if one.amount_minor in amounts]
+            fitting = [transfer for transfer in quoted if transfer.amount_minor in amounts]
         return replace(detail, end_to_end_id=fitting[0].end_to_end_id) if len(fitting) == 1 else detail
 
     def _quoted(self, detail: Detail, *, is_whole: bool) -> list[OurTransfer]:
@@ -308,7 +324,11 @@ class _Explanation:
         if self.rules.as_release_0_3 or self._cost(detail):
             return []
         ids = transfer_ids_in(searched_text(self.entry if is_whole else None, [detail]))
-        return [transfers[one] for one in ids if one in transfers and self._is_about(transfers[one])]
+        return [
+            transfers[end_to_end_id]
+            for end_to_end_id in ids
+            if end_to_end_id in transfers and self._is_about(transfers[end_to_end_id])
+        ]
 
     def _may_be_our_debit(self, detail: Detail) -> bool:
         return not (self.entry.is_reversal or self._is_return(detail) or self._is_of_others(detail))
@@ -403,9 +423,13 @@ class _Explanation:
             return replace(line, kind=CreditKind.OWN_TRANSFER, counter_account=other)
         if cost:
             return replace(line, kind=CreditKind.INTEREST) if cost is DebitKind.INTEREST else line
-        named = detail.creditor.account
-        is_another = not _is_one_account(named, self.account)
-        collecting = named if is_another and len(named) <= _MAX_ID and named.isascii() else ""
+        creditor_account = detail.creditor.account
+        is_another = not _is_one_account(creditor_account, self.account)
+        collecting = (
+            creditor_account
+            if is_another and len(creditor_account) <= _MAX_ID and creditor_account.isascii()
+            else ""
+        )
         return replace(
             line, kind=CreditKind.PAYMENT, payer=self._payer(detail), collection_account=collecting.strip()
         )
@@ -414,7 +438,9 @@ class _Explanation:
         """Return the debtor; if it has no IBAN, with the only one that the entry shows and is not ours."""
         ours = (self.account, *self.rules.accounts)
         others = [
-            iban for iban in self.entry.other_ibans if not any(_is_one_account(iban, one) for one in ours)
+            iban
+            for iban in self.entry.other_ibans
+            if not any(_is_one_account(iban, account) for account in ours)
         ]
         if len(others) != 1 or is_iban(detail.debtor.account):
             return detail.debtor

@@ -38,8 +38,10 @@ def identity_of(entry: Entry, account: str, scope: str, *, by_entry_reference: b
     if has_bank_id(entry) or (reference and by_entry_reference):
         given = [entry.servicer_reference, *([entry.transaction_id] if details else []), *reference]
     else:
-        parties = [f"{d.debtor.account}/{d.creditor.account}" for d in details]
-        texts = [text for d in details for text in (*d.text, *d.structured, d.end_to_end_id)]
+        parties = [f"{detail.debtor.account}/{detail.creditor.account}" for detail in details]
+        texts = [
+            text for detail in details for text in (*detail.text, *detail.structured, detail.end_to_end_id)
+        ]
         given = [scope, entry.information, *parties, *texts, *reference]
     money = f"{'+' if entry.is_credit else '-'}{entry.amount_minor} {entry.currency}"
     return _digest("\x1f".join([comparable(account), entry.id_day.isoformat(), money, *given]))
@@ -54,9 +56,15 @@ def content_key(entry: Entry) -> str:
         return ""
     read = entry.as_release_0_3
     given = [str(entry.signed_minor), read.information, *references_of(read), *entry.other_ibans]
-    for d in read.details:
-        given += [d.debtor.account, d.creditor.account, "".join(d.text), *d.structured, d.end_to_end_id]
-    return entry.id_day.isoformat() + _digest("\x1f".join("".join(one.split()) for one in given)).hex()
+    for detail in read.details:
+        given += [
+            detail.debtor.account,
+            detail.creditor.account,
+            "".join(detail.text),
+            *detail.structured,
+            detail.end_to_end_id,
+        ]
+    return entry.id_day.isoformat() + _digest("\x1f".join("".join(part.split()) for part in given)).hex()
 
 
 def day_of_key(key: str) -> str:
@@ -77,7 +85,11 @@ def statement_line(identity: bytes, day: date, ordinal: int, part: int = 0) -> s
 def references_of(entry: Entry) -> list[str]:
     """Return an entry's bank references, used to look for a stored duplicate of it."""
     reference = entry.reference if _is_distinctive(entry.reference) else ""
-    return [one[:MAX_REFERENCE] for one in (entry.servicer_reference, entry.transaction_id, reference) if one]
+    return [
+        candidate[:MAX_REFERENCE]
+        for candidate in (entry.servicer_reference, entry.transaction_id, reference)
+        if candidate
+    ]
 
 
 def _is_distinctive(reference: str) -> bool:
@@ -108,22 +120,22 @@ class BookedEntries:
 
     def __init__(self, entries: Iterable[BookedEntry], payer_of: Callable[[BookedEntry], str]) -> None:
         self._payer_of = payer_of
-        self._by_name = {one.name: one for one in entries}
+        self._by_name = {booked.name: booked for booked in entries}
         self._by_reference: dict[tuple[int, str], dict[str, BookedEntry]] = defaultdict(dict)
-        for one in self._by_name.values():
-            for key in _keys(one):
-                self._by_reference[key][one.name] = one
+        for booked in self._by_name.values():
+            for key in _keys(booked):
+                self._by_reference[key][booked.name] = booked
 
     def remove(self, name: str) -> None:
-        if (one := self._by_name.pop(name, None)) is not None:
-            for key in _keys(one):
+        if (booked := self._by_name.pop(name, None)) is not None:
+            for key in _keys(booked):
                 del self._by_reference[key][name]
 
     def take(self, entry: Entry) -> BookedEntry | None:
         """Remove and return the stored entry that `entry` duplicates; None if there is none."""
         for reference in references_of(entry):
             candidates = self._by_reference.get((entry.signed_minor, reference), {}).values()
-            found = next((one for one in candidates if self._is_same(entry, one)), None)
+            found = next((booked for booked in candidates if self._is_same(entry, booked)), None)
             if found is not None:
                 self.remove(found.name)
                 return found
@@ -155,7 +167,7 @@ class BookedEntries:
 
 def _keys(booked: BookedEntry) -> set[tuple[int, str]]:
     references = (booked.servicer_reference, booked.transaction_id, booked.entry_reference)
-    return {(booked.signed_minor, one) for one in references if one}
+    return {(booked.signed_minor, reference) for reference in references if reference}
 
 
 def _differ(ours: str, theirs: str) -> bool:
@@ -167,17 +179,19 @@ def _reads_alike(entry: Entry, booked: BookedEntry) -> bool:
     details = entry.details
     lines = [line for detail in details for line in detail.text]
     others = [
-        one for d in details for one in (*d.structured, *d.other_remittance, d.information, d.end_to_end_id)
+        text
+        for detail in details
+        for text in (*detail.structured, *detail.other_remittance, detail.information, detail.end_to_end_id)
     ]
     information = " ".join(entry.information.split())
     if not (lines or information or any(others)):
         return True
-    own = text_of(details[0].text) if details else ""
+    first_text = text_of(details[0].text) if details else ""
     everything = without_separators("".join([*lines, *others, information]))
     if without_separators(booked.bank_reference) not in everything:
         return False
-    texts = {comparable(text[:MAX_TEXT]) for text in (own, information, "")}
+    texts = {comparable(text[:MAX_TEXT]) for text in (first_text, information, "")}
     stored = (booked.text, booked.text.rsplit(ALSO_QUOTED, 1)[0])
     # The text of a batch that was not split is that of its first transactions.
     is_of_batch = len(details) > 1 and text_of(lines).startswith(stored)
-    return not (own or information) or not texts.isdisjoint(map(comparable, stored)) or is_of_batch
+    return not (first_text or information) or not texts.isdisjoint(map(comparable, stored)) or is_of_batch

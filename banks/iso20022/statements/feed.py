@@ -56,7 +56,9 @@ class JournalFeed:
                     """),
                     {
                         "lines": [event.data["statement_line"] for event in events],
-                        "linked": [e.data["statement_line"] for e in events if "takes_back" in e.data],
+                        "linked": [
+                            event.data["statement_line"] for event in events if "takes_back" in event.data
+                        ],
                     },
                 )
 
@@ -123,8 +125,8 @@ def _closed(connection: Connection) -> list[BankEvent]:
         }
         if row["sequence"] is not None:
             data["sequence"] = row["sequence"]
-        named = f"{row['account']}\n{row['statement_id']}".encode()
-        event_id = f"closed-{hashlib.sha256(named).hexdigest()[:32]}"
+        identity = f"{row['account']}\n{row['statement_id']}".encode()
+        event_id = f"closed-{hashlib.sha256(identity).hexdigest()[:32]}"
         at = format_rfc3339(booked_at(row["last_day"], ""))
         events.append(BankEvent(event_id, STATEMENT_CLOSED, at, data))
     return events

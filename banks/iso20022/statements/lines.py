@@ -86,7 +86,11 @@ class LineWriter:
 
     def book(self, entries: Sequence[tuple[Entry, str, str]], *, with_breakdowns: bool) -> None:
         """Classify new entries, each given with its id and statement id, and store their lines."""
-        batches = [e for e, *_ in entries if with_breakdowns and (e.servicer_reference or e.breakdown_id)]
+        batches = [
+            entry
+            for entry, *_ in entries
+            if with_breakdowns and (entry.servicer_reference or entry.breakdown_id)
+        ]
         self._load(
             [entry for entry, *_ in entries],
             references={entry.servicer_reference for entry in batches},
@@ -204,22 +208,26 @@ class LineWriter:
         """Return the statement id for a batch's offsetting lines; add a statement if its own is complete."""
         connection = self._connection
         account = self._account
-        own = reading_store.find_statement(connection, account, statement_id)
-        if own is None or own["awaits_pages"] or None in (own["opening_minor"], own["closing_minor"]):
+        stored = reading_store.find_statement(connection, account, statement_id)
+        if (
+            stored is None
+            or stored["awaits_pages"]
+            or None in (stored["opening_minor"], stored["closing_minor"])
+        ):
             return statement_id
         # It follows the day's last statement, so that it leaves the day's closing balance as it is.
         of_day = {
             row["statement_id"]: row
             for row in reading_store.find_statements_between(
-                connection, account, own["last_day"], own["last_day"]
+                connection, account, stored["last_day"], stored["last_day"]
             )
-            if row["last_day"] == own["last_day"]
+            if row["last_day"] == stored["last_day"]
             and row["closing_minor"] is not None
             and not row["awaits_pages"]
         }
         last = in_order([*map(reading_store.as_read_statement, of_day.values())])[-1]
         row = {name: of_day[last.statement_id][name] for name in _COPIED}
-        row |= {"statement_id": version_id(statement_id, own["versions"] + 1), "file": self._file}
+        row |= {"statement_id": version_id(statement_id, stored["versions"] + 1), "file": self._file}
         row |= {"opening_minor": last.closing_minor, "net_minor": 0, "entries": 0}
         store.insert_rows(connection, "statements", [row], returning="statement_id")
         return str(row["statement_id"])
@@ -249,10 +257,12 @@ class LineWriter:
         candidates = self._breakdowns.get(batch.servicer_reference, {}) | self._breakdowns.get(
             batch.breakdown_id, {}
         )
-        chosen = choose_breakdown(batch, [one for one in candidates.values() if one.id not in self._used])
+        chosen = choose_breakdown(
+            batch, [breakdown for breakdown in candidates.values() if breakdown.id not in self._used]
+        )
         lines = explain_breakdown(batch, entries_of(batch, chosen), self._number, self._known, self._rules)
         if lines:
-            self._used |= {one.id for one in chosen}
+            self._used |= {breakdown.id for breakdown in chosen}
         entry_name = batch.statement_line.partition(".")[0]
         return {f"{entry_name}.b{number}": line for number, line in enumerate(lines, start=1)}
 
@@ -426,10 +436,19 @@ def _batch_of(row: store.Row) -> OpenBatch:
 def _find_known(connection: Connection, entries: Sequence[Entry], account: str) -> Known:
     details = [detail for entry in entries for detail in entry.details]
     texts = [searched_text(entry, entry.details) for entry in entries]
-    quoted = {one for d in details if d.end_to_end_id for one in spellings(d.end_to_end_id)}
-    outgoing = [d for entry in entries for d in entry.details if not entry.is_credit or d.is_credit is False]
+    quoted = {
+        spelling for detail in details if detail.end_to_end_id for spelling in spellings(detail.end_to_end_id)
+    }
+    outgoing = [
+        detail
+        for entry in entries
+        for detail in entry.details
+        if not entry.is_credit or detail.is_credit is False
+    ]
     taken_back = {
-        name for d in outgoing for name in (d.end_to_end_id, d.transaction_id, d.servicer_reference)
+        name
+        for detail in outgoing
+        for name in (detail.end_to_end_id, detail.transaction_id, detail.servicer_reference)
     }
     known = reading_store.find_known(
         connection,
@@ -448,7 +467,11 @@ def _find_known(connection: Connection, entries: Sequence[Entry], account: str) 
 def _names_its_payments(entry: Entry, text: str, known: Known) -> bool:
     if entry.batch_size > len(entry.details):
         return False
-    if any(as_ours(one.end_to_end_id, known.transfers) in known.transfers for one in entry.details):
+    if any(as_ours(detail.end_to_end_id, known.transfers) in known.transfers for detail in entry.details):
         return True
-    quoted = [known.transfers[one] for one in transfer_ids_in(text) if one in known.transfers]
+    quoted = [
+        known.transfers[end_to_end_id]
+        for end_to_end_id in transfer_ids_in(text)
+        if end_to_end_id in known.transfers
+    ]
     return any(transfer.amount_minor == entry.amount_minor for transfer in quoted)

@@ -72,11 +72,16 @@ class Overlaps:
     def compare(self, surveys: Sequence[Survey]) -> None:
         """Fill `tallies` for the statements that entries are booked from."""
         by_account = defaultdict(list)
-        without_period = {one.statement.account for one in surveys if not one.statement.states_period}
-        for position, one in enumerate(surveys):
+        without_period = {
+            surveyed.statement.account for surveyed in surveys if not surveyed.statement.states_period
+        }
+        for position, surveyed in enumerate(surveys):
             # Notifications have no balances, and none repeats another.
-            if one.statement.format is one.book_by is not EntryFormat.NOTIFICATION and not one.is_ignored:
-                by_account[one.statement.account].append(_extract(self.file, position, one))
+            if (
+                surveyed.statement.format is surveyed.book_by is not EntryFormat.NOTIFICATION
+                and not surveyed.is_ignored
+            ):
+                by_account[surveyed.statement.account].append(_extract(self.file, position, surveyed))
         for account, extracts in by_account.items():
             self._compare(account, extracts, states_periods=account not in without_period)
 
@@ -84,12 +89,14 @@ class Overlaps:
         """Store what the statements showed and which entries were booked from them."""
         tallies = [tally for of_file in self.tallies.values() for tally in of_file.values() if tally.is_read]
         extract_store.write_extracts(
-            self.connection, [(self._accounts[t.extract], t.extract) for t in tallies]
+            self.connection, [(self._accounts[tally.extract], tally.extract) for tally in tallies]
         )
 
     def _compare(self, account: str, new: Sequence[Extract], *, states_periods: bool) -> None:
-        first, last = with_nearby_days([day for one in new for day in (one.first_day, one.last_day)])
-        days = {day_of_key(key) for one in new for key, _ in one.entries if key}
+        first, last = with_nearby_days(
+            [day for extract in new for day in (extract.first_day, extract.last_day)]
+        )
+        days = {day_of_key(key) for extract in new for key, _ in extract.entries if key}
         if days:
             self.import_earlier_files(account, first, last, new)
         days |= extract_store.find_days(self.connection, account, first, last)
@@ -100,24 +107,30 @@ class Overlaps:
         count = count_entries([*old, *new], lambda key: day_of_key(key) in days, keep_alive)
         lines = defaultdict(set)
         by_name = defaultdict(list)
-        for one in old:
-            by_name[one.name].append(one)
-            for index, line in one.lines:
-                lines[one.entries[index][0]].add(line)
-        names = {line for one in old for _, line in one.lines}
-        for one in dict.fromkeys([*new, *count.to_book]):
-            tally = Tally(one, count.to_book.get(one, ()), lines, names, is_earlier=one.file != self.file)
+        for extract in old:
+            by_name[extract.name].append(extract)
+            for index, line in extract.lines:
+                lines[extract.entries[index][0]].add(line)
+        names = {line for extract in old for _, line in extract.lines}
+        for extract in dict.fromkeys([*new, *count.to_book]):
+            tally = Tally(
+                extract, count.to_book.get(extract, ()), lines, names, is_earlier=extract.file != self.file
+            )
             if not tally.is_earlier:
-                namesakes = by_name[one.name]
-                tally.is_other_period = bool(namesakes) and not any(_revises(one, o) for o in namesakes)
-            self.tallies[one.file][one.position] = tally
-            self._accounts[one] = account
+                namesakes = by_name[extract.name]
+                tally.is_other_period = bool(namesakes) and not any(
+                    _revises(extract, namesake) for namesake in namesakes
+                )
+            self.tallies[extract.file][extract.position] = tally
+            self._accounts[extract] = account
         doubts = count.doubts
-        if doubted := [one for one in {showing[-1] for showing in doubts.values()} if one.file == self.file]:
-            balances = {balance for one in old for balance in one.balances}
-            for one in doubted:
-                is_new = one.closing_minor not in balances and not one.is_paged
-                self.tallies[one.file][one.position].is_after_gap = is_new
+        if doubted := [
+            extract for extract in {showing[-1] for showing in doubts.values()} if extract.file == self.file
+        ]:
+            balances = {balance for extract in old for balance in extract.balances}
+            for extract in doubted:
+                is_new = extract.closing_minor not in balances and not extract.is_paged
+                self.tallies[extract.file][extract.position].is_after_gap = is_new
         elsewhere = {key for key, showing in doubts.items() if showing[-1].file != self.file}
         reported = count_entries(old, elsewhere.__contains__, keep_alive).doubts if elsewhere else {}
         self._report({key: showing for key, showing in doubts.items() if key not in reported})
@@ -130,7 +143,9 @@ class Overlaps:
             else:
                 by_day[day_of_key(key)].append(showing)
         for day, of_day in sorted(by_day.items()):
-            files = [*dict.fromkeys(one.file for showing in of_day for one in showing)][-_NAMED_AT_MOST:]
+            files = [*dict.fromkeys(extract.file for showing in of_day for extract in showing)][
+                -_NAMED_AT_MOST:
+            ]
             self.warnings.append(
                 f"{len(of_day)} entries of {day} without a bank reference appear more than once in"
                 f" {', '.join(files)}, and may be repeats or further bookings; only the certain ones are"
@@ -143,13 +158,16 @@ class Overlaps:
             try:
                 extracts = [*self._read_again(account, row["file"], row["format"], row["statement_ids"])]
             except (FileNotFoundError, Unreadable):
-                if any(one.first_day <= row["last_day"] and row["first_day"] <= one.last_day for one in new):
+                if any(
+                    extract.first_day <= row["last_day"] and row["first_day"] <= extract.last_day
+                    for extract in new
+                ):
                     self.warnings.append(
                         f"{row['file']} has the same days but can't be read from the folder done, so"
                         " entries without a bank reference may be booked twice"
                     )
                 continue
-            extract_store.write_extracts(self.connection, [(account, one) for one in extracts])
+            extract_store.write_extracts(self.connection, [(account, extract) for extract in extracts])
 
     def _read_again(self, account: str, file: str, form: str, ids: Sequence[str]) -> Iterator[Extract]:
         path = self.profile.folders.done / file
@@ -157,10 +175,14 @@ class Overlaps:
         surveys = survey(path, self.profile, keep_alive)
         # As releases up to 0.7 stored them, so that their later files give the same lines after a restore.
         extracts = [
-            replace(_extract(file, position, one), first_day=one.statement.first_day, is_bookable=False)
-            for position, one in enumerate(surveys)
+            replace(
+                _extract(file, position, surveyed), first_day=surveyed.statement.first_day, is_bookable=False
+            )
+            for position, surveyed in enumerate(surveys)
         ]
-        is_wanted = [(one.statement.account, one.statement.format) == (account, form) for one in surveys]
+        is_wanted = [
+            (surveyed.statement.account, surveyed.statement.format) == (account, form) for surveyed in surveys
+        ]
         # The entries that each line id without its ordinal may stand for.
         places = defaultdict(list)
         position = index = 0
@@ -170,11 +192,13 @@ class Overlaps:
                 position = position + 1
                 index = 0
             elif entry.is_booked and entry.amount_minor:
-                of = surveys[position]
+                surveyed = surveys[position]
                 day = entry.id_day
-                if is_wanted[position] and of.movements[index][0]:
+                if is_wanted[position] and surveyed.movements[index][0]:
                     for identity in {
-                        identity_of(entry, of.number, of.scope(day), by_entry_reference=by_reference)
+                        identity_of(
+                            entry, surveyed.number, surveyed.scope(day), by_entry_reference=by_reference
+                        )
                         for by_reference in (False, True)
                     }:
                         places[statement_line(identity, day, 1)].append((extracts[position], index))
@@ -197,11 +221,11 @@ def _extract(file: str, position: int, surveyed: Survey) -> Extract:
 
 def _begin_at_first_entry(extracts: Sequence[Extract]) -> None:
     """Widen, in memory, the extracts that releases up to 0.7 stored with only their last day as a period."""
-    for one in extracts:
-        if one.first_day == one.last_day and (
-            first := min((key for key, _ in one.entries if key), default="")
+    for extract in extracts:
+        if extract.first_day == extract.last_day and (
+            first := min((key for key, _ in extract.entries if key), default="")
         ):
-            one.first_day = min(one.first_day, date.fromisoformat(day_of_key(first)))
+            extract.first_day = min(extract.first_day, date.fromisoformat(day_of_key(first)))
 
 
 def _revises(new: Extract, old: Extract) -> bool:
@@ -215,5 +239,9 @@ def _revises(new: Extract, old: Extract) -> bool:
 
 def _lacks_pages(showing: Sequence[Extract]) -> bool:
     """Whether these are different pages of one statement, with others missing between them."""
-    pages = {one.page for one in showing if one.is_paged and one.statement_id == showing[0].statement_id}
+    pages = {
+        extract.page
+        for extract in showing
+        if extract.is_paged and extract.statement_id == showing[0].statement_id
+    }
     return len(pages) == len(showing) <= max(pages, default=0) - min(pages, default=0)

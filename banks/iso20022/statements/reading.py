@@ -176,7 +176,7 @@ class FileReader:
         except FileNotFoundError:
             return []
         path = claim(found)
-        named = safe_name(found.name)
+        file_name = safe_name(found.name)
         sha256 = digest(path)
         plain = self._inbox / ".decrypting"
         needs_signature = self._profile.pgp is not None and bool(self._profile.pgp.signers)
@@ -184,20 +184,20 @@ class FileReader:
         try:
             if needs_signature and archive_format(path):
                 # Each member is checked by itself. The archive is not kept: recovery trusts all of `done`.
-                unpacked = unpack(path, named, self._folders.incoming)
+                unpacked = unpack(path, file_name, self._folders.incoming)
                 members = unpacked.files
                 _require_intact(unpacked)
             elif _is_pgp(path):
                 # After a crash, GnuPG may not have replaced what an earlier message left.
                 plain.unlink(missing_ok=True)
                 is_signed = keyring.decrypt(path, plain)
-                self._admit(plain, plain_name(named), path, is_trusted=is_signed or not needs_signature)
+                self._admit(plain, plain_name(file_name), path, is_trusted=is_signed or not needs_signature)
             else:
-                self._admit(path, named, path, is_trusted=not needs_signature)
+                self._admit(path, file_name, path, is_trusted=not needs_signature)
         except Exception as error:
             if _is_ours(error):
                 raise
-            row = {"file": self._names(named, sha256)[1], "sha256": sha256, "kind": _UNVERIFIED}
+            row = {"file": self._names(file_name, sha256)[1], "sha256": sha256, "kind": _UNVERIFIED}
             facts = {"statements": 0, "entries": 0, "state": _REFUSED, "sentence": _refusal_reason(error)}
             self._refuse(path, {**row, **facts})
             return members
@@ -231,12 +231,12 @@ class FileReader:
             return []
         # Banks reuse names: while one file is read, another may take its place.
         path = claim(found)
-        named = safe_name(found.name)
-        sha256 = _identity(path, named)
-        before, name = self._names(named, sha256)
+        arrival_name = safe_name(found.name)
+        sha256 = _identity(path, arrival_name)
+        before, name = self._names(arrival_name, sha256)
         if before is not None:
             # Already read but not archived before a crash, or sent twice by the bank.
-            log.info("bank_file_repeated", file=named, same_as=before)
+            log.info("bank_file_repeated", file=arrival_name, same_as=before)
             self._put_away(path, self._folders.done, before)
             return []
         row: dict[str, object] = {"file": name, "sha256": sha256, "kind": None, "statements": 0, "entries": 0}
@@ -246,7 +246,7 @@ class FileReader:
                 return []
             form = format_of(path, csv_advice=CSV_ADVICE)
             if form in (Format.ZIP, Format.GZIP) or (form is Format.XML and has_mixed_messages(path)):
-                return self._unpack(path, named, {**row, "kind": form})
+                return self._unpack(path, arrival_name, {**row, "kind": form})
             self._read(path, form, row)
         except Exception as error:
             if _is_ours(error):
@@ -369,10 +369,10 @@ class FileReader:
         if kind is not MessageKind.RETURN:
             return self._book.book(connection, path, name, surveys)
         returns = answers.read_returns(path)
-        quoted = {spelling for one in returns for spelling in spellings(one.end_to_end_id)}
+        quoted = {spelling for announced in returns for spelling in spellings(announced.end_to_end_id)}
         ours = reading_store.find_transfer_ids(connection, quoted)
         reading_store.announce_returns(
-            connection, {as_ours(one.end_to_end_id, ours): one.reason for one in returns}
+            connection, {as_ours(announced.end_to_end_id, ours): announced.reason for announced in returns}
         )
         return {"entries": len(returns), "sentence": f"announces {len(returns)} returns"}
 

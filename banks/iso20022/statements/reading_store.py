@@ -140,7 +140,8 @@ def find_files(connection: Connection, message_ids: Collection[str]) -> dict[str
 def find_transfer_ids(connection: Connection, end_to_end_ids: Collection[str]) -> set[str]:
     """Return those of these ids that belong to transfers."""
     return {
-        one.end_to_end_id for _, one in _transfers(connection, "end_to_end_id = ANY(:ids)", end_to_end_ids)
+        transfer.end_to_end_id
+        for _, transfer in _transfers(connection, "end_to_end_id = ANY(:ids)", end_to_end_ids)
     }
 
 
@@ -433,11 +434,11 @@ def complete_pages(connection: Connection, account: str, pages: Sequence[ReadSta
         [
             {
                 "account": account,
-                "id": one.statement_id,
-                "opening": one.opening_minor,
-                "closing": one.closing_minor,
+                "id": page.statement_id,
+                "opening": page.opening_minor,
+                "closing": page.closing_minor,
             }
-            for one in pages
+            for page in pages
         ],
     )
 

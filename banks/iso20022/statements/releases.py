@@ -68,7 +68,9 @@ class EarlierFiles:
     def _load(self, release: str, find: Callable[[], _Files]) -> None:
         note = self._note(release)
         if not note.exists():
-            write_durably(note, json.dumps({name: one.st_size for name, one in find().items()}).encode())
+            write_durably(
+                note, json.dumps({name: status.st_size for name, status in find().items()}).encode()
+            )
         self._sizes[release] = json.loads(note.read_bytes())
 
     def _read_so_far(self, path: Path, name: str) -> _Files:
@@ -76,7 +78,7 @@ class EarlierFiles:
         folders = self._folders
         read = read_order(self._folders)
         waiting = _list(folders.incoming) | _list(folders.done / VERIFIED) | {name: path.stat()}
-        return {one: waiting[one] for one in waiting.keys() & read} | _list(folders.done)
+        return {file: waiting[file] for file in waiting.keys() & read} | _list(folders.done)
 
     def _read_before_0_6(self, connection: Connection, path: Path, name: str) -> _Files:
         """Release 0.6.0 wrote no list, so compare with the time at which its upgrade became final."""
@@ -86,9 +88,9 @@ class EarlierFiles:
         files = self._read_so_far(path, name)
         read_at = reading_store.find_read_times(connection, files)
         return {
-            one: status
-            for one, status in files.items()
-            if (read_at.get(one) or datetime.fromtimestamp(status.st_mtime, UTC)) < final_at
+            file: status
+            for file, status in files.items()
+            if (read_at.get(file) or datetime.fromtimestamp(status.st_mtime, UTC)) < final_at
         }
 
 

@@ -29,9 +29,11 @@ class Applied:
 
 def apply_reports(connection: Connection, reports: Sequence[StatusReport]) -> Applied:
     """Apply each report to the payment file that it names."""
-    named = {report.message_id for report in reports}
-    named |= {batch.batch_id for report in reports for batch in report.batches}
-    our_files = store.find_file_ids(connection, {one for name in named for one in spellings(name)})
+    quoted_ids = {report.message_id for report in reports}
+    quoted_ids |= {batch.batch_id for report in reports for batch in report.batches}
+    our_files = store.find_file_ids(
+        connection, {spelling for name in quoted_ids for spelling in spellings(name)}
+    )
     unmatched: list[str] = []
     others: list[str] = []
     for report in (part for whole in reports for part in answers.by_file(whole, our_files)):
@@ -39,7 +41,10 @@ def apply_reports(connection: Connection, reports: Sequence[StatusReport]) -> Ap
             others.append(f"{report.message_id}: {_apply(connection, report)}")
             continue
         name = report.message_id or "no file"
-        status = next((one for one in report.statuses() if one.outcome is not PaymentOutcome.ACCEPTED), None)
+        status = next(
+            (reported for reported in report.statuses() if reported.outcome is not PaymentOutcome.ACCEPTED),
+            None,
+        )
         if status is None:
             others.append(f"refers to {name}, which is not one of our payment files")
         else:

@@ -82,9 +82,11 @@ class Survey:
 
     def entry_warnings(self) -> Iterator[str]:
         for what, lines in self.oddities.items():
-            named = ", ".join(map(str, lines[:_NAMED_ENTRIES])) + (", …" if lines[_NAMED_ENTRIES:] else "")
+            shown_lines = ", ".join(map(str, lines[:_NAMED_ENTRIES])) + (
+                ", …" if lines[_NAMED_ENTRIES:] else ""
+            )
             counted = "1 entry" if len(lines) == 1 else f"{len(lines)} entries"
-            yield f"statement {self.statement.statement_id}: {counted} {what}, at line {named}"
+            yield f"statement {self.statement.statement_id}: {counted} {what}, at line {shown_lines}"
 
 
 def balance_warning(
@@ -158,7 +160,7 @@ def _with_account(surveyed: Survey, profile: Profile, first_currencies: dict[str
             number=statement.account,
             book_by=EntryFormat(profile.statements.book_by),
         )
-    others = [one for one in currencies if one != account.currency]
+    others = [used for used in currencies if used != account.currency]
     if others and surveyed.entries:
         raise Unreadable(
             f"is in {others[0]}, and the account is in {account.currency}; if account {shown} has several"
@@ -182,9 +184,11 @@ def _find_account(statement: Statement, currency: str, profile: Profile) -> Acco
         # Banks put their own code before the number, and the currency after it.
         written = comparable(statement.account)
         bare = written.removesuffix(currency).rstrip("/")
-        numbers = [one.id for one in profile.accounts if comparable(one.mt940_id or "") == written]
+        numbers = [
+            account.id for account in profile.accounts if comparable(account.mt940_id or "") == written
+        ]
         numbers += [written, bare, bare.rpartition("/")[2]]
         if german := _GERMAN_ACCOUNT.fullmatch(bare):
             iban = re.compile(rf"DE\d\d{german[1]}{german[2]:0>10}")
-            numbers += [one.id for one in profile.accounts if iban.fullmatch(comparable(one.id))]
+            numbers += [account.id for account in profile.accounts if iban.fullmatch(comparable(account.id))]
     return next(filter(None, (profile.account(number, currency) for number in numbers if number)), None)

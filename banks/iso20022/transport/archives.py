@@ -55,7 +55,7 @@ def unpack(path: Path, name: str, folder: Path) -> Unpacked:
     try:
         unpacking = _Unpacking(staging, path.stat().st_size)
         unpacking.extract(path, name, depth=1)
-        files = [staged.replace(free_path(folder / named)) for staged, named in unpacking.staged]
+        files = [staged.replace(free_path(folder / member_name)) for staged, member_name in unpacking.staged]
         sync_path(folder)
         return Unpacked(files, unpacking.damaged)
     except _Damaged as error:

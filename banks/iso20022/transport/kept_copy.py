@@ -157,7 +157,9 @@ class KeptCopy:
             path.unlink()
 
     def _run(self, path: Path) -> None:
-        arguments = [one.replace("{name}", path.name).replace("{path}", str(path)) for one in self._command]
+        arguments = [
+            argument.replace("{name}", path.name).replace("{path}", str(path)) for argument in self._command
+        ]
         # The command needs none of the connector's passwords and keys.
         environment = {name: value for name, value in os.environ.items() if not name.startswith("HOLDFAST_")}
         failure = f"folders.copy_command did not copy {path.name}, so no payment file is uploaded"

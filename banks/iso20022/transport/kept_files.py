@@ -142,7 +142,9 @@ class KeptFiles:
         if cancelled:
             content = msgspec.json.encode(cancelled) + b"\n"
             self._write(self.folder / f"{secrets.token_hex(8)}{_CANCELLED}", content)
-            self.cancellations.update((one.end_to_end_id, one) for one in cancelled)
+            self.cancellations.update(
+                (cancellation.end_to_end_id, cancellation) for cancellation in cancelled
+            )
 
     def _read_cancellations(self) -> dict[str, Cancellation]:
         found: list[Cancellation] = []
@@ -154,7 +156,7 @@ class KeptFiles:
                 raise CannotStart(
                     f"{path} is damaged ({error}): restore it from the folder's backup"
                 ) from None
-        return {one.end_to_end_id: one for one in found}
+        return {cancellation.end_to_end_id: cancellation for cancellation in found}
 
     def upload_path(self, message_id: str) -> Path:
         return self.path(message_id).with_suffix(".upload")
@@ -195,7 +197,7 @@ def encode_upload(upload: Upload) -> bytes:
 def _as_recalled(path: Path) -> KeptFile:
     """Return all that a restored journal takes from a kept file."""
     file = read_payment_file(path)
-    return replace(file, payments=[replace(one, payee_account="") for one in file.payments])
+    return replace(file, payments=[replace(payment, payee_account="") for payment in file.payments])
 
 
 def count_payment_records(names: Iterable[str]) -> int:

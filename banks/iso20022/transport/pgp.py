@@ -194,7 +194,7 @@ class Keyring:
         if has_failed and (cause := _find_cause(result.stderr)):
             raise Unreadable(f"cannot be decrypted: {cause}")
         # A message may also be encrypted to keys that are not ours.
-        problems = [one for one in result.problems if one["status"] != "no secret key"]
+        problems = [problem for problem in result.problems if problem["status"] != "no secret key"]
         if problems:
             raise Unreadable(
                 f"its PGP signature is not valid: {problems[-1]['status']} ({problems[-1]['keyid']})"

@@ -240,7 +240,10 @@ class SftpSide:
             raise failure
 
     async def _list(self, sftp: asyncssh.SFTPClient) -> _Listing:
-        return {str(one.filename): one.attrs for one in await sftp.readdir(self._terms.incoming)}
+        return {
+            str(remote_file.filename): remote_file.attrs
+            for remote_file in await sftp.readdir(self._terms.incoming)
+        }
 
     async def _state(
         self, sftp: asyncssh.SFTPClient, name: str, listing: _Listing | None = None
@@ -267,7 +270,7 @@ class SftpSide:
             size = await _download(sftp, there, download, state[0])
         finally:
             attempts = _without_prefixes(
-                [path for its, path in _unfinished_downloads(incoming) if its == local]
+                [path for final_name, path in _unfinished_downloads(incoming) if final_name == local]
             )
         state_after = await self._state(sftp, name)
         if state[0] not in (None, size) and state_after is not None:
