@@ -118,8 +118,8 @@ def _rows(payout: _Object, transactions: Iterator[_Object]) -> Iterator[Sequence
     if not re.fullmatch(r"\w+", payout["id"]) or currency.upper() not in _DIGITS:
         raise FetchFailed("its id or currency is invalid")
 
-    def major(minor: int) -> Decimal:
-        return Decimal(minor).scaleb(-_DIGITS[currency.upper()])
+    def major(amount_minor: int) -> Decimal:
+        return Decimal(amount_minor).scaleb(-_DIGITS[currency.upper()])
 
     net_minor = 0
     for transaction in transactions:

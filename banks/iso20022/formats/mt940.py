@@ -211,40 +211,42 @@ def _takes_for_text(current: _Field, tag: str, number: int, line: str) -> bool:
     return True
 
 
-def _parse(one: _Field, text: str) -> mt940.models.Transactions:
+def _parse(swift_field: _Field, text: str) -> mt940.models.Transactions:
     parsed = mt940.models.Transactions(tags=_TAGS, options=_OPTIONS)
     try:
         parsed.parse(text)
     except (RuntimeError, ValueError, ArithmeticError):
-        raise _malformed(one) from None
+        raise _malformed(swift_field) from None
     return parsed
 
 
-def _malformed(one: _Field) -> Unreadable:
-    form = "2612221222C12,50NTRFNONREF" if one.tag == "61" else "C261222EUR12,50"
-    return Unreadable(f":{one.tag}: has no valid date, sign or amount; the form is {form}", line=one.line)
+def _malformed(swift_field: _Field) -> Unreadable:
+    form = "2612221222C12,50NTRFNONREF" if swift_field.tag == "61" else "C261222EUR12,50"
+    return Unreadable(
+        f":{swift_field.tag}: has no valid date, sign or amount; the form is {form}", line=swift_field.line
+    )
 
 
-def _minor(one: _Field, amount: mt940.models.Amount, currency: str) -> int:
+def _minor(swift_field: _Field, amount: mt940.models.Amount, currency: str) -> int:
     try:
         return minor_units(f"{abs(amount.amount):f}", currency)
     except WrongAmount as error:
-        raise Unreadable(f":{one.tag}: {error}", line=one.line) from None
+        raise Unreadable(f":{swift_field.tag}: {error}", line=swift_field.line) from None
 
 
 def _day(day: date) -> date:
     return date(day.year, day.month, day.day)
 
 
-def _balance(one: _Field) -> _Balance:
-    text = _DECIMAL_POINT.sub(r"\1,", one.text.partition("\n")[0].strip())
+def _balance(swift_field: _Field) -> _Balance:
+    text = _DECIMAL_POINT.sub(r"\1,", swift_field.text.partition("\n")[0].strip())
     if not _BALANCE.fullmatch(text):
-        raise _malformed(one)
-    [balance] = _parse(one, f":{one.tag}:{text}").data.values()
+        raise _malformed(swift_field)
+    [balance] = _parse(swift_field, f":{swift_field.tag}:{text}").data.values()
     currency = balance.amount.currency.upper()
-    amount = _minor(one, balance.amount, currency)
+    amount = _minor(swift_field, balance.amount, currency)
     signed = -amount if balance.amount.amount < 0 else amount
-    return _Balance(signed, currency, _day(balance.date), is_interim=one.tag.endswith("M"))
+    return _Balance(signed, currency, _day(balance.date), is_interim=swift_field.tag.endswith("M"))
 
 
 def _opened(header: Mapping[str, str], opening: _Balance, line: int) -> Statement:
@@ -282,22 +284,22 @@ def _closed(statement: Statement, closing: _Balance, line: int) -> Statement:
     )
 
 
-def _entry(one: _Field, currency: str, encoding: str | None) -> Entry:
+def _entry(swift_field: _Field, currency: str, encoding: str | None) -> Entry:
     # Lines are cut at any character, so they join without a space.
-    narrative = "".join(one.narrative)
-    lines = one.narrative
+    narrative = "".join(swift_field.narrative)
+    lines = swift_field.narrative
     if separated := _OTHER_SEPARATOR.match(narrative):
         subfields = separated[2] + narrative[separated.end() :].replace("?", " ")
         narrative = separated[1] + re.sub(rf"{separated[2]}(?=\d\d)", "?", subfields)
         lines = [narrative]
     elif _ANY_SUBFIELD.match(narrative) and (known := _SUBFIELD.search(narrative)) and known.start():
         lines = [narrative[known.start() :]]
-    entry = _parse_entry(one, lines, currency)
-    as_before = one.narrative[: one.before_tag]
+    entry = _parse_entry(swift_field, lines, currency)
+    as_before = swift_field.narrative[: swift_field.before_tag]
     if encoding is not None:
         as_before = [decode(line.encode(encoding, "replace")) for line in as_before]
     if as_before != lines:
-        earlier = _parse_entry(one, as_before, currency)
+        earlier = _parse_entry(swift_field, as_before, currency)
         [detail] = entry.details
         # Profiles list the bank's codes as they were read then; and no text may get lost.
         information = (
@@ -305,13 +307,13 @@ def _entry(one: _Field, currency: str, encoding: str | None) -> Entry:
         )
         details = (replace(detail, information=information.strip()),)
         entry = replace(entry, earlier=earlier, own_code=earlier.own_code, details=details)
-    return replace(entry, ibans=_shown_ibans(one, narrative, entry.details[0]))
+    return replace(entry, ibans=_shown_ibans(swift_field, narrative, entry.details[0]))
 
 
-def _shown_ibans(one: _Field, narrative: str, detail: Detail) -> tuple[str, ...]:
+def _shown_ibans(swift_field: _Field, narrative: str, detail: Detail) -> tuple[str, ...]:
     """Return the IBANs in the parts of an entry that the bank writes, so that no payer can choose them."""
-    movement = _MOVEMENT.match(one.text.strip())
-    texts = [one.text.strip()[movement.end() if movement else 0 :]]
+    movement = _MOVEMENT.match(swift_field.text.strip())
+    texts = [swift_field.text.strip()[movement.end() if movement else 0 :]]
     if re.match(r"\d{3}\?\d\d", narrative):
         texts += re.split(r"\?\d\d", _PAYERS_NUMBERED.sub("", narrative))
     elif _ANY_SUBFIELD.match(narrative) or _SUBFIELD.match(narrative):
@@ -324,22 +326,22 @@ def _shown_ibans(one: _Field, narrative: str, detail: Detail) -> tuple[str, ...]
     return tuple(sorted(iban for iban in found if iban not in detail.end_to_end_id))
 
 
-def _movement(one: _Field) -> tuple[str, str]:
+def _movement(swift_field: _Field) -> tuple[str, str]:
     """Return the first line of :61: in the standard's form, and its supplementary details."""
-    first, _, supplement = one.text.strip().partition("\n")
+    first, _, supplement = swift_field.text.strip().partition("\n")
     if supplement and not _MOVEMENT.match(first):
         rest, _, supplement = supplement.partition("\n")
         first = first.rstrip() + rest.strip()
     return _DECIMAL_POINT.sub(r"\1,", _SPACE_BEFORE_TYPE.sub(r"\1", first)), supplement
 
 
-def _parse_entry(one: _Field, lines: Sequence[str], currency: str) -> _Entry:
-    first, supplement = _movement(one)
+def _parse_entry(swift_field: _Field, lines: Sequence[str], currency: str) -> _Entry:
+    first, supplement = _movement(swift_field)
     narrative = "".join(lines)
-    [transaction] = _parse(one, f":61:{first}\n:86:{narrative}")
+    [transaction] = _parse(swift_field, f":61:{first}\n:86:{narrative}")
     data = transaction.data
     if not data["id"]:
-        raise _malformed(one)
+        raise _malformed(swift_field)
     mark = data["status"].upper()
     is_credit = mark in ("C", "RD")
     swift_type = data["id"].upper()
@@ -363,9 +365,9 @@ def _parse_entry(one: _Field, lines: Sequence[str], currency: str) -> _Entry:
     remarks = (detail.information, customer_reference, supplement, data["extra_details"] or "")
     booked_on = _day(data["entry_date"]) if "entry_date" in data else None
     return _Entry(
-        line=one.line,
+        line=swift_field.line,
         is_credit=is_credit,
-        amount_minor=_minor(one, data["amount"], currency),
+        amount_minor=_minor(swift_field, data["amount"], currency),
         currency=currency,
         booked_on=booked_on or _day(data["date"]),
         written_day=booked_on,

@@ -100,19 +100,42 @@ def own_problem(statement: ReadStatement) -> Problem | None:
 def in_order(statements: Sequence[ReadStatement]) -> list[ReadStatement]:
     """Put statements of one account in the order in which the bank made them."""
     ordered: list[ReadStatement] = []
-    by_number = sorted(statements, key=lambda s: (s.last_day, s.first_day, s.sequence or 0, s.page))
-    for _, of_day in groupby(by_number, key=lambda s: s.last_day):
+    by_number = sorted(
+        statements,
+        key=lambda statement: (
+            statement.last_day,
+            statement.first_day,
+            statement.sequence or 0,
+            statement.page,
+        ),
+    )
+    for _, of_day in groupby(by_number, key=lambda statement: statement.last_day):
         # Numbers are optional, so the balances decide within a day.
-        left = [*of_day]
-        while left:
-            ends = {ordered[-1].closing_minor} if ordered else _starts(left)
-            ordered.append(left.pop(next((n for n, one in enumerate(left) if one.opening_minor in ends), 0)))
+        unplaced = [*of_day]
+        while unplaced:
+            ends = {ordered[-1].closing_minor} if ordered else _starts(unplaced)
+            ordered.append(
+                unplaced.pop(
+                    next(
+                        (
+                            position
+                            for position, statement in enumerate(unplaced)
+                            if statement.opening_minor in ends
+                        ),
+                        0,
+                    )
+                )
+            )
     return ordered
 
 
 def _starts(statements: Sequence[ReadStatement]) -> set[int | None]:
-    closings = {one.closing_minor for one in statements if one.closing_minor != one.opening_minor}
-    return {one.opening_minor for one in statements} - closings
+    closings = {
+        statement.closing_minor
+        for statement in statements
+        if statement.closing_minor != statement.opening_minor
+    }
+    return {statement.opening_minor for statement in statements} - closings
 
 
 def adjoining(statement: ReadStatement, others: Sequence[ReadStatement]) -> set[str]:
@@ -126,24 +149,30 @@ def adjoining(statement: ReadStatement, others: Sequence[ReadStatement]) -> set[
         return set()
     by_opening = defaultdict(list)
     by_closing = defaultdict(list)
-    for one in others:
-        overlaps = one.first_day <= statement.last_day and statement.first_day <= one.last_day
+    for other in others:
+        overlaps = other.first_day <= statement.last_day and statement.first_day <= other.last_day
         # A statement of the same days with the same opening or closing balance is another version of this
         # one.
-        is_version = one.opening_minor == opening or one.closing_minor == closing
-        is_empty = one.opening_minor == one.closing_minor
-        if None not in (one.opening_minor, one.closing_minor) and not (
+        is_version = other.opening_minor == opening or other.closing_minor == closing
+        is_empty = other.opening_minor == other.closing_minor
+        if None not in (other.opening_minor, other.closing_minor) and not (
             overlaps and is_version and not is_empty
         ):
-            by_opening[one.opening_minor].append(one)
-            by_closing[one.closing_minor].append(one)
+            by_opening[other.opening_minor].append(other)
+            by_closing[other.closing_minor].append(other)
     before = [statement]
     after = [statement]
-    for one in before:
-        before += [s for s in by_closing.pop(one.opening_minor, ()) if s.last_day <= one.first_day]
-    for one in after:
-        after += [s for s in by_opening.pop(one.closing_minor, ()) if one.last_day <= s.first_day]
-    return {one.statement_id for one in (*before[1:], *after[1:])}
+    for linked in before:
+        before += [
+            earlier
+            for earlier in by_closing.pop(linked.opening_minor, ())
+            if earlier.last_day <= linked.first_day
+        ]
+    for linked in after:
+        after += [
+            later for later in by_opening.pop(linked.closing_minor, ()) if linked.last_day <= later.first_day
+        ]
+    return {linked.statement_id for linked in (*before[1:], *after[1:])}
 
 
 def complete_statements(
@@ -155,18 +184,18 @@ def complete_statements(
         statements: one account's waiting pages, and its statements of the days around them.
         message_pages: the day and number of every page that was read, of any account.
     """
-    closed = [one for one in statements if not one.awaits_pages]
-    for pages in _runs([one for one in statements if one.awaits_pages]):
+    closed = [statement for statement in statements if not statement.awaits_pages]
+    for pages in _runs([statement for statement in statements if statement.awaits_pages]):
         first = pages[0]
         last = pages[-1]
         opening = first.opening_minor
         closing = last.closing_minor
         adds_up = opening is not None and opening + sum(page.entries_minor for page in pages) == closing
         begins = first.is_first_page or (first.is_first_page is None and adds_up)
-        begins = begins or any(_joins(one, first) for one in closed)
+        begins = begins or any(_joins(statement, first) for statement in closed)
         is_followed = (last.last_day, last.page + 1) in message_pages
         ends = last.is_last_page or (last.is_last_page is None and adds_up and is_followed)
-        ends = ends or any(_joins(last, one) for one in closed)
+        ends = ends or any(_joins(last, statement) for statement in closed)
         if begins and ends:
             yield _with_balances(pages, adds_up=adds_up)
 
@@ -178,7 +207,7 @@ def _joins(before: ReadStatement, after: ReadStatement) -> bool:
 
 def _runs(pages: Sequence[ReadStatement]) -> Iterator[list[ReadStatement]]:
     """Group pages into consecutive sequences: by page number or, if their ids differ, by balance."""
-    ordered = sorted(pages, key=lambda s: (s.last_day, not s.is_first_page, s.page))
+    ordered = sorted(pages, key=lambda page: (page.last_day, not page.is_first_page, page.page))
     by_number = defaultdict(list)
     by_opening = defaultdict(list)
     for page in ordered:
@@ -192,12 +221,16 @@ def _runs(pages: Sequence[ReadStatement]) -> Iterator[list[ReadStatement]]:
             run.append(current)
             used.add(current.statement_id)
             numbered = by_number[current.page_of, current.last_day, current.page + 1]
-            joined = [] if numbered else [s for s in by_opening[current.closing_minor] if _joins(current, s)]
+            joined = (
+                []
+                if numbered
+                else [page for page in by_opening[current.closing_minor] if _joins(current, page)]
+            )
             following = [
-                one
-                for one in (*numbered, *joined)
-                if one.statement_id not in used and not one.is_first_page
-                if one.page_of != current.page_of or one.page <= current.page + 1
+                page
+                for page in (*numbered, *joined)
+                if page.statement_id not in used and not page.is_first_page
+                if page.page_of != current.page_of or page.page <= current.page + 1
             ]
             current = following[0] if following and not current.is_last_page else None
         if run:
@@ -207,8 +240,8 @@ def _runs(pages: Sequence[ReadStatement]) -> Iterator[list[ReadStatement]]:
 def _with_balances(pages: Sequence[ReadStatement], *, adds_up: bool) -> list[ReadStatement]:
     """Compute the balances between pages: banks omit them, or repeat the statement's on every page."""
     balance = pages[0].opening_minor
-    has_own = all(None not in (page.opening_minor, page.closing_minor) for page in pages)
-    if balance is None or (has_own and not adds_up):
+    has_page_balances = all(None not in (page.opening_minor, page.closing_minor) for page in pages)
+    if balance is None or (has_page_balances and not adds_up):
         return [*pages]
     computed = []
     for page in pages[:-1]:

@@ -161,11 +161,11 @@ class _Chain:
                     yield index
 
 
-def _overlaps(one: _Chain, other: _Chain) -> set[int]:
-    """Return the offsets from `one` at which `other` could repeat some of its entries."""
-    if _is_before(one.last_day, other.first_day) or _is_before(other.last_day, one.first_day):
+def _overlaps(chain: _Chain, other: _Chain) -> set[int]:
+    """Return the offsets from `chain` at which `other` could repeat some of its entries."""
+    if _is_before(chain.last_day, other.first_day) or _is_before(other.last_day, chain.first_day):
         return set()
-    return {*other.starts_within(one), *(-index for index in one.starts_within(other))}
+    return {*other.starts_within(chain), *(-index for index in chain.starts_within(other))}
 
 
 def _is_before(last_day: date, first_day: date) -> bool:
@@ -173,12 +173,12 @@ def _is_before(last_day: date, first_day: date) -> bool:
     return (first_day - last_day).days > 1
 
 
-def _is_next_in_file(one: Extract, other: Extract) -> bool:
-    return (one.file, one.position + 1) == (other.file, other.position)
+def _is_next_in_file(before: Extract, after: Extract) -> bool:
+    return (before.file, before.position + 1) == (after.file, after.position)
 
 
-def _page_follows(one: _Chain, other: _Chain) -> bool:
-    before = one.last
+def _page_follows(chain: _Chain, other: _Chain) -> bool:
+    before = chain.last
     after = other.first
     if before.is_last_page or after.is_first_page:
         return False
@@ -188,31 +188,31 @@ def _page_follows(one: _Chain, other: _Chain) -> bool:
     if before.closing_minor != after.opening_minor or before.last_day > after.last_day:
         return False
     # Pages in two files may belong to two downloads, with different page breaks.
-    return _is_next_in_file(before, after) or (is_numbered and not _overlaps(one, other))
+    return _is_next_in_file(before, after) or (is_numbered and not _overlaps(chain, other))
 
 
-def _statement_follows(one: _Chain, other: _Chain) -> bool:
-    before = one.last
+def _statement_follows(chain: _Chain, other: _Chain) -> bool:
+    before = chain.last
     after = other.first
     balances = {before.closing_minor, after.opening_minor} - {None}
     if (
         not (before.is_last_page and after.is_first_page)
         or len(balances) > 1
-        or one.last_day > after.last_day
+        or chain.last_day > after.last_day
     ):
         return False
     is_numbered = before.sequence is not None and before.sequence + 1 == after.sequence
-    is_next = _is_next_in_file(before, after) and one.closing is not None and before.name != after.name
+    is_next = _is_next_in_file(before, after) and chain.closing is not None and before.name != after.name
     if not (is_numbered or is_next):
         return False
     # Some banks number each download, and a later download repeats the earlier one.
     if (
-        one.opening == other.opening
-        and one.entries
-        and (one.content <= other.content or not other.last.is_last_page)
+        chain.opening == other.opening
+        and chain.entries
+        and (chain.content <= other.content or not other.last.is_last_page)
     ):
         return False
-    return all(offset + len(other.entries) < len(one.entries) for offset in _overlaps(one, other))
+    return all(offset + len(other.entries) < len(chain.entries) for offset in _overlaps(chain, other))
 
 
 def _join(chains: Sequence[_Chain], follows: Callable[[_Chain, _Chain], bool]) -> list[_Chain]:
@@ -299,18 +299,18 @@ class _Run:
         return {extract.name for chain in self.offsets for extract in chain.extracts}
 
 
-def _precedes(one: _Chain, other: _Chain) -> bool:
+def _precedes(chain: _Chain, other: _Chain) -> bool:
     """Whether one chain ends where the other begins."""
-    is_joined = one.closing is not None and one.closing == other.opening
-    return is_joined and one.last_day <= other.first.last_day
+    is_joined = chain.closing is not None and chain.closing == other.opening
+    return is_joined and chain.last_day <= other.first.last_day
 
 
-def _may_be_reordered(one: _Chain, other: _Chain) -> bool:
+def _may_be_reordered(chain: _Chain, other: _Chain) -> bool:
     """Whether two chains may show the same period in another order, as after a back-valued entry."""
-    if _is_before(one.last_day, other.first_day) or _is_before(other.last_day, one.first_day):
+    if _is_before(chain.last_day, other.first_day) or _is_before(other.last_day, chain.first_day):
         return False
-    shares_an_end = one.opening == other.opening or one.closing == other.closing
-    return shares_an_end and any(key for key, _ in one.content.keys() & other.content.keys())
+    shares_an_end = chain.opening == other.opening or chain.closing == other.closing
+    return shares_an_end and any(key for key, _ in chain.content.keys() & other.content.keys())
 
 
 class _History:
@@ -382,27 +382,27 @@ class _History:
                 }
         return places
 
-    def _overlap(self, one: _Chain, other: _Chain) -> set[int]:
-        if (one, other) not in self._overlaps:
+    def _overlap(self, chain: _Chain, other: _Chain) -> set[int]:
+        if (chain, other) not in self._overlaps:
             self._keep_alive()
-            self._overlaps[one, other] = _overlaps(one, other)
-            self._overlaps[other, one] = {-offset for offset in self._overlaps[one, other]}
-        return self._overlaps[one, other]
+            self._overlaps[chain, other] = _overlaps(chain, other)
+            self._overlaps[other, chain] = {-offset for offset in self._overlaps[chain, other]}
+        return self._overlaps[chain, other]
 
-    def _merge(self, one: _Run, other: _Run, *, end_to_end: bool) -> _Run | None:
+    def _merge(self, run: _Run, other: _Run, *, end_to_end: bool) -> _Run | None:
         """Merge two runs, unless that would separate entries that may be the same."""
         pairs = [
-            (our_chain, their_chain, one.offsets[our_chain] - other.offsets[their_chain])
-            for our_chain, their_chain in product(one.offsets, other.offsets)
+            (our_chain, their_chain, run.offsets[our_chain] - other.offsets[their_chain])
+            for our_chain, their_chain in product(run.offsets, other.offsets)
         ]
         shifts = {
             base + offset
             for our_chain, their_chain, base in pairs
             for offset in self._overlap(our_chain, their_chain)
         }
-        if not shifts and end_to_end and _precedes(one.last, other.first):
-            shifts = {one.length}
-        elif not shifts and end_to_end and _precedes(other.last, one.first):
+        if not shifts and end_to_end and _precedes(run.last, other.first):
+            shifts = {run.length}
+        elif not shifts and end_to_end and _precedes(other.last, run.first):
             shifts = {-other.length}
         if len(shifts) != 1:
             return None
@@ -417,30 +417,30 @@ class _History:
                 is_overlapping or _may_be_reordered(our_chain, their_chain)
             ):
                 return None
-        return _Run(one.offsets | {chain: offset + shift for chain, offset in other.offsets.items()})
+        return _Run(run.offsets | {chain: offset + shift for chain, offset in other.offsets.items()})
 
-    def _may_be_separate(self, one: _Chain, other: _Chain) -> bool:
+    def _may_be_separate(self, chain: _Chain, other: _Chain) -> bool:
         """Whether chains that seem to overlap could also follow each other, because a balance recurs."""
-        if (one, other) not in self._may_follow:
+        if (chain, other) not in self._may_follow:
             # A statement that ends with its opening balance could always follow its own copy.
             is_copy = any(
                 copy.opening == copy.closing and _is_copy(copy, original)
-                for copy, original in ((one, other), (other, one))
+                for copy, original in ((chain, other), (other, chain))
             )
-            self._may_follow[one, other] = not is_copy and (
-                self._leads(one, other) or self._leads(other, one)
+            self._may_follow[chain, other] = not is_copy and (
+                self._leads(chain, other) or self._leads(other, chain)
             )
-        return self._may_follow[one, other]
+        return self._may_follow[chain, other]
 
-    def _leads(self, one: _Chain, other: _Chain) -> bool:
+    def _leads(self, chain: _Chain, other: _Chain) -> bool:
         """Whether the entries of the days between two chains lead from one's end to the other's start."""
-        first_day = one.last_day
+        first_day = chain.last_day
         last_day = other.first.last_day
-        if one.closing is None or other.opening is None or first_day > last_day:
+        if chain.closing is None or other.opening is None or first_day > last_day:
             return False
         steps = self._steps(first_day, last_day)
-        reached = {one.closing}
-        waiting = [one.closing]
+        reached = {chain.closing}
+        waiting = [chain.closing]
         while waiting and other.opening not in reached:
             following = steps.get(waiting.pop(), set()) - reached
             reached |= following
@@ -458,10 +458,10 @@ class _History:
         return self._steps_by_days[first, last]
 
 
-def _is_copy(one: _Chain, of: _Chain) -> bool:
-    originals = {(extract.name, extract.opening_minor): extract.entries for extract in of.extracts}
+def _is_copy(chain: _Chain, original: _Chain) -> bool:
+    originals = {(extract.name, extract.opening_minor): extract.entries for extract in original.extracts}
     return all(
-        originals.get((extract.name, extract.opening_minor)) == extract.entries for extract in one.extracts
+        originals.get((extract.name, extract.opening_minor)) == extract.entries for extract in chain.extracts
     )
 
 

@@ -516,9 +516,9 @@ class _Explanation:
         return bool(key) and key != comparable(self.account) and key in self.rules.accounts
 
 
-def _is_one_account(one: str, other: str) -> bool:
+def _is_one_account(number: str, other: str) -> bool:
     """Whether two numbers identify the same account; an IBAN ends with the domestic account number."""
-    short, long = sorted((comparable(one), comparable(other)), key=len)
+    short, long = sorted((comparable(number), comparable(other)), key=len)
     return short == long or (len(short) >= _SHORTEST_ACCOUNT and long[:2].isalpha() and long.endswith(short))
 
 

@@ -176,7 +176,7 @@ class FileReader:
         except FileNotFoundError:
             return []
         path = claim(found)
-        file_name = safe_name(found.name)
+        arrival_name = safe_name(found.name)
         sha256 = digest(path)
         plain = self._inbox / ".decrypting"
         needs_signature = self._profile.pgp is not None and bool(self._profile.pgp.signers)
@@ -184,20 +184,22 @@ class FileReader:
         try:
             if needs_signature and archive_format(path):
                 # Each member is checked by itself. The archive is not kept: recovery trusts all of `done`.
-                unpacked = unpack(path, file_name, self._folders.incoming)
+                unpacked = unpack(path, arrival_name, self._folders.incoming)
                 members = unpacked.files
                 _require_intact(unpacked)
             elif _is_pgp(path):
                 # After a crash, GnuPG may not have replaced what an earlier message left.
                 plain.unlink(missing_ok=True)
                 is_signed = keyring.decrypt(path, plain)
-                self._admit(plain, plain_name(file_name), path, is_trusted=is_signed or not needs_signature)
+                self._admit(
+                    plain, plain_name(arrival_name), path, is_trusted=is_signed or not needs_signature
+                )
             else:
-                self._admit(path, file_name, path, is_trusted=not needs_signature)
+                self._admit(path, arrival_name, path, is_trusted=not needs_signature)
         except Exception as error:
             if _is_ours(error):
                 raise
-            row = {"file": self._names(file_name, sha256)[1], "sha256": sha256, "kind": _UNVERIFIED}
+            row = {"file": self._names(arrival_name, sha256)[1], "sha256": sha256, "kind": _UNVERIFIED}
             facts = {"statements": 0, "entries": 0, "state": _REFUSED, "sentence": _refusal_reason(error)}
             self._refuse(path, {**row, **facts})
             return members
@@ -291,9 +293,9 @@ class FileReader:
         self._latest = [name for _, name in newest]
         return forgotten
 
-    def _unpack(self, path: Path, named: str, row: dict[str, object]) -> list[Path]:
+    def _unpack(self, path: Path, arrival_name: str, row: dict[str, object]) -> list[Path]:
         """Unpack an archive into the inbox; return its intact members."""
-        unpacked = unpack(path, named, self._inbox)
+        unpacked = unpack(path, arrival_name, self._inbox)
         count = len(unpacked.files)
         if reason := _describe_damage(unpacked):
             self._refuse(path, {**row, "state": _REFUSED, "sentence": reason})
@@ -305,15 +307,22 @@ class FileReader:
         self._put_away(path, self._folders.done, str(row["file"]))
         return unpacked.files
 
-    def _names(self, named: str, sha256: str) -> tuple[str | None, str]:
+    def _names(self, arrival_name: str, sha256: str) -> tuple[str | None, str]:
         """Return the name of an earlier file with the same content, if any, and a unique name for this."""
         with self._engine.begin() as connection:
             before = reading_store.find_read(connection, sha256)
-            is_taken = reading_store.is_taken(connection, named, sha256)
+            is_taken = reading_store.is_taken(connection, arrival_name, sha256)
         # After a restore, the folders may hold files that the journal does not know.
-        places = (self._folders.done / named, self._folders.refused / named)
-        is_taken = is_taken or any(place.exists() and _identity(place, named) != sha256 for place in places)
-        return before, f"{Path(named).stem}.{sha256[:8]}{Path(named).suffix}" if is_taken else named
+        places = (self._folders.done / arrival_name, self._folders.refused / arrival_name)
+        is_taken = is_taken or any(
+            place.exists() and _identity(place, arrival_name) != sha256 for place in places
+        )
+        return (
+            before,
+            f"{Path(arrival_name).stem}.{sha256[:8]}{Path(arrival_name).suffix}"
+            if is_taken
+            else arrival_name,
+        )
 
     def _read(self, path: Path, form: Format, row: dict[str, object]) -> None:
         name = str(row["file"])
