@@ -428,7 +428,8 @@ class Profile(_Part):
         is_german = {account.bank_country for account in self.accounts} <= {"AT", "CH", "DE", "LI"}
         if terms.characters != "sepa":
             return
-        if scripts := sorted({script for account in self.accounts if (script := account.domestic_script)}):
+        domestic_scripts = {account.domestic_script for account in self.accounts}
+        if scripts := sorted(filter(None, domestic_scripts)):
             yield (
                 f"payments.characters: domestic payments usually need names in {' or '.join(scripts)},"
                 ' but only Latin letters are written, and the seller page accepts no others; set it to "any"'
@@ -522,8 +523,8 @@ def _at(profile: Profile, folder: Path) -> Profile:
     """Return the profile with absolute paths."""
 
     def absolute(part: _Part) -> dict[str, Any]:
-        names = type(part).model_fields
-        return {name: folder / given for name in names if isinstance(given := getattr(part, name), Path)}
+        settings = {name: getattr(part, name) for name in type(part).model_fields}
+        return {name: folder / value for name, value in settings.items() if isinstance(value, Path)}
 
     parts = {name: getattr(profile, name) for name in ("bank", "folders", "sftp", "pgp", "interface")}
     changed = {

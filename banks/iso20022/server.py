@@ -83,30 +83,8 @@ def run_connector(runner: Runner) -> None:
     kept = retry_start(lambda: _take_over(engine, lock, profile), settings.database_url)
     make_folders(profile.folders)
     keyring = runner.resources.enter_context(closing(Keyring(profile.pgp))) if profile.pgp else None
-
-    def may_upload() -> bool:
-        lock.hold()
-        return completeness.allows_uploads() and not runner.stopping.is_set()
-
-    writer = PaymentWriter(
-        engine=engine,
-        vault=vault,
-        profile=profile,
-        kept=kept,
-        bank_side=bank_side,
-        keyring=keyring,
-        may_upload=may_upload,
-    )
-    reader = FileReader(
-        engine=engine,
-        vault=vault,
-        profile=profile,
-        bank_side=bank_side,
-        recall_payments=writer.recall,
-        keyring=keyring,
-    )
-    completeness = Completeness(
-        engine, profile, kept, recall_payments=writer.recall, recall_statements=reader.start
+    writer, reader, completeness = _set_up_exchange(
+        runner, engine, lock, vault=vault, profile=profile, kept=kept, bank_side=bank_side, keyring=keyring
     )
     feed = JournalFeed(engine)
     publisher = Publisher(str(settings.broker_url), name=f"bank-{profile.bank.id}")
@@ -144,6 +122,46 @@ def run_connector(runner: Runner) -> None:
         completeness.stamp(is_last=True)
 
 
+def _set_up_exchange(
+    runner: Runner,
+    engine: Engine,
+    lock: ConnectorLock,
+    *,
+    vault: Vault,
+    profile: Profile,
+    kept: KeptFiles,
+    bank_side: BankSide,
+    keyring: Keyring | None,
+) -> tuple[PaymentWriter, FileReader, Completeness]:
+    """Build the writer and the reader of bank files, and the check that stops both after a data loss."""
+
+    def may_upload() -> bool:
+        lock.hold()
+        return completeness.allows_uploads() and not runner.stopping.is_set()
+
+    writer = PaymentWriter(
+        engine=engine,
+        vault=vault,
+        profile=profile,
+        kept=kept,
+        bank_side=bank_side,
+        keyring=keyring,
+        may_upload=may_upload,
+    )
+    reader = FileReader(
+        engine=engine,
+        vault=vault,
+        profile=profile,
+        bank_side=bank_side,
+        recall_payments=writer.recall,
+        keyring=keyring,
+    )
+    completeness = Completeness(
+        engine, profile, kept, recall_payments=writer.recall, recall_statements=reader.start
+    )
+    return writer, reader, completeness
+
+
 def _take_over(engine: Engine, lock: ConnectorLock, profile: Profile) -> KeptFiles:
     """Lock the journal and then open the archive, which the previous connector may change until it ends."""
     with engine.begin() as connection:
@@ -157,9 +175,11 @@ def _take_over(engine: Engine, lock: ConnectorLock, profile: Profile) -> KeptFil
 def _describe_link(bank_side: BankSide) -> dict[str, object]:
     """Return what `holdfast doctor` cannot find in the journal."""
     login_at = bank_side.last_login_at
+    # Copy first, and read each cause once: other threads change both.
+    causes = {what: outage.cause for what, outage in [*_outages.items()]}
     return {
         "last_login_at": login_at and login_at.isoformat(),
-        "failing": {what: cause for what, outage in [*_outages.items()] if (cause := outage.cause)},
+        "failing": {what: cause for what, cause in causes.items() if cause},
     }
 
 

@@ -77,7 +77,7 @@ def find_header(path: BinaryFile, names: Collection[str]) -> Header | None:
     try:
         for number, line in enumerate(islice(_lines(path), _MAX_TITLE_ROWS + 1), start=1):
             for delimiter in _DELIMITERS:
-                columns = tuple(normalize(cell.strip().strip('"')) for cell in line.split(delimiter))
+                columns = _split_names(line, delimiter)
                 if len({column for column in columns if column in names}) > 1:
                     cells = next(csv.reader([line], delimiter=delimiter, skipinitialspace=True))
                     return Header(number, delimiter, tuple(map(normalize, cells)))
@@ -90,9 +90,7 @@ def guess_header(path: BinaryFile) -> Header | None:
     """Return the row near the top with the most names, to say what a file has instead of the wanted ones."""
     try:
         rows = [
-            Header(
-                number, delimiter, tuple(normalize(cell.strip().strip('"')) for cell in line.split(delimiter))
-            )
+            Header(number, delimiter, _split_names(line, delimiter))
             for number, line in enumerate(islice(_lines(path), _MAX_TITLE_ROWS + 1), start=1)
             for delimiter in _DELIMITERS
         ]
@@ -102,6 +100,11 @@ def guess_header(path: BinaryFile) -> Header | None:
         return None
     tabular = (row for row in rows if len(row.columns) > 1)
     return max(tabular, key=lambda row: sum(name[:1].isalpha() for name in row.columns), default=None)
+
+
+def _split_names(line: str, delimiter: str) -> tuple[str, ...]:
+    """Return the normalized names in a line, which need not be valid CSV."""
+    return tuple(normalize(cell.strip().strip('"')) for cell in line.split(delimiter))
 
 
 def read_rows(

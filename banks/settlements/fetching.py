@@ -130,7 +130,9 @@ def with_retries(request: Callable[[], T]) -> T:
 def find_last_successes(incoming: Path) -> dict[str, float]:
     """Return when each provider's reports were last fetched in full, or else first tried; 0 if unknown."""
     records = {path.stem: _read_record(path) for path in (incoming / _RECORDS).glob("*.json")}
-    return {name: record.succeeded_at or record.began_at if record else 0 for name, record in records.items()}
+    return {
+        name: (record.succeeded_at or record.began_at) if record else 0 for name, record in records.items()
+    }
 
 
 def _read_record(path: Path) -> _Record | None:

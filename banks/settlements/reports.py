@@ -121,14 +121,16 @@ def read_settlements(report: Report, name: str) -> list[Settlement]:
     for row in rows:
         try:
             provider = _read_provider(row, layout.provider) if layout.provider else file_provider
-            key = provider, _read_settlement_id(row, layout)
+            settlement_id = _read_settlement_id(row, layout)
             currency = row[layout.currency].upper()
             entry = _read_entry(report, row, currency, mark)
-            _add(collected.setdefault(key, _Collected(currency)), key[1], currency, entry)
+            settlement_rows = collected.setdefault((provider, settlement_id), _Collected(currency))
+            _add(settlement_rows, settlement_id, currency, entry)
         except BadRow as error:
             raise Unreadable(f"line {row.line}: {error}") from None
     settlements = [
-        _complete(*key, layout, settlement_rows) for key, settlement_rows in sorted(collected.items())
+        _complete(provider, settlement_id, layout, settlement_rows)
+        for (provider, settlement_id), settlement_rows in sorted(collected.items())
     ]
     _refuse_rounded_references(settlements)
     return [settlement for settlement in settlements if settlement.lines]

@@ -349,7 +349,8 @@ class Book:
             transfer.state = TransferState.SETTLED
             self._settled[entry["currency"]] += entry["amount"]
         else:
-            transfer.state, transfer.reason = TransferState.RETURNED, entry["reason"]
+            transfer.state = TransferState.RETURNED
+            transfer.reason = entry["reason"]
             self._returns.append((entry["seq"], entry["end_to_end_id"], entry["reason"], entry["amount"]))
             self._returned[entry["currency"]] += entry["amount"]
 

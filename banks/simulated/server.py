@@ -49,7 +49,8 @@ def bank_settings(environment: Mapping[str, str]) -> BankSettings:
         raise CannotStart("the simulated bank does not run when HOLDFAST_ENVIRONMENT is production")
     url = urlsplit(needed("HOLDFAST_BANK_URL"))
     try:
-        host, port = url.hostname, url.port
+        host = url.hostname
+        port = url.port
     except ValueError:
         host = None
         port = None

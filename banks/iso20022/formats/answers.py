@@ -73,7 +73,8 @@ class Status:
     @property
     def remark(self) -> str:
         """Return the reason code, and a pointer to the bank's text if there is one."""
-        return ", ".join(filter(None, (self.reason, "see the text in the bank's report" * self.has_text)))
+        pointer = "see the text in the bank's report" if self.has_text else ""
+        return ", ".join(filter(None, (self.reason, pointer)))
 
     def __str__(self) -> str:
         return f"{self.code} {self.remark}".strip()
@@ -150,7 +151,8 @@ def read_status_reports(path: Path, zone: tzinfo) -> list[StatusReport]:
         elif name == _BATCH:
             if not batch.payments:
                 reports[-1].batches.append(batch)
-            batch.batch_id, batch.status = fields.first("OrgnlPmtInfId"), _status(fields, "PmtInfSts")
+            batch.batch_id = fields.first("OrgnlPmtInfId")
+            batch.status = _status(fields, "PmtInfSts")
             batch = BatchStatus()
         elif status := _status(fields, "TxSts"):
             # Attached at the first payment, because version 2 has payments without a batch around them.

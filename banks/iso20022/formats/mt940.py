@@ -420,7 +420,9 @@ def _subfield_detail(narrative: str) -> Detail:
         # The payer writes the remittance text and could imitate any subfield that follows it.
         if "REMI" not in found or name in ("EREF", "CDTRREF"):
             found.setdefault(name, value.strip().rstrip("/"))
-    account, _, name, *_ = (*found.get("CNTP", "").split("/"), "", "")
+    # The account is its first part and the name its third; it may end before either.
+    counterparty = found.get("CNTP", "").split("/")
+    account, _, name, *_ = [*counterparty, "", ""]
     text = _REMITTANCE_PREFIX.sub("", found.get("REMI", ""))
     return Detail(
         end_to_end_id=given(found.get("EREF", "")),

@@ -79,6 +79,10 @@ def _widened(reference: str, sources: Sequence[str]) -> str:
     return enclosing[0] if len(enclosing) == 1 and not reference.startswith("RF") else reference
 
 
+def _is_part_of_any(reference: str, creditor_references: set[str]) -> bool:
+    return any(without_separators(reference) in whole for whole in creditor_references)
+
+
 class ReferenceFinder:
     """Finds the reference of a credit.
 
@@ -138,11 +142,8 @@ class ReferenceFinder:
         found = {reading for text in sources.union(spaced) for reading in find_creditor_readings(text)}
         for source in sources - {"", reference} if self.has_patterns else ():
             creditors = find_creditor_readings(source)
-            found.update(
-                candidate
-                for candidate in self._matches([source]) | self._retyped(source)
-                if not any(without_separators(candidate) in whole for whole in creditors)
-            )
+            candidates = self._matches([source]) | self._retyped(source)
+            found.update(candidate for candidate in candidates if not _is_part_of_any(candidate, creditors))
         found = {comparable(candidate.strip()) for candidate in (*found, *detail.structured)} - {
             comparable(reference)
         }
@@ -172,13 +173,13 @@ class ReferenceFinder:
 
     def _retyped(self, text: str) -> set[str]:
         creditors = find_creditor_references(text)
-        return creditors | {
-            reference
-            for pattern in self._loose
-            for reference in pattern.find(text)
-            if (self._respells or reference in text.upper())
-            and not any(without_separators(reference) in whole for whole in creditors)
-        }
+        retyped: set[str] = set()
+        for pattern in self._loose:
+            for reference in pattern.find(text):
+                is_spelling_allowed = self._respells or reference in text.upper()
+                if is_spelling_allowed and not _is_part_of_any(reference, creditors):
+                    retyped.add(reference)
+        return creditors | retyped
 
     def _matches(self, sources: Sequence[str]) -> set[str]:
         if self._whole is None or self._within is None:

@@ -128,13 +128,16 @@ def loosen(pattern: str) -> LoosePattern | None:
     separators = tuple(_LITERAL_SEPARATORS[element] for element in elements if element in _LITERAL_SEPARATORS)
     bare = ["(?:)" if element in _LITERAL_SEPARATORS else element for element in elements]
     try:
-        is_free = any(
-            element[0] in "\\[." and any(re.fullmatch(element, sign) for sign in "-.") for element in bare
-        )
+        is_free = any(_may_match_separator(element) for element in bare)
         loose = LoosePattern(re.compile(pattern), re.compile("".join(bare)), separators)
     except re.error:
         return None
     return None if is_free or len(separators) > _MOST_SEPARATORS else loose
+
+
+def _may_match_separator(element: str) -> bool:
+    """Whether an element of a regular expression is an escape, a set or a dot that matches `-` or `.`."""
+    return element[0] in "\\[." and any(re.fullmatch(element, sign) for sign in "-.")
 
 
 def _readings(text: str, start: int) -> Iterator[str]:

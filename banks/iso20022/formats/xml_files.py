@@ -197,7 +197,8 @@ def read_elements(path: Path, names: Sequence[str]) -> Iterator[tuple[str, etree
                 yield name, element
                 element.clear(keep_tail=False)
                 # While parsing, only earlier, completed elements may be removed from the tree.
-                before, parent = previous.get(name), element.getparent()
+                before = previous.get(name)
+                parent = element.getparent()
                 if before is not None and parent is not None and before.getparent() is parent:
                     parent.remove(before)
                 previous[name] = element

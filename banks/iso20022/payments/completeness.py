@@ -168,11 +168,11 @@ class Completeness:
             store.delete_files(connection, [*filter(kept.has, store.find_abandoned_files(connection))])
             self._recall_payments(connection, always=True)
             filed = store.find_filed_payments(connection, listed)
-        extended = {
-            self._extend(replace(file, payments=lacking))
-            for file in listed
-            if (lacking := [payment for payment in file.payments if payment.end_to_end_id not in filed])
-        }
+        extended: set[str] = set()
+        for file in listed:
+            lacking = [payment for payment in file.payments if payment.end_to_end_id not in filed]
+            if lacking:
+                extended.add(self._extend(replace(file, payments=lacking)))
         with self._engine.begin() as connection:
             self._recall_payments(connection, extended=extended)
         with self._engine.begin() as connection:
@@ -190,12 +190,11 @@ class Completeness:
             kept.keep(name, self._reconstruct(replace(file, message_id=name)), _LISTED)
             return name
         stored = read_payment_file(kept.path(name))
-        payments = {payment.end_to_end_id: payment for payment in file.payments} | {
-            payment.end_to_end_id: ListedPayment(
-                payment.end_to_end_id, payment.amount_minor, payment.payee_account
+        payments = {payment.end_to_end_id: payment for payment in file.payments}
+        for paid in stored.payments:
+            payments[paid.end_to_end_id] = ListedPayment(
+                paid.end_to_end_id, paid.amount_minor, paid.payee_account
             )
-            for payment in stored.payments
-        }
         whole = ListedFile(name, stored.currency, stored.account, [*payments.values()])
         kept.rewrite(name, self._reconstruct(whole))
         return name

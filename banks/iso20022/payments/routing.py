@@ -71,15 +71,10 @@ class Routing(BaseModel, frozen=True):
         if any(isinstance(route, schemes.Route) for route in routes):
             return self._find_qr_iban_problem(destination, at)
         field = "iban" if isinstance(destination, IbanDestination) else "country"
-        problem = next(
-            (
-                problem
-                for reason, problem in _PROBLEMS.items()
-                if schemes.UnwritableTransfer(reason) in routes
-            ),
-            "{field}: payouts cannot reach this country; use an account in another",
-        )
-        return problem.format(field=field)
+        for reason, problem in _PROBLEMS.items():
+            if schemes.UnwritableTransfer(reason) in routes:
+                return problem.format(field=field)
+        return f"{field}: payouts cannot reach this country; use an account in another"
 
     def _find_qr_iban_problem(
         self, destination: IbanDestination | BankAccountDestination, at: datetime

@@ -143,10 +143,8 @@ class PaymentWriter:
         terms = {"account": file.account, "currency": file.currency, "instant": file.instant}
         payments = () if self._is_discarded(message_id) else file.payments
         # The requests that came first. One of them may have taken the id of a lost request.
-        requested = {
-            row["end_to_end_id"]: open_payee(self._vault, row)[0]
-            for row in store.lock_payees(connection, [payment.end_to_end_id for payment in payments])
-        }
+        requests = store.lock_payees(connection, [payment.end_to_end_id for payment in payments])
+        requested = {row["end_to_end_id"]: open_payee(self._vault, row)[0] for row in requests}
         store.import_file(
             connection,
             {
@@ -405,11 +403,17 @@ def open_payee(vault: Vault, row: Mapping[str, Any]) -> tuple[Payee, str]:
     )
     country = ""
     address = None
-    kind = []
+    account_types = []
     if row["payee_location"] is not None:
-        country, address, *kind = json.loads(
+        country, address, *account_types = json.loads(
             vault.decrypt(row["payee_location"], f"connector location {end_to_end_id}")
         )
-    return Payee(
-        name, account, bank_code, country, PostalAddress(**address) if address else None, *kind
-    ), text
+    payee = Payee(
+        name=name,
+        account=account,
+        bank_code=bank_code,
+        country=country,
+        address=PostalAddress(**address) if address else None,
+        account_type=account_types[0] if account_types else "",
+    )
+    return payee, text

@@ -52,15 +52,14 @@ def split_as_release_0_2(entry: Entry) -> Parts:
 def _splits(entry: Entry) -> Iterator[Parts]:
     """Yield each interpretation of the transactions' amounts, signs and charges that adds up to the entry."""
     details = entry.details
-    booked = [_amount(entry, detail) for detail in details]
-    instructed = [detail.instructed_minor or amount for detail, amount in zip(details, booked, strict=True)]
+    stated = [_amount(entry, detail) for detail in details]
+    instructed = [detail.instructed_minor or amount for detail, amount in zip(details, stated, strict=True)]
     detail_charges = sum(detail.charges_minor for detail in details)
-    for charges in dict.fromkeys(
-        (0, entry.charges_minor, detail_charges, entry.charges_minor + detail_charges)
-    ):
+    possible_charges = (0, entry.charges_minor, detail_charges, entry.charges_minor + detail_charges)
+    for charges in dict.fromkeys(possible_charges):
         # Charges reduce a credit and increase a debit.
         gross = entry.amount_minor + (charges if entry.is_credit else -charges)
-        for given in (booked, instructed):
+        for given in (stated, instructed):
             if None in given:
                 continue
             amounts = [amount or 0 for amount in given]
@@ -68,15 +67,14 @@ def _splits(entry: Entry) -> Iterator[Parts]:
                 -amount if _is_opposite(entry, detail) else amount
                 for detail, amount in zip(details, amounts, strict=True)
             ]
-            yield from (
-                Parts(_parts(entry, candidate), charges)
-                for candidate in (amounts, signed)
-                if sum(candidate) == gross
-            )
-    unexplained_minor = entry.amount_minor - sum(amount or 0 for amount in booked)
-    is_plain = not (entry.charges_minor or detail_charges or any(_is_opposite(entry, one) for one in details))
-    if entry.batch_size == len(details) and booked.count(None) == 1 and unexplained_minor > 0 and is_plain:
-        yield Parts(_parts(entry, [unexplained_minor if amount is None else amount for amount in booked]))
+            for candidate in (amounts, signed):
+                if sum(candidate) == gross:
+                    yield Parts(_parts(entry, candidate), charges)
+    unexplained_minor = entry.amount_minor - sum(amount or 0 for amount in stated)
+    has_opposite = any(_is_opposite(entry, detail) for detail in details)
+    is_plain = not (entry.charges_minor or detail_charges or has_opposite)
+    if entry.batch_size == len(details) and stated.count(None) == 1 and unexplained_minor > 0 and is_plain:
+        yield Parts(_parts(entry, [unexplained_minor if amount is None else amount for amount in stated]))
 
 
 def _booked(entry: Entry, detail: Detail) -> int | None:

@@ -286,7 +286,8 @@ class _Reading:
         this_waiting_page = (self.file, statement.statement_id, statement.page, True)
         for row in nearby if self.tally is not None and self.tally.is_earlier else ():
             if (row["file"], row["page_of"], row["page"], row["awaits_pages"]) == this_waiting_page:
-                self.waiting_page, self.stored_id = row, row["statement_id"]
+                self.waiting_page = row
+                self.stored_id = row["statement_id"]
         self.separate = adjoining(self._as_read(), [*map(reading_store.as_read_statement, nearby)])
         if statement.is_paged and self.before is None and not self.rules.as_release_0_2:
             pages = [

@@ -114,18 +114,10 @@ def in_order(statements: Sequence[ReadStatement]) -> list[ReadStatement]:
         unplaced = [*of_day]
         while unplaced:
             ends = {ordered[-1].closing_minor} if ordered else _starts(unplaced)
-            ordered.append(
-                unplaced.pop(
-                    next(
-                        (
-                            position
-                            for position, statement in enumerate(unplaced)
-                            if statement.opening_minor in ends
-                        ),
-                        0,
-                    )
-                )
+            continuing = (
+                position for position, statement in enumerate(unplaced) if statement.opening_minor in ends
             )
+            ordered.append(unplaced.pop(next(continuing, 0)))
     return ordered
 
 

@@ -106,7 +106,8 @@ def count_entries(
             count.doubts[key] = showing
         # Prefer the file that was read last, which is open anyway.
         free = [same[-1] for same in bookings if taken.isdisjoint(same) and same[-1][0].is_bookable]
-        for extract, index in free[::-1][: max(0, len(bookings) - len(booked.get(key, ())))]:
+        unbooked = max(0, len(bookings) - len(booked.get(key, ())))
+        for extract, index in free[::-1][:unbooked]:
             count.to_book[extract].add(index)
     return count
 
@@ -342,10 +343,9 @@ class _History:
 
     def _is_certain(self, runs: dict[_Chain, _Run], chosen: Collection[_Run]) -> bool:
         """Whether these chains can show no more of an entry than the chosen runs do."""
-        if not all(
-            any(counted.covers(run) for counted in chosen) for run in {*runs.values()}.difference(chosen)
-        ):
-            return False
+        for run in {*runs.values()}.difference(chosen):
+            if not any(counted.covers(run) for counted in chosen):
+                return False
         for first, second in combinations(runs, 2):
             if runs[first] is runs[second]:
                 is_counted_once = bool(self._overlap(first, second))
@@ -470,10 +470,9 @@ def _most_in_separate_periods(by_run: dict[_Run, dict[int, list[tuple[Extract, i
     periods = {}
     for run, positions in by_run.items():
         extracts = [extract for same in positions.values() for extract, _ in same]
-        periods[run] = (
-            min(extract.first_day for extract in extracts),
-            max(extract.last_day for extract in extracts),
-        )
+        first_day = min(extract.first_day for extract in extracts)
+        last_day = max(extract.last_day for extract in extracts)
+        periods[run] = first_day, last_day
 
     def weight(runs: Sequence[_Run]) -> tuple[int, int]:
         return sum(len(by_run[run]) for run in runs), sum(run.length for run in runs)

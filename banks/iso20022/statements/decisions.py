@@ -169,10 +169,10 @@ def explain_breakdown(
     lines: list[Line] = []
     for entry in entries:
         of_entry = explain(entry, account, known, rules)
-        known = known_after(
-            known,
-            {str(position): line for position, line in enumerate(of_entry) if line.settles or line.returns},
-        )
+        of_transfers = {
+            str(position): line for position, line in enumerate(of_entry) if line.settles or line.returns
+        }
+        known = known_after(known, of_transfers)
         lines += of_entry
     if len(entries) == 1 and any(line.is_open for line in lines):
         return []
@@ -186,7 +186,8 @@ def explain_breakdown(
         may_have_confirmed = not (batch.breakdown_id or rules.references.has_patterns)
         if may_have_confirmed or lines[0].bank_reference == batch.bank_reference:
             return []
-    return [lines[position] for position in not_shown(batch, [line.shown for line in lines]) or ()]
+    positions = not_shown(batch, [line.shown for line in lines])
+    return [lines[position] for position in positions or ()]
 
 
 def known_after(known: Known, told: Mapping[str, Line]) -> Known:
@@ -210,13 +211,7 @@ def known_after(known: Known, told: Mapping[str, Line]) -> Known:
     settled = {line.settles for line in told.values() if line.settles}
     files = known.files
     if settled and files:
-        files = {
-            name: [
-                replace(transfer, is_debited=transfer.is_debited or transfer.end_to_end_id in settled)
-                for transfer in of_file
-            ]
-            for name, of_file in files.items()
-        }
+        files = {name: _marked_debited(of_file, settled) for name, of_file in files.items()}
     if not (transfers or credits_ or settled):
         return known
     return replace(
@@ -225,6 +220,13 @@ def known_after(known: Known, told: Mapping[str, Line]) -> Known:
         files=files,
         credits={**known.credits, **credits_},
     )
+
+
+def _marked_debited(transfers: Sequence[OurTransfer], settled_ids: Collection[str]) -> list[OurTransfer]:
+    return [
+        replace(transfer, is_debited=transfer.is_debited or transfer.end_to_end_id in settled_ids)
+        for transfer in transfers
+    ]
 
 
 @dataclass(frozen=True, slots=True)
@@ -436,15 +438,13 @@ class _Explanation:
 
     def _payer(self, detail: Detail) -> Party:
         """Return the debtor; if it has no IBAN, with the only one that the entry shows and is not ours."""
-        ours = (self.account, *self.rules.accounts)
-        others = [
-            iban
-            for iban in self.entry.other_ibans
-            if not any(_is_one_account(iban, account) for account in ours)
-        ]
+        others = [iban for iban in self.entry.other_ibans if not self._is_our_iban(iban)]
         if len(others) != 1 or is_iban(detail.debtor.account):
             return detail.debtor
         return replace(detail.debtor, account=others[0], bank_code="")
+
+    def _is_our_iban(self, iban: str) -> bool:
+        return any(_is_one_account(iban, account) for account in (self.account, *self.rules.accounts))
 
     def _debit(self, detail: Detail, line: Line, ours: OurTransfer | None) -> Line:
         if ours is not None:

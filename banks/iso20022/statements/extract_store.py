@@ -15,14 +15,7 @@ _NEARBY = "account = :account AND last_day >= :first AND first_day <= :last"
 
 def write_extracts(connection: Connection, extracts: Sequence[tuple[str, Extract]]) -> None:
     """Store extracts, each given with its account; one that is stored already only gains lines."""
-    rows = [
-        {
-            **{name: getattr(extract, name) for name in Extract.__slots__},
-            "account": account,
-            "days": sorted({day_of_key(key) for key, _ in extract.entries if key}),
-        }
-        for account, extract in extracts
-    ]
+    rows = [_extract_row(account, extract) for account, extract in extracts]
     new = {*store.insert_rows(connection, "extracts", rows, returning="file || ' ' || position")}
     for row in rows:
         if f"{row['file']} {row['position']}" not in new:
@@ -33,6 +26,12 @@ def write_extracts(connection: Connection, extracts: Sequence[tuple[str, Extract
                 """),
                 {"file": row["file"], "position": row["position"], "lines": json.dumps(row["lines"])},
             )
+
+
+def _extract_row(account: str, extract: Extract) -> store.Row:
+    fields = {name: getattr(extract, name) for name in Extract.__slots__}
+    days = sorted({day_of_key(key) for key, _ in extract.entries if key})
+    return {**fields, "account": account, "days": days}
 
 
 def find_days(connection: Connection, account: str, first: date, last: date) -> set[str]:

@@ -23,7 +23,10 @@ _NAMED_AT_MOST = 3
 
 def with_nearby_days(days: Collection[date]) -> tuple[date, date]:
     """Return the first and last day of the period in which statements may share entries of these days."""
-    return max(min(days), date.min + _NEARBY) - _NEARBY, min(max(days), date.max - _NEARBY) + _NEARBY
+    # Stay within the range of `date`, whatever days a file names.
+    first_day = max(min(days), date.min + _NEARBY)
+    last_day = min(max(days), date.max - _NEARBY)
+    return first_day - _NEARBY, last_day + _NEARBY
 
 
 @dataclass(slots=True)
@@ -124,9 +127,8 @@ class Overlaps:
             self.tallies[extract.file][extract.position] = tally
             self._accounts[extract] = account
         doubts = count.doubts
-        if doubted := [
-            extract for extract in {showing[-1] for showing in doubts.values()} if extract.file == self.file
-        ]:
+        last_showing = {showing[-1] for showing in doubts.values()}
+        if doubted := [extract for extract in last_showing if extract.file == self.file]:
             balances = {balance for extract in old for balance in extract.balances}
             for extract in doubted:
                 is_new = extract.closing_minor not in balances and not extract.is_paged
@@ -189,7 +191,7 @@ class Overlaps:
         for _, entry in read_statements(path, self.profile):
             keep_alive()
             if entry is None:
-                position = position + 1
+                position += 1
                 index = 0
             elif entry.is_booked and entry.amount_minor:
                 surveyed = surveys[position]
@@ -222,10 +224,11 @@ def _extract(file: str, position: int, surveyed: Survey) -> Extract:
 def _begin_at_first_entry(extracts: Sequence[Extract]) -> None:
     """Widen, in memory, the extracts that releases up to 0.7 stored with only their last day as a period."""
     for extract in extracts:
-        if extract.first_day == extract.last_day and (
-            first := min((key for key, _ in extract.entries if key), default="")
-        ):
-            extract.first_day = min(extract.first_day, date.fromisoformat(day_of_key(first)))
+        if extract.first_day != extract.last_day:
+            continue
+        first_key = min((key for key, _ in extract.entries if key), default="")
+        if first_key:
+            extract.first_day = min(extract.first_day, date.fromisoformat(day_of_key(first_key)))
 
 
 def _revises(new: Extract, old: Extract) -> bool:

@@ -76,7 +76,7 @@ class EarlierFiles:
     def _read_so_far(self, path: Path, name: str) -> _Files:
         """Return the files in `done`, and those that a restore has taken out of it, as it may have `path`."""
         folders = self._folders
-        read = read_order(self._folders)
+        read = read_order(folders)
         waiting = _list(folders.incoming) | _list(folders.done / VERIFIED) | {name: path.stat()}
         return {file: waiting[file] for file in waiting.keys() & read} | _list(folders.done)
 

@@ -69,7 +69,8 @@ class _Unpacking:
 
     def __init__(self, staging: Path, packed_bytes: int) -> None:
         self._staging = staging
-        self._max_bytes = min(MAX_FILE_BYTES, max(_ANY_RATIO_BYTES, packed_bytes * _MAX_RATIO))
+        max_bytes_by_ratio = max(_ANY_RATIO_BYTES, packed_bytes * _MAX_RATIO)
+        self._max_bytes = min(MAX_FILE_BYTES, max_bytes_by_ratio)
         self._bytes = 0
         self._members = 0
         self.staged: list[tuple[Path, str]] = []

@@ -280,4 +280,8 @@ def _usable_until(key: Mapping[str, Any], use: str) -> float | None:
 
     parts = [key, *key.get("subkey_info", {}).values()]
     able = [expiry(part) for part in parts if use in part["cap"] and part["trust"] not in _UNUSABLE]
-    return min(expiry(key), max(able)) if able else None
+    if not able:
+        return None
+    last_expiry = max(able)
+    # A subkey ends with its primary key.
+    return min(expiry(key), last_expiry)

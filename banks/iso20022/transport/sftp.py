@@ -374,7 +374,8 @@ async def _download(sftp: asyncssh.SFTPClient, there: str, here: Path, listed_si
     )
     if (listed_size or 0) > MAX_FILE_BYTES:
         raise too_large
-    block_bytes = min(max(sftp.limits.max_read_len, _READ_BYTES), _CHUNK_BYTES)
+    server_read_bytes = max(sftp.limits.max_read_len, _READ_BYTES)
+    block_bytes = min(server_read_bytes, _CHUNK_BYTES)
     # Without a block size, asyncssh sends one request for each read.
     async with sftp.open(there, "rb", block_size=0) as source:
         with here.open("wb") as target:
