@@ -3,7 +3,7 @@
 import json
 from collections.abc import Mapping, Sequence
 from datetime import datetime
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypedDict
 
 from sqlalchemy import Connection, text
 
@@ -63,8 +63,19 @@ def mark_published(connection: Connection, event_ids: Sequence[str]) -> None:
     )
 
 
-def find_settlements(connection: Connection, file: str) -> list[dict[str, Any]]:
-    """Return the settlements that were first read from this file; `net` is in minor units."""
+class ReportedSettlement(TypedDict):
+    """A settlement in a provider's report, as `bank files show --json` prints it; `net` is in minor units."""
+
+    provider: str
+    settlement_id: str
+    currency: str
+    net: int
+    lines: int
+    published: bool
+
+
+def find_settlements(connection: Connection, file: str) -> list[ReportedSettlement]:
+    """Return the settlements that were first read from this file."""
     rows = connection.execute(
         text("""
             SELECT part.provider, part.settlement_id, part.currency, part.net, part.line_count AS lines,
@@ -75,4 +86,14 @@ def find_settlements(connection: Connection, file: str) -> list[dict[str, Any]]:
         """),
         {"file": file},
     )
-    return [dict(row) for row in rows.mappings()]
+    return [
+        ReportedSettlement(
+            provider=row.provider,
+            settlement_id=row.settlement_id,
+            currency=row.currency,
+            net=row.net,
+            lines=row.lines,
+            published=row.published,
+        )
+        for row in rows
+    ]

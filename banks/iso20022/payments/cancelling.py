@@ -23,9 +23,14 @@ def cancel_payments(connection: Connection, kept: KeptFiles) -> None:
     reasons = gate_store.find_to_cancel(connection) if Gate.PROMISES.is_open(connection) else {}
     if reasons:
         new = [
-            Cancellation(**row, reason=reasons[row["end_to_end_id"]])
-            for row in gate_store.lock_unfiled(connection, reasons)
-            if row["end_to_end_id"] not in kept.cancellations
+            Cancellation(
+                end_to_end_id=payment.end_to_end_id,
+                amount_minor=payment.amount_minor,
+                currency=payment.currency,
+                reason=reasons[payment.end_to_end_id],
+            )
+            for payment in gate_store.lock_unfiled(connection, reasons)
+            if payment.end_to_end_id not in kept.cancellations
         ]
         kept.record_cancellations(new)
         for cancellation in new:
@@ -34,11 +39,12 @@ def cancel_payments(connection: Connection, kept: KeptFiles) -> None:
             )
     if kept.cancellations:
         recorded = (kept.cancellations.get(id_) for id_ in gate_store.find_unfiled(connection))
-        if cancelled := {
+        cancelled = {
             cancellation.end_to_end_id: cancellation.reason
             for cancellation in recorded
             if cancellation is not None
-        }:
+        }
+        if cancelled:
             gate_store.reject_unfiled(connection, cancelled)
 
 
@@ -50,7 +56,10 @@ def recall_cancellation(connection: Connection, kept: KeptFiles, end_to_end_id: 
         "end_to_end_id": end_to_end_id,
         "amount_minor": cancellation.amount_minor,
         "currency": cancellation.currency,
+        "account": "",
+        "instant": False,
+        "state": "rejected",
+        "reason": cancellation.reason,
     }
-    row |= {"account": "", "instant": False, "state": "rejected", "reason": cancellation.reason}
     store.insert_rows(connection, "transfers", [row], returning="end_to_end_id")
     return True

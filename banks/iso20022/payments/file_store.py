@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from datetime import datetime
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypedDict
 
 from sqlalchemy import Connection, text
 
@@ -66,14 +66,39 @@ def find_exchange(connection: Connection) -> Exchange | None:
     return None if row is None else Exchange(*row)
 
 
-def find_bank_files(connection: Connection, *, limit: int, after: str | None = None) -> list[dict[str, Any]]:
+class BankFileRow(TypedDict):
+    """A file to or from the bank, as `bank files list --json` prints it."""
+
+    file: str
+    # `in` or `out`.
+    direction: str
+    state: str
+    sentence: str
+    statements: int
+    # For a payment file, the number of its payments.
+    entries: int
+    at: datetime
+
+
+def find_bank_files(connection: Connection, *, limit: int, after: str | None = None) -> list[BankFileRow]:
     """Return the newest files, outgoing and incoming; `after` names the last file of the previous page."""
     last = f"(SELECT at FROM ({_FILES}) AS named WHERE file = :after LIMIT 1)"
     is_next = "true" if after is None else f"at <= {last} AND (at < {last} OR file > :after)"
     page = "ORDER BY at DESC, file LIMIT :limit"
     pages = (f"(SELECT * FROM ({query}) AS files WHERE {is_next} {page})" for query in (_INCOMING, _OUTGOING))
     rows = connection.execute(text(f"{' UNION ALL '.join(pages)} {page}"), {"limit": limit, "after": after})
-    return [dict(row) for row in rows.mappings()]
+    return [
+        BankFileRow(
+            file=row.file,
+            direction=row.direction,
+            state=row.state,
+            sentence=row.sentence,
+            statements=row.statements,
+            entries=row.entries,
+            at=row.at,
+        )
+        for row in rows
+    ]
 
 
 def find_bank_file(connection: Connection, file: str) -> dict[str, Any] | None:
@@ -166,7 +191,15 @@ def resolve_file(connection: Connection, file: str, resolution: Resolution) -> N
     )
 
 
-def discard_stopped_file(connection: Connection, file: str) -> dict[str, Any] | None:
+class DiscardedTotals(TypedDict):
+    """The payments of a discarded file, as the action log records them; `amount` is in minor units."""
+
+    payments: int
+    amount: int
+    currency: str
+
+
+def discard_stopped_file(connection: Connection, file: str) -> DiscardedTotals | None:
     """Have the connector discard a file that a stop holds; return its totals, or None if no stop does."""
     rows = connection.execute(
         text(f"""
@@ -178,7 +211,10 @@ def discard_stopped_file(connection: Connection, file: str) -> dict[str, Any] | 
         """),
         {"file": file, "discard": DISCARD},
     )
-    return next((dict(row) for row in rows.mappings()), None)
+    row = rows.first()
+    if row is None:
+        return None
+    return DiscardedTotals(payments=row.payments, amount=row.amount, currency=row.currency)
 
 
 def give_up_bank_files(connection: Connection) -> list[str]:

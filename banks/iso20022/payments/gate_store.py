@@ -1,7 +1,7 @@
 """SQL for Holdfast's verdicts on the payments that the connector holds, and for cancelling them."""
 
 from collections.abc import Collection, Mapping
-from typing import Any
+from typing import NamedTuple
 
 from sqlalchemy import Connection, text
 
@@ -62,7 +62,15 @@ def find_unfiled(connection: Connection) -> list[str]:
     return [*connection.scalars(text(query))]
 
 
-def lock_unfiled(connection: Connection, end_to_end_ids: Collection[str]) -> list[dict[str, Any]]:
+class UnfiledPayment(NamedTuple):
+    """A pending payment that is in no file."""
+
+    end_to_end_id: str
+    amount_minor: int
+    currency: str
+
+
+def lock_unfiled(connection: Connection, end_to_end_ids: Collection[str]) -> list[UnfiledPayment]:
     """Lock those of the payments that are still pending and in no file."""
     rows = connection.execute(
         text("""
@@ -73,7 +81,7 @@ def lock_unfiled(connection: Connection, end_to_end_ids: Collection[str]) -> lis
         """),
         {"ids": list(end_to_end_ids)},
     )
-    return [dict(row) for row in rows.mappings()]
+    return [UnfiledPayment(**row) for row in rows.mappings()]
 
 
 def reject_unfiled(connection: Connection, reasons: Mapping[str, str]) -> None:

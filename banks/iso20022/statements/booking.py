@@ -48,6 +48,15 @@ _BATCH = 500
 _SHOWN_WARNINGS = 5
 
 
+@dataclass(frozen=True, slots=True)
+class FileOutcome:
+    """What an incoming file contained, in the columns of `connector.received_files`."""
+
+    statements: int
+    entries: int
+    sentence: str
+
+
 @dataclass(slots=True)
 class _Summary:
     """The result of reading a file, for `bank files`."""
@@ -82,9 +91,7 @@ class StatementBook:
         self._earlier = EarlierFiles(profile.folders)
         self._exact_references = ReferenceFinder(terms.references, is_exact=True)
 
-    def book(
-        self, connection: Connection, path: Path, file: str, surveys: Sequence[Survey]
-    ) -> dict[str, object]:
+    def book(self, connection: Connection, path: Path, file: str, surveys: Sequence[Survey]) -> FileOutcome:
         """Book a camt or MT940 file; return a summary for `bank files`."""
         rules = self._rules_of(connection, path, file)
         surveys = _as_first_read(surveys, rules)
@@ -118,7 +125,7 @@ class StatementBook:
         for warning in summary.warnings:
             log.warning("bank_statement_warning", file=file, sentence=warning)
         entries = sum(surveyed.entries for surveyed in surveys)
-        return {"statements": len(surveys), "entries": entries, "sentence": summary.describe(entries)}
+        return FileOutcome(statements=len(surveys), entries=entries, sentence=summary.describe(entries))
 
     def _rules_of(self, connection: Connection, path: Path, file: str) -> Rules:
         releases = self._earlier.find_releases(connection, path, file)

@@ -14,6 +14,7 @@ import math
 import os
 from collections import deque
 from collections.abc import Callable, Sequence
+from dataclasses import asdict
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -31,7 +32,7 @@ from banks.iso20022.formats.xml_files import has_mixed_messages
 from banks.iso20022.payments import store
 from banks.iso20022.profile import Profile
 from banks.iso20022.statements import reading_store, statuses
-from banks.iso20022.statements.booking import StatementBook
+from banks.iso20022.statements.booking import FileOutcome, StatementBook
 from banks.iso20022.statements.releases import READING_ORDER, VERIFIED, read_order
 from banks.iso20022.statements.surveys import Survey, survey
 from banks.iso20022.transport.archives import Unpacked, unpack
@@ -337,16 +338,16 @@ class FileReader:
         with self._engine.begin() as connection:
             applied = statuses.apply_reports(connection, reports) if reports else None
             if applied is None:
-                facts = self._apply(connection, path, name, kind, surveys)
+                outcome = self._apply(connection, path, name, kind, surveys)
                 statuses.refresh_held_files(connection)
             else:
-                facts = {"entries": applied.entries, "sentence": applied.summary}
-            reading_store.write_file(connection, {**row, "state": _READ, "kind": kind, **facts})
+                outcome = FileOutcome(statements=0, entries=applied.entries, sentence=applied.summary)
+            reading_store.write_file(connection, {**row, "state": _READ, "kind": kind, **asdict(outcome)})
             if applied is not None and applied.has_unmatched_rejection:
                 store.mark_unmatched_rejection(connection, name)
             failpoint("statements: read")
         failpoint("statements: booked")
-        log.info("bank_file_read", file=name, kind=kind, entries=facts["entries"], sentence=facts["sentence"])
+        log.info("bank_file_read", file=name, kind=kind, entries=outcome.entries, sentence=outcome.sentence)
         self._put_away(path, self._folders.done, name)
 
     def _read_report(self, report: Report, row: dict[str, object]) -> None:
@@ -374,7 +375,7 @@ class FileReader:
 
     def _apply(
         self, connection: Connection, path: Path, name: str, kind: MessageKind, surveys: Sequence[Survey]
-    ) -> dict[str, object]:
+    ) -> FileOutcome:
         if kind is not MessageKind.RETURN:
             return self._book.book(connection, path, name, surveys)
         returns = answers.read_returns(path)
@@ -383,7 +384,7 @@ class FileReader:
         reading_store.announce_returns(
             connection, {as_ours(announced.end_to_end_id, ours): announced.reason for announced in returns}
         )
-        return {"entries": len(returns), "sentence": f"announces {len(returns)} returns"}
+        return FileOutcome(statements=0, entries=len(returns), sentence=f"announces {len(returns)} returns")
 
     def _refuse(self, path: Path, row: dict[str, object]) -> None:
         with self._engine.begin() as connection:
