@@ -74,8 +74,8 @@ def _flatten(values: Mapping[str, Any], prefix: str, *, is_account: bool) -> Ite
         is_masked = is_account or is_account_field(name)
         if isinstance(value, Mapping):
             yield from _flatten(value, path, is_account=is_masked)
-        elif isinstance(value, list) and any(isinstance(one, Mapping) for one in value):
-            numbered = {str(number): one for number, one in enumerate(value, 1)}
+        elif isinstance(value, list) and any(isinstance(element, Mapping) for element in value):
+            numbered = {str(number): element for number, element in enumerate(value, 1)}
             yield from _flatten(numbered, path, is_account=is_masked)
         elif value not in (None, "", []):
             texts = map(masked if is_masked else _text, value if isinstance(value, list) else [value])

@@ -110,7 +110,8 @@ def with_code(text: str) -> Markup:
     """HTML-escape a message, and wrap its `backquoted` parts in <code> tags."""
     parts = printable(text).split("`")
     return Markup().join(
-        Markup("<code>{}</code>").format(one) if n % 2 else one for n, one in enumerate(parts)
+        Markup("<code>{}</code>").format(part) if position % 2 else part
+        for position, part in enumerate(parts)
     )
 
 
@@ -164,5 +165,5 @@ def url(path: str, /, **parameters: object) -> str:
 def link_to(what: str, owner: str | None, id_: str) -> str:
     """Link to the page of a record; `owner` is its shop or bank, if it has one."""
     path, owner_name = _PATHS.get(what, (f"/{what}", "shop"))
-    named: Mapping[str, str | None] = {owner_name: owner} if owner_name else {}
-    return url(path, **named, id=id_)
+    owner_query: Mapping[str, str | None] = {owner_name: owner} if owner_name else {}
+    return url(path, **owner_query, id=id_)

@@ -65,7 +65,7 @@ def headline(history: History, state: str | None, details: OrderDetails | None) 
     status = history.status
     if status is None:
         for payout in history.states.get("shop_payouts", ()):
-            reason = next((one["reason"] for one in history.states["transfers"]), None)
+            reason = next((transfer["reason"] for transfer in history.states["transfers"]), None)
             amount = money(payout["amount_minor"], payout["currency"])
             return f"The payout of {amount} to the shop {_PAID_OUT[state or '']}{_because(reason)}."
         return "No money was booked: the message was rejected."
@@ -138,30 +138,42 @@ def _where_order(
         return f"{total} is announced but not held yet"
     parts = [*_refunded(history), *_taken_back(history, details), *_for_sellers(history, is_unpaid=is_unpaid)]
     parts.insert(0, (status.surplus_minor, "of overpayment is owed to the buyer"))
-    sentence = " and ".join(f"{money(minor, status.currency)} {what}" for minor, what in parts if minor > 0)
+    sentence = " and ".join(
+        f"{money(part_minor, status.currency)} {what}" for part_minor, what in parts if part_minor > 0
+    )
     return sentence or f"Nothing of {total} is held any longer"
 
 
 def _refunded(history: History) -> Iterator[tuple[int, str]]:
     """Yield what the ledger says the buyer got, and is still owed."""
     entries = history.entries
-    owed = AccountKind.REFUNDABLE
-    paid = sum(one["amount_minor"] * _TO_THE_BUYER.get(one["kind"], 0) for one in entries)
-    open_ = sum(one["amount_minor"] * ((one["credit"] == owed) - (one["debit"] == owed)) for one in entries)
-    refunds = [one for one in history.states["refunds"] if one["state"] == RefundState.FAILED]
-    failed = min(open_, sum(one["open_minor"] or one["amount_minor"] for one in refunds))
-    yield paid, "was refunded to the buyer"
-    yield failed, f"could not be refunded to the buyer{_because(refunds[0]['reason'] if refunds else None)}"
-    yield open_ - failed, "is to be refunded to the buyer"
+    refundable = AccountKind.REFUNDABLE
+    paid_minor = sum(entry["amount_minor"] * _TO_THE_BUYER.get(entry["kind"], 0) for entry in entries)
+    owed_minor = sum(
+        entry["amount_minor"] * ((entry["credit"] == refundable) - (entry["debit"] == refundable))
+        for entry in entries
+    )
+    failures = [refund for refund in history.states["refunds"] if refund["state"] == RefundState.FAILED]
+    failed_minor = min(owed_minor, sum(refund["open_minor"] or refund["amount_minor"] for refund in failures))
+    yield paid_minor, "was refunded to the buyer"
+    yield (
+        failed_minor,
+        f"could not be refunded to the buyer{_because(failures[0]['reason'] if failures else None)}",
+    )
+    yield owed_minor - failed_minor, "is to be refunded to the buyer"
 
 
 def _taken_back(history: History, details: OrderDetails | None) -> Iterator[tuple[int, str]]:
     if details:
         yield details.provider_refunded, "was refunded by the provider"
         yield details.charged_back, "was charged back"
-    clawbacks = [one for one in history.states["claims"] if not one["returned_at"]]
-    others = [one for one in clawbacks if one["cause"] != "refund" and not one.get("is_provider_refund")]
-    yield sum(one["amount_minor"] for one in others), "was clawed back after release"
+    clawbacks = [clawback for clawback in history.states["claims"] if not clawback["returned_at"]]
+    others = [
+        clawback
+        for clawback in clawbacks
+        if clawback["cause"] != "refund" and not clawback.get("is_provider_refund")
+    ]
+    yield sum(clawback["amount_minor"] for clawback in others), "was clawed back after release"
 
 
 def _for_sellers(history: History, *, is_unpaid: bool) -> Iterator[tuple[int, str]]:
@@ -170,8 +182,11 @@ def _for_sellers(history: History, *, is_unpaid: bool) -> Iterator[tuple[int, st
         ("is expected for" if is_unpaid else "is held for", {HoldState.HELD, HoldState.FROZEN}),
     ):
         if holds := [row for row in history.states["holds"] if row["state"] in states]:
-            left = sum(map(_left_for_seller, holds))
-            yield left, f"{verb} {holds[0]['seller_id'] if len(holds) == 1 else f'{len(holds)} sellers'}"
+            remaining_minor = sum(map(_left_for_seller, holds))
+            yield (
+                remaining_minor,
+                f"{verb} {holds[0]['seller_id'] if len(holds) == 1 else f'{len(holds)} sellers'}",
+            )
 
 
 def _where_withdrawal(status: WithdrawalStatus) -> str:

@@ -31,12 +31,12 @@ class Identities:
         Raises:
             UnknownIdentity: the header is missing or repeated, or names nobody who is listed.
         """
-        named = headers.getlist(self.header)
-        if len(named) != 1 or not named[0]:
+        identities = headers.getlist(self.header)
+        if len(identities) != 1 or not identities[0]:
             raise UnknownIdentity(f"The proxy must name you in one `{self.header}` header. Tell an admin.")
-        if (login := self.logins.get(named[0].lower())) is None:
+        if (login := self.logins.get(identities[0].lower())) is None:
             raise UnknownIdentity(
-                f"{named[0]} has no login here. An admin adds it to `HOLDFAST_CONSOLE_IDENTITIES`."
+                f"{identities[0]} has no login here. An admin adds it to `HOLDFAST_CONSOLE_IDENTITIES`."
             )
         return login
 

@@ -123,8 +123,10 @@ class Sessions:
         session = Session(operator.login, engine, began=self._clock(), used=self._clock())
         self.end_expired()
         with self._lock:
-            own = [one for one in self._sessions.values() if one.login == session.login]
-            replaced = self._sessions.pop(own[0].token) if len(own) >= MAX_SESSIONS_PER_LOGIN else None
+            of_login = [other for other in self._sessions.values() if other.login == session.login]
+            replaced = (
+                self._sessions.pop(of_login[0].token) if len(of_login) >= MAX_SESSIONS_PER_LOGIN else None
+            )
             is_full = len(self._sessions) >= MAX_SESSIONS
             if not is_full:
                 self._sessions[session.token] = session
@@ -183,15 +185,15 @@ class Sessions:
 
     def _authenticate(self, login: str, password: str, address: str) -> tuple[Engine, SessionLogin]:
         # libpq would replace an empty value from the environment or a password file.
-        if not all(0 < len(one) <= _MAX_CREDENTIAL_CHARACTERS for one in (login, password)):
+        if not all(0 < len(credential) <= _MAX_CREDENTIAL_CHARACTERS for credential in (login, password)):
             raise LoginRefused(_WRONG)
         attempt = self._count_attempt(login.encode()[:_MAX_NAME_BYTES].hex(), address)
-        own = {
+        overrides = {
             "database_url": with_login(self._settings.database_url, login, password),
             "database_pool_size": 1,
         }
         engine = create_database_engine(
-            self._settings.model_copy(update=own), application_name="holdfast-console"
+            self._settings.model_copy(update=overrides), application_name="holdfast-console"
         )
         try:
             operator = self._identify(engine, login)
@@ -204,15 +206,17 @@ class Sessions:
             engine.dispose()
             raise
         with self._lock:
-            self._failures = [one for one in self._failures if one is not attempt]
+            self._failures = [failure for failure in self._failures if failure is not attempt]
         return engine, operator
 
     def _count_attempt(self, login: str, address: str) -> tuple[float, str, str]:
         """Count an attempt as failed before it is checked, so that concurrent ones cannot pass the limits."""
         attempt = (self._clock(), login, address)
         with self._lock:
-            self._failures = [one for one in self._failures if one[0] > attempt[0] - FAILURE_SECONDS]
-            same = [(one[1] == login, one[2] == address) for one in self._failures]
+            self._failures = [
+                failure for failure in self._failures if failure[0] > attempt[0] - FAILURE_SECONDS
+            ]
+            same = [(failure[1] == login, failure[2] == address) for failure in self._failures]
             counts = {
                 "login and address": same.count((True, True)),
                 "address": sum(of_address for _, of_address in same),

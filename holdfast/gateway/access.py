@@ -67,7 +67,9 @@ class Access:
         public = bearer.public
 
         def check(keys: Sequence[ShopKey], now: datetime) -> datetime:
-            matching = [one.key for one in keys if one.is_bearer and one.key.material == public]
+            matching = [
+                shop_key.key for shop_key in keys if shop_key.is_bearer and shop_key.key.material == public
+            ]
             if not matching:
                 raise unauthorized(
                     "the API key is unknown, expired or revoked; `holdfast shop api-key add` registers one"
@@ -88,7 +90,7 @@ class Access:
                 return verify(
                     body=body,
                     headers=headers,
-                    keys=[one.key for one in keys],
+                    keys=[shop_key.key for shop_key in keys],
                     now=now,
                     max_age_s=min(SIGNATURE_SECONDS, self._settings.signature_max_age_seconds),
                     max_ahead_s=min(SIGNATURE_SECONDS, self._settings.signature_max_ahead_seconds),
@@ -126,4 +128,6 @@ class Access:
 
 def _apply(check: Callable[[Sequence[ShopKey], datetime], Checked], reading: _Reading) -> Checked:
     now = reading.at + timedelta(seconds=time.monotonic() - reading.asked_at)
-    return check([one for one in reading.keys if one.not_after is None or now < one.not_after], now)
+    return check(
+        [shop_key for shop_key in reading.keys if shop_key.not_after is None or now < shop_key.not_after], now
+    )

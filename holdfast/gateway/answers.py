@@ -94,28 +94,30 @@ _ANSWERED: Final = Decoder(_Answered)
 
 def find_progress(connection: Connection, sent: Sequence[Sent]) -> list[EventProgress]:
     """Return each event's progress. A withdrawal with several answers always gets its first."""
-    seen = find_arrived(connection, {one.key: one.type for one in sent})
+    seen = find_arrived(connection, {event.key: event.type for event in sent})
     resealed = _find_resealed(connection, sent, seen)
-    candidates = [_possible_answers(one, seen.get(one.key), resealed) for one in sent]
+    candidates = [_possible_answers(event, seen.get(event.key), resealed) for event in sent]
     stored = _by_id(find_events(connection, {id_ for ids in candidates for id_ in ids}))
     found = []
-    for one, ids in zip(sent, candidates, strict=True):
-        answers = sorted((stored[id_] for id_ in ids if id_ in stored), key=lambda event: event.occurred_at)
+    for event, ids in zip(sent, candidates, strict=True):
+        answers = sorted((stored[id_] for id_ in ids if id_ in stored), key=lambda answer: answer.occurred_at)
         answers = answers[:1]
-        if one.delivery is not None and answers and answers[0].type == HoldScheduled.TYPE:
-            order = (one.shop_id, one.delivery.order_id)
-            holds = find_hold_ids(connection, order, one.delivery.seller_ids)
+        if event.delivery is not None and answers and answers[0].type == HoldScheduled.TYPE:
+            order = (event.shop_id, event.delivery.order_id)
+            holds = find_hold_ids(connection, order, event.delivery.seller_ids)
             answers = find_events(connection, map(hold_scheduled_id, holds))
         # Whatever the inbox says, a shop gets only its own events.
-        answers = [answer for answer in answers if answer.shop_id == one.shop_id]
-        if one.sealed_id is not None and one.sealed_id in resealed:
-            state = resealed[one.sealed_id]
+        answers = [answer for answer in answers if answer.shop_id == event.shop_id]
+        if event.sealed_id is not None and event.sealed_id in resealed:
+            state = resealed[event.sealed_id]
             found.append(EventProgress(state is not None, answers, state is AttemptState.ACCEPTED))
         else:
             is_repeat = bool(answers) and all(
-                _ANSWERED.decode(a.data).event_id != one.key[1] for a in answers
+                _ANSWERED.decode(answer.data).event_id != event.key[1] for answer in answers
             )
-            found.append(EventProgress(bool(answers) or _is_same(one, seen.get(one.key)), answers, is_repeat))
+            found.append(
+                EventProgress(bool(answers) or _is_same(event, seen.get(event.key)), answers, is_repeat)
+            )
     return found
 
 
@@ -128,9 +130,9 @@ def _find_resealed(
     Each has the state of its comparison, or None if that worker has not received it.
     """
     first_ids = {
-        one.sealed_id: repeats.first_attempt_id(known.answer_id)
-        for one in sent
-        if one.sealed_id and (known := seen.get(one.key)) and known.answer_id and _is_same(one, known)
+        event.sealed_id: repeats.first_attempt_id(known.answer_id)
+        for event in sent
+        if event.sealed_id and (known := seen.get(event.key)) and known.answer_id and _is_same(event, known)
     }
     stored = find_sealed(connection, [*first_ids, *first_ids.values()]) if first_ids else {}
     return {
@@ -185,7 +187,7 @@ class _Waiter:
 
     @property
     def open(self) -> list[int]:
-        return [position for position, one in enumerate(self.progress) if not one.answers]
+        return [position for position, progress in enumerate(self.progress) if not progress.answers]
 
 
 class Answers:
@@ -250,6 +252,6 @@ class Answers:
                 waiter.answered.set()
 
     def _read(self, requests: Sequence[Sequence[Sent]]) -> list[list[EventProgress]]:
-        sent = [one for request in requests for one in request]
+        sent = [event for request in requests for event in request]
         found = iter(poll(self._lookups, lambda connection: find_progress(connection, sent)))
         return [[next(found) for _ in request] for request in requests]

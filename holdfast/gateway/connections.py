@@ -20,8 +20,12 @@ class BoundedProtocol(ReceiveTimeoutProtocol):
         super().connection_made(transport)
         self._idle_since = self.loop.time()
         if len(self.connections) > self.MAX_CONNECTIONS:
-            idle = (one for one in self.connections if isinstance(one, BoundedProtocol) and one.is_idle)
-            oldest = min(idle, key=lambda one: one._idle_since, default=self)  # noqa: SLF001 - its own class
+            idle = (
+                connection
+                for connection in self.connections
+                if isinstance(connection, BoundedProtocol) and connection.is_idle
+            )
+            oldest = min(idle, key=lambda connection: connection._idle_since, default=self)  # noqa: SLF001 - its own class
             self.connections.discard(oldest)
             oldest.transport.abort()
 

@@ -29,10 +29,12 @@ class RateLimit:
     def count(self, shop_id: str) -> None:
         """Count a request; raises `Problem` if it exceeds the limit."""
         now = datetime.fromtimestamp(time.monotonic(), UTC)
-        allowed, left = allow(self._allowances.get(shop_id), per_minute=self._per_minute, asked=1, now=now)
-        self._allowances[shop_id] = left
+        allowed, allowance = allow(
+            self._allowances.get(shop_id), per_minute=self._per_minute, asked=1, now=now
+        )
+        self._allowances[shop_id] = allowance
         if not allowed:
-            seconds = math.ceil((1 - left.questions) * 60 / self._per_minute)
+            seconds = math.ceil((1 - allowance.questions) * 60 / self._per_minute)
             raise too_many(f"more than {self._per_minute} {self._what} a minute", retry_seconds=seconds)
 
 

@@ -451,7 +451,7 @@ def _other_schemas() -> dict[str, JsonSchema]:
     return {
         "Event": event,
         # The common attributes are for generators that make no unions.
-        "FeedEvent": event | _union(one for one in OUTGOING if one not in ANSWERS),
+        "FeedEvent": event | _union(model for model in OUTGOING if model not in ANSWERS),
         "WebhookEvent": event | _union([*OUTGOING, TEST_EVENT]),
         "EventPage": _object(
             {

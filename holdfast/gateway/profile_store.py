@@ -57,17 +57,17 @@ def _describe_funds(
     snapshot: Snapshot, shop_id: ShopId, seller_id: SellerId
 ) -> Iterator[resources.SellerFunds]:
     balances = {
-        SellerCurrency(shop_id, seller_id, one.currency): one
-        for one in read_seller_balances(snapshot.connection, shop_id, {seller_id})
+        SellerCurrency(shop_id, seller_id, balance.currency): balance
+        for balance in read_seller_balances(snapshot.connection, shop_id, {seller_id})
     }
     conditions = find_conditions(snapshot.connection, list(balances), now=snapshot.as_of)
-    for key, one in balances.items():
+    for key, balance in balances.items():
         yield resources.SellerFunds(
-            currency=one.currency,
-            withdrawable=conditions[key].withdrawable(one.available),
+            currency=balance.currency,
+            withdrawable=conditions[key].withdrawable(balance.available),
             minimum=conditions[key].minimum_minor,
-            held=one.held,
-            owed=one.owed,
+            held=balance.held,
+            owed=balance.owed,
         )
 
 
@@ -76,15 +76,15 @@ def _describe_schedules(
 ) -> Iterator[resources.SellerSchedule]:
     """Yield each currency's active schedule, or else its latest."""
     schedules = list_schedules(snapshot.connection, shop_id, seller_id)
-    for one in {one.currency: one for one in reversed(schedules)}.values():
+    for schedule in {schedule.currency: schedule for schedule in reversed(schedules)}.values():
         yield resources.SellerSchedule(
-            schedule_id=one.schedule_id,
-            destination_id=one.destination_id,
-            currency=one.currency,
-            interval=one.recurrence.interval,
-            day=one.recurrence.day,
-            next_payday=one.next_payday(snapshot.now.astimezone(UTC).date()),
-            end_reason=one.end_reason,
+            schedule_id=schedule.schedule_id,
+            destination_id=schedule.destination_id,
+            currency=schedule.currency,
+            interval=schedule.recurrence.interval,
+            day=schedule.recurrence.day,
+            next_payday=schedule.next_payday(snapshot.now.astimezone(UTC).date()),
+            end_reason=schedule.end_reason,
         )
 
 
@@ -93,9 +93,11 @@ def read_shop(snapshot: Snapshot, shop_id: ShopId) -> resources.ShopProfile:
     of_shop = {"shop": shop_id}
     [shop] = find_shops(connection, shop_id)
     provider_fees = {
-        currency: int(minor or 0) for currency, minor in connection.execute(_PROVIDER_FEES, of_shop)
+        currency: int(fees_minor or 0) for currency, fees_minor in connection.execute(_PROVIDER_FEES, of_shop)
     }
-    deposits = {currency: int(minor) for currency, minor in connection.execute(_DEPOSITS, of_shop)}
+    deposits = {
+        currency: int(deposit_minor) for currency, deposit_minor in connection.execute(_DEPOSITS, of_shop)
+    }
     balances = []
     for currency in sorted({*provider_fees, *deposits}):
         balance = find_platform_balance(connection, shop_id, currency)
@@ -128,7 +130,9 @@ def read_order_details(connection: Connection, shop_id: ShopId, order_id: str) -
     details = order_details.read_order_details(connection, shop_id, order_id)
     published = resources.OrderDetails.model_fields
     fields = {name: value for name, value in asdict(details).items() if name in published}
-    fields["disputes"] = [describe_dispute(one) | {"created_at": one.opened_at} for one in details.disputes]
+    fields["disputes"] = [
+        describe_dispute(dispute) | {"created_at": dispute.opened_at} for dispute in details.disputes
+    ]
     for name in ("fees", "net_fees"):
         fields[name] = _list_by_seller(fields[name])
     for case in fields["cases"]:
@@ -137,4 +141,4 @@ def read_order_details(connection: Connection, shop_id: ShopId, order_id: str) -
 
 
 def _list_by_seller(amounts_minor: dict[str, int]) -> list[dict[str, object]]:
-    return [{"seller_id": seller, "amount": minor} for seller, minor in amounts_minor.items()]
+    return [{"seller_id": seller, "amount": amount_minor} for seller, amount_minor in amounts_minor.items()]

@@ -43,9 +43,9 @@ def rejection(event: StoredEvent, headers: Mapping[str, str] | None = None) -> P
 
 def refuse_expired(sent: Sequence[Sent], progress: Sequence[EventProgress]) -> None:
     """Raise `Problem` for a repeated query whose answer, committed with it, has since been deleted."""
-    for one, known in zip(sent, progress, strict=True):
-        if known.is_received and not known.answers and issubclass(INBOUND[one.type], Question):
-            detail = f"id {one.key[1]} was answered more than {KEPT_DAYS} days ago; ask again with a new id"
+    for event, known in zip(sent, progress, strict=True):
+        if known.is_received and not known.answers and issubclass(INBOUND[event.type], Question):
+            detail = f"id {event.key[1]} was answered more than {KEPT_DAYS} days ago; ask again with a new id"
             raise Problem(HTTPStatus.UNPROCESSABLE_ENTITY, detail, reason=Reason.CONFLICTING_DUPLICATE)
 
 
@@ -66,11 +66,11 @@ def respond(
     sent: Sequence[Sent], known: Sequence[EventProgress], progress: Sequence[EventProgress], *, is_batch: bool
 ) -> Response:
     """Respond with the events' answers. In a batch, rejections are listed with the other answers."""
-    if not all(one.answers for one in progress):
+    if not all(event_progress.answers for event_progress in progress):
         return Response(
             encode(_NOT_ANSWERED), HTTPStatus.ACCEPTED, NO_STORE | {"Retry-After": "1"}, JSON_TYPE
         )
-    answers = [answer for one in progress for answer in one.answers]
+    answers = [answer for event_progress in progress for answer in event_progress.answers]
     headers = replay_headers(known, progress)
     if not is_batch and answers[0].type == INBOUND[sent[0].type].REJECTED:
         raise rejection(answers[0], headers)

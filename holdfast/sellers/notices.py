@@ -117,7 +117,9 @@ def show_notices(visit: Visit) -> Response:
     accounts = list_destinations(
         visit.connection, link.shop_id, link.seller_id, "closed_at", "is_by_operators"
     )
-    usable = [one for one in accounts if one["closed_at"] is None and not one["is_by_operators"]]
+    usable = [
+        account for account in accounts if account["closed_at"] is None and not account["is_by_operators"]
+    ]
     of_payouts = list(_about_payouts(visit, usable))
     # The waiting request may be the very step that another notice would ask for.
     is_waiting = store.has_waiting_change(visit.connection, link)
@@ -126,13 +128,16 @@ def show_notices(visit: Visit) -> Response:
     )
     notices = [*of_password, *of_payouts]
     needs_account = enrolment is not None and enrolment.erased_at is None and not (usable or is_waiting)
-    if needs_account and all(one.step is not Step.ADD_ACCOUNT for one in of_payouts):
-        is_closed = any(one["closed_at"] for one in accounts)
+    if needs_account and all(notice.step is not Step.ADD_ACCOUNT for notice in of_payouts):
+        is_closed = any(account["closed_at"] for account in accounts)
         notices.append(
             Notice(NoticeCause.ACCOUNT_CLOSED if is_closed else NoticeCause.NO_ACCOUNT, Step.ADD_ACCOUNT)
         )
     notices += [*_about_stops(visit), *_about_balances(visit), *_about_schedules(visit)]
-    items = [{"cause": one.cause, "step": one.step, "detail": one.detail, **one.values} for one in notices]
+    items = [
+        {"cause": notice.cause, "step": notice.step, "detail": notice.detail, **notice.values}
+        for notice in notices
+    ]
     return json_response({"items": items})
 
 
@@ -201,7 +206,7 @@ def _about_undone(
     if cause is NoticeCause.PAYOUT_REJECTED:
         return Notice(cause, Step.PAYOUT, values)
     step = _STEPS_AFTER_FAILURE.get(problem, Step.ADD_ACCOUNT)
-    if step is Step.ADD_ACCOUNT and any(one["added_at"] > row["undone_at"] for one in usable):
+    if step is Step.ADD_ACCOUNT and any(account["added_at"] > row["undone_at"] for account in usable):
         return Notice(NoticeCause.PAYOUT_TO_REPEAT, Step.WITHDRAW, values)
     return Notice(cause, step, values, f"bank.{problem or 'other'}")
 

@@ -73,8 +73,8 @@ def read_request(body: bytes, seller_id: SellerId) -> Event:
         raise invalid("type: is not a request that sellers send")
     if not asked.data.keys() <= fields.given:
         raise invalid(f"data: may have only {', '.join(sorted(fields.given))}")
-    named = {} if fields.from_id is None else {fields.from_id: asked.id}
-    return Event(asked.type, asked.id, encode({**asked.data, **named, "seller_id": seller_id}))
+    id_field = {} if fields.from_id is None else {fields.from_id: asked.id}
+    return Event(asked.type, asked.id, encode({**asked.data, **id_field, "seller_id": seller_id}))
 
 
 def disclosed(reason: str | None) -> str | None:

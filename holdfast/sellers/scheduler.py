@@ -83,9 +83,11 @@ def _send(
     for start in range(0, len(runs), _PUBLISH_AT_ONCE):
         if stopping.is_set() or len(confirmed) < start:
             break
-        some = runs[start : start + _PUBLISH_AT_ONCE]
-        outcomes = publisher.publish([sign_run(run, key, now) for run in some])
-        confirmed += [run for run, one in zip(some, outcomes, strict=True) if one is PublishOutcome.CONFIRMED]
+        batch = runs[start : start + _PUBLISH_AT_ONCE]
+        outcomes = publisher.publish([sign_run(run, key, now) for run in batch])
+        confirmed += [
+            run for run, outcome in zip(batch, outcomes, strict=True) if outcome is PublishOutcome.CONFIRMED
+        ]
     return confirmed
 
 

@@ -218,28 +218,30 @@ def describe_balances(visit: Visit) -> Iterator[Document]:
     shop = visit.link.shop_id
     seller = visit.link.seller_id
     balances = {
-        SellerCurrency(shop, seller, one.currency): one
-        for one in read_seller_balances(visit.connection, shop, {seller})
+        SellerCurrency(shop, seller, balance.currency): balance
+        for balance in read_seller_balances(visit.connection, shop, {seller})
     }
     conditions = find_conditions(visit.connection, list(balances), now=visit.now)
-    for key, one in balances.items():
+    for key, balance in balances.items():
         yield {
-            "currency": one.currency,
-            "digits": CURRENCY_DIGITS[one.currency],
-            "withdrawable": conditions[key].withdrawable(one.available),
-            "held_back": conditions[key].held_back(one.available),
+            "currency": balance.currency,
+            "digits": CURRENCY_DIGITS[balance.currency],
+            "withdrawable": conditions[key].withdrawable(balance.available),
+            "held_back": conditions[key].held_back(balance.available),
             "minimum": conditions[key].minimum_minor,
-            "held": one.held,
-            "in_payout": one.in_payout,
-            "owed": one.owed,
-            "holdback": _describe_holdback(visit, one.currency, conditions[key]),
-            "last_account_id": store.find_last_paid_account(visit.connection, visit.link, one.currency),
+            "held": balance.held,
+            "in_payout": balance.in_payout,
+            "owed": balance.owed,
+            "holdback": _describe_holdback(visit, balance.currency, conditions[key]),
+            "last_account_id": store.find_last_paid_account(visit.connection, visit.link, balance.currency),
         }
 
 
 def _find_terms(visit: Visit, currency: str) -> PayoutTerms:
-    own = find_terms(visit.connection, visit.link.shop_id, visit.link.seller_id).get(currency, PayoutTerms())
-    return own.over(find_terms(visit.connection, visit.link.shop_id).get(currency, PayoutTerms()))
+    seller_terms = find_terms(visit.connection, visit.link.shop_id, visit.link.seller_id).get(
+        currency, PayoutTerms()
+    )
+    return seller_terms.over(find_terms(visit.connection, visit.link.shop_id).get(currency, PayoutTerms()))
 
 
 def _describe_holdback(visit: Visit, currency: str, conditions: Conditions) -> Document | None:
@@ -264,18 +266,18 @@ def _describe_holdback(visit: Visit, currency: str, conditions: Conditions) -> D
 def describe_schedules(visit: Visit) -> Iterator[Document]:
     """Yield each currency's active schedule, or else its latest."""
     schedules = list_schedules(visit.connection, visit.link.shop_id, visit.link.seller_id)
-    for one in {one.currency: one for one in reversed(schedules)}.values():
-        wait = None if one.end_reason else _find_run_wait(visit, one)
+    for schedule in {schedule.currency: schedule for schedule in reversed(schedules)}.values():
+        wait = None if schedule.end_reason else _find_run_wait(visit, schedule)
         yield {
-            "id": one.schedule_id,
-            "currency": one.currency,
-            "destination_id": one.destination_id,
-            "interval": one.recurrence.interval,
-            "day": one.recurrence.day,
-            "next_payday": None if wait or one.end_reason else one.next_payday(visit.now.date()),
+            "id": schedule.schedule_id,
+            "currency": schedule.currency,
+            "destination_id": schedule.destination_id,
+            "interval": schedule.recurrence.interval,
+            "day": schedule.recurrence.day,
+            "next_payday": None if wait or schedule.end_reason else schedule.next_payday(visit.now.date()),
             "waits_for": wait,
-            "end_reason": one.end_reason,
-            "ended_at": one.ended_at,
+            "end_reason": schedule.end_reason,
+            "ended_at": schedule.ended_at,
         }
 
 
@@ -296,7 +298,7 @@ def show_holds(visit: Visit) -> Response:
         unpaid="unpaid" in visit.query,
     )
     orders = find_order_statuses(
-        visit.connection, [(visit.link.shop_id, one["order_id"]) for one in page.items]
+        visit.connection, [(visit.link.shop_id, row["order_id"]) for row in page.items]
     )
     holds = {hold.hold_id: hold for order in orders.values() for hold in order.holds}
     items = [_describe_hold(row, holds[row["hold_id"]], now=visit.now) for row in page.items]

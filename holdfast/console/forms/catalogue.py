@@ -28,8 +28,10 @@ class CommandForm(Form):
 
     @property
     def fields(self) -> list[Field]:
-        every = derive_fields(self.kind, self.labels)
-        return [one for one in every if one.option not in self.omit and one.kind is not FieldKind.FILE]
+        derived = derive_fields(self.kind, self.labels)
+        return [
+            field for field in derived if field.option not in self.omit and field.kind is not FieldKind.FILE
+        ]
 
     @property
     def explanation(self) -> str:

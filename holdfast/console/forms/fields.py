@@ -139,7 +139,7 @@ def _label(option: str, labels: Mapping[str, str]) -> str:
 
 
 def _spelling(info: FieldInfo) -> Option | Argument:
-    return next(one for one in reversed(info.metadata) if isinstance(one, Option | Argument))
+    return next(marker for marker in reversed(info.metadata) if isinstance(marker, Option | Argument))
 
 
 def _types_in(annotation: Any) -> Iterator[type]:  # noqa: ANN401 - any type
@@ -154,8 +154,8 @@ def _types_in(annotation: Any) -> Iterator[type]:  # noqa: ANN401 - any type
 def _kind_of(annotation: Any) -> tuple[FieldKind, Sequence[tuple[str, str]]]:  # noqa: ANN401 - any type
     types = [*_types_in(annotation)]
     is_many = list in types or tuple in types
-    if enums := [one for one in types if issubclass(one, Enum)]:
-        choices = [(str(one.value), capitalized(words(str(one.value)))) for one in enums[0]]
+    if enums := [type_ for type_ in types if issubclass(type_, Enum)]:
+        choices = [(str(member.value), capitalized(words(str(member.value)))) for member in enums[0]]
         return FieldKind.CHOICES if is_many else FieldKind.CHOICE, choices
     if bool in types:
         return (
@@ -221,7 +221,9 @@ def _read(field: Field, values: Values, currency: str) -> tuple[object, str]:
             parts = {seller: amount for seller, amount in amounts.items() if amount.minor}
             read = (
                 [f"{seller}={amount}" for seller, amount in parts.items()],
-                ", ".join(f"{money(one.minor, currency)} from {seller}" for seller, one in amounts.items()),
+                ", ".join(
+                    f"{money(amount.minor, currency)} from {seller}" for seller, amount in amounts.items()
+                ),
             )
         case FieldKind.FLAG:
             read = True, "Yes"

@@ -85,7 +85,9 @@ def _read_form(visit: Visit) -> _Filled:
     visit.require_enforced_logins()
     form = FORMS[name]
     linked = visit.query
-    unused = {one for one in form.either if one not in linked} if linked.keys() & form.either else set()
+    unused = (
+        {option for option in form.either if option not in linked} if linked.keys() & form.either else set()
+    )
     fields = [field for field in form.fields if field.option not in unused]
     fixed = {
         field.name: linked[field.name]
@@ -98,11 +100,17 @@ def _read_form(visit: Visit) -> _Filled:
         values["currency"] = values["currency"].upper()
     with visit.reading() as connection:
         subject = read_subject(connection, form.command, values)
-    fields = [replace(one, choices=subject.sellers) if one.kind is FieldKind.PARTS else one for one in fields]
     fields = [
-        replace(one, choices=subject.destinations) if one.name == "destination" else one for one in fields
+        replace(field, choices=subject.sellers) if field.kind is FieldKind.PARTS else field
+        for field in fields
     ]
-    values = {one: typed.get(one, "").strip() for field in fields for one in field.inputs} | values
+    fields = [
+        replace(field, choices=subject.destinations) if field.name == "destination" else field
+        for field in fields
+    ]
+    values = {
+        input_name: typed.get(input_name, "").strip() for field in fields for input_name in field.inputs
+    } | values
     return _Filled(
         name=name,
         fields=fields,
@@ -114,7 +122,9 @@ def _read_form(visit: Visit) -> _Filled:
 
 
 def _show(visit: Visit, filled: _Filled, problem: str = "") -> Response:
-    named = [(field.label, filled.fixed[field.name]) for field in filled.fields if field.name in filled.fixed]
+    identifiers = [
+        (field.label, filled.fixed[field.name]) for field in filled.fields if field.name in filled.fixed
+    ]
     return visit.render(
         "action",
         HTTPStatus.UNPROCESSABLE_ENTITY if problem else HTTPStatus.OK,
@@ -123,7 +133,7 @@ def _show(visit: Visit, filled: _Filled, problem: str = "") -> Response:
         values=filled.values,
         target=filled.link(),
         back=filled.back if filled.fixed else page_about(filled.form.command, {}),
-        facts=[*named, *filled.facts],
+        facts=[*identifiers, *filled.facts],
         problem=capitalized(filled.form.reword(problem)),
     )
 

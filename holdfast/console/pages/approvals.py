@@ -37,7 +37,10 @@ def show_proposals(visit: Visit) -> Response:
     waiting = visit.query.get("state") != "decided"
     with visit.reading() as connection:
         proposals = find_proposals(connection, waiting=waiting, after=visit.query.get("after"))
-        done = {one["proposal_id"]: find_done(connection, one, one["proposal_id"]) for one in proposals.items}
+        done = {
+            proposal["proposal_id"]: find_done(connection, proposal, proposal["proposal_id"])
+            for proposal in proposals.items
+        }
     return visit.render(
         "approvals",
         proposals=proposals,

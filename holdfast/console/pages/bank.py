@@ -26,13 +26,13 @@ _LINES_SHOWN: Final = 200
 def show_bank(visit: Visit) -> Response:
     with visit.reading() as connection:
         newest = find_newest_records(connection)
-        last = visit.day("until", max((one.day for one in newest), default=date.max))
+        last = visit.day("until", max((record.day for record in newest), default=date.max))
         first = _start(last)
         days = _latest(find_day_records(connection, DayRecordKind.RECONCILIATION, first, last))
         before = first - timedelta(days=1)
         has_earlier = any(find_day_records(connection, DayRecordKind.RECONCILIATION, _start(before), before))
         files = find_bank_files(connection, limit=_FILES_A_PAGE + 1, after=visit.query.get("files"))
-        safeguarding = [one for one in newest if one.kind is DayRecordKind.SAFEGUARDING]
+        safeguarding = [record for record in newest if record.kind is DayRecordKind.SAFEGUARDING]
         return visit.render(
             "bank",
             pauses=find_pauses(connection),
@@ -66,14 +66,17 @@ def show_day(visit: Visit) -> Response:
 def _find_openings(connection: Connection, safeguarding: Iterable[DayRecord]) -> dict[str, int]:
     """Return the opening balances in these records' resources, by currency; old records lack them."""
     accounts = find_operating_accounts(connection, None)
-    return {one.currency: sum_opening_balances(accounts, one.currency, one.day) for one in safeguarding}
+    return {
+        record.currency: sum_opening_balances(accounts, record.currency, record.day)
+        for record in safeguarding
+    }
 
 
 def _latest(records: Iterable[DayRecord]) -> list[DayRecord]:
     """Keep only the latest record per day, subject and currency; `records` come newest first."""
     found: dict[tuple[date, str, str], DayRecord] = {}
-    for one in records:
-        found.setdefault((one.day, one.subject, one.currency), one)
+    for record in records:
+        found.setdefault((record.day, record.subject, record.currency), record)
     return [*found.values()]
 
 

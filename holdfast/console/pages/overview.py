@@ -30,7 +30,7 @@ from workers.query.operators.tasks import (
 
 # Without the exporter only the metrics stop, and not every installation collects them.
 _REQUIRED_PROCESSES: Final = [
-    name for name, one in PROCESSES.items() if not one.optional and name != "exporter"
+    name for name, process in PROCESSES.items() if not process.optional and name != "exporter"
 ]
 
 
@@ -190,9 +190,9 @@ def show_overview(visit: Visit) -> Response:
         totals = read_totals(connection, reading.incoming if reading else IncomingParts())
         tasks = find_tasks(connection, _overdue(visit))
         stopped = find_cases(connection, TaskKind.STOPPED_PROCESSES, _overdue(visit), None).items
-        checks = find_bank_checks(connection, [one.currency for one in totals])
-    largest = max(totals, key=lambda one: one.owed_to_sellers + one.unfunded, default=None)
-    charted = next((one for one in totals if one.currency == visit.query.get("currency")), largest)
+        checks = find_bank_checks(connection, [total.currency for total in totals])
+    largest = max(totals, key=lambda total: total.owed_to_sellers + total.unfunded, default=None)
+    charted = next((total for total in totals if total.currency == visit.query.get("currency")), largest)
     return visit.render(
         "overview",
         totals=totals,
@@ -228,7 +228,14 @@ def _charts(reading: Reading, currency: str) -> tuple[Chart, Chart]:
 
 def show_cases(visit: Visit) -> Response:
     name = visit.need("kind")
-    kind = next((one for one, wording in _WORDINGS.items() if one == name and wording.screen is None), None)
+    kind = next(
+        (
+            task_kind
+            for task_kind, wording in _WORDINGS.items()
+            if task_kind == name and wording.screen is None
+        ),
+        None,
+    )
     if kind is None:
         raise PageError.not_found("such list")
     with visit.reading() as connection:

@@ -28,7 +28,7 @@ def show_order(visit: Visit) -> Response:
     with visit.reading() as connection:
         history = trace_order(connection, shop, order, outbox=False)
         details = read_order_details(connection, shop, order) if history.status else None
-        keys = [one["refund_key"] for one in history.states["refunds"]]
+        keys = [refund["refund_key"] for refund in history.states["refunds"]]
         refunds = REFUNDS.find(connection, keys, ListFilter())
         with_cases = (
             [history.status] if isinstance(history.status, OrderStatus) and details and details.cases else []
@@ -88,15 +88,19 @@ def _timeline(history: History) -> list[TimelineEntry]:
     """Return the state changes, operators' actions and failed processing steps, in order."""
     actions = [
         TimelineEntry(
-            one["acted_at"], f"{label(one['action'], 'action')} by {one['operator']}", one["reason"]
+            action["acted_at"],
+            f"{label(action['action'], 'action')} by {action['operator']}",
+            action["reason"],
         )
-        for one in history.actions
+        for action in history.actions
     ]
     failures = [
         TimelineEntry(
-            one["first_seen_at"], "a processing step failed", f"its message is {words(one['state'])}"
+            dead_letter["first_seen_at"],
+            "a processing step failed",
+            f"its message is {words(dead_letter['state'])}",
         )
-        for one in history.dead_letters
+        for dead_letter in history.dead_letters
     ]
     return sorted([*history.milestones(), *actions, *failures], key=lambda entry: entry.at)
 

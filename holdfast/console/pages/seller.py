@@ -58,7 +58,7 @@ def show_seller(visit: Visit) -> Response:
         now = read_now(connection)
         # A cooling-off is shown with the withdrawal that it delays.
         status = read_seller_status(connection, shop, seller, now=now, cooling_off=timedelta(0))
-        has_holds = any(one.held or one.unpaid for one in balances)
+        has_holds = any(balance.held or balance.unpaid for balance in balances)
         held_net = {
             balance.currency: sum_held_sales(connection, shop, seller, balance.currency).paid.net_minor
             for balance in balances
@@ -137,7 +137,7 @@ def _select_statement(visit: Visit) -> _Statement:
         raise PageError("The period ends before it begins. Go back and swap the dates.")
     with visit.reading() as connection:
         _require_seller(connection, shop, seller)
-        currencies = [one.currency for one in read_seller_balances(connection, shop, {seller})]
+        currencies = [balance.currency for balance in read_seller_balances(connection, shop, {seller})]
     currency = visit.query.get("currency") or next(iter(currencies), "EUR")
     if currency not in CURRENCY_DIGITS:
         raise PageError("The currency is unknown. Use a code such as EUR.")
@@ -150,15 +150,26 @@ def show_statement(visit: Visit) -> Response:
     chosen = _select_statement(visit)
     with visit.reading() as connection:
         statement = chosen.read(connection, after=visit.query.get("after"), size=PAGE_SIZE)
-        withdrawals = {(chosen.shop, one.withdrawal_id) for one, _ in statement.lines if one.withdrawal_id}
+        withdrawals = {
+            (chosen.shop, movement.withdrawal_id) for movement, _ in statement.lines if movement.withdrawal_id
+        }
         found = find_withdrawal_statuses(connection, withdrawals, for_operators=True)
-    states = {one.withdrawal_id: one.shown for one in found.values()}
+    states = {withdrawal.withdrawal_id: withdrawal.shown for withdrawal in found.values()}
     return visit.render("statement", statement=statement, states=states, **asdict(chosen))
 
 
 def download_statement(visit: Visit) -> Response:
-    one = _select_statement(visit)
-    return Download(visit, one.export, "statement", one.shop, one.seller, one.currency, one.first, one.last)
+    chosen = _select_statement(visit)
+    return Download(
+        visit,
+        chosen.export,
+        "statement",
+        chosen.shop,
+        chosen.seller,
+        chosen.currency,
+        chosen.first,
+        chosen.last,
+    )
 
 
 ROUTES: Final = (

@@ -64,24 +64,24 @@ def show_suspense(visit: Visit) -> Response:
 def _candidates(entry: SuspenseEntry) -> list[_Candidate]:
     """Return every order that an entry quotes or resembles; only without any, those of the same amount."""
     found = {}
-    for one in entry.quoted:
+    for quoted in entry.quoted:
         obstacles = {
-            "already paid or cancelled": not one.is_unpaid,
-            "in another currency": one.currency != entry.currency,
-            "the credit is another shop's": entry.shop_id not in {None, one.shop},
+            "already paid or cancelled": not quoted.is_unpaid,
+            "in another currency": quoted.currency != entry.currency,
+            "the credit is another shop's": entry.shop_id not in {None, quoted.shop},
         }
         obstacle = next((f", but {text}" for text, applies in obstacles.items() if applies), "")
-        why = f"quoted as {one.reference}{obstacle}"
-        found[one.shop, one.order] = _Candidate(
-            shop=one.shop,
-            order=one.order,
-            amount_minor=one.amount,
-            currency=one.currency,
+        why = f"quoted as {quoted.reference}{obstacle}"
+        found[quoted.shop, quoted.order] = _Candidate(
+            shop=quoted.shop,
+            order=quoted.order,
+            amount_minor=quoted.amount,
+            currency=quoted.currency,
             why=why,
             is_payable=not obstacle,
             is_quoted=True,
         )
-    if any(one.is_payable for one in found.values()):
+    if any(candidate.is_payable for candidate in found.values()):
         return [*found.values()]
     for hint in entry.hints:
         why = f"{_LIKENESS[hint.like]}: {hint.reference}"
@@ -107,18 +107,18 @@ def _candidates(entry: SuspenseEntry) -> list[_Candidate]:
 
 def _split(candidates: Sequence[_Candidate]) -> list[_Candidate]:
     """Return the quoted orders that one credit could pay together: two or more, all of one shop."""
-    quoted = [one for one in candidates if one.is_quoted and one.is_payable]
-    return quoted if len(quoted) > 1 and len({one.shop for one in quoted}) == 1 else []
+    quoted = [order for order in candidates if order.is_quoted and order.is_payable]
+    return quoted if len(quoted) > 1 and len({order.shop for order in quoted}) == 1 else []
 
 
 def _instalments(entries: Sequence[SuspenseEntry], entry: SuspenseEntry, order: _Candidate) -> list[str]:
     """Return the credits that quote only this order and pay a part of it, if `entry` is one of several."""
     lines = [
-        one.statement_line
-        for one in entries
-        if (one.bank_id, one.currency) == (entry.bank_id, entry.currency)
-        and one.amount_minor < order.amount_minor
-        and [(quoted.shop, quoted.order) for quoted in one.quoted] == [(order.shop, order.order)]
+        credit.statement_line
+        for credit in entries
+        if (credit.bank_id, credit.currency) == (entry.bank_id, entry.currency)
+        and credit.amount_minor < order.amount_minor
+        and [(quoted.shop, quoted.order) for quoted in credit.quoted] == [(order.shop, order.order)]
     ]
     return lines if lines[1:] and entry.statement_line in lines else []
 

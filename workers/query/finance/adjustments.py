@@ -80,9 +80,9 @@ def find_chargeback_adjustments(connection: Connection, shop_id: ShopId | None, 
                 debit=account,
                 credit=AccountKind.INCOMING.value,
             ),
-            int(minor),
+            int(borne_minor),
         )
-        for currency, shop, account, minor in rows
+        for currency, shop, account, borne_minor in rows
     )
 
 
@@ -91,16 +91,16 @@ def find_bank_day_adjustments(connection: Connection, shop_id: ShopId | None, da
     return _add_up(
         (
             Accounts(
-                currency=one.currency,
-                shop_id=one.shop_id,
-                seller_id=one.seller_id,
-                bank_account=one.account or "",
-                debit=one.debit,
-                credit=one.credit,
+                currency=posting.currency,
+                shop_id=posting.shop_id,
+                seller_id=posting.seller_id,
+                bank_account=posting.account or "",
+                debit=posting.debit,
+                credit=posting.credit,
             ),
-            sign * one.amount_minor,
+            sign * posting.amount_minor,
         )
-        for one, sign in find_shifted(connection, shop_id, day)
+        for posting, sign in find_shifted(connection, shop_id, day)
     )
 
 
@@ -137,7 +137,7 @@ def find_period_end_adjustments(
     if local_end != utc_end:
         rows = connection.execute(text(_BOOKED_BETWEEN), {"shop": shop_id, "start": first, "end": last})
         sign = 1 if local_end < utc_end else -1
-        between = _add_up((Accounts(*accounts), sign * int(minor)) for *accounts, minor in rows)
+        between = _add_up((Accounts(*accounts), sign * int(amount_minor)) for *accounts, amount_minor in rows)
         yield DatedAdjustments(AdjustmentKind.TIME_ZONE, local_end - _MICROSECOND, local_end, between)
 
 
@@ -148,6 +148,6 @@ def swapped(accounts: Accounts) -> Accounts:
 
 def _add_up(amounts: Iterable[tuple[Accounts, int]]) -> Adjustments:
     adjustments: Adjustments = Counter()
-    for accounts, minor in amounts:
-        adjustments[accounts if minor > 0 else swapped(accounts)] += abs(minor)
+    for accounts, amount_minor in amounts:
+        adjustments[accounts if amount_minor > 0 else swapped(accounts)] += abs(amount_minor)
     return adjustments

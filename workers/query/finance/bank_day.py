@@ -87,7 +87,9 @@ def explain_provisional(connection: Connection, currency: str, day: date) -> Ite
     if now < (until := final_from(end_of(day))):
         yield f"the day is open until {format_rfc3339(until)}"
         return
-    accounts = [one for one in find_operating_accounts(connection, None) if one.currency == currency]
+    accounts = [
+        account for account in find_operating_accounts(connection, None) if account.currency == currency
+    ]
     if not accounts:
         yield "no bank account is registered"
     for account in accounts:
@@ -105,10 +107,14 @@ def _find_incomplete_day(connection: Connection, account: OperatingAccount, day:
     statements = in_order(find_statements(connection, account))
     calendar = find_calendar(connection, account.bank_id)
     days = days_without_statement(account, statements, today=day + _DAY, calendar=calendar)
-    days += [one.first_day for one in statements if one.first_day <= day and not one.is_complete]
+    days += [
+        statement.first_day
+        for statement in statements
+        if statement.first_day <= day and not statement.is_complete
+    ]
     opened = account.opening_day + _DAY if account.opening_day else account.added_at.astimezone(UTC).date()
     is_in_use = (statements or opened <= day) and (account.ended_at or LATEST) >= end_of(day)
     # Only a later statement shows that a weekend or a quiet day had no entries.
-    if is_in_use and all(one.last_day < day for one in statements):
+    if is_in_use and all(statement.last_day < day for statement in statements):
         days.append(day)
     return min(days, default=None)

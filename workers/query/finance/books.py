@@ -62,7 +62,7 @@ def report_bank_day(
     """Return the trial balance at the end of a bank day, without empty accounts, and whether it is final."""
     balances = _read_balances(connection, shop_id, end_of(day), net_chargebacks=net_chargebacks)
     _adjust(balances, find_bank_day_adjustments(connection, shop_id, day))
-    balances = {key: minor for key, minor in sorted(balances.items()) if minor}
+    balances = {key: balance_minor for key, balance_minor in sorted(balances.items()) if balance_minor}
     export = Export(_BALANCE_COLUMNS, _SIDES, _balance_lines(balances))
     return _with_status(connection, export, {currency for currency, _, _ in balances}, day)
 
@@ -82,24 +82,24 @@ def _read_balances(
 ) -> _Balances:
     values = {"shop": shop_id, "at": at}
     balances: _Balances = Counter()
-    for currency, shop, account, minor in connection.execute(text(_BALANCES), values):
-        balances[currency, shop, account] = int(minor)
+    for currency, shop, account, balance_minor in connection.execute(text(_BALANCES), values):
+        balances[currency, shop, account] = int(balance_minor)
     if net_chargebacks:
         _adjust(balances, find_chargeback_adjustments(connection, shop_id, at))
     return balances
 
 
 def _adjust(balances: _Balances, adjustments: Adjustments) -> None:
-    for accounts, minor in adjustments.items():
-        balances[accounts.currency, accounts.shop_id, accounts.debit] -= minor
-        balances[accounts.currency, accounts.shop_id, accounts.credit] += minor
+    for accounts, amount_minor in adjustments.items():
+        balances[accounts.currency, accounts.shop_id, accounts.debit] -= amount_minor
+        balances[accounts.currency, accounts.shop_id, accounts.credit] += amount_minor
 
 
 def _balance_lines(balances: _Balances) -> Iterator[Record]:
-    for currency, accounts in groupby(balances.items(), lambda one: one[0][0]):
+    for currency, accounts in groupby(balances.items(), lambda balance: balance[0][0]):
         total: Counter[str] = Counter()
-        for (_, shop, account), minor in accounts:
-            sides = {"debit": max(-minor, 0), "credit": max(minor, 0)}
+        for (_, shop, account), balance_minor in accounts:
+            sides = {"debit": max(-balance_minor, 0), "credit": max(balance_minor, 0)}
             total.update(sides)
             yield {"shop": shop, "account": account, "currency": currency, **sides}
         yield {"shop": None, "account": "total", "currency": currency, **total}
@@ -129,12 +129,14 @@ def report_adjusted_journal(
     opening = [*find_period_end_adjustments(connection, shop_id, start)] if start else []
     closing = [*find_period_end_adjustments(connection, shop_id, end)]
     records = chain(
-        *(_adjustment_lines(one, is_reversal=True) for one in reversed(opening)),
+        *(_adjustment_lines(adjustments, is_reversal=True) for adjustments in reversed(opening)),
         _read_journal(connection, shop_id, start or EARLIEST, end),
-        *(_adjustment_lines(one, is_reversal=False) for one in closing),
+        *(_adjustment_lines(adjustments, is_reversal=False) for adjustments in closing),
     )
     currencies = {key[0] for key in _read_balances(connection, shop_id, end, net_chargebacks=False)}
-    currencies |= {accounts.currency for one in (*opening, *closing) for accounts in one.amounts}
+    currencies |= {
+        accounts.currency for adjustments in (*opening, *closing) for accounts in adjustments.amounts
+    }
     export = Export(_JOURNAL_COLUMNS, _SIDES, records)
     return _with_status(connection, export, currencies, last_day_before(end))
 
@@ -144,7 +146,7 @@ def _adjustment_lines(adjustments: DatedAdjustments, *, is_reversal: bool) -> It
     made_at, reversed_at = map(format_rfc3339, (adjustments.made_at, adjustments.reversed_at))
     kind = adjustments.kind.value
     reversal_kind = f"{adjustments.kind}_reversed"
-    for accounts, minor in sorted(adjustments.amounts.items()):
+    for accounts, amount_minor in sorted(adjustments.amounts.items()):
         id_ = key_id(kind, made_at, *accounts)
         both = dict.fromkeys(_JOURNAL_COLUMNS) | {
             "booked_at": reversed_at if is_reversal else made_at,
@@ -157,7 +159,7 @@ def _adjustment_lines(adjustments: DatedAdjustments, *, is_reversal: bool) -> It
             "cause_id": id_ if is_reversal else None,
         }
         sides = swapped(accounts) if is_reversal else accounts
-        yield from _both_sides(both, sides.debit, sides.credit, minor)
+        yield from _both_sides(both, sides.debit, sides.credit, amount_minor)
 
 
 def _read_journal(

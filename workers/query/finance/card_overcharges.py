@@ -43,16 +43,18 @@ def find_overcharges(connection: Connection, shop_id: ShopId | None) -> list[dic
         differs = order.taken_from_refunds_minor or order.position != decide_position(totals)
         twice_minor = min(unexplained[order.payment_id], order.chargeback_minor)
         if totals.is_paid and (differs or twice_minor):
-            minor, remedy = (order.overcharged_minor, "correct") if differs else (twice_minor, "resolve")
-            rows.append(_row(order, minor, remedy))
+            overcharge_minor, remedy = (
+                (order.overcharged_minor, "correct") if differs else (twice_minor, "resolve")
+            )
+            rows.append(_row(order, overcharge_minor, remedy))
     return sorted(rows, key=lambda row: (-row["twice"], row["shop"], row["order"]))
 
 
 def _find_earlier_disputes(connection: Connection, shop_id: ShopId | None) -> Iterator[dict[str, Any]]:
     disputes = connection.execute(text(_EARLIER_DISPUTES), {"shop": shop_id}).all()
-    orders = find_orders(connection, {one.payment_id for one in disputes})
-    for one in disputes:
-        yield _row(orders[one.payment_id], int(one.borne), "assign") | {"dispute": one.dispute_id}
+    orders = find_orders(connection, {dispute.payment_id for dispute in disputes})
+    for dispute in disputes:
+        yield _row(orders[dispute.payment_id], int(dispute.borne), "assign") | {"dispute": dispute.dispute_id}
 
 
 def _row(order: CardOrder, overcharged_minor: int, remedy: str) -> dict[str, Any]:

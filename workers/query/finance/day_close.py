@@ -40,7 +40,11 @@ def reconcile_accounts(
     # Without a recorded day, all of an account's cash postings are read.
     lift_time_outs(connection)
     today = _today(connection)
-    return [one for account in accounts for one in _reconcile(connection, account, day, today, whole=whole)]
+    return [
+        reconciled
+        for account in accounts
+        for reconciled in _reconcile(connection, account, day, today, whole=whole)
+    ]
 
 
 def check_safeguarding(connection: Connection, day: date | None = None) -> list[Safeguarded]:
@@ -50,11 +54,13 @@ def check_safeguarding(connection: Connection, day: date | None = None) -> list[
     Reads all postings, and so lifts the transaction's statement time-out.
     """
     lift_time_outs(connection)
-    clients = [one for one in find_operating_accounts(connection, None) if one.purpose == "clients"]
+    client_accounts = [
+        account for account in find_operating_accounts(connection, None) if account.purpose == "clients"
+    ]
     return [
         safeguard_day(connection, currency, day or _last_closed_day(connection, accounts), accounts)
         for currency in find_currencies(connection)
-        for accounts in [[one for one in clients if one.currency == currency]]
+        for accounts in [[account for account in client_accounts if account.currency == currency]]
     ]
 
 
@@ -90,9 +96,9 @@ def _reconcile(
         missing = days_without_statement(account, statements, today=today, calendar=calendar)
     else:
         missing = _missing_days(account, statements, calendar, after=day - _DAY, before=day + _DAY)
-    for one in missing:
-        yield Reconciled(account, one)
-    at = day or max((one.last_day for one in statements), default=None)
+    for missing_day in missing:
+        yield Reconciled(account, missing_day)
+    at = day or max((statement.last_day for statement in statements), default=None)
     found = reconcile_day(connection, account, statements, at, whole=whole) if at else None
     if found is not None:
         yield found
@@ -110,7 +116,9 @@ def days_without_statement(
 
     They count from its first statement or, if it has none, from the day after it was registered.
     """
-    first = min((one.first_day for one in statements), default=account.added_at.astimezone(UTC).date())
+    first = min(
+        (statement.first_day for statement in statements), default=account.added_at.astimezone(UTC).date()
+    )
     ended = account.ended_at.astimezone(UTC).date() if account.ended_at else today
     return _missing_days(account, statements, calendar, after=first, before=min(today, ended))
 
@@ -129,8 +137,8 @@ def _missing_days(
     )
 
     def is_missing(day: date) -> bool:
-        earlier = bisect_left(statements, day, key=lambda one: one.last_day)
-        if any(one.first_day <= day for one in statements[earlier:]):
+        earlier = bisect_left(statements, day, key=lambda statement: statement.last_day)
+        if any(statement.first_day <= day for statement in statements[earlier:]):
             return False
         if earlier in {0, len(statements)}:
             return calendar.every_business_day
@@ -145,10 +153,10 @@ def _missing_days(
 def _last_closed_day(connection: Connection, accounts: Sequence[OperatingAccount]) -> date:
     """Return the day of the accounts' newest statement, or today if they have none."""
     closed = [
-        one.last_day
+        statement.last_day
         for account in accounts
-        for one in find_statements(connection, account)
-        if one.last_day > (account.opening_day or date.min)
+        for statement in find_statements(connection, account)
+        if statement.last_day > (account.opening_day or date.min)
     ]
     return max(closed) if closed else _today(connection)
 

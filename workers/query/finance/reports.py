@@ -38,7 +38,7 @@ def report_sellers(
     calendar = [datetime(year, month, 1, tzinfo=zone) for year in _YEARS for month in months]
     first = max(start or calendar[0], calendar[0])
     until = end or calendar[-1]
-    starts = [first, *(one for one in calendar if first < one < until)]
+    starts = [first, *(boundary for boundary in calendar if first < boundary < until)]
 
     def records(shop_id: ShopId) -> Iterator[Record]:
         keys = [FIRST_KEY]

@@ -157,7 +157,7 @@ class ByTime:
         """
         values = {**asdict(only), **wanted.values, "at": at, "id": id_}
         for rows in read_batches(connection, text(query), values, size=BATCH):
-            yield NextKeys({one.id: (one.at, one.id) for one in rows})
+            yield NextKeys({found.id: (found.at, found.id) for found in rows})
 
 
 class BoundedScan:
@@ -201,10 +201,10 @@ class BoundedScan:
         index = listing.index
         # An order has one hold for each seller, all with the same time.
         ranges = " UNION ALL ".join(
-            f"""(SELECT DISTINCT {one.at} AS at, {one.id} AS id FROM {one.table}
-                 WHERE {" AND ".join([one.condition, *one.bounds(only, one.table, continues=continues)])}
+            f"""(SELECT DISTINCT {part.at} AS at, {part.id} AS id FROM {part.table}
+                 WHERE {" AND ".join([part.condition, *part.bounds(only, part.table, continues=continues)])}
                  ORDER BY 1 DESC, 2 DESC LIMIT :scanned)"""
-            for one in wanted.ranges
+            for part in wanted.ranges
         )
         is_wanted = f"""(
             SELECT {filter_sql(" AND ".join(wanted.conditions))}
@@ -275,7 +275,7 @@ class Listing(Generic[_Record]):
 
     def find(self, connection: Connection, ids: Sequence[UUID], only: ListFilter) -> list[_Record]:
         """Return the records with these ids, in that order."""
-        found = {self._id(one): one for one in self.load(connection, ids, only)} if ids else {}
+        found = {self._id(record): record for record in self.load(connection, ids, only)} if ids else {}
         return [found[id_] for id_ in ids]
 
     def _batches(

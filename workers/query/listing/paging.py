@@ -47,7 +47,7 @@ def read_key(cursor: str, parts: int) -> list[str]:
     except (ValueError, RecursionError):
         raise BadCursor from None
     is_key = isinstance(values, list) and len(values) == parts
-    if not is_key or not all(isinstance(one, str) and _is_storable(one) for one in values):
+    if not is_key or not all(isinstance(part, str) and _is_storable(part) for part in values):
         raise BadCursor
     return list(values)
 

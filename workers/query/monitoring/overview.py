@@ -78,11 +78,11 @@ def read_totals(connection: Connection, parts: IncomingParts) -> list[Totals]:
     return [
         Totals(
             currency,
-            **{name: of[name] for name in accounts},
-            incoming=max(0, of["incoming"] - parts.borne[currency]),
-            unfunded=max(0, min(of["held"], of["incoming"] - parts.outside_holds[currency])),
+            **{name: balance[name] for name in accounts},
+            incoming=max(0, balance["incoming"] - parts.borne[currency]),
+            unfunded=max(0, min(balance["held"], balance["incoming"] - parts.outside_holds[currency])),
         )
-        for currency, of in sorted(balances.items())
+        for currency, balance in sorted(balances.items())
     ]
 
 
@@ -97,10 +97,12 @@ def read_incoming_parts(connection: Connection) -> IncomingParts:
             WHERE {is_open_hold_sql("h")} AND {is_unfunded_sql("p")}
         ) AS parts GROUP BY currency
     """
-    outside_holds = Counter({currency: int(minor) for currency, minor in connection.execute(text(query))})
+    outside_holds = Counter(
+        {currency: int(outside_minor) for currency, outside_minor in connection.execute(text(query))}
+    )
     borne: Counter[str] = Counter()
-    for accounts, minor in find_chargeback_adjustments(connection, None, LATEST).items():
-        borne[accounts.currency] += minor if accounts.credit == AccountKind.INCOMING else -minor
+    for accounts, borne_minor in find_chargeback_adjustments(connection, None, LATEST).items():
+        borne[accounts.currency] += borne_minor if accounts.credit == AccountKind.INCOMING else -borne_minor
     return IncomingParts(outside_holds, borne)
 
 
@@ -123,36 +125,41 @@ class BankCheck:
 def find_bank_checks(connection: Connection, currencies: Iterable[str]) -> dict[str, BankCheck]:
     """Return whether the bank matches the ledger, by currency."""
     registered = find_operating_accounts(connection, None)
-    in_use = [one for one in registered if one.ended_at is None]
-    newest = {(one.currency, one.subject): one for one in find_newest_records(connection)}
+    in_use = [account for account in registered if account.ended_at is None]
+    newest = {(record.currency, record.subject): record for record in find_newest_records(connection)}
     last_days = text("""
         SELECT bank_id, account_key, last_day FROM bank_accounts AS a CROSS JOIN LATERAL (
             SELECT last_day FROM bank_statements WHERE (bank_id, account_key) = (a.bank_id, a.account_key)
             ORDER BY last_day DESC LIMIT 1
         ) AS newest
     """)
-    read = {(bank, key): day for bank, key, day in connection.execute(last_days)}
+    last_day_read = {(bank, key): day for bank, key, day in connection.execute(last_days)}
     checks = {}
     for currency in currencies:
         safeguarding = newest.get((currency, ""))
         accounts = [
-            (one.purpose, newest.get((currency, f"{one.bank_id}/{one.key}")))
-            for one in in_use
-            if one.currency == currency
+            (account.purpose, newest.get((currency, f"{account.bank_id}/{account.key}")))
+            for account in in_use
+            if account.currency == currency
         ]
         needed = [safeguarding, *(record for purpose, record in accounts if purpose == "clients")]
-        days = [one.day for one in needed if one is not None]
+        days = [record.day for record in needed if record is not None]
         found = [safeguarding, *(record for _, record in accounts)]
         clients = [
-            (one.bank_id, one.key) for one in in_use if (one.currency, one.purpose) == (currency, "clients")
+            (account.bank_id, account.key)
+            for account in in_use
+            if (account.currency, account.purpose) == (currency, "clients")
         ]
         checks[currency] = BankCheck(
             problem=next(
-                (one for one in found if one is not None and one.verdict is not DayOutcome.OK), None
+                (record for record in found if record is not None and record.verdict is not DayOutcome.OK),
+                None,
             ),
             safeguarding=safeguarding,
             checked_until=min(days) if len(days) == len(needed) else None,
-            read_until=min(read[one] for one in clients) if clients and read.keys() >= {*clients} else None,
+            read_until=min(last_day_read[key] for key in clients)
+            if clients and last_day_read.keys() >= {*clients}
+            else None,
             opening_minor=sum_opening_balances(registered, currency, safeguarding.day) if safeguarding else 0,
         )
     return checks

@@ -41,17 +41,20 @@ class BatchList:
 
     @property
     def left_out(self) -> list[Record]:
-        return [one for one in self.withdrawals if one["status"] == _LEFT_OUT]
+        return [withdrawal for withdrawal in self.withdrawals if withdrawal["status"] == _LEFT_OUT]
 
     @property
     def amount_minor(self) -> int:
-        return sum(one["amount"] for one in self.withdrawals if one["status"] != _LEFT_OUT)
+        return sum(
+            withdrawal["amount"] for withdrawal in self.withdrawals if withdrawal["status"] != _LEFT_OUT
+        )
 
     def export(self, connection: Connection) -> Export:
-        sellers = {one["seller"] for one in self.withdrawals}
+        sellers = {withdrawal["seller"] for withdrawal in self.withdrawals}
         enrolled = _read_enrolments(connection, self.shop, sellers)
         accounts = {
-            (one.seller, one.destination): one for one in _read_accounts(connection, self.shop, sellers)
+            (account.seller, account.destination): account
+            for account in _read_accounts(connection, self.shop, sellers)
         }
 
         def complete(one: Record) -> Record:
@@ -90,8 +93,8 @@ class CarryOverList:
                 "amount": amount_minor,
                 "currency": self.currency,
                 "enrolled_at": enrolled.get(seller),
-                "accounts": ", ".join(one.masked for one in accounts[seller]),
-                "account_added_at": max((one.added_at for one in accounts[seller]), default=None),
+                "accounts": ", ".join(account.masked for account in accounts[seller]),
+                "account_added_at": max((account.added_at for account in accounts[seller]), default=None),
             }
             for seller, amount_minor in sorted(self.balances.items())
         )
@@ -119,13 +122,13 @@ def find_list(proposal: Mapping[str, Any], done: Actions | None) -> BatchList | 
     details = action["details"]
     if proposal["command"] == _CARRY_OVER:
         return CarryOverList(details["shop"], details["currency"], details["balances"])
-    taken: Record = {"status": "approved" if done else "proposed", "reasons": []}
+    outcome: Record = {"status": "approved" if done else "proposed", "reasons": []}
     if done is not None and not done:
         # A batch that approves nothing logs no action. Its warning has each withdrawal's reasons.
-        taken = {"status": _LEFT_OUT, "reasons": ["changed_since_the_proposal"]}
+        outcome = {"status": _LEFT_OUT, "reasons": ["changed_since_the_proposal"]}
     withdrawals = [
-        *(one | taken for one in details["batch"]["approved"]),
-        *(one | {"status": _LEFT_OUT} for one in details["batch"]["left_out"]),
+        *(withdrawal | outcome for withdrawal in details["batch"]["approved"]),
+        *(withdrawal | {"status": _LEFT_OUT} for withdrawal in details["batch"]["left_out"]),
     ]
     proposed_minor = proposed[0]["details"]["amount"] if proposed else None
     warnings = details["batch"].get("warnings", {})
@@ -142,7 +145,7 @@ def _read_enrolments(
     connection: Connection, shop_id: ShopId, seller_ids: Collection[SellerId]
 ) -> dict[SellerId, datetime]:
     found = find_enrolments(connection, shop_id, seller_ids)
-    return {one.seller_id: one.enrolled_at for one in found if not one.is_erased}
+    return {enrolment.seller_id: enrolment.enrolled_at for enrolment in found if not enrolment.is_erased}
 
 
 class _Account(NamedTuple):

@@ -521,7 +521,11 @@ def find_tasks(connection: Connection, overdue: Overdue) -> list[Task]:
     )
     found = {kind: rest for kind, *rest in connection.execute(text(sql), overdue.values(sql))}
     deposits = find_missing_deposits(connection)
-    found[TaskKind.DEPOSITS] = [len(deposits), min((one.since for one in deposits), default=None), deposits]
+    found[TaskKind.DEPOSITS] = [
+        len(deposits),
+        min((deposit.since for deposit in deposits), default=None),
+        deposits,
+    ]
     shortfalls = find_shortfalls(connection)
     found[TaskKind.SHORTFALL] = [len(shortfalls), None, (), shortfalls]
     return [Task(kind, *found[kind]) for kind in TaskKind if found[kind][0]]
@@ -534,11 +538,16 @@ def find_cases(
     if kind is TaskKind.DEPOSITS:
         blank = dict.fromkeys(_TEXT_COLUMNS) | {"detail": "missing deposit"}
         deposits = find_missing_deposits(connection)
-        return Page([blank | asdict(one) | {"target": {"shop": one.shop}} for one in deposits])
+        return Page([blank | asdict(deposit) | {"target": {"shop": deposit.shop}} for deposit in deposits])
     if kind is TaskKind.SHORTFALL:
         unfilled = dict.fromkeys((*_TEXT_COLUMNS, "since", "detail")) | {"target": {}}
         shortfalls = find_shortfalls(connection).items()
-        return Page([unfilled | {"currency": currency, "amount": minor} for currency, minor in shortfalls])
+        return Page(
+            [
+                unfilled | {"currency": currency, "amount": shortfall_minor}
+                for currency, shortfall_minor in shortfalls
+            ]
+        )
     others = [column(name, NullType) for name in (*_TEXT_COLUMNS, "target", "amount", "detail")]
     cases = text(_CASES[kind]).bindparams(**overdue.values(_CASES[kind]))
     table = cases.columns(column("since", DateTime(timezone=True)), column("key", Text), *others)

@@ -44,10 +44,10 @@ def _is_edited(one: str, other: str) -> bool:
     if abs(len(one) - len(other)) > _MOST_EDITS:
         return False
     before = list(range(len(other) + 1))
-    for row, left in enumerate(one, 1):
+    for row, quoted_character in enumerate(one, 1):
         current = [row]
-        for column, right in enumerate(other, 1):
-            changed = before[column - 1] + (left != right)
+        for column, reference_character in enumerate(other, 1):
+            changed = before[column - 1] + (quoted_character != reference_character)
             current.append(min(changed, before[column] + 1, current[-1] + 1))
         before = current
     return before[-1] <= _MOST_EDITS

@@ -65,19 +65,21 @@ def find_returned_transfers(
         for prefix, *transfer in connection.execute(text(_SENT), {"prefixes": sorted(prefixes)}):
             sent.setdefault(prefix, []).append(SentTransfer(*transfer))
     return [
-        _fitting(credit, (one for prefix in its for one in sent.get(prefix, ())))
-        for credit, its in zip(credits_, quoted, strict=True)
+        _fitting(credit, (transfer for prefix in credit_prefixes for transfer in sent.get(prefix, ())))
+        for credit, credit_prefixes in zip(credits_, quoted, strict=True)
     ]
 
 
 def _prefixes(texts: Sequence[str]) -> set[str]:
     # Banks wrap an id anywhere, and the text beside it may be hexadecimal too.
-    return {prefix for one in texts for prefix in _WINDOWS.findall("".join(one.lower().split()))}
+    return {prefix for quoted in texts for prefix in _WINDOWS.findall("".join(quoted.lower().split()))}
 
 
 def _fitting(credit: QuotingCredit, transfers: Iterable[SentTransfer]) -> list[SentTransfer]:
     """Banks may deduct charges from a return, but never send back more."""
     fitting = [
-        one for one in transfers if one.currency == credit.currency and one.amount >= credit.amount_minor
+        transfer
+        for transfer in transfers
+        if transfer.currency == credit.currency and transfer.amount >= credit.amount_minor
     ]
-    return sorted(fitting, key=lambda one: (one.amount, one.end_to_end_id))[:_MAX_CANDIDATES]
+    return sorted(fitting, key=lambda transfer: (transfer.amount, transfer.end_to_end_id))[:_MAX_CANDIDATES]

@@ -163,39 +163,40 @@ class SuspenseTotal:
 
 
 def _open_lines(only: SuspenseFilter) -> Subquery:
-    c = select(bank_credits).where(text(IS_OPEN_CREDIT)).subquery("c").c
-    d = bank_debits.c
+    credit = select(bank_credits).where(text(IS_OPEN_CREDIT)).subquery("c").c
+    debit = bank_debits.c
     line = settlement_lines.c
-    s = settlements.c
+    settlement = settlements.c
     lines = union_all(
         select(
             literal("credit").label("kind"),
-            c.bank_id,
-            c.statement_line,
-            c.bank_reference,
-            c.text,
-            c.end_to_end_id,
-            case((c.payment_id.is_(None), c.amount_minor - c.taken_minor), else_=c.surplus_minor).label(
-                "amount_minor"
-            ),
-            c.currency,
-            c.booked_at,
-            c.received_at,
-            c.credit_id,
-            c.payment_id,
+            credit.bank_id,
+            credit.statement_line,
+            credit.bank_reference,
+            credit.text,
+            credit.end_to_end_id,
+            case(
+                (credit.payment_id.is_(None), credit.amount_minor - credit.taken_minor),
+                else_=credit.surplus_minor,
+            ).label("amount_minor"),
+            credit.currency,
+            credit.booked_at,
+            credit.received_at,
+            credit.credit_id,
+            credit.payment_id,
             cast(null(), Text).label("provider_shop"),
         ),
         select(
             literal("debit"),
-            d.bank_id,
-            d.statement_line,
-            d.bank_reference,
-            d.text,
-            d.end_to_end_id,
-            d.amount_minor,
-            d.currency,
-            d.booked_at,
-            d.received_at,
+            debit.bank_id,
+            debit.statement_line,
+            debit.bank_reference,
+            debit.text,
+            debit.end_to_end_id,
+            debit.amount_minor,
+            debit.currency,
+            debit.booked_at,
+            debit.received_at,
             null(),
             null(),
             null(),
@@ -203,22 +204,22 @@ def _open_lines(only: SuspenseFilter) -> Subquery:
         # Lines of providers' settlements, which `provider resolve` decides.
         select(
             literal("credit"),
-            s.bank_id,
-            func.concat_ws("/", s.provider, s.settlement_id, line.line_id),
+            settlement.bank_id,
+            func.concat_ws("/", settlement.provider, settlement.settlement_id, line.line_id),
             func.coalesce(line.order_reference, ""),
             literal("see `holdfast provider lines`"),
             null(),
             line.gross_minor - case((line.is_fee_open, line.fee_minor), else_=0),
-            s.currency,
-            s.booked_at,
-            s.counted_at,
+            settlement.currency,
+            settlement.booked_at,
+            settlement.counted_at,
             null(),
             null(),
             providers.c.shop_id,
         ).where(
             text("settlement_lines.state = 'review' AND settlement_lines.is_suspended"),
-            s.settlement_key == line.settlement_key,
-            providers.c.provider == s.provider,
+            settlement.settlement_key == line.settlement_key,
+            providers.c.provider == settlement.provider,
             literal(only.has_provider_lines),
         ),
     ).subquery("lines")
@@ -230,7 +231,7 @@ def _open_lines(only: SuspenseFilter) -> Subquery:
     shop_id = func.coalesce(of.provider_shop, owner.scalar_subquery(), shop_of_order.scalar_subquery())
     wanted = equal_to((of.kind, only.kind), (of.bank_id, only.bank_id), (shop_id, only.shop_id))
     wanted += equal_to((of.statement_line, only.statement_line))
-    shown = [one for one in of if one.name not in {"credit_id", "payment_id", "provider_shop"}]
+    shown = [column for column in of if column.name not in {"credit_id", "payment_id", "provider_shop"}]
     return select(*shown, shop_id.label("shop_id")).where(*wanted).subquery("wanted")
 
 
@@ -258,8 +259,10 @@ def find_suspense(
     texts = [(row["bank_reference"], row["text"] or "") if row["kind"] == "credit" else () for row in rows]
     quoted = find_quoted_orders(connection, texts)
     credits_ = [
-        QuotingCredit(its and (*its, row["end_to_end_id"] or ""), row["amount_minor"], row["currency"])
-        for row, its in zip(rows, texts, strict=True)
+        QuotingCredit(
+            entry_texts and (*entry_texts, row["end_to_end_id"] or ""), row["amount_minor"], row["currency"]
+        )
+        for row, entry_texts in zip(rows, texts, strict=True)
     ]
     return [
         _with_hints(orders, transfers=transfers, **row)
@@ -278,15 +281,17 @@ def _with_hints(
     orders = near or []
     texts = (entry["bank_reference"], entry["text"] or "")
     payable: list[dict[str, Any]] = [
-        {"shop": one.shop, "order": one.order, "reference": one.reference, "amount": one.amount}
-        for one in quoted
-        if one.is_unpaid and one.currency == entry["currency"] and entry["shop_id"] in {None, one.shop}
+        {"shop": order.shop, "order": order.order, "reference": order.reference, "amount": order.amount}
+        for order in quoted
+        if order.is_unpaid and order.currency == entry["currency"] and entry["shop_id"] in {None, order.shop}
     ]
-    fits = [f"{one['shop']}/{one['order']}" for one in orders if one["amount"] == entry["amount_minor"]]
+    fits = [
+        f"{order['shop']}/{order['order']}" for order in orders if order["amount"] == entry["amount_minor"]
+    ]
     hints = [
-        Hint(**one, like=like)
-        for one in (*payable, *(one for one in orders if one not in payable))
-        if (like := likeness(texts[0], one["reference"]) or likeness(texts[1], one["reference"]))
+        Hint(**order, like=like)
+        for order in (*payable, *(order for order in orders if order not in payable))
+        if (like := likeness(texts[0], order["reference"]) or likeness(texts[1], order["reference"]))
     ]
     return SuspenseEntry(**entry, fits=fits[:_HINTS], hints=hints[: max(_HINTS, len(payable))], quoted=quoted)
 

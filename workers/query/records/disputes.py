@@ -99,7 +99,7 @@ def _filter(_connection: Connection, only: ListFilter, fence: str) -> Filter[Dis
         state="d.state = :state",
         shown=_IS_OVERDUE if only.shown == "overdue" else f"{in_any_shop_sql('d')} AND d.state = :shown",
     )
-    return Filter(conditions, _INDEX.by_state(one for one in DisputeState if only.state in {None, one}))
+    return Filter(conditions, _INDEX.by_state(state for state in DisputeState if only.state in {None, state}))
 
 
 DISPUTES: Final = Listing(_INDEX, "d", _filter, _load)

@@ -84,4 +84,4 @@ def _project(card: CardOrder, cases: Sequence[Case], outlook: Outlook) -> dict[S
         return applied
     reported = decide_kept(card.with_cases(cases), outlook)
     # A notice that waits may come from a stolen key, so it can only lower an amount.
-    return {seller_id: min(minor, applied[seller_id]) for seller_id, minor in reported.items()}
+    return {seller_id: min(kept_minor, applied[seller_id]) for seller_id, kept_minor in reported.items()}

@@ -23,10 +23,10 @@ class OrderContent:
     provider_reference: str | None = None
 
 
-REQUIRED_CONTENT: Final = tuple(one.name for one in fields(OrderContent) if one.default is MISSING)
-OPTIONAL_CONTENT: Final = tuple(one.name for one in fields(OrderContent) if one.default is not MISSING)
+REQUIRED_CONTENT: Final = tuple(field.name for field in fields(OrderContent) if field.default is MISSING)
+OPTIONAL_CONTENT: Final = tuple(field.name for field in fields(OrderContent) if field.default is not MISSING)
 
 
 def content_sql(payment: str) -> str:
     """SQL for the columns of a payment that fill an `OrderContent`."""
-    return ", ".join(f"{payment}.{one.name}" for one in fields(OrderContent))
+    return ", ".join(f"{payment}.{field.name}" for field in fields(OrderContent))

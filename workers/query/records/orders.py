@@ -229,7 +229,9 @@ class ByOrderId:
         fits = " AND ".join(["p.shop_id = :shop", *wanted.conditions])
         share = Why.DISPUTED if only.share_state == HoldState.FROZEN else only.share_state
         found = f"SELECT payment_id, order_id FROM payments AS p WHERE order_id > :after AND {fits}"
-        if among := next((sql for one, sql in _AMONG.items() if one in {only.state, only.why, share}), None):
+        if among := next(
+            (sql for state, sql in _AMONG.items() if state in {only.state, only.why, share}), None
+        ):
             # By key and in order, so that it stops at the limit and no plan walks all of the shop's orders.
             found = f"""
                 SELECT payment_id, order_id

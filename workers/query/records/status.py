@@ -206,7 +206,7 @@ class OrderStatus(OrderContent):
         return next(delays, None)
 
 
-_ORDER_FIELDS: Final = frozenset(one.name for one in fields(OrderStatus))
+_ORDER_FIELDS: Final = frozenset(order_field.name for order_field in fields(OrderStatus))
 
 
 @dataclass(frozen=True, slots=True)
@@ -263,7 +263,7 @@ def find_order_statuses(
     """
     rows = by_names_sql("payments", "p", "order_id")
     found = _read_orders(connection, rows, _names(orders), for_operators=for_operators)
-    return {(one.shop_id, one.order_id): one for one in found}
+    return {(order.shop_id, order.order_id): order for order in found}
 
 
 def load_orders(connection: Connection, ids: Sequence[UUID], only: ListFilter) -> list[OrderStatus]:
@@ -470,7 +470,7 @@ def find_withdrawal_statuses(
     """
     rows = by_names_sql("withdrawals", "w", "withdrawal_id")
     found = _read_withdrawals(connection, rows, _names(withdrawals), for_operators=for_operators)
-    return {(one.shop_id, one.withdrawal_id): one for one in found}
+    return {(withdrawal.shop_id, withdrawal.withdrawal_id): withdrawal for withdrawal in found}
 
 
 def load_withdrawals(connection: Connection, ids: Sequence[UUID], only: ListFilter) -> list[WithdrawalStatus]:
@@ -500,14 +500,16 @@ def _read_withdrawals(
 
     in_review = {stop.end_to_end_id for stop in stops if stop.awaits_review}
     waiting = [
-        one.payout_id
-        for one in statuses
-        if one.state == WithdrawalState.PENDING or one.end_to_end_id in in_review
+        withdrawal.payout_id
+        for withdrawal in statuses
+        if withdrawal.state == WithdrawalState.PENDING or withdrawal.end_to_end_id in in_review
     ]
     warnings = read_warnings(connection, waiting)
     return [
-        replace(one, warnings=warnings[one.payout_id]) if one.payout_id in warnings else one
-        for one in statuses
+        replace(withdrawal, warnings=warnings[withdrawal.payout_id])
+        if withdrawal.payout_id in warnings
+        else withdrawal
+        for withdrawal in statuses
     ]
 
 
@@ -536,5 +538,7 @@ def _withdrawal_status(row: Row[Any], gate: Row[Any] | None, *, for_operators: b
             ShownWithdrawal.COOLING_OFF: row.pending_reason == "cooling_off",
             ShownWithdrawal.IN_REVIEW: state == WithdrawalState.PENDING or (gate and gate.awaits_review),
         }
-        values["shown"] = ShownWithdrawal(next((one for one, applies in ranked.items() if applies), state))
+        values["shown"] = ShownWithdrawal(
+            next((shown for shown, applies in ranked.items() if applies), state)
+        )
     return WithdrawalStatus(**values)

@@ -36,13 +36,13 @@ _CANDIDATES: Final[Mapping[str | None, str]] = {
 
 def _filter(_connection: Connection, only: ListFilter, _fence: str) -> Filter[WithdrawalStatus]:
     state = only.state or only.shown
-    own = [one for one in WithdrawalState if one == state]
-    ranges = [_INDEX] if only.seller else _INDEX.by_state(own or WithdrawalState)
+    stored_states = [stored for stored in WithdrawalState if stored == state]
+    ranges = [_INDEX] if only.seller else _INDEX.by_state(stored_states or WithdrawalState)
     conditions = only.given(seller=f"{in_any_shop_sql('w')} AND w.seller_id = :seller")
     if only.shown in _CANDIDATES:
         conditions.append(_CANDIDATES[only.shown])
-        return Filter(conditions, ranges, lambda one: one.shown == only.shown, sorts=True)
-    if own:
+        return Filter(conditions, ranges, lambda withdrawal: withdrawal.shown == only.shown, sorts=True)
+    if stored_states:
         conditions.append(f"{in_any_shop_sql('w')} AND w.state = :state AND ({_IS_UNSENT}) IS NOT FALSE")
     elif state:
         conditions.append("t.state = :state")

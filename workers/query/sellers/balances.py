@@ -99,7 +99,7 @@ def read_balances(
 ) -> list[SellerBalance]:
     """Return the balances for `keys`, in that order; with `at`, count only earlier postings."""
     balances = read_seller_balances(connection, shop_id, {seller for seller, _ in keys}, at=at)
-    found = {(one.seller_id, one.currency): one for one in balances}
+    found = {(balance.seller_id, balance.currency): balance for balance in balances}
     return [found.get(key) or SellerBalance(*key, 0, 0, 0, 0, 0) for key in keys]
 
 
@@ -120,7 +120,9 @@ BREAKDOWN: Final = {"price": "gross", "refunds": "refunds", "clawbacks": "clawba
 
 def break_down(figures: Figures) -> dict[str, int]:
     """Return the figures that are not 0, as statements name them."""
-    return {name: minor for name, field in BREAKDOWN.items() if (minor := getattr(figures, field))}
+    return {
+        name: amount_minor for name, field in BREAKDOWN.items() if (amount_minor := getattr(figures, field))
+    }
 
 
 class DeductionKind(StrEnum):
@@ -265,8 +267,8 @@ def read_movements(
         end = last[0] + timedelta.resolution
     else:
         last = (end, UUID(int=0))
-    named = _name_causes(connection, {cause_id for (_, cause_id), _ in causes})
-    lines = {key: _list_movements(key, group, named.get(key[1], _UNNAMED)) for key, group in causes}
+    cause_names = _name_causes(connection, {cause_id for (_, cause_id), _ in causes})
+    lines = {key: _list_movements(key, group, cause_names.get(key[1], _UNNAMED)) for key, group in causes}
     sales = find_sales(connection, shop_id, seller_id, currency, start=max(start, after[0]), end=end)
     for key, sale in sales.items():
         if after < key <= last:

@@ -45,7 +45,7 @@ def find_next_releases(
         {**key_arrays(sorted(set(keys))), "now": now},
     ):
         key = SellerCurrency(row.shop_id, row.seller_id, row.currency)
-        left = row.amount_minor - row.refunded_minor
-        net = left - Commission(*row.commission).on(left)
-        found[key] = NextRelease(row.release_at, net + (found[key].amount_minor if key in found else 0))
+        unrefunded_minor = row.amount_minor - row.refunded_minor
+        net_minor = unrefunded_minor - Commission(*row.commission).on(unrefunded_minor)
+        found[key] = NextRelease(row.release_at, net_minor + (found[key].amount_minor if key in found else 0))
     return found

@@ -123,7 +123,9 @@ def read_section(
     """
     section = SECTIONS[name]
     hidden = {*_TECHNICAL, *section.secret, *(() if internal else section.internal)}
-    columns = [f"r.{one.name}" for one in metadata.tables[section.table].columns if one.name not in hidden]
+    columns = [
+        f"r.{column.name}" for column in metadata.tables[section.table].columns if column.name not in hidden
+    ]
     statement = f"""
         SELECT {", ".join(columns)} FROM {section.table} AS r
         WHERE {section.rows} AND {"true" if internal else section.disclosed} ORDER BY {section.order}

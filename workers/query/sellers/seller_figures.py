@@ -38,7 +38,7 @@ class SellerFigures:
 def read_seller_figures(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> list[SellerFigures]:
     """Return a seller's figures in each currency that they have used."""
     balances = read_seller_balances(connection, shop_id, {seller_id})
-    keyed = {SellerCurrency(shop_id, seller_id, one.currency): one for one in balances}
+    keyed = {SellerCurrency(shop_id, seller_id, balance.currency): balance for balance in balances}
     return [*split_balances(connection, keyed).values()]
 
 
@@ -47,18 +47,18 @@ def split_balances(
 ) -> dict[SellerCurrency, SellerFigures]:
     """Return the figures of a page of balances. This reads all their open holds."""
     conditions = find_conditions(connection, balances, now=read_now(connection))
-    unpaid = {key: sum_unpaid(connection, *key) if one.held else 0 for key, one in balances.items()}
+    unpaid = {key: sum_unpaid(connection, *key) if balance.held else 0 for key, balance in balances.items()}
     return {
         key: SellerFigures(
-            one.currency,
-            withdrawable=conditions[key].withdrawable(one.available),
-            held_back=conditions[key].held_back(one.available),
-            held=one.held - unpaid[key],
+            balance.currency,
+            withdrawable=conditions[key].withdrawable(balance.available),
+            held_back=conditions[key].held_back(balance.available),
+            held=balance.held - unpaid[key],
             unpaid=unpaid[key],
-            in_payout=one.in_payout,
-            paid_out=one.paid_out,
-            owed=one.owed,
+            in_payout=balance.in_payout,
+            paid_out=balance.paid_out,
+            owed=balance.owed,
             minimum_withdrawal=conditions[key].minimum_minor,
         )
-        for key, one in balances.items()
+        for key, balance in balances.items()
     }

@@ -62,8 +62,8 @@ def read_seller_page(
 ) -> Page[ListedSeller]:
     found = read_sellers(connection, replace(only, limit=size + 1), cursor)
     page = page_of([*islice(found, size + 1)], ListedSeller.key, size)
-    figures = split_balances(connection, {one.key(): one for one in page.items})
-    return replace(page, items=[replace(one, figures=figures[one.key()]) for one in page.items])
+    figures = split_balances(connection, {seller.key(): seller for seller in page.items})
+    return replace(page, items=[replace(seller, figures=figures[seller.key()]) for seller in page.items])
 
 
 def read_sellers(
@@ -105,15 +105,17 @@ def _with_balances(
     connection: Connection, shop_id: ShopId, sellers: Sequence[Row[Any]]
 ) -> Iterator[ListedSeller]:
     found = read_seller_balances(connection, shop_id, {row.seller for row in sellers})
-    balances = {seller: [*own] for seller, own in groupby(found, lambda one: one.seller_id)}
+    balances = {
+        seller: [*of_seller] for seller, of_seller in groupby(found, lambda balance: balance.seller_id)
+    }
     for row in sellers:
-        for one in balances.get(row.seller) or [
+        for balance in balances.get(row.seller) or [
             SellerBalance(
                 seller_id=row.seller, currency="", held=0, available=0, in_payout=0, paid_out=0, owed=0
             )
         ]:
             yield ListedSeller(
-                **asdict(one),
+                **asdict(balance),
                 shop_id=shop_id,
                 shown=row.state,
                 enrolled_at=row.enrolled_at,

@@ -133,7 +133,9 @@ def read_statement_page(
         if reached[0].tzinfo is None:
             raise BadCursor
     periods = read_periods(connection, shop_id, seller_id, start=start, end=end, after=reached)
-    period = next((one for one in periods if one.currency == currency), PeriodBalance(currency, 0, 0, 0))
+    period = next(
+        (period for period in periods if period.currency == currency), PeriodBalance(currency, 0, 0, 0)
+    )
     movements = read_movements(
         connection, shop_id, seller_id, currency, start=start, end=end, after=reached, limit=size + 2
     )
@@ -165,11 +167,14 @@ def export_statement(
         part = read(after=None, size=_CSV_BATCH)
         yield {"kind": "opening", "balance": part.period.opening_minor}
         while True:
-            for one, balance in part.lines:
-                line = one.describe() | {"balance": balance}
+            for movement, balance in part.lines:
+                line = movement.describe() | {"balance": balance}
                 line["booked_at"] = line.pop("at")
-                if one.figures and one.kind is MovementKind.RELEASED:
-                    line |= {"gross": one.figures.net + one.figures.fees, "fee": one.figures.fees}
+                if movement.figures and movement.kind is MovementKind.RELEASED:
+                    line |= {
+                        "gross": movement.figures.net + movement.figures.fees,
+                        "fee": movement.figures.fees,
+                    }
                 yield line
             if part.next is None:
                 break
@@ -177,4 +182,4 @@ def export_statement(
         yield {"kind": "closing", "balance": part.period.closing_minor}
 
     blank = dict.fromkeys(_CSV_COLUMNS) | {"shop": shop_id, "seller": seller_id, "currency": currency}
-    return Export(_CSV_COLUMNS, _CSV_AMOUNTS, (blank | one for one in lines()))
+    return Export(_CSV_COLUMNS, _CSV_AMOUNTS, (blank | line for line in lines()))

@@ -66,7 +66,7 @@ def find_latest_requests(
     answers = {event.event_id: json.loads(event.data) for event in events}
     found = [_with_answer(row, answers.get(_answer_id(row), {})) for row in attempts]
     found += [SellerRequest(**row._asdict()) for row in connection.execute(_RESETS, values)]
-    return sorted(found, key=lambda one: one.requested_at, reverse=True)[:limit]
+    return sorted(found, key=lambda request: request.requested_at, reverse=True)[:limit]
 
 
 def _answer_id(attempt: Row[Any]) -> UUID:

@@ -56,16 +56,23 @@ def read_seller_status(
     is_enrolled = seller.enrolled_at is not None
     accounts = []
     marks = ("closed_at", "is_by_operators")
-    for one in list_destinations(connection, shop_id, seller_id, *marks) if is_enrolled else ():
+    for destination in list_destinations(connection, shop_id, seller_id, *marks) if is_enrolled else ():
         until = cooling_off_until(
             enrolled_at=seller.enrolled_at,
             password_changed_at=seller.password_changed_at,
-            destination_added_at=one["added_at"],
+            destination_added_at=destination["added_at"],
             money_waited=seller.money_waited,
             cooling_off=cooling_off,
         )
-        stored = (one["destination_id"], one["destination"], one["added_at"], one["closed_at"] is not None)
-        accounts.append(Account(*stored, one["is_by_operators"], until if until and now < until else None))
+        stored = (
+            destination["destination_id"],
+            destination["destination"],
+            destination["added_at"],
+            destination["closed_at"] is not None,
+        )
+        accounts.append(
+            Account(*stored, destination["is_by_operators"], until if until and now < until else None)
+        )
     usable = [account for account in accounts if not account.is_closed and not account.is_by_operators]
     verification = find_verification(connection, shop_id, seller_id)
     for_good = bool(seller.locked_by_failures)

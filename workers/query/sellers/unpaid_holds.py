@@ -34,6 +34,6 @@ def is_open_hold_of(shop_id: ShopId, seller_id: SellerId, currency: str) -> Colu
 
 def sum_unpaid(connection: Connection, shop_id: ShopId, seller_id: SellerId, currency: str) -> int:
     """Return how much of the seller's held money the buyers have not paid; minor units."""
-    left = func.coalesce(func.sum(holds.c.amount_minor - holds.c.refunded_minor), 0)
-    query = select(left).where(is_open_hold_of(shop_id, seller_id, currency), IS_UNPAID)
+    unrefunded = func.coalesce(func.sum(holds.c.amount_minor - holds.c.refunded_minor), 0)
+    query = select(unrefunded).where(is_open_hold_of(shop_id, seller_id, currency), IS_UNPAID)
     return int(connection.execute(query).scalar_one())

@@ -268,7 +268,7 @@ def _with_outlook(
     known: Mapping[SellerCurrency, _Outlook],
 ) -> list[ReportedBalance]:
     """Add the holdback, next release and verification to current balances; read any not `known`."""
-    keys = [SellerCurrency(shop_id, one.seller_id, one.currency) for one in balances]
+    keys = [SellerCurrency(shop_id, balance.seller_id, balance.currency) for balance in balances]
     read = _read_outlook(snapshot, [key for key in keys if key not in known])
     return [
         ReportedBalance(
@@ -329,8 +329,9 @@ def _report_statement(snapshot: Snapshot, asked: Asked, question: StatementReque
             final=snapshot.settled is not None and question.to <= min(snapshot.settled, as_of),
             opening=period.opening_minor if period is not None else 0,
             closing=period.closing_minor if period is not None else 0,
-            movements=tuple(one for one in shown if isinstance(one, Movement)),
-            neutral_movements=tuple(one for one in shown if isinstance(one, NeutralMovement)) or None,
+            movements=tuple(movement for movement in shown if isinstance(movement, Movement)),
+            neutral_movements=tuple(movement for movement in shown if isinstance(movement, NeutralMovement))
+            or None,
             next=following_page,
         )
     )

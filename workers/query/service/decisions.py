@@ -29,12 +29,12 @@ class Allowance(Struct, frozen=True):
 
 def allow(before: Allowance | None, *, per_minute: int, asked: int, now: datetime) -> tuple[int, Allowance]:
     """Apply a token bucket that refills in a minute; return how many requests pass, and its new state."""
-    left = float(per_minute)
+    tokens = float(per_minute)
     if before is not None:
         seconds = max(0.0, (now - before.at).total_seconds())
-        left = min(left, before.questions + seconds * per_minute / 60)
-    allowed = min(asked, max(0, int(left)))
-    return allowed, Allowance(left - allowed, now)
+        tokens = min(tokens, before.questions + seconds * per_minute / 60)
+    allowed = min(asked, max(0, int(tokens)))
+    return allowed, Allowance(tokens - allowed, now)
 
 
 def cost_of_repeating(events: int) -> int:

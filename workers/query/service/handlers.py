@@ -82,7 +82,7 @@ def _apply_rate_limit(tools: QueryTools, events: Sequence[InboundEvent]) -> set[
             shop: allow(before.get(shop), per_minute=tools.questions_per_minute, asked=asked, now=now)
             for shop, asked in by_shop.items()
         }
-        store.write_allowances(connection, {shop: left for shop, (_, left) in decided.items()})
+        store.write_allowances(connection, {shop: allowance for shop, (_, allowance) in decided.items()})
     free = {shop: allowed for shop, (allowed, _) in decided.items()}
     return set(_first_of_each(new, free))
 
@@ -130,7 +130,7 @@ def _read(snapshot: Snapshot, events: Sequence[InboundEvent], allowed: set[_Key]
     }
     keys = [key for key in asked if key in allowed]
     answers = dict(zip(keys, answer(snapshot, [asked[key] for key in keys]), strict=True))
-    return {key: answers.get(key) or reject(snapshot, one, TOO_MANY) for key, one in asked.items()}
+    return {key: answers.get(key) or reject(snapshot, question, TOO_MANY) for key, question in asked.items()}
 
 
 def _answer_id(event: InboundEvent) -> UUID:

@@ -85,7 +85,7 @@ def find_missing_deposits(connection: Connection) -> list[MissingDeposit]:
 
 def _with_losses(connection: Connection, of_lines: list[MissingDeposit]) -> list[MissingDeposit]:
     """Add what assigned losses wait for. Waiting lines use up the balance first."""
-    missing = {(one.shop, one.currency): one for one in of_lines}
+    missing = {(deposit.shop, deposit.currency): deposit for deposit in of_lines}
     for row in connection.execute(text(_OF_LOSSES)).all():
         amount = int(row.minor)
         since = row.since
@@ -97,7 +97,7 @@ def _with_losses(connection: Connection, of_lines: list[MissingDeposit]) -> list
             amount -= min(balance.fees_minor, balance.left_minor)
         if amount > 0:
             missing[row.shop_id, row.currency] = MissingDeposit(row.shop_id, row.currency, amount, since)
-    return sorted(missing.values(), key=lambda one: one.since)
+    return sorted(missing.values(), key=lambda deposit: deposit.since)
 
 
 def _find_excess(connection: Connection, shop_id: ShopId, currency: str, line_keys: Sequence[UUID]) -> int:

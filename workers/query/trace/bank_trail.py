@@ -43,8 +43,8 @@ def trace_entry(connection: Connection, bank: str, entry: str) -> BankTrail | No
     if not lines:
         return None
     # A payer can quote one of Holdfast's end-to-end ids, so only an entry that confirms the transfer counts.
-    named = lines[0]["booked_as"] in {"transfer", "transfer_return"} and lines[0]["end_to_end_id"]
-    of_transfer = trace_transfer(connection, named) if named else None
+    confirmed_id = lines[0]["booked_as"] in {"transfer", "transfer_return"} and lines[0]["end_to_end_id"]
+    of_transfer = trace_transfer(connection, confirmed_id) if confirmed_id else None
     return of_transfer or _trail(connection, _find_orders_of(connection, lines), None, lines)
 
 

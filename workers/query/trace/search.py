@@ -216,8 +216,12 @@ def search(connection: Connection, wanted: str, amounts: dict[str, int]) -> list
     readings = [values | reading for reading in _read_as_id(wanted)]
     hits = [hit for reading in readings for sql in _BY_NAME for hit in _read(connection, sql, reading)]
     hits += [hit for sql in _BY_REFERENCE for hit in _read(connection, sql, values)]
-    transfers = (one for one in {wanted, wanted.lower()} if trace_transfer(connection, one) is not None)
-    hits += [Hit("transfer", "", one, "end-to-end id") for one in transfers]
+    transfers = (
+        end_to_end_id
+        for end_to_end_id in {wanted, wanted.lower()}
+        if trace_transfer(connection, end_to_end_id) is not None
+    )
+    hits += [Hit("transfer", "", end_to_end_id, "end-to-end id") for end_to_end_id in transfers]
     hits += _by_event(connection, wanted)
     hits = hits or [hit for reading in readings for hit in _read(connection, _BY_CASE, reading)]
     is_whole_id = bool(hits)
@@ -250,6 +254,6 @@ def _by_event(connection: Connection, wanted: str) -> Iterator[Hit]:
     with suppress(ValueError):
         event_id = UUID(wanted)
     for shop_id, data, at in connection.execute(text(_EVENTS), {"id": event_id, "text": wanted}):
-        what = next((one for one in ("order", "withdrawal", "seller") if data.get(f"{one}_id")), None)
+        what = next((kind for kind in ("order", "withdrawal", "seller") if data.get(f"{kind}_id")), None)
         if what is not None:
             yield Hit(what, shop_id, data[f"{what}_id"], "event id", at=at)

@@ -319,7 +319,7 @@ def _reason_column(table: str, row: Row) -> str | None:
     """Return the timestamp of the step that a row's `reason` explains."""
     if (table, row.get("state")) == ("refunds", RefundState.REJECTED):
         return "requested_at"
-    return next((one for one in _EXPLAINED.get(table, ()) if row.get(one) is not None), None)
+    return next((column for column in _EXPLAINED.get(table, ()) if row.get(column) is not None), None)
 
 
 def _in_words(name: str, value: object) -> object:
