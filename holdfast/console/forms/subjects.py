@@ -76,8 +76,8 @@ def read_subject(connection: Connection, command: str, values: Values) -> Subjec
     if command == "shop payout propose":
         subject.facts += _payable(connection, shop)
         subject.destinations = [
-            (one["destination_id"], f"{one['destination_id']}: {one['destination']}")
-            for one in list_destinations(connection, shop, NO_SELLER)
+            (account["destination_id"], f"{account['destination_id']}: {account['destination']}")
+            for account in list_destinations(connection, shop, NO_SELLER)
         ]
     subject.facts += _settlement(connection, values)
     return subject
@@ -90,21 +90,24 @@ def _items(text: str) -> list[str]:
 def _entries(connection: Connection, values: Values) -> Iterator[tuple[str, str]]:
     lines = _items(values.get("entry") or values.get("lines", "")) if values.get("bank") else []
     for line in lines[:_MAX_ENTRIES]:
-        for one in sum_suspense(connection, SuspenseFilter(None, values["bank"], None, line)):
-            amount = money(one.amount_minor, one.currency) + (" (debit)" if one.kind == "debit" else "")
+        for total in sum_suspense(connection, SuspenseFilter(None, values["bank"], None, line)):
+            amount = money(total.amount_minor, total.currency) + (" (debit)" if total.kind == "debit" else "")
             yield "In suspense", f"{amount} of {line}" if lines[1:] else amount
 
 
 def _amounts(connection: Connection, shop: ShopId, values: Values) -> Iterator[tuple[str, str]]:
     if orders := form_figures.sum_orders(connection, shop, _items(values.get("order", ""))):
-        yield "Ordered", ", ".join(money(minor, currency) for currency, minor in orders.items())
+        yield (
+            "Ordered",
+            ", ".join(money(ordered_minor, currency) for currency, ordered_minor in orders.items()),
+        )
     if seller := values.get("seller"):
-        for one in read_seller_figures(connection, shop, SellerId(seller)):
-            yield "Withdrawable", money(one.withdrawable, one.currency)
-            if one.held_back:
-                yield "Held back", money(one.held_back, one.currency)
-            if one.owed:
-                yield "Debt", money(one.owed, one.currency)
+        for figures in read_seller_figures(connection, shop, SellerId(seller)):
+            yield "Withdrawable", money(figures.withdrawable, figures.currency)
+            if figures.held_back:
+                yield "Held back", money(figures.held_back, figures.currency)
+            if figures.owed:
+                yield "Debt", money(figures.owed, figures.currency)
     if withdrawal := values.get("withdrawal"):
         for status in find_withdrawal_statuses(connection, [(shop, withdrawal)]).values():
             yield "Amount", f"{money(status.amount_minor, status.currency)} to {status.seller_id}"
@@ -120,11 +123,13 @@ def _refund(connection: Connection, shop: ShopId, values: Values) -> Iterator[tu
 def _limits(connection: Connection, command: str, shop: ShopId, seller: SellerId) -> Pairs:
     scope = "shop" if command == "shop limits" else "seller" if seller else "sellers"
     facts = []
-    for currency, one in find_limits(connection, LimitKey(shop, scope, seller)).items():
+    for currency, current in find_limits(connection, LimitKey(shop, scope, seller)).items():
         limits = {
-            "per withdrawal": money(one.per_withdrawal_minor, currency),
-            "per day": money(one.per_day_minor, currency),
-            f"{currency} withdrawals per hour": "" if one.per_hour_count is None else one.per_hour_count,
+            "per withdrawal": money(current.per_withdrawal_minor, currency),
+            "per day": money(current.per_day_minor, currency),
+            f"{currency} withdrawals per hour": ""
+            if current.per_hour_count is None
+            else current.per_hour_count,
         }
         facts += [("Limit now", f"{limit} {unit}") for unit, limit in limits.items() if limit != ""]
     return facts or [("Limit now", "None of their own" if seller else "None")]
@@ -150,11 +155,14 @@ def _settlement(connection: Connection, values: Values) -> Iterator[tuple[str, s
     if not values.get("settlement"):
         return
     only = (values.get("name", ""), values["settlement"])
-    for one in find_settlements(connection, None, limit=1, only=only):
-        yield "Net amount", money(one["net"], one["currency"])
+    for settlement in find_settlements(connection, None, limit=1, only=only):
+        yield "Net amount", money(settlement["net"], settlement["currency"])
     if line := values.get("line"):
-        for one in find_open_lines(connection, None, limit=1, only=only, line_id=line):
-            yield "Line's amount", f"{money(one['gross'], one['currency'])} ({one['kind'].replace('_', ' ')})"
+        for open_line in find_open_lines(connection, None, limit=1, only=only, line_id=line):
+            yield (
+                "Line's amount",
+                f"{money(open_line['gross'], open_line['currency'])} ({open_line['kind'].replace('_', ' ')})",
+            )
 
 
 def page_about(command: str, values: Values) -> str:
@@ -178,5 +186,5 @@ def page_about(command: str, values: Values) -> str:
         "refund": url("/refunds", shop=shop),
         "dispute": url("/disputes", shop=shop),
     }
-    named = next((page for name, page in pages if values.get(name)), None)
-    return named or by_group.get(group) or (url("/shop", id=shop) if shop else "/")
+    record_page = next((page for name, page in pages if values.get(name)), None)
+    return record_page or by_group.get(group) or (url("/shop", id=shop) if shop else "/")

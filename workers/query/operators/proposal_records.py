@@ -82,7 +82,7 @@ class _Proposal:
     def values(self, *names: str) -> list[str]:
         """Return what was given for these options, which may be repeatable."""
         given = (self.options.get(name, []) for name in names)
-        return [one for value in given for one in (value if isinstance(value, list) else [value])]
+        return [value for option in given for value in (option if isinstance(option, list) else [option])]
 
     def rows(self, table: Table, **equal: object) -> list[Row[Any]]:
         return [*self.connection.execute(select(table).filter_by(**equal).order_by(*table.primary_key))]
@@ -118,28 +118,30 @@ def _entries(about: _Proposal) -> Iterator[Record]:
 
 def _entry(about: _Proposal, bank: str, line: str) -> Iterator[Record]:
     for kind, table in (("Credit", tables.bank_credits), ("Debit", tables.bank_debits)):
-        for one in about.rows(table, bank_id=bank, statement_line=line):
+        for entry in about.rows(table, bank_id=bank, statement_line=line):
             # The connector keeps buyers' accounts out of its events.
-            file, payer = find_origin(about.connection, bank, one.part_of or line) or (None, None)
+            file, payer = find_origin(about.connection, bank, entry.part_of or line) or (None, None)
             yield _record(
                 f"{kind} {line} at {bank}",
-                ("Amount", money(one.amount_minor, one.currency)),
-                ("Reference", one.bank_reference or "none"),
-                ("Text", one.text),
+                ("Amount", money(entry.amount_minor, entry.currency)),
+                ("Reference", entry.bank_reference or "none"),
+                ("Text", entry.text),
                 (
                     "Payer's account" if kind == "Credit" else "Payee's account",
-                    one.counter_account or payer or "not available",
+                    entry.counter_account or payer or "not available",
                 ),
-                ("Booked", one.booked_at),
+                ("Booked", entry.booked_at),
                 ("Bank's file", file),
-                ("Type", _words(one.kind)),
-                ("End-to-end id", one.end_to_end_id),
-                ("Surplus", kind == "Credit" and _nonzero(one.surplus_minor, one.currency)),
+                ("Type", _words(entry.kind)),
+                ("End-to-end id", entry.end_to_end_id),
+                ("Surplus", kind == "Credit" and _nonzero(entry.surplus_minor, entry.currency)),
             )
-            for payment in about.rows(tables.payments, payment_id=one.payment_id) if one.payment_id else ():
+            for payment in (
+                about.rows(tables.payments, payment_id=entry.payment_id) if entry.payment_id else ()
+            ):
                 yield _order(about, payment, "Matched order")
             if about.command == "suspense end" and kind == "Credit":
-                for sent in about.rows(tables.credit_returns, credit_id=one.credit_id):
+                for sent in about.rows(tables.credit_returns, credit_id=entry.credit_id):
                     yield _record("Return", *_instruction(sent))
 
 
@@ -185,8 +187,8 @@ def _order(about: _Proposal, payment: Row[Any], title: str = "Order") -> Record:
         ("Cancelled", payment.cancelled_at),
         *(("Seller", share) for share in sorted(shares)),
         *(
-            ("Provider moved", f"{money(one.amount_minor, currency)} {_words(one.reason)}".strip())
-            for one in sorted(moved, key=lambda one: one.moved_at)
+            ("Provider moved", f"{money(movement.amount_minor, currency)} {_words(movement.reason)}".strip())
+            for movement in sorted(moved, key=lambda movement: movement.moved_at)
         ),
     )
 
@@ -196,73 +198,82 @@ def _refunds(about: _Proposal) -> Iterator[Record]:
     orders = set()
     # `refund resolve` has a flag `dispute`, which says how to read its refund's id.
     is_flag = about.options.get("dispute") is True
-    named = [("dispute" if is_flag else "refund", one) for one in about.values("refund")]
-    for origin, id_ in [*named, *(("dispute", one) for one in about.values("dispute") if not is_flag)]:
+    refunds = [("dispute" if is_flag else "refund", id_) for id_ in about.values("refund")]
+    for origin, id_ in [*refunds, *(("dispute", id_) for id_ in about.values("dispute") if not is_flag)]:
         if origin == "dispute":
-            for one in about.rows(tables.disputes, shop_id=about.shop, dispute_id=id_):
-                orders.add(one.order_id)
-                facts = ("Complaint", _words(one.complaint)), ("Opened", one.opened_at), ("State", one.state)
+            for dispute in about.rows(tables.disputes, shop_id=about.shop, dispute_id=id_):
+                orders.add(dispute.order_id)
+                facts = (
+                    ("Complaint", _words(dispute.complaint)),
+                    ("Opened", dispute.opened_at),
+                    ("State", dispute.state),
+                )
                 yield _record(f"Dispute {id_}", *facts)
-        for one in about.rows(tables.refunds, shop_id=about.shop, origin=origin, refund_id=id_):
-            orders.add(one.order_id)
-            amount = ("Amount", money(one.amount_minor, one.currency))
-            yield _record(f"Refund {id_}", amount, ("Requested", one.requested_at), *_instruction(one))
+        for refund in about.rows(tables.refunds, shop_id=about.shop, origin=origin, refund_id=id_):
+            orders.add(refund.order_id)
+            amount = ("Amount", money(refund.amount_minor, refund.currency))
+            yield _record(f"Refund {id_}", amount, ("Requested", refund.requested_at), *_instruction(refund))
     for order in sorted(orders - {*about.values("order")}):
         yield from _named_order(about, about.shop, order)
 
 
 def _losses(about: _Proposal) -> Iterator[Record]:
-    for loss in about.values("loss"):
+    for loss_id in about.values("loss"):
         of_order = {"shop_id": about.shop, "order_id": about.options.get("order")}
         for payment in about.rows(tables.payments, **of_order, state="received"):
-            for one in about.rows(tables.losses, **of_order, loss_id=loss):
+            for loss in about.rows(tables.losses, **of_order, loss_id=loss_id):
                 shares = (
-                    f"{it['seller_id']}: {money(it['amount'], payment.currency)}" for it in one.shares or ()
+                    f"{share['seller_id']}: {money(share['amount'], payment.currency)}"
+                    for share in loss.shares or ()
                 )
                 yield _record(
-                    f"Loss {loss}", ("Assigned", one.assigned_at), *(("Borne by", it) for it in shares)
+                    f"Loss {loss_id}",
+                    ("Assigned", loss.assigned_at),
+                    *(("Borne by", share) for share in shares),
                 )
 
 
 def _clawbacks(about: _Proposal) -> Iterator[Record]:
     for name in about.values("claim"):
         found = find_named_clawback(about.connection, about.shop, name)
-        for one in about.rows(tables.claims, claim_id=found.claim_id) if found else ():
+        for clawback in about.rows(tables.claims, claim_id=found.claim_id) if found else ():
             yield _record(
                 f"Clawback {name}",
-                ("Amount", money(one.amount_minor, one.currency)),
-                ("Seller", one.seller_id),
-                ("Order", one.order_id),
-                ("Booked", one.made_at),
-                ("By", " and ".join(filter(None, (one.operator, one.second_operator)))),
-                ("Reason", one.reason),
+                ("Amount", money(clawback.amount_minor, clawback.currency)),
+                ("Seller", clawback.seller_id),
+                ("Order", clawback.order_id),
+                ("Booked", clawback.made_at),
+                ("By", " and ".join(filter(None, (clawback.operator, clawback.second_operator)))),
+                ("Reason", clawback.reason),
             )
 
 
 def _payouts(about: _Proposal) -> Iterator[Record]:
     """The payouts that the bank has been sent; the commands that review one have facts of their own."""
-    rows = []
+    payouts = []
     if about.command == "withdrawal end":
-        rows = about.rows(tables.withdrawals, shop_id=about.shop, withdrawal_id=about.options["withdrawal"])
+        payouts = about.rows(
+            tables.withdrawals, shop_id=about.shop, withdrawal_id=about.options["withdrawal"]
+        )
     if about.command == "shop payout end":
-        rows = about.rows(tables.shop_payouts, shop_id=about.shop, reference=about.options["reference"])
-    for sent in about.values("transfer"):
-        for transfer in about.rows(tables.transfers, end_to_end_id=sent):
+        payouts = about.rows(tables.shop_payouts, shop_id=about.shop, reference=about.options["reference"])
+    for end_to_end_id in about.values("transfer"):
+        for transfer in about.rows(tables.transfers, end_to_end_id=end_to_end_id):
             for table in (tables.withdrawals, tables.shop_payouts):
-                rows += about.rows(table, payout_id=transfer.payout_id)
+                payouts += about.rows(table, payout_id=transfer.payout_id)
         for table in (tables.refunds, tables.credit_returns):
-            for refund in about.rows(table, end_to_end_id=sent):
+            for refund in about.rows(table, end_to_end_id=end_to_end_id):
                 amount = ("Amount", money(refund.amount_minor, refund.currency))
                 yield _record(
                     "Refund", amount, ("Order", getattr(refund, "order_id", "")), *_instruction(refund)
                 )
-    for one in rows:
-        seller = getattr(one, "seller_id", NO_SELLER)
-        payee = {"shop_id": one.shop_id, "seller_id": seller, "destination_id": one.destination_id}
-        for transfer in about.rows(tables.transfers, payout_id=one.payout_id):
+    for payout in payouts:
+        seller = getattr(payout, "seller_id", NO_SELLER)
+        payee = {"shop_id": payout.shop_id, "seller_id": seller, "destination_id": payout.destination_id}
+        for transfer in about.rows(tables.transfers, payout_id=payout.payout_id):
             yield _record(
-                f"Transfer to {seller or one.shop_id}",
-                ("Amount", money(one.amount_minor, one.currency)),
+                f"Transfer to {seller or payout.shop_id}",
+                ("Amount", money(payout.amount_minor, payout.currency)),
                 *(("Account", account.masked) for account in about.rows(tables.destinations, **payee)),
                 *_instruction(transfer),
             )
@@ -273,29 +284,29 @@ def _settlements(about: _Proposal) -> Iterator[Record]:
         return
     connection = about.connection
     only = (about.options["name"], about.options["settlement"])
-    for one in find_settlements(connection, None, limit=1, only=only):
+    for settlement in find_settlements(connection, None, limit=1, only=only):
         yield _record(
             f"Settlement {only[1]} of {only[0]}",
-            ("Net amount", money(one["net"], one["currency"])),
-            ("Shop", one["shop"]),
-            ("Lines", f"{one['lines']}, of which {one['open_lines']} are open"),
-            ("Received", one["received_at"]),
+            ("Net amount", money(settlement["net"], settlement["currency"])),
+            ("Shop", settlement["shop"]),
+            ("Lines", f"{settlement['lines']}, of which {settlement['open_lines']} are open"),
+            ("Received", settlement["received_at"]),
         )
         for line in about.values("line"):
             if about.command == "provider match":
-                yield from _entry(about, one["bank"], line)
+                yield from _entry(about, settlement["bank"], line)
                 continue
-            for it in find_open_lines(connection, None, limit=1, only=only, line_id=line):
+            for open_line in find_open_lines(connection, None, limit=1, only=only, line_id=line):
                 yield _record(
                     f"Provider's line {line}",
-                    ("Amount", money(it["gross"], it["currency"])),
-                    ("Reference", it["reference"] or "none"),
-                    ("Fee", _nonzero(it["fee"], it["currency"])),
-                    ("Type", _words(it["kind"])),
-                    ("In review", _words(it["cause"])),
+                    ("Amount", money(open_line["gross"], open_line["currency"])),
+                    ("Reference", open_line["reference"] or "none"),
+                    ("Fee", _nonzero(open_line["fee"], open_line["currency"])),
+                    ("Type", _words(open_line["kind"])),
+                    ("In review", _words(open_line["cause"])),
                 )
         for order in about.values("order"):
-            yield from _named_order(about, one["shop"], order)
+            yield from _named_order(about, settlement["shop"], order)
 
 
 def _payment_files(about: _Proposal) -> Iterator[Record]:
@@ -318,21 +329,25 @@ def _payment_files(about: _Proposal) -> Iterator[Record]:
     for name in names:
         if (file := find_bank_file(about.connection, name)) is None or file["direction"] != "out":
             continue
-        named = about.values("payment")
-        payments = [one for one in file["payments"] if not named or one["end_to_end_id"] in named]
+        chosen_ids = about.values("payment")
+        payments = [
+            payment
+            for payment in file["payments"]
+            if not chosen_ids or payment["end_to_end_id"] in chosen_ids
+        ]
         described = (
-            f"{one['end_to_end_id']}: {money(one['amount'], one['currency'])}, {one['state']}"
-            + (f", held by the bank ({one['hold_reason']})" if one["hold_reason"] else "")
-            for one in payments[:_SHOWN]
+            f"{payment['end_to_end_id']}: {money(payment['amount'], payment['currency'])}, {payment['state']}"
+            + (f", held by the bank ({payment['hold_reason']})" if payment["hold_reason"] else "")
+            for payment in payments[:_SHOWN]
         )
-        total = payments and money(sum(one["amount"] for one in payments), payments[0]["currency"])
+        total = payments and money(sum(payment["amount"] for payment in payments), payments[0]["currency"])
         yield _record(
             f"Payment file {name}",
             ("State", ": ".join(filter(None, (file["state"], file["sentence"])))),
             ("Written", file["at"]),
             ("Affected", f"{len(payments)} of its {len(file['payments'])} payments"),
             ("Their total", total),
-            *(("Payment", one) for one in described),
+            *(("Payment", description) for description in described),
         )
 
 
@@ -340,16 +355,29 @@ def _accounts(about: _Proposal) -> Iterator[Record]:
     """An account that a command names is shown whole: a masked number cannot be checked."""
     for number in about.values("account", "payer_account"):
         bank = about.options.get("bank")
-        known = [one for one in about.rows(tables.bank_accounts, bank_id=bank) if one.ended_at is None]
-        same = [one for one in known if one.account_key == comparable(number)]
-        currencies = {*about.values("currency"), *(one.currency for one in same)}
+        in_use = [
+            account for account in about.rows(tables.bank_accounts, bank_id=bank) if account.ended_at is None
+        ]
+        same = [account for account in in_use if account.account_key == comparable(number)]
+        currencies = {*about.values("currency"), *(account.currency for account in same)}
         yield _record(
             "Bank account",
             ("Whole number", number),
             ("Bank", bank),
-            *(("Registered", f"{utc(one.added_at)}, {one.currency}, for {one.purpose}") for one in same),
-            *(("Pays out now", one.account) for one in known if one.pays_out and one.currency in currencies),
-            *(("Buyers pay into", one.account) for one in known if one.receives_currency in currencies),
+            *(
+                ("Registered", f"{utc(account.added_at)}, {account.currency}, for {account.purpose}")
+                for account in same
+            ),
+            *(
+                ("Pays out now", account.account)
+                for account in in_use
+                if account.pays_out and account.currency in currencies
+            ),
+            *(
+                ("Buyers pay into", account.account)
+                for account in in_use
+                if account.receives_currency in currencies
+            ),
         )
 
 
@@ -359,13 +387,13 @@ def _sellers(about: _Proposal) -> Iterator[Record]:
         facts: list[tuple[str, object]] = []
         if about.command in {"seller unlock", "seller verify", "recover adopt payout"}:
             facts += read_seller_facts(connection, about.shop, seller, about.options.get("destination"))
-        for one in read_seller_figures(connection, about.shop, seller):
+        for figures in read_seller_figures(connection, about.shop, seller):
             facts += [
-                ("Withdrawable", money(one.withdrawable, one.currency)),
-                ("Held back", _nonzero(one.held_back, one.currency)),
-                ("Held", _nonzero(one.held, one.currency)),
-                ("Unpaid orders", _nonzero(one.unpaid, one.currency)),
-                ("Debt", _nonzero(one.owed, one.currency)),
+                ("Withdrawable", money(figures.withdrawable, figures.currency)),
+                ("Held back", _nonzero(figures.held_back, figures.currency)),
+                ("Held", _nonzero(figures.held, figures.currency)),
+                ("Unpaid orders", _nonzero(figures.unpaid, figures.currency)),
+                ("Debt", _nonzero(figures.owed, figures.currency)),
             ]
         if freeze := find_freeze(connection, about.shop, seller):
             facts += [
@@ -380,19 +408,19 @@ def _sellers(about: _Proposal) -> Iterator[Record]:
 
 def _pauses(about: _Proposal) -> Iterator[Record]:
     if about.command == "payouts resume":
-        pauses = [one for one in find_pauses(about.connection) if (one["shop"] or "") == about.shop]
+        pauses = [pause for pause in find_pauses(about.connection) if (pause["shop"] or "") == about.shop]
     elif about.command == "releases resume":
         pauses = [
-            one._asdict()
-            for one in about.rows(tables.release_pauses, shop_id=about.shop or ALL_SHOPS, resumed_at=None)
+            pause._asdict()
+            for pause in about.rows(tables.release_pauses, shop_id=about.shop or ALL_SHOPS, resumed_at=None)
         ]
     else:
         return
-    for one in pauses:
+    for pause in pauses:
         facts = (
-            ("Since", one["paused_at"]),
-            ("By", one["paused_by"]),
-            ("Reason", one["reason"] or "none given"),
+            ("Since", pause["paused_at"]),
+            ("By", pause["paused_by"]),
+            ("Reason", pause["reason"] or "none given"),
         )
         yield _record(f"Pause of {about.shop or 'all shops'}", *facts)
 
@@ -401,7 +429,7 @@ def _keys(about: _Proposal) -> Iterator[Record]:
     if not about.values("ed25519", "hmac_file"):
         return
     kind: SenderKind = "shop" if about.shop else "bank"
-    active = [one for one in list_sender_keys(about.connection, kind, about.options[kind]) if one["active"]]
+    active = [key for key in list_sender_keys(about.connection, kind, about.options[kind]) if key["active"]]
     public = about.options.get("ed25519")
     yield _record(
         "New key",
@@ -415,25 +443,25 @@ def _shops(about: _Proposal) -> Iterator[Record]:
     if not about.command.startswith("shop ") or about.command.startswith("shop payout "):
         return
     connection = about.connection
-    shop = about.shop
-    for one in find_shops(connection, shop):
+    shop_id = about.shop
+    for shop in find_shops(connection, shop_id):
         facts: list[tuple[str, object]] = [
-            ("State", one.state),
-            ("Registered", one.created_at),
-            ("Prefixes", ", ".join(one.reference_prefixes)),
+            ("State", shop.state),
+            ("Registered", shop.created_at),
+            ("Prefixes", ", ".join(shop.reference_prefixes)),
         ]
         if about.command == "shop destination add":
             facts += [
-                ("Account now", f"{it['destination_id']}: {it['destination']}")
-                for it in list_destinations(connection, shop, NO_SELLER)
+                ("Account now", f"{destination['destination_id']}: {destination['destination']}")
+                for destination in list_destinations(connection, shop_id, NO_SELLER)
             ]
         if about.command == "shop close":
-            for currency, balances in read_shop_balances(connection, shop).items():
+            for currency, balances in read_shop_balances(connection, shop_id).items():
                 facts += [
                     (label, _nonzero(balances[name], currency)) for name, label in _SHOP_BALANCES.items()
                 ]
-            facts += [("Open disputes", len(find_open_disputes(connection, shop)))]
-        yield _record(f"Shop {shop}", *facts)
+            facts += [("Open disputes", len(find_open_disputes(connection, shop_id)))]
+        yield _record(f"Shop {shop_id}", *facts)
 
 
 def _messages(about: _Proposal) -> Iterator[Record]:
@@ -454,13 +482,13 @@ def _messages(about: _Proposal) -> Iterator[Record]:
     )
     oldest = select(*of["record_id", "sender", "routing_key", "reason", "detail", "first_seen_at"])
     oldest = oldest.where(*selected).order_by(of.first_seen_at, of.record_id).limit(_SHOWN // 2)
-    for one in about.connection.execute(oldest):
+    for message in about.connection.execute(oldest):
         yield _record(
-            f"Message {one.record_id}",
-            ("Sender", one.sender or "not recorded"),
-            ("Routing key", one.routing_key),
-            ("Refused", ": ".join(filter(None, (one.reason, one.detail)))),
-            ("Arrived", one.first_seen_at),
+            f"Message {message.record_id}",
+            ("Sender", message.sender or "not recorded"),
+            ("Routing key", message.routing_key),
+            ("Refused", ": ".join(filter(None, (message.reason, message.detail)))),
+            ("Arrived", message.first_seen_at),
         )
 
 
@@ -478,7 +506,7 @@ def _carried_balances(about: _Proposal) -> Iterator[Record]:
         return
     details = about.effect[0]["details"]
     amounts: dict[SellerId, int] = details["balances"]
-    listed = {seller: money(minor, details["currency"]) for seller, minor in amounts.items()}
+    listed = {seller: money(amount_minor, details["currency"]) for seller, amount_minor in amounts.items()}
     largest = sorted(amounts, key=lambda seller: (-amounts[seller], seller))[:_LARGEST_SHOWN]
     sellers = review_sellers(about.connection, about.shop, amounts)
     if sellers.doubts:
@@ -493,10 +521,13 @@ def _carried_balances(about: _Proposal) -> Iterator[Record]:
     enrolments = sellers.enrolments
     yield _record(
         "Carried over before",
-        ("Sellers", f"{len({one.seller_id for one in earlier}):,} of {len(listed):,}"),
+        ("Sellers", f"{len({carried.seller_id for carried in earlier}):,} of {len(listed):,}"),
         *(
-            (one.seller_id, f"{money(one.amount_minor, one.currency)} on {utc(one.credited_at)}")
-            for one in earlier
+            (
+                carried.seller_id,
+                f"{money(carried.amount_minor, carried.currency)} on {utc(carried.credited_at)}",
+            )
+            for carried in earlier
         ),
     )
     yield _record(
@@ -521,9 +552,9 @@ def _withdrawal_batch(about: _Proposal) -> Iterator[Record]:
         return one["withdrawal"], "; ".join([text, *map(_words, one.get("reasons", ()))])
 
     if resets := sorted(find_resets(batch).items()):
-        warnings = ((WARNING, f"seller {seller}: {one.message}") for seller, one in resets)
+        warnings = ((WARNING, f"seller {seller}: {reset.message}") for seller, reset in resets)
         yield _record("Recent password resets", *warnings)
-    largest = sorted(batch["approved"], key=lambda one: -one["amount"])[:_LARGEST_SHOWN]
+    largest = sorted(batch["approved"], key=lambda withdrawal: -withdrawal["amount"])[:_LARGEST_SHOWN]
     yield _record("Largest withdrawals", *map(describe, largest))
     shared = [
         (WARNING, f"these sellers share an account number: {', '.join(sellers)}")
