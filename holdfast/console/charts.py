@@ -46,21 +46,23 @@ def bar_chart(labels: Sequence[str], series: Mapping[str, Sequence[int]], curren
     step = _round_up(max(amount for _, amounts in rows for amount in amounts) / unit / 2)
     slot = 100 / len(rows)
     width = slot * 0.72 / len(series)
-    bars = [
-        Bar(
-            series=n,
-            label=label,
-            amount_minor=amount,
-            x=round(slot * (at + 0.14) + n * width, 2),
-            width=round(width, 2),
-            y=_BASELINE - height,
-            height=height,
-        )
-        for at, (label, amounts) in enumerate(rows)
-        for n, amount in enumerate(amounts)
-        if amount > 0
-        for height in (max(1, round(amount / unit / step / 2 * (_BASELINE - _TOP))),)
-    ]
+    bars = []
+    for group, (label, amounts) in enumerate(rows):
+        for position, amount in enumerate(amounts):
+            if amount <= 0:
+                continue
+            height = max(1, round(amount / unit / step / 2 * (_BASELINE - _TOP)))
+            bars.append(
+                Bar(
+                    series=position,
+                    label=label,
+                    amount_minor=amount,
+                    x=round(slot * (group + 0.14) + position * width, 2),
+                    width=round(width, 2),
+                    y=_BASELINE - height,
+                    height=height,
+                )
+            )
     gridlines = [(_BASELINE - n * (_BASELINE - _TOP) / 2, f"{n * step:,}" if n else "") for n in range(3)]
     # With many labels, every seventh; none at an edge, where it would be cut off.
     shown = range(len(rows)) if len(rows) <= _MOST_LABELS else range(len(rows) - 3, 1, -7)

@@ -80,8 +80,9 @@ class Download(StreamingResponse):
     ) -> None:
         self._chunks = _write(visit, read)
         file = "-".join(re.sub(r"[^A-Za-z0-9._-]", "_", str(part)) for part in name if part and str(part))
+        prefix = _BYTE_ORDER_MARK if has_prose else ""
         super().__init__(
-            chain([_BYTE_ORDER_MARK * has_prose + next(self._chunks)], self._chunks),
+            chain([prefix + next(self._chunks)], self._chunks),
             media_type="text/csv",
             headers={"Content-Disposition": f'attachment; filename="{file}.csv"'},
         )

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from http import HTTPStatus
-from typing import Final
+from typing import Final, NamedTuple
 
 import structlog
 from psycopg.errors import InsufficientPrivilege, UndefinedTable
@@ -80,6 +80,14 @@ class Session:
         self.is_notice_a_warning = is_warning
 
 
+class _Attempt(NamedTuple):
+    """An attempt to log in; `at` is monotonic."""
+
+    at: float
+    login: str
+    address: str
+
+
 def require_own_login(login: str, bound: str | None) -> None:
     """Refuse any login but the one that the proxy's visitor is bound to, if there is such a proxy."""
     if bound not in {None, login}:
@@ -109,8 +117,8 @@ class Sessions:
         self._clock = clock
         self._lock = threading.Lock()
         self._sessions: dict[str, Session] = {}
-        # The time, login and address of each attempt that has failed or is still being checked.
-        self._failures: list[tuple[float, str, str]] = []
+        # The attempts that have failed or are still being checked.
+        self._failures: list[_Attempt] = []
 
     def begin(self, login: str, password: str, address: str) -> Session:
         """
@@ -209,14 +217,14 @@ class Sessions:
             self._failures = [failure for failure in self._failures if failure is not attempt]
         return engine, operator
 
-    def _count_attempt(self, login: str, address: str) -> tuple[float, str, str]:
+    def _count_attempt(self, login: str, address: str) -> _Attempt:
         """Count an attempt as failed before it is checked, so that concurrent ones cannot pass the limits."""
-        attempt = (self._clock(), login, address)
+        attempt = _Attempt(self._clock(), login, address)
         with self._lock:
             self._failures = [
-                failure for failure in self._failures if failure[0] > attempt[0] - FAILURE_SECONDS
+                failure for failure in self._failures if failure.at > attempt.at - FAILURE_SECONDS
             ]
-            same = [(failure[1] == login, failure[2] == address) for failure in self._failures]
+            same = [(failure.login == login, failure.address == address) for failure in self._failures]
             counts = {
                 "login and address": same.count((True, True)),
                 "address": sum(of_address for _, of_address in same),

@@ -211,7 +211,15 @@ def page(path: str, handle: Callable[[Visit], Response], method: str = "GET") ->
         if resumed is None:
             back = formats.url(call.request.url.path, **call.query) if method == "GET" else "/"
             return redirect(formats.url("/login", next=None if back == "/" else back))
-        visit = Visit(call.console, call.request, call.query, call.form, *resumed)
+        session, operator = resumed
+        visit = Visit(
+            console=call.console,
+            request=call.request,
+            query=call.query,
+            form=call.form,
+            session=session,
+            operator=operator,
+        )
         if method == "POST":
             visit.require_token(visit.session.csrf)
         return _showing_errors(handle, visit)

@@ -157,12 +157,10 @@ def _kind_of(annotation: Any) -> tuple[FieldKind, Sequence[tuple[str, str]]]:  #
     if enums := [type_ for type_ in types if issubclass(type_, Enum)]:
         choices = [(str(member.value), capitalized(words(str(member.value)))) for member in enums[0]]
         return FieldKind.CHOICES if is_many else FieldKind.CHOICE, choices
+    if annotation is bool:
+        return FieldKind.FLAG, ()
     if bool in types:
-        return (
-            (FieldKind.FLAG, ())
-            if annotation is bool
-            else (FieldKind.YES_OR_NO, (("yes", "Yes"), ("no", "No")))
-        )
+        return FieldKind.YES_OR_NO, (("yes", "Yes"), ("no", "No"))
     kinds: Mapping[type, FieldKind] = {
         Mapping: FieldKind.PARTS,
         list: FieldKind.LIST,
@@ -208,7 +206,8 @@ def _read(field: Field, values: Values, currency: str) -> tuple[object, str]:
     """Return a filled-in field as the command's option, and as text for the operator to confirm."""
     text = values.get(field.name, "")
     labels = dict(field.choices)
-    given = {value: typed for value in labels if (typed := values.get(f"{field.name}.{value}"))}
+    inputs = {value: values.get(f"{field.name}.{value}") for value in labels}
+    given = {value: typed for value, typed in inputs.items() if typed}
     read: tuple[object, str]
     match field.kind:
         case FieldKind.AMOUNT if text.lower() == NO_LIMIT:

@@ -88,21 +88,21 @@ def _candidates(entry: SuspenseEntry) -> list[_Candidate]:
         found[hint.shop, hint.order] = _Candidate(
             shop=hint.shop, order=hint.order, amount_minor=hint.amount, currency=entry.currency, why=why
         )
-    return [
-        *found.values(),
-        *(
-            _Candidate(
-                shop=shop,
-                order=order,
-                amount_minor=entry.amount_minor,
-                currency=entry.currency,
-                why="same amount only",
-                is_likely=False,
+    candidates = [*found.values()]
+    for name in entry.fits:
+        shop, _, order = name.partition("/")
+        if (shop, order) not in found and not entry.quoted:
+            candidates.append(
+                _Candidate(
+                    shop=shop,
+                    order=order,
+                    amount_minor=entry.amount_minor,
+                    currency=entry.currency,
+                    why="same amount only",
+                    is_likely=False,
+                )
             )
-            for shop, _, order in (name.partition("/") for name in entry.fits)
-            if (shop, order) not in found and not entry.quoted
-        ),
-    ]
+    return candidates
 
 
 def _split(candidates: Sequence[_Candidate]) -> list[_Candidate]:
