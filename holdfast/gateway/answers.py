@@ -112,12 +112,12 @@ def find_progress(connection: Connection, sent: Sequence[Sent]) -> list[EventPro
             state = resealed[event.sealed_id]
             found.append(EventProgress(state is not None, answers, state is AttemptState.ACCEPTED))
         else:
+            _, event_id = event.key
             is_repeat = bool(answers) and all(
-                _ANSWERED.decode(answer.data).event_id != event.key[1] for answer in answers
+                _ANSWERED.decode(answer.data).event_id != event_id for answer in answers
             )
-            found.append(
-                EventProgress(bool(answers) or _is_same(event, seen.get(event.key)), answers, is_repeat)
-            )
+            is_received = bool(answers) or _is_same(event, seen.get(event.key))
+            found.append(EventProgress(is_received, answers, is_repeat))
     return found
 
 
@@ -129,11 +129,13 @@ def _find_resealed(
 
     Each has the state of its comparison, or None if that worker has not received it.
     """
-    first_ids = {
-        event.sealed_id: repeats.first_attempt_id(known.answer_id)
-        for event in sent
-        if event.sealed_id and (known := seen.get(event.key)) and known.answer_id and _is_same(event, known)
-    }
+    first_ids = {}
+    for event in sent:
+        if not event.sealed_id:
+            continue
+        known = seen.get(event.key)
+        if known and known.answer_id and _is_same(event, known):
+            first_ids[event.sealed_id] = repeats.first_attempt_id(known.answer_id)
     stored = find_sealed(connection, [*first_ids, *first_ids.values()]) if first_ids else {}
     return {
         sealed_id: stored[sealed_id].state if sealed_id in stored else None
@@ -173,7 +175,8 @@ class FirstPause:
 
     def adjust(self, *, was_answered: bool) -> None:
         seconds = self.seconds * (0.95 if was_answered else 1.1)
-        self.seconds = min(max(seconds, _SHORTEST_PAUSE_SECONDS), _LONGEST_PAUSE_SECONDS)
+        seconds = max(seconds, _SHORTEST_PAUSE_SECONDS)
+        self.seconds = min(seconds, _LONGEST_PAUSE_SECONDS)
 
 
 @dataclass(eq=False, slots=True)

@@ -196,7 +196,7 @@ class Gateway:
     async def _verify(self, request: Request, body: bytes, media_type: str) -> Submission:
         envelopes = messages.read_envelopes(body, media_type)
         first = envelopes[0]
-        (kind, shop_id) = first.sender
+        kind, shop_id = first.sender
         scopes = _SCOPES.get(first.type)
         if scopes is None:
             raise invalid("type: is not an event that shops send")

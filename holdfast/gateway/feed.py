@@ -82,7 +82,7 @@ def read_page(connection: Connection, shop_id: ShopId, query: FeedQuery) -> Page
             break
         events.append(event)
         last = place
-        size = size + len(event.data)
+        size += len(event.data)
     cursor = write_cursor(last.occurred_at, (shop_id, str(last.xact), last.event_id.hex))
     wanted = [event for event in events if not (query.facts_only and REPLY_ONLY_KEY in event.data)]
     return Page(wanted, cursor, len(found) > len(events), find_archived_before(connection, Kind.EVENTS))

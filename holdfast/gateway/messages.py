@@ -177,15 +177,13 @@ def validate_events(envelopes: Sequence[Envelope], media_type: str) -> list[Sent
         if isinstance(data, InvalidData):
             prefix = f"event {position}: " if media_type == BATCH_CONTENT_TYPE else ""
             raise invalid(prefix + data.detail, data.fields)
-        events.append(
-            sent_of(
-                InboundEvent(
-                    sender_id=envelope.sender[1],
-                    sender_active=True,
-                    envelope=envelope,
-                    data=data,
-                    content_hash=data.content_hash(),
-                )
-            )
+        _, shop_id = envelope.sender
+        event = InboundEvent(
+            sender_id=shop_id,
+            sender_active=True,
+            envelope=envelope,
+            data=data,
+            content_hash=data.content_hash(),
         )
+        events.append(sent_of(event))
     return events

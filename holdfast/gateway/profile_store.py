@@ -76,7 +76,8 @@ def _describe_schedules(
 ) -> Iterator[resources.SellerSchedule]:
     """Yield each currency's active schedule, or else its latest."""
     schedules = list_schedules(snapshot.connection, shop_id, seller_id)
-    for schedule in {schedule.currency: schedule for schedule in reversed(schedules)}.values():
+    by_currency = {schedule.currency: schedule for schedule in reversed(schedules)}
+    for schedule in by_currency.values():
         yield resources.SellerSchedule(
             schedule_id=schedule.schedule_id,
             destination_id=schedule.destination_id,
@@ -103,12 +104,13 @@ def read_shop(snapshot: Snapshot, shop_id: ShopId) -> resources.ShopProfile:
         balance = find_platform_balance(connection, shop_id, currency)
         # Both accounts draw on the same cash.
         payable = sum(map(balance.payable_minor, (AccountKind.FEES, AccountKind.RECOVERED)))
+        cash_minor = max(0, balance.left_minor)
         balances.append(
             resources.ShopFunds(
                 currency=currency,
                 fees=balance.fees_minor,
                 recovered=balance.recovered_minor,
-                payable=min(payable, max(0, balance.left_minor)),
+                payable=min(payable, cash_minor),
                 owed_by_sellers=balance.owed_minor,
                 provider_fees=provider_fees.get(currency, 0),
                 provider_reserve=balance.reserve_minor,

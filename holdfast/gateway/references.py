@@ -48,7 +48,11 @@ class References:
     def _read(self, orders: Sequence[tuple[ShopId, str]]) -> list[str | None]:
         """A known order keeps its reference, so that a repeat is no conflict after a change of prefix."""
         sources = poll(self._lookups, lambda connection: find_reference_sources(connection, orders))
-        return [
-            known or next(filter(None, (derive_reference(prefix, *order) for prefix in prefixes)), None)
-            for order, (known, prefixes) in zip(orders, sources, strict=True)
-        ]
+        references: list[str | None] = []
+        for (shop_id, order_id), (known, prefixes) in zip(orders, sources, strict=True):
+            if known:
+                references.append(known)
+            else:
+                derived = (derive_reference(prefix, shop_id, order_id) for prefix in prefixes)
+                references.append(next(filter(None, derived), None))
+        return references

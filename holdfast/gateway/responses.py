@@ -45,7 +45,8 @@ def refuse_expired(sent: Sequence[Sent], progress: Sequence[EventProgress]) -> N
     """Raise `Problem` for a repeated query whose answer, committed with it, has since been deleted."""
     for event, known in zip(sent, progress, strict=True):
         if known.is_received and not known.answers and issubclass(INBOUND[event.type], Question):
-            detail = f"id {event.key[1]} was answered more than {KEPT_DAYS} days ago; ask again with a new id"
+            _, event_id = event.key
+            detail = f"id {event_id} was answered more than {KEPT_DAYS} days ago; ask again with a new id"
             raise Problem(HTTPStatus.UNPROCESSABLE_ENTITY, detail, reason=Reason.CONFLICTING_DUPLICATE)
 
 

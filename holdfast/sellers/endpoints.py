@@ -50,7 +50,8 @@ class _SellerRate:
 
     def count(self, link: LiveLink) -> None:
         if time.monotonic() - self._since > _LIMIT_MEMORY_SECONDS:
-            self._limit, self._since = RateLimit(self._per_minute, "requests"), time.monotonic()
+            self._limit = RateLimit(self._per_minute, "requests")
+            self._since = time.monotonic()
         self._limit.count(f"{link.shop_id}/{link.seller_id}")
 
 
@@ -84,16 +85,15 @@ class SellerPage:
 
         def read() -> Response:
             with store.snapshot(self._engine) as connection:
-                return view(
-                    Visit(
-                        connection=connection,
-                        link=link,
-                        query=request.query_params,
-                        now=now,
-                        cooling_off=self._cooling_off,
-                        origin=self._origin,
-                    )
+                visit = Visit(
+                    connection=connection,
+                    link=link,
+                    query=request.query_params,
+                    now=now,
+                    cooling_off=self._cooling_off,
+                    origin=self._origin,
                 )
+                return view(visit)
 
         with self._in_progress.one(link.shop_id):
             return await _in_thread(self._reading_threads, read)

@@ -149,12 +149,10 @@ def _about_password(visit: Visit, enrolment: store.Enrolment | None) -> Iterator
     is_erased = enrolment.erased_at is not None
     until = enrolment.password_reset_until
     if may_enrol_again(password_reset_until=until, now=now):
-        cause, step = (
-            (NoticeCause.RESET_AFTER_ERASURE, Step.ENROL)
-            if is_erased
-            else (NoticeCause.RESET_OPEN, Step.SET_PASSWORD)
-        )
-        yield Notice(cause, step, {"until": until})
+        if is_erased:
+            yield Notice(NoticeCause.RESET_AFTER_ERASURE, Step.ENROL, {"until": until})
+        else:
+            yield Notice(NoticeCause.RESET_OPEN, Step.SET_PASSWORD, {"until": until})
         return
     request = find_latest(visit.connection, visit.link.shop_id, visit.link.seller_id)
     if request is not None and request.is_open(now):

@@ -47,7 +47,8 @@ def run_scheduler(
             began = time.monotonic()
             now, runs = _plan(engine, planner, public_key)
             planning_seconds = time.monotonic() - began
-            pause_seconds = min(max(_PAUSE_SECONDS, planning_seconds * _PAUSE_FACTOR), _LONGEST_PAUSE_SECONDS)
+            wanted_seconds = max(_PAUSE_SECONDS, planning_seconds * _PAUSE_FACTOR)
+            pause_seconds = min(wanted_seconds, _LONGEST_PAUSE_SECONDS)
             confirmed = _send(publisher, runs, key, now, stopping)
             planner.confirm(confirmed, now=now)
             has_succeeded = len(confirmed) == len(runs)

@@ -40,15 +40,9 @@ def _configure(settings: Settings) -> Service:
     def create(given: Resources) -> ASGIApp:
         arguments = (given.engine, given.publisher, key, given.stopping)
         threading.Thread(target=run_scheduler, args=arguments, name="scheduler", daemon=True).start()
-        return create_app(
-            SellerPage(
-                settings=settings,
-                engine=given.engine,
-                lookups=given.lookups,
-                publisher=given.publisher,
-                key=key,
-            ),
-            exposure,
+        page = SellerPage(
+            settings=settings, engine=given.engine, lookups=given.lookups, publisher=given.publisher, key=key
         )
+        return create_app(page, exposure)
 
     return Service(listener, create, lambda url: log.info("sellers_listening", url=url))

@@ -266,7 +266,8 @@ def _describe_holdback(visit: Visit, currency: str, conditions: Conditions) -> D
 def describe_schedules(visit: Visit) -> Iterator[Document]:
     """Yield each currency's active schedule, or else its latest."""
     schedules = list_schedules(visit.connection, visit.link.shop_id, visit.link.seller_id)
-    for schedule in {schedule.currency: schedule for schedule in reversed(schedules)}.values():
+    by_currency = {schedule.currency: schedule for schedule in reversed(schedules)}
+    for schedule in by_currency.values():
         wait = None if schedule.end_reason else _find_run_wait(visit, schedule)
         yield {
             "id": schedule.schedule_id,
