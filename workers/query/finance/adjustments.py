@@ -70,38 +70,38 @@ class DatedAdjustments(NamedTuple):
 def find_chargeback_adjustments(connection: Connection, shop_id: ShopId | None, at: datetime) -> Adjustments:
     """Offset the chargebacks borne before `at`: after a clawback of 100, debit `recovered` by 100."""
     rows = connection.execute(text(_BORNE_CHARGEBACKS), {"shop": shop_id, "at": at})
-    return _add_up(
-        (
-            Accounts(
-                currency=currency,
-                shop_id=shop,
-                seller_id="",
-                bank_account="",
-                debit=account,
-                credit=AccountKind.INCOMING.value,
-            ),
-            int(borne_minor),
+    amounts = []
+    for currency, shop, account, borne_minor in rows:
+        accounts = Accounts(
+            currency=currency,
+            shop_id=shop,
+            seller_id="",
+            bank_account="",
+            debit=account,
+            credit=AccountKind.INCOMING.value,
         )
-        for currency, shop, account, borne_minor in rows
-    )
+        amounts.append((accounts, int(borne_minor)))
+    return _add_up(amounts)
 
 
 def find_bank_day_adjustments(connection: Connection, shop_id: ShopId | None, day: date) -> Adjustments:
     """Add the cash postings that count by this day but were booked later, and undo the opposite ones."""
-    return _add_up(
-        (
-            Accounts(
-                currency=posting.currency,
-                shop_id=posting.shop_id,
-                seller_id=posting.seller_id,
-                bank_account=posting.account or "",
-                debit=posting.debit,
-                credit=posting.credit,
-            ),
-            sign * posting.amount_minor,
+    return _add_up(_read_shifted_amounts(connection, shop_id, day))
+
+
+def _read_shifted_amounts(
+    connection: Connection, shop_id: ShopId | None, day: date
+) -> Iterator[tuple[Accounts, int]]:
+    for posting, sign in find_shifted(connection, shop_id, day):
+        accounts = Accounts(
+            currency=posting.currency,
+            shop_id=posting.shop_id,
+            seller_id=posting.seller_id,
+            bank_account=posting.account or "",
+            debit=posting.debit,
+            credit=posting.credit,
         )
-        for posting, sign in find_shifted(connection, shop_id, day)
-    )
+        yield accounts, sign * posting.amount_minor
 
 
 def last_day_before(midnight: datetime) -> date:

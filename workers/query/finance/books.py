@@ -133,7 +133,8 @@ def report_adjusted_journal(
         _read_journal(connection, shop_id, start or EARLIEST, end),
         *(_adjustment_lines(adjustments, is_reversal=False) for adjustments in closing),
     )
-    currencies = {key[0] for key in _read_balances(connection, shop_id, end, net_chargebacks=False)}
+    balances = _read_balances(connection, shop_id, end, net_chargebacks=False)
+    currencies = {currency for currency, _, _ in balances}
     currencies |= {
         accounts.currency for adjustments in (*opening, *closing) for accounts in adjustments.amounts
     }
@@ -193,6 +194,6 @@ def _journal_lines(posting: BookedPosting, cause: PostingCause, entry: BankEntry
     return _both_sides(both, posting.debit, posting.credit, posting.amount_minor)
 
 
-def _both_sides(both: Record, debit: str, credit: str, minor: int) -> Iterator[Record]:
-    yield both | {"account": debit, "counter_account": credit, "debit": minor, "credit": 0}
-    yield both | {"account": credit, "counter_account": debit, "debit": 0, "credit": minor}
+def _both_sides(both: Record, debit: str, credit: str, amount_minor: int) -> Iterator[Record]:
+    yield both | {"account": debit, "counter_account": credit, "debit": amount_minor, "credit": 0}
+    yield both | {"account": credit, "counter_account": debit, "debit": 0, "credit": amount_minor}

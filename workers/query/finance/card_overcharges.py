@@ -42,11 +42,12 @@ def find_overcharges(connection: Connection, shop_id: ShopId | None) -> list[dic
         totals = order.totals
         differs = order.taken_from_refunds_minor or order.position != decide_position(totals)
         twice_minor = min(unexplained[order.payment_id], order.chargeback_minor)
-        if totals.is_paid and (differs or twice_minor):
-            overcharge_minor, remedy = (
-                (order.overcharged_minor, "correct") if differs else (twice_minor, "resolve")
-            )
-            rows.append(_row(order, overcharge_minor, remedy))
+        if not totals.is_paid:
+            continue
+        if differs:
+            rows.append(_row(order, order.overcharged_minor, "correct"))
+        elif twice_minor:
+            rows.append(_row(order, twice_minor, "resolve"))
     return sorted(rows, key=lambda row: (-row["twice"], row["shop"], row["order"]))
 
 

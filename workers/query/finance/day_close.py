@@ -57,31 +57,35 @@ def check_safeguarding(connection: Connection, day: date | None = None) -> list[
     client_accounts = [
         account for account in find_operating_accounts(connection, None) if account.purpose == "clients"
     ]
-    return [
-        safeguard_day(connection, currency, day or _last_closed_day(connection, accounts), accounts)
-        for currency in find_currencies(connection)
-        for accounts in [[account for account in client_accounts if account.currency == currency]]
-    ]
+    results = []
+    for currency in find_currencies(connection):
+        accounts = [account for account in client_accounts if account.currency == currency]
+        checked_day = day or _last_closed_day(connection, accounts)
+        results.append(safeguard_day(connection, currency, checked_day, accounts))
+    return results
 
 
-def describe_reconciliation_problems(one: Reconciled) -> str:
+def describe_reconciliation_problems(reconciled: Reconciled) -> str:
     """Return why an account does not reconcile; empty if it does."""
-    if not one.statements:
+    if not reconciled.statements:
         return "no statement"
     reasons = (
-        ("entries are missing", not all(statement.is_complete for statement in one.statements)),
-        ("opening balance differs from the previous closing balance", not one.continuous),
-        ("ledger and bank differ", one.difference_minor != 0),
+        ("entries are missing", not all(statement.is_complete for statement in reconciled.statements)),
+        ("opening balance differs from the previous closing balance", not reconciled.continuous),
+        ("ledger and bank differ", reconciled.difference_minor != 0),
     )
     return ", ".join(reason for reason, holds in reasons if holds)
 
 
-def describe_safeguarding_problems(one: Safeguarded) -> str:
+def describe_safeguarding_problems(safeguarded: Safeguarded) -> str:
     """Return why the safeguarding check fails; empty if it passes."""
-    unnamed_minor = one.requirement.unnamed_minor
+    unnamed_minor = safeguarded.requirement.unnamed_minor
     reasons = (
-        ("the bank balance is less than the money owed to clients", one.difference_minor < 0),
-        (f"{money(unnamed_minor, one.currency)} of cash is not assigned to an account", unnamed_minor != 0),
+        ("the bank balance is less than the money owed to clients", safeguarded.difference_minor < 0),
+        (
+            f"{money(unnamed_minor, safeguarded.currency)} of cash is not assigned to an account",
+            unnamed_minor != 0,
+        ),
     )
     return ", ".join(reason for reason, holds in reasons if holds)
 

@@ -148,7 +148,7 @@ class ByTime:
         index = listing.index
         at, id_ = after or (None, None)
         conditions = [*index.bounds(only, row, continues=after is not None), *wanted.conditions]
-        time = f"{row}.{index.at}" + " + interval '0'" * wanted.sorts
+        time = f"{row}.{index.at} + interval '0'" if wanted.sorts else f"{row}.{index.at}"
         order = f"{row}.{self.oldest}, 1" if self.oldest else f"{time} DESC, 1 DESC"
         query = f"""
             SELECT {row}.{index.id} AS id, {row}.{index.at} AS at FROM {index.table} AS {row} {listing.join}

@@ -75,15 +75,20 @@ def read_totals(connection: Connection, parts: IncomingParts) -> list[Totals]:
     ):
         balances[row.currency][row.account] = int(-row.net if row.account in ASSET_KINDS else row.net)
     accounts = [name for name in Totals.__slots__ if name in set(AccountKind) - {AccountKind.INCOMING}]
-    return [
-        Totals(
-            currency,
-            **{name: balance[name] for name in accounts},
-            incoming=max(0, balance["incoming"] - parts.borne[currency]),
-            unfunded=max(0, min(balance["held"], balance["incoming"] - parts.outside_holds[currency])),
+    totals = []
+    for currency, balance in sorted(balances.items()):
+        incoming_minor = balance["incoming"] - parts.borne[currency]
+        incoming_for_holds_minor = balance["incoming"] - parts.outside_holds[currency]
+        unfunded_minor = min(balance["held"], incoming_for_holds_minor)
+        totals.append(
+            Totals(
+                currency,
+                **{name: balance[name] for name in accounts},
+                incoming=max(0, incoming_minor),
+                unfunded=max(0, unfunded_minor),
+            )
         )
-        for currency, balance in sorted(balances.items())
-    ]
+    return totals
 
 
 def read_incoming_parts(connection: Connection) -> IncomingParts:
@@ -150,16 +155,13 @@ def find_bank_checks(connection: Connection, currencies: Iterable[str]) -> dict[
             for account in in_use
             if (account.currency, account.purpose) == (currency, "clients")
         ]
+        problems = [record for record in found if record is not None and record.verdict is not DayOutcome.OK]
+        are_all_read = clients and last_day_read.keys() >= {*clients}
         checks[currency] = BankCheck(
-            problem=next(
-                (record for record in found if record is not None and record.verdict is not DayOutcome.OK),
-                None,
-            ),
+            problem=problems[0] if problems else None,
             safeguarding=safeguarding,
             checked_until=min(days) if len(days) == len(needed) else None,
-            read_until=min(last_day_read[key] for key in clients)
-            if clients and last_day_read.keys() >= {*clients}
-            else None,
+            read_until=min(last_day_read[key] for key in clients) if are_all_read else None,
             opening_minor=sum_opening_balances(registered, currency, safeguarding.day) if safeguarding else 0,
         )
     return checks

@@ -57,13 +57,13 @@ class BatchList:
             for account in _read_accounts(connection, self.shop, sellers)
         }
 
-        def complete(one: Record) -> Record:
-            account = accounts.get((one["seller"], one["destination"]))
-            return one | {
+        def complete(withdrawal: Record) -> Record:
+            account = accounts.get((withdrawal["seller"], withdrawal["destination"]))
+            return withdrawal | {
                 "currency": self.currency,
-                "reasons": ", ".join(one["reasons"]),
-                "warnings": "; ".join(self.warnings.get(one["withdrawal"], ())),
-                "enrolled_at": enrolled.get(one["seller"]),
+                "reasons": ", ".join(withdrawal["reasons"]),
+                "warnings": "; ".join(self.warnings.get(withdrawal["withdrawal"], ())),
+                "enrolled_at": enrolled.get(withdrawal["seller"]),
                 "account": account and account.masked,
                 "account_added_at": account and account.added_at,
             }

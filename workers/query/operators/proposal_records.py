@@ -283,10 +283,12 @@ def _settlements(about: _Proposal) -> Iterator[Record]:
     if "settlement" not in about.options:
         return
     connection = about.connection
-    only = (about.options["name"], about.options["settlement"])
+    provider = about.options["name"]
+    settlement_id = about.options["settlement"]
+    only = (provider, settlement_id)
     for settlement in find_settlements(connection, None, limit=1, only=only):
         yield _record(
-            f"Settlement {only[1]} of {only[0]}",
+            f"Settlement {settlement_id} of {provider}",
             ("Net amount", money(settlement["net"], settlement["currency"])),
             ("Shop", settlement["shop"]),
             ("Lines", f"{settlement['lines']}, of which {settlement['open_lines']} are open"),
@@ -396,9 +398,8 @@ def _sellers(about: _Proposal) -> Iterator[Record]:
                 ("Debt", _nonzero(figures.owed, figures.currency)),
             ]
         if freeze := find_freeze(connection, about.shop, seller):
-            facts += [
-                ("Frozen", f"{utc(freeze.frozen_at)}, {freeze.reason}" + ", silently" * freeze.is_silent)
-            ]
+            silently = ", silently" if freeze.is_silent else ""
+            facts += [("Frozen", f"{utc(freeze.frozen_at)}, {freeze.reason}{silently}")]
             subject = f"{about.shop}/{seller}"
             for action in find_actions(connection, action="seller_frozen", subject=subject, limit=1):
                 facts += [("Frozen by", f"{action['operator']}: {action['reason'] or 'no reason given'}")]
@@ -496,7 +497,11 @@ def _operators(about: _Proposal) -> Iterator[Record]:
     if about.command == "operator add":
         registered = about.rows(tables.operators, removed_at=None)
         yield _record(
-            "Operators now", *((it.name, f"login {it.login}: {', '.join(it.roles)}") for it in registered)
+            "Operators now",
+            *(
+                (operator.name, f"login {operator.login}: {', '.join(operator.roles)}")
+                for operator in registered
+            ),
         )
 
 
@@ -547,9 +552,9 @@ def _withdrawal_batch(about: _Proposal) -> Iterator[Record]:
     details = about.effect[0]["details"]
     batch = details["batch"]
 
-    def describe(one: Mapping[str, Any]) -> tuple[str, str]:
-        text = f"{money(one['amount'], details['currency'])} to seller {one['seller']}"
-        return one["withdrawal"], "; ".join([text, *map(_words, one.get("reasons", ()))])
+    def describe(withdrawal: Mapping[str, Any]) -> tuple[str, str]:
+        text = f"{money(withdrawal['amount'], details['currency'])} to seller {withdrawal['seller']}"
+        return withdrawal["withdrawal"], "; ".join([text, *map(_words, withdrawal.get("reasons", ()))])
 
     if resets := sorted(find_resets(batch).items()):
         warnings = ((WARNING, f"seller {seller}: {reset.message}") for seller, reset in resets)

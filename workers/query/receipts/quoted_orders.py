@@ -38,14 +38,20 @@ class QuotedOrder:
 
 def find_quoted_orders(connection: Connection, entries: Sequence[Sequence[str]]) -> list[list[QuotedOrder]]:
     """Return, for the texts of each entry, the orders that they quote, in the order of quotation."""
-    spans = [[_spans(one) for one in texts] for texts in entries]
-    references = {reference for texts in spans for one in texts for reference in one.values()}
+    spans_by_entry = []
+    references: set[str] = set()
+    for texts in entries:
+        spans_by_text = [_spans(quoted) for quoted in texts]
+        spans_by_entry.append(spans_by_text)
+        references.update(reference for spans in spans_by_text for reference in spans.values())
     orders: dict[str, list[QuotedOrder]] = {}
     for row in connection.execute(text(_ORDERS), {"references": [*references]}):
         orders.setdefault(comparable(row.bank_reference), []).append(QuotedOrder(*row))
-    return [
-        [*dict.fromkeys(order for one in texts for order in _longest_matches(one, orders))] for texts in spans
-    ]
+    orders_by_entry = []
+    for spans_by_text in spans_by_entry:
+        matches = [order for spans in spans_by_text for order in _longest_matches(spans, orders)]
+        orders_by_entry.append([*dict.fromkeys(matches)])
+    return orders_by_entry
 
 
 def _spans(quoted: str) -> dict[tuple[int, int], str]:
@@ -67,9 +73,9 @@ def _longest_matches(
 ) -> list[QuotedOrder]:
     """Leave out a reference that is only part of another: `INV-1` in `INV-1-2`."""
     found = [span for span, reference in spans.items() if reference in orders]
-    return [
-        order
-        for span in found
-        if not any(other != span and other[0] <= span[0] and span[1] <= other[1] for other in found)
-        for order in orders[spans[span]]
-    ]
+    matches = []
+    for start, end in found:
+        others = (span for span in found if span != (start, end))
+        if not any(other_start <= start and end <= other_end for other_start, other_end in others):
+            matches += orders[spans[start, end]]
+    return matches

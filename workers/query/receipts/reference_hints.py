@@ -39,14 +39,14 @@ def _bare(text: str) -> str:
     return comparable(text).removeprefix(_LABEL).replace(_FOR_BLANK, "")
 
 
-def _is_edited(one: str, other: str) -> bool:
+def _is_edited(quoted: str, reference: str) -> bool:
     """Whether the Levenshtein distance is at most two."""
-    if abs(len(one) - len(other)) > _MOST_EDITS:
+    if abs(len(quoted) - len(reference)) > _MOST_EDITS:
         return False
-    before = list(range(len(other) + 1))
-    for row, quoted_character in enumerate(one, 1):
+    before = list(range(len(reference) + 1))
+    for row, quoted_character in enumerate(quoted, 1):
         current = [row]
-        for column, reference_character in enumerate(other, 1):
+        for column, reference_character in enumerate(reference, 1):
             changed = before[column - 1] + (quoted_character != reference_character)
             current.append(min(changed, before[column] + 1, current[-1] + 1))
         before = current

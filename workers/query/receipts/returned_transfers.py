@@ -64,10 +64,11 @@ def find_returned_transfers(
     if prefixes := set[str]().union(*quoted):
         for prefix, *transfer in connection.execute(text(_SENT), {"prefixes": sorted(prefixes)}):
             sent.setdefault(prefix, []).append(SentTransfer(*transfer))
-    return [
-        _fitting(credit, (transfer for prefix in credit_prefixes for transfer in sent.get(prefix, ())))
-        for credit, credit_prefixes in zip(credits_, quoted, strict=True)
-    ]
+    candidates_by_credit = []
+    for credit, credit_prefixes in zip(credits_, quoted, strict=True):
+        transfers = (transfer for prefix in credit_prefixes for transfer in sent.get(prefix, ()))
+        candidates_by_credit.append(_fitting(credit, transfers))
+    return candidates_by_credit
 
 
 def _prefixes(texts: Sequence[str]) -> set[str]:

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from sqlalchemy import (
     Connection,
+    Select,
     Subquery,
     Text,
     case,
@@ -162,67 +163,76 @@ class SuspenseTotal:
     amount_minor: int
 
 
-def _open_lines(only: SuspenseFilter) -> Subquery:
+def _select_credits() -> Select[Any]:
+    """As the first part of the union in `_open_lines`, this names its columns."""
     credit = select(bank_credits).where(text(IS_OPEN_CREDIT)).subquery("c").c
+    open_minor = case(
+        (credit.payment_id.is_(None), credit.amount_minor - credit.taken_minor), else_=credit.surplus_minor
+    )
+    return select(
+        literal("credit").label("kind"),
+        credit.bank_id,
+        credit.statement_line,
+        credit.bank_reference,
+        credit.text,
+        credit.end_to_end_id,
+        open_minor.label("amount_minor"),
+        credit.currency,
+        credit.booked_at,
+        credit.received_at,
+        credit.credit_id,
+        credit.payment_id,
+        cast(null(), Text).label("provider_shop"),
+    )
+
+
+def _select_debits() -> Select[Any]:
     debit = bank_debits.c
+    return select(
+        literal("debit"),
+        debit.bank_id,
+        debit.statement_line,
+        debit.bank_reference,
+        debit.text,
+        debit.end_to_end_id,
+        debit.amount_minor,
+        debit.currency,
+        debit.booked_at,
+        debit.received_at,
+        null(),
+        null(),
+        null(),
+    ).where(text(IS_OPEN_DEBIT))
+
+
+def _select_provider_lines(only: SuspenseFilter) -> Select[Any]:
+    """Lines of providers' settlements, which `provider resolve` decides."""
     line = settlement_lines.c
     settlement = settlements.c
-    lines = union_all(
-        select(
-            literal("credit").label("kind"),
-            credit.bank_id,
-            credit.statement_line,
-            credit.bank_reference,
-            credit.text,
-            credit.end_to_end_id,
-            case(
-                (credit.payment_id.is_(None), credit.amount_minor - credit.taken_minor),
-                else_=credit.surplus_minor,
-            ).label("amount_minor"),
-            credit.currency,
-            credit.booked_at,
-            credit.received_at,
-            credit.credit_id,
-            credit.payment_id,
-            cast(null(), Text).label("provider_shop"),
-        ),
-        select(
-            literal("debit"),
-            debit.bank_id,
-            debit.statement_line,
-            debit.bank_reference,
-            debit.text,
-            debit.end_to_end_id,
-            debit.amount_minor,
-            debit.currency,
-            debit.booked_at,
-            debit.received_at,
-            null(),
-            null(),
-            null(),
-        ).where(text(IS_OPEN_DEBIT)),
-        # Lines of providers' settlements, which `provider resolve` decides.
-        select(
-            literal("credit"),
-            settlement.bank_id,
-            func.concat_ws("/", settlement.provider, settlement.settlement_id, line.line_id),
-            func.coalesce(line.order_reference, ""),
-            literal("see `holdfast provider lines`"),
-            null(),
-            line.gross_minor - case((line.is_fee_open, line.fee_minor), else_=0),
-            settlement.currency,
-            settlement.booked_at,
-            settlement.counted_at,
-            null(),
-            null(),
-            providers.c.shop_id,
-        ).where(
-            text("settlement_lines.state = 'review' AND settlement_lines.is_suspended"),
-            settlement.settlement_key == line.settlement_key,
-            providers.c.provider == settlement.provider,
-            literal(only.has_provider_lines),
-        ),
-    ).subquery("lines")
+    return select(
+        literal("credit"),
+        settlement.bank_id,
+        func.concat_ws("/", settlement.provider, settlement.settlement_id, line.line_id),
+        func.coalesce(line.order_reference, ""),
+        literal("see `holdfast provider lines`"),
+        null(),
+        line.gross_minor - case((line.is_fee_open, line.fee_minor), else_=0),
+        settlement.currency,
+        settlement.booked_at,
+        settlement.counted_at,
+        null(),
+        null(),
+        providers.c.shop_id,
+    ).where(
+        text("settlement_lines.state = 'review' AND settlement_lines.is_suspended"),
+        settlement.settlement_key == line.settlement_key,
+        providers.c.provider == settlement.provider,
+        literal(only.has_provider_lines),
+    )
+
+
+def _open_lines(only: SuspenseFilter) -> Subquery:
+    lines = union_all(_select_credits(), _select_debits(), _select_provider_lines(only)).subquery("lines")
     of = lines.c
     owner = select(_CREDIT_OWNERS.c.shop_id).where(_CREDIT_OWNERS.c.credit_id == of.credit_id)
     # A surplus belongs to the shop whose order the rest of the credit paid.
@@ -279,7 +289,8 @@ def _with_hints(
 ) -> SuspenseEntry:
     """Add the quoted orders, up to five with the same amount, and up to five with a similar reference."""
     orders = near or []
-    texts = (entry["bank_reference"], entry["text"] or "")
+    reference = entry["bank_reference"]
+    remittance_text = entry["text"] or ""
     payable: list[dict[str, Any]] = [
         {"shop": order.shop, "order": order.order, "reference": order.reference, "amount": order.amount}
         for order in quoted
@@ -288,11 +299,12 @@ def _with_hints(
     fits = [
         f"{order['shop']}/{order['order']}" for order in orders if order["amount"] == entry["amount_minor"]
     ]
-    hints = [
-        Hint(**order, like=like)
-        for order in (*payable, *(order for order in orders if order not in payable))
-        if (like := likeness(texts[0], order["reference"]) or likeness(texts[1], order["reference"]))
-    ]
+    others = [order for order in orders if order not in payable]
+    hints = []
+    for order in (*payable, *others):
+        like = likeness(reference, order["reference"]) or likeness(remittance_text, order["reference"])
+        if like:
+            hints.append(Hint(**order, like=like))
     return SuspenseEntry(**entry, fits=fits[:_HINTS], hints=hints[: max(_HINTS, len(payable))], quoted=quoted)
 
 

@@ -71,11 +71,12 @@ def _read_booked(order: OrderStatus, of_hold: Mapping[UUID, Row[Any]]) -> dict[S
     """A card is charged before its order is reported; a transfer may never come."""
     if order.is_charged_back or not (order.provider or order.is_funded or order.is_backed):
         return {}
-    return {
-        hold.seller_id: hold.amount_minor - hold.refunded_minor - (row.charged_back_minor if row else 0)
-        for hold in order.holds
-        for row in [of_hold.get(hold.hold_id)]
-    }
+    kept_minor = {}
+    for hold in order.holds:
+        row = of_hold.get(hold.hold_id)
+        charged_back_minor = row.charged_back_minor if row else 0
+        kept_minor[hold.seller_id] = hold.amount_minor - hold.refunded_minor - charged_back_minor
+    return kept_minor
 
 
 def _project(card: CardOrder, cases: Sequence[Case], outlook: Outlook) -> dict[SellerId, int]:

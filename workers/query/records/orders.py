@@ -191,11 +191,11 @@ def _filter(connection: Connection, only: ListFilter, fence: str) -> Filter[Orde
         "swept": None if fence else connection.scalar(_SWEPT),
     }
 
-    def keep(one: OrderStatus) -> bool:
+    def keep(order: OrderStatus) -> bool:
         return (
-            only.state in {None, one.state}
-            and only.shown in {None, one.shown}
-            and only.why in {None, one.why}
+            only.state in {None, order.state}
+            and only.shown in {None, order.shown}
+            and only.why in {None, order.why}
         )
 
     return Filter(conditions, _ranges(only), keep if only.state or only.shown or only.why else None, values)

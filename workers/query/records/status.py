@@ -515,11 +515,9 @@ def _read_withdrawals(
 
 def _withdrawal_status(row: Row[Any], gate: Row[Any] | None, *, for_operators: bool) -> WithdrawalStatus:
     is_ready = row.transfer == TransferState.READY
-    stop = (
-        gate.reason
-        if gate and (is_ready or gate.stage in {TransferStage.CONNECTOR, TransferStage.FILE})
-        else None
-    )
+    stop = None
+    if gate and (is_ready or gate.stage in {TransferStage.CONNECTOR, TransferStage.FILE}):
+        stop = gate.reason
     facts = WithdrawalFacts(
         WithdrawalState(row.state),
         row.why,

@@ -100,7 +100,14 @@ def read_balances(
     """Return the balances for `keys`, in that order; with `at`, count only earlier postings."""
     balances = read_seller_balances(connection, shop_id, {seller for seller, _ in keys}, at=at)
     found = {(balance.seller_id, balance.currency): balance for balance in balances}
-    return [found.get(key) or SellerBalance(*key, 0, 0, 0, 0, 0) for key in keys]
+    return [found.get(key) or zero_balance(*key) for key in keys]
+
+
+def zero_balance(seller_id: SellerId, currency: str) -> SellerBalance:
+    """Return the balance of a seller who has no postings in this currency."""
+    return SellerBalance(
+        seller_id=seller_id, currency=currency, held=0, available=0, in_payout=0, paid_out=0, owed=0
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,9 +127,8 @@ BREAKDOWN: Final = {"price": "gross", "refunds": "refunds", "clawbacks": "clawba
 
 def break_down(figures: Figures) -> dict[str, int]:
     """Return the figures that are not 0, as statements name them."""
-    return {
-        name: amount_minor for name, field in BREAKDOWN.items() if (amount_minor := getattr(figures, field))
-    }
+    amounts_minor = {name: getattr(figures, field) for name, field in BREAKDOWN.items()}
+    return {name: amount_minor for name, amount_minor in amounts_minor.items() if amount_minor}
 
 
 class DeductionKind(StrEnum):
@@ -272,7 +278,16 @@ def read_movements(
     sales = find_sales(connection, shop_id, seller_id, currency, start=max(start, after[0]), end=end)
     for key, sale in sales.items():
         if after < key <= last:
-            first, *others = lines.get(key) or [SellerMovement(*key, sale.kind, 0, sale.order_id, None)]
+            at, cause_id = key
+            neutral = SellerMovement(
+                at=at,
+                cause_id=cause_id,
+                kind=sale.kind,
+                amount_minor=0,
+                order_id=sale.order_id,
+                withdrawal_id=None,
+            )
+            first, *others = lines.get(key) or [neutral]
             lines[key] = [replace(first, figures=sale.figures), *others]
     return [line for key in sorted(lines)[:limit] for line in lines[key]]
 

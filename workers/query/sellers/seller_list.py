@@ -15,6 +15,7 @@ from workers.payout.pauses.freeze_store import is_frozen_sql
 from workers.query.listing.exports import read_batches
 from workers.query.listing.lists import BATCH, ListFilter
 from workers.query.listing.paging import Page, page_of, read_key
+from workers.query.sellers.balances import zero_balance
 from workers.query.sellers.seller_figures import SellerFigures, split_balances
 
 
@@ -109,11 +110,7 @@ def _with_balances(
         seller: [*of_seller] for seller, of_seller in groupby(found, lambda balance: balance.seller_id)
     }
     for row in sellers:
-        for balance in balances.get(row.seller) or [
-            SellerBalance(
-                seller_id=row.seller, currency="", held=0, available=0, in_payout=0, paid_out=0, owed=0
-            )
-        ]:
+        for balance in balances.get(row.seller) or [zero_balance(row.seller, currency="")]:
             yield ListedSeller(
                 **asdict(balance),
                 shop_id=shop_id,

@@ -64,14 +64,15 @@ def read_seller_status(
             money_waited=seller.money_waited,
             cooling_off=cooling_off,
         )
-        stored = (
-            destination["destination_id"],
-            destination["destination"],
-            destination["added_at"],
-            destination["closed_at"] is not None,
-        )
         accounts.append(
-            Account(*stored, destination["is_by_operators"], until if until and now < until else None)
+            Account(
+                destination_id=destination["destination_id"],
+                masked=destination["destination"],
+                added_at=destination["added_at"],
+                is_closed=destination["closed_at"] is not None,
+                is_by_operators=destination["is_by_operators"],
+                cooling_off_until=until if until and now < until else None,
+            )
         )
     usable = [account for account in accounts if not account.is_closed and not account.is_by_operators]
     verification = find_verification(connection, shop_id, seller_id)

@@ -57,6 +57,7 @@ from workers.query.sellers.balances import (
     read_balances,
     read_movements,
     read_periods,
+    zero_balance,
 )
 from workers.query.sellers.next_releases import NextRelease, find_next_releases
 from workers.query.service import store
@@ -119,11 +120,11 @@ class _Head(TypedDict):
 def answer(snapshot: Snapshot, questions: Sequence[Asked]) -> list[Answered]:
     """Answer or reject each request, in order."""
     lookups = _look_up(snapshot, questions)
-    return [
-        reject(snapshot, asked, found) if isinstance(found, Refused) else found
-        for asked in questions
-        for found in [_answer(snapshot, asked, lookups)]
-    ]
+    answers = []
+    for asked in questions:
+        outcome = _answer(snapshot, asked, lookups)
+        answers.append(reject(snapshot, asked, outcome) if isinstance(outcome, Refused) else outcome)
+    return answers
 
 
 def reject(snapshot: Snapshot, asked: Asked, refused: Refused) -> Answered:
@@ -223,17 +224,7 @@ def _report_balances(
         found = read_balances(snapshot.connection, asked.shop_id, keys, at=as_of)
     if question.currency is not None and seller is not None and not found:
         # The seller is known but never had money in this currency.
-        found = [
-            SellerBalance(
-                seller_id=seller,
-                currency=question.currency,
-                held=0,
-                available=0,
-                in_payout=0,
-                paid_out=0,
-                owed=0,
-            )
-        ]
+        found = [zero_balance(seller, question.currency)]
     if question.as_of is None:
         balances = _with_outlook(snapshot, asked.shop_id, found, lookups.outlook)
     else:
@@ -270,17 +261,19 @@ def _with_outlook(
     """Add the holdback, next release and verification to current balances; read any not `known`."""
     keys = [SellerCurrency(shop_id, balance.seller_id, balance.currency) for balance in balances]
     read = _read_outlook(snapshot, [key for key in keys if key not in known])
-    return [
-        ReportedBalance(
-            **asdict(balance),
-            held_back=conditions.held_back(balance.available),
-            next_release_at=release.at if release else None,
-            next_release_amount=release.amount_minor if release else None,
-            verification=verification.value if verification else None,
+    reported = []
+    for key, balance in zip(keys, balances, strict=True):
+        conditions, release, verification = read.get(key) or known[key]
+        reported.append(
+            ReportedBalance(
+                **asdict(balance),
+                held_back=conditions.held_back(balance.available),
+                next_release_at=release.at if release else None,
+                next_release_amount=release.amount_minor if release else None,
+                verification=verification.value if verification else None,
+            )
         )
-        for key, balance in zip(keys, balances, strict=True)
-        for conditions, release, verification in [read.get(key) or known[key]]
-    ]
+    return reported
 
 
 def _report_statement(snapshot: Snapshot, asked: Asked, question: StatementRequested) -> Answered | Refused:
@@ -299,7 +292,8 @@ def _report_statement(snapshot: Snapshot, asked: Asked, question: StatementReque
         return _UNKNOWN_SELLER
     # Postings booked while a shop is paging appear on no page.
     start = question.from_
-    end = max(question.from_, min(question.to, as_of))
+    booked_until = min(question.to, as_of)
+    end = max(start, booked_until)
     periods = read_periods(connection, shop, seller, start=start, end=end, after=reached)
     period, following = _choose_period(periods, currency, is_one=question.currency is not None)
     limit = MAX_ITEMS + 2
@@ -453,7 +447,8 @@ def _repeat_events(snapshot: Snapshot, asked: Asked, question: EventsRequested) 
         if isinstance(cursor, Refused):
             return cursor
         try:
-            at, after = datetime.fromisoformat(cursor.after[0]), UUID(cursor.after[1])
+            at = datetime.fromisoformat(cursor.after[0])
+            after = UUID(cursor.after[1])
         except ValueError:
             return BAD_CURSOR
         if at.tzinfo is None:

@@ -33,7 +33,8 @@ def allow(before: Allowance | None, *, per_minute: int, asked: int, now: datetim
     if before is not None:
         seconds = max(0.0, (now - before.at).total_seconds())
         tokens = min(tokens, before.questions + seconds * per_minute / 60)
-    allowed = min(asked, max(0, int(tokens)))
+    whole_tokens = max(0, int(tokens))
+    allowed = min(asked, whole_tokens)
     return allowed, Allowance(tokens - allowed, now)
 
 

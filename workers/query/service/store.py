@@ -135,15 +135,14 @@ def read_events(
         for row in page:
             if len(events) == MAX_REPEATED or size > _MAX_REPEATED_BYTES:
                 return events, (events[-1].occurred_at, events[-1].event_id)
-            events.append(
-                StoredEvent(
-                    event_id=row.event_id,
-                    shop_id=shop_id,
-                    type=row.type,
-                    occurred_at=row.occurred_at,
-                    data=row.data,
-                )
+            event = StoredEvent(
+                event_id=row.event_id,
+                shop_id=shop_id,
+                type=row.type,
+                occurred_at=row.occurred_at,
+                data=row.data,
             )
+            events.append(event)
             size += len(row.data)
         if len(page) < _EVENTS_READ_AT_ONCE:
             return events, edge

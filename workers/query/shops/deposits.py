@@ -90,7 +90,7 @@ def _with_losses(connection: Connection, of_lines: list[MissingDeposit]) -> list
         amount = int(row.minor)
         since = row.since
         if lines := missing.get((row.shop_id, row.currency)):
-            amount = amount + lines.amount
+            amount += lines.amount
             since = min(since, lines.since)
         else:
             balance = find_platform_balance(connection, row.shop_id, row.currency)

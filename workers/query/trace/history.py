@@ -61,13 +61,13 @@ def collect_history(
     causes: Sequence[UUID],
     postings: Sequence[UUID] = (),
     events: list[Row],
-    named: Sequence[UUID],
+    row_ids: Sequence[UUID],
     outbox: bool,
 ) -> History:
     """
     Build a `History`: add related messages, postings, outbox rows, dead letters and operator actions.
 
-    Entries are those of `causes`, and `postings` by their ids. `named` are the ids that commands carry.
+    Entries are those of `causes`, and `postings` by their ids. `row_ids` are the ids that commands carry.
     Outbox rows are searched only if `outbox` is set, because that reads a day of them.
     """
     asked = {row["event_id"] for rows in states.values() for row in rows if "event_id" in row}
@@ -92,8 +92,8 @@ def collect_history(
             [*postings, *(derive_id(kind, cause) for cause in causes for kind in PostingKind)],
         ),
         events=events,
-        published=_find_published(connection, event_ids, named, moments) if outbox else [],
-        dead_letters=_find_dead_letters(connection, named),
+        published=_find_published(connection, event_ids, row_ids, moments) if outbox else [],
+        dead_letters=_find_dead_letters(connection, row_ids),
         actions=_find_actions(connection, f"{shop_id}/{subject_id}", is_order="payments" in states),
         archived_before=_find_archived_before(connection, states),
     )
@@ -165,7 +165,7 @@ def _find_entries(connection: Connection, posting_ids: Sequence[UUID]) -> list[R
 
 
 def _find_published(
-    connection: Connection, event_ids: Sequence[UUID], named: Sequence[UUID], moments: Sequence[datetime]
+    connection: Connection, event_ids: Sequence[UUID], row_ids: Sequence[UUID], moments: Sequence[datetime]
 ) -> list[Row]:
     """Find the outbox rows for these events and row ids; old rows may already be deleted."""
     if not moments:
@@ -181,14 +181,14 @@ def _find_published(
         """,
         {
             "events": list(event_ids),
-            "patterns": [f"%{id_}%" for id_ in named],
+            "patterns": [f"%{id_}%" for id_ in row_ids],
             "first": min(moments),
             "last": max(moments) + _PUBLISHED_WITHIN,
         },
     )
 
 
-def _find_dead_letters(connection: Connection, named: Sequence[UUID]) -> list[Row]:
+def _find_dead_letters(connection: Connection, row_ids: Sequence[UUID]) -> list[Row]:
     """Find failed commands; quarantined messages are skipped because they refer to no Holdfast rows."""
     return read_rows(
         connection,
@@ -198,7 +198,7 @@ def _find_dead_letters(connection: Connection, named: Sequence[UUID]) -> list[Ro
         WHERE kind <> 'quarantine' AND encode(body, 'escape') LIKE ANY(CAST(:patterns AS text[]))
         ORDER BY first_seen_at
         """,
-        {"patterns": [f"%{id_}%" for id_ in named]},
+        {"patterns": [f"%{id_}%" for id_ in row_ids]},
     )
 
 

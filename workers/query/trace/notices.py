@@ -78,6 +78,6 @@ def trace_early_notices(connection: Connection, shop_id: ShopId, payment: CardPa
         states={"card_notices": notices},
         causes=(),
         events=find_events(connection, shop_id, answer_ids, None, type_="", value=""),
-        named=(),
+        row_ids=(),
         outbox=False,
     )

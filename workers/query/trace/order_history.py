@@ -232,7 +232,7 @@ def trace_order(connection: Connection, shop_id: ShopId, order_id: OrderId, *, o
             type_="order.rejected",
             value=order_id,
         ),
-        named=[*payment_ids, *values_of(states["holds"], "hold_id"), *values_of(refunds, "refund_key")],
+        row_ids=[*payment_ids, *values_of(states["holds"], "hold_id"), *values_of(refunds, "refund_key")],
         outbox=outbox,
     )
 

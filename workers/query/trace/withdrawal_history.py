@@ -121,7 +121,7 @@ def trace_withdrawal(connection: Connection, shop_id: ShopId, withdrawal_id: str
             type_="withdrawal.rejected",
             value=withdrawal_id,
         ),
-        named=[*payout_ids, *keys["attempts"]],
+        row_ids=[*payout_ids, *keys["attempts"]],
         outbox=outbox,
     )
 
@@ -146,7 +146,7 @@ def trace_shop_payout(connection: Connection, shop_id: ShopId, reference: str, *
         },
         causes=payout_ids,
         events=[],
-        named=payout_ids,
+        row_ids=payout_ids,
         outbox=outbox,
     )
 
