@@ -246,7 +246,9 @@ def _find_old_sessions(environment: Environment) -> list[ProcessSession]:
             refuses_older_code(connection, head) and pending_contraction(connection) is None
         ):
             return []
-        return [one for one in find_process_sessions(connection, PROCESSES) if one.is_older_than(head)]
+        return [
+            session for session in find_process_sessions(connection, PROCESSES) if session.is_older_than(head)
+        ]
 
 
 def _await_old_processes(environment: Environment, warn: Callable[[str], None]) -> None:

@@ -124,7 +124,7 @@ def read_proxies(listener: Listener, listed: str | None) -> tuple[Network, ...]:
     """
     prefix = variable_of(listener.name)
     try:
-        proxies = tuple(ip_network(one.strip()) for one in (listed.split(",") if listed else ()))
+        proxies = tuple(ip_network(network.strip()) for network in (listed.split(",") if listed else ()))
     except ValueError as error:
         raise SettingsError(f"{prefix}_PROXIES: {error} (example: 10.0.0.7,10.1.0.0/24)") from None
     if any(network.prefixlen == 0 for network in proxies):

@@ -224,8 +224,8 @@ class Operator:
     def proposals(self, *, waiting_only: bool = True, limit: int = 100) -> list[Preview]:
         """Return the proposals that await approval, or all of them, the latest first."""
         with self._connect() as connection:
-            found = store.find_proposals(connection, waiting_only=waiting_only, limit=limit)
-            return [_with_result(connection, Preview(one)) for one in found]
+            proposals = store.find_proposals(connection, waiting_only=waiting_only, limit=limit)
+            return [_with_result(connection, Preview(proposal)) for proposal in proposals]
 
     def preview(self, number: int) -> Preview:
         """Return what a proposal would change, for its approver to review."""

@@ -33,5 +33,5 @@ def all_commands() -> Mapping[str, type[BaseCommand]]:
 
 def all_policies() -> Mapping[str, Policy]:
     """Return the approval policy of every command that changes state, by the command's original name."""
-    changing = (one.policy for one in all_commands().values() if not issubclass(one, Disclosure))
+    changing = (command.policy for command in all_commands().values() if not issubclass(command, Disclosure))
     return {policy.name: policy for policy in (*_OTHER_POLICIES, *changing)}

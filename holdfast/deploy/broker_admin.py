@@ -98,7 +98,9 @@ class BrokerAdmin:
         """Describe each shop's or bank's user whose permissions are not those of this release."""
         findings = findings_of_rights(self._read_rights())
         return [
-            f"{one.name} was not renewed, because {one.detail}" for one in findings if is_sender(one.name)
+            f"{finding.name} was not renewed, because {finding.detail}"
+            for finding in findings
+            if is_sender(finding.name)
         ]
 
     def _read_rights(self) -> Rights:

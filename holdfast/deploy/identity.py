@@ -56,7 +56,7 @@ class Identity:
     def scope_dashboard(self, text: str) -> str:
         """Return a dashboard that opens with this installation."""
         dashboard = json.loads(text)
-        variables = {one["name"]: one for one in dashboard["templating"]["list"]}
+        variables = {variable["name"]: variable for variable in dashboard["templating"]["list"]}
         variables["installation"]["query"] = self.name
         for name, value in (("installation", self.name), ("vhost", self.vhost)):
             if value and name in variables:
@@ -104,7 +104,7 @@ def find_identity(folder: Path, given: str | None, env_dir: Path | None) -> Iden
             f"--env-dir: {env_dir} is for an installation without a name, not {name}: give the folder that"
             f" `init` wrote for {name}"
         )
-    if of_secrets and not name and any((folder / one).exists() for one in _WRITTEN):
+    if of_secrets and not name and any((folder / written).exists() for written in _WRITTEN):
         raise BadUsage(
             f"nothing was written, because {folder} has the files of an installation without a name, and"
             f" --env-dir is for {of_secrets}: use another folder. Only if these files are {of_secrets}'s own,"

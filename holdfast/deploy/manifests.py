@@ -103,12 +103,15 @@ def _render(templates: Environment, path: Path, identity: Identity) -> Iterator[
         return
     template = templates.get_template(name)
     name = name.removesuffix(_TEMPLATE)
-    each = next((word for word in _EACH if word in name), None)
-    if each is None:
+    placeholder = next((word for word in _EACH if word in name), None)
+    if placeholder is None:
         yield name, template.render()
         return
-    for one in _EACH[each]:
-        yield name.replace(each, one.name), template.render({each.lower(): one})
+    for process_or_job in _EACH[placeholder]:
+        yield (
+            name.replace(placeholder, process_or_job.name),
+            template.render({placeholder.lower(): process_or_job}),
+        )
 
 
 def write_files(

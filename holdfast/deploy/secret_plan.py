@@ -133,7 +133,7 @@ def add_missing_secrets(
 
 
 def _refusal(files: SecretFiles, lost: Sequence[_Lost], schema: str, *, knows_broker: bool) -> CommandFailed:
-    settings = {one.setting for one in lost}
+    settings = {secret.setting for secret in lost}
     # Neither the folder nor the database shows that this installation has ever used the broker.
     if settings == {"broker_url"} and not knows_broker:
         return CommandFailed(
@@ -143,7 +143,10 @@ def _refusal(files: SecretFiles, lost: Sequence[_Lost], schema: str, *, knows_br
             " --broker-url. If you meant that installation, correct --out and HOLDFAST_DATABASE_URL"
         )
     return secrets_lost(
-        [f"{variable_of(one.setting)} in {files.path(one.process.name)} ({one.used_by})" for one in lost],
+        [
+            f"{variable_of(secret.setting)} in {files.path(secret.process.name)} ({secret.used_by})"
+            for secret in lost
+        ],
         _NEW_PASSWORD if settings <= {"database_url", "broker_url"} else _IRREPLACEABLE,
     )
 

@@ -37,7 +37,7 @@ def check_backups(connection: Connection, _settings: Settings) -> Iterator[Diagn
         yield Diagnosis("backups", True, "not checked on a standby")
         return
     expected = find_expected_backups(connection)
-    yield _archiving(connection, is_expected=any(one.kind == "database" for one in expected))
+    yield _archiving(connection, is_expected=any(backup.kind == "database" for backup in expected))
     has_just_started = read_uptime_seconds(connection) < _GRACE_SECONDS
     for backup in expected:
         yield diagnose_backup(backup, has_just_started=has_just_started)

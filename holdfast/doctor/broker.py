@@ -63,7 +63,7 @@ def check_topology() -> Iterator[Diagnosis]:
         return
     management = settings.broker_management_url
     try:
-        verdict = verify_broker(
+        report = verify_broker(
             str(settings.broker_url),
             str(management) if management is not None else None,
             settings.protection_day_seconds,
@@ -78,8 +78,10 @@ def check_topology() -> Iterator[Diagnosis]:
     except CONNECTION_ERRORS as error:
         yield not_checked("topology", error, settings)
     else:
-        sizes = [finding for finding in verdict.findings if finding.drift is Drift.MAX_MESSAGE_SIZE]
-        yield _topology(replace(verdict, findings=tuple(one for one in verdict.findings if one not in sizes)))
+        sizes = [finding for finding in report.findings if finding.drift is Drift.MAX_MESSAGE_SIZE]
+        yield _topology(
+            replace(report, findings=tuple(finding for finding in report.findings if finding not in sizes))
+        )
         for finding in sizes:
             # Only a warning: everything works until a message of that size arrives.
             detail, _, remedy = finding.detail.partition(": ")

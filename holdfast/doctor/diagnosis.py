@@ -47,14 +47,14 @@ class Diagnosis:
 def merge_by_name(found: Iterable[Diagnosis]) -> list[Diagnosis]:
     """Return one result per check, with all its details and remedies and its worst level."""
     by_name: dict[str, list[Diagnosis]] = {}
-    for one in found:
-        by_name.setdefault(one.name, []).append(one)
+    for diagnosis in found:
+        by_name.setdefault(diagnosis.name, []).append(diagnosis)
     return [
         Diagnosis(
             name,
-            all(one.ok for one in results),
-            "; ".join(dict.fromkeys(one.detail for one in results)),
-            "; ".join(dict.fromkeys(one.remedy for one in results if one.remedy)),
+            all(diagnosis.ok for diagnosis in results),
+            "; ".join(dict.fromkeys(diagnosis.detail for diagnosis in results)),
+            "; ".join(dict.fromkeys(diagnosis.remedy for diagnosis in results if diagnosis.remedy)),
         )
         for name, results in by_name.items()
     ]

@@ -18,24 +18,26 @@ _FEW: Final = 5
 
 def check_operators(connection: Connection) -> Iterator[Diagnosis]:
     """Report unregistered logins, the owner as an operator, void approvals and unprocessed requests."""
-    proven = are_logins_enforced(connection)
+    are_enforced = are_logins_enforced(connection)
     # The owner acts in `migrate` and `recover`, and must not be an operator in production.
     strangers = [
         login for login in health.find_unregistered_logins(connection) if not is_owner(connection, login)
     ]
     if is_production(connection):
-        for one in find_operators(connection, standing_only=True):
-            if is_owner(connection, one["login"]):
-                detail = f"{one['operator']} uses the database owner's login, which can bypass dual control"
+        for operator in find_operators(connection, standing_only=True):
+            if is_owner(connection, operator["login"]):
+                detail = (
+                    f"{operator['operator']} uses the database owner's login, which can bypass dual control"
+                )
                 yield Diagnosis(
                     "operators", True, detail, "remove that operator, and register a personal login"
                 )
     if strangers:
         detail = f"database logins that have acted but are not operators: {', '.join(strangers[:_FEW])}"
         yield Diagnosis("operators", True, detail, _REGISTER)
-    elif proven:
+    elif are_enforced:
         yield Diagnosis("operators", True, "operators are identified by their database logins")
-    if not proven:
+    if not are_enforced:
         return
     if os.environ.get(_IGNORED):
         yield Diagnosis(

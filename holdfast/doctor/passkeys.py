@@ -51,12 +51,14 @@ def _check_host(host: str, stored: Mapping[tuple[ShopId, str], int]) -> Iterator
     stranded = {(shop, old): count for (shop, old), count in stored.items() if old != host}
     yield Diagnosis(_NAME, True, f"{sum(stored.values()) - sum(stranded.values())} registered for {host}")
     if stranded:
-        named = name_some([f"{n} of shop {shop} for {old}" for (shop, old), n in sorted(stranded.items())])
+        counts = name_some(
+            [f"{count} of shop {shop} for {old}" for (shop, old), count in sorted(stranded.items())]
+        )
         # A warning, because it lasts after a planned move until the last seller has come back.
         yield Diagnosis(
             _NAME,
             True,
-            f"stranded by a new host name: {named}",
+            f"stranded by a new host name: {counts}",
             f"put the old host name back into HOLDFAST_SELLERS_URL and {_RESTART}, or reset those sellers'"
             " passwords (docs/shops/lost-device.md); they can still withdraw",
         )

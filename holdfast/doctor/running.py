@@ -84,25 +84,25 @@ def run_checks(
     while late:
         probes = {probe: _Running(DoctorCheck("probe", probe)).start() for probe in _probes_of(late)}
         late = _wait(late, began + waited_seconds)
-        for one in late:
-            answer = probes[one.check.probe] if one.check.probe else None
-            one.server_answers = answer is not None and answer.has_passed
-            one.is_slow = True
-        if waited_seconds + probe_seconds > seconds_if_slow or not all(one.server_answers for one in late):
+        for run in late:
+            answer = probes[run.check.probe] if run.check.probe else None
+            run.server_answers = answer is not None and answer.has_passed
+            run.is_slow = True
+        if waited_seconds + probe_seconds > seconds_if_slow or not all(run.server_answers for run in late):
             break
         waited_seconds += probe_seconds
-    return [diagnosis for one in running for diagnosis in one.result(seconds, waited_seconds)]
+    return [diagnosis for run in running for diagnosis in run.result(seconds, waited_seconds)]
 
 
 def _wait(running: Sequence[_Running], deadline: float) -> list[_Running]:
     """Wait for checks until a monotonic time; return the unfinished ones."""
-    for one in running:
-        one.ended.wait(max(0.0, deadline - time.monotonic()))
-    return [one for one in running if not one.ended.is_set()]
+    for run in running:
+        run.ended.wait(max(0.0, deadline - time.monotonic()))
+    return [run for run in running if not run.ended.is_set()]
 
 
 def _probes_of(running: Sequence[_Running]) -> set[Callable[[], Iterable[Diagnosis]]]:
-    return {one.check.probe for one in running if one.check.probe}
+    return {run.check.probe for run in running if run.check.probe}
 
 
 def is_any_check_running() -> bool:

@@ -18,19 +18,25 @@ def check_versions(connection: Connection) -> Diagnosis:
     """Warn of mixed releases, which are normal during an upgrade; after finalizing they are an error."""
     head = head_revision()
     sessions = find_process_sessions(connection, PROCESSES)
-    if any(one.revision is None for one in sessions):
+    if any(session.revision is None for session in sessions):
         time.sleep(_SETTLE_SECONDS)
-        sessions = [one for one in find_process_sessions(connection, PROCESSES) if one in sessions]
-    others = [one for one in sessions if one.revision != head]
+        sessions = [
+            session for session in find_process_sessions(connection, PROCESSES) if session in sessions
+        ]
+    others = [session for session in sessions if session.revision != head]
     if not others:
         return Diagnosis(_NAME, True, "no process of another release is connected")
-    current = ", ".join(dict.fromkeys(one.process for one in sessions if one.revision == head))
+    current = ", ".join(dict.fromkeys(session.process for session in sessions if session.revision == head))
     detail = (
         f"other releases are connected: {describe_sessions(others)};"
         f" of this release (revision {head}): {current or 'none'}"
     )
     oldest_code = find_oldest_code(connection) or ""
-    excluded = [one.process for one in others if one.is_older_than(oldest_code) and not one.is_ambiguous]
+    excluded = [
+        session.process
+        for session in others
+        if session.is_older_than(oldest_code) and not session.is_ambiguous
+    ]
     if excluded:
         remedy = (
             f"stop the old {', '.join(dict.fromkeys(excluded))} at once: the upgrade is finalized, and older"

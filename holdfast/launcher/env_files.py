@@ -32,12 +32,12 @@ def read_variables(name: str, folder: Path | None) -> dict[str, str]:
             present = {path.name for path in folder.iterdir()}
         except OSError as error:
             raise LaunchError(f"cannot read the folder {folder}: {error.strerror}") from None
-        own = folder / f"{name}.env"
-        if process.optional and own.name not in present:
-            raise NotConfigured(f"{name} is not configured: there is no {own}")
+        process_file = folder / f"{name}.env"
+        if process.optional and process_file.name not in present:
+            raise NotConfigured(f"{name} is not configured: there is no {process_file}")
         if _SHARED in present:
             variables |= read_file(folder / _SHARED)
-        variables |= read_file(own)
+        variables |= read_file(process_file)
     if process.enabled_by and not (os.environ | variables).get(process.enabled_by):
         raise NotConfigured(f"{name} is not configured: {process.enabled_by} is not set")
     return variables

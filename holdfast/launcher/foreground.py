@@ -59,7 +59,10 @@ def supervise(names: Sequence[str], env_dir: Path | None, scale: str) -> int:
         raise LaunchError("nothing to run: every process is scaled to 0")
     commands = {name: find_process(name).command for name in variables}
     plan = Plan(
-        commands, counts, max(stop_seconds(os.environ | own) for own in variables.values()), variables
+        commands,
+        counts,
+        max(stop_seconds(os.environ | additions) for additions in variables.values()),
+        variables,
     )
     ports = _metrics_ports(plan)
     with tempfile.TemporaryDirectory(prefix="holdfast-run-") as folder:

@@ -228,7 +228,7 @@ class Supervisor:
                 self._begin_stop(instance)
         new = [_Instance(name, command) for name, command in wanted.items() if name not in self._instances]
         self._instances.update((instance.name, instance) for instance in new)
-        forkable = [one for one in new if can_fork(one.command, self._variables(one))]
+        forkable = [instance for instance in new if can_fork(instance.command, self._variables(instance))]
         if len(forkable) > 1 and self._fork_server is None:
             self._fork_server = ForkServer({instance.command[-1]: None for instance in forkable})
             for instance in forkable:

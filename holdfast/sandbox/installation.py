@@ -100,8 +100,10 @@ def local_folder() -> Path:
     here = Path.cwd()
     candidates = (parent / _FOLDER_NAME for parent in (here, *here.parents))
     # Another user's folder would decide which processes are signalled and which secrets are used.
-    own = (folder for folder in candidates if folder.is_dir() and folder.stat().st_uid == os.geteuid())
-    return next(own, here / _FOLDER_NAME)
+    owned_folders = (
+        folder for folder in candidates if folder.is_dir() and folder.stat().st_uid == os.geteuid()
+    )
+    return next(owned_folders, here / _FOLDER_NAME)
 
 
 def make_folder(folder: Path) -> None:
@@ -303,27 +305,27 @@ class Installation:
 
     def _process_environments(self, names: Iterable[str]) -> tuple[dict[str, str], dict[str, dict[str, str]]]:
         """Return the environment shared by all processes, and each process's additions."""
-        all_of_it = self.environment()
-        shared = {name: value for name, value in all_of_it.items() if name not in CONFINED}
-        own = {}
+        environment = self.environment()
+        shared = {name: value for name, value in environment.items() if name not in CONFINED}
+        additions = {}
         for name in names:
-            own[name] = {
-                variable: all_of_it[variable]
+            additions[name] = {
+                variable: environment[variable]
                 for variable, knowing in CONFINED.items()
-                if name in knowing and variable in all_of_it
+                if name in knowing and variable in environment
             }
             if name == ACCOUNTS_PROCESS:
                 # It acts as two operators and needs nothing else.
-                own[name][DATABASE_VARIABLE] = self.database_url
-                own[name][SECOND_VARIABLE] = self.second_database_url or self.database_url
+                additions[name][DATABASE_VARIABLE] = self.database_url
+                additions[name][SECOND_VARIABLE] = self.second_database_url or self.database_url
                 continue
             if name == CONSOLE_PROCESS:
-                own[name] |= self._console_variables()
+                additions[name] |= self._console_variables()
                 continue
             if name == API_PROCESS:
-                own[name] |= {ENCRYPTION_KEY_VARIABLE: "", API_PORT_VARIABLE: self._api_port}
+                additions[name] |= {ENCRYPTION_KEY_VARIABLE: "", API_PORT_VARIABLE: self._api_port}
             if name == SELLERS_PROCESS:
-                own[name] |= {
+                additions[name] |= {
                     ENCRYPTION_KEY_VARIABLE: "",
                     SELLERS_PORT_VARIABLE: self._sellers_port,
                     PAGE_KEY_VARIABLE: self._page_key,
@@ -331,12 +333,12 @@ class Installation:
             is_bank = name == BANK_PROCESS
             has_database = not is_bank or self._bank.is_connector
             broker = self._broker_logins
-            own[name][BROKER_VARIABLE] = (
+            additions[name][BROKER_VARIABLE] = (
                 broker.url_of_process(name, bank=is_bank) if broker else self.broker_url
             )
             if has_database:
-                own[name][DATABASE_VARIABLE] = self.database_url_of(name)
-        return shared, own
+                additions[name][DATABASE_VARIABLE] = self.database_url_of(name)
+        return shared, additions
 
     def _console_variables(self) -> dict[str, str]:
         """Return the console's port and database; it acts only with the logins of its users."""
@@ -433,8 +435,8 @@ class Installation:
                 prepared.result()
 
         announce("starting the bank and the workers")
-        shared, own = self._process_environments(commands)
-        plan = Plan(commands, counts, stop_seconds(self._caller), own)
+        shared, additions = self._process_environments(commands)
+        plan = Plan(commands, counts, stop_seconds(self._caller), additions)
         self._supervise(plan, shared)
         wait_until_ready(plan, self.folders)
         if not self._bank_is_known:

@@ -31,7 +31,10 @@ def list_bounds(*, json: JsonOption = False) -> None:
                 (
                     kind_name(kind),
                     currency,
-                    *(one if currency == "*" else money(one, currency) for one in amounts),
+                    *(
+                        limit_minor if currency == "*" else money(limit_minor, currency)
+                        for limit_minor in amounts
+                    ),
                 )
                 for kind, currency, *amounts in (row.values() for row in rows)
             ],

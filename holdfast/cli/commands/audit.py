@@ -82,7 +82,7 @@ def audit(
             raise CommandFailed(f"{error}: run `holdfast migrate`") from None
         outcome = _read(connection, environment, None if full else find_fitting_mark(connection), folder)
         failed_before = find_failures(connection)
-    if (failed := {one.check.name for one in outcome.findings if not one.ok}) != failed_before:
+    if (failed := {finding.check.name for finding in outcome.findings if not finding.ok}) != failed_before:
         _record_failures(environment, failed)
     if full or outcome.signed is not None:
         with environment.changing() as connection:
@@ -237,12 +237,14 @@ def _print_chain_summary(coverage: Coverage) -> None:
 
 def _print_day_summary(days: list[DayRecord]) -> None:
     """Print the last recorded day of each account and currency; a difference there violates no invariant."""
-    for one in days:
-        of = one.subject or f"client money in {one.currency}"
-        open_ = (
-            "" if one.verdict is DayOutcome.OK else ": see `holdfast reconcile` and `holdfast safeguarding`"
+    for record in days:
+        subject = record.subject or f"client money in {record.currency}"
+        advice = (
+            ""
+            if record.verdict is DayOutcome.OK
+            else ": see `holdfast reconcile` and `holdfast safeguarding`"
         )
-        print_line(f"{one.day}, {of}: {one.verdict.replace('_', ' ')}{open_}")
+        print_line(f"{record.day}, {subject}: {record.verdict.replace('_', ' ')}{advice}")
 
 
 def _print_signature_summary(proof: Proof) -> None:

@@ -141,7 +141,7 @@ def _compare(pages: Iterable[list[SignedHead]], keys: Path | None, problems: IO[
             with engine.connect() as connection:
                 links = find_links(connection, [signed.head.link_id for signed in heads])
             count += len(heads)
-            for signed in sorted(heads, key=lambda one: one.head.link_id):
+            for signed in sorted(heads, key=lambda signed: signed.head.link_id):
                 link_id = signed.head.link_id
                 # Several relays' files may have been joined, so the links can start again.
                 after = last_good if last_good <= link_id else 0

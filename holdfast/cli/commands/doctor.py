@@ -68,34 +68,38 @@ def doctor(*, json: JsonOption = False) -> None:
     It ends within 15 seconds if a server hangs. A broker that is slow but answers gets up to a minute, and a
     warning.
     """
-    found = merge_by_name(run_checks(_CHECKS, seconds=_SECONDS, seconds_if_slow=_SECONDS_IF_SLOW))
-    ok = all(diagnosis.ok for diagnosis in found)
+    diagnoses = merge_by_name(run_checks(_CHECKS, seconds=_SECONDS, seconds_if_slow=_SECONDS_IF_SLOW))
+    ok = all(diagnosis.ok for diagnosis in diagnoses)
     if json:
-        print_json({"ok": ok, "checks": [asdict(one) | {"level": one.level} for one in found]})
+        print_json(
+            {"ok": ok, "checks": [asdict(diagnosis) | {"level": diagnosis.level} for diagnosis in diagnoses]}
+        )
     else:
-        for line in blocks(found):
+        for line in blocks(diagnoses):
             print_line(line)
-        print_line(summary(found))
+        print_line(summary(diagnoses))
     if not ok:
         raise typer.Exit(FAILED)
 
 
 def summary(found: Sequence[Diagnosis]) -> str:
     """Return the last line, which counts errors and warnings."""
-    counts = {level: sum(one.level is level for one in found) for level in (Level.ERROR, Level.WARNING)}
+    counts = {
+        level: sum(diagnosis.level is level for diagnosis in found) for level in (Level.ERROR, Level.WARNING)
+    }
     problems = [f"{count} {level}{'s' if count > 1 else ''}" for level, count in counts.items() if count]
     return f"{' and '.join(problems)} in {len(found)} checks" if problems else "all is well"
 
 
 def blocks(found: Sequence[Diagnosis]) -> Iterator[str]:
     """Yield the text output: each check's level and detail, with its remedy below."""
-    width = max(len(_LABELS.get(one.name, one.name)) for one in found)
-    for one in found:
+    width = max(len(_LABELS.get(diagnosis.name, diagnosis.name)) for diagnosis in found)
+    for diagnosis in found:
         margin = " " * (width + 11)
-        head = f"{one.level:7}  {_LABELS.get(one.name, one.name):{width}}  "
-        yield from _wrapped(one.detail, head, margin)
-        if one.remedy:
-            yield from _wrapped(one.remedy, f"{margin}-> ", f"{margin}   ")
+        head = f"{diagnosis.level:7}  {_LABELS.get(diagnosis.name, diagnosis.name):{width}}  "
+        yield from _wrapped(diagnosis.detail, head, margin)
+        if diagnosis.remedy:
+            yield from _wrapped(diagnosis.remedy, f"{margin}-> ", f"{margin}   ")
 
 
 def _wrapped(text: str, first: str, others: str) -> list[str]:

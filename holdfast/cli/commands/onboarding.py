@@ -84,7 +84,7 @@ def onboard(command: OnboardShop, *, operator: str | None, second_operator: str 
     user_path = path.with_suffix(".broker-user.json")
     if definitions is not None:
         files[user_path] = definitions
-    new = [one for one in files if not one.exists()]
+    new_files = [file for file in files if not file.exists()]
     _write(files)
     secret_file = None if secret is None else InputFile("(secret)", secret)
     # These concern only the file, and an `approvals` process of release 0.7 would refuse them.
@@ -92,8 +92,8 @@ def onboard(command: OnboardShop, *, operator: str | None, second_operator: str 
     command = command.model_copy(update={"webhook_secret_file": secret_file, **only_for_file})
     exit_code = run(command, operator=operator, second_operator=second_operator, json=json)
     if exit_code:
-        for one in new:
-            one.unlink()
+        for file in new_files:
+            file.unlink()
         return exit_code
     _print_next_steps(path, content, None if definitions is None else user_path)
     return 0

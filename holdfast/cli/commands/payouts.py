@@ -34,26 +34,33 @@ def list_unsent(
     """List the payouts and refunds that the bank does not have yet, oldest first, and what holds each."""
     with Environment(Resource.DATABASE).reading() as connection:
         require_shop(connection, shop)
-        rows = [one for one in find_open_transfers(connection, shop, seller) if is_unsent(one)]
+        unsent = [
+            transfer for transfer in find_open_transfers(connection, shop, seller) if is_unsent(transfer)
+        ]
     if json:
-        print_json([{name: value for name, value in asdict(one).items() if name != "key"} for one in rows])
-    elif not rows:
+        print_json(
+            [
+                {name: value for name, value in asdict(transfer).items() if name != "key"}
+                for transfer in unsent
+            ]
+        )
+    elif not unsent:
         print_line("nothing is unsent")
     else:
         print_table(
             ("since (UTC)", "kind", "shop", "id", "seller", "amount#", "stage", "verdict"),
             [
                 (
-                    one.since,
-                    one.kind,
-                    one.shop,
-                    one.reference,
-                    one.seller,
-                    money(one.amount, one.currency),
-                    one.stage,
-                    f"{one.verdict} ({one.reason})" if one.reason else one.verdict,
+                    transfer.since,
+                    transfer.kind,
+                    transfer.shop,
+                    transfer.reference,
+                    transfer.seller,
+                    money(transfer.amount, transfer.currency),
+                    transfer.stage,
+                    f"{transfer.verdict} ({transfer.reason})" if transfer.reason else transfer.verdict,
                 )
-                for one in rows
+                for transfer in unsent
             ],
         )
 
@@ -62,7 +69,7 @@ def list_unsent(
 def status(*, json: JsonOption = False) -> None:
     """Show whether a pause or a data loss stops payouts: for which shops, since when, by whom and why."""
     with Environment(Resource.DATABASE).reading() as connection:
-        pauses = [one | {"stop": GateReason.PAUSED} for one in find_pauses(connection)]
+        pauses = [pause | {"stop": GateReason.PAUSED} for pause in find_pauses(connection)]
         pauses += [
             {
                 "shop": None,
@@ -81,7 +88,7 @@ def status(*, json: JsonOption = False) -> None:
         print_table(
             ("paused", "since (UTC)", "by", "why"),
             [
-                (one["shop"] or EVERY_SHOP, one["paused_at"], one["paused_by"], one["reason"])
-                for one in pauses
+                (pause["shop"] or EVERY_SHOP, pause["paused_at"], pause["paused_by"], pause["reason"])
+                for pause in pauses
             ],
         )

@@ -53,15 +53,15 @@ def list_proposals(
         ("proposal#", "state", "what", "by", "why", "proposed (UTC)", "expires (UTC)", "decided by"),
         [
             (
-                one.proposal["proposal"],
-                one.proposal["state"],
-                "; ".join([one.request, *one.changes]),
+                preview.proposal["proposal"],
+                preview.proposal["state"],
+                "; ".join([preview.request, *preview.changes]),
                 *(
-                    one.proposal[key]
+                    preview.proposal[key]
                     for key in ("proposed_by", "why", "proposed_at", "expires_at", "decided_by")
                 ),
             )
-            for one in previews
+            for preview in previews
         ],
     )
 
@@ -91,7 +91,7 @@ def show(
             preview, records=[Record("Account", describe_whole_account(whole)), *preview.records]
         )
     if json:
-        records = [{"title": one.title, "facts": _as_json(one.facts)} for one in preview.records]
+        records = [{"title": record.title, "facts": _as_json(record.facts)} for record in preview.records]
         print_json({**preview.proposal, "facts": _as_json(preview.facts), "records": records})
     else:
         _print_preview(preview)

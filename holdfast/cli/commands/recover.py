@@ -68,7 +68,7 @@ def report(*, json: JsonOption = False) -> None:
                 "forgotten": [asdict(loss) for loss in losses],
                 "decisions": [asdict(decision) for decision in decisions],
                 "last_heard": last_heard,
-                "lost_erasures": [asdict(one) for one in erasures],
+                "lost_erasures": [asdict(erasure) for erasure in erasures],
             }
         )
     else:
@@ -90,7 +90,7 @@ def _read_erasures(archive_folder: Path | None) -> dict[str, datetime]:
 def _print_text(
     losses: Sequence[Loss], last_heard: Mapping[str, datetime], decisions: Sequence[Decision], listed: int
 ) -> None:
-    has_lost_events = any(one.what in _OF_EVENTS for one in decisions)
+    has_lost_events = any(decision.what in _OF_EVENTS for decision in decisions)
     states = {**_STATES, LossState.OPEN: "not replayed completely"} if has_lost_events else _STATES
     for loss in losses:
         print_line(f"data loss ({states[loss.state]}): {loss}")
@@ -120,17 +120,17 @@ def _print_text(
 
 def _print_decisions(decisions: Sequence[Decision]) -> None:
     """Print each remedy once, and each lost event, outside the table, whose cells would cut them short."""
-    remedies = list(dict.fromkeys(one.remedy for one in decisions))
+    remedies = list(dict.fromkeys(decision.remedy for decision in decisions))
     see = {remedy: f"see ({number})" for number, remedy in enumerate(remedies, start=1)}
-    if others := [one for one in decisions if one.what not in _OF_EVENTS]:
+    if others := [decision for decision in decisions if decision.what not in _OF_EVENTS]:
         print_table(
             ("problem", "subject", "found", "what to do"),
-            [(one.what, one.subject, one.detail, see[one.remedy]) for one in others],
+            [(decision.what, decision.subject, decision.detail, see[decision.remedy]) for decision in others],
         )
-    for one in decisions:
-        if one.what in _OF_EVENTS:
-            print_line(f"{one.what} {one.subject}: {see[one.remedy]}")
-            for line in one.detail.splitlines():
+    for decision in decisions:
+        if decision.what in _OF_EVENTS:
+            print_line(f"{decision.what} {decision.subject}: {see[decision.remedy]}")
+            for line in decision.detail.splitlines():
                 print_line(f"  {line}")
     for number, remedy in enumerate(remedies, start=1):
         print_line(f"({number}) {remedy}")
@@ -140,7 +140,7 @@ def _print_erasures(erasures: Sequence[LostErasure]) -> None:
     if erasures:
         print_table(
             ("lost erasure (UTC)", "shop", "seller"),
-            [(one.erased_at, one.shop, one.seller) for one in erasures],
+            [(erasure.erased_at, erasure.shop, erasure.seller) for erasure in erasures],
         )
         print_line("their data is back: run `holdfast seller erase` again once payouts are resumed")
 

@@ -20,26 +20,26 @@ add_command(app, "resume", ResumeReleases)
 def status(*, json: JsonOption = False) -> None:
     """Show the pauses and outages that delay releases now, and until when."""
     with Environment(Resource.DATABASE).reading() as connection:
-        found = find_interruptions(connection)
+        interruptions = find_interruptions(connection)
         delay = find_outage_delay(connection)
     if json:
-        print_json(found)
-    elif not found:
+        print_json(interruptions)
+    elif not interruptions:
         print_line("no pause or outage delays releases")
     else:
         print_table(
             ("cause", "shop", "since (UTC)", "ended (UTC)", "releases wait until (UTC)", "by", "why"),
             [
                 (
-                    one["cause"],
-                    one["shop"] or EVERY_SHOP,
-                    one["started_at"],
-                    one["ended_at"],
-                    one["waits_until"],
-                    one["paused_by"],
-                    one["reason"],
+                    interruption["cause"],
+                    interruption["shop"] or EVERY_SHOP,
+                    interruption["started_at"],
+                    interruption["ended_at"],
+                    interruption["waits_until"],
+                    interruption["paused_by"],
+                    interruption["reason"],
                 )
-                for one in found
+                for interruption in interruptions
             ],
         )
         if delay:

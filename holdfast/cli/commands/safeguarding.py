@@ -87,11 +87,11 @@ def safeguarding(
             return
         found = check_safeguarding(connection, day)
     if json:
-        shown = [one.as_json() for one in found]
+        shown = [safeguarded.as_json() for safeguarded in found]
         print_json(shown[0] if len(shown) == 1 else shown)
     else:
         _print_text(found)
-    if not all(one.ok for one in found):
+    if not all(safeguarded.ok for safeguarded in found):
         raise typer.Exit(FAILED)
 
 
@@ -149,23 +149,27 @@ def _print_text(found: Sequence[Safeguarded]) -> None:
         ("", "currency", "day", "requirement#", "resource#", "difference#", "problem"),
         [
             (
-                "ok" if one.ok else "OPEN",
-                one.currency,
-                one.day,
-                money(one.requirement.minor, one.currency),
-                money(one.resource_minor, one.currency),
-                money(one.difference_minor, one.currency),
-                describe_safeguarding_problems(one),
+                "ok" if safeguarded.ok else "OPEN",
+                safeguarded.currency,
+                safeguarded.day,
+                money(safeguarded.requirement.minor, safeguarded.currency),
+                money(safeguarded.resource_minor, safeguarded.currency),
+                money(safeguarded.difference_minor, safeguarded.currency),
+                describe_safeguarding_problems(safeguarded),
             )
-            for one in found
+            for safeguarded in found
         ],
     )
-    for one in found:
-        if one.opening_minor > 0:
-            opening = money(one.opening_minor, one.currency)
+    for safeguarded in found:
+        if safeguarded.opening_minor > 0:
+            opening = money(safeguarded.opening_minor, safeguarded.currency)
             print_line(f"The resource includes an opening balance of {opening}. {OPENING_BALANCE_NOTE}")
-    for one in found:
-        parts = [(what, money(minor, one.currency)) for what, minor in one.requirement.by.items() if minor]
-        parts += [(item.what, money(item.amount_minor, one.currency)) for item in one.booked]
+    for safeguarded in found:
+        parts = [
+            (what, money(owed_minor, safeguarded.currency))
+            for what, owed_minor in safeguarded.requirement.by.items()
+            if owed_minor
+        ]
+        parts += [(item.what, money(item.amount_minor, safeguarded.currency)) for item in safeguarded.booked]
         if parts:
-            print_table(("what", "amount#"), parts, title=one.currency)
+            print_table(("what", "amount#"), parts, title=safeguarded.currency)

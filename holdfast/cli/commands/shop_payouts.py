@@ -50,13 +50,16 @@ def list_destinations(shop: ShopArgument, *, json: JsonOption = False) -> None:
     with Environment(Resource.DATABASE).reading() as connection:
         if not is_shop(connection, shop):
             raise unknown("shop", shop)
-        found = seller_store.list_destinations(connection, shop, NO_SELLER)
+        destinations = seller_store.list_destinations(connection, shop, NO_SELLER)
     if json:
-        print_json(found)
+        print_json(destinations)
         return
     print_table(
         ("destination", "account", "added (UTC)"),
-        [(one["destination_id"], one["destination"], one["added_at"]) for one in found],
+        [
+            (destination["destination_id"], destination["destination"], destination["added_at"])
+            for destination in destinations
+        ],
     )
 
 
@@ -67,31 +70,31 @@ def list_payouts(shop: ShopArgument, *, json: JsonOption = False) -> None:
     with Environment(Resource.DATABASE).reading() as connection:
         if not is_shop(connection, shop):
             raise unknown("shop", shop)
-        own = {
-            one: find_platform_balance(connection, shop, one)
-            for one in find_platform_currencies(connection, shop)
+        platform_balances = {
+            currency: find_platform_balance(connection, shop, currency)
+            for currency in find_platform_currencies(connection, shop)
         }
         payouts = find_shop_payouts(connection, shop)
     if json:
         balances = {
             currency: {
-                "fees": one.fees_minor,
-                "recovered": one.recovered_minor,
-                "payable_fees": one.payable_minor(TransferSource.FEES),
-                "payable_recovered": one.payable_minor(TransferSource.RECOVERED),
+                "fees": balance.fees_minor,
+                "recovered": balance.recovered_minor,
+                "payable_fees": balance.payable_minor(TransferSource.FEES),
+                "payable_recovered": balance.payable_minor(TransferSource.RECOVERED),
             }
-            for currency, one in own.items()
+            for currency, balance in platform_balances.items()
         }
         print_json({"shop": shop, "own_money": balances, "payouts": payouts})
         return
     print_table(
         ("platform balance", "balance#", "available#"),
         [
-            (source.value, money(in_books, currency), money(one.payable_minor(source), currency))
-            for currency, one in own.items()
+            (source.value, money(in_books, currency), money(balance.payable_minor(source), currency))
+            for currency, balance in platform_balances.items()
             for source, in_books in (
-                (TransferSource.FEES, one.fees_minor),
-                (TransferSource.RECOVERED, one.recovered_minor),
+                (TransferSource.FEES, balance.fees_minor),
+                (TransferSource.RECOVERED, balance.recovered_minor),
             )
         ],
     )

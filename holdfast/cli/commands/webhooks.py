@@ -131,28 +131,28 @@ add_command(app, "remove", RemoveWebhook)
 @example("acme")
 def show_webhook(shop: ShopArgument, *, json: JsonOption = False) -> None:
     """Show a shop's endpoint, its last status and its undelivered events. The secret is never shown."""
-    found = _read(shop)
-    if found is None:
+    endpoint = _read(shop)
+    if endpoint is None:
         raise CommandFailed(f"shop {shop} has no webhook endpoint; add one with `holdfast shop webhook set`")
-    if found["discard"]:
-        print_result(Result(found, f"the queue of shop {shop} is kept empty"), as_json=json)
+    if endpoint["discard"]:
+        print_result(Result(endpoint, f"the queue of shop {shop} is kept empty"), as_json=json)
         return
     facts = {
-        "url": found["url"],
-        "types": ", ".join(found["types"]) or "all",
-        "facts only": "yes" if found["facts_only"] else None,
-        "undelivered": found["undelivered"],
-        "oldest since": moment(found["oldest_queued_at"]),
-        "last status": found["last_status"],
-        "last attempt": moment(found["last_attempt_at"]),
-        "last delivery": moment(found["last_delivered_at"]),
-        "down, next probe": moment(found["next_probe_at"]),
-        "old secret signs until": moment(found["old_secret_until"]),
+        "url": endpoint["url"],
+        "types": ", ".join(endpoint["types"]) or "all",
+        "facts only": "yes" if endpoint["facts_only"] else None,
+        "undelivered": endpoint["undelivered"],
+        "oldest since": moment(endpoint["oldest_queued_at"]),
+        "last status": endpoint["last_status"],
+        "last attempt": moment(endpoint["last_attempt_at"]),
+        "last delivery": moment(endpoint["last_delivered_at"]),
+        "down, next probe": moment(endpoint["next_probe_at"]),
+        "old secret signs until": moment(endpoint["old_secret_until"]),
     }
     lines: list[str | Table] = [
         f"{name}: {value}" for name, value in facts.items() if value not in {None, ""}
     ]
-    if found["failed"]:
+    if endpoint["failed"]:
         columns = ("failed event", "type", "attempts#", "last status", "next attempt (UTC)")
-        lines.append(Table(columns, [tuple(one.values()) for one in found["failed"]]))
-    print_result(Result(found, lines), as_json=json)
+        lines.append(Table(columns, [tuple(delivery.values()) for delivery in endpoint["failed"]]))
+    print_result(Result(endpoint, lines), as_json=json)

@@ -65,14 +65,14 @@ def build_card_shop() -> DemoShop:
     orders = tuple(
         DemoOrder(
             shop_id=_SHOP,
-            order_id=id_,
+            order_id=order_id,
             buyer_id="b-1",
             currency=_CURRENCY,
-            splits=(DemoSplit("s-01", minor),),
-            bank_reference=f"{reference_prefix(_SHOP)}{id_}",
+            splits=(DemoSplit("s-01", amount_minor),),
+            bank_reference=f"{reference_prefix(_SHOP)}{order_id}",
             protection_days=None,
         )
-        for id_, minor in (("o-1", 10_000), ("o-2", 8_000), ("o-3", _CHARGED_BACK_MINOR))
+        for order_id, amount_minor in (("o-1", 10_000), ("o-2", 8_000), ("o-3", _CHARGED_BACK_MINOR))
     )
     withdrawal = Withdrawal(
         seller=seller,
@@ -131,19 +131,21 @@ class CardsAct:
 
     def check(self) -> list[Expectation]:
         """Compare the ledger with the expected balances, and with the bank's statement."""
-        found: dict[str, Any] = {}
+        reports: dict[str, Any] = {}
 
         def is_reconciled() -> bool:
-            found["reconcile"] = self.stage.ask("reconcile", "--account", _ACCOUNT)
-            return found["reconcile"] is not None and found["reconcile"].get("closing") is not None
+            reports["reconcile"] = self.stage.ask("reconcile", "--account", _ACCOUNT)
+            return reports["reconcile"] is not None and reports["reconcile"].get("closing") is not None
 
         wait_until(is_reconciled, "`holdfast reconcile` to report that ledger and bank agree")
-        found["safeguarding"] = self.stage.safeguarding(_CURRENCY)
-        left_minor = _DEPOSIT_MINOR - _FEES_MINOR
-        wanted = {AccountKind.BANK_CASH: left_minor, AccountKind.FEES: left_minor}
+        reports["safeguarding"] = self.stage.safeguarding(_CURRENCY)
+        remaining_minor = _DEPOSIT_MINOR - _FEES_MINOR
+        wanted = {AccountKind.BANK_CASH: remaining_minor, AccountKind.FEES: remaining_minor}
         # The order that was charged back has ended: it lacks its payment, and nothing of it is held.
         wanted |= {AccountKind.INCOMING: _CHARGED_BACK_MINOR, AccountKind.RECEIVED: _CHARGED_BACK_MINOR}
-        accounts = {kind: minor for kind, minor in self.stage.account_totals(_SHOP).items() if minor}
+        accounts = {
+            kind: total_minor for kind, total_minor in self.stage.account_totals(_SHOP).items() if total_minor
+        }
         return [
             Expectation(
                 f"{_SHOP}: card orders, a refund and a chargeback are booked, and the shop paid the fees",
@@ -151,7 +153,7 @@ class CardsAct:
             ),
             Expectation(
                 f"{_SHOP}: `holdfast reconcile` and `holdfast safeguarding` end with a difference of 0",
-                [f"{name} reports {one}" for name, one in found.items() if one["difference"] != 0],
+                [f"{name} reports {report}" for name, report in reports.items() if report["difference"] != 0],
             ),
         ]
 

@@ -116,24 +116,24 @@ def seal(secrets: Mapping[str, object], jwk: Mapping[str, str]) -> str:
 
 def seller_enrolled(seller: Seller, jwk: Mapping[str, str]) -> Message:
     event_id = f"enrol-{seller.seller_id}"
-    named = {"seller_id": seller.seller_id, "destination_id": seller.destination_id}
+    public_fields = {"seller_id": seller.seller_id, "destination_id": seller.destination_id}
     sealed = seal(
         {
             "shop_id": seller.shop_id,
             "event_id": event_id,
-            **named,
+            **public_fields,
             "password": seller.password,
             "destination": dict(seller.destination),
         },
         jwk,
     )
-    return single(event(seller.shop_id, event_id, "seller.enrolled", {**named, "sealed": sealed}))
+    return single(event(seller.shop_id, event_id, "seller.enrolled", {**public_fields, "sealed": sealed}))
 
 
 def withdrawal_requested(withdrawal: Withdrawal, jwk: Mapping[str, str]) -> Message:
     seller = withdrawal.seller
     event_id = f"ask-{withdrawal.withdrawal_id}"
-    named: dict[str, object] = {
+    public_fields: dict[str, object] = {
         "withdrawal_id": withdrawal.withdrawal_id,
         "seller_id": seller.seller_id,
         "amount": withdrawal.amount,
@@ -141,9 +141,12 @@ def withdrawal_requested(withdrawal: Withdrawal, jwk: Mapping[str, str]) -> Mess
         "destination_id": seller.destination_id,
     }
     sealed = seal(
-        {"shop_id": seller.shop_id, "event_id": event_id, **named, "password": withdrawal.password}, jwk
+        {"shop_id": seller.shop_id, "event_id": event_id, **public_fields, "password": withdrawal.password},
+        jwk,
     )
-    return single(event(seller.shop_id, event_id, "withdrawal.requested", {**named, "sealed": sealed}))
+    return single(
+        event(seller.shop_id, event_id, "withdrawal.requested", {**public_fields, "sealed": sealed})
+    )
 
 
 class Publisher:
@@ -249,10 +252,10 @@ class Inbox:
     def _summary(self) -> str:
         counts = ", ".join(f"{len(events):,} {type_}" for type_, events in self.by_type.items())
         refusals = {
-            f"{type_} for {one.data['reason']}: {one.data['detail']}"
+            f"{type_} for {rejection.data['reason']}: {rejection.data['detail']}"
             for type_, events in self.by_type.items()
             if type_.endswith(".rejected")
-            for one in events.values()
+            for rejection in events.values()
         }
         return "; ".join([f"received {counts or 'no events'}", *sorted(refusals)])
 
@@ -300,7 +303,7 @@ class EventReader(threading.Thread):
             return
         content = json.loads(body)
         events = content if properties.content_type == BATCH else [content]
-        self._inbox.note(Event(one["id"], one["type"], one["data"]) for one in events)
+        self._inbox.note(Event(envelope["id"], envelope["type"], envelope["data"]) for envelope in events)
 
     def _is_authentic(self, headers: Mapping[str, Any], body: bytes) -> bool:
         content = f"{headers.get('webhook-id')}.{headers.get('webhook-timestamp')}.".encode() + body

@@ -42,7 +42,7 @@ class _Endpoint(ThreadingHTTPServer):
         signed = f"{headers.get('webhook-id')}.{headers.get('webhook-timestamp')}.".encode() + body
         expected = b"v1," + base64.b64encode(hmac.digest(self.secret, signed, "sha256"))
         signatures = headers.get("webhook-signature", "").encode().split()
-        if not any(hmac.compare_digest(expected, one) for one in signatures):
+        if not any(hmac.compare_digest(expected, signature) for signature in signatures):
             self.unsigned += 1
             return HTTPStatus.UNAUTHORIZED
         if self._first_request.acquire(blocking=False):
@@ -76,14 +76,14 @@ class WebShopAct:
         self._orders = [
             DemoOrder(
                 shop_id=_SHOP,
-                order_id=f"o-{n}",
+                order_id=f"o-{number}",
                 buyer_id="b-1",
                 currency=currency,
-                splits=(DemoSplit(_SELLER, minor),),
-                bank_reference=f"{reference_prefix(_SHOP)}{n}",
+                splits=(DemoSplit(_SELLER, amount_minor),),
+                bank_reference=f"{reference_prefix(_SHOP)}{number}",
                 protection_days=None,
             )
-            for n, minor in enumerate(_AMOUNTS_MINOR, 1)
+            for number, amount_minor in enumerate(_AMOUNTS_MINOR, 1)
         ]
 
     @contextmanager
@@ -132,7 +132,7 @@ class WebShopAct:
         if self._endpoint.unsigned:
             problems.append(f"{self._endpoint.unsigned} webhooks have no valid signature")
         answer = self._api.get("/balance", params={"seller_id": _SELLER}).raise_for_status().json()["data"]
-        if [one["available"] for one in answer["balances"]] != [sum(_AMOUNTS_MINOR)]:
+        if [balance["available"] for balance in answer["balances"]] != [sum(_AMOUNTS_MINOR)]:
             problems.append(f"`GET /v1/balance` answers {answer}")
         return [
             Expectation(

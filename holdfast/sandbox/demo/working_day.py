@@ -36,8 +36,8 @@ class WorkingDay:
         self._dispute(publisher, bank)
         unpaid = next(order for order in self.shop.orders if not order.credited)
         mistyped = unpaid.bank_reference.replace("0", "O", 1)
-        for minor, reference in ((unpaid.amount, mistyped), (_UNKNOWN_MINOR, "INVOICE 77")):
-            entry = bank.transfer_in(minor, currency, reference, CLIENT_ACCOUNTS[currency])
+        for amount_minor, reference in ((unpaid.amount, mistyped), (_UNKNOWN_MINOR, "INVOICE 77")):
+            entry = bank.transfer_in(amount_minor, currency, reference, CLIENT_ACCOUNTS[currency])
         wait_until(lambda: self.stage.has_credit(entry), "the unmatched credits")
         limit = ("--currency", currency, "--per-withdrawal", str(_LIMIT_MINOR))
         self.stage.run("seller", "limits", shop, seller.seller_id, *limit)
@@ -60,7 +60,9 @@ class WorkingDay:
         failed = [
             f"`holdfast {name}` fails" for name in ("reconcile", "safeguarding") if not self.stage.ask(name)
         ]
-        failed += [f"{one['currency']} is {one['verdict']}" for one in records if one["verdict"] != "ok"]
+        failed += [
+            f"{record['currency']} is {record['verdict']}" for record in records if record["verdict"] != "ok"
+        ]
         audit = self.stage.audit()
         return [
             Expectation("today's statements reconcile, and cover the client money in every currency", failed),
@@ -93,4 +95,4 @@ class WorkingDay:
         self._await("order.funded", order_id=order.order_id)
 
     def _await(self, type_: str, **fields: str) -> None:
-        wait_until(lambda: any(fields.items() <= one.data.items() for one in self.inbox.of(type_)), type_)
+        wait_until(lambda: any(fields.items() <= event.data.items() for event in self.inbox.of(type_)), type_)

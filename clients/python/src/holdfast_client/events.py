@@ -56,7 +56,7 @@ class TypedEvent(Event, Generic[Type_co, Data_co]):
 def parse_events(body: bytes) -> list[Event]:
     """Return the events of a verified message, which has one or a batch."""
     content = json.loads(body)
-    return [Event(one) for one in (content if isinstance(content, list) else [content])]
+    return [Event(envelope) for envelope in (content if isinstance(content, list) else [content])]
 
 
 @dataclass(frozen=True, slots=True)
