@@ -68,7 +68,8 @@ class Books:
 
     def add(self, event: Data) -> None:
         """Apply a CloudEvent. In a database, do all of this in one transaction."""
-        type_, data = event["type"], defaultdict(int, event["data"])
+        type_ = event["type"]
+        data = defaultdict(int, event["data"])
         if data["reply_only"] or event["id"] in self._seen:
             return
         self._seen.add(event["id"])

@@ -5,8 +5,10 @@ import subprocess
 
 from holdfast_client import AnyEvent, Consumer, Publisher
 
-shop, consumer = Publisher.from_file("acme.holdfast.json"), Consumer.from_file("acme.holdfast.json")
-seller, password = {"seller_id": "s-1", "destination_id": "d-1"}, {"password": "correct horse"}
+shop = Publisher.from_file("acme.holdfast.json")
+consumer = Consumer.from_file("acme.holdfast.json")
+seller = {"seller_id": "s-1", "destination_id": "d-1"}
+password = {"password": "correct horse"}
 account = {"type": "iban", "iban": "DE89370400440532013000", "holder_name": "Seller One"}
 price = {"amount": 1250, "currency": "EUR"}  # in cents
 order = {"order_id": "o-1", "buyer_id": "b-7", "paid_at": "2026-11-23T08:00:00Z"}

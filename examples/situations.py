@@ -153,7 +153,8 @@ def dispute(sandbox: Sandbox) -> None:
     order = sandbox.order()
     sandbox.credit(order)
     sandbox.expect("order.held", "order.funded")
-    seller, dispute_id = order["splits"][0]["seller_id"], f"x-{order['order_id']}"
+    seller = order["splits"][0]["seller_id"]
+    dispute_id = f"x-{order['order_id']}"
     complaint = {"dispute_id": dispute_id, "order_id": order["order_id"], "reason": "it came broken"}
     sandbox.publisher.publish("dispute.opened", complaint)
     sandbox.expect("dispute.accepted", "hold.frozen")

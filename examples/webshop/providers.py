@@ -34,7 +34,8 @@ def cancelled_at_stripe(event: dict[str, Any]) -> str | None:
 
 def cancelled_at_adyen(item: dict[str, Any]) -> str | None:
     """`EXPIRE` is no cancellation: it can concern only the rest of a partial capture."""
-    code, action = item["eventCode"], item.get("additionalData", {}).get("modification.action")
+    code = item["eventCode"]
+    action = item.get("additionalData", {}).get("modification.action")
     cancels = code in {"CANCELLATION", "TECHNICAL_CANCEL"} or (code, action) == ("CANCEL_OR_REFUND", "cancel")
     return item.get("originalReference") if cancels and item["success"] == "true" else None
 

@@ -51,7 +51,8 @@ def show_order(db: Connection, request: Request, _body: bytes) -> object:
     is_current = paid.answer == outbox.ACCEPTED and not shipping.has_unanswered_events(db, paid.order_id)
     needs_funding = shipping.has_failed_capture(db, paid.data.get("provider_reference"))
     db.close()
-    ships, publisher = None, request.app.state.publisher
+    ships = None
+    publisher = request.app.state.publisher
     if is_current:
         ships = shipping.ask_what_ships(publisher, paid.order_id, needs_funding=needs_funding)
     return {"order_id": paid.order_id, "holdfast": paid.answer or "pending", "ships": ships}
@@ -97,12 +98,13 @@ def show_balances(db: Connection, request: Request, _body: bytes) -> object:
 
 def link_to_payouts(db: Connection, request: Request, _body: bytes) -> object:
     """Link to the page where a seller enrols and withdraws, so that the shop never sees their password."""
-    seller_id, back = request.path_params["id"], str(request.url).removesuffix("/link")
+    seller_id = request.path_params["id"]
+    return_url = str(request.url).removesuffix("/link")
     if not db.execute(entries.select().filter_by(seller_id=seller_id).limit(1)).first():
         raise HTTPException(404, "no such seller")
     db.close()
     try:
-        return {"url": request.app.state.publisher.create_seller_link(seller_id, return_url=back).url}
+        return {"url": request.app.state.publisher.create_seller_link(seller_id, return_url=return_url).url}
     except HoldfastError as error:
         raise HTTPException(502, str(error)) from None
 
@@ -139,7 +141,9 @@ def receive_stripe(db: Connection, request: Request, body: bytes) -> object:
 def receive_adyen(db: Connection, _request: Request, body: bytes) -> object:
     key = os.environ.get("ADYEN_HMAC_KEY")
     try:
-        items = [one["NotificationRequestItem"] for one in json.loads(body)["notificationItems"]]
+        items = [
+            notification["NotificationRequestItem"] for notification in json.loads(body)["notificationItems"]
+        ]
         is_signed = key and all(providers.is_from_adyen(item, key) for item in items)
     except (KeyError, TypeError, AttributeError):
         raise HTTPException(400, "the body is not a standard webhook of Adyen") from None

@@ -102,7 +102,8 @@ class Api:
             http.close()
 
     def _post(self, body: bytes, headers: dict[str, str], deadline: float) -> httpx.Response:
-        seconds = min(max(deadline - time.monotonic(), _SHORTEST_ATTEMPT_SECONDS), _LONGEST_ATTEMPT_SECONDS)
+        wanted_seconds = max(deadline - time.monotonic(), _SHORTEST_ATTEMPT_SECONDS)
+        seconds = min(wanted_seconds, _LONGEST_ATTEMPT_SECONDS)
         return self._http.get().post(
             self._url,
             content=body,

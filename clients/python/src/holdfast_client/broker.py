@@ -37,7 +37,8 @@ class Broker:
 
     def __init__(self, url: str, *, timeout_seconds: float = _SILENCE_SECONDS) -> None:
         self._parameters = _parse_url(url)
-        attempt_seconds = min(max(timeout_seconds, _SHORTEST_ATTEMPT_SECONDS), _SILENCE_SECONDS)
+        wanted_seconds = max(timeout_seconds, _SHORTEST_ATTEMPT_SECONDS)
+        attempt_seconds = min(wanted_seconds, _SILENCE_SECONDS)
         self._place = f"the broker at {self._parameters.host}:{self._parameters.port}"
         self._connection = PerProcess(lambda: _Connection(self._parameters, attempt_seconds))
         self._outage = OutageLog()
@@ -68,7 +69,8 @@ class Broker:
                 if may_be_stale and not isinstance(error, TimeoutError):
                     may_be_stale = False
                     continue
-                description, pause = self.report_outage(error), next(back_off)
+                description = self.report_outage(error)
+                pause = next(back_off)
                 if time.monotonic() + pause > deadline:
                     raise Unavailable(description) from error
                 time.sleep(pause)
@@ -140,7 +142,9 @@ class _Connection:
 
     def close(self) -> None:
         with self._lock:
-            connection, self._pika, self._channel = self._pika, None, None
+            connection = self._pika
+            self._pika = None
+            self._channel = None
             if connection is not None:
                 close_quietly(connection)
 

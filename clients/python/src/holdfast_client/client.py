@@ -204,7 +204,8 @@ class Client:
             NoAnswer: none arrived in time.
             BadSignature: a message in the queue cannot be verified.
         """
-        event_id, deadline = str(event_id), self._deadline()
+        event_id = str(event_id)
+        deadline = self._deadline()
         while not (answers := self._answers(event_id)):
             if time.monotonic() > deadline:
                 raise NoAnswer(event_id, self._timeout_seconds)
@@ -215,7 +216,7 @@ class Client:
                 raise NoAnswer(event_id, self._timeout_seconds) from error
         # Answers are unordered: a rejection outranks the others, and a pending notice comes last.
         answer = max(
-            answers, key=lambda one: (one.type.endswith(".rejected"), one.type != "withdrawal.pending")
+            answers, key=lambda event: (event.type.endswith(".rejected"), event.type != "withdrawal.pending")
         )
         if answer.type.endswith(".rejected"):
             raise Rejected(answer)
@@ -250,7 +251,7 @@ class Client:
         """Return the stored answers to an event; one for its id's earlier content may arrive at any time."""
         answers = self._store.answers(event_id)
         if event_id in self._reused_ids:
-            return [one for one in answers if one.data.get("reason") == "conflicting_duplicate"]
+            return [answer for answer in answers if answer.data.get("reason") == "conflicting_duplicate"]
         return answers
 
     def _reference(self, order_id: str) -> str | None:
@@ -290,8 +291,8 @@ class Client:
 
     def _count_consumers(self, channel: BlockingChannel) -> int:
         # A broker may refuse this to a shop's user. That closes the channel, so it has one of its own.
-        with suppress(ChannelClosedByBroker), channel.connection.channel() as own:
-            return int(own.queue_declare(self._queue, passive=True).method.consumer_count)
+        with suppress(ChannelClosedByBroker), channel.connection.channel() as probe_channel:
+            return int(probe_channel.queue_declare(self._queue, passive=True).method.consumer_count)
         return 0
 
     def _check_loop(self) -> None:

@@ -147,8 +147,10 @@ class _Dispatcher:
         keys: HoldfastKeys,
         handle: Callable[[AnyEvent], object],
     ) -> None:
-        self._subscription, self._queue_name = subscription, queue_name
-        self._keys, self._handle = keys, handle
+        self._subscription = subscription
+        self._queue_name = queue_name
+        self._keys = keys
+        self._handle = handle
         self._watchdog = Watchdog()
         # By the body's hash, so that a message which comes back after a requeue continues where it was.
         self._unfinished: dict[bytes, _Progress] = {}

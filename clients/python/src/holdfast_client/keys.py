@@ -90,9 +90,11 @@ class SigningKey:
         """Return the three signature headers of a message."""
         signed = f"{message_id}.{timestamp}.".encode() + body
         if isinstance(self._key, bytes):
-            scheme, signature = "v1", hmac.digest(self._key, signed, "sha256")
+            scheme = "v1"
+            signature = hmac.digest(self._key, signed, "sha256")
         else:
-            scheme, signature = "v1a", self._key.sign(signed)
+            scheme = "v1a"
+            signature = self._key.sign(signed)
         return {
             "webhook-id": message_id,
             "webhook-timestamp": str(timestamp),

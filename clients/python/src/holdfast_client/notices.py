@@ -83,7 +83,8 @@ def stripe_notice(event: _StripeEvent, *, provider: str) -> dict[str, Any] | Non
     if "payment_intent" not in case or not case["payment_intent"]:
         return None
     if is_refund:
-        kind, outcome = "refund", "failed" if case["status"] in {"failed", "canceled"} else "refunded"
+        kind = "refund"
+        outcome = "failed" if case["status"] in {"failed", "canceled"} else "refunded"
     else:
         kind = "inquiry" if case["status"].startswith("warning_") else "dispute"
         outcome = _STRIPE_OUTCOMES.get(case["status"], "open")
@@ -108,15 +109,19 @@ def adyen_notice(item: Mapping[str, Any], *, provider: str) -> dict[str, Any] | 
         item: one `NotificationRequestItem` of a standard webhook's parsed JSON body.
         provider: the provider's name in Holdfast, as in the order.
     """
-    code, more = item["eventCode"], item.get("additionalData") or {}
-    is_cancellation = code == "CANCEL_OR_REFUND" and more.get("modification.action") == "cancel"
+    code = item["eventCode"]
+    additional_data = item.get("additionalData") or {}
+    is_cancellation = code == "CANCEL_OR_REFUND" and additional_data.get("modification.action") == "cancel"
     if item["success"] not in {"true", True} or is_cancellation:
         return None
     if code in _ADYEN_REFUND_EVENTS:
-        kind, outcome = "refund", _ADYEN_REFUND_EVENTS[code]
+        kind = "refund"
+        outcome = _ADYEN_REFUND_EVENTS[code]
     elif code in _ADYEN_DISPUTE_EVENTS:
         kind = "dispute"
-        outcome = _ADYEN_FINAL_STATUSES.get(more.get("disputeStatus", ""), _ADYEN_DISPUTE_EVENTS[code])
+        outcome = _ADYEN_FINAL_STATUSES.get(
+            additional_data.get("disputeStatus", ""), _ADYEN_DISPUTE_EVENTS[code]
+        )
     else:
         return None
     if not item.get("originalReference"):
@@ -147,5 +152,5 @@ def _to_iso_money(amount: int, currency: str, extra_digits: Mapping[str, int]) -
     """Return `amount` and `currency` by ISO 4217. A fraction of its minor unit is dropped, down to 1."""
     currency = currency.upper()
     extra = extra_digits.get(currency, 0)
-    minor = max(1, amount // 10**extra) if extra > 0 else amount * 10**-extra
-    return {"amount": minor, "currency": currency}
+    amount_minor = max(1, amount // 10**extra) if extra > 0 else amount * 10**-extra
+    return {"amount": amount_minor, "currency": currency}

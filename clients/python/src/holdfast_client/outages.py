@@ -53,7 +53,8 @@ class OutageLog:
         self._logged_at: float | None = None
 
     def failed(self, description: str) -> None:
-        logged_at, now = self._logged_at, time.monotonic()
+        logged_at = self._logged_at
+        now = time.monotonic()
         if logged_at is None or now - logged_at >= _REMINDER_SECONDS:
             self._logged_at = now
             log.warning("%s", description)

@@ -33,7 +33,8 @@ def derive_reference(prefix: str, shop: str, order_id: str) -> str | None:
     """
     if not re.fullmatch(r"[A-Za-z0-9]{1,8}", prefix):
         return None
-    code, rest = "", int.from_bytes(hashlib.sha256(f"{shop}\n{order_id}".encode()).digest())
+    code = ""
+    rest = int.from_bytes(hashlib.sha256(f"{shop}\n{order_id}".encode()).digest())
     for _ in range(_HASH_LENGTH):
         rest, digit = divmod(rest, len(_HASH_ALPHABET))
         code += _HASH_ALPHABET[digit]

@@ -49,7 +49,9 @@ class Subscription:
     """
 
     def __init__(self, broker: Broker, queue_name: str, prefetch: int) -> None:
-        self._broker, self._queue_name, self._prefetch = broker, queue_name, prefetch
+        self._broker = broker
+        self._queue_name = queue_name
+        self._prefetch = prefetch
         self._lock = threading.Lock()
         self._held: set[Message] = set()
         self._taken: Message | None = None
@@ -111,7 +113,8 @@ class Subscription:
         """Keep a message that has failed, and offer it again at that time."""
         with self._lock:
             self._taken = None
-            message.due_at, message.has_failed = due_at, True
+            message.due_at = due_at
+            message.has_failed = True
 
     def is_full_of_failures(self) -> bool:
         with self._lock:
@@ -127,7 +130,8 @@ class Subscription:
 
         def on_subscribed() -> None:
             nonlocal back_off
-            back_off, self._has_consumed = pauses(), True
+            back_off = pauses()
+            self._has_consumed = True
             self._broker.report_success()
             log.info("consuming %s", self._queue_name)
 
@@ -182,9 +186,9 @@ class Subscription:
     def _settle(self, channel: BlockingChannel) -> None:
         with self._lock:
             handled, self._to_acknowledge = self._to_acknowledge, []
-            overdue = [one for one in self._held if one.is_overdue and one is not self._taken]
+            overdue = [message for message in self._held if message.is_overdue and message is not self._taken]
             self._held.difference_update(overdue)
         for message in handled:
             channel.basic_ack(message.tag)
-        for message in sorted(overdue, key=lambda one: one.tag):
+        for message in sorted(overdue, key=lambda message: message.tag):
             channel.basic_nack(message.tag, requeue=True)
