@@ -51,11 +51,12 @@ class ShowProposedAccount(Disclosure):
 
 def is_same_number(account: Mapping[str, Any], typed: str) -> bool:
     """Whether `typed` is the account's IBAN or number, apart from spaces, hyphens and letter case."""
-    number, given = (
-        "".join(one.replace("-", " ").split()).upper()
-        for one in (account.get("iban") or account["account_number"], typed)
-    )
-    return number == given
+    number = account.get("iban") or account["account_number"]
+    return _normalize_number(number) == _normalize_number(typed)
+
+
+def _normalize_number(number: str) -> str:
+    return "".join(number.replace("-", " ").split()).upper()
 
 
 def describe_whole_account(account: Mapping[str, Any]) -> Facts:

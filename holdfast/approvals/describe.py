@@ -63,7 +63,7 @@ def format_amounts(details: Mapping[str, Any], currency: str | None = None) -> d
     formatted = dict(details)
     for key, value in details.items():
         if key in _BY_SELLER and isinstance(value, Mapping):
-            formatted[key] = {seller: money(minor, currency) for seller, minor in value.items()}
+            formatted[key] = {seller: money(amount_minor, currency) for seller, amount_minor in value.items()}
         elif isinstance(value, Mapping):
             formatted[key] = format_amounts(value, currency)
         elif key in _AMOUNT_KEYS and type(value) is int:
@@ -121,13 +121,13 @@ def _as_changes(details: Mapping[str, Any]) -> str:
     new = details.get("after")
     if not (isinstance(old, Mapping) and isinstance(new, Mapping)):
         return _as_pairs(details)
-    sides = {
-        name: (old.get(name), new.get(name)) for name in {**new, **old} if old.get(name) != new.get(name)
-    }
-    changed = {
-        name: " -> ".join("not set" if one is None else str(one) for one in both)
-        for name, both in sides.items()
-    }
+    changed = {}
+    for name in {**new, **old}:
+        if old.get(name) != new.get(name):
+            sides = (
+                "not set" if setting is None else str(setting) for setting in (old.get(name), new.get(name))
+            )
+            changed[name] = " -> ".join(sides)
     return _as_pairs(
         changed | {name: value for name, value in details.items() if name not in {"before", "after"}}
     )

@@ -83,7 +83,7 @@ class Executor:
         if kind is None or not kind.policy.is_queued:
             raise CommandFailed(f"`{proposal.command}` cannot be submitted to the `approvals` process")
         policy = kind.policy
-        call = kind.policy.second_call
+        call = policy.second_call
         with command_failures(self._settings, policy.uses):
             with self._engine.connect() as connection:
                 roles = store.find_roles(connection, proposal.proposer)
@@ -232,12 +232,12 @@ class Executor:
         self, connection: Connection, related: Sequence[Proposal], call: SecondCall, options: Content
     ) -> Proposal | None:
         """Return the latest proposal for exactly this action whose author is still an operator."""
-        for one in reversed(related):
-            is_same = self._commands[one.command].policy.second_call == call and all(
-                one.content.get(name) == options.get(name) for name in (*call.about, *call.switches)
+        for proposal in reversed(related):
+            is_same = self._commands[proposal.command].policy.second_call == call and all(
+                proposal.content.get(name) == options.get(name) for name in (*call.about, *call.switches)
             )
-            if is_same and store.find_roles(connection, one.proposer):
-                return one
+            if is_same and store.find_roles(connection, proposal.proposer):
+                return proposal
         return None
 
     def _write_result(self, connection: Connection, proposal: Proposal, result: Result) -> None:
@@ -291,11 +291,11 @@ class Executor:
 
     def _find_same(self, connection: Connection, proposal: Proposal) -> int | None:
         files = self._files_of(proposal)
-        for one in store.find_same(connection, proposal):
+        for candidate in store.find_same(connection, proposal):
             # A proposal whose key has been retired must not block its replacement.
             with suppress(UnreadableFiles):
-                if self._files_of(one) == files:
-                    return one.proposal_id
+                if self._files_of(candidate) == files:
+                    return candidate.proposal_id
         return None
 
     def _files_of(self, proposal: Proposal) -> Mapping[str, str]:
@@ -312,7 +312,9 @@ def _lacks_role(policy: Policy, actor: Actor) -> CommandFailed:
 
 
 def _as_effect(actions: Sequence[Action]) -> list[dict[str, object]]:
-    return [{"action": one.action, "subject": one.subject, "details": one.details} for one in actions]
+    return [
+        {"action": action.action, "subject": action.subject, "details": action.details} for action in actions
+    ]
 
 
 def _storable(text: str) -> str:

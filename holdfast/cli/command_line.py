@@ -39,11 +39,11 @@ class HoldfastCommand(TyperCommand):
     def make_parser(self, ctx: Any) -> Any:  # noqa: ANN401 - typer does not publish the types
         """Read `--shop` and `--seller` where the command has arguments of that name."""
         parser = super().make_parser(ctx)
-        named = ctx.meta.get(_BY_OPTION, frozenset())
+        given_as_options = ctx.meta.get(_BY_OPTION, frozenset())
         parameters: list[Any] = self.params
         for parameter in parameters:
-            if parameter.param_type_name == "argument" and parameter.name in named:
-                parser._args = [one for one in parser._args if one.dest != parameter.name]  # noqa: SLF001
+            if parameter.param_type_name == "argument" and parameter.name in given_as_options:
+                parser._args = [argument for argument in parser._args if argument.dest != parameter.name]  # noqa: SLF001
                 parser.add_option(parameter, [f"--{parameter.name}"], parameter.name)
         return parser
 
@@ -65,7 +65,8 @@ class HoldfastCommand(TyperCommand):
             return super().parse_args(ctx, args)
         except typer.BadParameter as error:
             if isinstance(bare := error.__cause__, BareDecimal):
-                currency = next((code for word in line if (code := word[-3:]) in CURRENCY_DIGITS), "EUR")
+                endings = (word[-3:] for word in line)
+                currency = next((ending for ending in endings if ending in CURRENCY_DIGITS), "EUR")
                 error.message = str(BareDecimal(bare.whole, bare.fraction, currency))
             raise
 
@@ -75,9 +76,10 @@ class HoldfastCommand(TyperCommand):
 
         shown = _for_help(self, ctx)
         usage = shown.get_usage(ctx)
-        parameters = [one for one in shown.get_params(ctx) if not one.hidden]
+        parameters = [parameter for parameter in shown.get_params(ctx) if not parameter.hidden]
         # Typer prints only the usage and the description.
-        shown.get_usage, shown.get_params = lambda _ctx: usage, lambda _ctx: []
+        shown.get_usage = lambda _ctx: usage
+        shown.get_params = lambda _ctx: []
         TyperCommand.format_help(shown, ctx, formatter)
         line = f"holdfast {current_name(ctx.command_path.partition(' ')[2])} {self.example}".rstrip()
         is_complete = self.example or not any(parameter.required for parameter in self.params)

@@ -27,11 +27,11 @@ def confirm_bare_amounts(me: Operator, command: BaseCommand) -> None:
     currency = me.currency_of(command)
     if currency is not None and not CURRENCY_DIGITS.get(currency):
         return
-    shown = ", ".join(
-        f"{label}{one.minor} is {money(one.minor, currency) if currency else 'in minor units, such as cents'}"
-        for label, one in bare.items()
-    )
-    if not _agrees(f"The amount {shown}. Continue?"):
+    readings = []
+    for label, amount in bare.items():
+        meaning = money(amount.minor, currency) if currency else "in minor units, such as cents"
+        readings.append(f"{label}{amount.minor} is {meaning}")
+    if not _agrees(f"The amount {', '.join(readings)}. Continue?"):
         raise CommandFailed(
             f"nothing was changed; give major units with their currency: '100.00 {currency or 'EUR'}'"
         )
@@ -72,7 +72,7 @@ def _amounts(command: BaseCommand) -> dict[str, Amount]:
         if isinstance(value, Amount):
             found[""] = value
         elif isinstance(value, Mapping):
-            found |= {f"{key}=": one for key, one in value.items() if isinstance(one, Amount)}
+            found |= {f"{key}=": share for key, share in value.items() if isinstance(share, Amount)}
     return found
 
 

@@ -21,8 +21,10 @@ def print_panels(parameters: Sequence[Any], ctx: Any, *, example: str) -> None: 
     for title, members in _group(parameters):
         labels = [_label(parameter, ctx) for parameter in members]
         longest_word = max(len(word) for label in labels for word in label.plain.split())
+        longest_label = max(map(len, labels))
+        wanted_width = min(_NAME_COLUMNS, longest_label)
         table = Table.grid(padding=(0, 2), expand=True)
-        table.add_column(width=max(longest_word, min(_NAME_COLUMNS, max(map(len, labels)))), overflow="fold")
+        table.add_column(width=max(longest_word, wanted_width), overflow="fold")
         table.add_column(ratio=1, overflow="fold")
         for label, parameter in zip(labels, members, strict=True):
             parts: Any = rich_utils._get_parameter_help(param=parameter, ctx=ctx, markup_mode="rich")  # noqa: SLF001

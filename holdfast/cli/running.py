@@ -91,7 +91,7 @@ def add_command(
         parameters.append(_keyword("second_operator", SecondOperatorOption, None))
     parameters.append(_keyword("json", JsonOption, False))
     invoke.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
-    invoke.__annotations__ = {one.name: one.annotation for one in parameters}
+    invoke.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
     app.command(word, help=inspect.cleandoc(kind.__doc__ or ""), hidden=hidden)(invoke)
 
 
@@ -195,14 +195,14 @@ def _keyword(name: str, annotation: object, default: object) -> inspect.Paramete
 
 def _parameter(name: str, field: FieldInfo, *, heading: str | None, show_default: bool) -> inspect.Parameter:
     """Describe a field to typer, which splits the command line; the field's type validates each value."""
-    spelling = next(one for one in reversed(field.metadata) if isinstance(one, Option | Argument))
+    spelling = next(marker for marker in reversed(field.metadata) if isinstance(marker, Option | Argument))
     plain, metadata = _unwrap(field.rebuild_annotation())
     shared: dict[str, Any] = {
         "help": spelling.help,
         "metavar": spelling.metavar,
         "callback": _validator(field, spelling, is_file=plain in {InputFile, RawFile}),
-        "min": next((one.ge for one in metadata if hasattr(one, "ge")), None),
-        "max": next((one.le for one in metadata if hasattr(one, "le")), None),
+        "min": next((constraint.ge for constraint in metadata if hasattr(constraint, "ge")), None),
+        "max": next((constraint.le for constraint in metadata if hasattr(constraint, "le")), None),
     }
     if isinstance(spelling, Argument):
         declared = typer.Argument(**shared)
@@ -213,7 +213,8 @@ def _parameter(name: str, field: FieldInfo, *, heading: str | None, show_default
         )
     if get_origin(plain) in {list, tuple, Mapping}:
         item = str if get_origin(plain) is Mapping else _typer_type(*_unwrap(get_args(plain)[0]))
-        seen_as, default = list[item], None  # type: ignore[valid-type]
+        seen_as: Any = list[item]  # type: ignore[valid-type]
+        default = None
     else:
         seen_as = _typer_type(plain, metadata)
         default = field.default
@@ -229,14 +230,16 @@ def _unwrap(annotation: Any) -> tuple[Any, list[Any]]:  # noqa: ANN401 - any typ
         get_origin(annotation) in {Union, UnionType} and not parts[1:]
     ):
         plain, metadata = _unwrap(parts[0])
-        return plain, [*metadata, *(one for part in parts[1:] for one in getattr(part, "metadata", [part]))]
+        for part in parts[1:]:
+            metadata.extend(getattr(part, "metadata", [part]))
+        return plain, metadata
     return annotation, []
 
 
 def _typer_type(plain: Any, metadata: list[Any]) -> Any:  # noqa: ANN401 - any type
     """Return the type that typer parses itself, so that its help shows choices and ranges; else `str`."""
     is_known = plain in {bool, int, UUID} or (isinstance(plain, type) and issubclass(plain, Enum))
-    return plain if is_known and not any(isinstance(one, BeforeValidator) for one in metadata) else str
+    return plain if is_known and not any(isinstance(marker, BeforeValidator) for marker in metadata) else str
 
 
 def _validator(field: FieldInfo, spelling: Option | Argument, *, is_file: bool) -> Callable[[Any], Any]:

@@ -70,9 +70,8 @@ def read_host(folder: Path) -> Host:
     tls_files = {}
     for name in WEB_SERVERS:
         settings = f"{name}_tls_certificate", f"{name}_tls_key"
-        paths = [
-            plain_path(Path(path), variable_of(one)) for one in settings if (path := files.get(name, one))
-        ]
+        given = {setting: files.get(name, setting) for setting in settings}
+        paths = [plain_path(Path(path), variable_of(setting)) for setting, path in given.items() if path]
         if len(paths) == len(settings):
             tls_files[name] = paths[0], paths[1]
     programs = DEFAULT_PROGRAMS if running_environment_problem() else Path(sys.executable).parent
@@ -80,11 +79,13 @@ def read_host(folder: Path) -> Host:
     found = find_profile(files)
     if found is None:
         return host
-    profile = found[0]
-    folders = found[1].folders
-    writable = [plain_path(one, f"{profile}: folders") for one in _find_writable(folders)]
+    profile_path, profile = found
+    folders = profile.folders
+    writable = [
+        plain_path(bank_folder, f"{profile_path}: folders") for bank_folder in _find_writable(folders)
+    ]
     return replace(
-        host, bank_folders=writable, bank_incoming=plain_path(folders.incoming, f"{profile}: folders.in")
+        host, bank_folders=writable, bank_incoming=plain_path(folders.incoming, f"{profile_path}: folders.in")
     )
 
 
@@ -101,11 +102,11 @@ def _find_writable(folders: Folders) -> list[Path]:
     """Return the fewest folders that cover the connector's."""
     # Each writable folder is a mount of its own, and a file cannot be renamed from one mount to another.
     renamed_between = (folders.incoming, folders.done, folders.refused)
-    common = Path(os.path.commonpath([one.resolve() for one in renamed_between]))
+    common = Path(os.path.commonpath([folder.resolve() for folder in renamed_between]))
     if common == common.parent:
         raise BadUsage("the bank's folders `in`, `done` and `refused` must be inside one folder other than /")
     wanted = {BANK_STATE, common, folders.out.resolve(), folders.kept.resolve()}
-    return sorted(one for one in wanted - {BANK_STATE} if wanted.isdisjoint(one.parents))
+    return sorted(folder for folder in wanted - {BANK_STATE} if wanted.isdisjoint(folder.parents))
 
 
 def plain_path(path: Path, source: str) -> Path:

@@ -197,7 +197,7 @@ class Installation:
         add_public_addresses(self._files, request.public_urls, request.proxies, is_host=is_host)
         self._processes = [
             SET_UP,
-            *(one for one in PROCESSES.values() if one != BANK or self._profile is not None),
+            *(process for process in PROCESSES.values() if process != BANK or self._profile is not None),
             AUDIT,
         ]
         management_url = self._trusting(Service.BROKER, request.management_url, self._ca_file)
@@ -214,7 +214,9 @@ class Installation:
         for process in self._processes:
             if is_host and process.host_port:
                 self._files.add(process.name, "metrics_port", str(process.host_port))
-        self._settings = {one: self._settings_of(one) for one in self._processes if one.role is not None}
+        self._settings = {
+            process: self._settings_of(process) for process in self._processes if process.role is not None
+        }
         require_listener(str(self._settings[SET_UP].broker_url))
         self._newer_revision = self._find_newer_revision() if self._server.has_schema else None
         self._registered = self._inspect_schema() if self._server.has_schema else set()
@@ -242,8 +244,11 @@ class Installation:
         bank = profile.bank.id
         key = make_signing_key(profile.bank.signing_key)
         with self._as_owner() as connection:
-            keys = {one["fingerprint"] for one in list_sender_keys(connection, "bank", bank)}
-            accounts = {(one["bank"], comparable(one["account"])) for one in find_bank_accounts(connection)}
+            keys = {registered["fingerprint"] for registered in list_sender_keys(connection, "bank", bank)}
+            accounts = {
+                (account["bank"], comparable(account["account"]))
+                for account in find_bank_accounts(connection)
+            }
         commands = []
         # The key comes first, because it registers the bank.
         if key_fingerprint(base64.b64decode(key)) not in keys:
@@ -428,9 +433,9 @@ class Installation:
 
     def _require_own_vhost(self) -> None:
         """Refuse a virtual host whose queues another installation's workers would consume too."""
-        own = operator_user().of_installation(self.schema).name
+        own_user = operator_user().of_installation(self.schema).name
         others = sorted(name for name in self._broker.permitted if name.partition(".")[0] == OPERATOR)
-        if others and own not in others:
+        if others and own_user not in others:
             raise CommandFailed(
                 f"the virtual host {vhost_of(self._addresses.broker)} belongs to the installation of the"
                 f" broker user {others[0]}: name another in --broker-url"
@@ -455,11 +460,12 @@ class Installation:
         files = self._files
         name = process.name
         variables = files.environment(name)
-        local = {
-            variable_of(f"{service}_url"): self._trusting(service, url, self._ca_file)
-            for service in Service
-            if (url := files.get(name, f"{service}_url")) is not None
-        }
+        local = {}
+        for service in Service:
+            setting = f"{service}_url"
+            url = files.get(name, setting)
+            if url is not None:
+                local[variable_of(setting)] = self._trusting(service, url, self._ca_file)
         for variable in local:
             variables.pop(f"{variable}_FILE", None)
         try:
@@ -514,7 +520,7 @@ class Installation:
 
     def _file_steps(self) -> Iterator[Step]:
         files = self._files
-        folder = self._files.folder
+        folder = files.folder
         if (name := self.identity.name) and not (marker := folder / NAME_FILE).exists():
             yield Step(f"write {marker}", partial(write_whole, marker, f"{name}\n", durable=True))
         if not (marker := folder / _PLATFORM_FILE).exists():
@@ -561,11 +567,14 @@ class Installation:
             for login, role in wanted.items()
             if login not in server.roles or role not in server.roles[login].member_of
         }
-        groups = [name for one in GRANTS if (name := role_name(one, self.schema)) not in server.roles]
-        new = {one.name: one.password for one in logins.values() if one.name not in server.roles}
-        self._require_rights([*new, *members, *groups], members.values())
+        all_groups = [role_name(role, self.schema) for role in GRANTS]
+        groups = [group for group in all_groups if group not in server.roles]
+        new_logins = {
+            login.name: login.password for login in logins.values() if login.name not in server.roles
+        }
+        self._require_rights([*new_logins, *members, *groups], members.values())
         encode = make_verifier if self._request.hashes_passwords else check_password
-        verifiers = {name: encode(password) for name, password in new.items()}
+        verifiers = {name: encode(password) for name, password in new_logins.items()}
         for login in operators:
             if login not in server.roles:
                 verifiers[login] = self._request.operators[login] or encode(ask_for_password(login))
@@ -621,7 +630,9 @@ class Installation:
         if not self._broker.has_vhost:
             yield Step(f"create the virtual host {vhost_of(self._addresses.broker)}", self._api.create_vhost)
         # The operator user declares the topology, and RabbitMQ 4.3 refuses permissions on a missing exchange.
-        users = {one.name: broker_user_of(one, self._bank_id, self.schema) for one in self._settings}
+        users = {
+            process.name: broker_user_of(process, self._bank_id, self.schema) for process in self._settings
+        }
         yield from self._user_steps({SET_UP.name: users.pop(SET_UP.name)})
         yield Step("declare missing exchanges, queues and bindings", self._declare_topology)
         yield from self._user_steps(users | {OPERATORS: monitor_user().of_installation(self.schema)})
@@ -694,7 +705,7 @@ class Installation:
                 raise CommandFailed(upgraded.roles_problem)
 
     def _register(self, logins: list[str]) -> None:
-        by = self._server.administrator
+        administrator = self._server.administrator
         roles = sorted(role.value for role in Role)
         with self._as_owner() as connection:
             operator_store.lock_operators(connection)
@@ -703,12 +714,12 @@ class Installation:
                     raise CommandFailed(
                         f"two operators are registered: add {login} with `holdfast operator add`"
                     )
-                operator_store.insert_operator(connection, login, login, roles, by=by)
+                operator_store.insert_operator(connection, login, login, roles, by=administrator)
                 record_actions(
                     connection,
                     [
                         Action(
-                            operator=by,
+                            operator=administrator,
                             action="operator_added",
                             subject=login,
                             why="",

@@ -19,7 +19,8 @@ def restart_if_renewed(process: str, certificate: Path, key: Path) -> None:
         OSError: the new files are unusable, so the copies keep the old ones.
     """
     running = _systemctl("list-units", "--plain", "--no-legend", "--state=running", f"holdfast-{process}@*")
-    for unit in (line.split()[0] for line in running.splitlines()):
+    for line in running.splitlines():
+        unit = line.split()[0]
         if Path("/run/credentials", unit, "tls.crt").read_bytes() != certificate.read_bytes():
             load_certificate(certificate, key)
             _systemctl("try-restart", unit)
@@ -32,7 +33,8 @@ def _systemctl(*arguments: str) -> str:
 
 def main(servers: list[str]) -> int:
     exit_code = 0
-    for process, certificate, key in (server.split(":") for server in servers):
+    for server in servers:
+        process, certificate, key = server.split(":")
         try:
             restart_if_renewed(process, Path(certificate), Path(key))
         except (OSError, subprocess.CalledProcessError) as error:

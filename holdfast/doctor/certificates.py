@@ -72,7 +72,8 @@ def check_certificates() -> Iterator[Diagnosis]:
 def _with_environment(fields: dict[str, str]) -> dict[str, str]:
     """Add the parameters that libpq takes from the environment if the URL lacks them."""
     names = ("host", "hostaddr", "port", "sslmode", "sslrootcert", "sslcert")
-    return {name: value for name in names if (value := os.environ.get(f"PG{name.upper()}"))} | fields
+    from_environment = {name: os.environ.get(f"PG{name.upper()}") for name in names}
+    return {name: value for name, value in from_environment.items() if value} | fields
 
 
 def _database_servers(fields: dict[str, str]) -> Iterator[_Server]:
@@ -129,8 +130,12 @@ def _find_expiring(chain: Sequence[x509.Certificate], owner: str) -> Iterator[Di
     for position, certificate in enumerate(chain):
         ends_at = certificate.not_valid_after_utc
         if ends_at - now < _WARN_AHEAD:
-            authority = f"the authority {certificate.subject.rfc4514_string()}"
-            what, remedy = (authority, _REPLACE) if position else (f"the certificate of {owner}", _RENEW)
+            if position == 0:
+                what = f"the certificate of {owner}"
+                remedy = _RENEW
+            else:
+                what = f"the authority {certificate.subject.rfc4514_string()}"
+                remedy = _REPLACE
             verb = "expires" if ends_at > now else "expired"
             yield Diagnosis(_NAME, True, f"{what} {verb} on {ends_at:%Y-%m-%d %H:%M} UTC", remedy)
 
@@ -154,6 +159,10 @@ def _fetch_chain(server: _Server) -> list[x509.Certificate]:
                 raise OSError("it does not offer TLS")
         with context.wrap_socket(plain, server_hostname=server.host) as secure:
             if sys.version_info >= (3, 13):
-                return [x509.load_der_x509_certificate(one) for one in secure.get_verified_chain()]
+                return [
+                    x509.load_der_x509_certificate(certificate) for certificate in secure.get_verified_chain()
+                ]
             chain = secure._sslobj.get_verified_chain()  # type: ignore[attr-defined]  # noqa: SLF001 - public in 3.13
-            return [x509.load_pem_x509_certificate(one.public_bytes().encode()) for one in chain]
+            return [
+                x509.load_pem_x509_certificate(certificate.public_bytes().encode()) for certificate in chain
+            ]

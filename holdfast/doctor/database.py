@@ -127,9 +127,9 @@ def _quarantine(connection: Connection, _settings: Settings) -> Iterator[Diagnos
 def _progress(connection: Connection) -> Diagnosis:
     """Find overdue work: a hung process keeps its connections, so no other check notices it."""
     late = []
-    for name, (most, what, remedy) in _PROGRESS.items():
+    for name, (limit_seconds, what, remedy) in _PROGRESS.items():
         seconds = health.read_gauge(connection, name)
-        if seconds > most:
+        if seconds > limit_seconds:
             late.append((f"{what} for {seconds:.0f} s", remedy))
     due = health.read_outbox_delay_seconds(connection)
     if due > _RELAY_SECONDS:
@@ -137,8 +137,8 @@ def _progress(connection: Connection) -> Diagnosis:
     by_queue = health.count_refused_by_queue(connection, for_seconds=_RELAY_SECONDS)
     refused = [f"{count} for {queue}" for queue, count in by_queue.items()]
     if refused:
-        named = ", ".join(refused[:_NAMED_AT_MOST])
-        detail = f"the broker keeps refusing outbox rows: {named}"
+        counts = ", ".join(refused[:_NAMED_AT_MOST])
+        detail = f"the broker keeps refusing outbox rows: {counts}"
         late.append((detail, "see `shops`, `broker alarms` and `topology`: a queue is full or missing"))
     if not late:
         return Diagnosis("progress", True, "none")
@@ -292,13 +292,13 @@ def _payouts(connection: Connection, _settings: Settings) -> Iterator[Diagnosis]
     pauses = find_pauses(connection)
     for stop in stops:
         yield Diagnosis("payouts", True, f"stopped: {stop.cause}", stop.remedy)
-    for one in pauses:
-        option = f" with --shop {one['shop']}" if one["shop"] else ""
+    for pause in pauses:
+        option = f" with --shop {pause['shop']}" if pause["shop"] else ""
         yield Diagnosis(
             "payouts",
             True,
-            f"paused: {one['shop'] or 'all shops'} since {one['paused_at']:%Y-%m-%d %H:%M} UTC by"
-            f" {one['paused_by']} ({one['reason']})",
+            f"paused: {pause['shop'] or 'all shops'} since {pause['paused_at']:%Y-%m-%d %H:%M} UTC by"
+            f" {pause['paused_by']} ({pause['reason']})",
             f"once its cause is resolved, run `holdfast payouts resume`{option}",
         )
     if not (stops or pauses):
@@ -307,16 +307,23 @@ def _payouts(connection: Connection, _settings: Settings) -> Iterator[Diagnosis]
 
 def _releases(connection: Connection) -> Diagnosis:
     """Warn of a pause, which may be forgotten, and of outages that keep prolonging the wait."""
-    found = find_interruptions(connection)
-    details = [
-        f"{one['shop'] or 'all shops'}: paused since {one['started_at']:%Y-%m-%d %H:%M} UTC by"
-        f" {one['paused_by']} ({one['reason']})"
-        if one["waits_until"] is None
-        else f"{one['shop'] or 'all shops'}: delayed until {one['waits_until']:%Y-%m-%d %H:%M:%S} UTC by the"
-        f" {one['cause']} from {one['started_at']:%Y-%m-%d %H:%M:%S} to {one['ended_at']:%Y-%m-%d %H:%M:%S}"
-        for one in found
-    ]
-    is_paused = any(one["waits_until"] is None for one in found)
+    interruptions = find_interruptions(connection)
+    details = []
+    for interruption in interruptions:
+        shop = interruption["shop"] or "all shops"
+        started_at = interruption["started_at"]
+        waits_until = interruption["waits_until"]
+        if waits_until is None:
+            details.append(
+                f"{shop}: paused since {started_at:%Y-%m-%d %H:%M} UTC by"
+                f" {interruption['paused_by']} ({interruption['reason']})"
+            )
+        else:
+            details.append(
+                f"{shop}: delayed until {waits_until:%Y-%m-%d %H:%M:%S} UTC by the {interruption['cause']}"
+                f" from {started_at:%Y-%m-%d %H:%M:%S} to {interruption['ended_at']:%Y-%m-%d %H:%M:%S}"
+            )
+    is_paused = any(interruption["waits_until"] is None for interruption in interruptions)
     remedy = "once the shop can send disputes again, run `holdfast releases resume`" if is_paused else ""
     if delay := find_outage_delay(connection):
         details.insert(0, str(delay))

@@ -49,15 +49,13 @@ def merge_by_name(found: Iterable[Diagnosis]) -> list[Diagnosis]:
     by_name: dict[str, list[Diagnosis]] = {}
     for diagnosis in found:
         by_name.setdefault(diagnosis.name, []).append(diagnosis)
-    return [
-        Diagnosis(
-            name,
-            all(diagnosis.ok for diagnosis in results),
-            "; ".join(dict.fromkeys(diagnosis.detail for diagnosis in results)),
-            "; ".join(dict.fromkeys(diagnosis.remedy for diagnosis in results if diagnosis.remedy)),
-        )
-        for name, results in by_name.items()
-    ]
+    merged = []
+    for name, results in by_name.items():
+        ok = all(diagnosis.ok for diagnosis in results)
+        details = dict.fromkeys(diagnosis.detail for diagnosis in results)
+        remedies = dict.fromkeys(diagnosis.remedy for diagnosis in results if diagnosis.remedy)
+        merged.append(Diagnosis(name, ok, "; ".join(details), "; ".join(remedies)))
+    return merged
 
 
 def settings_of(resources: Resource) -> Settings | None:

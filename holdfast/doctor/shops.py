@@ -62,13 +62,13 @@ def check_closing_shops() -> Iterator[Diagnosis]:
     try:
         with engine_of(database) as engine, engine.connect() as connection:
             shops = find_closing_shops(connection)
-            left = [shop for shop in shops if find_remaining(connection, shop)]
+            with_money = [shop for shop in shops if find_remaining(connection, shop)]
     except SQLAlchemyError:
         # The database check reports this.
         return
-    if left:
-        named = name_some(left)
-        yield Diagnosis("closing shops", True, f"money remains for {named}", "see `holdfast shop remaining`")
+    if with_money:
+        names = name_some(with_money)
+        yield Diagnosis("closing shops", True, f"money remains for {names}", "see `holdfast shop remaining`")
 
 
 def check_shops() -> Iterator[Diagnosis]:
@@ -96,7 +96,7 @@ def check_shops() -> Iterator[Diagnosis]:
         more = f" and {len(missing) - _NAMED_AT_MOST} more" if len(missing) > _NAMED_AT_MOST else ""
         detail = f"missing event queues: {', '.join(missing[:_NAMED_AT_MOST])}{more}"
         yield Diagnosis(_NAME, False, detail, "run `holdfast topology apply`")
-    behind = [one for one in waiting if not one.reads]
+    behind = [queue for queue in waiting if not queue.reads]
     if not (behind or refused or missing):
         yield Diagnosis(_NAME, True, f"{len(waiting)} registered, {_describe_queues(waiting, broker)}")
     if behind:
@@ -110,15 +110,17 @@ def _describe_queues(queues: Sequence[_Waiting], settings: Settings) -> str:
         # The topology check reports an API that fails.
         with suppress(ManagementUnavailable), ManagementApi(str(url), str(settings.broker_url)) as api:
             totals = api.message_counts()
-    counted = [replace(one, messages=max(one.messages, totals.get(one.queue, 0))) for one in queues]
-    detail = _name_longest([one for one in counted if one.messages]) or "no messages wait"
-    if any(one.consumers and one.queue not in totals for one in queues):
+    counted = [
+        replace(backlog, messages=max(backlog.messages, totals.get(backlog.queue, 0))) for backlog in queues
+    ]
+    detail = _name_longest([backlog for backlog in counted if backlog.messages]) or "no messages wait"
+    if any(backlog.consumers and backlog.queue not in totals for backlog in queues):
         detail += " (unacknowledged messages are not counted: that needs HOLDFAST_BROKER_MANAGEMENT_URL)"
     return detail
 
 
 def _name_longest(queues: Sequence[_Waiting]) -> str:
-    longest = sorted(queues, key=lambda one: -one.messages)[:_NAMED_AT_MOST]
+    longest = sorted(queues, key=lambda queue: -queue.messages)[:_NAMED_AT_MOST]
     more = f"; and {len(queues) - _NAMED_AT_MOST} more shops" if len(queues) > _NAMED_AT_MOST else ""
     return "; ".join(map(str, longest)) + more
 
@@ -131,7 +133,8 @@ def check_webhooks() -> Iterator[Diagnosis]:
         return
     try:
         with engine_of(database) as engine, engine.connect() as connection:
-            shops, processes = find_endpoints(connection), count_processes(connection)
+            shops = find_endpoints(connection)
+            processes = count_processes(connection)
             failing = find_failing_shops(connection)
     except SQLAlchemyError:
         # The database check reports this.
@@ -141,7 +144,7 @@ def check_webhooks() -> Iterator[Diagnosis]:
         # The check of shops reports a broker that fails.
         with suppress(*CONNECTION_ERRORS), broker_connection(broker) as amqp:
             waiting, _, _ = _ask(amqp, [(shop_id, 0) for shop_id in shops])
-            shared = [one.queue for one in waiting if one.consumers > processes]
+            shared = [backlog.queue for backlog in waiting if backlog.consumers > processes]
     if shops and not processes:
         yield Diagnosis(
             "webhooks", False, "no `webhooks` process is running", "run `holdfast worker webhooks`"

@@ -48,7 +48,9 @@ def supervise(names: Sequence[str], env_dir: Path | None, scale: str) -> int:
     """
     counts = read_scale(scale, names or PROCESSES)
     variables = {}
-    for name in (name for name, count in counts.items() if count):
+    for name, count in counts.items():
+        if not count:
+            continue
         try:
             variables[name] = read_variables(name, env_dir)
         except NotConfigured as reason:

@@ -145,8 +145,10 @@ def children_of(parent: ProcessRecord) -> list[ProcessRecord]:
     if not IS_LINUX:
         import psutil  # noqa: PLC0415 - as above
 
-        pids = (one.pid for one in psutil.process_iter(["ppid"]) if one.info["ppid"] == parent.pid)
-        return [record for pid in pids if (record := record_of(pid))]
+        pids = (
+            process.pid for process in psutil.process_iter(["ppid"]) if process.info["ppid"] == parent.pid
+        )
+        return [record for record in map(record_of, pids) if record is not None]
     found = []
     for entry in Path("/proc").iterdir():
         fields = _stat_fields(int(entry.name)) if entry.name.isdecimal() else None

@@ -92,9 +92,9 @@ def cache_folder() -> Path:
     HOLDFAST_CACHE_FOLDER, else the user's cache, else a folder of the user's below /var/tmp: the first that
     can be written and has a plain name.
     """
-    named = os.environ.get(CACHE_VARIABLE)
-    if named:
-        return Path(named)
+    configured_folder = os.environ.get(CACHE_VARIABLE)
+    if configured_folder:
+        return Path(configured_folder)
     home = os.environ.get("XDG_CACHE_HOME") or os.path.join(os.path.expanduser("~"), ".cache")  # noqa: PTH111, PTH118 - Path.home raises where there is none
     usual = Path(home) / "holdfast"
     if _PLAIN_PATH.fullmatch(str(usual)) and _can_be_made(usual):
@@ -250,7 +250,10 @@ def _install_from_conda(packages: Sequence[str], announce: Announce) -> str:
 def _find_conda() -> str | None:
     # Where these are shell functions, the variables name their programs.
     names = ("micromamba", "mamba", os.environ.get("MAMBA_EXE"), "conda", os.environ.get("CONDA_EXE"))
-    return next((found for name in names if name and (found := shutil.which(name))), None)
+    for name in names:
+        if name and (program := shutil.which(name)):
+            return program
+    return None
 
 
 def _run(*command: str | Path) -> str | None:
@@ -284,8 +287,8 @@ def _first_usable(candidates: Iterator[Programs], oldest: tuple[int, ...]) -> Pr
 
 
 def _brokers() -> Iterator[Programs]:
-    if named := os.environ.get(BROKER_VARIABLE):
-        if not (script := Path(named, "rabbitmq-server")).is_file():
+    if configured_folder := os.environ.get(BROKER_VARIABLE):
+        if not (script := Path(configured_folder, "rabbitmq-server")).is_file():
             raise LocalServiceError(f"{BROKER_VARIABLE}: there is no {script}")
         yield Programs(script.resolve().parent, _rabbitmq_version(script.resolve().parent))
         return
@@ -307,8 +310,8 @@ def _brokers() -> Iterator[Programs]:
 def _rabbitmq_version(scripts: Path) -> tuple[int, ...]:
     """Read RabbitMQ's version from the names of its folders; empty if none has it."""
     home = scripts.parent
-    named = [*home.glob("lib/rabbitmq_server-*"), *home.glob("plugins/rabbit-*"), home]
-    versioned = (path.name for path in named if path.name.startswith(("rabbitmq_server-", "rabbit-")))
+    candidates = [*home.glob("lib/rabbitmq_server-*"), *home.glob("plugins/rabbit-*"), home]
+    versioned = (path.name for path in candidates if path.name.startswith(("rabbitmq_server-", "rabbit-")))
     return max((_numbers(name.partition("-")[2]) for name in versioned), default=())
 
 

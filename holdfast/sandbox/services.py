@@ -88,7 +88,8 @@ def is_private_url(url: str, local_folder: Path) -> bool:
     """
     try:
         parts = urlsplit(url)
-        host, port = parts.hostname, parts.port
+        host = parts.hostname
+        port = parts.port
     except ValueError:  # a libpq URL with several hosts is never a private server
         return False
     if host != LOOPBACK or port is None:

@@ -29,13 +29,15 @@ def list_bounds(*, json: JsonOption = False) -> None:
             ("kind", "currency", "amount#", "per seller per day#"),
             [
                 (
-                    kind_name(kind),
-                    currency,
-                    *(
-                        limit_minor if currency == "*" else money(limit_minor, currency)
-                        for limit_minor in amounts
-                    ),
+                    kind_name(row["kind"]),
+                    row["currency"],
+                    _format_limit(row["amount"], row["currency"]),
+                    _format_limit(row["per_day"], row["currency"]),
                 )
-                for kind, currency, *amounts in (row.values() for row in rows)
+                for row in rows
             ],
         )
+
+
+def _format_limit(limit_minor: int, currency: str) -> int | str:
+    return limit_minor if currency == "*" else money(limit_minor, currency)

@@ -46,15 +46,11 @@ def show_balances(
 
 
 def _as_json(shop: ShopId, seller: SellerId, rows: Sequence[SellerBalance]) -> dict[str, Any]:
-    return {
-        "shop": shop,
-        "seller": seller,
-        "balances": {
-            row.currency: {
-                **{part: getattr(row, part) for part in _PARTS},
-                # The amount owed is omitted when it is zero, which is the usual case.
-                **({"owed": row.owed} if row.owed else {}),
-            }
-            for row in rows
-        },
-    }
+    balances = {}
+    for row in rows:
+        amounts = {part: getattr(row, part) for part in _PARTS}
+        # The amount owed is omitted when it is zero, which is the usual case.
+        if row.owed:
+            amounts["owed"] = row.owed
+        balances[row.currency] = amounts
+    return {"shop": shop, "seller": seller, "balances": balances}

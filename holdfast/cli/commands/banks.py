@@ -228,7 +228,8 @@ def check_profile(
     accounts = ""
     try:
         profile = read_profile(file)
-        accounts, warnings = ", ".join(account.id for account in profile.accounts), [*profile.warnings()]
+        accounts = ", ".join(account.id for account in profile.accounts)
+        warnings = [*profile.warnings()]
         warnings += profile.bank.holiday_warnings(datetime.now(UTC).date())
     except BadProfile as error:
         mistakes = error.mistakes

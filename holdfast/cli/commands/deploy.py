@@ -295,7 +295,8 @@ def _checked_url(source: str, url: str, scheme: str, *, has_login: bool) -> str:
     except ValueError:
         is_valid = False
     if not is_valid or ("@" in parts.netloc, bool(parts.password)) != (has_login, has_login):
-        raise BadUsage(f"{source} must have the form {scheme}s://{'USER:PASSWORD@' * has_login}HOST:PORT")
+        login = "USER:PASSWORD@" if has_login else ""
+        raise BadUsage(f"{source} must have the form {scheme}s://{login}HOST:PORT")
     if (ca_file := split_ca_file(url)[1]) is not None:
         _checked_ca_file(Path(ca_file))
     return url

@@ -5,6 +5,7 @@ They are kept apart from the other commands of their groups, which import the wo
 long to start.
 """
 
+from collections.abc import Mapping
 from dataclasses import asdict
 from enum import StrEnum
 from typing import Annotated
@@ -29,7 +30,7 @@ from holdfast.cli.options import (
 from holdfast.cli.output import print_json, print_line, print_table
 from holdfast.environment import Environment
 from infra.postgres.engine import lift_time_outs
-from ledger.ids import ShopId
+from ledger.ids import SellerId, ShopId
 from schemas.reasons import Reason
 from workers.payout.withdrawals.reviews.decisions import NEEDS_THE_KEY, NOT_CHECKED
 from workers.query.listing.lists import ByTime, ListFilter
@@ -48,9 +49,11 @@ def list_shops(*, json: JsonOption = False) -> None:
     with Environment(Resource.DATABASE).reading() as connection:
         shops = find_shops(connection)
     if json:
-        print_json([_describe_shop(one) | one.reported() for one in shops])
+        print_json([_describe_shop(shop) | shop.reported() for shop in shops])
         return
-    rows = [_describe_shop(one) | {"reference_prefixes": ", ".join(one.reference_prefixes)} for one in shops]
+    rows = [
+        _describe_shop(shop) | {"reference_prefixes": ", ".join(shop.reference_prefixes)} for shop in shops
+    ]
     columns = ("shop", "state", "days#", "funding", "fee bps#", "registered", "prefixes", "accounts#")
     print_table(columns, [[*row.values()] for row in rows])
 
@@ -119,7 +122,7 @@ def list_disputes(
                 row.dispute_id,
                 row.order_id,
                 _with_reason(row.state, "overdue" if row.is_overdue else row.reason),
-                ", ".join(f"{one}: {money(minor, row.currency or '')}" for one, minor in row.frozen.items()),
+                _format_frozen(row.frozen, row.currency or ""),
                 _with_reason(row.complaint, _explain_freeze(row)),
             )
             for row in rows
@@ -223,7 +226,7 @@ def _describe_withdrawal(withdrawal: WithdrawalStatus) -> dict[str, object]:
         "proposed": withdrawal.proposed,
         "proposed_by": withdrawal.proposed_by,
         "proposed_why": withdrawal.proposed_why,
-        "warnings": [one.cause for one in withdrawal.warnings or ()],
+        "warnings": [warning.cause for warning in withdrawal.warnings or ()],
         "not_checked": [] if withdrawal.warnings is None else NOT_CHECKED,
     }
 
@@ -259,6 +262,12 @@ def _print_withdrawals(rows: list[WithdrawalStatus], *, pending: bool) -> None:
     )
 
 
+def _format_frozen(frozen_minor: Mapping[SellerId, int], currency: str) -> str:
+    return ", ".join(
+        f"{seller}: {money(amount_minor, currency)}" for seller, amount_minor in frozen_minor.items()
+    )
+
+
 def _with_reason(state: str, reason: str | None) -> str:
     return f"{state} ({reason})" if reason else state
 
@@ -284,7 +293,7 @@ def _waits_for(row: WithdrawalStatus) -> str:
 
 
 def _causes(row: WithdrawalStatus) -> str:
-    return ", ".join(one.cause for one in row.warnings or ())
+    return ", ".join(warning.cause for warning in row.warnings or ())
 
 
 class EntryDirection(StrEnum):
@@ -315,13 +324,13 @@ def list_suspense(
         rows = [] if sums else find_suspense(connection, only, limit=limit, offset=offset)
         totals = sum_suspense(connection, only)
     if json:
-        print_json([asdict(one) for one in totals] if sums else [asdict(row) for row in rows])
+        print_json([asdict(total) for total in totals] if sums else [asdict(row) for row in rows])
         return
     if not sums:
-        _print_suspense(rows, sum(one.lines for one in totals))
+        _print_suspense(rows, sum(total.lines for total in totals))
     print_table(
         ("in suspense", "entries#", "sum#"),
-        [(f"{one.kind}s", one.lines, money(one.amount_minor, one.currency)) for one in totals],
+        [(f"{total.kind}s", total.lines, money(total.amount_minor, total.currency)) for total in totals],
     )
 
 
@@ -358,18 +367,17 @@ def _print_suspense(rows: list[SuspenseEntry], total: int) -> None:
                 f"{row.statement_line} looks like {row.twin_of}: the bank may have reported one"
                 " entry under two ids"
             )
-        for one in row.transfers:
-            name = f"{one.what} {one.shop}/{one.id}" if one.shop else f"a {one.what}"
+        for transfer in row.transfers:
+            name = f"{transfer.what} {transfer.shop}/{transfer.id}" if transfer.shop else f"a {transfer.what}"
             match = command_line(
                 "suspense match-return",
                 row.bank_id,
                 row.statement_line,
-                transfer=one.end_to_end_id,
+                transfer=transfer.end_to_end_id,
                 why="REASON",
             )
-            print_line(
-                f"{row.statement_line} may return {name} of {money(one.amount, one.currency)}: `{match}`"
-            )
+            amount = money(transfer.amount, transfer.currency)
+            print_line(f"{row.statement_line} may return {name} of {amount}: `{match}`")
     print_line(
         f"{len(rows)} of {total} entries; match a credit with `holdfast suspense assign`, or"
         " send it back with `holdfast suspense return`"

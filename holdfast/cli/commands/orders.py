@@ -79,23 +79,27 @@ def find(
     if json:
         print_json([_describe_found(row) for row in rows])
         return
+    _print_found(rows)
+    print_paging_hint(len(rows), limit=limit, offset=offset)
+
+
+def _print_found(orders: list[OrderStatus]) -> None:
     print_table(
         ("received (UTC)", "shop", "order", "buyer", "reference", "state", "waits for", "amount#"),
         [
             (
-                row.received_at,
-                row.shop_id,
-                row.order_id,
-                row.buyer_id,
-                row.bank_reference,
-                row.state,
-                row.why,
-                money(row.amount_minor, row.currency),
+                order.received_at,
+                order.shop_id,
+                order.order_id,
+                order.buyer_id,
+                order.bank_reference,
+                order.state,
+                order.why,
+                money(order.amount_minor, order.currency),
             )
-            for row in rows
+            for order in orders
         ],
     )
-    print_paging_hint(len(rows), limit=limit, offset=offset)
 
 
 def _describe_found(order: OrderStatus) -> dict[str, object]:
@@ -142,13 +146,19 @@ def list_orders(
         only = ListFilter(shop, seller, state, share_state=share_state, why=why)
         page = ORDERS.page(connection, only, ByOrderId(), (after,) if after else None, limit)
     if json:
-        print_json([_describe_listed(one) for one in page.records])
+        print_json([_describe_listed(order) for order in page.records])
         return
     print_table(
         ("order", "state", "waits for", "amount#", "next release (UTC)"),
         [
-            (o.order_id, o.state, o.why, money(o.amount_minor, o.currency), o.next_release)
-            for o in page.records
+            (
+                order.order_id,
+                order.state,
+                order.why,
+                money(order.amount_minor, order.currency),
+                order.next_release,
+            )
+            for order in page.records
         ],
     )
     if page.next:

@@ -56,10 +56,11 @@ def list_proposals(
                 preview.proposal["proposal"],
                 preview.proposal["state"],
                 "; ".join([preview.request, *preview.changes]),
-                *(
-                    preview.proposal[key]
-                    for key in ("proposed_by", "why", "proposed_at", "expires_at", "decided_by")
-                ),
+                preview.proposal["proposed_by"],
+                preview.proposal["why"],
+                preview.proposal["proposed_at"],
+                preview.proposal["expires_at"],
+                preview.proposal["decided_by"],
             )
             for preview in previews
         ],

@@ -65,17 +65,17 @@ def reconcile(
         if account is not None and not accounts:
             raise CommandFailed(f"account {account} is not registered: run `holdfast bank account add`")
         if records:
-            subjects = {f"{one.bank_id}/{one.key}" for one in accounts}
+            subjects = {f"{operating.bank_id}/{operating.key}" for operating in accounts}
             kept = find_day_records(connection, DayRecordKind.RECONCILIATION, day, day)
-            print_records([one for one in kept if one.subject in subjects], as_json=json)
+            print_records([record for record in kept if record.subject in subjects], as_json=json)
             return
         found = reconcile_accounts(connection, accounts, day, whole=full)
     if json:
-        shown = [one.as_json() for one in found]
+        shown = [reconciled.as_json() for reconciled in found]
         print_json(shown[0] if len(shown) == 1 else shown)
     else:
         _print_text(found)
-    if not all(one.ok for one in found):
+    if not all(reconciled.ok for reconciled in found):
         raise typer.Exit(FAILED)
 
 
@@ -87,56 +87,57 @@ def _print_text(found: Sequence[Reconciled]) -> None:
         ("", "bank", "account", "day", "closing#", "ledger#", "in transit#", "difference#", "problem"),
         [
             (
-                "ok" if one.ok else "OPEN",
-                one.account.bank_id,
-                one.account.account,
-                one.day,
-                *_amounts(one),
-                describe_reconciliation_problems(one),
+                "ok" if reconciled.ok else "OPEN",
+                reconciled.account.bank_id,
+                reconciled.account.account,
+                reconciled.day,
+                *_amounts(reconciled),
+                describe_reconciliation_problems(reconciled),
             )
-            for one in found
+            for reconciled in found
         ],
     )
     for title, items in (("in transit", "in_transit"), ("open, without effect", "open")):
         rows = [
             (
-                one.account.account,
+                reconciled.account.account,
                 item.what,
-                money(item.amount_minor, one.account.currency),
+                money(item.amount_minor, reconciled.account.currency),
                 item.since,
                 item.id,
             )
-            for one in found
-            for item in getattr(one.cash, items)
+            for reconciled in found
+            for item in getattr(reconciled.cash, items)
         ]
         if rows:
             print_table(("account", "what", "amount#", "since", "id"), rows, title=title)
 
 
-def _amounts(one: Reconciled) -> Sequence[str]:
-    if one.difference_minor is None:
+def _amounts(reconciled: Reconciled) -> Sequence[str]:
+    if reconciled.difference_minor is None:
         return ("", "", "", "")
-    on_its_way = sum(item.amount_minor for item in one.cash.in_transit)
-    shown = (one.statements[-1].closing_minor, one.cash.ledger_minor, on_its_way, one.difference_minor)
-    return [money(amount_minor, one.account.currency) for amount_minor in shown]
+    in_transit_minor = sum(item.amount_minor for item in reconciled.cash.in_transit)
+    closing_minor = reconciled.statements[-1].closing_minor
+    shown = (closing_minor, reconciled.cash.ledger_minor, in_transit_minor, reconciled.difference_minor)
+    return [money(amount_minor, reconciled.account.currency) for amount_minor in shown]
 
 
 def print_records(records: Sequence[DayRecord], *, as_json: bool) -> None:
     """Print the relay's daily results, newest first; a later record of a day supersedes earlier ones."""
     if as_json:
-        print_json([one.as_json() for one in records])
+        print_json([record.as_json() for record in records])
         return
     print_table(
         ("day", "subject", "verdict", "difference#", "recorded (UTC)", "payouts"),
         [
             (
-                one.day,
-                one.subject or f"client money in {one.currency}",
-                one.verdict,
-                money(one.difference_minor, one.currency),
-                one.recorded_at,
-                "paused" if one.paused_payouts else "",
+                record.day,
+                record.subject or f"client money in {record.currency}",
+                record.verdict,
+                money(record.difference_minor, record.currency),
+                record.recorded_at,
+                "paused" if record.paused_payouts else "",
             )
-            for one in records
+            for record in records
         ],
     )

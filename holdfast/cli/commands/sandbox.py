@@ -74,16 +74,17 @@ def down(
 def status(*, json: JsonOption = False) -> None:
     """Show whether the local servers and workers of `up` or `demo --keep` are ready, and if not, why."""
     with _reporting_failures():
-        found = [read_status(installation) for installation in installations()]
-    running = [one for one in found if one.processes or one.problems]
+        sandboxes = [read_status(installation) for installation in installations()]
+    running = [sandbox for sandbox in sandboxes if sandbox.processes or sandbox.problems]
     if json:
-        print_json([asdict(one) for one in running])
+        print_json([asdict(sandbox) for sandbox in running])
     elif not running:
         print_line(_nothing_runs())
-    for one in () if json else running:
-        if len(running) > 1:
-            print_line(f"{shown_path(one.folder)}:")
-        _print_status(one)
+    else:
+        for sandbox in running:
+            if len(running) > 1:
+                print_line(f"{shown_path(sandbox.folder)}:")
+            _print_status(sandbox)
 
 
 def _print_status(found: Status) -> None:

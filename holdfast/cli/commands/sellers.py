@@ -122,12 +122,12 @@ def list_sellers(
                 connection, shop, seller_id=None, currency=currency, after=last, limit=_SELLERS_AT_ONCE
             )
             balances = read_balances(connection, shop, keys, at=None)
-            found += [one for one in balances if one.owed or not owing]
+            found += [balance for balance in balances if balance.owed or not owing]
             if len(keys) < _SELLERS_AT_ONCE:
                 break
             last = keys[-1]
     if json:
-        print_json([{"shop": shop, **asdict(one)} for one in found[:limit]])
+        print_json([{"shop": shop, **asdict(balance)} for balance in found[:limit]])
         return
     _print_balances(found[:limit])
     if len(found) > limit:
@@ -145,7 +145,9 @@ def show_seller(shop: ShopArgument, seller: SellerArgument, *, json: JsonOption 
         if found is None:
             raise CommandFailed(f"shop {shop} has no seller {seller}")
         balances = read_seller_balances(connection, shop, {seller})
-        found["balances"] = {one.currency: {part: getattr(one, part) for part in _PARTS} for one in balances}
+        found["balances"] = {
+            balance.currency: {part: getattr(balance, part) for part in _PARTS} for balance in balances
+        }
         found["password_resets_proposed"] = find_proposals(connection, shop, seller)
         request = find_latest(connection, shop, seller)
         if request is not None and request.is_open(read_now(connection)):
@@ -162,10 +164,10 @@ def show_seller(shop: ShopArgument, seller: SellerArgument, *, json: JsonOption 
         print_json(found | ({"schedules": list(map(_schedule_as_json, schedules))} if schedules else {}))
     else:
         _print_seller(found, balances)
-        for one in schedules:
-            state = f"ended ({one.end_reason})" if one.end_reason else "active"
-            terms = f"{one.currency} to {one.destination_id}, {one.recurrence}"
-            print_line(f"schedule {one.schedule_id}: {terms}; {state}")
+        for schedule in schedules:
+            state = f"ended ({schedule.end_reason})" if schedule.end_reason else "active"
+            terms = f"{schedule.currency} to {schedule.destination_id}, {schedule.recurrence}"
+            print_line(f"schedule {schedule.schedule_id}: {terms}; {state}")
 
 
 def _schedule_as_json(schedule: Schedule) -> dict[str, object]:
@@ -198,7 +200,10 @@ def _print_seller(found: dict[str, Any], balances: list[SellerBalance]) -> None:
         _print_balances(balances)
     print_table(
         ("destination", "account", "added (UTC)"),
-        [(one["destination_id"], describe_account(one), one["added_at"]) for one in found["destinations"]],
+        [
+            (destination["destination_id"], describe_account(destination), destination["added_at"])
+            for destination in found["destinations"]
+        ],
     )
     for currency, owed in found["owed"].items():
         print_line(f"owes {money(owed, currency)}: later releases pay it first")
@@ -213,11 +218,12 @@ def _print_resets(found: dict[str, Any]) -> None:
         print_line("a password reset was not used in time; no password works until a new one")
     if "password_reset_requested" in found:
         print_line(f"requests a password reset, with event {found['password_reset_requested']}")
-    for one in found.get("password_resets_undecided", ()):
-        if one["event_id"] != found.get("password_reset_requested"):
+    for request in found.get("password_resets_undecided", ()):
+        if request["event_id"] != found.get("password_reset_requested"):
+            refusal = ", refused" if request["is_refused"] else ""
             print_line(
-                f"undecided request for a password reset: event {one['event_id']},"
-                f" {one['at']:%Y-%m-%d %H:%M:%S} UTC" + ", refused" * one["is_refused"]
+                f"undecided request for a password reset: event {request['event_id']},"
+                f" {request['at']:%Y-%m-%d %H:%M:%S} UTC{refusal}"
             )
     for proposal in found["password_resets_proposed"]:
         print_line(f"{proposal['proposed_by']} proposed a password reset, for event {proposal['event_id']}")
@@ -231,7 +237,10 @@ def _print_verification(found: dict[str, Any]) -> None:
 def _print_balances(balances: list[SellerBalance]) -> None:
     print_table(
         ("seller", *(f"{part.replace('_', ' ')}#" for part in _PARTS)),
-        [(one.seller_id, *(money(getattr(one, part), one.currency) for part in _PARTS)) for one in balances],
+        [
+            (balance.seller_id, *(money(getattr(balance, part), balance.currency) for part in _PARTS))
+            for balance in balances
+        ],
     )
 
 
@@ -251,8 +260,8 @@ def compare_names(shop: ShopArgument, seller: SellerArgument, *, json: JsonOptio
     print_line(
         f"verified name: {names['verified_name'] or 'none; operators verified the seller without one'}"
     )
-    for one in names["accounts"]:
-        print_line(f"holder of {one['destination_id']} ({one['account']}): {one['holder_name']}")
+    for account in names["accounts"]:
+        print_line(f"holder of {account['destination_id']} ({account['account']}): {account['holder_name']}")
 
 
 @app.command("export")

@@ -37,7 +37,7 @@ from ledger.ids import ShopId
 from workers.escrow.carry_over.balance_files import BadBalanceFile, read_balances
 from workers.escrow.carry_over.commands import CarryOverBalances
 from workers.escrow.carry_over.review import check_list
-from workers.escrow.holds.exposure_store import ShopCurrency, find_exposed
+from workers.escrow.holds.exposure_store import find_exposed
 from workers.onboarding.commands import CreateShop, OnboardShop
 from workers.payment.settlements.commands import BookDeposit
 from workers.payout.withdrawals.limit_commands import ChangeShopLimits
@@ -155,7 +155,7 @@ def print_broker_user(
     no broker or database.
     """
     Environment(Resource.NOTHING)
-    user = shop_user(shop, {one.value for one in scope}).of_installation(read_schema())
+    user = shop_user(shop, {granted.value for granted in scope}).of_installation(read_schema())
     passwords = {} if password_file is None else {user.name: read_password(password_file)}
     print_json(permission_definitions([user], vhost, passwords))
 
@@ -203,23 +203,27 @@ def list_collection(shop: ShopArgument, *, json: JsonOption = False) -> None:
 def show_remaining(shop: ShopArgument, *, json: JsonOption = False) -> None:
     """Show what Holdfast still holds for a shop, its sellers and buyers, and what blocks its payout."""
     with _reading(shop) as connection:
-        rest = find_remaining(connection, shop)
+        remaining = find_remaining(connection, shop)
         owes = find_shop_debts(connection, shop)
         disputes = find_open_disputes(connection, shop)
         proposed = find_proposed_payouts(connection, shop)
     if json:
-        print_json({"shop": shop, "rest": rest, "owes": owes, "disputes": disputes, "proposed": proposed})
+        print_json(
+            {"shop": shop, "rest": remaining, "owes": owes, "disputes": disputes, "proposed": proposed}
+        )
         return
-    print_result(Result(rest, describe_remaining(shop, rest)), as_json=False)
-    for currency, minor in owes.items():
-        print_line(f"the shop owes {money(minor, currency)}; book its transfer with `holdfast shop deposit`")
+    print_result(Result(remaining, describe_remaining(shop, remaining)), as_json=False)
+    for currency, debt_minor in owes.items():
+        print_line(
+            f"the shop owes {money(debt_minor, currency)}; book its transfer with `holdfast shop deposit`"
+        )
     if disputes:
         print_line(f"open disputes: {', '.join(disputes)}")
-    for one in proposed:
+    for payout in proposed:
         print_line(
-            f"{one.proposed_by} proposed to pay {money(one.amount, one.currency)} to"
-            f" seller {one.seller}; it can be approved from"
-            f" {one.not_before:%Y-%m-%d %H:%M:%S} UTC"
+            f"{payout.proposed_by} proposed to pay {money(payout.amount, payout.currency)} to"
+            f" seller {payout.seller}; it can be approved from"
+            f" {payout.not_before:%Y-%m-%d %H:%M:%S} UTC"
         )
 
 
@@ -243,18 +247,19 @@ def show_exposure(shop: ShopArgument, *, limit: LimitOption = 100, json: JsonOpt
         exposed = find_exposed(connection, [shop])
         limits = find_exposure(connection, shop)
         holds = find_unbacked_holds(connection, shop, limit=limit)
-    bounds = {one.currency: one.bound for one in limits}
-    waiting = {one.currency: one.waiting for one in limits}
+    bounds = {exposure.currency: exposure.bound for exposure in limits}
+    waiting = {exposure.currency: exposure.waiting for exposure in limits}
+    exposed_minor = {currency: amount_minor for (_shop, currency), amount_minor in exposed.items()}
     # A shop with any limit has 0 in every other currency.
     default = 0 if any(bound is not None for bound in bounds.values()) else None
     rows = [
         _CurrencyExposure(
             currency=currency,
             bound=bounds.get(currency) or default,
-            exposed=exposed.get(ShopCurrency(shop, currency), 0),
+            exposed=exposed_minor.get(currency, 0),
             waiting=waiting.get(currency, 0),
         )
-        for currency in sorted({key.currency for key in exposed} | set(bounds))
+        for currency in sorted(set(exposed_minor) | set(bounds))
     ]
     if json:
         print_json({"shop": shop, "exposure": rows, "holds": holds})
@@ -277,13 +282,13 @@ def show_exposure(shop: ShopArgument, *, limit: LimitOption = 100, json: JsonOpt
         ("order", "seller", "amount#", "released (UTC)", "credit reversed"),
         [
             (
-                one.order_id,
-                one.seller,
-                money(one.amount, one.currency),
-                one.released_at,
-                one.charged_back,
+                hold.order_id,
+                hold.seller,
+                money(hold.amount, hold.currency),
+                hold.released_at,
+                hold.charged_back,
             )
-            for one in holds
+            for hold in holds
         ],
     )
 

@@ -102,10 +102,10 @@ def trace(
     if shop is None:
         raise BadUsage("give --shop with one of its ids, or --bank-entry or --transfer alone")
     given = {"order": order, "withdrawal": withdrawal, "payout": payout, "case": case}
-    named = [(what, id_) for what, id_ in given.items() if id_ is not None]
-    if len(named) != 1:
+    subjects = [(what, id_) for what, id_ in given.items() if id_ is not None]
+    if len(subjects) != 1:
         raise BadUsage("give exactly one of --order, --withdrawal, --payout and --case")
-    _trace_record(shop, *named[0], outbox=outbox, json=json)
+    _trace_record(shop, *subjects[0], outbox=outbox, json=json)
 
 
 def _trace_record(shop: ShopId, what: str, id_: str, *, outbox: bool, json: bool) -> None:
@@ -151,21 +151,21 @@ def _print_status(subject: str, history: History) -> None:
     for delivery in history.explain_deliveries(moment):
         print_line(delivery)
     if isinstance(status, WithdrawalStatus) and status.warnings is not None:
-        for one in status.warnings:
-            print_line(f"warning: {one.message}")
+        for warning in status.warnings:
+            print_line(f"warning: {warning.message}")
         print_line(f"not checked here: {NEEDS_THE_KEY}")
 
 
 def _find_card_payment(connection: Connection, shop: ShopId, id_: str) -> CardPayment:
     if not (id_.isascii() and id_.isprintable()):
         raise BadUsage("--case: an id has only printable ASCII characters")
-    found = find_card_payments(connection, shop, id_)
-    if not found:
+    payments = find_card_payments(connection, shop, id_)
+    if not payments:
         raise CommandFailed(f"shop {shop} has sent no notice with the case id or provider reference {id_}")
-    if len(found) > 1:
-        listed = ", ".join(f"{one.provider_reference} at {one.provider}" for one in found)
+    if len(payments) > 1:
+        listed = ", ".join(f"{payment.provider_reference} at {payment.provider}" for payment in payments)
         raise CommandFailed(f"{id_} concerns several payments: {listed}; give one's reference, or --order")
-    return found[0]
+    return payments[0]
 
 
 def _print_early_notices(shop: ShopId, payment: CardPayment, history: History, *, json: bool) -> None:
@@ -250,15 +250,21 @@ def _trace_from_the_bank(bank_line: tuple[str, str] | None, transfer: str, *, as
 
 
 def _print_trail(found: BankTrail) -> None:
-    one = found.instruction
-    if one is not None:
-        amount = money(one["amount"], one["currency"])
-        print_line(f"{one['what'].replace('_', ' ')} {one['end_to_end_id']} of {amount} is {one['state']}")
+    instruction = found.instruction
+    if instruction is not None:
+        kind = instruction["what"].replace("_", " ")
+        amount = money(instruction["amount"], instruction["currency"])
+        print_line(f"{kind} {instruction['end_to_end_id']} of {amount} is {instruction['state']}")
     print_table(
         ("", "bank", "entry", "account", "statement", "booked (UTC)", "amount#", "status"),
         [
             (
-                *(line[name] for name in ("what", "bank", "line", "account", "statement_id", "booked_at")),
+                line["what"],
+                line["bank"],
+                line["line"],
+                line["account"],
+                line["statement_id"],
+                line["booked_at"],
                 money(line["amount"], line["currency"]),
                 line["booked_as"] or line["kind"],
             )
@@ -267,9 +273,9 @@ def _print_trail(found: BankTrail) -> None:
     )
     for file in found.files:
         print_line(f"{file['what']} file {file['file']}" + (f": {file['reason']}" if file["reason"] else ""))
-    for of in found.about:
-        story = "withdrawal" if "withdrawal" in of else "payout" if "payout" in of else "order"
-        print_line(f"see `{command_line('trace', shop=of['shop'], **{story: of[story]})}`")
+    for subject in found.about:
+        story = "withdrawal" if "withdrawal" in subject else "payout" if "payout" in subject else "order"
+        print_line(f"see `{command_line('trace', shop=subject['shop'], **{story: subject[story]})}`")
     if not found.about:
         print_line(
             "it belongs to no order or withdrawal: see `holdfast suspense list`, and `holdfast statement`"

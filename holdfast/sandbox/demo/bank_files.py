@@ -57,16 +57,12 @@ def build_shop() -> DemoShop:
         )
         for number in range(1, 5)
     )
+    splits = [split for order in orders for split in order.splits]
     withdrawals = tuple(
         Withdrawal(
             seller=seller,
             withdrawal_id=f"w-{seller.seller_id}",
-            amount=sum(
-                split.amount
-                for order in orders
-                for split in order.splits
-                if split.seller_id == seller.seller_id
-            ),
+            amount=sum(split.amount for split in splits if split.seller_id == seller.seller_id),
             currency=_CURRENCY,
             password=seller.password,
             outcome=WithdrawalOutcome.SETTLED,

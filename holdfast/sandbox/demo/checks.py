@@ -126,14 +126,13 @@ def check_quarantine(found: Mapping[str, str | None], expected: Mapping[str, str
 
 def check_withdrawals(shop: DemoShop, inbox: Inbox) -> Expectation:
     """Check that every withdrawal has exactly one outcome, the expected one."""
-    problems = [
-        f"{withdrawal.withdrawal_id} ended as {ended}, not as {withdrawal.outcome.value}"
-        for withdrawal in shop.withdrawals
-        if (ended := outcomes_of(withdrawal, inbox)) != [withdrawal.outcome.value]
-    ]
-    return Expectation(
-        f"{shop.shop_id}: withdrawals: {_listed(w.outcome.value for w in shop.withdrawals)}", problems
-    )
+    problems = []
+    for withdrawal in shop.withdrawals:
+        ended = outcomes_of(withdrawal, inbox)
+        if ended != [withdrawal.outcome.value]:
+            problems.append(f"{withdrawal.withdrawal_id} ended as {ended}, not as {withdrawal.outcome.value}")
+    expected = _listed(withdrawal.outcome.value for withdrawal in shop.withdrawals)
+    return Expectation(f"{shop.shop_id}: withdrawals: {expected}", problems)
 
 
 def check_bank(

@@ -53,8 +53,8 @@ class ShopView:
 
     def states(self) -> dict[str, Tally]:
         """Return where the money is: each order and payout counts in one state only."""
-        held = {one.data["order_id"]: one.data["holds"] for one in self.inbox.of("order.held")}
-        released = {one.data["hold_id"]: one.data for one in self.inbox.of("hold.released")}
+        held = {event.data["order_id"]: event.data["holds"] for event in self.inbox.of("order.held")}
+        released = {event.data["hold_id"]: event.data for event in self.inbox.of("hold.released")}
         waiting = self._announced - held.keys()
         open_holds = {
             order_id: [hold["amount"] for hold in holds if hold["hold_id"] not in released]
@@ -73,14 +73,14 @@ class ShopView:
             ),
             "withdrawable": Tally(
                 sum(1 for amounts in open_holds.values() if not amounts),
-                sum(one["amount"] for one in released.values()) - gone,
+                sum(release["amount"] for release in released.values()) - gone,
             ),
             "in payout to sellers": Tally(len(under_way), sum(under_way.values())),
             "paid out": Tally(len(settled), sum(settled.values())),
         }
 
     def _payouts(self, type_: str) -> dict[str, int]:
-        return {one.data["withdrawal_id"]: one.data["amount"] for one in self.inbox.of(type_)}
+        return {event.data["withdrawal_id"]: event.data["amount"] for event in self.inbox.of(type_)}
 
 
 class Display:
@@ -102,10 +102,8 @@ class Display:
 
     def report(self, text: str, *, style: str = "") -> None:
         """Print a progress message with the elapsed seconds."""
-        opening, closing = (f"[{style}]", f"[/{style}]") if style else ("", "")
-        self._console.print(
-            f"[dim]{self.elapsed_seconds:5.1f} s[/dim]  {opening}{escape(text)}{closing}", soft_wrap=True
-        )
+        styled = f"[{style}]{escape(text)}[/{style}]" if style else escape(text)
+        self._console.print(f"[dim]{self.elapsed_seconds:5.1f} s[/dim]  {styled}", soft_wrap=True)
 
     def result(self, name: str, *, ok: bool, detail: str) -> None:
         mark = "[green]ok[/green]   " if ok else "[bold red]FAILED[/bold red]"

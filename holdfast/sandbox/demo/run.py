@@ -70,9 +70,11 @@ def _demonstrate(display: Display, *, bank_files: bool, keep: bool) -> int:
                 checks = BankDays(stage, display).play()
                 link = None
             else:
-                shops, complaints = build_scenario(stage.suffix), build_disputes_shop(stage.suffix)
-                story = Story(stage, display, shops, complaints)
-                checks, link = story.play(), story.seller_link
+                shops = build_scenario(stage.suffix)
+                disputes_shop = build_disputes_shop(stage.suffix)
+                story = Story(stage, display, shops, disputes_shop)
+                checks = story.play()
+                link = story.seller_link
         except (DemoFailed, LocalServiceError, AMQPError, httpx.HTTPError, psycopg.Error) as error:
             return _failed(stage, display, f"{error}" or type(error).__name__)
         for check in checks:

@@ -271,7 +271,7 @@ def _harbour(shop_id: str) -> DemoShop:
 
 
 def _withdrawal(
-    seller: Seller, number: int, amount: int, outcome: WithdrawalOutcome, told: str
+    seller: Seller, number: int, amount: int, outcome: WithdrawalOutcome, note: str
 ) -> Withdrawal:
     password = "not the pass phrase" if outcome is WithdrawalOutcome.WRONG_PASSWORD else seller.password
     return Withdrawal(
@@ -281,7 +281,7 @@ def _withdrawal(
         currency=seller.currency,
         password=password,
         outcome=outcome,
-        note=told,
+        note=note,
     )
 
 

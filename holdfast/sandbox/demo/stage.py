@@ -91,12 +91,12 @@ class Stage:
         self._keep = keep
         self._is_kept = False
         self.folder = self._local / "demo"
-        self.given = {
-            name: _checked_url(name, url)
-            for name in _SERVERS
+        self.given: dict[str, str] = {}
+        for name in _SERVERS:
+            url = caller.get(name, "")
             # Do not use the servers of `holdfast up`, even if a sourced .local/env names them.
-            if (url := caller.get(name, "")) and not is_private_url(url, self._local)
-        }
+            if url and not is_private_url(url, self._local):
+                self.given[name] = _checked_url(name, url)
         if self.given and caller.get("HOLDFAST_ENVIRONMENT") == "production":
             raise DemoFailed(
                 "HOLDFAST_ENVIRONMENT is production: the demo does not run on production servers"
@@ -234,10 +234,11 @@ class Stage:
         """Return each seller's balances in the shop's currency, from `holdfast balances`."""
         printed = self._installation.run_command("balances", "--shop", shop.shop_id, "--json")
         names = Balance.__dataclass_fields__
-        return {
-            entry["seller"]: Balance(**{name: entry["balances"][shop.currency][name] for name in names})
-            for entry in json.loads(printed)
-        }
+        balances = {}
+        for seller in json.loads(printed):
+            amounts = seller["balances"][shop.currency]
+            balances[seller["seller"]] = Balance(**{name: amounts[name] for name in names})
+        return balances
 
     def ask(self, *arguments: str) -> Any:  # noqa: ANN401 - JSON
         """Run a `holdfast` command and return its parsed JSON output; None if it fails."""
@@ -271,7 +272,9 @@ class Stage:
         """Return the result of `holdfast safeguarding` for one currency; others may have no account."""
         found = json.loads(self._installation.run_command("safeguarding", "--json", may_say_no=True))
         return next(
-            one for one in (found if isinstance(found, list) else [found]) if one["currency"] == currency
+            report
+            for report in (found if isinstance(found, list) else [found])
+            if report["currency"] == currency
         )
 
     def bank_login(self) -> tuple[str, Sign]:
