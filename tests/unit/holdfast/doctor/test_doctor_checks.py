@@ -115,7 +115,7 @@ def test_the_process_ends_without_a_shutdown_that_could_crash_an_abandoned_check
         import atexit, os, sys, threading
         from holdfast.cli.app import main
         from holdfast.cli.commands import doctor
-        doctor._CHECKS, doctor._SECONDS = [doctor.Check("hangs", threading.Event().wait)], 0
+        doctor._CHECKS, doctor._SECONDS = [doctor.DoctorCheck("hangs", threading.Event().wait)], 0
         atexit.register(os._exit, 139)
         sys.exit(main())
     """
