@@ -17,7 +17,6 @@ from holdfast.sandbox.demo.scenario import (
     DemoOrder,
     DemoShop,
     DemoSplit,
-    Funding,
     Seller,
     Signing,
     Withdrawal,
@@ -25,6 +24,7 @@ from holdfast.sandbox.demo.scenario import (
     reference_prefix,
 )
 from holdfast.sandbox.demo.stage import Stage
+from workers.escrow.holds.decisions import Funding
 
 _CURRENCY = "EUR"
 _STEP_SECONDS = 120.0

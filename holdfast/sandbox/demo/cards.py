@@ -18,7 +18,6 @@ from holdfast.sandbox.demo.scenario import (
     DemoOrder,
     DemoShop,
     DemoSplit,
-    Funding,
     Seller,
     Signing,
     Withdrawal,
@@ -28,6 +27,7 @@ from holdfast.sandbox.demo.scenario import (
 from holdfast.sandbox.demo.stage import Stage
 from holdfast.sandbox.private_bank import BANK_ID
 from ledger.accounts import AccountKind
+from workers.escrow.holds.decisions import Funding
 
 _SHOP = "kiosk"
 _PROVIDER = "kiosk-cards"

@@ -16,11 +16,11 @@ from holdfast.sandbox.demo.scenario import (
     DemoOrder,
     DemoShop,
     DemoSplit,
-    Funding,
     Signing,
     reference_prefix,
 )
 from ledger.accounts import AccountKind
+from workers.escrow.holds.decisions import Funding
 
 _SELLER = "s-01"
 _CURRENCY = "EUR"

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from ledger.accounts import AccountKind
+from workers.escrow.holds.decisions import Funding
 
 ORDERS_PER_SHOP = 1_000
 SELLERS_PER_SHOP = 25
@@ -28,13 +29,6 @@ class Signing(StrEnum):
 
     HMAC = "HMAC-SHA256"
     ED25519 = "Ed25519"
-
-
-class Funding(StrEnum):
-    """What a release requires: a bank credit, or only the shop's unconfirmed order."""
-
-    CONFIRMED = "confirmed"
-    ANNOUNCED = "announced"
 
 
 class WithdrawalOutcome(StrEnum):

@@ -44,6 +44,7 @@ from infra.rabbitmq.queue_depth import Missing, NotAllowed, Seen, look_at_queues
 from infra.rabbitmq.topology import PAYMENT_INTAKE
 from infra.settings import PUBLIC_SCHEMA, PausePayoutsOn, read_schema
 from ledger.accounts import ASSET_KINDS, HOUSE, AccountKind
+from workers.escrow.holds.decisions import Funding
 from workers.relay.days import Days
 
 # So short that 3 to 7 days pass while somebody watches.
@@ -194,7 +195,7 @@ class Stage:
         self._registered.append(shop.shop_id)
         terms = ("--protection-days", str(shop.protection_days), "--funding", shop.funding.value)
         prefix = ("--reference-prefix", reference_prefix(shop.shop_id))
-        start = ("--period-starts", "funding") if shop.funding == "confirmed" else ()
+        start = ("--period-starts", "funding") if shop.funding is Funding.CONFIRMED else ()
         command("shop", "add", shop.shop_id, *terms, *start, *prefix)
         self._broker_urls[shop.shop_id] = self._installation.shop_broker_url(shop.shop_id)
         scopes = ("--scope", "orders", "--scope", "sellers")

@@ -38,6 +38,7 @@ from holdfast.sandbox.demo.scenario import (
 from holdfast.sandbox.demo.stage import Stage
 from holdfast.sandbox.demo.web_shop import WebShopAct
 from holdfast.sandbox.demo.working_day import CLIENT_ACCOUNTS, WorkingDay
+from workers.escrow.holds.decisions import Funding
 
 # Generous for slow machines; a step that takes longer is stuck.
 _STEP_SECONDS = 30.0
@@ -128,7 +129,7 @@ class Story:
             self._stage.add_client_account(account, currency)
         self._signs = {shop.shop_id: sign for shop, sign in zip(shops, signs, strict=True)}
         for shop in shops:
-            word = "the bank's credit" if shop.funding == "confirmed" else "the order alone"
+            word = "the bank's credit" if shop.funding is Funding.CONFIRMED else "the order alone"
             self._report(
                 f"shop {shop.shop_id}: {shop.protection_days} days of protection from"
                 f" {word}, signs with {shop.signing.value}"

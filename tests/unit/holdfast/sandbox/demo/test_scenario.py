@@ -13,7 +13,6 @@ from holdfast.sandbox.demo.scenario import (
     DemoOrder,
     DemoShop,
     DemoSplit,
-    Funding,
     Seller,
     Signing,
     Withdrawal,
@@ -24,6 +23,7 @@ from holdfast.sandbox.demo.scenario import (
 )
 from ledger.accounts import AccountKind
 from schemas.inbound import InvalidData, validate_data
+from workers.escrow.holds.decisions import Funding
 
 NOON = datetime(2026, 11, 23, 12, tzinfo=UTC)
 ADA = Seller("acme", "s-1", "EUR", "d-1", (("type", "iban"),), "a pass phrase")
