@@ -128,10 +128,10 @@ def refused_value(url: str) -> str | None:
     # A dummy password stops libpq from reading a password file.
     nowhere = {"host": _NOWHERE, "password": "-"}
     probe = PGconn.connect_start(make_conninfo(**values | nowhere).encode())
-    said = probe.error_message.decode(errors="replace").partition("\n")[0]
+    error_text = probe.error_message.decode(errors="replace").partition("\n")[0]
     probe.finish()
     # libpq looks up PGSERVICE first; that error is not about the URL.
-    return None if said.startswith("connection to server") or " service " in said else said
+    return None if error_text.startswith("connection to server") or " service " in error_text else error_text
 
 
 def database_place(url: str) -> str:

@@ -79,12 +79,17 @@ def printable(text: str) -> str:
     """
     if text.isprintable():
         return text
-    return "".join(one if _is_text(text, at) else ascii(one)[1:-1] for at, one in enumerate(text))
+    return "".join(
+        character if _is_text(text, position) else ascii(character)[1:-1]
+        for position, character in enumerate(text)
+    )
 
 
 def _is_text(text: str, at: int) -> bool:
     if text[at] in _SHAPING:
-        return any(one.isprintable() and not one.isascii() for one in text[max(0, at - 1) : at + 2])
+        return any(
+            neighbour.isprintable() and not neighbour.isascii() for neighbour in text[max(0, at - 1) : at + 2]
+        )
     return text[at].isprintable() or text[at] in _SPACES
 
 

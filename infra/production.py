@@ -62,8 +62,8 @@ def database_problems(variable: str, url: str) -> Iterator[str]:
         # libpq would fall back to PGHOST, which is not checked.
         yield f"{variable} must name each of its hosts in production"
     # The certificate is for the name, and libpq connects to the address: to skip TLS, both must be local.
-    named = [part for host in hosts_of(given) for part in (host.name, host.address) if part]
-    if not all(map(is_loopback, named)) and given.get("sslmode") != "verify-full":
+    names_and_addresses = [part for host in hosts_of(given) for part in (host.name, host.address) if part]
+    if not all(map(is_loopback, names_and_addresses)) and given.get("sslmode") != "verify-full":
         yield (
             f"{variable} must have sslmode=verify-full in production, unless PostgreSQL is on this machine"
         )

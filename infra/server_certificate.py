@@ -95,6 +95,8 @@ class _RenewableCertificate:
     def _find_versions(self) -> list[tuple[int, int, int]] | None:
         """Follow symbolic links, which is how certbot and Kubernetes replace the files."""
         try:
-            return [(one.st_ino, one.st_size, one.st_ctime_ns) for one in map(Path.stat, self._files)]
+            return [
+                (status.st_ino, status.st_size, status.st_ctime_ns) for status in map(Path.stat, self._files)
+            ]
         except OSError:
             return None

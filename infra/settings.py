@@ -483,9 +483,9 @@ class Settings(BaseSettings):
 
     @model_validator(mode="after")
     def _retention_fits_together(self) -> Self:
-        inbox = self.retain_inbox_days
-        messages = self.retain_messages_days
-        if inbox is not None and (messages is None or messages > inbox):
+        inbox_days = self.retain_inbox_days
+        messages_days = self.retain_messages_days
+        if inbox_days is not None and (messages_days is None or messages_days > inbox_days):
             raise ValueError(
                 "HOLDFAST_RETAIN_INBOX_DAYS needs a HOLDFAST_RETAIN_MESSAGES_DAYS of at most as many days:"
                 " stored messages are verified against the inbox"

@@ -93,10 +93,10 @@ def _from_private(use: KeyUse, private: bytes) -> OwnKey:
     """Derive the whole JWK from the private key, so that its stored fields can be checked against it."""
     key_class = Ed25519PrivateKey if use is KeyUse.SIGN else X25519PrivateKey
     public = key_class.from_private_bytes(private).public_key().public_bytes_raw()
-    named = {"kty": "OKP", "crv": _CURVE[use], "x": encode_base64url(public)}
-    kid = thumbprint(named)
+    public_jwk = {"kty": "OKP", "crv": _CURVE[use], "x": encode_base64url(public)}
+    kid = thumbprint(public_jwk)
     return OwnKey(
         kid,
         use,
-        named | {"d": encode_base64url(private), "kid": kid, "use": use.value, "alg": _ALGORITHM[use]},
+        public_jwk | {"d": encode_base64url(private), "kid": kid, "use": use.value, "alg": _ALGORITHM[use]},
     )

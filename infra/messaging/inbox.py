@@ -79,8 +79,8 @@ def register_arrivals(
     known_before = _find_known_before(connection, arrivals)
     ordered = sorted_by(arrivals, "source", "event_id")
     if known_before:
-        ordered = [one for one in ordered if (one.source, one.event_id) not in known_before]
-    left_out = {
+        ordered = [arrival for arrival in ordered if (arrival.source, arrival.event_id) not in known_before]
+    duplicate_keys = {
         (row.source, row.event_id)
         for row in insert_unless_known(
             connection,
@@ -95,7 +95,7 @@ def register_arrivals(
             often_equal=("source", "type", "received_at", "proof_id"),
         )
     }
-    return known_before | find_seen(connection, left_out)
+    return known_before | find_seen(connection, duplicate_keys)
 
 
 def change_answers(connection: Connection, answers: dict[tuple[str, str], UUID | None]) -> None:
@@ -144,7 +144,7 @@ def find_arrived(connection: Connection, types: Mapping[tuple[str, str], str]) -
 
 
 def _find_known_before(connection: Connection, arrivals: Sequence[Arrival]) -> dict[tuple[str, str], Seen]:
-    keys = [(one.source, one.event_id) for one in arrivals if one.type in _OF_SELLERS]
+    keys = [(arrival.source, arrival.event_id) for arrival in arrivals if arrival.type in _OF_SELLERS]
     return _find_unscoped(connection, keys)
 
 

@@ -210,10 +210,12 @@ class Ingress:
         self, read: "Sequence[tuple[Delivery, ReadMessage | Refusal]]", batch: _Batch
     ) -> "list[list[InboundEvent] | Refusal]":
         # One batched lookup, so any number of forged sender names costs one query.
-        senders = self._keys.senders({one.sender for _, one in read if isinstance(one, ReadMessage)})
+        senders = self._keys.senders(
+            {message.sender for _, message in read if isinstance(message, ReadMessage)}
+        )
         verdicts = [
-            one if isinstance(one, Refusal) else self._verify(delivery, one, senders, batch)
-            for delivery, one in read
+            message if isinstance(message, Refusal) else self._verify(delivery, message, senders, batch)
+            for delivery, message in read
         ]
         return self._verify_again(read, verdicts, senders, batch)
 
@@ -252,15 +254,17 @@ class Ingress:
         if not any(isinstance(verdict, Refusal) for verdict in verdicts):
             return verdicts
         unmatched = {
-            position: one
-            for position, ((_, one), verdict) in enumerate(zip(read, verdicts, strict=True))
-            if isinstance(one, ReadMessage)
+            position: message
+            for position, ((_, message), verdict) in enumerate(zip(read, verdicts, strict=True))
+            if isinstance(message, ReadMessage)
             and isinstance(verdict, Refusal)
             and verdict.reason in _KEY_REFUSALS
         }
         if not unmatched:
             return verdicts
-        fresh = self._keys.senders_since({one.sender for one in unmatched.values()}, batch.came_before)
+        fresh = self._keys.senders_since(
+            {message.sender for message in unmatched.values()}, batch.came_before
+        )
         verdicts = [
             self._verify(read[position][0], unmatched[position], fresh, batch)
             if position in unmatched
@@ -269,16 +273,16 @@ class Ingress:
             for position, verdict in enumerate(verdicts)
         ]
         rotated = [
-            (position, read[position][0], one, sender)
-            for position, one in unmatched.items()
+            (position, read[position][0], message, sender)
+            for position, message in unmatched.items()
             if isinstance(verdicts[position], Refusal)
-            and (sender := fresh.get(one.sender))
+            and (sender := fresh.get(message.sender))
             and sender.expired
         ]
         arrivals = self._earliest_arrivals([delivery for _, delivery, _, _ in rotated]) if rotated else ()
-        for (position, delivery, one, sender), arrived_after in zip(rotated, arrivals, strict=True):
+        for (position, delivery, message, sender), arrived_after in zip(rotated, arrivals, strict=True):
             if arrived_after is not None:
-                events = self._verify_with_expired(delivery, one, sender, arrived_after, batch)
+                events = self._verify_with_expired(delivery, message, sender, arrived_after, batch)
                 verdicts[position] = events or verdicts[position]
         return verdicts
 
@@ -374,7 +378,7 @@ def _check_ids(
     for envelope in envelopes if is_agent else ():
         withdrawal_id = envelope.data.get("withdrawal_id") if isinstance(envelope.data, dict) else None
         ids = (envelope.id, withdrawal_id) if isinstance(withdrawal_id, str) else (envelope.id,)
-        if not all(one.startswith(AGENT_ID_PREFIXES) for one in ids):
+        if not all(id_.startswith(AGENT_ID_PREFIXES) for id_ in ids):
             prefixes = " or ".join(AGENT_ID_PREFIXES)
             return QuarantineReason.WRONG_SCOPE, f"the ids of a key of scope agent begin with {prefixes}"
     return None

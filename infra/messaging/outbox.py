@@ -151,23 +151,25 @@ def write_outbox(
     """
     if not rows:
         return []
-    commands = [row if isinstance(row, CommandRow) else None for row in rows]
-    told = [row if isinstance(row, EventsRow) else None for row in rows]
+    command_rows = [row if isinstance(row, CommandRow) else None for row in rows]
+    event_rows = [row if isinstance(row, EventsRow) else None for row in rows]
     written = (
         (joined or JoinedInserts())
         .execute(
             connection,
             _WRITE_OUTBOX,
             {
-                "queues": text_array([one.queue if one else None for one in commands]),
-                "commands": text_array([one.command if one else None for one in commands]),
-                "arguments": json_array([one.arguments if one else None for one in commands]),
-                "delays": array_of([one.delay_ms if one else 0 for one in commands]),
-                "shops": text_array([one.shop_id if one else None for one in told]),
-                "types": text_array([one.type if one else None for one in told]),
-                "counts": array_of([len(one.events) if one else None for one in told]),
-                "lasts": array_of(list(accumulate(len(one.events) if one else 0 for one in told))),
-                "event_ids": uuid_array([event.event_id for one in told if one for event in one.events]),
+                "queues": text_array([row.queue if row else None for row in command_rows]),
+                "commands": text_array([row.command if row else None for row in command_rows]),
+                "arguments": json_array([row.arguments if row else None for row in command_rows]),
+                "delays": array_of([row.delay_ms if row else 0 for row in command_rows]),
+                "shops": text_array([row.shop_id if row else None for row in event_rows]),
+                "types": text_array([row.type if row else None for row in event_rows]),
+                "counts": array_of([len(row.events) if row else None for row in event_rows]),
+                "lasts": array_of(list(accumulate(len(row.events) if row else 0 for row in event_rows))),
+                "event_ids": uuid_array(
+                    [event.event_id for row in event_rows if row for event in row.events]
+                ),
                 "now": now,
                 "grace": grace_seconds,
             },

@@ -205,7 +205,7 @@ def apply_quotas(connection: Connection, messages: Sequence[RecordedMessage], qu
             """)
         )
     }
-    in_all = _Used(sum(one.records for one in used.values()), sum(one.bytes for one in used.values()))
+    in_all = _Used(sum(usage.records for usage in used.values()), sum(usage.bytes for usage in used.values()))
     kept: list[RecordedMessage] = []
     counted: list[tuple[RecordedMessage, str]] = []
     for message in messages:

@@ -75,15 +75,15 @@ def write_signed_messages(
 
 def pack(messages: Iterable[SignedMessage]) -> bytes:
     parts: list[bytes] = []
-    for one in messages:
+    for message in messages:
         line = _Line(
-            key=one.key_id,
-            id=one.webhook_id,
-            time=one.timestamp,
-            signature=one.signature,
-            bytes=len(one.body),
+            key=message.key_id,
+            id=message.webhook_id,
+            time=message.timestamp,
+            signature=message.signature,
+            bytes=len(message.body),
         )
-        parts += (_encode(line), b"\n", one.body, b"\n")
+        parts += (_encode(line), b"\n", message.body, b"\n")
     return b"".join(parts)
 
 
@@ -124,9 +124,9 @@ def unpack(raw: bytes) -> Iterator[KeptMessage]:
 def without_bodies(kept: Sequence[KeptMessage]) -> bytes:
     """Repack messages with each body replaced by its hash."""
     parts: list[bytes] = []
-    for one in kept:
-        digest = one.sha256 or hashlib.sha256(one.message.body).hexdigest()
-        signed = one.message
+    for stored in kept:
+        digest = stored.sha256 or hashlib.sha256(stored.message.body).hexdigest()
+        signed = stored.message
         line = _Line(
             key=signed.key_id,
             id=signed.webhook_id,

@@ -73,19 +73,24 @@ def find_process_sessions(connection: Connection, processes: Collection[str]) ->
     A session that is just opening or closing has no lock, and so looks old for a moment.
     """
     schema = schema_of(connection)
-    asked = {"schemas": list(find_installations(connection)), "names": [_PREFIX + one for one in processes]}
+    parameters = {
+        "schemas": list(find_installations(connection)),
+        "names": [_PREFIX + name for name in processes],
+    }
     # A transaction would otherwise keep its first view of the sessions.
     connection.execute(text("SELECT pg_stat_clear_snapshot()"))
-    found = []
-    for row in connection.execute(_SESSIONS, asked):
-        named = {key: number for key in row.keys if (number := plain_lock_number(key)) in REVISION_LOCKS}
-        own = [number for key, number in named.items() if key == lock_number(number, schema)]
-        if own or (not named and schema in row.readable):
+    sessions = []
+    for row in connection.execute(_SESSIONS, parameters):
+        revision_locks = {
+            key: number for key in row.keys if (number := plain_lock_number(key)) in REVISION_LOCKS
+        }
+        our_locks = [number for key, number in revision_locks.items() if key == lock_number(number, schema)]
+        if our_locks or (not revision_locks and schema in row.readable):
             # A pooler that does not reset its sessions leaves the locks of earlier clients.
-            revision = f"{REVISION_LOCKS.index(min(own)):04d}" if own else None
+            revision = f"{REVISION_LOCKS.index(min(our_locks)):04d}" if our_locks else None
             process = row.application_name.removeprefix(_PREFIX)
-            is_ambiguous = not own and len(row.readable) > 1
-            found.append(
+            is_ambiguous = not our_locks and len(row.readable) > 1
+            sessions.append(
                 ProcessSession(
                     pid=row.pid,
                     process=process,
@@ -95,19 +100,19 @@ def find_process_sessions(connection: Connection, processes: Collection[str]) ->
                     is_ambiguous=is_ambiguous,
                 )
             )
-    return found
+    return sessions
 
 
 def describe_sessions(sessions: Iterable[ProcessSession]) -> str:
     """Name each process once, as in `escrow (revision 0126, login hf_escrow, database pid 41, 57)`."""
     pids: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
-    for one in sessions:
-        release = f"revision {one.revision}" if one.revision else "before 0.8"
-        address = f" from {one.address}" if one.address else ""
-        doubt = ", possibly of another installation in this database" if one.is_ambiguous else ""
-        pids[one.process, f"{release}{doubt}, login {one.login}{address}"].append(str(one.pid))
+    for session in sessions:
+        release = f"revision {session.revision}" if session.revision else "before 0.8"
+        address = f" from {session.address}" if session.address else ""
+        doubt = ", possibly of another installation in this database" if session.is_ambiguous else ""
+        pids[session.process, f"{release}{doubt}, login {session.login}{address}"].append(str(session.pid))
     return ", ".join(
-        f"{process} ({details}, database pid {', '.join(own[:_PIDS_AT_MOST])}"
-        f"{' and more' if len(own) > _PIDS_AT_MOST else ''})"
-        for (process, details), own in pids.items()
+        f"{process} ({details}, database pid {', '.join(process_pids[:_PIDS_AT_MOST])}"
+        f"{' and more' if len(process_pids) > _PIDS_AT_MOST else ''})"
+        for (process, details), process_pids in pids.items()
     )

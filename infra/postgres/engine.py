@@ -150,10 +150,10 @@ def withhold_values(context: ExceptionContext) -> None:
     error = context.original_exception
     if not isinstance(error, PostgresError) or not error.sqlstate or not error.diag.message_primary:
         return
-    said = (
+    message = (
         describe(error.sqlstate) if error.sqlstate.startswith(_DATA_EXCEPTION) else error.diag.message_primary
     )
-    error.args = (said,)
+    error.args = (message,)
     # SQLAlchemy has copied the text already.
     if context.sqlalchemy_exception is not None:
-        context.sqlalchemy_exception.args = (f"({type(error).__module__}.{type(error).__name__}) {said}",)
+        context.sqlalchemy_exception.args = (f"({type(error).__module__}.{type(error).__name__}) {message}",)

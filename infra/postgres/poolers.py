@@ -38,7 +38,7 @@ def shares_its_backend(connection: psycopg.Connection) -> bool:
     round-robin or busy pool changes our backend between statements. With session pooling our backend never
     changes and serves no other client.
     """
-    mine = _backend_of(connection)
+    our_backend = _backend_of(connection)
     for _ in range(_WITNESSES):
         with closing(
             psycopg.connect(
@@ -51,10 +51,14 @@ def shares_its_backend(connection: psycopg.Connection) -> bool:
             )
         ) as witness:
             for _ in range(_ROUNDS):
-                theirs = _ask(witness)
-                if theirs is None:
+                other_backend = _ask(witness)
+                if other_backend is None:
                     return False
-                if theirs == mine or _backend_of(connection) != mine or _backend_of(connection) != mine:
+                if (
+                    other_backend == our_backend
+                    or _backend_of(connection) != our_backend
+                    or _backend_of(connection) != our_backend
+                ):
                     return True
     return False
 
@@ -70,8 +74,8 @@ def _ask(witness: psycopg.Connection) -> Backend | None:
     pgconn.send_query(_WHO)
     deadline = time.monotonic() + _PATIENCE_SECONDS
     while pgconn.is_busy():
-        left = deadline - time.monotonic()
-        if left <= 0 or not select.select([pgconn.socket], [], [], left)[0]:
+        remaining_seconds = deadline - time.monotonic()
+        if remaining_seconds <= 0 or not select.select([pgconn.socket], [], [], remaining_seconds)[0]:
             return None
         pgconn.consume_input()
     result = pgconn.get_result()

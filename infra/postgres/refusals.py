@@ -36,7 +36,7 @@ def configuration_error(error: BaseException, database_url: str) -> str | None:
     if _WRONG_VALUE.search(str(cause)):
         return f"libpq rejects HOLDFAST_DATABASE_URL ({_reason(str(cause))}): fix it"
     _, *by_host = _EACH_HOST.split(str(cause))
-    reasons = {_why(said, conninfo_of(database_url)) for said in by_host or [str(cause)]}
+    reasons = {_why(error_text, conninfo_of(database_url)) for error_text in by_host or [str(cause)]}
     return reasons.pop() if len(reasons) == 1 else None
 
 

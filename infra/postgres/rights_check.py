@@ -88,7 +88,7 @@ def find_surplus_rights(connection: Connection, process: str) -> list[str]:
     ).one()
     if superuser or owner:
         return ["it is a superuser" if superuser else "it owns the tables"]
-    own = rights_of(process, narrowed=Gate.LEAST_RIGHTS.is_open(connection))
+    role_rights = rights_of(process, narrowed=Gate.LEAST_RIGHTS.is_open(connection))
     return list(
         connection.execute(
             text("""
@@ -102,7 +102,7 @@ def find_surplus_rights(connection: Connection, process: str) -> list[str]:
             {
                 "own": [
                     f"{LETTERS[letter]} on {table}"
-                    for table, letters in own.items()
+                    for table, letters in role_rights.items()
                     for letter, columns in letters.items()
                     if columns is None
                 ]

@@ -104,10 +104,10 @@ class BrokerUser:
 
 def worker_user(worker: str) -> BrokerUser:
     """Return the user of one of the Procfile's processes."""
-    own, others = WORKER_QUEUES[worker]
+    consumed_queues, other_queues = WORKER_QUEUES[worker]
     streams, stream_exchanges = WORKER_STREAMS.get(worker, ((), ()))
     # Delayed messages carry the digits of their delay before the queue's name.
-    key = rf"^([0-2]\.)*{_one_of([*own, *others])}$"
+    key = rf"^([0-2]\.)*{_one_of([*consumed_queues, *other_queues])}$"
     rungs = [delay_lanes.rung_exchange(rung) for rung in range(delay_lanes.RUNGS)]
     writable = [
         DELIVER_EXCHANGE,
@@ -116,7 +116,7 @@ def worker_user(worker: str) -> BrokerUser:
         UNROUTED_EXCHANGE,
         *stream_exchanges,
     ]
-    read = _one_of([*own, *streams])
+    read = _one_of([*consumed_queues, *streams])
     inbound_again: dict[str, str] = {}
     if worker == KEEPER:
         # Only the relay reads the inbound stream; it re-publishes by an exchange that bypasses the stream.
@@ -130,7 +130,7 @@ def worker_user(worker: str) -> BrokerUser:
         read=f"^{read}$",
         routing_keys={
             **dict.fromkeys((DELIVER_EXCHANGE, *rungs), key),
-            DEAD_LETTER_EXCHANGE: f"^{_one_of([dead_letter_queue(queue) for queue in own])}$",
+            DEAD_LETTER_EXCHANGE: f"^{_one_of([dead_letter_queue(queue) for queue in consumed_queues])}$",
             **inbound_again,
         },
     )
@@ -325,8 +325,12 @@ def installation_definitions(
 
 def limited_to(sender: BrokerUser, types: Collection[str]) -> BrokerUser | None:
     """Return a shop's or bank's user with only those of its event types that are in `types`, if any is."""
-    own = [name for name in types if re.match(sender.routing_keys[INBOUND_EXCHANGE], name)]
-    return replace(sender, routing_keys={INBOUND_EXCHANGE: f"^{_one_of(own)}$"}) if own else None
+    allowed_types = [name for name in types if re.match(sender.routing_keys[INBOUND_EXCHANGE], name)]
+    return (
+        replace(sender, routing_keys={INBOUND_EXCHANGE: f"^{_one_of(allowed_types)}$"})
+        if allowed_types
+        else None
+    )
 
 
 def _types_of(scopes: Collection[str | None]) -> str:

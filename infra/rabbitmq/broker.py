@@ -278,7 +278,11 @@ class HoldfastBroker(Broker):
         consumers = [self._consumers.get(queue_name) for queue_name in sorted(self.queues)]
         if not consumers or not all(consumer is not None and consumer.connected for consumer in consumers):
             return "not every queue is being consumed"
-        waiting = [one.waits_for for one in consumers if one is not None and one.waits_for is not None]
+        waiting = [
+            consumer.waits_for
+            for consumer in consumers
+            if consumer is not None and consumer.waits_for is not None
+        ]
         return "; ".join(waiting) or None
 
     @property

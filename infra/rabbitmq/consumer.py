@@ -407,7 +407,9 @@ class QueueConsumer(Consumer):
         if waiting.buffered:
             # Move the actor to the back: the actors of one queue are served round-robin.
             self._buffers[actor_name] = waiting
-        batch = Batch(session, [one.tag for one in taken], [one.delivery for one in taken])
+        batch = Batch(
+            session, [buffered.tag for buffered in taken], [buffered.delivery for buffered in taken]
+        )
         return BatchMessage(self._queue_name, actor_name, batch, self)
 
     def _begin_batch(self, now: float) -> None:

@@ -169,8 +169,8 @@ def verify(
     with connect(connection_url, name="topology") as connection:
         findings += _version_findings(connection)
         objects: list[Exchange | Queue] = [*wanted.exchanges, *wanted.queues]
-        for one in objects:
-            findings += _object_findings(connection, one)
+        for exchange_or_queue in objects:
+            findings += _object_findings(connection, exchange_or_queue)
     return findings
 
 

@@ -241,8 +241,10 @@ class ExchangeChannel:
 
     def forget_expired(self) -> None:
         """Drop messages whose callers have timed out; late confirms for them are ignored."""
-        self._unconfirmed = {tag: one for tag, one in self._unconfirmed.items() if not one.job.expired}
-        self._backlog = deque(one for one in self._backlog if not one.job.expired)
+        self._unconfirmed = {
+            tag: published for tag, published in self._unconfirmed.items() if not published.job.expired
+        }
+        self._backlog = deque(published for published in self._backlog if not published.job.expired)
 
     def end(self, outcome: PublishOutcome) -> Iterator[PublishedMessage]:
         """Resolve the unconfirmed messages with `outcome`, and yield the unsent ones."""

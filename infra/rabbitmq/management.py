@@ -120,7 +120,9 @@ class ManagementApi:
             ManagementUnavailable: as for `read`.
         """
         queues = self._get(f"/api/queues/{self._vhost}?disable_stats=true&enable_queue_totals=true")
-        return {one["name"]: one["messages"] for one in queues if isinstance(one.get("messages"), int)}
+        return {
+            queue["name"]: queue["messages"] for queue in queues if isinstance(queue.get("messages"), int)
+        }
 
     def _listed(self, what: str) -> list[dict[str, Any]]:
         found: list[dict[str, Any]] = self._get(f"/api/{what}/{self._vhost}")

@@ -214,33 +214,39 @@ def delivery_from_wire(
     On any other message they are dropped.
     """
     # The client library leaves a name that is not UTF-8 as bytes.
-    named = {
+    all_headers = {
         name if isinstance(name, str) else bytes(name).decode("utf-8", "backslashreplace"): value
         for name, value in (headers or {}).items()
     }
-    own = {name: value for name, value in named.items() if name.startswith(OWN_HEADER_PREFIX)}
+    holdfast_headers = {
+        name: value for name, value in all_headers.items() if name.startswith(OWN_HEADER_PREFIX)
+    }
     delivery = Delivery(
         queue_name,
         *route_of(exchange, routing_key),
         body,
         _text(content_type),
         _text(type_),
-        {name: value for name, value in named.items() if name not in own} if own else named,
+        {name: value for name, value in all_headers.items() if name not in holdfast_headers}
+        if holdfast_headers
+        else all_headers,
         _text(message_id),
         redelivered,
     )
     if user_id is not None:
         delivery = structs.replace(delivery, user_id=_text(user_id))
-    if not own:
+    if not holdfast_headers:
         return delivery
     if delay_lanes.is_way_back(exchange):
         # If the routing key names another queue, the message is an orphan.
         returns = delivery.routing_key == queue_name
-        return _as_first_delivered(delivery, own) if returns else _with(delivery, own)
+        return (
+            _as_first_delivered(delivery, holdfast_headers) if returns else _with(delivery, holdfast_headers)
+        )
     if exchange == ROUTING_EXCHANGE:
         # A relay's retry of a message that was unroutable.
-        return _as_first_delivered(delivery, own)
-    return _with(delivery, own) if exchange in _OWN_EXCHANGES else delivery
+        return _as_first_delivered(delivery, holdfast_headers)
+    return _with(delivery, holdfast_headers) if exchange in _OWN_EXCHANGES else delivery
 
 
 def route_of(exchange: str, routing_key: str) -> tuple[str, str]:

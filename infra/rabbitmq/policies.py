@@ -67,18 +67,22 @@ def policy_findings(
 ) -> Iterator[Finding]:
     """Report each exchange or queue on which a policy could lose, reorder or divert messages."""
     for exchange in exchanges:
-        found = _in_effect(exchange.name, _EXCHANGES_TAKE, users, operators)
-        yield from _findings(exchange.name, exchange.arguments, found, _OF_EXCHANGES)
+        settings = _in_effect(exchange.name, _EXCHANGES_TAKE, users, operators)
+        yield from _findings(exchange.name, exchange.arguments, settings, _OF_EXCHANGES)
     for name, queue in queues.items():
         kind = _KINDS[str(queue.arguments.get("x-queue-type", "classic"))]
-        found = _in_effect(name, _QUEUES_TAKE | {kind}, users, operators)
-        overflow = found["overflow"].value if "overflow" in found else queue.arguments.get("x-overflow")
+        settings = _in_effect(name, _QUEUES_TAKE | {kind}, users, operators)
+        overflow = settings["overflow"].value if "overflow" in settings else queue.arguments.get("x-overflow")
         if name in shop_queues and overflow == _REFUSING:
-            found = {key: one for key, one in found.items() if key not in _HARMLESS_WHERE_REFUSED}
-        retries = found.get("delayed-retry-type")
+            settings = {
+                key: setting for key, setting in settings.items() if key not in _HARMLESS_WHERE_REFUSED
+            }
+        retries = settings.get("delayed-retry-type")
         if name in shop_queues or kind != _KINDS["quorum"] or (retries and retries.value == "disabled"):
-            found = {key: one for key, one in found.items() if not key.startswith("delayed-retry-")}
-        yield from _findings(name, queue.arguments, found, _OF_QUEUES)
+            settings = {
+                key: setting for key, setting in settings.items() if not key.startswith("delayed-retry-")
+            }
+        yield from _findings(name, queue.arguments, settings, _OF_QUEUES)
 
 
 def find_disconnected_timeouts(
@@ -134,9 +138,11 @@ def _in_effect(
 def _applied(
     name: str, takes: frozenset[str], policies: Sequence[Mapping[str, Any]]
 ) -> list[Mapping[str, Any]]:
-    matching = [one for one in policies if one["apply-to"] in takes and _matches(one["pattern"], name)]
-    highest = max((one["priority"] for one in matching), default=0)
-    return [one for one in matching if one["priority"] == highest]
+    matching = [
+        policy for policy in policies if policy["apply-to"] in takes and _matches(policy["pattern"], name)
+    ]
+    highest = max((policy["priority"] for policy in matching), default=0)
+    return [policy for policy in matching if policy["priority"] == highest]
 
 
 def _matches(pattern: str, name: str) -> bool:

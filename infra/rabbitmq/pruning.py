@@ -27,7 +27,7 @@ def prune(connection_url: str, held: Holdings, wanted: Topology) -> Pruned:
     Raises:
         pika.exceptions.AMQPError, OSError: the broker is unreachable or refuses this user.
     """
-    named = {queue.name for queue in wanted.queues}
+    wanted_queues = {queue.name for queue in wanted.queues}
     exchanges = {str(exchange["name"]) for exchange in held.exchanges}
     messages = {str(queue["name"]): int(queue.get("messages") or 0) for queue in held.queues}
     lanes = {lane for lane in messages if PERIOD_LANE.fullmatch(lane)}
@@ -37,7 +37,7 @@ def prune(connection_url: str, held: Holdings, wanted: Topology) -> Pruned:
     waiting = []
     with connect(connection_url, name="topology") as connection:
         channel = connection.channel()
-        for lane in sorted(lanes - named):
+        for lane in sorted(lanes - wanted_queues):
             channel.exchange_delete(period_exchange(int(lane.partition(".")[2])))
             if lane in messages:
                 ready = channel.queue_declare(lane, passive=True).method.message_count

@@ -104,7 +104,9 @@ class QueueDepth:
             connection = connect(self._broker_url, name="queue depth", blocked_seconds=5)
             with time_limit(connection, _ANSWER_SECONDS), connection:
                 looks = {look.queue: look for look in look_at_queues(connection, queue_names)}
-                empty = [one.queue for one in looks.values() if isinstance(one, Seen) and not one.messages]
+                empty = [
+                    look.queue for look in looks.values() if isinstance(look, Seen) and not look.messages
+                ]
                 if polled := next((name for name in empty if name in poll), None):
                     # Only a majority of the queue's replicas can answer this. Closing returns a message.
                     connection.channel().basic_get(polled)

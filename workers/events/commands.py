@@ -78,7 +78,7 @@ def _publish(session: CommandSession, span: Span) -> int:
             now = clock.now()
             messages = [compose_events(row, keys.signer(), now) for row in group_events(page)]
             outcomes = publisher.publish(messages, timeout_s=settings.publish_timeout_seconds)
-            refused = next((one for one in outcomes if one is not PublishOutcome.CONFIRMED), None)
+            refused = next((outcome for outcome in outcomes if outcome is not PublishOutcome.CONFIRMED), None)
             if refused is not None:
                 raise CommandFailed(
                     f"the broker at {settings.broker_place} did not accept all events"

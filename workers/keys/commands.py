@@ -90,14 +90,14 @@ class Reencrypt(PagedCommand):
 
     def execute(self, session: CommandSession) -> Result:
         moved = list(reencrypt(session.engine, session.vault))
-        counts = {one.what: one.count for one in moved}
+        counts = {column.what: column.count for column in moved}
         if any(counts.values()):
             with session.transaction() as context:
                 context.record("reencrypted", "what rests encrypted", counts)
         lines = [f"{what}: {count} re-encrypted under the current key" for what, count in counts.items()]
         if OWN_KEYS.what not in counts:
             lines.append(f"{OWN_KEYS.what}: run `holdfast migrate` as the database owner to re-encrypt them")
-        unreadable = [f"{one.what} {row}" for one in moved for row in one.unreadable]
+        unreadable = [f"{column.what} {row}" for column in moved for row in column.unreadable]
         failure = None
         if unreadable:
             failure = (

@@ -125,25 +125,27 @@ class ReplayMessages(_OnRecords):
     )
 
     def _close_selected(self, session: CommandSession) -> Result:
-        done = 0
-        left = 0
+        replayed = 0
+        left_open = 0
         problems: set[str] = set()
 
         def replay(context: Context, records: Sequence[Record]) -> bool:
-            nonlocal done, left
+            nonlocal replayed, left_open
             outgoing = list(_composed(records, problems))
             accepted = _publish(session.settings, publisher, outgoing, problems)
             _close(context, accepted, RecordState.REPLAYED)
-            done, left = done + len(accepted), left + len(records) - len(accepted)
+            replayed, left_open = replayed + len(accepted), left_open + len(records) - len(accepted)
             # If the broker is unavailable or lacks the topology, the next page would fail too.
             return bool(accepted or not outgoing)
 
         with closing(Publisher(str(session.settings.broker_url), name="holdfast-ops")) as publisher:
             self._each_page(session, replay)
         return Result(
-            {"replayed": done, "left_open": left, "problems": sorted(problems)},
-            f"{done} replayed, {left} left open",
-            failure=f"{left} messages were not replayed: {'; '.join(sorted(problems))}" if left else None,
+            {"replayed": replayed, "left_open": left_open, "problems": sorted(problems)},
+            f"{replayed} replayed, {left_open} left open",
+            failure=f"{left_open} messages were not replayed: {'; '.join(sorted(problems))}"
+            if left_open
+            else None,
         )
 
 

@@ -129,8 +129,8 @@ class ResumeAfterDataLoss(Command):
                 raise
             self._bank_error = str(error)
             self._findings = find_decisions_without_bank(session.engine)
-        if left := sum(map(concerns_payouts, self._findings)):
-            self._unresolved = f"{left} discrepancies need a decision (see `holdfast recover report`)"
+        if open_count := sum(map(concerns_payouts, self._findings)):
+            self._unresolved = f"{open_count} discrepancies need a decision (see `holdfast recover report`)"
 
     def required_approval(self, context: Context) -> str | None:  # noqa: ARG002 - decided in `prepare`
         return self._unresolved and f"{self._unresolved}; resuming payouts"
@@ -225,7 +225,7 @@ class _ImportTransfer(Command):
 
     def _fetch(self, session: CommandSession, end_to_end_id: str, what: str) -> None:
         listed = fetch_transfers(session.settings)
-        found = next((one for one in listed if one.end_to_end_id == end_to_end_id), None)
+        found = next((transfer for transfer in listed if transfer.end_to_end_id == end_to_end_id), None)
         if found is None:
             with session.engine.connect() as connection:
                 require_no_doubt(connection, f"the connector does not know {what}")

@@ -165,8 +165,8 @@ class HighWater:
     def _find_gap(self, connection: Connection, lacking: list[HighWaterMark]) -> Gap | None:
         """Return the period whose lost events the stream may lack."""
         # A relay that has just started knows only that it was not running, as is usual during a restore.
-        own = self.gap if self._checked_on is not None else None
-        latest = _span_unprocessed(connection, [lacking[-1].gap, own])
+        observed_gap = self.gap if self._checked_on is not None else None
+        latest = _span_unprocessed(connection, [lacking[-1].gap, observed_gap])
         return latest and _span_unprocessed(connection, [latest, *(mark.gap for mark in lacking)])
 
     def _check(self, connection: Connection, server: Server) -> Loss | None:
@@ -185,7 +185,11 @@ class HighWater:
         unknown = find_unknown(connection, self._received)
         if not unknown:
             return None
-        restore_lost(connection, [one for mark in unknown for one in mark.interruptions], now=server.now)
+        restore_lost(
+            connection,
+            [interruption for mark in unknown for interruption in mark.interruptions],
+            now=server.now,
+        )
         return record_loss(connection, server, self._identity, unknown, self._find_gap(connection, unknown))
 
     def _publish(self, mark: HighWaterMark) -> None:

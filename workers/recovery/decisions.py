@@ -129,22 +129,22 @@ def compare_transfers(
     `written_off` has the end-to-end id, amount and currency of the debits that operators wrote off. That
     books a transfer which the database lacks or has refused, so it is no longer a discrepancy.
     """
-    ours = {transfer.end_to_end_id: transfer for transfer in known}
+    known_by_id = {transfer.end_to_end_id: transfer for transfer in known}
     for transfer in listed:
-        mine = ours.get(transfer.end_to_end_id)
+        recorded = known_by_id.get(transfer.end_to_end_id)
         is_written_off = is_among(transfer, written_off)
-        if mine is None or mine.state == SET_ASIDE:
+        if recorded is None or recorded.state == SET_ASIDE:
             # One that is set aside will still be booked as a withdrawal.
-            is_booked = mine is None and is_written_off
+            is_booked = recorded is None and is_written_off
             # A rejected one moved no money.
             if transfer.status is not BankStatus.REJECTED and not is_booked:
                 yield Decision(
                     DiscrepancyKind.UNKNOWN_TO_US,
                     transfer.end_to_end_id,
                     f"{money(transfer.amount_minor, transfer.currency)}, {transfer.status} at the bank",
-                    _REPUBLISH if mine is None else _AWAIT_RELEASES,
+                    _REPUBLISH if recorded is None else _AWAIT_RELEASES,
                 )
-        elif mine.state in {"rejected", "cancelled"}:
+        elif recorded.state in {"rejected", "cancelled"}:
             # A refusal need not know the currency.
             if transfer.status not in _NOTHING_LEFT and not is_written_off:
                 yield Decision(
@@ -154,19 +154,22 @@ def compare_transfers(
                     f" {transfer.status} at the bank",
                     _BOOK_REJECTED,
                 )
-        elif _differs_in_amount(mine, transfer):
+        elif _differs_in_amount(recorded, transfer):
             yield Decision(
                 DiscrepancyKind.OTHER_AMOUNT,
                 transfer.end_to_end_id,
-                f"{money(mine.amount_minor, mine.currency)} here,"
+                f"{money(recorded.amount_minor, recorded.currency)} here,"
                 f" {money(transfer.amount_minor, transfer.currency)} at the bank",
                 "ask the bank; keep payouts paused",
             )
-        elif mine.state in _CONSISTENT_STATUSES and transfer.status not in _CONSISTENT_STATUSES[mine.state]:
+        elif (
+            recorded.state in _CONSISTENT_STATUSES
+            and transfer.status not in _CONSISTENT_STATUSES[recorded.state]
+        ):
             yield Decision(
                 DiscrepancyKind.OTHER_END,
                 transfer.end_to_end_id,
-                f"{mine.state} here, {transfer.status} at the bank",
+                f"{recorded.state} here, {transfer.status} at the bank",
                 "ask the bank; keep payouts paused",
             )
     yield from _find_unknown_to_bank(known, listed)

@@ -240,22 +240,22 @@ def find_forgotten_actions(
     Return None if they are unknown: the broker has dropped marks since the database's last one, no relay
     wrote marks for a while, or an earlier release wrote them.
     """
-    named: dict[ListedAction, None] = {}
+    listed_actions: dict[ListedAction, None] = {}
     before = kept
     for mark in lacking:
         if before is None or mark.actions is None or mark.at - before.at > _ACTIONS_REACH:
             return None
-        named |= dict.fromkeys(mark.actions)
+        listed_actions |= dict.fromkeys(mark.actions)
         before = mark
-    here = set(
+    recorded_times = set(
         connection.execute(
             text(
                 "SELECT acted_at FROM operator_actions WHERE acted_at = ANY(CAST(:moments AS timestamptz[]))"
             ),
-            {"moments": array_of([action.at for action in named])},
+            {"moments": array_of([action.at for action in listed_actions])},
         ).scalars()
     )
-    return [action for action in named if action.at not in here]
+    return [action for action in listed_actions if action.at not in recorded_times]
 
 
 def find_unknown(connection: Connection, marks: Collection[HighWaterMark]) -> list[HighWaterMark]:

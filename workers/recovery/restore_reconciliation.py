@@ -106,9 +106,9 @@ def may_have_been_paid(engine: Engine, settings: Settings, payout_id: UUID) -> b
             return False
         require_no_doubt(connection, "the bank may have paid this withdrawal")
     return any(
-        one.end_to_end_id == end_to_end_id_of(payout_id)
-        and one.status not in {BankStatus.REJECTED, BankStatus.RETURNED}
-        for one in fetch_transfers(settings)
+        transfer.end_to_end_id == end_to_end_id_of(payout_id)
+        and transfer.status not in {BankStatus.REJECTED, BankStatus.RETURNED}
+        for transfer in fetch_transfers(settings)
     )
 
 
@@ -135,17 +135,23 @@ def find_decisions(engine: Engine, listing: Callable[[], list[ListedTransfer]]) 
         recalled = find_recalled_payments(connection)
         findings = find_open_findings(connection)
     others += [payments_in_doubt(loss.since, is_listed=loss.is_listed) for loss in doubts[:1]]
-    at_bank = {one.end_to_end_id: one for one in listed}
+    at_bank = {transfer.end_to_end_id: transfer for transfer in listed}
     others += [to_decision(finding, at_bank) for finding in findings]
     others += _payee_decisions(recalled, findings)
     # Such a payment says nothing about the transfer that has its id.
-    of_others = {one.end_to_end_id for one in recalled if one.differs}
-    compared = [one for one in compare_transfers(known, listed, written_off) if one.subject not in of_others]
+    of_others = {payment.end_to_end_id for payment in recalled if payment.differs}
+    compared = [
+        decision
+        for decision in compare_transfers(known, listed, written_off)
+        if decision.subject not in of_others
+    ]
     decisions = [*others, *compared]
     if any(map(may_be_old, decisions)):
         # Workers keep running; any transfer that is final here is final at the bank by now.
-        now = {decision.subject for decision in compare_transfers(known, listing())}
-        decisions = [one for one in decisions if not may_be_old(one) or one.subject in now]
+        still_open = {decision.subject for decision in compare_transfers(known, listing())}
+        decisions = [
+            decision for decision in decisions if not may_be_old(decision) or decision.subject in still_open
+        ]
     return len(listed), decisions
 
 
@@ -163,13 +169,13 @@ def _payee_decisions(
     recalled: Sequence[RecalledPayment], findings: Sequence[UnreproducedEvent]
 ) -> Iterator[Decision]:
     """Yield a decision for each open transfer that may have the id of a lost one."""
-    reported = {one.lost.transfer_id for one in findings if one.is_transfer_taken}
-    for one in recalled:
-        if one.is_open and one.file is not None:
-            amount = money(one.amount_minor, one.currency)
-            yield unverified_payee(one.end_to_end_id, amount, one.file, differs=one.differs)
-        elif one.is_open and one.end_to_end_id not in reported:
-            yield transfer_with_taken_id(one.end_to_end_id)
+    reported = {finding.lost.transfer_id for finding in findings if finding.is_transfer_taken}
+    for payment in recalled:
+        if payment.is_open and payment.file is not None:
+            amount = money(payment.amount_minor, payment.currency)
+            yield unverified_payee(payment.end_to_end_id, amount, payment.file, differs=payment.differs)
+        elif payment.is_open and payment.end_to_end_id not in reported:
+            yield transfer_with_taken_id(payment.end_to_end_id)
 
 
 def _other_decisions(connection: Connection) -> Iterator[Decision]:
@@ -229,9 +235,11 @@ def resolve_recovered_losses(engine: Engine, bank: ListingBank) -> bool:
     if not losses or is_in_doubt or describe_unresolved_loss(losses) is not None:
         return False
     _, decisions = find_decisions(engine, partial(list_transfers, bank))
-    left = [decision for decision in decisions if concerns_payouts(decision)]
-    if left:
-        log.warning("payouts_wait_for_decisions", count=len(left), do="see `holdfast recover report`")
+    open_decisions = [decision for decision in decisions if concerns_payouts(decision)]
+    if open_decisions:
+        log.warning(
+            "payouts_wait_for_decisions", count=len(open_decisions), do="see `holdfast recover report`"
+        )
         return True
     with engine.begin() as connection:
         ended = end_losses(

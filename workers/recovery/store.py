@@ -62,7 +62,10 @@ def find_known_transfers(connection: Connection) -> list[KnownTransfer]:
             """)
         )
     ] + _find_refund_attempts(connection)
-    return [replace(one, state=RETURN_MATCHED) if one.end_to_end_id in matched else one for one in known]
+    return [
+        replace(transfer, state=RETURN_MATCHED) if transfer.end_to_end_id in matched else transfer
+        for transfer in known
+    ]
 
 
 _REFUNDS = f"""

@@ -54,8 +54,11 @@ def review_undecided(engine: Engine, bank: Bank) -> None:
     if recovery.is_unchecked:
         return
     review = _Review(engine, bank, recovery, now)
-    undecided = [review.ask_bank(one) if one.state is RecoveryState.UNASKED else one for one in undecided]
-    needed = {one.key for one in undecided if one.state in _MAY_BE_PAID}
+    undecided = [
+        review.ask_bank(withdrawal) if withdrawal.state is RecoveryState.UNASKED else withdrawal
+        for withdrawal in undecided
+    ]
+    needed = {withdrawal.key for withdrawal in undecided if withdrawal.state in _MAY_BE_PAID}
     for withdrawal in undecided:
         if withdrawal.state is RecoveryState.PAID:
             review.advance_paid(withdrawal)

@@ -66,22 +66,23 @@ class Days:
         """Store new or changed end-of-day results, and pause payouts if the policy requires it."""
         with self._engine.begin() as connection:
             newest = {
-                (one.kind, one.subject, one.currency): one.day for one in find_newest_records(connection)
+                (stored.kind, stored.subject, stored.currency): stored.day
+                for stored in find_newest_records(connection)
             }
             written = []
-            for one in found:
+            for result in found:
                 before = [
                     kept
-                    for kept in find_day_records(connection, one.kind, one.day, one.day)
-                    if (kept.subject, kept.currency) == (one.subject, one.currency)
+                    for kept in find_day_records(connection, result.kind, result.day, result.day)
+                    if (kept.subject, kept.currency) == (result.subject, result.currency)
                 ]
-                if before and not one.differs_from(before[0]):
+                if before and not result.differs_from(before[0]):
                     continue
-                is_last = one.day >= newest.get((one.kind, one.subject, one.currency), one.day)
+                is_last = result.day >= newest.get((result.kind, result.subject, result.currency), result.day)
                 record = replace(
-                    one,
+                    result,
                     number=before[0].number + 1 if before else 1,
-                    paused_payouts=is_last and must_pause(self._pause_on, one, before),
+                    paused_payouts=is_last and must_pause(self._pause_on, result, before),
                 )
                 if write_record(connection, record):
                     written.append(record)

@@ -10,7 +10,9 @@ from workers.relay.deposit_store import find_needed, write_needed
 def request_deposits(work: UnitOfWork) -> None:
     """Emit `shop.deposit_needed` where more is missing than at the last scan. Needs the scan's lock."""
     before = find_needed(work.connection)
-    missing = {(one.shop, one.currency): one.amount for one in find_missing_deposits(work.connection)}
+    missing = {
+        (deposit.shop, deposit.currency): deposit.amount for deposit in find_missing_deposits(work.connection)
+    }
     for shop_id, currency in sorted(before.keys() | missing.keys()):
         before_minor = before.get((shop_id, currency), 0)
         amount_minor = missing.get((shop_id, currency), 0)

@@ -179,7 +179,7 @@ def _resend_lost_events(process: WorkerProcess, depth: QueueDepth) -> None:
     resend_lost_events(
         process.engine,
         grace_seconds=settings.sweep_grace_seconds,
-        find_empty=lambda queues: [one.queue for one in depth.look(queues) if not one.messages],
+        find_empty=lambda queues: [look.queue for look in depth.look(queues) if not look.messages],
         publish=partial(process.publisher.publish, timeout_s=settings.publish_timeout_seconds),
     )
 

@@ -34,7 +34,9 @@ def resend_lost_events(
 
     `find_empty` returns the queues without a backlog; in the others, the message may be waiting its turn.
     """
-    overdue = poll(engine, lambda one: message_store.find_overdue_queues(one, grace_seconds=grace_seconds))
+    overdue = poll(
+        engine, lambda connection: message_store.find_overdue_queues(connection, grace_seconds=grace_seconds)
+    )
     if not overdue:
         return 0
     with engine.begin() as connection:

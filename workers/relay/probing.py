@@ -113,7 +113,7 @@ class Prober:
         self._own_rounds.append(observed_from)
         dead_letters = [dead_letter_queue(queue) for queue in watermarks]
         looks = self._queues.look([*watermarks, *dead_letters, QUARANTINE_QUEUE], poll=dead_letters)
-        seen = {one.queue: one for one in looks}
+        seen = {look.queue: look for look in looks}
         is_held_back = self._quarantine.holds_back(seen.get(QUARANTINE_QUEUE))
         messages: list[Outgoing] = []
         with self._connect() as connection:

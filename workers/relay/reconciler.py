@@ -326,7 +326,7 @@ def _resume_refunds(work: UnitOfWork, scan: Round) -> int:
         submitted_grace_seconds=scan.grace_seconds + scan.bank_seconds,
         limit=_LIMIT,
     )
-    keys = set(leave_out_deferred(work.connection, SubmitRefund.NAME, [one.key for one in stuck]))
+    keys = set(leave_out_deferred(work.connection, SubmitRefund.NAME, [refund.key for refund in stuck]))
     stuck = [refund for refund in stuck if refund.key in keys]
     _send_again(
         work,
@@ -366,7 +366,9 @@ def _ask_about_ended(work: UnitOfWork, _scan: Round) -> None:
         "return": lambda ids: CheckCreditReturn(return_ids=ids),
     }
     for kind, check in checks.items():
-        work.command_for_each(PAYOUT_BANK, [one.key for one in due if one.kind == kind], check)
+        work.command_for_each(
+            PAYOUT_BANK, [instruction.key for instruction in due if instruction.kind == kind], check
+        )
 
 
 def _answer_again(work: UnitOfWork, _scan: Round) -> None:
@@ -386,10 +388,12 @@ def _send_again(
     """Submit the instructions that were never sent, and poll the bank about the others."""
     if not stuck:
         return
-    table.touch(work.connection, [one.key for one in stuck], now=work.now)
-    work.command_for_each(PAYOUT_BANK, [one.key for one in stuck if not one.sent], submit)
-    for tries in sorted({one.tries for one in stuck if one.sent}):
-        keys = [one.key for one in stuck if one.sent and one.tries == tries]
+    table.touch(work.connection, [instruction.key for instruction in stuck], now=work.now)
+    work.command_for_each(
+        PAYOUT_BANK, [instruction.key for instruction in stuck if not instruction.sent], submit
+    )
+    for tries in sorted({instruction.tries for instruction in stuck if instruction.sent}):
+        keys = [instruction.key for instruction in stuck if instruction.sent and instruction.tries == tries]
         work.command_for_each(PAYOUT_BANK, keys, partial(check, tries=tries))
 
 

@@ -53,7 +53,9 @@ def record(transactions: Transactions, deliveries: Sequence[Delivery], quotas: Q
         by_quota = apply_quotas(work.connection, messages, quotas)
         record_messages(work.connection, by_quota.kept, now=work.now)
         count_overflow(work.connection, [message for message, _ in by_quota.counted], now=work.now)
-    for (sender, bound), count in Counter((one.sender, bound) for one, bound in by_quota.counted).items():
+    for (sender, bound), count in Counter(
+        (message.sender, bound) for message, bound in by_quota.counted
+    ).items():
         QUARANTINE_OVERFLOW.labels(bound=bound).inc(count)
         log.error("quarantine_full", bound=bound, sender=sender, counted=count)
     for message in by_quota.kept:

@@ -67,7 +67,7 @@ def publish_again(process: WorkerProcess) -> bool:
     queues = poll(process.engine, find_unrouted_queues)
     if not queues:
         return False
-    existing = [one.queue for one in QueueDepth(str(process.settings.broker_url)).look(queues)]
+    existing = [look.queue for look in QueueDepth(str(process.settings.broker_url)).look(queues)]
     with process.engine.begin() as connection:
         # Older workers would take them for events that a restore lost.
         if not Gate.PROMISES.is_open(connection):
@@ -77,7 +77,9 @@ def publish_again(process: WorkerProcess) -> bool:
         outcomes = process.publisher.publish(
             list(map(_again, found.values())), timeout_s=process.settings.publish_timeout_seconds
         )
-        sent = [id_ for id_, one in zip(found, outcomes, strict=True) if one is PublishOutcome.CONFIRMED]
+        sent = [
+            id_ for id_, outcome in zip(found, outcomes, strict=True) if outcome is PublishOutcome.CONFIRMED
+        ]
         close_records(connection, sent, state=RecordState.REPLAYED)
     if sent:
         log.info("unrouted_published_again", count=len(sent))

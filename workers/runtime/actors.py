@@ -82,9 +82,9 @@ def batch_actor(
 
 def _exit_under_dramatiq_cli() -> None:
     """Exit if `dramatiq workers.…` is running: it would report "ready" and consume nothing."""
-    named = [argument.partition(":")[0] for argument in sys.argv[1:] if argument.startswith("workers.")]
-    if "dramatiq.cli" in sys.modules and named:
-        module = named[0] if named[0].endswith((".worker", ".bank_events")) else "workers.NAME.worker"
+    modules = [argument.partition(":")[0] for argument in sys.argv[1:] if argument.startswith("workers.")]
+    if "dramatiq.cli" in sys.modules and modules:
+        module = modules[0] if modules[0].endswith((".worker", ".bank_events")) else "workers.NAME.worker"
         sys.stderr.write(
             "The `dramatiq` command cannot start a Holdfast worker, which has its own broker, start-up checks"
             f" and shutdown. Run `python -m {module}`; the Procfile lists all workers.\n"

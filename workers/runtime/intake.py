@@ -78,7 +78,9 @@ def deduplicate_events(
         work.connection, arrivals, now=work.now, proof_id=proof_id, optimistic=work.optimistic
     )
     if proof_id is not None:
-        _keep_messages(work, proof_id, [one for one in events if one.key not in known] if known else events)
+        _keep_messages(
+            work, proof_id, [event for event in events if event.key not in known] if known else events
+        )
     if not known and len(valid) == len(events):
         return valid
     for event in events:

@@ -32,16 +32,16 @@ def command_ids(commands: Sequence[Command]) -> Ids:
     if len(commands) > 1:
         ids["messages"] = len(commands)
     for name in type(commands[0]).model_fields:
-        named: list[str] = []
+        shown_ids: list[str] = []
         rows = 0
         for command in commands:
             value = getattr(command, name)
             if isinstance(value, tuple):
                 rows += len(value)
-                named += map(str, value[: NAMED_AT_MOST - len(named)])
-        if rows > len(named):
+                shown_ids += map(str, value[: NAMED_AT_MOST - len(shown_ids)])
+        if rows > len(shown_ids):
             ids["rows"] = rows
-        _bind(ids, name.removesuffix("s"), named)
+        _bind(ids, name.removesuffix("s"), shown_ids)
     return ids
 
 

@@ -125,7 +125,7 @@ def _for_events(
         with process.engine.connect() as connection:
             events = leave_out_answered(connection, events)
         return events + process.ingress.admit(
-            [one for one in deliveries if DEFERRED_HEADER not in one.headers]
+            [delivery for delivery in deliveries if DEFERRED_HEADER not in delivery.headers]
         )
 
     def handle_events(events: Sequence[InboundEvent]) -> Sequence[Deferral] | None:
@@ -147,7 +147,11 @@ def _for_events(
         if deferrals := run(deliveries):
             delays_ms = _delays_ms(deliveries, deferrals)
             keep_deferred(
-                process.engine, [(deliveries[at], timedelta(milliseconds=ms)) for at, ms in delays_ms.items()]
+                process.engine,
+                [
+                    (deliveries[position], timedelta(milliseconds=delay_ms))
+                    for position, delay_ms in delays_ms.items()
+                ],
             )
             raise MessagesDeferred(delays_ms)
 
@@ -156,7 +160,11 @@ def _for_events(
 
 def _delays_ms(deliveries: Sequence[Delivery], deferrals: Sequence[Deferral]) -> dict[int, int]:
     """Return the delay of each message that carries a deferred event, by its position."""
-    pauses = {one.event.message.body: one.pause for one in deferrals if one.event.message is not None}
+    pauses = {
+        deferral.event.message.body: deferral.pause
+        for deferral in deferrals
+        if deferral.event.message is not None
+    }
     return {
         position: pauses[delivery.body] // timedelta(milliseconds=1)
         for position, delivery in enumerate(deliveries)

@@ -45,7 +45,10 @@ def watch_readiness(
         observer.start(stopping)
 
     return lambda: first_problem(
-        [*(lambda one=one: one.problem for one in observers), lambda: broker.unready_because]
+        [
+            *(lambda observer=observer: observer.problem for observer in observers),
+            lambda: broker.unready_because,
+        ]
     )
 
 

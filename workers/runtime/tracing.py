@@ -203,7 +203,7 @@ class Tracing:
             if not events:
                 return None
             verified = time.time_ns()
-            spans = [self._span_of_event(queue, one, began) for one in events[:MAX_TRACED_ITEMS]]
+            spans = [self._span_of_event(queue, event, began) for event in events[:MAX_TRACED_ITEMS]]
             self._save_traces(events, spans)
             with self._batch(len(events), spans) as batch:
                 batch.stages.append(
@@ -286,10 +286,10 @@ class Tracing:
 
     def _save_traces(self, events: Sequence[InboundEvent], spans: Sequence[Span]) -> None:
         traces = [
-            (one.envelope.source, one.envelope.id, traceparent_of(span.get_span_context()))
-            for one, span in zip(events, spans, strict=False)
+            (event.envelope.source, event.envelope.id, traceparent_of(span.get_span_context()))
+            for event, span in zip(events, spans, strict=False)
             # Propagate a shop's trace context even if we do not record the span.
-            if span.is_recording() or one.envelope.traceparent is not None
+            if span.is_recording() or event.envelope.traceparent is not None
         ]
         if not traces:
             return
@@ -370,7 +370,10 @@ class Tracing:
 
     def _begin_publishing(self, connection: Connection, rows: Sequence[OutboxRow]) -> "Publishing":
         subjects = {
-            one.event_id: subject_of(one) for row in rows if isinstance(row, EventsRow) for one in row.events
+            event.event_id: subject_of(event)
+            for row in rows
+            if isinstance(row, EventsRow)
+            for event in row.events
         }
         traces = find_traces_of_subjects(connection, subjects.values())
         traceparents = {
@@ -382,18 +385,18 @@ class Tracing:
             if isinstance(row, CommandRow):
                 named_by, ids = ids_in(row.arguments)
                 found = find_traces_of_rows(connection, named_by, ids[:MAX_TRACED_ITEMS])
-                parents = {one.traceparent for one in found.values()}
+                parents = {trace.traceparent for trace in found.values()}
                 started, header = self._spans_of_command(row, sorted(parents))
                 headers |= {position: header} if header else {}
             else:
                 started = [
                     self._publish_span(
                         row.type,
-                        origin_or_current(traceparents[one.event_id]),
-                        {"cloudevents.event_id": str(one.event_id)},
+                        origin_or_current(traceparents[event.event_id]),
+                        {"cloudevents.event_id": str(event.event_id)},
                     )
-                    for one in row.events
-                    if one.event_id in traceparents
+                    for event in row.events
+                    if event.event_id in traceparents
                 ]
             spans.append(started)
         return Publishing(spans, headers, traceparents)
@@ -449,8 +452,8 @@ def subject_of(one: StoredEvent) -> Subject:
     # An answer joins the trace of its request; any other event joins that of its withdrawal or order.
     for name in ("event_id", "withdrawal_id", "order_id"):
         if isinstance(id_ := data.get(name), str):
-            named: dict[str, Any] = {name: id_}
-            return Subject(one.shop_id, **named)
+            id_field: dict[str, Any] = {name: id_}
+            return Subject(one.shop_id, **id_field)
     return Subject(one.shop_id)
 
 

@@ -42,7 +42,7 @@ def compose(event: StoredEvent, secrets: Sequence[bytes], now: datetime) -> tupl
         OwnEvent(id=event.event_id, type=event.type, time=event.occurred_at, data=Raw(event.data.encode()))
     )
     signed = [sign_v1(secret, str(event.event_id), int(now.timestamp()), body) for secret in secrets]
-    return signed[0] | {SIGNATURE_HEADER: " ".join(one[SIGNATURE_HEADER] for one in signed)}, body
+    return signed[0] | {SIGNATURE_HEADER: " ".join(headers[SIGNATURE_HEADER] for headers in signed)}, body
 
 
 class EndpointClient:

@@ -135,7 +135,9 @@ class SetWebhook(Command):
         with session.engine.connect() as connection:
             if not is_shop(connection, self.shop):
                 raise unknown("shop", self.shop)
-            own = store.count_processes(connection) if self.shop in store.find_endpoints(connection) else 0
+            our_consumers = (
+                store.count_processes(connection) if self.shop in store.find_endpoints(connection) else 0
+            )
         queue = shop_queue(self.shop)[0].name
         deadline = time.monotonic() + _DETACH_SECONDS
         with connect(str(session.settings.broker_url), name="holdfast-ops") as broker:
@@ -143,7 +145,7 @@ class SetWebhook(Command):
                 [look] = look_at_queues(broker, [queue])
                 if not isinstance(look, Seen):
                     raise NotYet(f"the queue {queue} is missing or forbidden: run `holdfast topology apply`")
-                if look.consumers <= own:
+                if look.consumers <= our_consumers:
                     return
                 if time.monotonic() > deadline:
                     raise NotYet(

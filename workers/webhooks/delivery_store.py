@@ -184,9 +184,9 @@ def write_outcomes(connection: Connection, shop_id: ShopId, outcomes: Sequence[O
         """),
         {
             "shop": shop_id,
-            "ids": uuid_array([one.event_id for one in outcomes]),
-            "statuses": text_array([one.status for one in outcomes]),
-            "seconds": array_of([one.retry_seconds for one in outcomes]),
+            "ids": uuid_array([outcome.event_id for outcome in outcomes]),
+            "statuses": text_array([outcome.status for outcome in outcomes]),
+            "seconds": array_of([outcome.retry_seconds for outcome in outcomes]),
         },
     )
 

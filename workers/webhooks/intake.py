@@ -59,7 +59,7 @@ def read_event_ids(body: bytes) -> list[UUID]:
         decoded = _DECODER.decode(body)
     except (msgspec.DecodeError, RecursionError, UnicodeError):
         return []
-    return [one.id for one in (decoded if isinstance(decoded, list) else [decoded])]
+    return [event.id for event in (decoded if isinstance(decoded, list) else [decoded])]
 
 
 def record_events(engine: Engine, shop_id: ShopId, event_ids: Collection[UUID]) -> bool:

@@ -149,11 +149,11 @@ class Sender:
 
     async def _send_all(self, shop_id: ShopId, clients: AsyncExitStack) -> None:
         """Keep a shop's requests in flight until none is due."""
-        flying: dict[asyncio.Task[DeliveryAttempt], Delivery] = {}
+        requests: dict[asyncio.Task[DeliveryAttempt], Delivery] = {}
         finished: list[Finished] = []
         client: EndpointClient | None = None
         while True:
-            in_flight = [delivery.event.event_id for delivery in flying.values()]
+            in_flight = [delivery.event.event_id for delivery in requests.values()]
             try:
                 round_ = await self._loop.run_in_executor(
                     self._database, self._advance, shop_id, finished, in_flight
@@ -174,11 +174,13 @@ class Sender:
                         last_addresses=self._last_addresses.setdefault(shop_id, {}),
                     )
                     clients.push_async_callback(client.close)
-                for one in round_.due:
-                    flying[asyncio.create_task(self._send(client, round_, one, len(flying) + 1))] = one
-            if flying:
-                done, _ = await asyncio.wait(flying, timeout=_POLL_SECONDS, return_when="FIRST_COMPLETED")
-                finished += [(flying.pop(task), task.result()) for task in done]
+                for delivery in round_.due:
+                    requests[asyncio.create_task(self._send(client, round_, delivery, len(requests) + 1))] = (
+                        delivery
+                    )
+            if requests:
+                done, _ = await asyncio.wait(requests, timeout=_POLL_SECONDS, return_when="FIRST_COMPLETED")
+                finished += [(requests.pop(task), task.result()) for task in done]
             elif not finished:
                 return
 

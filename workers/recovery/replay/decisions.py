@@ -187,7 +187,7 @@ class Rivals:
         self._contents: set[tuple[Key, tuple[bytes, bytes]]] = set()
         self._by_key: defaultdict[Key, list[StreamEvent]] = defaultdict(list)
         self._first_arrivals: dict[tuple[Key, bytes, UUID | None], StreamEvent] = {}
-        for event in sorted(events, key=lambda one: one.position):
+        for event in sorted(events, key=lambda event: event.position):
             if event.booking is not None and event.has_own_row:
                 self._add(event, event.booking)
         for takers in self._by_key.values():
@@ -227,7 +227,7 @@ class Rivals:
     def _find_id_taker(self, lost: StreamEvent) -> tuple[Key, Summary] | None:
         booking = lost.booking
         holders = self._by_id[lost.id]
-        later = next((one.summary for one in holders if one.position > lost.position), None)
+        later = next((holder.summary for holder in holders if holder.position > lost.position), None)
         if booking is None:
             return None
         if lost.outcome is Outcome.ID_TAKEN:
@@ -235,7 +235,7 @@ class Rivals:
         else:
             # Its own repeat may have been rejected only because the events before it were still lost.
             is_taken = booking.is_out_of_order and not booking.is_replayed and later is not None
-        if not is_taken or any(self._precedes(one, lost) for one in holders):
+        if not is_taken or any(self._precedes(holder, lost) for holder in holders):
             return None
         # If the stream lacks the other event, nothing shows that it arrived first.
         return lost.id, later or Summary(booking.type, lost.summary.event_id)
@@ -244,24 +244,24 @@ class Rivals:
         if lost.outcome is Outcome.ID_TAKEN:
             return None
         return next(
-            ((key, one.summary) for key, one in self._later_takers(lost) if _has_won(one, lost)), None
+            ((key, taker.summary) for key, taker in self._later_takers(lost) if _has_won(taker, lost)), None
         )
 
     def _is_transfer_taken(self, lost: StreamEvent) -> bool:
         """A transfer's id derives from its request's business key."""
         return lost.summary.transfer_id is not None and any(
-            one.outcome is Outcome.BOOKED and one.content_hash != lost.content_hash
-            for _, one in self._later_takers(lost)
+            taker.outcome is Outcome.BOOKED and taker.content_hash != lost.content_hash
+            for _, taker in self._later_takers(lost)
         )
 
     def _later_takers(self, lost: StreamEvent) -> Iterator[tuple[Key, StreamEvent]]:
         """Yield the later events with one of its business keys, unless they only repeat an earlier one."""
         for key in lost.keys:
-            for one in self._by_key[key]:
-                answer_id = None if one.booking is None else one.booking.answer_id
-                first = self._first_arrivals[key, one.content_hash, answer_id]
-                if one.position > lost.position and not self._precedes(first, lost):
-                    yield key, one
+            for taker in self._by_key[key]:
+                answer_id = None if taker.booking is None else taker.booking.answer_id
+                first = self._first_arrivals[key, taker.content_hash, answer_id]
+                if taker.position > lost.position and not self._precedes(first, lost):
+                    yield key, taker
 
     def _precedes(self, other: StreamEvent, lost: StreamEvent) -> bool:
         """The lost database has quarantined a forged message, so that took nothing."""
@@ -306,7 +306,7 @@ def find_unchecked(failed: Sequence[FailedRequest]) -> Iterator[UnreproducedEven
     Their request from the seller page failed, and it or another of their requests was displaced or rejected
     unchecked: for a lockout, a missing link or the page's address. A mistyped password alone is not enough.
     """
-    at_risk = {one.seller for one in failed if one.is_unchecked}
+    at_risk = {request.seller for request in failed if request.is_unchecked}
     for request in failed:
         if request.is_from_page and request.seller in at_risk:
             at_risk.remove(request.seller)

@@ -50,14 +50,18 @@ class Extent:
             processed_until = store.find_processed_before_loss(connection)
         start = oldest if processed_until is None else self._find_offset(processed_until - MARGIN)
         for messages in self.read(start, end=margin):
-            retained = [parse_retained(message) for message in messages]
-            keys = [key for one in retained for key in one.events]
+            parsed = [parse_retained(message) for message in messages]
+            keys = [key for retained in parsed for key in retained.events]
             with self._engine.connect() as connection:
                 booked = store.find_booked_since(connection, keys, self._since)
-            lost = [one for one in self._find_unknown(retained, margin) if one.events or not has_overflowed]
-            lost += [one for one in retained if not booked.isdisjoint(one.events)]
+            lost = [
+                retained
+                for retained in self._find_unknown(parsed, margin)
+                if retained.events or not has_overflowed
+            ]
+            lost += [retained for retained in parsed if not booked.isdisjoint(retained.events)]
             if lost:
-                return min(one.message.offset for one in lost)
+                return min(retained.message.offset for retained in lost)
             go_on()
         return margin
 
@@ -90,11 +94,15 @@ class Extent:
 
     def _find_unknown(self, messages: Sequence[RetainedMessage], margin: int) -> list[RetainedMessage]:
         """Before the margin, a message that is recorded as unprocessable counts as known."""
-        left = leave_out_known(self._engine, messages)
-        old = {one.message.offset: _digest(one) for one in left if one.message.offset < margin}
+        unbooked = leave_out_known(self._engine, messages)
+        old_digests = {
+            retained.message.offset: _digest(retained)
+            for retained in unbooked
+            if retained.message.offset < margin
+        }
         with self._engine.connect() as connection:
-            recorded = store.find_recorded_bodies(connection, list(old.values()))
-        return [one for one in left if old.get(one.message.offset) not in recorded]
+            recorded = store.find_recorded_bodies(connection, list(old_digests.values()))
+        return [retained for retained in unbooked if old_digests.get(retained.message.offset) not in recorded]
 
     def read(self, offset: int, *, end: int) -> Iterator[Sequence[KeptMessage]]:
         """Yield the stream's messages in chunks."""
@@ -114,9 +122,9 @@ def leave_out_known(engine: Engine, messages: Sequence[RetainedMessage]) -> list
     An undecided password request is kept, so that the replay has it decided in its place.
     """
     with engine.connect() as connection:
-        is_open = store.find_arrivals(connection, [key for one in messages for key in one.events])
+        is_open = store.find_arrivals(connection, [key for retained in messages for key in retained.events])
     known = {key for key in is_open if not is_open[key]}
-    return [one for one in messages if not one.events or not known.issuperset(one.events)]
+    return [retained for retained in messages if not retained.events or not known.issuperset(retained.events)]
 
 
 def _digest(one: RetainedMessage) -> bytes:

@@ -31,9 +31,11 @@ def record_verification(connection: Connection, replay_id: int, verification: Re
     A finding that operators have already resumed payouts with is dropped. Any other opens a data loss, if
     none is open: operators may have started this replay for a loss that was not detected.
     """
-    reviewed = {one for old in _find(connection, f"NOT {_IS_OPEN}") for one in old.findings}
-    new = replace(verification, findings=tuple(one for one in verification.findings if one not in reviewed))
-    taken = sorted({one.lost.transfer_id or "" for one in new.findings if one.is_transfer_taken})
+    reviewed = {finding for old in _find(connection, f"NOT {_IS_OPEN}") for finding in old.findings}
+    new = replace(
+        verification, findings=tuple(finding for finding in verification.findings if finding not in reviewed)
+    )
+    taken = sorted({finding.lost.transfer_id or "" for finding in new.findings if finding.is_transfer_taken})
     connection.execute(
         text("""
             UPDATE replays
@@ -58,9 +60,14 @@ def record_verification(connection: Connection, replay_id: int, verification: Re
 def find_open_findings(connection: Connection) -> list[UnreproducedEvent]:
     """Return the findings that keep payouts stopped, in the order in which the lost events arrived."""
     verifications = _find(connection, _IS_OPEN)
-    findings = [one for verification in verifications for one in verification.findings]
-    taken = {one.lost.transfer_id for one in findings if one.is_transfer_taken}
-    withheld = [one for each in verifications for one in each.withheld if one.lost.transfer_id not in taken]
+    findings = [finding for verification in verifications for finding in verification.findings]
+    taken = {finding.lost.transfer_id for finding in findings if finding.is_transfer_taken}
+    withheld = [
+        withdrawal
+        for verification in verifications
+        for withdrawal in verification.withheld
+        if withdrawal.lost.transfer_id not in taken
+    ]
     return list(dict.fromkeys([*findings, *_find_displaced_since(connection, withheld)]))
 
 
@@ -79,28 +86,33 @@ def _find(connection: Connection, condition: str) -> list[ReplayVerification]:
         SELECT CAST(verification AS text) FROM replays
         WHERE verification IS NOT NULL AND {condition} ORDER BY replay_id
     """
-    return [msgspec.json.decode(one, type=ReplayVerification) for one in connection.scalars(text(query))]
+    return [
+        msgspec.json.decode(stored_json, type=ReplayVerification)
+        for stored_json in connection.scalars(text(query))
+    ]
 
 
 def _find_displaced_since(
     connection: Connection, withheld: Sequence[Withheld]
 ) -> Iterator[UnreproducedEvent]:
     """Yield the withheld withdrawals whose id another request has taken since their replay ended."""
-    by_id = {payout_id_of(one.shop_id, one.withdrawal_id): one for one in withheld}
+    by_id = {
+        payout_id_of(withdrawal.shop_id, withdrawal.withdrawal_id): withdrawal for withdrawal in withheld
+    }
     columns = "payout_id, event_id, content_hash, seller_id, destination_id, amount_minor, currency"
     query = lookup_sql("withdrawals", f"{columns}, adopted_at", {"payout_id": "CAST(:ids AS uuid[])"})
     for row in connection.execute(text(query), {"ids": uuid_array(by_id)}) if by_id else ():
-        lost = by_id[row.payout_id]
-        if row.adopted_at is None and bytes(row.content_hash) != lost.content_hash:
-            key = f"withdrawal_id {lost.withdrawal_id}"
+        withdrawal = by_id[row.payout_id]
+        if row.adopted_at is None and bytes(row.content_hash) != withdrawal.content_hash:
+            key = f"withdrawal_id {withdrawal.withdrawal_id}"
             content = f"{key}, seller_id {row.seller_id}, destination_id {row.destination_id}"
             later = Summary(
                 WithdrawalRequested.TYPE, row.event_id, f"{content}, {money(row.amount_minor, row.currency)}"
             )
             yield UnreproducedEvent(
                 kind=FindingKind.DISPLACED_SINCE,
-                sender=f"/shops/{lost.shop_id}",
-                lost=lost.lost,
+                sender=f"/shops/{withdrawal.shop_id}",
+                lost=withdrawal.lost,
                 later=later,
                 key=key,
             )

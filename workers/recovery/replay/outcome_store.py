@@ -86,9 +86,9 @@ def find_booked_bodies(connection: Connection, proof_ids: Collection[UUID]) -> s
     """Return each of these proofs with the SHA-256, in hex, of each message that it has."""
     query = text(lookup_sql("signed_messages", "proof_id, messages", {"proof_id": _BY_ID}))
     return {
-        (row.proof_id, one.sha256 or sha256(one.message.body).hexdigest())
+        (row.proof_id, kept.sha256 or sha256(kept.message.body).hexdigest())
         for row in connection.execute(query, {"ids": uuid_array(proof_ids)})
-        for one in unpack(bytes(row.messages))
+        for kept in unpack(bytes(row.messages))
     }
 
 
@@ -98,4 +98,7 @@ def find_refused_bank_events(connection: Connection, *, since: datetime) -> list
         text("SELECT body FROM recorded_messages WHERE reason = :reason AND last_seen_at > :since"),
         {"reason": Reason.CONFLICTING_DUPLICATE.value, "since": since},
     )
-    return [Envelope(one["id"], one["source"], one["type"], one["data"]) for one in map(json.loads, bodies)]
+    return [
+        Envelope(event["id"], event["source"], event["type"], event["data"])
+        for event in map(json.loads, bodies)
+    ]

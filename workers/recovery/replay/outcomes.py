@@ -27,7 +27,7 @@ class Awaited:
     """
 
     def __init__(self, connection: Connection, messages: Sequence[RetainedMessage]) -> None:
-        self._messages = [one for one in messages if one.events]
+        self._messages = [retained for retained in messages if retained.events]
         self._begun = store.find_recorded(connection)
         self._not_taken = 0
         self._moved_at = self._logged_at = time.monotonic()
@@ -39,16 +39,18 @@ class Awaited:
 
     def look(self, connection: Connection, *, has_queued: Callable[[], bool], with_held: bool) -> int | None:
         """Poll the messages: return None while any is outstanding, then the number of events not ingested."""
-        keys = [key for one in self._messages for key in one.events]
-        left = store.find_not_taken_in(connection, keys, with_held=with_held)
+        keys = [key for retained in self._messages for key in retained.events]
+        outstanding = store.find_not_taken_in(connection, keys, with_held=with_held)
         before = len(self._messages)
-        self._messages = [one for one in self._messages if not left.isdisjoint(one.events)]
+        self._messages = [
+            retained for retained in self._messages if not outstanding.isdisjoint(retained.events)
+        ]
         now = time.monotonic()
         if len(self._messages) < before:
             self._moved_at = now
         if self._messages and now >= self._record_at:
             self._record_at = now + _RECORD_SECONDS
-            self._take_out(self._find_given_up(connection, has_queued), left)
+            self._take_out(self._find_given_up(connection, has_queued), outstanding)
         if self._messages and now - max(self._moved_at, self._logged_at) > _LOG_SECONDS:
             self._logged_at = now
             log.warning("replay_waits", messages=len(self._messages))
@@ -63,7 +65,11 @@ class Awaited:
         A full quarantine only counts messages. If its count covers all remaining messages, return them all.
         """
         recorded = store.find_bodies_recorded_since(connection, self._begun.at)
-        found = [one for one in self._messages if sha256(one.message.delivery.body).digest() in recorded]
+        found = [
+            retained
+            for retained in self._messages
+            if sha256(retained.message.delivery.body).digest() in recorded
+        ]
         if found or self.stalled_seconds < _STALL_SECONDS:
             return found
         counted = store.find_recorded(connection).counted - self._begun.counted
@@ -73,8 +79,8 @@ class Awaited:
         if not messages:
             return
         self._moved_at = time.monotonic()
-        events = sum(key in left for one in messages for key in one.events)
+        events = sum(key in left for retained in messages for key in retained.events)
         log.warning("replay_not_taken_in", events=events)
         self._not_taken += events
-        gone = {one.message.offset for one in messages}
-        self._messages = [one for one in self._messages if one.message.offset not in gone]
+        gone = {retained.message.offset for retained in messages}
+        self._messages = [retained for retained in self._messages if retained.message.offset not in gone]

@@ -123,7 +123,7 @@ class _Replaying:
         if self._state() is ReplayState.DEFERRED:
             self._put_off.clear()
             self._near_until = time.monotonic() + WAIT_FOR_MONEY.total_seconds()
-            self._go_through(self._replay_deferred_stage, skips=lambda one: not one.requesters)
+            self._go_through(self._replay_deferred_stage, skips=lambda retained: not retained.requesters)
         self._finish()
 
     def _begin(self) -> bool:
@@ -202,19 +202,21 @@ class _Replaying:
         end = 0 if replay.last_offset is None else replay.last_offset + 1
         end = end if before is None else min(end, before)
         for unknown, next_offset in extent.read_unknown(first, end=end, margin=extent.find_margin()):
-            for stage in split_into_stages(one for one in unknown if not skips(one)):
+            for stage in split_into_stages(retained for retained in unknown if not skips(retained)):
                 self._advance(replace(replay_stage(stage), next_offset=stage[-1].message.offset + 1))
             self._advance(ReplayProgress(next_offset=next_offset))
 
     def _in_windows(self, stage: Sequence[RetainedMessage], replay_window: _Replay) -> ReplayProgress:
         """Replay a stage's messages, dropping before each window those that no longer need one."""
         done = ReplayProgress()
-        left = list(stage)
-        while left := leave_out_known(self._process.engine, [one for one in left if not self._puts_off(one)]):
-            window = first_window(left)
+        remaining = list(stage)
+        while remaining := leave_out_known(
+            self._process.engine, [retained for retained in remaining if not self._puts_off(retained)]
+        ):
+            window = first_window(remaining)
             done = done.plus(replay_window(window))
-            replayed = {one.message.offset for one in window}
-            left = [one for one in left if one.message.offset not in replayed]
+            replayed = {retained.message.offset for retained in window}
+            remaining = [retained for retained in remaining if retained.message.offset not in replayed]
         return done
 
     def _find_deferred(self) -> None:
@@ -226,7 +228,7 @@ class _Replaying:
             return
         extent = self._extent(self._reader)
         for unknown, _ in extent.read_unknown(first, end=end, margin=extent.find_margin()):
-            self._put_off.update(*(one.requesters for one in unknown))
+            self._put_off.update(*(retained.requesters for retained in unknown))
             self._go_on()
 
     def _is_authentic(self, message: RetainedMessage) -> bool:
@@ -272,8 +274,10 @@ class _Replaying:
         waiting &= set(_named(window, "seller_id"))
         if kind in {ReplayKind.INFLOW, ReplayKind.FACT}:
             # The others come first: one may be the credit that funds a withdrawal of these sellers.
-            later = [one for one in window if not waiting.isdisjoint(_named([one], "seller_id"))]
-            done = self._publish([one for one in window if one not in later])
+            later = [
+                retained for retained in window if not waiting.isdisjoint(_named([retained], "seller_id"))
+            ]
+            done = self._publish([retained for retained in window if retained not in later])
             self._decide_set_aside(waiting, before=later)
             return done.plus(self._publish(later))
         self._decide_set_aside(waiting, before=window)
@@ -284,7 +288,7 @@ class _Replaying:
             orders = _named(window, "order_id")
             refunding = _named(window, "seller_id")
             shops = [shop_id for shop_id, _ in refunding]
-            if payments := [payment for one in window for payment in one.card_payments]:
+            if payments := [payment for retained in window for payment in retained.card_payments]:
                 with self._process.engine.connect() as connection:
                     orders = [*orders, *store.find_card_orders(connection, payments)]
             self._release(
@@ -296,7 +300,7 @@ class _Replaying:
         covered = self._find_covered(window, coming=coming)
         self._put_off.update(set(sellers) - set(_sellers(covered)))
         # Withdrawals behind a deferred one are deferred too, to keep each seller's order of arrival.
-        return self._publish([one for one in covered if not self._puts_off(one)])
+        return self._publish([retained for retained in covered if not self._puts_off(retained)])
 
     def _decide_set_aside(self, sellers: set[tuple[str, str]], *, before: Sequence[RetainedMessage]) -> None:
         """Give withdrawals that are set aside their turn before a later event, such as a password change."""
@@ -318,11 +322,11 @@ class _Replaying:
         """Replay a stage of the second pass; withdrawals that nothing can cover take no window."""
         with self._process.engine.connect() as connection:
             possible = set(store.find_possible(connection, _withdrawals(stage)))
-        impossible = [one for one in stage if not possible.issuperset(one.withdrawals)]
+        impossible = [retained for retained in stage if not possible.issuperset(retained.withdrawals)]
         withheld = self._leave_out_booked(impossible)
-        offsets = {one.message.offset for one in withheld}
+        offsets = {retained.message.offset for retained in withheld}
         done = self._in_windows(
-            [one for one in stage if one.message.offset not in offsets], self._replay_deferred
+            [retained for retained in stage if retained.message.offset not in offsets], self._replay_deferred
         )
         return done.plus(_withhold(withheld))
 
@@ -349,14 +353,18 @@ class _Replaying:
         # one.
         self._wait(nothing_comes, seconds=self._near_until - time.monotonic())
         covered = self._find_covered(window)
-        withheld = self._leave_out_booked([one for one in window if one not in covered])
-        return self._publish([one for one in window if one not in withheld]).plus(_withhold(withheld))
+        withheld = self._leave_out_booked([retained for retained in window if retained not in covered])
+        return self._publish([retained for retained in window if retained not in withheld]).plus(
+            _withhold(withheld)
+        )
 
     def _leave_out_booked(self, messages: Sequence[RetainedMessage]) -> list[RetainedMessage]:
         """Drop the withdrawals that cannot be withheld: they are booked, and only wait for their turn."""
         with self._process.engine.connect() as connection:
-            booked = store.find_arrivals(connection, [key for one in messages for key in one.events])
-        return [one for one in messages if not booked.keys() >= set(one.events)]
+            booked = store.find_arrivals(
+                connection, [key for retained in messages for key in retained.events]
+            )
+        return [retained for retained in messages if not booked.keys() >= set(retained.events)]
 
     def _find_covered(
         self, window: Sequence[RetainedMessage], *, coming: Sequence[UUID] = ()
@@ -364,7 +372,7 @@ class _Replaying:
         """Return the messages whose withdrawals are covered by withdrawable money now."""
         with self._process.engine.connect() as connection:
             covered = store.find_covered(connection, _withdrawals(window), coming=coming)
-        return [one for one in window if covered.issuperset(one.withdrawals)]
+        return [retained for retained in window if covered.issuperset(retained.withdrawals)]
 
     def _publish(self, window: Sequence[RetainedMessage]) -> ReplayProgress:
         """Re-publish a batch of messages, and wait until each has been processed or has failed."""
@@ -373,7 +381,7 @@ class _Replaying:
         with self._process.engine.connect() as connection:
             awaited = Awaited(connection, window)
         failpoint("replay: before publish")
-        self._send_all([one.message for one in window])
+        self._send_all([retained.message for retained in window])
         failpoint("replay: published")
         REPLAYED.inc(len(window))
         sent_at = time.monotonic()
@@ -384,7 +392,7 @@ class _Replaying:
 
     def _send_all(self, messages: Sequence[KeptMessage]) -> None:
         for start in range(0, len(messages), _PUBLISH_AT_ONCE):
-            self._send([_again(one) for one in messages[start : start + _PUBLISH_AT_ONCE]])
+            self._send([_again(message) for message in messages[start : start + _PUBLISH_AT_ONCE]])
 
     def _send(self, messages: Sequence[Outgoing]) -> None:
         while messages:
@@ -531,9 +539,9 @@ def _log_finding(finding: UnreproducedEvent) -> None:
         shop_id = finding.sender.rpartition("/")[2]
         log.error("replay_may_lack_passkey", shop_id=shop_id, seller_id=finding.seller_id)
     else:
-        lost = finding.lost.event_id
-        later = finding.later and finding.later.event_id
-        log.error("replay_event_displaced", sender=finding.sender, event_id=lost, by_event_id=later)
+        lost_id = finding.lost.event_id
+        later_id = finding.later and finding.later.event_id
+        log.error("replay_event_displaced", sender=finding.sender, event_id=lost_id, by_event_id=later_id)
 
 
 def _again(message: KeptMessage) -> Outgoing:
@@ -554,8 +562,8 @@ def _named(window: Sequence[RetainedMessage], field: str) -> list[tuple[str, str
     """Return the `(shop, id)` pairs that these messages give for an id field; the shop is unverified."""
     return [
         (subject[1].rpartition("/")[2], subject[2])
-        for one in window
-        for subject in one.subjects
+        for retained in window
+        for subject in retained.subjects
         if subject[0] == field
     ]
 
@@ -565,10 +573,10 @@ def _sellers(window: Sequence[RetainedMessage]) -> list[tuple[str, str]]:
 
 
 def _withdrawals(window: Sequence[RetainedMessage]) -> list[RequestedWithdrawal]:
-    return [withdrawal for one in window for withdrawal in one.withdrawals]
+    return [withdrawal for retained in window for withdrawal in retained.withdrawals]
 
 
 def _withhold(messages: Sequence[RetainedMessage]) -> ReplayProgress:
-    for one in messages:
-        log.warning("replay_withholds_withdrawal", events=[id_ for _, id_ in one.events])
+    for retained in messages:
+        log.warning("replay_withholds_withdrawal", events=[id_ for _, id_ in retained.events])
     return ReplayProgress(withheld=len(messages))

@@ -419,7 +419,10 @@ def find_card_orders(connection: Connection, payments: Sequence[tuple[str, str]]
             LIMIT 1
         ) AS p
     """)
-    values = {"providers": [name for name, _ in payments], "references": [one for _, one in payments]}
+    values = {
+        "providers": [provider for provider, _ in payments],
+        "references": [reference for _, reference in payments],
+    }
     return [(row.shop_id, row.order_id) for row in connection.execute(query, values)]
 
 
@@ -607,12 +610,12 @@ def find_sellers_needing_release(
     connection: Connection, withdrawals: Sequence[RequestedWithdrawal], *, coming: Sequence[UUID] = ()
 ) -> set[tuple[str, str]]:
     """Return the (shop, seller) keys for whom releasing holds could change these withdrawals' outcomes."""
-    counts = Counter((one.shop_id, one.seller_id) for one in withdrawals)
+    counts = Counter((withdrawal.shop_id, withdrawal.seller_id) for withdrawal in withdrawals)
     covered = find_covered(connection, withdrawals, coming=coming)
-    short = find_possible(connection, [one for one in withdrawals if one not in covered])
+    short = find_possible(connection, [withdrawal for withdrawal in withdrawals if withdrawal not in covered])
     # Several withdrawals of one seller may each be covered, but not together.
     several = {seller for seller, count in counts.items() if count > 1}
-    return {*several, *((one.shop_id, one.seller_id) for one in short)}
+    return {*several, *((withdrawal.shop_id, withdrawal.seller_id) for withdrawal in short)}
 
 
 def _given(withdrawals: Sequence[RequestedWithdrawal]) -> dict[str, object]:

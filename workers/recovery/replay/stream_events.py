@@ -112,11 +112,11 @@ class LostPeriod(NamedTuple):
 def examine(connection: Connection, events: Sequence[Unparsed], period: LostPeriod) -> list[Examined]:
     """Return the events whose id was not booked by the restore point, with their outcomes."""
     since = period.since
-    rows = store.find_inbox_rows(connection, [_inbox_key(one) for one in events])
+    rows = store.find_inbox_rows(connection, [_inbox_key(unparsed) for unparsed in events])
     found = [
-        (one, _validate(one.envelope), row)
-        for one in events
-        if (row := rows.get(_inbox_key(one))) is None or row.received_at > since
+        (unparsed, _validate(unparsed.envelope), row)
+        for unparsed in events
+        if (row := rows.get(_inbox_key(unparsed))) is None or row.received_at > since
     ]
     with_sealed = [(event, row) for _, event, row in found if row and event.envelope.type in SEALED_TYPES]
     attempt_ids = {
@@ -132,7 +132,7 @@ def examine(connection: Connection, events: Sequence[Unparsed], period: LostPeri
         store.find_booked_bodies(connection, {row.proof_id for _, row in with_sealed if row.proof_id}),
         {(event.key, event.content_hash) for event in map(_validate, refused)},
     )
-    return [_examine(one, event, row, evidence, period) for one, event, row in found]
+    return [_examine(unparsed, event, row, evidence, period) for unparsed, event, row in found]
 
 
 def _validate(envelope: Envelope) -> InboundEvent:

@@ -62,32 +62,37 @@ class Verifier:
         withheld: list[Withheld] = []
         gated: list[UnreproducedEvent] = []
         for chunk in self.read(first, end):
-            for one in self._examine_lost(list(split_messages(chunk))):
+            for examined in self._examine_lost(list(split_messages(chunk))):
                 # The lost database has rejected invalid data too.
-                if one.in_stream.may_be_displaced and isinstance(one.event.data, EventData):
-                    suspects.append(one.in_stream)
-                    withheld += _withheld(one)
-                    gated += _refused_by_gate(one)
-                    failed += _failed_request(one) if one.event.sender_id in with_passkeys else ()
+                if examined.in_stream.may_be_displaced and isinstance(examined.event.data, EventData):
+                    suspects.append(examined.in_stream)
+                    withheld += _withheld(examined)
+                    gated += _refused_by_gate(examined)
+                    failed += _failed_request(examined) if examined.event.sender_id in with_passkeys else ()
         # Whatever has displaced one of them is booked by now, and so is in the stream.
         displaced = self._find_displaced(suspects, first, find_stream_end()) if suspects else []
-        lost = {(one.sender, one.lost) for one in displaced}
-        failed = [one for one in failed if one.has_own_row or (one.seller[0], one.summary) in lost]
-        taken = {one.lost.transfer_id for one in displaced if one.is_transfer_taken}
+        lost = {(finding.sender, finding.lost) for finding in displaced}
+        failed = [
+            request
+            for request in failed
+            if request.has_own_row or (request.seller[0], request.summary) in lost
+        ]
+        taken = {finding.lost.transfer_id for finding in displaced if finding.is_transfer_taken}
         return ReplayVerification(
             (*displaced, *dict.fromkeys(gated), *find_unchecked(failed)),
-            tuple(one for one in withheld if one.lost.transfer_id not in taken),
+            tuple(withdrawal for withdrawal in withheld if withdrawal.lost.transfer_id not in taken),
         )
 
     def _examine_lost(self, events: Sequence[Unparsed]) -> list[Examined]:
         """Examine events; a payout worker, which can read `sealed`, first compares resealed requests."""
         examined = self._examine(events)
-        resealed = {one.message.offset: one.message for one in examined if one.needs_comparison}
+        resealed = {event.message.offset: event.message for event in examined if event.needs_comparison}
         if not resealed:
             return examined
-        waiting = [one for one in events if one.message.offset in resealed]
+        waiting = [event for event in events if event.message.offset in resealed]
         self.republish(
-            list(resealed.values()), lambda: not any(one.needs_comparison for one in self._examine(waiting))
+            list(resealed.values()),
+            lambda: not any(event.needs_comparison for event in self._examine(waiting)),
         )
         return self._examine(events)
 
@@ -95,13 +100,15 @@ class Verifier:
         self, suspects: Sequence[StreamEvent], first: int, end: int
     ) -> list[UnreproducedEvent]:
         """Compare them with every event that shares an id or a business key with one of them."""
-        keys: set[Key] = {key for one in suspects for key in (one.id, *one.keys)}
+        keys: set[Key] = {key for suspect in suspects for key in (suspect.id, *suspect.keys)}
         others: list[StreamEvent] = []
         messages: dict[int, KeptMessage] = {}
         for chunk in self.read(first, end):
-            sharing = [one for one in split_messages(chunk) if not keys.isdisjoint((one.id, *one.keys))]
-            others += (one.in_stream for one in self._examine(sharing))
-            messages |= {one.message.offset: one.message for one in sharing}
+            sharing = [
+                event for event in split_messages(chunk) if not keys.isdisjoint((event.id, *event.keys))
+            ]
+            others += (event.in_stream for event in self._examine(sharing))
+            messages |= {event.message.offset: event.message for event in sharing}
 
         @cache
         def is_authentic(offset: int) -> bool:

@@ -134,7 +134,7 @@ def first_window(stage: Sequence[RetainedMessage]) -> list[RetainedMessage]:
     """
     window: list[RetainedMessage] = []
     earlier: set[tuple[str, ...]] = set()
-    for message in [one for one in stage if one.kind is not ReplayKind.WITHDRAWAL] or stage:
+    for message in [retained for retained in stage if retained.kind is not ReplayKind.WITHDRAWAL] or stage:
         if earlier.isdisjoint(message.subjects):
             window.append(message)
         earlier |= message.subjects
