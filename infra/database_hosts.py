@@ -148,10 +148,10 @@ def unaimed_hosts(url: str) -> int:
     return hosts if hosts > 1 and target not in _WRITABLE else 0
 
 
-def _without_secrets(said: str) -> str:
+def _without_secrets(error_text: str) -> str:
     """Reduce a parser error to its kind; the text it quotes may be part of the password."""
-    unknown = re.search(r'URI query parameter: "([a-z_]+)"', said)
-    if unknown is not None and "@" not in said:
+    unknown = re.search(r'URI query parameter: "([a-z_]+)"', error_text)
+    if unknown is not None and "@" not in error_text:
         return f"has a parameter that is unknown to libpq or malformed: {unknown[1]}"
-    kind = said.partition(': "')[0].partition("\n")[0]
+    kind = error_text.partition(': "')[0].partition("\n")[0]
     return f"{kind}; percent-encode special characters in the user name and password"

@@ -85,12 +85,13 @@ def printable(text: str) -> str:
     )
 
 
-def _is_text(text: str, at: int) -> bool:
-    if text[at] in _SHAPING:
+def _is_text(text: str, position: int) -> bool:
+    if text[position] in _SHAPING:
         return any(
-            neighbour.isprintable() and not neighbour.isascii() for neighbour in text[max(0, at - 1) : at + 2]
+            neighbour.isprintable() and not neighbour.isascii()
+            for neighbour in text[max(0, position - 1) : position + 2]
         )
-    return text[at].isprintable() or text[at] in _SPACES
+    return text[position].isprintable() or text[position] in _SPACES
 
 
 def _csv_cell(value: object) -> object:

@@ -6,11 +6,11 @@ that every PostgreSQL supports. Names that are equal here are also equal under t
 """
 
 
-def is_same_person(one: str, other: str) -> str:
+def is_same_person(name: str, other_name: str) -> str:
     """Return SQL that is true if two operator names are equal, ignoring case and surrounding spaces."""
-    return f"lower(trim({one})) = lower(trim({other}))"
+    return f"lower(trim({name})) = lower(trim({other_name}))"
 
 
-def are_different_people(one: str, other: str) -> str:
+def are_different_people(name: str, other_name: str) -> str:
     """Return SQL that is true if two operator names differ; NULL, which passes a check, if one is missing."""
-    return f"lower(trim({one})) <> lower(trim({other}))"
+    return f"lower(trim({name})) <> lower(trim({other_name}))"

@@ -40,23 +40,23 @@ def configuration_error(error: BaseException, database_url: str) -> str | None:
     return reasons.pop() if len(reasons) == 1 else None
 
 
-def _why(said: str, fields: Mapping[str, str]) -> str | None:
-    if _UNKNOWN_DATABASE.search(said):
+def _why(error_text: str, fields: Mapping[str, str]) -> str | None:
+    if _UNKNOWN_DATABASE.search(error_text):
         return f"there is no database `{fields.get('dbname', '')}`: create it, or fix HOLDFAST_DATABASE_URL"
-    if _REFUSED_OPTION.search(said) and ("options" in fields or os.environ.get("PGOPTIONS")):
+    if _REFUSED_OPTION.search(error_text) and ("options" in fields or os.environ.get("PGOPTIONS")):
         return (
-            f"the startup parameter `options` is refused ({_reason(said)}): remove it from"
+            f"the startup parameter `options` is refused ({_reason(error_text)}): remove it from"
             " HOLDFAST_DATABASE_URL (or unset PGOPTIONS) and set it on the role with ALTER ROLE … SET;"
             " Holdfast applies its own settings itself"
         )
     return None
 
 
-def _reason(said: str) -> str:
+def _reason(error_text: str) -> str:
     """Extract the reason from a connection error, without the host or user."""
     line = next(
         line
-        for line in said.splitlines()
+        for line in error_text.splitlines()
         if any(kind.search(line) for kind in (_REFUSED_OPTION, _WRONG_VALUE))
     )
     return line.rpartition("FATAL:")[2].rpartition(" failed: ")[2].strip()

@@ -256,17 +256,17 @@ def route_of(exchange: str, routing_key: str) -> tuple[str, str]:
     return exchange, routing_key
 
 
-def _as_first_delivered(delivery: Delivery, own: dict[str, object]) -> Delivery:
+def _as_first_delivered(delivery: Delivery, holdfast_headers: dict[str, object]) -> Delivery:
     """Restore a retried delivery's original route and headers, keeping its attempt count."""
-    counted = own.pop(ATTEMPT_HEADER, 0)
-    exchange = own.pop(FIRST_EXCHANGE_HEADER, None)
-    routing_key = own.pop(FIRST_ROUTING_KEY_HEADER, None)
-    user_id = own.pop(USER_HEADER, None)
+    counted = holdfast_headers.pop(ATTEMPT_HEADER, 0)
+    exchange = holdfast_headers.pop(FIRST_EXCHANGE_HEADER, None)
+    routing_key = holdfast_headers.pop(FIRST_ROUTING_KEY_HEADER, None)
+    user_id = holdfast_headers.pop(USER_HEADER, None)
     if not (isinstance(exchange, str) and isinstance(routing_key, str)):
         exchange = delivery.exchange
         routing_key = delivery.routing_key
     return structs.replace(
-        _with(delivery, kept_headers(own)),
+        _with(delivery, kept_headers(holdfast_headers)),
         exchange=exchange,
         routing_key=routing_key,
         user_id=_text(user_id),
@@ -277,18 +277,18 @@ def _as_first_delivered(delivery: Delivery, own: dict[str, object]) -> Delivery:
     )
 
 
-def kept_headers(own: Mapping[str, object]) -> dict[str, object]:
+def kept_headers(headers: Mapping[str, object]) -> dict[str, object]:
     """Restore the original names of `holdfast-` headers that were renamed for a retry."""
     return {
         OWN_HEADER_PREFIX + name.removeprefix(_KEPT_HEADER_PREFIX)
         if name.startswith(_KEPT_HEADER_PREFIX)
         else name: value
-        for name, value in own.items()
+        for name, value in headers.items()
     }
 
 
-def _with(delivery: Delivery, own: Mapping[str, object]) -> Delivery:
-    return structs.replace(delivery, headers={**delivery.headers, **own})
+def _with(delivery: Delivery, extra_headers: Mapping[str, object]) -> Delivery:
+    return structs.replace(delivery, headers={**delivery.headers, **extra_headers})
 
 
 def _text(value: object) -> str | None:

@@ -153,11 +153,11 @@ def _matches(pattern: str, name: str) -> bool:
         return True
 
 
-def _lower(one: _Set | None, other: _Set) -> _Set:
-    """Merge two policy values: the lower if both are numbers, otherwise `other`."""
-    if one is not None and isinstance(one.value, int) and isinstance(other.value, int):
-        return min(one, other, key=lambda limit: _as_limit(limit.value))
-    return other
+def _lower(current: _Set | None, candidate: _Set) -> _Set:
+    """Merge two policy values: the lower if both are numbers, otherwise `candidate`."""
+    if current is not None and isinstance(current.value, int) and isinstance(candidate.value, int):
+        return min(current, candidate, key=lambda limit: _as_limit(limit.value))
+    return candidate
 
 
 def _as_limit(value: object) -> float:

@@ -194,11 +194,11 @@ def is_among(transfer: ListedTransfer, debits: Collection[tuple[str, int, str]])
     return (transfer.end_to_end_id, transfer.amount_minor, transfer.currency) in debits
 
 
-def _differs_in_amount(mine: KnownTransfer, theirs: ListedTransfer) -> bool:
+def _differs_in_amount(recorded: KnownTransfer, listed: ListedTransfer) -> bool:
     # A rejected attempt moved no money, and its amount is not kept: the refund may have changed since.
-    if mine.state in {GIVEN_UP, ABANDONED} and theirs.status is BankStatus.REJECTED:
+    if recorded.state in {GIVEN_UP, ABANDONED} and listed.status is BankStatus.REJECTED:
         return False
-    return (mine.amount_minor, mine.currency) != (theirs.amount_minor, theirs.currency)
+    return (recorded.amount_minor, recorded.currency) != (listed.amount_minor, listed.currency)
 
 
 def may_be_old(decision: Decision) -> bool:

@@ -263,8 +263,8 @@ class Tracing:
                 exported.append(started)
             span.end(ended)
 
-    def _span_of_event(self, queue: str, one: InboundEvent, began: int) -> Span:
-        envelope = one.envelope
+    def _span_of_event(self, queue: str, event: InboundEvent, began: int) -> Span:
+        envelope = event.envelope
         attributes: Attributes = {
             "messaging.system": "rabbitmq",
             "messaging.operation.type": "process",
@@ -274,7 +274,7 @@ class Tracing:
             "cloudevents.event_type": envelope.type,
         }
         for name in ("order_id", "withdrawal_id", "dispute_id", "refund_id"):
-            if isinstance(known_as := getattr(one.data, name, None), str):
+            if isinstance(known_as := getattr(event.data, name, None), str):
                 attributes[f"holdfast.{name}"] = known_as
         return self._tracer.start_span(
             f"receive {envelope.type}",
@@ -446,15 +446,15 @@ class Publishing:
                 span.end()
 
 
-def subject_of(one: StoredEvent) -> Subject:
+def subject_of(event: StoredEvent) -> Subject:
     """Return the id of the request, withdrawal or order whose trace an outbound event joins."""
-    data = json.loads(one.data)
+    data = json.loads(event.data)
     # An answer joins the trace of its request; any other event joins that of its withdrawal or order.
     for name in ("event_id", "withdrawal_id", "order_id"):
         if isinstance(id_ := data.get(name), str):
             id_field: dict[str, Any] = {name: id_}
-            return Subject(one.shop_id, **id_field)
-    return Subject(one.shop_id)
+            return Subject(event.shop_id, **id_field)
+    return Subject(event.shop_id)
 
 
 def ids_of(command: Command) -> tuple[str, tuple[UUID, ...]]:

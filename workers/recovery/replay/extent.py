@@ -127,5 +127,5 @@ def leave_out_known(engine: Engine, messages: Sequence[RetainedMessage]) -> list
     return [retained for retained in messages if not retained.events or not known.issuperset(retained.events)]
 
 
-def _digest(one: RetainedMessage) -> bytes:
-    return sha256(one.message.delivery.body).digest()
+def _digest(retained: RetainedMessage) -> bytes:
+    return sha256(retained.message.delivery.body).digest()

@@ -75,11 +75,11 @@ class Awaited:
         counted = store.find_recorded(connection).counted - self._begun.counted
         return self._messages if counted >= len(self._messages) and not has_queued() else []
 
-    def _take_out(self, messages: Sequence[RetainedMessage], left: set[tuple[str, str]]) -> None:
+    def _take_out(self, messages: Sequence[RetainedMessage], outstanding: set[tuple[str, str]]) -> None:
         if not messages:
             return
         self._moved_at = time.monotonic()
-        events = sum(key in left for retained in messages for key in retained.events)
+        events = sum(key in outstanding for retained in messages for key in retained.events)
         log.warning("replay_not_taken_in", events=events)
         self._not_taken += events
         gone = {retained.message.offset for retained in messages}

@@ -160,7 +160,7 @@ def _attempt_id(event: InboundEvent, row: InboxRow) -> UUID | None:
 
 
 def _examine(
-    one: Unparsed, event: InboundEvent, row: InboxRow | None, evidence: _Evidence, period: LostPeriod
+    unparsed: Unparsed, event: InboundEvent, row: InboxRow | None, evidence: _Evidence, period: LostPeriod
 ) -> Examined:
     outcome = Outcome.ABSENT
     booking = None
@@ -170,7 +170,7 @@ def _examine(
         attempt = evidence.attempts.get(attempt_id) if attempt_id else None
         is_own = (row.type, row.content_hash) == (event.envelope.type, event.content_hash)
         if is_own and event.envelope.type in SEALED_TYPES and isinstance(event.data, EventData):
-            is_own = _is_ciphertext_booked(one, event, row, attempt, evidence)
+            is_own = _is_ciphertext_booked(unparsed, event, row, attempt, evidence)
         is_refused = (event.key, event.content_hash) in evidence.refused
         outcome = _outcome(row, is_refused=is_refused) if is_own else Outcome.ID_TAKEN
         is_decided_later = attempt is not None and not isinstance(event.data, WithdrawalRequested)
@@ -185,9 +185,9 @@ def _examine(
         )
     secrets = [getattr(event.data, name, None) for name in sorted(EventData.NO_CONTENT)]
     in_stream = StreamEvent(
-        position=(one.message.offset, one.place),
-        id=one.id,
-        keys=one.keys if isinstance(event.data, EventData) else (),
+        position=(unparsed.message.offset, unparsed.place),
+        id=unparsed.id,
+        keys=unparsed.keys if isinstance(event.data, EventData) else (),
         summary=_summarize(event),
         content_hash=event.content_hash,
         sealed_hash=sha256(repr(secrets).encode()).digest(),
@@ -196,7 +196,7 @@ def _examine(
     )
     needs_comparison = row is not None and is_own is None
     return Examined(
-        message=one.message,
+        message=unparsed.message,
         event=event,
         in_stream=in_stream,
         rejection=row.rejection if row else None,
@@ -211,7 +211,7 @@ def _outcome(row: InboxRow, *, is_refused: bool) -> Outcome:
 
 
 def _is_ciphertext_booked(
-    one: Unparsed, event: InboundEvent, row: InboxRow, attempt: AttemptRow | None, evidence: _Evidence
+    unparsed: Unparsed, event: InboundEvent, row: InboxRow, attempt: AttemptRow | None, evidence: _Evidence
 ) -> bool | None:
     """
     Return whether the row under a request's id stands for its `sealed` content; None if that is not known.
@@ -223,8 +223,8 @@ def _is_ciphertext_booked(
         return True
     if (
         row.proof_id,
-        sha256(one.message.delivery.body).hexdigest(),
-    ) in evidence.bodies and not one.is_repeated:
+        sha256(unparsed.message.delivery.body).hexdigest(),
+    ) in evidence.bodies and not unparsed.is_repeated:
         return True
     if row.rejection is not None:
         return attempt is None and row.rejection["reason"] in _WHATEVER_IS_SEALED

@@ -124,39 +124,46 @@ class Verifier:
             return examine(connection, events, self.period)
 
 
-def _withheld(one: Examined) -> list[Withheld]:
-    request = one.event.data
-    if one.in_stream.has_own_row or not isinstance(request, WithdrawalRequested):
+def _withheld(examined: Examined) -> list[Withheld]:
+    request = examined.event.data
+    if examined.in_stream.has_own_row or not isinstance(request, WithdrawalRequested):
         return []
-    return [Withheld(one.event.shop_id, request.withdrawal_id, one.event.content_hash, one.in_stream.summary)]
+    return [
+        Withheld(
+            examined.event.shop_id,
+            request.withdrawal_id,
+            examined.event.content_hash,
+            examined.in_stream.summary,
+        )
+    ]
 
 
-def _refused_by_gate(one: Examined) -> list[UnreproducedEvent]:
+def _refused_by_gate(examined: Examined) -> list[UnreproducedEvent]:
     """The restore may have undone `migrate --finalize`, so that the lost database had accepted the event."""
-    detail = (one.rejection or {}).get("detail", "")
-    if not (one.in_stream.has_own_row and detail.endswith(_GATE_IS_CLOSED)):
+    detail = (examined.rejection or {}).get("detail", "")
+    if not (examined.in_stream.has_own_row and detail.endswith(_GATE_IS_CLOSED)):
         return []
-    sender = one.event.envelope.source
-    return [UnreproducedEvent(FindingKind.DISPLACED, sender, one.in_stream.summary, gate_refusal=detail)]
+    sender = examined.event.envelope.source
+    return [UnreproducedEvent(FindingKind.DISPLACED, sender, examined.in_stream.summary, gate_refusal=detail)]
 
 
-def _failed_request(one: Examined) -> list[FailedRequest]:
-    event = one.event
-    booking = one.in_stream.booking
+def _failed_request(examined: Examined) -> list[FailedRequest]:
+    event = examined.event
+    booking = examined.in_stream.booking
     if not isinstance(event.data, repeats.COMPARED) or booking is None:
         return []
-    rejection = one.rejection or {}
+    rejection = examined.rejection or {}
     is_from_page = event.envelope.id.startswith(AGENT_ID_PREFIXES)
     is_refused_first = rejection.get("reason") in _UNCHECKED or rejection.get("detail", "").startswith(
         "sealed.new_passkey"
     )
-    has_own_row = one.in_stream.has_own_row
+    has_own_row = examined.in_stream.has_own_row
     is_unchecked = not (has_own_row and booking.is_checked) or (is_from_page and is_refused_first)
     seller = event.envelope.source, event.data.seller_id
     return [
         FailedRequest(
             seller=seller,
-            summary=one.in_stream.summary,
+            summary=examined.in_stream.summary,
             is_from_page=is_from_page,
             is_unchecked=is_unchecked,
             has_own_row=has_own_row,
