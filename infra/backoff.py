@@ -5,5 +5,6 @@ import random
 
 def backoff_seconds(failures: int, *, first: float, most: float) -> float:
     """Return 50 to 100% of a delay that begins at `first` and doubles with each failure, up to `most`."""
-    ceiling = min(most, first * 2 ** min(failures, 10))
+    doublings = min(failures, 10)
+    ceiling = min(most, first * 2**doublings)
     return random.uniform(ceiling / 2, ceiling)  # noqa: S311 - no secret

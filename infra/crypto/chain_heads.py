@@ -144,7 +144,7 @@ def export_heads(folder: Path, find_above: Callable[[SignedHead | None], Sequenc
             file.flush()
             os.fsync(file.fileno())
             last = heads[-1]
-            count = count + len(heads)
+            count += len(heads)
         return count
 
 

@@ -111,7 +111,8 @@ class Passwords:
             secret = normalise(password)
             possible = stored is not None
         except PasswordRefused:
-            secret, possible = "not a possible password", False
+            secret = "not a possible password"  # noqa: S105 - a stand-in that never counts as a match
+            possible = False
         with self._turn():
             right = self._matches(argon2_hash, self._peppered(secret, version)) and possible
         current = self._peppers.current if self._peppers else None

@@ -27,7 +27,9 @@ from schemas.reasons import QuarantineReason
 _HEADERS: Final = (ID_HEADER, TIMESTAMP_HEADER, SIGNATURE_HEADER)
 
 _SECRET_PREFIX = "whsec_"  # noqa: S105 - the standard's prefix, not a secret
-_MIN_SECRET_BYTES, _MAX_SECRET_BYTES = 24, 64  # Standard Webhooks, 'Symmetric keys'
+# Standard Webhooks, 'Symmetric keys'.
+_MIN_SECRET_BYTES = 24
+_MAX_SECRET_BYTES = 64
 _MAX_SIGNATURES = 10
 # Enough to try two signatures against each of a sender's eight keys.
 MAX_CHECKS: Final = 16

@@ -265,20 +265,15 @@ class Ingress:
         fresh = self._keys.senders_since(
             {message.sender for message in unmatched.values()}, batch.came_before
         )
-        verdicts = [
-            self._verify(read[position][0], unmatched[position], fresh, batch)
-            if position in unmatched
-            and fresh.get(unmatched[position].sender) != senders[unmatched[position].sender]
-            else verdict
-            for position, verdict in enumerate(verdicts)
-        ]
-        rotated = [
-            (position, read[position][0], message, sender)
-            for position, message in unmatched.items()
-            if isinstance(verdicts[position], Refusal)
-            and (sender := fresh.get(message.sender))
-            and sender.expired
-        ]
+        verdicts = list(verdicts)
+        rotated: list[tuple[int, Delivery, ReadMessage, SenderRecord]] = []
+        for position, message in unmatched.items():
+            delivery, _ = read[position]
+            sender = fresh.get(message.sender)
+            if sender != senders[message.sender]:
+                verdicts[position] = self._verify(delivery, message, fresh, batch)
+            if isinstance(verdicts[position], Refusal) and sender and sender.expired:
+                rotated.append((position, delivery, message, sender))
         arrivals = self._earliest_arrivals([delivery for _, delivery, _, _ in rotated]) if rotated else ()
         for (position, delivery, message, sender), arrived_after in zip(rotated, arrivals, strict=True):
             if arrived_after is not None:
@@ -332,12 +327,9 @@ class Ingress:
         except SignatureRefused as error:
             return Refusal(error.reason, error.detail, f"{kind}s/{sender_id}" if error.signed else "")
         if verified.key.key_id != last_key_id:
-            if len(self._last_key_ids) >= _MAX_LAST_KEYS:
-                self._last_key_ids.clear()
-            self._last_key_ids[read.sender, read.scopes] = verified.key.key_id
-        envelopes = read.envelopes
+            self._remember_key(read, verified.key.key_id)
         is_agent = AGENT_SCOPE in verified.key.scopes
-        if wrong := _check_ids(delivery, envelopes, verified.webhook_id, is_agent=is_agent):
+        if wrong := _check_ids(delivery, read.envelopes, verified.webhook_id, is_agent=is_agent):
             return Refusal(*wrong, f"{kind}s/{sender_id}")
         if delivery.attempt == 0:
             # A retry's time in a delay lane does not count as waiting for a worker.
@@ -359,14 +351,20 @@ class Ingress:
                     content_hash=order.content_hash(),
                     message=message,
                 )
-                for envelope, order in zip(envelopes, read.orders, strict=True)
+                for envelope, order in zip(read.envelopes, read.orders, strict=True)
             ]
-        events = [_event(sender_id, sender, envelope, message) for envelope in envelopes]
+        events = [_event(sender_id, sender, envelope, message) for envelope in read.envelopes]
         # Only a relay may publish to this exchange.
         is_replayed = delivery.exchange == ROUTING_EXCHANGE
         if is_replayed or is_agent:
             return [structs.replace(event, is_replayed=is_replayed, is_agent=is_agent) for event in events]
         return events
+
+    def _remember_key(self, read: ReadMessage, key_id: str) -> None:
+        """Try this key first for the sender's next message with the same scopes."""
+        if len(self._last_key_ids) >= _MAX_LAST_KEYS:
+            self._last_key_ids.clear()
+        self._last_key_ids[read.sender, read.scopes] = key_id
 
 
 def _check_ids(
@@ -403,13 +401,15 @@ def is_batch(delivery: Delivery) -> bool:
 
 def _event(sender_id: str, sender: SenderRecord, envelope: Envelope, message: SignedMessage) -> InboundEvent:
     data = validate_data(envelope.type, envelope.data)
+    if isinstance(data, InvalidData):
+        content_hash = hash_of_raw(envelope.type, envelope.data)
+    else:
+        content_hash = data.content_hash()
     return InboundEvent(
         sender_id=sender_id,
         sender_active=sender.active,
         envelope=envelope,
         data=data,
-        content_hash=hash_of_raw(envelope.type, envelope.data)
-        if isinstance(data, InvalidData)
-        else data.content_hash(),
+        content_hash=content_hash,
         message=message,
     )

@@ -354,10 +354,8 @@ def _lease(connection: Connection, due: str, values: dict[str, Any]) -> list[Out
         """),
         values,
     ).all()
-    events = {
-        event.event_id: event
-        for event in find_events(connection, [id_ for row in leased for id_ in row.event_ids or ()])
-    }
+    event_ids = [event_id for row in leased for event_id in row.event_ids or ()]
+    events = {event.event_id: event for event in find_events(connection, event_ids)}
     rows = [_from_row(row, events) for row in sorted(leased, key=lambda row: row.outbox_id)]
     # Answers that the shop did not fetch within a week have expired and are not published.
     stale = {row.outbox_id for row in rows if isinstance(row, EventsRow) and not row.events}

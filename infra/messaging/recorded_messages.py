@@ -10,6 +10,7 @@ import base64
 import binascii
 import hashlib
 import json
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -76,9 +77,7 @@ class RecordedMessage:
 def record_messages(connection: Connection, messages: Sequence[RecordedMessage], *, now: datetime) -> None:
     """Store messages in the caller's transaction; a known one is counted, and reopened unless discarded."""
     unique = {message.fingerprint: message for message in messages}
-    times = {
-        fingerprint: sum(message.fingerprint == fingerprint for message in messages) for fingerprint in unique
-    }
+    times = Counter(message.fingerprint for message in messages)
     for fingerprint, message in sorted(unique.items()):
         # One by one: these are rare and may be a megabyte each.
         connection.execute(

@@ -113,12 +113,10 @@ def unpack(raw: bytes) -> Iterator[KeptMessage]:
         position = end + 1 + line.bytes + 1
         if len(body) != line.bytes or raw[position - 1 : position] != b"\n":
             raise ValueError("a stored message is truncated")
-        yield KeptMessage(
-            SignedMessage(
-                webhook_id=line.id, timestamp=line.time, signature=line.signature, key_id=line.key, body=body
-            ),
-            line.sha256,
+        message = SignedMessage(
+            webhook_id=line.id, timestamp=line.time, signature=line.signature, key_id=line.key, body=body
         )
+        yield KeptMessage(message, line.sha256)
 
 
 def without_bodies(kept: Sequence[KeptMessage]) -> bytes:

@@ -112,4 +112,8 @@ class Observer:
 
 def first_problem(checks: Sequence[Check]) -> str | None:
     """Return the first problem that a check reports; list checks for root causes first."""
-    return next((problem for check in checks if (problem := check()) is not None), None)
+    for check in checks:
+        problem = check()
+        if problem is not None:
+            return problem
+    return None

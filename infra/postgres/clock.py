@@ -29,7 +29,7 @@ class _Look(Struct, frozen=True):
     """Simultaneous readings of the database's, this machine's and the monotonic clock, in seconds."""
 
     database: float
-    own: float
+    machine: float
     monotonic: float
 
 
@@ -46,12 +46,12 @@ class DatabaseClock:
         engine: Engine,
         *,
         max_offset_seconds: float,
-        own: Callable[[], float] = lambda: time.time(),  # noqa: PLW0108 - looked up at each call
+        machine_time: Callable[[], float] = lambda: time.time(),  # noqa: PLW0108 - looked up at each call
         monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
         self._engine = engine
         self._max_offset_seconds = max_offset_seconds
-        self._own = own
+        self._machine_time = machine_time
         self._monotonic = monotonic
         self._last: _Look | None = None
         self._agreed: _Look | None = None
@@ -62,7 +62,7 @@ class DatabaseClock:
 
     def end_look(self, database_now: datetime, began: float) -> None:
         """Record the time that the database has just returned."""
-        look = _Look(database_now.timestamp(), self._own(), self._monotonic())
+        look = _Look(database_now.timestamp(), self._machine_time(), self._monotonic())
         before = self._last
         if look.monotonic - began > _SLOW_SECONDS and before is not None:
             return
@@ -72,7 +72,7 @@ class DatabaseClock:
             self._agreed = look
         if agrees != (before is None or self._agrees(before)):
             say, event = (log.info, "clock_agrees") if agrees else (log.error, "clock_off")
-            say(event, ahead_of_database_seconds=round(look.own - look.database, 1))
+            say(event, ahead_of_database_seconds=round(look.machine - look.database, 1))
 
     def look(self) -> datetime:
         """
@@ -107,17 +107,17 @@ class DatabaseClock:
         It is the later of this machine's time and the time extrapolated since the two clocks last agreed,
         plus the allowed skew.
         """
-        confirmed = self._own()
+        confirmed = self._machine_time()
         agreed = self._agreed
         if agreed is not None:
-            confirmed = max(confirmed, agreed.own + self._monotonic() - agreed.monotonic)
+            confirmed = max(confirmed, agreed.machine + self._monotonic() - agreed.monotonic)
         return datetime.fromtimestamp(confirmed, UTC) + timedelta(seconds=self._max_offset_seconds)
 
     @property
     def offset_seconds(self) -> float:
         """How far this machine's clock was ahead of the database's at the last reading, or 0."""
         last = self._last
-        return 0.0 if last is None else last.own - last.database
+        return 0.0 if last is None else last.machine - last.database
 
     @property
     def problem(self) -> str | None:
@@ -125,11 +125,11 @@ class DatabaseClock:
         last = self._last
         if last is None or self._agrees(last):
             return None
-        offset = last.own - last.database
+        offset = last.machine - last.database
         return (
             f"this machine's clock is {abs(offset):.0f} s {'ahead of' if offset > 0 else 'behind'}"
             " the database's"
         )
 
     def _agrees(self, look: _Look) -> bool:
-        return abs(look.own - look.database) <= self._max_offset_seconds
+        return abs(look.machine - look.database) <= self._max_offset_seconds

@@ -81,9 +81,8 @@ def find_process_sessions(connection: Connection, processes: Collection[str]) ->
     connection.execute(text("SELECT pg_stat_clear_snapshot()"))
     sessions = []
     for row in connection.execute(_SESSIONS, parameters):
-        revision_locks = {
-            key: number for key in row.keys if (number := plain_lock_number(key)) in REVISION_LOCKS
-        }
+        numbers = {key: plain_lock_number(key) for key in row.keys}
+        revision_locks = {key: number for key, number in numbers.items() if number in REVISION_LOCKS}
         our_locks = [number for key, number in revision_locks.items() if key == lock_number(number, schema)]
         if our_locks or (not revision_locks and schema in row.readable):
             # A pooler that does not reset its sessions leaves the locks of earlier clients.
@@ -111,8 +110,9 @@ def describe_sessions(sessions: Iterable[ProcessSession]) -> str:
         address = f" from {session.address}" if session.address else ""
         doubt = ", possibly of another installation in this database" if session.is_ambiguous else ""
         pids[session.process, f"{release}{doubt}, login {session.login}{address}"].append(str(session.pid))
-    return ", ".join(
-        f"{process} ({details}, database pid {', '.join(process_pids[:_PIDS_AT_MOST])}"
-        f"{' and more' if len(process_pids) > _PIDS_AT_MOST else ''})"
-        for (process, details), process_pids in pids.items()
-    )
+    descriptions = []
+    for (process, details), process_pids in pids.items():
+        shown_pids = ", ".join(process_pids[:_PIDS_AT_MOST])
+        more = " and more" if len(process_pids) > _PIDS_AT_MOST else ""
+        descriptions.append(f"{process} ({details}, database pid {shown_pids}{more})")
+    return ", ".join(descriptions)

@@ -50,7 +50,8 @@ def find_risks(connection: Connection, settings: Settings) -> Iterator[Risk]:
             forbidden_in_production=True,
         )
     one_process = settings.database_pool_size + OVERFLOW_SESSIONS
-    all_processes, workers = (pools * one_process + _SINGLE_SESSIONS for pools in (POOLS, _WORKER_POOLS))
+    all_processes = POOLS * one_process + _SINGLE_SESSIONS
+    workers = _WORKER_POOLS * one_process + _SINGLE_SESSIONS
     of_all = (workers, all_processes, "one process of each kind")
     limits = {
         "max_connections": (server.server_sessions, *of_all),

@@ -55,8 +55,6 @@ def _why(error_text: str, fields: Mapping[str, str]) -> str | None:
 def _reason(error_text: str) -> str:
     """Extract the reason from a connection error, without the host or user."""
     line = next(
-        line
-        for line in error_text.splitlines()
-        if any(kind.search(line) for kind in (_REFUSED_OPTION, _WRONG_VALUE))
+        line for line in error_text.splitlines() if _REFUSED_OPTION.search(line) or _WRONG_VALUE.search(line)
     )
     return line.rpartition("FATAL:")[2].rpartition(" failed: ")[2].strip()

@@ -38,7 +38,8 @@ class Spread:
 
     def map(self, tasks: Iterable[Callable[[Connection], Read]]) -> list[Read]:
         """Submit the tasks in order and return their results."""
-        return [future.result() for future in [self.submit(task) for task in tasks]]
+        futures = [self.submit(task) for task in tasks]
+        return [future.result() for future in futures]
 
     def end(self) -> None:
         """Drop pending tasks and cancel running statements until every task has ended."""

@@ -40,7 +40,7 @@ _SPOILED_SESSION: Final = Treatment(Place.TRANSACTION, "the session's prepared s
 _SCHEMA: Final = _server("a required object is missing from the schema", ends_sessions=False)
 _DAMAGED: Final = _server("data or an index is damaged", ends_sessions=False)
 
-_ENTRIES: Final[dict[str, Treatment]] = {
+_TREATMENTS: Final[dict[str, Treatment]] = {
     # Outages of the server.
     "08": _server("the connection is lost or was refused"),
     "25006": _server("the server is read-only"),
@@ -89,7 +89,7 @@ _ENTRIES: Final[dict[str, Treatment]] = {
 
 def entry_of(sqlstate: str) -> Treatment | None:
     """Return the classification of a SQLSTATE; None if the table lacks it."""
-    return _ENTRIES.get(sqlstate) or _ENTRIES.get(sqlstate[:2])
+    return _TREATMENTS.get(sqlstate) or _TREATMENTS.get(sqlstate[:2])
 
 
 def describe(sqlstate: str) -> str:

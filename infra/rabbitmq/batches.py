@@ -54,7 +54,10 @@ POSTPONED_SECONDS = 15
 _OUTAGES = frozenset({Failure.UNAVAILABLE, Failure.BROKEN})
 
 # Message outcomes, as labelled in the metric.
-_DONE, _RETRIED, _DEAD_LETTER = BECOMES = ("done", "retried", "dead_letter")
+_DONE = "done"
+_RETRIED = "retried"
+_DEAD_LETTER = "dead_letter"
+BECOMES = (_DONE, _RETRIED, _DEAD_LETTER)
 
 
 class Batch:
@@ -416,7 +419,8 @@ def _retry_delay_ms(attempt: int) -> int:
 
 
 def _shortest_retry_ms(attempt: int) -> int:
-    return min(1 << min(attempt, 10), MAX_RETRY_SECONDS) * 1000
+    doublings = min(attempt, 10)
+    return min(1 << doublings, MAX_RETRY_SECONDS) * 1000
 
 
 def _spread_ms(base_ms: int) -> int:

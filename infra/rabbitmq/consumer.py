@@ -366,9 +366,10 @@ class QueueConsumer(Consumer):
     def _pause_seconds(self, deadline: float) -> float:
         """Return how long to wait for deliveries; a finishing batch ends the wait early."""
         now = time.monotonic()
-        if not self._takes_batches:
-            return max(0.0, deadline - now)
-        return max(0.0, min(deadline - now, self._growing_seconds(now)))
+        seconds = deadline - now
+        if self._takes_batches:
+            seconds = min(seconds, self._growing_seconds(now))
+        return max(0.0, seconds)
 
     @property
     def _takes_batches(self) -> bool:

@@ -108,10 +108,8 @@ def target_of(routing_key: str) -> str:
 
 def period_lanes(day_seconds: int) -> list[Lane]:
     """Return one delay queue for each protection period (3 to 7 days), for this length of a day."""
-    return [
-        Lane(f"delay.{delay_ms}", delay_ms, DELIVER_EXCHANGE)
-        for delay_ms in (days * day_seconds * _MS for days in PROTECTION_PERIOD_DAYS)
-    ]
+    periods_ms = [days * day_seconds * _MS for days in PROTECTION_PERIOD_DAYS]
+    return [Lane(f"delay.{delay_ms}", delay_ms, DELIVER_EXCHANGE) for delay_ms in periods_ms]
 
 
 def delivery_binding_keys(queue_name: str) -> tuple[str, str]:

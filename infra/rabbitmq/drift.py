@@ -87,7 +87,8 @@ def not_checked(held: Holdings, *, is_flag_probed: bool = True) -> list[str]:
 
 
 def _shops(held: Sequence[dict[str, Any]], shop_ids: Collection[str]) -> tuple[list[Queue], list[Binding]]:
-    seen = {match[1] for queue in held if (match := _SHOP_QUEUE.fullmatch(str(queue["name"])))}
+    matches = [_SHOP_QUEUE.fullmatch(str(queue["name"])) for queue in held]
+    seen = {match[1] for match in matches if match}
     pairs = [shop_queue(ShopId(shop_id)) for shop_id in sorted(seen.union(shop_ids))]
     return [queue for queue, _ in pairs], [binding for _, binding in pairs]
 

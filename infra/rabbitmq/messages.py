@@ -221,28 +221,30 @@ def delivery_from_wire(
     holdfast_headers = {
         name: value for name, value in all_headers.items() if name.startswith(OWN_HEADER_PREFIX)
     }
+    other_headers = all_headers
+    if holdfast_headers:
+        other_headers = {name: value for name, value in all_headers.items() if name not in holdfast_headers}
+    plain_exchange, plain_routing_key = route_of(exchange, routing_key)
     delivery = Delivery(
-        queue_name,
-        *route_of(exchange, routing_key),
-        body,
-        _text(content_type),
-        _text(type_),
-        {name: value for name, value in all_headers.items() if name not in holdfast_headers}
-        if holdfast_headers
-        else all_headers,
-        _text(message_id),
-        redelivered,
+        queue_name=queue_name,
+        exchange=plain_exchange,
+        routing_key=plain_routing_key,
+        body=body,
+        content_type=_text(content_type),
+        type=_text(type_),
+        headers=other_headers,
+        message_id=_text(message_id),
+        redelivered=redelivered,
     )
     if user_id is not None:
         delivery = structs.replace(delivery, user_id=_text(user_id))
     if not holdfast_headers:
         return delivery
     if delay_lanes.is_way_back(exchange):
-        # If the routing key names another queue, the message is an orphan.
-        returns = delivery.routing_key == queue_name
-        return (
-            _as_first_delivered(delivery, holdfast_headers) if returns else _with(delivery, holdfast_headers)
-        )
+        if delivery.routing_key == queue_name:
+            return _as_first_delivered(delivery, holdfast_headers)
+        # The routing key names another queue, so the message is an orphan.
+        return _with(delivery, holdfast_headers)
     if exchange == ROUTING_EXCHANGE:
         # A relay's retry of a message that was unroutable.
         return _as_first_delivered(delivery, holdfast_headers)
@@ -265,15 +267,16 @@ def _as_first_delivered(delivery: Delivery, holdfast_headers: dict[str, object])
     if not (isinstance(exchange, str) and isinstance(routing_key, str)):
         exchange = delivery.exchange
         routing_key = delivery.routing_key
+    # A `bool` is an `int` in Python, but not a valid count.
+    attempt = (
+        int(counted) if isinstance(counted, int) and not isinstance(counted, bool) and counted > 0 else 0
+    )
     return structs.replace(
         _with(delivery, kept_headers(holdfast_headers)),
         exchange=exchange,
         routing_key=routing_key,
         user_id=_text(user_id),
-        # A `bool` is an `int` in Python, but not a valid count.
-        attempt=int(counted)
-        if isinstance(counted, int) and not isinstance(counted, bool) and counted > 0
-        else 0,
+        attempt=attempt,
     )
 
 

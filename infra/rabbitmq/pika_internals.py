@@ -103,7 +103,8 @@ class _TruncatingAssembler(ContentFrameAssembler):
             return super()._handle_body_frame(body_frame)
         fragment = body_frame.fragment
         if not self._seen_so_far:
-            self._head, self._digest = b"", hashlib.sha256()
+            self._head = b""
+            self._digest = hashlib.sha256()
         self._head += fragment[: OVERSIZED_HEAD_BYTES - len(self._head)]
         self._digest.update(fragment)
         self._seen_so_far += len(fragment)

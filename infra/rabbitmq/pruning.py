@@ -32,7 +32,7 @@ def prune(connection_url: str, held: Holdings, wanted: Topology) -> Pruned:
     messages = {str(queue["name"]): int(queue.get("messages") or 0) for queue in held.queues}
     lanes = {lane for lane in messages if PERIOD_LANE.fullmatch(lane)}
     # An interrupted declaration may have left an exchange without its queue.
-    lanes |= {lane for exchange in exchanges if (lane := lane_of_exchange(exchange)) is not None}
+    lanes |= {lane for lane in map(lane_of_exchange, exchanges) if lane is not None}
     deleted = []
     waiting = []
     with connect(connection_url, name="topology") as connection:

@@ -83,7 +83,8 @@ def renewed_senders(rights: Rights) -> Iterator[BrokerUser]:
             continue
         # Fewest scopes first, because a scope that a release lacked adds nothing to that release's rights.
         for user in current:
-            if _has_any(rights, row, [old for types in releases if (old := limited_to(user, types))]):
+            in_releases = [limited_to(user, types) for types in releases]
+            if _has_any(rights, row, [earlier for earlier in in_releases if earlier]):
                 yield replace(user, name=name)
                 break
 

@@ -15,7 +15,9 @@ class Snapshot:
         self._failures = 0
 
     def take(self, families: list[GaugeMetricFamily]) -> None:
-        self._families, self._read_at = families, self._clock()
+        read_at = self._clock()
+        self._families = families
+        self._read_at = read_at
 
     def fail(self) -> None:
         """Count a failure and keep the previous reading; its age shows that it is stale."""

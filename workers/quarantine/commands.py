@@ -134,7 +134,8 @@ class ReplayMessages(_OnRecords):
             outgoing = list(_composed(records, problems))
             accepted = _publish(session.settings, publisher, outgoing, problems)
             _close(context, accepted, RecordState.REPLAYED)
-            replayed, left_open = replayed + len(accepted), left_open + len(records) - len(accepted)
+            replayed += len(accepted)
+            left_open += len(records) - len(accepted)
             # If the broker is unavailable or lacks the topology, the next page would fail too.
             return bool(accepted or not outgoing)
 

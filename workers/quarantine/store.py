@@ -31,9 +31,11 @@ class RecordFilter:
         found: list[ColumnElement[bool]] = [_M.record_id.in_(self.record_ids)] if self.record_ids else []
         if self.until is not None:
             found.append(_M.first_seen_at <= self.until)
-        return found + [
-            _M[name] == value for name in ("reason", "kind") if (value := getattr(self, name)) is not None
-        ]
+        if self.reason is not None:
+            found.append(_M.reason == self.reason)
+        if self.kind is not None:
+            found.append(_M.kind == self.kind)
+        return found
 
 
 @dataclass(frozen=True, slots=True)

@@ -230,6 +230,9 @@ def end_losses(
 
 
 def _loss(row: Row[Any]) -> Loss:
+    actions = None
+    if row.actions is not None:
+        actions = tuple(dict.fromkeys(msgspec.convert(row.actions, list[ListedAction])))
     return Loss(
         forgotten_id=row.forgotten_id,
         found_at=row.found_at,
@@ -241,8 +244,6 @@ def _loss(row: Row[Any]) -> Loss:
         links=row.links,
         wal_bytes=row.wal_bytes,
         state=LossState(row.state),
-        actions=None
-        if row.actions is None
-        else tuple(dict.fromkeys(msgspec.convert(row.actions, list[ListedAction]))),
+        actions=actions,
         gap=msgspec.convert((row.mark or {}).get("gap"), Gap | None),
     )

@@ -113,14 +113,12 @@ def _find_refund_attempts(connection: Connection) -> list[KnownTransfer]:
 
 def _sum_postings(connection: Connection, kind: PostingKind, rows: Sequence[Row[Any]]) -> Counter[str]:
     """Sum the postings of one kind for refunds that have `hold_ids`, by their attempts' end-to-end ids."""
-    attempts = {
-        derive_id(kind, refund_part_id(row.refund_key, hold_id, attempt)): refund_attempt_id(
-            row.refund_key, attempt
-        )
-        for row in rows
-        for hold_id in row.hold_ids or ()
-        for attempt in range(row.attempt + 1)
-    }
+    attempts: dict[UUID, str] = {}
+    for row in rows:
+        for hold_id in row.hold_ids or ():
+            for attempt in range(row.attempt + 1):
+                posting_id = derive_id(kind, refund_part_id(row.refund_key, hold_id, attempt))
+                attempts[posting_id] = refund_attempt_id(row.refund_key, attempt)
     query = lookup_sql("postings", "posting_id, amount_minor", {"posting_id": "CAST(:ids AS uuid[])"})
     sums = Counter[str]()
     for posting_id, amount_minor in connection.execute(text(query), {"ids": uuid_array(attempts)}):

@@ -90,7 +90,10 @@ class DeferredWork:
         """Return the time up to which every queue should be known as processed, even if no work waits."""
         # A replay searches the stream for lost messages from the lowest watermark on.
         if self._keeps_inbound and time.monotonic() - self._refreshed_at >= _REFRESH_SECONDS:
-            self._refreshed_at, self._refresh_until = time.monotonic(), self._process.clock.now()
+            refreshed_at = time.monotonic()
+            # This may query the database; if it fails, the next round tries again.
+            self._refresh_until = self._process.clock.now()
+            self._refreshed_at = refreshed_at
         # A gap in the stream stops counting once the database is known to have its events.
         gap = self._find_gap()
         if gap and self._processed_until < gap.until <= self._process.clock.now():

@@ -313,7 +313,8 @@ def repeat(
                 more = act()
                 stalled_from = time.monotonic() + pause_seconds + patience_seconds
             except RoundFailed:
-                more, stalled_from = False, -math.inf
+                more = False
+                stalled_from = -math.inf
             except Exception as error:
                 stalled_from = -math.inf
                 if outage.record(cause_of(error)):

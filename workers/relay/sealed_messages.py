@@ -45,7 +45,8 @@ def drop_what_is_sealed(engine: Engine, after: UUID = _BEFORE_ALL) -> UUID | Non
                 kept = list(unpack(bytes(row.messages)))
                 faults = list(find_faults(connection, row, kept, keys))
             except ValueError as error:
-                kept, faults = [], [str(error)]
+                kept = []
+                faults = [str(error)]
             if faults:
                 SEALED_NOT_VERIFIED.inc()
                 log.critical("sealed_message_not_proven", proof_id=str(row.proof_id), fault=faults[0])

@@ -82,7 +82,9 @@ class DatabaseWatch:
                 self._outage.record(cause_of(error))
                 cause = describe_failure(error)
                 problem = f"the database does not accept writes ({cause})"
-        self._problem, self._answered_at = problem, time.monotonic()
+        answered_at = time.monotonic()
+        self._problem = problem
+        self._answered_at = answered_at
         return cause
 
 

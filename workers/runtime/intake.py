@@ -198,12 +198,11 @@ def _refuse_if_invalid(work: UnitOfWork, event: InboundEvent, rejection: Rejecti
 def _arrivals(events: Sequence[InboundEvent], answer_ids: Iterable[UUID | None]) -> list[Arrival]:
     return [
         Arrival(
-            source=inbox_source(envelope.source, envelope.type),
-            event_id=envelope.id,
-            type=envelope.type,
+            source=inbox_source(event.envelope.source, event.envelope.type),
+            event_id=event.envelope.id,
+            type=event.envelope.type,
             content_hash=event.content_hash,
             answer_id=answer_id,
         )
         for event, answer_id in zip(events, answer_ids, strict=True)
-        for envelope in (event.envelope,)
     ]

@@ -22,7 +22,12 @@ def event_ids(events: Sequence[InboundEvent]) -> Ids:
     _bind(ids, "event_id", [event.envelope.id for event in first])
     _bind(ids, "shop", sorted({event.sender_id for event in first}))
     for name in _SUBJECTS:
-        _bind(ids, name, [id_ for event in first if (id_ := getattr(event.data, name, None)) is not None])
+        subject_ids = []
+        for event in first:
+            subject_id = getattr(event.data, name, None)
+            if subject_id is not None:
+                subject_ids.append(subject_id)
+        _bind(ids, name, subject_ids)
     return ids
 
 

@@ -369,22 +369,7 @@ def assemble(
         publish_timeout_seconds=settings.publish_timeout_seconds,
         earliest_arrivals=partial(earliest_arrivals, engine),
     )
-    broker = HoldfastBroker(
-        str(settings.broker_url),
-        publisher=publisher,
-        classify=classify_failure,
-        describe=describe_failure,
-        await_recovery=lambda stopping: wait_for_database(engine, stopping),
-        batch_bound=settings.batch_bound,
-        batches_ahead=settings.worker_threads + 1,
-        max_attempts=settings.max_attempts,
-        publish_timeout_s=settings.publish_timeout_seconds,
-        report_probe=ProbeReporter(engine),
-        before_set_aside=partial(keep_failed, engine, ingress),
-        new_lease=lambda queue: (
-            new_lease(engine, queue, settings.broker_requeue_seconds) if queue in AWAITED_QUEUES else None
-        ),
-    )
+    broker = _build_broker(settings, engine, publisher, ingress)
     transactions = Transactions(
         engine,
         after_commit=outbox.publish_committed,
@@ -403,6 +388,27 @@ def assemble(
         broker=broker,
         clock=clock,
         tracing=tracing,
+    )
+
+
+def _build_broker(
+    settings: Settings, engine: Engine, publisher: Publisher, ingress: Ingress
+) -> HoldfastBroker:
+    return HoldfastBroker(
+        str(settings.broker_url),
+        publisher=publisher,
+        classify=classify_failure,
+        describe=describe_failure,
+        await_recovery=lambda stopping: wait_for_database(engine, stopping),
+        batch_bound=settings.batch_bound,
+        batches_ahead=settings.worker_threads + 1,
+        max_attempts=settings.max_attempts,
+        publish_timeout_s=settings.publish_timeout_seconds,
+        report_probe=ProbeReporter(engine),
+        before_set_aside=partial(keep_failed, engine, ingress),
+        new_lease=lambda queue: (
+            new_lease(engine, queue, settings.broker_requeue_seconds) if queue in AWAITED_QUEUES else None
+        ),
     )
 
 

@@ -206,11 +206,10 @@ class Tracing:
             spans = [self._span_of_event(queue, event, began) for event in events[:MAX_TRACED_ITEMS]]
             self._save_traces(events, spans)
             with self._batch(len(events), spans) as batch:
-                batch.stages.append(
-                    TimedStage(
-                        name="verify", kind=SpanKind.INTERNAL, began=began, inside=None, ended=verified
-                    )
+                verification = TimedStage(
+                    name="verify", kind=SpanKind.INTERNAL, began=began, inside=None, ended=verified
                 )
+                batch.stages.append(verification)
                 return handle(events)
 
         return traced

@@ -134,7 +134,8 @@ class EndpointClient:
             for address in addresses:
                 if problem := address_problem(address, loopback_only=is_plain and self._is_production):
                     raise _NotSent(problem)
-            self._addresses, self._resolved_at = addresses, time.monotonic()
+            self._addresses = addresses
+            self._resolved_at = time.monotonic()
         return self._addresses
 
 

@@ -60,7 +60,8 @@ def check_url(url: str) -> str:
         )
     try:
         parts = urlsplit(url)
-        host, port = parts.hostname, parts.port
+        host = parts.hostname
+        port = parts.port
     except ValueError:
         raise ValueError("has an invalid host or port") from None
     if parts.scheme not in {"http", "https"} or not host or port == 0:
@@ -135,7 +136,9 @@ def read_retry_after(header: str, now: datetime) -> int:
             seconds = math.ceil((at.replace(tzinfo=at.tzinfo or UTC) - now).total_seconds())
     except (ValueError, OverflowError):
         return 0
-    return max(0, min(seconds, _MAX_RETRY_AFTER_SECONDS))
+    if seconds < 0:
+        return 0
+    return min(seconds, _MAX_RETRY_AFTER_SECONDS)
 
 
 def retry_seconds(attempts: int, chance: float = 0.0) -> int:
@@ -158,7 +161,8 @@ def adapt_concurrency(limit: int, attempt: DeliveryAttempt, *, position: int, se
     if attempt.is_unavailable:
         return max(1, limit // 2)
     fitting = int(_TARGET_SECONDS * position / seconds) if seconds > 0 else REQUESTS_PER_SHOP
-    return max(1, min(limit + 1, fitting, REQUESTS_PER_SHOP))
+    next_limit = min(limit + 1, fitting, REQUESTS_PER_SHOP)
+    return max(1, next_limit)
 
 
 @dataclass(frozen=True, slots=True)

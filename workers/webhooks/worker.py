@@ -33,7 +33,8 @@ def _run(runner: Runner) -> None:
     runner.configure(settings)
     # Endpoints that hang keep their sockets, and must not use up those of other shops.
     with suppress(ValueError, OSError):
-        resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+        _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
     engine = runner.open_database(settings)
     keep_prepared_statements(engine)
     is_production = settings.environment is Environment.PRODUCTION

@@ -310,6 +310,5 @@ def find_unchecked(failed: Sequence[FailedRequest]) -> Iterator[UnreproducedEven
     for request in failed:
         if request.is_from_page and request.seller in at_risk:
             at_risk.remove(request.seller)
-            yield UnreproducedEvent(
-                FindingKind.UNCHECKED, request.seller[0], request.summary, seller_id=request.seller[1]
-            )
+            sender, seller_id = request.seller
+            yield UnreproducedEvent(FindingKind.UNCHECKED, sender, request.summary, seller_id=seller_id)

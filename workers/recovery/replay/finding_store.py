@@ -32,9 +32,8 @@ def record_verification(connection: Connection, replay_id: int, verification: Re
     none is open: operators may have started this replay for a loss that was not detected.
     """
     reviewed = {finding for old in _find(connection, f"NOT {_IS_OPEN}") for finding in old.findings}
-    new = replace(
-        verification, findings=tuple(finding for finding in verification.findings if finding not in reviewed)
-    )
+    unreviewed = tuple(finding for finding in verification.findings if finding not in reviewed)
+    new = replace(verification, findings=unreviewed)
     taken = sorted({finding.lost.transfer_id or "" for finding in new.findings if finding.is_transfer_taken})
     connection.execute(
         text("""

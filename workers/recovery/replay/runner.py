@@ -450,7 +450,9 @@ class _Replaying:
     def _pause(self, *, since: float) -> None:
         """Pause for a tenth of the wait so far, so that polling takes little time from the workers."""
         self._go_on()
-        self._stopping.wait(min(max(_POLL_SECONDS, (time.monotonic() - since) / 10), _AGAIN_SECONDS))
+        waited_seconds = time.monotonic() - since
+        pause_seconds = max(_POLL_SECONDS, waited_seconds / 10)
+        self._stopping.wait(min(pause_seconds, _AGAIN_SECONDS))
 
     def _go_on(self) -> None:
         """Raise `ReplayStopped` if the relay is stopping or has lost its lease."""

@@ -113,11 +113,11 @@ def examine(connection: Connection, events: Sequence[Unparsed], period: LostPeri
     """Return the events whose id was not booked by the restore point, with their outcomes."""
     since = period.since
     rows = store.find_inbox_rows(connection, [_inbox_key(unparsed) for unparsed in events])
-    found = [
-        (unparsed, _validate(unparsed.envelope), row)
-        for unparsed in events
-        if (row := rows.get(_inbox_key(unparsed))) is None or row.received_at > since
-    ]
+    found: list[tuple[Unparsed, InboundEvent, InboxRow | None]] = []
+    for unparsed in events:
+        row = rows.get(_inbox_key(unparsed))
+        if row is None or row.received_at > since:
+            found.append((unparsed, _validate(unparsed.envelope), row))
     with_sealed = [(event, row) for _, event, row in found if row and event.envelope.type in SEALED_TYPES]
     attempt_ids = {
         id_
@@ -221,10 +221,8 @@ def _is_ciphertext_booked(
     if attempt is not None and attempt.is_replayed:
         # The payout worker has replaced the ciphertext by that of the first message.
         return True
-    if (
-        row.proof_id,
-        sha256(unparsed.message.delivery.body).hexdigest(),
-    ) in evidence.bodies and not unparsed.is_repeated:
+    body_hash = sha256(unparsed.message.delivery.body).hexdigest()
+    if (row.proof_id, body_hash) in evidence.bodies and not unparsed.is_repeated:
         return True
     if row.rejection is not None:
         return attempt is None and row.rejection["reason"] in _WHATEVER_IS_SEALED

@@ -68,7 +68,8 @@ class Verifier:
                     suspects.append(examined.in_stream)
                     withheld += _withheld(examined)
                     gated += _refused_by_gate(examined)
-                    failed += _failed_request(examined) if examined.event.sender_id in with_passkeys else ()
+                    if examined.event.sender_id in with_passkeys:
+                        failed += _failed_request(examined)
         # Whatever has displaced one of them is booked by now, and so is in the stream.
         displaced = self._find_displaced(suspects, first, find_stream_end()) if suspects else []
         lost = {(finding.sender, finding.lost) for finding in displaced}

@@ -25,7 +25,7 @@ class Clocks:
         self.known = DatabaseClock(
             create_engine("postgresql+psycopg://nobody@127.0.0.1:1/nothing"),
             max_offset_seconds=BOUND.total_seconds(),
-            own=self.own_seconds,
+            machine_time=self.own_seconds,
             monotonic=lambda: self.monotonic,
         )
 
