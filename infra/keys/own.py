@@ -3,7 +3,7 @@
 import json
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 
 from sqlalchemy import Connection, text
 
@@ -68,10 +68,22 @@ def find_all_public_signing_keys(connection: Connection) -> dict[str, dict[str, 
     return {row.kid: row.public_jwk for row in rows}
 
 
-def list_own_keys(connection: Connection) -> list[dict[str, Any]]:
+class OwnKeySummary(TypedDict):
+    """A key pair as `holdfast keys list --json` prints it; `good` is whether it has not expired."""
+
+    use: str
+    kid: str
+    created_at: datetime
+    not_after: datetime | None
+    good: bool
+
+
+def list_own_keys(connection: Connection) -> list[OwnKeySummary]:
     """Return the non-secret metadata of all key pairs, past and present, newest first."""
     return [
-        dict(row._mapping)  # noqa: SLF001 - SQLAlchemy's documented name
+        OwnKeySummary(
+            use=row.use, kid=row.kid, created_at=row.created_at, not_after=row.not_after, good=row.good
+        )
         for row in connection.execute(
             text("""
                 SELECT use, kid, created_at, not_after,

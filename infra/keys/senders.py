@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from itertools import groupby
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Generic, Literal, TypedDict, TypeVar
 from uuid import UUID
 
 from sqlalchemy import Connection, Engine, text
@@ -361,10 +361,36 @@ def _count_usable_keys(connection: Connection, kind: SenderKind, sender_id: str)
     )
 
 
-def list_sender_keys(connection: Connection, kind: SenderKind, sender_id: str) -> list[dict[str, Any]]:
+class SenderKeySummary(TypedDict):
+    """A sender's key as commands print it in JSON. A shared secret has no `fingerprint`."""
+
+    key_id: UUID
+    scheme: str
+    scopes: list[str]
+    created_at: datetime
+    not_before: datetime
+    not_after: datetime | None
+    revoked_at: datetime | None
+    is_bearer: bool
+    active: bool
+    fingerprint: str | None
+
+
+def list_sender_keys(connection: Connection, kind: SenderKind, sender_id: str) -> list[SenderKeySummary]:
     """Return the non-secret metadata of a sender's keys."""
-    keys = [
-        row._asdict()
+    return [
+        SenderKeySummary(
+            key_id=row.key_id,
+            scheme=row.scheme,
+            scopes=row.scopes,
+            created_at=row.created_at,
+            not_before=row.not_before,
+            not_after=row.not_after,
+            revoked_at=row.revoked_at,
+            is_bearer=row.is_bearer,
+            active=row.active,
+            fingerprint=None if row.public_key is None else key_fingerprint(bytes(row.public_key)),
+        )
         for row in connection.execute(
             text("""
                 SELECT key_id, scheme, scopes, created_at, not_before, not_after, revoked_at, is_bearer,
@@ -376,10 +402,6 @@ def list_sender_keys(connection: Connection, kind: SenderKind, sender_id: str) -
             {"kind": kind, "id": sender_id},
         )
     ]
-    for key in keys:
-        public = key.pop("public_key")
-        key["fingerprint"] = None if public is None else key_fingerprint(bytes(public))
-    return keys
 
 
 def key_fingerprint(public: bytes) -> str:

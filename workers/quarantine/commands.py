@@ -1,10 +1,10 @@
 """Replay or discard recorded messages, a page at a time."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace
 from enum import StrEnum
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 from uuid import UUID
 
 from sqlalchemy import Connection
@@ -52,7 +52,7 @@ class RecordKind(StrEnum):
     ORPHAN = "orphan"
 
 
-def as_table(rows: Sequence[dict[str, Any]]) -> Table:
+def as_table(rows: Sequence[Mapping[str, object]]) -> Table:
     """Return the summaries of records as a table."""
     return Table(list(_COLUMNS), [[row[key] for key in _COLUMNS.values()] for row in rows])
 

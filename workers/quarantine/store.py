@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
 from datetime import datetime
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 from uuid import UUID
 
 from sqlalchemy import ColumnElement, Connection, and_, func, or_, select
@@ -60,17 +60,54 @@ class Record:
         return {"kind": self.kind, "queue": self.queue, "reason": self.reason, "bytes": len(self.body)}
 
 
-def find_overflow(connection: Connection) -> list[dict[str, Any]]:
+class RecordSummary(TypedDict):
+    """A recorded message without its headers and body, as `holdfast quarantine list --json` prints it."""
+
+    id: UUID
+    kind: str
+    queue: str
+    routing_key: str
+    reason: str
+    detail: str
+    state: str
+    times_seen: int
+    first_seen_at: datetime
+    last_seen_at: datetime
+    bytes: int
+
+
+class OverflowCounter(TypedDict):
+    """The messages of one sender and reason that were not stored; `sender` is empty if it is unknown."""
+
+    sender: str
+    reason: str
+    messages: int
+    bytes: int
+    first_seen_at: datetime
+    last_seen_at: datetime
+
+
+def find_overflow(connection: Connection) -> list[OverflowCounter]:
     """Return the counters of messages that overflowed quarantine and were not stored, latest first."""
     counters = quarantine_overflow.c
     query = select(*counters["sender", "reason", "messages", "bytes", "first_seen_at", "last_seen_at"])
     rows = connection.execute(query.order_by(counters.last_seen_at.desc(), counters.sender, counters.reason))
-    return [dict(row) for row in rows.mappings()]
+    return [
+        OverflowCounter(
+            sender=row.sender,
+            reason=row.reason,
+            messages=row.messages,
+            bytes=row.bytes,
+            first_seen_at=row.first_seen_at,
+            last_seen_at=row.last_seen_at,
+        )
+        for row in rows
+    ]
 
 
 def find_records(
     connection: Connection, selection: RecordFilter, *, state: RecordState | None, limit: int
-) -> list[dict[str, Any]]:
+) -> list[RecordSummary]:
     """Return record summaries, the latest first."""
     query = select(
         _M.record_id.label("id"),
@@ -81,7 +118,22 @@ def find_records(
     if state is not None:
         query = query.where(_M.state == state.value)
     rows = connection.execute(query.order_by(_M.last_seen_at.desc(), _M.record_id.desc()).limit(limit))
-    return [dict(row) for row in rows.mappings()]
+    return [
+        RecordSummary(
+            id=row.id,
+            kind=row.kind,
+            queue=row.queue,
+            routing_key=row.routing_key,
+            reason=row.reason,
+            detail=row.detail,
+            state=row.state,
+            times_seen=row.times_seen,
+            first_seen_at=row.first_seen_at,
+            last_seen_at=row.last_seen_at,
+            bytes=row.bytes,
+        )
+        for row in rows
+    ]
 
 
 def find_record(connection: Connection, record_id: UUID) -> dict[str, Any] | None:
