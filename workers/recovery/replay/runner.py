@@ -31,8 +31,10 @@ from infra.rabbitmq.kept_inbound import KeptMessage, KeptReader, kept_inbound
 from infra.rabbitmq.messages import Outgoing, PublishOutcome, foreign_headers
 from infra.rabbitmq.queue_depth import QueueDepth
 from infra.rabbitmq.topology import ESCROW_RELEASE, QUEUE_OF_EVENT, WORK_QUEUES
+from ledger.ids import OrderId, SellerId, ShopId
 from ledger.states import ReplayState
 from schemas.handling import ReplayKind
+from workers.business_keys import OrderKey, SellerKey
 from workers.messages import ReleaseHold
 from workers.ordering.replay_store import is_replay_open
 from workers.payout.earlier_events import wake_earlier_withdrawals
@@ -105,9 +107,9 @@ class _Replaying:
         kept = kept_inbound(process.settings)
         self._reader = None if kept is None else KeptReader(broker_url, kept.queue.name)
         self._depth = QueueDepth(broker_url)
-        self._put_off: set[tuple[str, str]] = set()
+        self._put_off: set[SellerKey] = set()
         self._near_until = 0.0
-        self._stalled: set[tuple[str, str]] = set()
+        self._stalled: set[SellerKey] = set()
         self._awaits_held = True
 
     def run(self) -> None:
@@ -271,12 +273,10 @@ class _Replaying:
             # A chargeback does not name its sellers.
             self._decide_set_aside(waiting, before=window[:1])
             return self._publish(window)
-        waiting &= set(_named(window, "seller_id"))
+        waiting &= set(_named_sellers(window))
         if kind in {ReplayKind.INFLOW, ReplayKind.FACT}:
             # The others come first: one may be the credit that funds a withdrawal of these sellers.
-            later = [
-                retained for retained in window if not waiting.isdisjoint(_named([retained], "seller_id"))
-            ]
+            later = [retained for retained in window if not waiting.isdisjoint(_named_sellers([retained]))]
             done = self._publish([retained for retained in window if retained not in later])
             self._decide_set_aside(waiting, before=later)
             return done.plus(self._publish(later))
@@ -285,8 +285,8 @@ class _Replaying:
         self._advance(ReplayProgress(reached_at=latest(window, self._is_authentic)))
         if kind is ReplayKind.DISPUTE_OR_REFUND:
             # A refund after release also needs the balance that its sellers had then.
-            orders = _named(window, "order_id")
-            refunding = _named(window, "seller_id")
+            orders = _named_orders(window)
+            refunding = _named_sellers(window)
             shops = [shop_id for shop_id, _ in refunding]
             if payments := [payment for retained in window for payment in retained.card_payments]:
                 with self._process.engine.connect() as connection:
@@ -302,10 +302,10 @@ class _Replaying:
         # Withdrawals behind a deferred one are deferred too, to keep each seller's order of arrival.
         return self._publish([retained for retained in covered if not self._puts_off(retained)])
 
-    def _decide_set_aside(self, sellers: set[tuple[str, str]], *, before: Sequence[RetainedMessage]) -> None:
+    def _decide_set_aside(self, sellers: set[SellerKey], *, before: Sequence[RetainedMessage]) -> None:
         """Give withdrawals that are set aside their turn before a later event, such as a password change."""
 
-        def find_moving(connection: Connection) -> set[tuple[str, str]]:
+        def find_moving(connection: Connection) -> set[SellerKey]:
             is_moving = store.find_set_aside_sellers(connection)
             return {seller for seller in sellers if is_moving.get(seller)}
 
@@ -346,7 +346,7 @@ class _Replaying:
 
         with self._process.engine.connect() as connection:
             waiting = store.find_set_aside_sellers(connection).keys() - self._stalled
-        self._decide_set_aside(waiting & set(_named(window, "seller_id")), before=window)
+        self._decide_set_aside(waiting & set(_named_sellers(window)), before=window)
         withdrawals = _withdrawals(window)
         self._release_for(withdrawals)
         # One deadline for the whole pass, so that a withdrawal that is never covered cannot delay every later
@@ -560,17 +560,25 @@ def _again(message: KeptMessage) -> Outgoing:
     )
 
 
-def _named(window: Sequence[RetainedMessage], field: str) -> list[tuple[str, str]]:
+def _named_sellers(window: Sequence[RetainedMessage]) -> list[SellerKey]:
+    return [(shop_id, SellerId(seller_id)) for shop_id, seller_id in _named_ids(window, "seller_id")]
+
+
+def _named_orders(window: Sequence[RetainedMessage]) -> list[OrderKey]:
+    return [(shop_id, OrderId(order_id)) for shop_id, order_id in _named_ids(window, "order_id")]
+
+
+def _named_ids(window: Sequence[RetainedMessage], field: str) -> list[tuple[ShopId, str]]:
     """Return the `(shop, id)` pairs that these messages give for an id field; the shop is unverified."""
     return [
-        (subject[1].rpartition("/")[2], subject[2])
+        (ShopId(subject[1].rpartition("/")[2]), subject[2])
         for retained in window
         for subject in retained.subjects
         if subject[0] == field
     ]
 
 
-def _sellers(window: Sequence[RetainedMessage]) -> list[tuple[str, str]]:
+def _sellers(window: Sequence[RetainedMessage]) -> list[SellerKey]:
     return [(withdrawal.shop_id, withdrawal.seller_id) for withdrawal in _withdrawals(window)]
 
 

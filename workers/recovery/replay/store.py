@@ -14,6 +14,7 @@ from accounting.journal.postings import SellerCurrency
 from infra.messaging.inbox import inbox_row_sql
 from infra.postgres.lookups import FENCE
 from ledger.states import ReplayState
+from workers.business_keys import OrderKey, SellerKey
 from workers.escrow.holds.overdue_store import RELEASABLE
 from workers.escrow.interruptions.store import due_at_sql
 from workers.escrow.notices.store import find_orders_to_update
@@ -261,7 +262,7 @@ def find_ordered_since(connection: Connection, since: datetime) -> datetime:
     return ordered_since or since
 
 
-def find_undecided_withdrawals(connection: Connection, *, since: datetime) -> dict[tuple[str, str], datetime]:
+def find_undecided_withdrawals(connection: Connection, *, since: datetime) -> dict[SellerKey, datetime]:
     """Return the sellers with an undecided withdrawal from before the restore point, and its latest time."""
     rows = connection.execute(
         text(f"""
@@ -281,7 +282,7 @@ def find_undecided_withdrawals(connection: Connection, *, since: datetime) -> di
     return {(row.shop_id, row.seller_id): row.requested_at for row in rows}
 
 
-def find_set_aside_sellers(connection: Connection) -> dict[tuple[str, str], bool]:
+def find_set_aside_sellers(connection: Connection) -> dict[SellerKey, bool]:
     """
     Return the sellers with a withdrawal that was set aside and need not wait for the replay's end.
 
@@ -408,8 +409,8 @@ _GIVEN = """
 """
 
 
-def find_card_orders(connection: Connection, payments: Sequence[tuple[str, str]]) -> list[tuple[str, str]]:
-    """Return the (shop, order) keys of these (provider, reference) keys."""
+def find_card_orders(connection: Connection, payments: Sequence[tuple[str, str]]) -> list[OrderKey]:
+    """Return the orders of these (provider, reference) keys."""
     query = text("""
         SELECT p.shop_id, p.order_id
         FROM unnest(CAST(:providers AS text[]), CAST(:references AS text[])) AS given(provider, reference)
@@ -429,12 +430,12 @@ def find_card_orders(connection: Connection, payments: Sequence[tuple[str, str]]
 def find_due_holds(
     connection: Connection,
     *,
-    orders: Sequence[tuple[str, str]] = (),
-    sellers: Sequence[tuple[str, str]] = (),
+    orders: Sequence[OrderKey] = (),
+    sellers: Sequence[SellerKey] = (),
     spending_shops: Sequence[str] = (),
 ) -> list[UUID]:
     """
-    Return the releasable holds of these orders or sellers, each given as `(shop, id)`.
+    Return the releasable holds of these orders or sellers.
 
     `spending_shops` adds all holds of those shops whose commission may pay for advances or credits.
     """
@@ -549,9 +550,7 @@ def find_possible(
     ]
 
 
-def find_coming_holds(
-    connection: Connection, sellers: Sequence[tuple[str, str]], *, until: datetime
-) -> list[UUID]:
+def find_coming_holds(connection: Connection, sellers: Sequence[SellerKey], *, until: datetime) -> list[UUID]:
     """Return these sellers' holds that the replay has not reached yet, and that are due by `until`."""
     return list(
         connection.scalars(
@@ -608,8 +607,8 @@ def find_covered(
 
 def find_sellers_needing_release(
     connection: Connection, withdrawals: Sequence[RequestedWithdrawal], *, coming: Sequence[UUID] = ()
-) -> set[tuple[str, str]]:
-    """Return the (shop, seller) keys for whom releasing holds could change these withdrawals' outcomes."""
+) -> set[SellerKey]:
+    """Return the sellers for whom releasing holds could change these withdrawals' outcomes."""
     counts = Counter((withdrawal.shop_id, withdrawal.seller_id) for withdrawal in withdrawals)
     covered = find_covered(connection, withdrawals, coming=coming)
     short = find_possible(connection, [withdrawal for withdrawal in withdrawals if withdrawal not in covered])

@@ -23,6 +23,7 @@ from schemas.inbound import INBOUND, validate_data
 from schemas.losses import LossAssigned
 from schemas.notices import NoticeReported
 from schemas.withdrawal_requested import WithdrawalRequested
+from workers.business_keys import SellerKey
 from workers.recovery.replay.decisions import business_keys
 
 _EXTERNAL_ID = re.compile(unanchored(EXTERNAL_ID_PATTERN) + r"\Z")
@@ -73,7 +74,7 @@ class RetainedMessage:
     subjects: frozenset[tuple[str, ...]]
     withdrawals: tuple[RequestedWithdrawal, ...]
     signed_at: datetime | None
-    requesters: frozenset[tuple[str, str]] = frozenset()
+    requesters: frozenset[SellerKey] = frozenset()
     card_payments: frozenset[tuple[str, str]] = frozenset()
 
 
@@ -166,10 +167,10 @@ def _subjects(envelope: Envelope) -> Iterable[tuple[str, ...]]:
                     yield ("seller_id", envelope.source, seller_id)
 
 
-def _requesters(envelope: Envelope) -> Iterable[tuple[str, str]]:
+def _requesters(envelope: Envelope) -> Iterable[SellerKey]:
     data = envelope.data
     if envelope.type in _OF_SELLERS and isinstance(data, dict) and _is_id(seller := data.get("seller_id")):
-        yield envelope.sender[1], seller
+        yield ShopId(envelope.sender[1]), SellerId(seller)
 
 
 def _card_payments(envelope: Envelope) -> Iterable[tuple[str, str]]:
