@@ -25,7 +25,7 @@ from infra.messaging.inbox import Seen, find_arrived
 from infra.messaging.ingress import InboundEvent
 from infra.messaging.outbox import StoredEvent, find_events
 from infra.postgres.polling import poll
-from ledger.ids import ShopId, hold_scheduled_id
+from ledger.ids import OrderId, ShopId, hold_scheduled_id
 from ledger.states import AttemptState
 from schemas.order_updates import OrderDelivered
 from schemas.outgoing import HoldScheduled
@@ -103,7 +103,7 @@ def find_progress(connection: Connection, sent: Sequence[Sent]) -> list[EventPro
         answers = sorted((stored[id_] for id_ in ids if id_ in stored), key=lambda answer: answer.occurred_at)
         answers = answers[:1]
         if event.delivery is not None and answers and answers[0].type == HoldScheduled.TYPE:
-            order = (event.shop_id, event.delivery.order_id)
+            order = (event.shop_id, OrderId(event.delivery.order_id))
             holds = find_hold_ids(connection, order, event.delivery.seller_ids)
             answers = find_events(connection, map(hold_scheduled_id, holds))
         # Whatever the inbox says, a shop gets only its own events.
