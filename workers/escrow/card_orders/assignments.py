@@ -21,7 +21,7 @@ from workers.escrow.clawbacks.part_store import find_adjustable_holds
 from workers.escrow.disputes.store import DisputedOrder, lock_orders
 from workers.escrow.disputes.working_set import NotHeldYet, order_key
 from workers.ordering.store import EventKey
-from workers.refusals import Refused
+from workers.refusals import Refused, refuse_until_finalized
 from workers.runtime.intake import Known, deduplicate_events, refuse_conflicts
 
 LossEvent = LossAssigned | LossWithdrawn
@@ -87,7 +87,7 @@ def record_loss(
     if not order.is_card:
         return Refused(Reason.INVALID_DATA, "order_id: the order is not paid through a provider")
     if not Gate.PROMISES.is_open(work.connection):
-        return Refused(Reason.INVALID_DATA, "losses cannot be assigned until Holdfast's upgrade is finalized")
+        return refuse_until_finalized("losses cannot be assigned")
     return _record(work, order, data, event_id)
 
 

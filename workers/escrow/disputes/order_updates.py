@@ -24,7 +24,7 @@ from workers.escrow.holds.store import find_release_times, mark_delivered
 from workers.payment.orders.store import mark_cancelled
 from workers.payment.settlements.store import find_orders
 from workers.payout.refunds.store import cancel_refunds
-from workers.refusals import Refused
+from workers.refusals import Refused, refuse_until_finalized
 
 
 def deliver(work: UnitOfWork, working_set: WorkingSet, event: InboundEvent, data: OrderDelivered) -> None:
@@ -114,8 +114,7 @@ def _refuse_cancellation(
     refused = refuse_cancellation(working_set.holds_of(order), money, by_operators=by_operators)
     gate = Gate.PROMISES if money.lost_credit else Gate.ORDER_LIFECYCLE
     if refused is None and not gate.is_open(work.connection):
-        detail = "the order cannot be cancelled until Holdfast's upgrade is finalized"
-        return Refused(Reason.INVALID_DATA, detail)
+        return refuse_until_finalized("the order cannot be cancelled")
     return refused
 
 

@@ -21,7 +21,7 @@ from workers.escrow.disputes.working_set import WorkingSet, answer_again, answer
 from workers.escrow.holds.commission_store import add_named_refund
 from workers.messages import SubmitRefund
 from workers.payout.refunds.store import NewRefund, RefundPart, insert_refund
-from workers.refusals import Refused
+from workers.refusals import Refused, refuse_until_finalized
 from workers.runtime.errors import LostRace
 from workers.runtime.intake import refuse_keeping_key
 
@@ -43,9 +43,7 @@ def refuse_unsupported_fees(work: UnitOfWork, data: RefundRequested | DisputeRes
     """Refuse named fees while an older worker may run; it would charge the commission in proportion."""
     if not named_fees(data) or Gate.RELEASE_0_10.is_open(work.connection):
         return None
-    return Refused(
-        Reason.INVALID_DATA, "refunds: `fee` is not supported until Holdfast's upgrade is finalized"
-    )
+    return refuse_until_finalized("refunds: `fee` is not supported")
 
 
 def request_refund(

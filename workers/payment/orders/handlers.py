@@ -30,7 +30,7 @@ from workers.payment.orders.decisions import Accepted, begins_with, decide_payme
 from workers.payment.settlements import store as settlement_store
 from workers.payment.settlements.handlers import request_booking
 from workers.payment.statement_entries.matching import match_references
-from workers.refusals import Refused
+from workers.refusals import Refused, refuse_until_finalized
 from workers.runtime.actors import batch_actor
 from workers.runtime.errors import LostRace
 from workers.runtime.intake import (
@@ -164,7 +164,7 @@ def _find_unsupported_fees(work: UnitOfWork, orders: Sequence[store.NewPayment])
     with_fee = [order.payment_id for order in orders if '"fee":' in order.splits]
     if not with_fee or Gate.ORDER_LIFECYCLE.is_open(work.connection):
         return {}
-    return dict.fromkeys(with_fee, "splits: `fee` is not supported until Holdfast's upgrade is finalized")
+    return dict.fromkeys(with_fee, refuse_until_finalized("splits: `fee` is not supported").detail)
 
 
 def _find_unknown_providers(work: UnitOfWork, rows: Sequence[store.NewPayment]) -> dict[UUID, str]:

@@ -10,7 +10,7 @@ from typing import Final
 
 from ledger.states import Purpose
 from schemas.reasons import Reason
-from workers.refusals import Refused
+from workers.refusals import Refused, refuse_new_passkey
 
 NOT_SIGNED: Final = Refused(
     Reason.PASSKEY_REQUIRED, "the seller's passkey has not signed this request; send them to the seller page"
@@ -19,13 +19,12 @@ RESET_CANCELLED: Final = Refused(
     Reason.PASSKEY_REQUIRED,
     "the seller's reset was cancelled; operators must repeat that after a restore",
 )
-NOT_OFFERED: Final = Refused(Reason.INVALID_DATA, "sealed.new_passkey: the shop does not offer passkeys")
+NOT_OFFERED: Final = refuse_new_passkey("the shop does not offer passkeys")
 _NOT_REGISTERED: Final = Refused(
     Reason.PASSKEY_REQUIRED, "the shop requires a passkey for a new account; register one on the seller page"
 )
-_MISPLACED: Final = Refused(
-    Reason.INVALID_DATA,
-    "sealed.new_passkey: only with the first password or after a reset; otherwise send seller.passkey_set",
+_MISPLACED: Final = refuse_new_passkey(
+    "only with the first password or after a reset; otherwise send seller.passkey_set"
 )
 
 

@@ -5,7 +5,6 @@ import structlog
 from infra.crypto.encryption import Vault
 from infra.crypto.passkeys import Passkey, decrypt_passkey
 from infra.crypto.webauthn import RelyingParty
-from schemas.reasons import Reason
 from schemas.seller_enrolled import SealedEnrolment
 from schemas.seller_passkey_set import SealedPasskey
 from schemas.seller_password_changed import SealedPasswordChange
@@ -13,7 +12,7 @@ from schemas.withdrawal_requested import SealedWithdrawal
 from workers.payout.passkeys.decisions import PasswordRequest, find_refusal
 from workers.payout.passwords.checked import Turn
 from workers.payout.passwords.sealed_requests import SealedContent
-from workers.refusals import Refused
+from workers.refusals import Refused, refuse_new_passkey
 
 log = structlog.get_logger(__name__)
 
@@ -40,10 +39,9 @@ def check_passkey(
         return refused
     if page is None:
         _log_unverifiable(turn, _NO_URL)
-        return Refused(Reason.INVALID_DATA, f"sealed.new_passkey: {_NO_URL}")
-    return page.read_registration(new, event_id=turn.attempt.event_id) or Refused(
-        Reason.INVALID_DATA,
-        f"sealed.new_passkey: not an ES256, EdDSA or RS256 passkey created for this event at {page.origin}",
+        return refuse_new_passkey(_NO_URL)
+    return page.read_registration(new, event_id=turn.attempt.event_id) or refuse_new_passkey(
+        f"not an ES256, EdDSA or RS256 passkey created for this event at {page.origin}"
     )
 
 

@@ -9,20 +9,17 @@ from infra.messaging.ingress import InboundEvent
 from infra.postgres.deployment import Gate
 from ledger.ids import SellerId, ShopId
 from schemas.outgoing import SellerResetPending
-from schemas.reasons import Reason
 from schemas.seller_reset_requested import SellerResetRequested
 from workers.payout.destinations.store import find_active_shops
 from workers.payout.passwords import reset_request_store as store
 from workers.payout.passwords.decisions import REFUSAL_COVERS, REQUEST_MAX_AGE, refuse_reset_request
 from workers.payout.passwords.reset_store import find_undecided
 from workers.payout.passwords.store import find_sellers
-from workers.refusals import Refused
+from workers.refusals import refuse_until_finalized
 from workers.runtime.intake import Rejection, refuse
 
 # An older worker would pay a new account without a review after the reset.
-_NOT_FINALIZED: Final = Refused(
-    Reason.INVALID_DATA, "a reset cannot be requested until Holdfast's upgrade is finalized"
-)
+_NOT_FINALIZED: Final = refuse_until_finalized("a reset cannot be requested")
 
 
 def book_reset_requests(

@@ -29,11 +29,10 @@ from workers.recovery.replay.decisions import (
     find_unchecked,
 )
 from workers.recovery.replay.stream_events import Examined, LostPeriod, Unparsed, examine, split_messages
+from workers.refusals import is_gate_refusal, is_new_passkey_refusal
 
 # Rejections of a page's request that come before the check of its password.
 _UNCHECKED: Final = frozenset({Reason.LOCKED, Reason.PASSKEY_REQUIRED})
-# How a rejection's detail ends if a closed version gate has caused it.
-_GATE_IS_CLOSED: Final = "until Holdfast's upgrade is finalized"
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +141,7 @@ def _withheld(examined: Examined) -> list[Withheld]:
 def _refused_by_gate(examined: Examined) -> list[UnreproducedEvent]:
     """The restore may have undone `migrate --finalize`, so that the lost database had accepted the event."""
     detail = (examined.rejection or {}).get("detail", "")
-    if not (examined.in_stream.has_own_row and detail.endswith(_GATE_IS_CLOSED)):
+    if not (examined.in_stream.has_own_row and is_gate_refusal(detail)):
         return []
     sender = examined.event.envelope.source
     return [UnreproducedEvent(FindingKind.DISPLACED, sender, examined.in_stream.summary, gate_refusal=detail)]
@@ -155,9 +154,8 @@ def _failed_request(examined: Examined) -> list[FailedRequest]:
         return []
     rejection = examined.rejection or {}
     is_from_page = event.envelope.id.startswith(AGENT_ID_PREFIXES)
-    is_refused_first = rejection.get("reason") in _UNCHECKED or rejection.get("detail", "").startswith(
-        "sealed.new_passkey"
-    )
+    detail = rejection.get("detail", "")
+    is_refused_first = rejection.get("reason") in _UNCHECKED or is_new_passkey_refusal(detail)
     has_own_row = examined.in_stream.has_own_row
     is_unchecked = not (has_own_row and booking.is_checked) or (is_from_page and is_refused_first)
     seller = event.envelope.source, event.data.seller_id

@@ -1,0 +1,59 @@
+"""A replay recognizes the refusals of a version gate and of a new passkey, whichever release stored them."""
+
+import re
+
+import pytest
+
+from tests.workflow_support.sources import sources, texts
+from workers.refusals import (
+    UNKNOWN_SELLER,
+    is_gate_refusal,
+    is_new_passkey_refusal,
+    refuse_new_passkey,
+    refuse_until_finalized,
+)
+
+# As releases up to 0.10.1 have stored them. Never change these.
+STORED_BY_GATES = [
+    "losses cannot be assigned until Holdfast's upgrade is finalized",
+    "the order cannot be cancelled until Holdfast's upgrade is finalized",
+    "refunds: `fee` is not supported until Holdfast's upgrade is finalized",
+    "splits: `fee` is not supported until Holdfast's upgrade is finalized",
+    "bic: not supported until Holdfast's upgrade is finalized",
+    "a reset cannot be requested until Holdfast's upgrade is finalized",
+]
+STORED_FOR_PASSKEYS = [
+    "sealed.new_passkey: the shop does not offer passkeys",
+    "sealed.new_passkey: only with the first password or after a reset; otherwise send seller.passkey_set",
+]
+
+
+@pytest.mark.parametrize("detail", [*STORED_BY_GATES, refuse_until_finalized("it cannot be done").detail])
+def test_a_gates_refusal_is_recognized(detail):
+    assert is_gate_refusal(detail)
+    assert not is_new_passkey_refusal(detail)
+
+
+@pytest.mark.parametrize("detail", [*STORED_FOR_PASSKEYS, refuse_new_passkey("it is too long").detail])
+def test_a_new_passkeys_refusal_is_recognized(detail):
+    assert is_new_passkey_refusal(detail)
+    assert not is_gate_refusal(detail)
+
+
+@pytest.mark.parametrize("detail", ["", UNKNOWN_SELLER.detail])
+def test_another_refusal_is_neither(detail):
+    assert not is_gate_refusal(detail)
+    assert not is_new_passkey_refusal(detail)
+
+
+def test_no_pool_words_such_a_refusal_itself():
+    pools = ("workers/payment/", "workers/escrow/", "workers/payout/")
+    found = {
+        text
+        for path, tree in sources().items()
+        if path.startswith(pools) and not path.endswith("commands.py")
+        for text in texts(tree)
+        if re.search(r"\bupgrade\b|\bfinalized\b|sealed\.new_passkey", text)
+    }
+    # That notice is accepted, with a warning.
+    assert found == {"the notice has no effect until Holdfast's upgrade is finalized"}
