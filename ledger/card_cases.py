@@ -266,8 +266,7 @@ def reduce_lines(
     needed_refunds_minor = min(named_minor, foreign_minor, available_minor)
 
     needed_chargebacks_minor = max(loss_minor - needed_refunds_minor, disputed_minor)
-    taken_chargebacks_minor = min(chargebacks_minor, loss_minor, needed_chargebacks_minor)
-    charged_back_minor = max(0, taken_chargebacks_minor)
+    charged_back_minor = max(0, min(chargebacks_minor, loss_minor, needed_chargebacks_minor))
     return structs.replace(
         lines, refunds_minor=loss_minor - charged_back_minor, chargebacks_minor=charged_back_minor
     )

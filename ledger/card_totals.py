@@ -237,12 +237,12 @@ def _limits(totals: Totals) -> list[tuple[int, ...]]:
         of_cases = attribute_loss(totals.cases, _rooms_for_cases(totals), deductions)
     limits: list[tuple[int, ...]] = []
     for share in totals.shares:
-        reported_minor = share.awaited_minor(totals.reversed_minor) + of_cases.get(share.seller_id, 0)
-        within_room_minor, beyond_room_minor = _dispute_limits(share, reported_minor)
+        won_or_reported_minor = share.awaited_minor(totals.reversed_minor) + of_cases.get(share.seller_id, 0)
+        within_room_minor, beyond_room_minor = _dispute_limits(share, won_or_reported_minor)
         limits.append(
             (
                 share.standing_minor,
-                reported_minor,
+                won_or_reported_minor,
                 within_room_minor,
                 beyond_room_minor,
                 share.withdrawn_minor,
@@ -276,11 +276,10 @@ def find_deductions(
     return reduce_lines(totals.cases, lines, loss_minor, declared)
 
 
-def _dispute_limits(share: Share, awaited_minor: int) -> tuple[int, int]:
+def _dispute_limits(share: Share, won_or_reported_minor: int) -> tuple[int, int]:
     """Split a disputed amount into what its seller has left, and the rest, which would fall on the shop."""
-    unused_room_minor = share.room_minor - share.standing_minor - awaited_minor
-    fitting_minor = min(share.disputed_minor, unused_room_minor)
-    within_room_minor = max(0, fitting_minor)
+    unused_room_minor = share.room_minor - share.standing_minor - won_or_reported_minor
+    within_room_minor = max(0, min(share.disputed_minor, unused_room_minor))
     return within_room_minor, share.disputed_minor - within_room_minor
 
 

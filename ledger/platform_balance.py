@@ -58,8 +58,7 @@ class PlatformBalance:
     def own_minor(self, source: str) -> int:
         """Return the shop's part of the account `source`, payable once no debt or reserve blocks it."""
         total_minor = max(0, self.fees_minor + self.recovered_minor - self.lost_minor)
-        unlost_fees_minor = min(self.fees_minor, total_minor)
-        fees_minor = max(0, unlost_fees_minor)
+        fees_minor = max(0, min(self.fees_minor, total_minor))
         return fees_minor if source == AccountKind.FEES else total_minor - fees_minor
 
     def payable_minor(self, source: str) -> int:

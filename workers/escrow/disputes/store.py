@@ -20,6 +20,7 @@ from ledger.ids import OrderId, SellerId, ShopId
 from ledger.states import HoldState
 from workers.business_keys import OrderKey
 from workers.escrow.disputes.decisions import OrderMoney, ProtectedHold
+from workers.runtime.intake import StoredRequest
 
 # The second part is the shop's own id of the dispute, or of the refund request.
 DisputeKey = tuple[ShopId, str]
@@ -74,13 +75,6 @@ class Dispute:
     content_hash: bytes
     state: str
     resolution_hash: bytes | None
-
-
-class StoredRequest(NamedTuple):
-    """The event that opened a dispute or requested a refund. `content` has the event's own field names."""
-
-    event_id: str
-    content: dict[str, object]
 
 
 def find_dispute(connection: Connection, shop_id: ShopId, dispute_id: str) -> StoredRequest | None:

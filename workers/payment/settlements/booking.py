@@ -214,7 +214,7 @@ def _read_cover(work: UnitOfWork, shop_id: ShopId, currency: str, among: Collect
     balance = find_platform_balance(work.connection, shop_id, currency, among=among)
     clearing_minor = store.find_clearing(work.connection, shop_id, currency)
     return Cover(
-        clearing_minor=clearing_minor, fees_minor=balance.fees_minor, at_bank_minor=balance.cover_minor
+        clearing_minor=clearing_minor, fees_minor=balance.fees_minor, cover_minor=balance.cover_minor
     )
 
 

@@ -34,13 +34,13 @@ class Cover:
     """
     The balances that settlement lines can draw on, in minor units.
 
-    These are the shop's `clearing` and `fees` accounts, and the part of its platform balance that is at the
-    bank (`at_bank_minor`). The smaller of the last two is the payable platform balance.
+    These are the shop's `clearing` and `fees` accounts, and `PlatformBalance.cover_minor`. The smaller of the
+    last two is the payable platform balance.
     """
 
     clearing_minor: int
     fees_minor: int
-    at_bank_minor: int
+    cover_minor: int
 
     def take_fee(self, fee_minor: int) -> bool:
         """Charge a provider's fee to the shop (credit it if negative); return False if funds are short."""
@@ -48,17 +48,17 @@ class Cover:
             return False
         self.clearing_minor += fee_minor
         self.fees_minor -= fee_minor
-        self.at_bank_minor -= fee_minor
+        self.cover_minor -= fee_minor
         return True
 
     def take_reserve(self, withheld_minor: int) -> bool:
         """Cover a provider's reserve from the platform balance (free it if negative); False if short."""
-        if withheld_minor > max(0, self.at_bank_minor):
+        if withheld_minor > max(0, self.cover_minor):
             return False
         if not self._has(-withheld_minor, self._payable_minor()):
             return False
         self.clearing_minor += withheld_minor
-        self.at_bank_minor -= withheld_minor
+        self.cover_minor -= withheld_minor
         return True
 
     def take_order(self, change: OrderLines) -> bool:
@@ -70,16 +70,17 @@ class Cover:
         """
         fee_minor = max(0, change.fee_minor)
         exposed_minor = change.order.exposed_minor
-        available_minor = max(0, self.at_bank_minor) + exposed_minor
-        payable_minor = min(self.fees_minor, available_minor)
-        if fee_minor > max(0, payable_minor):
+        # Only this limit ignores a negative cover. What is spare after the fee counts it.
+        with_exposed_minor = max(0, self.cover_minor) + exposed_minor
+        fee_limit_minor = min(self.fees_minor, with_exposed_minor)
+        if fee_minor > max(0, fee_limit_minor):
             return False
-        payable_after_minor = min(self.fees_minor, self.at_bank_minor + exposed_minor) - fee_minor
-        if not self._has(change.net_minor, max(0, payable_after_minor)):
+        spare_after_fee_minor = min(self.fees_minor, self.cover_minor + exposed_minor) - fee_minor
+        if not self._has(change.net_minor, max(0, spare_after_fee_minor)):
             return False
         self.clearing_minor -= change.net_minor
         self.fees_minor -= fee_minor
-        self.at_bank_minor -= max(0, fee_minor - exposed_minor)
+        self.cover_minor -= max(0, fee_minor - exposed_minor)
         return True
 
     def take_order_from_commission(self, change: OrderLines, commission_minor: int) -> bool:
@@ -94,7 +95,7 @@ class Cover:
             return False
         self.clearing_minor -= change.net_minor
         self.fees_minor += commission_minor - change.fee_minor
-        self.at_bank_minor += commission_minor - change.fee_minor
+        self.cover_minor += commission_minor - change.fee_minor
         return True
 
     def set_aside(self, amount_minor: int) -> bool:
@@ -104,8 +105,8 @@ class Cover:
         return is_there
 
     def _payable_minor(self) -> int:
-        fees_at_bank_minor = min(self.fees_minor, self.at_bank_minor)
-        return max(0, fees_at_bank_minor)
+        fees_cover_minor = min(self.fees_minor, self.cover_minor)
+        return max(0, fees_cover_minor)
 
     def _has(self, amount_minor: int, overdraft_minor: int) -> bool:
         return amount_minor <= max(0, self.clearing_minor + overdraft_minor)

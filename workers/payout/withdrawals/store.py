@@ -1,6 +1,6 @@
 """SQL for withdrawals, their reviews, and operators' payouts to the sellers of a closing shop."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass, fields
 from datetime import datetime, timedelta
 from typing import Any, Final, NamedTuple
@@ -40,6 +40,7 @@ from workers.payout.withdrawals.decisions import (
     cooling_off_until,
 )
 from workers.payout.withdrawals.terms_store import deduct_holdbacks
+from workers.runtime.intake import StoredRequest
 
 # The second part is the shop's id for the withdrawal.
 _WithdrawalKey = tuple[ShopId, str]
@@ -148,15 +149,6 @@ def find_contents(connection: Connection, keys: Iterable[_WithdrawalKey]) -> dic
             {"shops": [shop for shop, _ in ordered], "ids": [id_ for _, id_ in ordered]},
         )
     }
-
-
-@dataclass(frozen=True, slots=True)
-class StoredRequest:
-    """The event that requested a withdrawal."""
-
-    event_id: str
-    content: Mapping[str, object]
-    """By the event's field names, in their order."""
 
 
 def find_request(connection: Connection, shop_id: ShopId, withdrawal_id: str) -> StoredRequest | None:

@@ -172,7 +172,7 @@ class AddBankAccount(_AccountCommand):
                     work, bank_id=self.bank, account_key=self.key, currency=self.currency, after=self.as_of
                 )
             explain_waiting(work, self.key)
-        elif known["ended_at"] is not None or given != {name: known.get(name) for name in given}:
+        elif known["ended_at"] is not None or not given.items() <= known.items():
             raise CommandFailed(
                 f"account {self.account} of bank {self.bank} is already registered with different settings"
             )
