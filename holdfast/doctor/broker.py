@@ -185,7 +185,7 @@ def access_refused(name: str, refused: Sequence[NotAllowed]) -> Diagnosis:
     return Diagnosis(
         name,
         False,
-        f"the broker denies access to {refused[0].queue}{more} ({refused[0].said})",
+        f"the broker denies access to {refused[0].queue}{more} ({refused[0].reply_text})",
         f"connect as the user in operators.env or set-up.env; if you do, {RESTORE_PERMISSIONS}",
     )
 

@@ -38,7 +38,7 @@ class NotAllowed:
     """The broker denied access to the queue, as RabbitMQ 4.3 may; the queue may or may not exist."""
 
     queue: str
-    said: str
+    reply_text: str
 
 
 def look_at_queues(
@@ -120,6 +120,6 @@ def _depth(look: Seen | Missing | NotAllowed | None) -> int:
         case Seen():
             return look.messages
         case NotAllowed():
-            raise DepthRefused(f"{look.queue}: {look.said}")
+            raise DepthRefused(f"{look.queue}: {look.reply_text}")
         case Missing() | None:
             return UNKNOWN_DEPTH

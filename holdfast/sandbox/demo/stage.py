@@ -460,4 +460,6 @@ def _has_workers(broker_url: str) -> bool:
         case Missing():
             return False
         case NotAllowed():
-            raise DemoFailed(f"{_BROKER_VARIABLE}: its user may not do everything in the vhost ({look.said})")
+            raise DemoFailed(
+                f"{_BROKER_VARIABLE}: its user may not do everything in the vhost ({look.reply_text})"
+            )
