@@ -130,8 +130,8 @@ def read_shop(snapshot: Snapshot, shop_id: ShopId) -> resources.ShopProfile:
 def read_order_details(connection: Connection, shop_id: ShopId, order_id: str) -> resources.OrderDetails:
     """Return the details of an order that exists."""
     details = order_details.read_order_details(connection, shop_id, order_id)
-    published = resources.OrderDetails.model_fields
-    fields = {name: value for name, value in asdict(details).items() if name in published}
+    stored = asdict(details)
+    fields = {name: stored[name] for name in resources.OrderDetails.model_fields}
     fields["disputes"] = [
         describe_dispute(dispute) | {"created_at": dispute.opened_at} for dispute in details.disputes
     ]

@@ -5,7 +5,7 @@ Serves both operators and platforms. Read-only and lock-free, with a few queries
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import StrEnum
 from typing import Any, Final
@@ -206,7 +206,18 @@ class OrderStatus(OrderContent):
         return next(delays, None)
 
 
-_ORDER_FIELDS: Final = frozenset(order_field.name for order_field in fields(OrderStatus))
+# The columns of `_read_orders` from which fields are derived. All others are fields of `OrderStatus`.
+_INPUT_COLUMNS: Final = frozenset(
+    {
+        "rest_minor",
+        "is_rejected",
+        "awaits_debit",
+        "awaits_cover",
+        "has_other_amount",
+        "has_unmatched",
+        "is_overdue",
+    }
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -408,7 +419,7 @@ def _order_status(
     whys = [hold.why for hold in holds]
     if state is OrderState.RECEIVED:
         whys = [why_unbacked(backing), Why.PEOPLE if payment.is_overdue else None]
-    stored = {name: value for name, value in payment._asdict().items() if name in _ORDER_FIELDS}
+    stored = {name: value for name, value in payment._asdict().items() if name not in _INPUT_COLUMNS}
     surplus_minor = overpaid_minor(payment.rest_minor, is_funded=payment.is_funded)
     return OrderStatus(**stored, state=state, holds=holds, why=first_of(whys), surplus_minor=surplus_minor)
 
