@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from enum import StrEnum
-from typing import Any, Final
+from typing import Final
 
 from sqlalchemy import Connection, select, text
 from sqlalchemy.dialects.postgresql import insert
@@ -44,13 +44,25 @@ def find_bound(connection: Connection, kind: BoundKind, currency: str) -> Bound:
     return Bound() if row is None else Bound(*row)
 
 
-def find_bounds(connection: Connection) -> list[dict[str, Any]]:
+@dataclass(frozen=True, slots=True)
+class ListedBound:
+    """An approval limit in minor units, as `holdfast limit list --json` prints it."""
+
+    kind: str
+    currency: str
+    amount: int
+    per_day: int
+
+
+def find_bounds(connection: Connection) -> list[ListedBound]:
     """Return all approval limits; `*` is the default for all other currencies."""
     bound = bounds.c
     query = select(
         bound.kind, bound.currency, bound.amount_minor.label("amount"), bound.per_day_minor.label("per_day")
     )
-    return [dict(row) for row in connection.execute(query.order_by(bound.kind, bound.currency)).mappings()]
+    return [
+        ListedBound(**row._asdict()) for row in connection.execute(query.order_by(bound.kind, bound.currency))
+    ]
 
 
 def write_bound(connection: Connection, kind: BoundKind, currency: str, bound: Bound) -> None:

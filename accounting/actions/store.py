@@ -62,6 +62,21 @@ def find_session_login(connection: Connection) -> str:
     return str(connection.execute(select(func.session_user())).scalar_one())
 
 
+@dataclass(frozen=True, slots=True)
+class LoggedAction:
+    """An action in the log, as `holdfast actions list --json` prints it."""
+
+    action_id: int
+    acted_at: datetime
+    operator: str
+    database_login: str | None
+    proposal_id: int | None
+    action: str
+    subject: str
+    reason: str
+    details: Mapping[str, Any]
+
+
 def find_actions(
     connection: Connection,
     *,
@@ -70,7 +85,7 @@ def find_actions(
     subject: str | None = None,
     since: datetime | None = None,
     limit: int,
-) -> list[dict[str, Any]]:
+) -> list[LoggedAction]:
     """Return actions, the latest first; None leaves a filter out."""
     log = operator_actions.c
     query = select(
@@ -83,7 +98,7 @@ def find_actions(
     if since is not None:
         query = query.where(log.acted_at >= since)
     rows = connection.execute(query.order_by(log.action_id.desc()).limit(limit))
-    return [dict(row) for row in rows.mappings()]
+    return [LoggedAction(**row._asdict()) for row in rows]
 
 
 def is_registered(connection: Connection, kind: str, sender_id: str) -> bool:

@@ -2,7 +2,8 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from datetime import datetime
+from typing import Final
 
 from sqlalchemy import Connection, text
 
@@ -170,15 +171,28 @@ def register_this_login(connection: Connection) -> None:
     insert_operator(connection, login, login, ["admin", "finance", "support"], by=login)
 
 
-def find_operators(connection: Connection, *, standing_only: bool) -> list[dict[str, Any]]:
+@dataclass(frozen=True, slots=True)
+class ListedOperator:
+    """An operator, as `holdfast operator list --json` prints it."""
+
+    operator: str
+    login: str
+    roles: list[str]
+    added_at: datetime
+    added_by: str
+    removed_at: datetime | None
+    removed_by: str | None
+
+
+def find_operators(connection: Connection, *, standing_only: bool) -> list[ListedOperator]:
     """Return the active operators, or also the removed ones, in order of registration."""
     return [
-        dict(row)
+        ListedOperator(**row._asdict())
         for row in connection.execute(
             text("""
                 SELECT name AS operator, login, roles, added_at, added_by, removed_at, removed_by
                 FROM operators WHERE removed_at IS NULL OR NOT :standing_only ORDER BY operator_id
             """),
             {"standing_only": standing_only},
-        ).mappings()
+        )
     ]

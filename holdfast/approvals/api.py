@@ -29,7 +29,7 @@ from holdfast.approvals.catalogue import all_commands
 from holdfast.approvals.describe import describe_effect, describe_request
 from holdfast.approvals.effects import title_of
 from holdfast.approvals.request_files import encrypt_files
-from holdfast.approvals.store import Login, Proposal
+from holdfast.approvals.store import Login, Proposal, ShownProposal
 from holdfast.failures import command_failures, database_failures
 from infra.documents import as_json_text
 from infra.keys.vault import open_vault
@@ -50,7 +50,7 @@ _POLL_SECONDS: Final = 0.05
 class Preview:
     """What a proposal would do, as its approver sees it."""
 
-    proposal: Mapping[str, Any]
+    proposal: ShownProposal
     """The stored fields, as `proposal show --json` prints them; `effect` has the actions of a dry run."""
     facts: Facts = field(default_factory=list)
     """The current state of what an open proposal is about; see `BaseCommand.facts`."""
@@ -61,7 +61,7 @@ class Preview:
 
     @property
     def title(self) -> str:
-        return title_of(self.proposal)
+        return title_of(self.proposal["command"], self.proposal["effect"])
 
     @property
     def request(self) -> str:
@@ -78,7 +78,13 @@ class Preview:
     @property
     def digest(self) -> str:
         """A hash of the proposal as displayed, so that `Operator.approve` can detect a later change."""
-        shown = [self.proposal[key] for key in ("proposal", "command", "content", "effect", "proposed_login")]
+        shown = [
+            self.proposal["proposal"],
+            self.proposal["command"],
+            self.proposal["content"],
+            self.proposal["effect"],
+            self.proposal["proposed_login"],
+        ]
         return sha256(json.dumps([shown, self.facts], sort_keys=True).encode()).hexdigest()
 
 
@@ -86,7 +92,15 @@ def _with_result(connection: Connection, preview: Preview) -> Preview:
     # Imported late, like the records.
     from workers.query.operators.proposal_lists import find_done  # noqa: PLC0415
 
-    return replace(preview, done=find_done(connection, preview.proposal, preview.proposal["proposal"]))
+    proposal = preview.proposal
+    done = find_done(
+        connection,
+        proposal["proposal"],
+        command=proposal["command"],
+        state=proposal["state"],
+        content=proposal["content"],
+    )
+    return replace(preview, done=done)
 
 
 def require_distinct(name: str | None, approver: str | None) -> None:
@@ -245,10 +259,18 @@ class Operator:
         from workers.query.operators.proposal_records import read_records  # noqa: PLC0415
 
         preview = self.preview(number)
+        proposal = preview.proposal
         with self._connect() as connection:
-            if preview.proposal["state"] != ProposalState.PROPOSED:
+            if proposal["state"] != ProposalState.PROPOSED:
                 return _with_result(connection, preview)
-            return replace(preview, records=read_records(connection, preview.proposal))
+            records = read_records(
+                connection,
+                command=proposal["command"],
+                content=proposal["content"],
+                proposed_at=proposal["proposed_at"],
+                effect=proposal["effect"],
+            )
+            return replace(preview, records=records)
 
     def facts(self, command: BaseCommand) -> Facts:
         """Return the current state of what a command is about, for an operator who is to agree to it."""

@@ -41,8 +41,9 @@ class ShowProposedAccount(Disclosure):
         if shown["state"] != "proposed" or found.sealed is None:
             raise CommandFailed(f"proposal {number} is {shown['state']}, so its account is not shown")
         actor = Actor(context.operator, session.request.login if session.request else "")
-        if not store.find_roles(connection, actor) & set(shown["takes_role"]):
-            raise CommandFailed(f"checking the account needs the role {' or '.join(shown['takes_role'])}")
+        roles = shown["takes_role"] or ()
+        if not store.find_roles(connection, actor) & set(roles):
+            raise CommandFailed(f"checking the account needs the role {' or '.join(roles)}")
         files = decrypt_files(session.engine, session.vault, found.command, found.sealed)
         name = found.content["file"]
         context.record("proposed_account_viewed", f"proposal {number}")

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from accounting.amounts import money
+from holdfast.approvals.store import ShownProposal
 from holdfast.command_names import current_name
 
 # The keys under which operator actions record minor units.
@@ -32,21 +33,22 @@ _MEANINGS: Final[Mapping[str, Mapping[str, str]]] = {
 }
 
 
-def describe_request(proposal: Mapping[str, Any]) -> str:
+def describe_request(proposal: ShownProposal) -> str:
     """Return the proposed command under its documented name, with its options as they were typed."""
     options = (f"{name}={value}" for name, value in proposal["content"].items() if value is not None)
     return " ".join([current_name(proposal["command"]), *options])
 
 
-def describe_approval(proposal: Mapping[str, Any]) -> str:
+def describe_approval(proposal: ShownProposal) -> str:
     """Return who can approve an open proposal, until when, and with which command."""
+    roles = proposal["takes_role"] or ()
     return (
         f"before {proposal['expires_at']:%Y-%m-%d %H:%M} UTC, another operator with the role"
-        f" {' or '.join(proposal['takes_role'])} runs: holdfast proposal approve {proposal['proposal']}"
+        f" {' or '.join(roles)} runs: holdfast proposal approve {proposal['proposal']}"
     )
 
 
-def describe_pending(proposal: Mapping[str, Any]) -> Iterator[str]:
+def describe_pending(proposal: ShownProposal) -> Iterator[str]:
     """Yield the lines that a command prints if it was only proposed."""
     yield f"proposal {proposal['proposal']} needs approval; nothing is changed yet. If approved:"
     # A command that spans several transactions has no dry run, and so no known effect.

@@ -1,8 +1,6 @@
 """What approving each command does, for a proposal's title and the approver's button."""
 
-from collections.abc import Mapping
-from typing import Any
-
+from accounting.actions.context import Effect
 from holdfast.approvals.catalogue import all_commands
 from holdfast.command_names import current_name
 
@@ -17,11 +15,10 @@ def effect_of(command: str) -> str:
     return _button(command) or f"run {current_name(command)}"
 
 
-def title_of(proposal: Mapping[str, Any]) -> str:
+def title_of(command: str, effect: Effect | None) -> str:
     """Return what a request asks for. `shop add` both registers a shop and changes its terms."""
-    command = proposal["command"]
     title = _button(command) or current_name(command)
-    if command == "shop add" and proposal["effect"]:
-        is_new = any(action["action"] == "shop_added" for action in proposal["effect"])
+    if command == "shop add" and effect:
+        is_new = any(action["action"] == "shop_added" for action in effect)
         title = "register the shop" if is_new else "change the shop's terms"
     return title[:1].upper() + title[1:]

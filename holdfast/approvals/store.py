@@ -4,9 +4,9 @@ import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 
-from sqlalchemy import Connection, func, select, text
+from sqlalchemy import Connection, Row, func, select, text
 
 from accounting.actions.command import Content
 from accounting.actions.context import Effect
@@ -374,10 +374,56 @@ _SHOWN: Final = """
 """
 
 
-def find_proposals(connection: Connection, *, waiting_only: bool, limit: int) -> list[dict[str, Any]]:
+class ShownProposal(TypedDict):
+    """A proposal's displayable fields, as `holdfast proposal list --json` prints them."""
+
+    proposal: int
+    command: str
+    content: Content
+    why: str
+    state: str
+    proposed_by: str
+    proposed_login: str
+    proposed_at: datetime
+    expires_at: datetime
+    takes_role: list[str] | None
+    effect: Effect | None
+    decided_by: str | None
+    decided_login: str | None
+    decided_why: str | None
+    decided_at: datetime | None
+    carried_out_at: datetime | None
+    exit_code: int | None
+    complained: str | None
+
+
+def _shown_proposal_of(row: Row[Any]) -> ShownProposal:
+    return ShownProposal(
+        proposal=row.proposal,
+        command=row.command,
+        content=row.content,
+        why=row.why,
+        state=row.state,
+        proposed_by=row.proposed_by,
+        proposed_login=row.proposed_login,
+        proposed_at=row.proposed_at,
+        expires_at=row.expires_at,
+        takes_role=row.takes_role,
+        effect=row.effect,
+        decided_by=row.decided_by,
+        decided_login=row.decided_login,
+        decided_why=row.decided_why,
+        decided_at=row.decided_at,
+        carried_out_at=row.carried_out_at,
+        exit_code=row.exit_code,
+        complained=row.complained,
+    )
+
+
+def find_proposals(connection: Connection, *, waiting_only: bool, limit: int) -> list[ShownProposal]:
     """Return the proposals that await a checker, or all proposals, the latest first."""
     return [
-        dict(row)
+        _shown_proposal_of(row)
         for row in connection.execute(
             text(f"""
                 SELECT {_SHOWN} FROM proposals
@@ -386,17 +432,13 @@ def find_proposals(connection: Connection, *, waiting_only: bool, limit: int) ->
                 ORDER BY proposal_id DESC LIMIT :limit
             """),
             {"waiting": waiting_only, "limit": limit},
-        ).mappings()
+        )
     ]
 
 
-def find_one(connection: Connection, proposal_id: int) -> dict[str, Any] | None:
+def find_one(connection: Connection, proposal_id: int) -> ShownProposal | None:
     """Return a proposal's displayable fields."""
-    row = (
-        connection.execute(
-            text(f"SELECT {_SHOWN} FROM proposals WHERE proposal_id = :id"), {"id": proposal_id}
-        )
-        .mappings()
-        .one_or_none()
-    )
-    return None if row is None else dict(row)
+    row = connection.execute(
+        text(f"SELECT {_SHOWN} FROM proposals WHERE proposal_id = :id"), {"id": proposal_id}
+    ).one_or_none()
+    return None if row is None else _shown_proposal_of(row)

@@ -493,7 +493,9 @@ class Installation:
                 raise CommandFailed(problem)
             if not store.has_relation(connection, "operators"):
                 return set()
-            return {row["login"] for row in operator_store.find_operators(connection, standing_only=True)}
+            return {
+                operator.login for operator in operator_store.find_operators(connection, standing_only=True)
+            }
 
     def _new_operators(self) -> list[str]:
         new = [login for login in self._request.operators if login not in self._registered]

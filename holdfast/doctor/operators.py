@@ -25,10 +25,8 @@ def check_operators(connection: Connection) -> Iterator[Diagnosis]:
     ]
     if is_production(connection):
         for operator in find_operators(connection, standing_only=True):
-            if is_owner(connection, operator["login"]):
-                detail = (
-                    f"{operator['operator']} uses the database owner's login, which can bypass dual control"
-                )
+            if is_owner(connection, operator.login):
+                detail = f"{operator.operator} uses the database owner's login, which can bypass dual control"
                 yield Diagnosis(
                     "operators", True, detail, "remove that operator, and register a personal login"
                 )

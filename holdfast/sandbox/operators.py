@@ -56,7 +56,7 @@ def register_operators(
     schema = schema or read_schema()
     logins = {name: login_of(url) for name, url in operators}
     with _transaction(owner_url, schema) as connection:
-        standing = {row["login"]: row["operator"] for row in find_operators(connection, standing_only=True)}
+        standing = {row.login: row.operator for row in find_operators(connection, standing_only=True)}
         for name, login in logins.items():
             if login not in standing and name not in standing.values():
                 insert_operator(connection, name, login, _ALL_ROLES, by="make up")

@@ -18,7 +18,7 @@ from holdfast.sellers import store
 from holdfast.sellers.views import Document, Visit, describe_balances, describe_payouts, describe_schedules
 from infra.postgres.deployment import Gate
 from ledger.states import ScheduleEnd, Verification
-from workers.payout.destinations.store import list_destinations
+from workers.payout.destinations.store import DestinationStatus, list_destination_statuses
 from workers.payout.passwords.decisions import is_locked, may_enrol_again
 from workers.payout.passwords.reset_request_store import StoredResetRequest, find_latest
 from workers.payout.verification.store import find_verification
@@ -114,12 +114,8 @@ def show_notices(visit: Visit) -> Response:
     """Show the notices in all currencies, those that the seller must act on first."""
     enrolment = store.find_enrolment(visit.connection, visit.link)
     link = visit.link
-    accounts = list_destinations(
-        visit.connection, link.shop_id, link.seller_id, "closed_at", "is_by_operators"
-    )
-    usable = [
-        account for account in accounts if account["closed_at"] is None and not account["is_by_operators"]
-    ]
+    accounts = list_destination_statuses(visit.connection, link.shop_id, link.seller_id)
+    usable = [account for account in accounts if account.closed_at is None and not account.is_by_operators]
     of_payouts = list(_about_payouts(visit, usable))
     # The waiting request may be the very step that another notice would ask for.
     is_waiting = store.has_waiting_change(visit.connection, link)
@@ -129,7 +125,7 @@ def show_notices(visit: Visit) -> Response:
     notices = [*of_password, *of_payouts]
     needs_account = enrolment is not None and enrolment.erased_at is None and not (usable or is_waiting)
     if needs_account and all(notice.step is not Step.ADD_ACCOUNT for notice in of_payouts):
-        is_closed = any(account["closed_at"] for account in accounts)
+        is_closed = any(account.closed_at for account in accounts)
         notices.append(
             Notice(NoticeCause.ACCOUNT_CLOSED if is_closed else NoticeCause.NO_ACCOUNT, Step.ADD_ACCOUNT)
         )
@@ -181,7 +177,7 @@ def _about_lost_access(
         yield Notice(NoticeCause.LOCKED, reset, {"until": enrolment.locked_until})
 
 
-def _about_payouts(visit: Visit, usable: Sequence[Mapping[str, Any]]) -> Iterator[Notice]:
+def _about_payouts(visit: Visit, usable: Sequence[DestinationStatus]) -> Iterator[Notice]:
     """Report the latest payout of each currency that came back, and of each kind of wait."""
     rows = store.find_unpaid_payouts(visit.connection, visit.link)
     notices: dict[tuple[object, object], Notice] = {}
@@ -197,14 +193,14 @@ def _about_payouts(visit: Visit, usable: Sequence[Mapping[str, Any]]) -> Iterato
 
 
 def _about_undone(
-    payout: Document, row: RowMapping, values: Document, usable: Sequence[Mapping[str, Any]]
+    payout: Document, row: RowMapping, values: Document, usable: Sequence[DestinationStatus]
 ) -> Notice:
     cause = _OF_UNDONE_PAYOUTS[payout["state"]]
     problem = payout["bank_problem"]
     if cause is NoticeCause.PAYOUT_REJECTED:
         return Notice(cause, Step.PAYOUT, values)
     step = _STEPS_AFTER_FAILURE.get(problem, Step.ADD_ACCOUNT)
-    if step is Step.ADD_ACCOUNT and any(account["added_at"] > row["undone_at"] for account in usable):
+    if step is Step.ADD_ACCOUNT and any(account.added_at > row["undone_at"] for account in usable):
         return Notice(NoticeCause.PAYOUT_TO_REPEAT, Step.WITHDRAW, values)
     return Notice(cause, step, values, f"bank.{problem or 'other'}")
 

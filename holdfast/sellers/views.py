@@ -30,7 +30,7 @@ from schemas.currencies import CURRENCY_DIGITS
 from schemas.fields import parse_rfc3339
 from schemas.reasons import Reason
 from workers.payout.destinations.decisions import CLOSED_ACCOUNT_CODES
-from workers.payout.destinations.store import list_destinations
+from workers.payout.destinations.store import list_destination_statuses
 from workers.payout.links.store import LiveLink
 from workers.payout.passwords.decisions import is_locked, may_enrol_again, name_lock
 from workers.payout.passwords.reset_request_store import find_latest
@@ -194,22 +194,20 @@ def _describe_passkey(visit: Visit) -> Document | None:
 
 
 def _describe_accounts(visit: Visit, enrolment: store.Enrolment) -> Iterator[Document]:
-    for account in list_destinations(
-        visit.connection, visit.link.shop_id, visit.link.seller_id, "closed_at", "is_by_operators"
-    ):
+    for account in list_destination_statuses(visit.connection, visit.link.shop_id, visit.link.seller_id):
         until = cooling_off_until(
             enrolled_at=enrolment.enrolled_at,
             password_changed_at=enrolment.password_changed_at,
-            destination_added_at=account["added_at"],
+            destination_added_at=account.added_at,
             money_waited=enrolment.money_waited,
             cooling_off=visit.cooling_off,
         )
         yield {
-            "id": account["destination_id"],
-            "masked": account["destination"],
-            "added_at": account["added_at"],
-            "is_closed": account["closed_at"] is not None,
-            "is_by_operators": account["is_by_operators"],
+            "id": account.destination_id,
+            "masked": account.destination,
+            "added_at": account.added_at,
+            "is_closed": account.closed_at is not None,
+            "is_by_operators": account.is_by_operators,
             "cooling_until": until if until is not None and visit.now < until else None,
         }
 

@@ -136,15 +136,55 @@ def find_records(
     ]
 
 
-def find_record(connection: Connection, record_id: UUID) -> dict[str, Any] | None:
+class RecordDetails(TypedDict):
+    """A recorded message, as `holdfast quarantine show --json` prints it once the body is encoded."""
+
+    id: UUID
+    kind: str
+    state: str
+    reason: str
+    detail: str
+    queue: str
+    exchange: str
+    routing_key: str
+    content_type: str | None
+    message_type: str | None
+    times_seen: int
+    first_seen_at: datetime
+    last_seen_at: datetime
+    closed_at: datetime | None
+    headers: dict[str, Any]
+    body: bytes
+
+
+def find_record(connection: Connection, record_id: UUID) -> RecordDetails | None:
     """Return one record with everything that is kept of it."""
     query = select(
         _M.record_id.label("id"),
         *_M["kind", "state", "reason", "detail", "queue", "exchange", "routing_key", "content_type"],
         *_M["message_type", "times_seen", "first_seen_at", "last_seen_at", "closed_at", "headers", "body"],
     )
-    row = connection.execute(query.where(_M.record_id == record_id)).mappings().one_or_none()
-    return None if row is None else dict(row)
+    row = connection.execute(query.where(_M.record_id == record_id)).one_or_none()
+    if row is None:
+        return None
+    return RecordDetails(
+        id=row.id,
+        kind=row.kind,
+        state=row.state,
+        reason=row.reason,
+        detail=row.detail,
+        queue=row.queue,
+        exchange=row.exchange,
+        routing_key=row.routing_key,
+        content_type=row.content_type,
+        message_type=row.message_type,
+        times_seen=row.times_seen,
+        first_seen_at=row.first_seen_at,
+        last_seen_at=row.last_seen_at,
+        closed_at=row.closed_at,
+        headers=row.headers,
+        body=bytes(row.body),
+    )
 
 
 def count_open(connection: Connection) -> dict[str, int]:

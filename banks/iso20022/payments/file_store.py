@@ -1,15 +1,16 @@
 """SQL for operators' commands on the connector's bank files: list, retry, cancel, resolve and give up."""
 
 from collections.abc import Sequence
-from datetime import datetime
-from typing import Any, NamedTuple, TypedDict
+from dataclasses import dataclass
+from datetime import date, datetime
+from typing import NamedTuple, NotRequired, TypedDict
 
 from sqlalchemy import Connection, text
 
 from banks.iso20022.payments.gate_store import is_stopped_sql
 from banks.iso20022.payments.upload_store import is_answered_sql, is_unknown_sql
 from banks.iso20022.transport.upload_stages import DISCARD, Resolution
-from banks.settlements.store import find_settlements
+from banks.settlements.store import ReportedSettlement, find_settlements
 
 # Incoming and outgoing files in one list. Payment files in stage `decided` have no bytes yet and are omitted.
 _INCOMING = """
@@ -101,30 +102,114 @@ def find_bank_files(connection: Connection, *, limit: int, after: str | None = N
     ]
 
 
-def find_bank_file(connection: Connection, file: str) -> dict[str, Any] | None:
+class FilePayment(TypedDict):
+    """A payment in an outgoing file; `amount` is in minor units."""
+
+    end_to_end_id: str
+    amount: int
+    currency: str
+    state: str
+    reason: str | None
+    bank_status: str | None
+    hold_reason: str | None
+
+
+# A statement in an incoming file, with its balances in minor units. A class cannot have the key `from`.
+FileStatement = TypedDict(
+    "FileStatement",
+    {
+        "account": str,
+        "statement_id": str,
+        "from": date,
+        "to": date,
+        "currency": str,
+        "opening": int | None,
+        "closing": int | None,
+        "entries": int,
+    },
+)
+
+
+class BankFile(BankFileRow):
+    """A file with its contents, as `bank files show --json` prints it."""
+
+    # Only in an outgoing file.
+    payments: NotRequired[list[FilePayment]]
+    # Only in a provider's report.
+    settlements: NotRequired[list[ReportedSettlement]]
+    # The statements. Every incoming file has this key.
+    told: NotRequired[list[FileStatement]]
+
+
+def find_bank_file(connection: Connection, file: str) -> BankFile | None:
     """Return one file with its payments (outgoing) or its statements or settlements (incoming)."""
-    rows = connection.execute(
-        text(f"SELECT * FROM ({_FILES}) AS files WHERE file = :file"), {"file": file}
-    ).mappings()
-    found = next((dict(row) for row in rows), None)
-    if found is None:
+    query = text(f"SELECT * FROM ({_FILES}) AS files WHERE file = :file")
+    row = connection.execute(query, {"file": file}).first()
+    if row is None:
         return None
-    if found["direction"] == "out":
-        parts = """
+    bank_file = BankFile(
+        file=row.file,
+        direction=row.direction,
+        state=row.state,
+        sentence=row.sentence,
+        statements=row.statements,
+        entries=row.entries,
+        at=row.at,
+    )
+    if bank_file["direction"] == "out":
+        bank_file["payments"] = _find_file_payments(connection, file)
+        return bank_file
+    if settlements := find_settlements(connection, file):
+        bank_file["settlements"] = settlements
+    bank_file["told"] = _find_file_statements(connection, file)
+    return bank_file
+
+
+def _find_file_payments(connection: Connection, file: str) -> list[FilePayment]:
+    rows = connection.execute(
+        text("""
             SELECT end_to_end_id, amount_minor AS amount, currency, state, reason, bank_status,
                    CASE state WHEN 'pending' THEN hold_reason END AS hold_reason
             FROM connector.transfers WHERE message_id = :file ORDER BY seq
-        """
-    else:
-        parts = """
+        """),
+        {"file": file},
+    )
+    return [
+        FilePayment(
+            end_to_end_id=row.end_to_end_id,
+            amount=row.amount,
+            currency=row.currency,
+            state=row.state,
+            reason=row.reason,
+            bank_status=row.bank_status,
+            hold_reason=row.hold_reason,
+        )
+        for row in rows
+    ]
+
+
+def _find_file_statements(connection: Connection, file: str) -> list[FileStatement]:
+    rows = connection.execute(
+        text("""
             SELECT account, statement_id, first_day AS "from", last_day AS "to", currency,
                    opening_minor AS opening, closing_minor AS closing, entries
             FROM connector.statements WHERE file = :file ORDER BY account, last_day, page
-        """
-        if settlements := find_settlements(connection, file):
-            found["settlements"] = settlements
-    name = "payments" if found["direction"] == "out" else "told"
-    return {**found, name: [dict(row) for row in connection.execute(text(parts), {"file": file}).mappings()]}
+        """),
+        {"file": file},
+    )
+    return [
+        {
+            "account": row["account"],
+            "statement_id": row["statement_id"],
+            "from": row["from"],
+            "to": row["to"],
+            "currency": row["currency"],
+            "opening": row["opening"],
+            "closing": row["closing"],
+            "entries": row["entries"],
+        }
+        for row in rows.mappings()
+    ]
 
 
 def find_origin(connection: Connection, bank_id: str, statement_line: str) -> tuple[str, str | None] | None:
@@ -165,7 +250,21 @@ def cancel_held_payments(connection: Connection, file: str, end_to_end_ids: Sequ
     return sorted(cancelled.scalars())
 
 
-def lock_unresolved_file(connection: Connection, file: str) -> dict[str, Any] | None:
+@dataclass(frozen=True, slots=True)
+class UnresolvedFile:
+    """A payment file's upload, with the number and the sum of its pending payments."""
+
+    upload_stage: str
+    upload_step: str | None
+    upload_problem: str | None
+    may_resend: bool
+    currency: str
+    payments: int
+    # None if no payment is pending.
+    amount_minor: int | None
+
+
+def lock_unresolved_file(connection: Connection, file: str) -> UnresolvedFile | None:
     """Lock a payment file whose outcome is unknown, or that the bank has not answered for a day."""
     rows = connection.execute(
         text(f"""
@@ -180,7 +279,7 @@ def lock_unresolved_file(connection: Connection, file: str) -> dict[str, Any] | 
         """),
         {"file": file},
     )
-    return next((dict(row) for row in rows.mappings()), None)
+    return next((UnresolvedFile(**row._asdict()) for row in rows), None)
 
 
 def resolve_file(connection: Connection, file: str, resolution: Resolution) -> None:

@@ -54,14 +54,14 @@ def list_actions(
         ("at (UTC)", "operator", "login", "approver", "proposal#", "action", "subject", "why"),
         [
             (
-                row["acted_at"],
-                row["operator"],
-                row["database_login"] or "",
-                row["details"].get("second_operator") or "",
-                row["proposal_id"] or "",
-                row["action"],
-                row["subject"],
-                row["reason"],
+                row.acted_at,
+                row.operator,
+                row.database_login or "",
+                row.details.get("second_operator") or "",
+                row.proposal_id or "",
+                row.action,
+                row.subject,
+                row.reason,
             )
             for row in rows
         ],

@@ -29,10 +29,10 @@ def list_bounds(*, json: JsonOption = False) -> None:
             ("kind", "currency", "amount#", "per seller per day#"),
             [
                 (
-                    kind_name(row["kind"]),
-                    row["currency"],
-                    _format_limit(row["amount"], row["currency"]),
-                    _format_limit(row["per_day"], row["currency"]),
+                    kind_name(row.kind),
+                    row.currency,
+                    _format_limit(row.amount, row.currency),
+                    _format_limit(row.per_day, row.currency),
                 )
                 for row in rows
             ],

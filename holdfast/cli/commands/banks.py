@@ -174,12 +174,12 @@ def show_file(file: FileArgument, *, json: JsonOption = False) -> None:
             ("payment", "amount#", "state", "reason"),
             [
                 (
-                    row["end_to_end_id"],
-                    money(row["amount"], row["currency"]),
-                    "held at the bank" if row["hold_reason"] else row["state"],
-                    row["hold_reason"] or row["reason"] or "",
+                    payment["end_to_end_id"],
+                    money(payment["amount"], payment["currency"]),
+                    "held at the bank" if payment["hold_reason"] else payment["state"],
+                    payment["hold_reason"] or payment["reason"] or "",
                 )
-                for row in found["payments"]
+                for payment in found["payments"]
             ],
         )
         return
@@ -188,13 +188,13 @@ def show_file(file: FileArgument, *, json: JsonOption = False) -> None:
             ("provider", "settlement", "net#", "lines#", "published"),
             [
                 (
-                    row["provider"],
-                    row["settlement_id"],
-                    money(row["net"], row["currency"]),
-                    row["lines"],
-                    "yes" if row["published"] else "not yet",
+                    settlement["provider"],
+                    settlement["settlement_id"],
+                    money(settlement["net"], settlement["currency"]),
+                    settlement["lines"],
+                    "yes" if settlement["published"] else "not yet",
                 )
-                for row in found["settlements"]
+                for settlement in found["settlements"]
             ],
         )
         return
@@ -202,14 +202,14 @@ def show_file(file: FileArgument, *, json: JsonOption = False) -> None:
         ("account", "statement", "to", "opening#", "closing#", "entries#"),
         [
             (
-                row["account"],
-                row["statement_id"],
-                row["to"],
-                "" if row["opening"] is None else money(row["opening"], row["currency"]),
-                "" if row["closing"] is None else money(row["closing"], row["currency"]),
-                row["entries"],
+                statement["account"],
+                statement["statement_id"],
+                statement["to"],
+                "" if statement["opening"] is None else money(statement["opening"], statement["currency"]),
+                "" if statement["closing"] is None else money(statement["closing"], statement["currency"]),
+                statement["entries"],
             )
-            for row in found["told"]
+            for statement in found["told"]
         ],
     )
 

@@ -1,6 +1,6 @@
 """`holdfast clawback`: recover released money from a seller."""
 
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -13,7 +13,7 @@ from holdfast.cli.output import print_json, print_table
 from holdfast.cli.running import add_command
 from holdfast.environment import Environment
 from workers.escrow.clawbacks.commands import AddClawback, UndoClawback
-from workers.escrow.clawbacks.store import find_clawbacks
+from workers.escrow.clawbacks.store import ListedClawback, find_clawbacks
 from workers.shops.store import is_shop
 
 app = typer.Typer(help="Recover money that was already released to a seller.", no_args_is_help=True)
@@ -44,7 +44,7 @@ def list_clawbacks(
         print_clawbacks(rows)
 
 
-def print_clawbacks(rows: list[dict[str, Any]]) -> None:
+def print_clawbacks(rows: list[ListedClawback]) -> None:
     """Print clawbacks as a table."""
     print_table(
         (
@@ -60,15 +60,15 @@ def print_clawbacks(rows: list[dict[str, Any]]) -> None:
         ),
         [
             (
-                row["id"] or row["claim_id"],
-                row["seller"],
-                row["order_id"] or "",
-                money(row["amount"], row["currency"]),
-                money(row["taken"], row["currency"]),
-                row["cause"],
-                row["reason"],
-                row["made_at"],
-                row["returned_at"] or "",
+                row.id or row.claim_id,
+                row.seller,
+                row.order_id or "",
+                money(row.amount, row.currency),
+                money(row.taken, row.currency),
+                row.cause,
+                row.reason,
+                row.made_at,
+                row.returned_at or "",
             )
             for row in rows
         ],

@@ -36,12 +36,12 @@ def list_operators(
         ("operator", "login", "roles", "since (UTC)", "added by", "removed (UTC)"),
         [
             (
-                row["operator"],
-                row["login"],
-                " ".join(row["roles"]),
-                row["added_at"],
-                row["added_by"],
-                row["removed_at"] or "",
+                row.operator,
+                row.login,
+                " ".join(row.roles),
+                row.added_at,
+                row.added_by,
+                row.removed_at or "",
             )
             for row in rows
         ],

@@ -16,7 +16,7 @@ from workers.payout.gate.decisions import GateReason
 from workers.payout.gate.reports import is_unsent
 from workers.payout.gate.store import find_open_transfers
 from workers.payout.pauses.commands import EVERY_SHOP, PausePayouts, ResumePayouts
-from workers.payout.pauses.store import find_data_loss_stops, find_pauses
+from workers.payout.pauses.store import PayoutPause, find_data_loss_stops, find_pauses
 
 app = typer.Typer(
     help="Pause and resume the submission of payouts and refunds to the bank.", no_args_is_help=True
@@ -69,26 +69,19 @@ def list_unsent(
 def status(*, json: JsonOption = False) -> None:
     """Show whether a pause or a data loss stops payouts: for which shops, since when, by whom and why."""
     with Environment(Resource.DATABASE).reading() as connection:
-        pauses = [pause | {"stop": GateReason.PAUSED} for pause in find_pauses(connection)]
-        pauses += [
-            {
-                "shop": None,
-                "paused_at": stop.since,
-                "paused_by": "holdfast",
-                "reason": str(stop),
-                "stop": GateReason.DATA_LOSS,
-            }
-            for stop in find_data_loss_stops(connection)
-        ]
+        pauses = [(pause, GateReason.PAUSED) for pause in find_pauses(connection)]
+        for stop in find_data_loss_stops(connection):
+            pause = PayoutPause(shop=None, paused_at=stop.since, paused_by="holdfast", reason=str(stop))
+            pauses.append((pause, GateReason.DATA_LOSS))
     if json:
-        print_json(pauses)
+        print_json([asdict(pause) | {"stop": cause} for pause, cause in pauses])
     elif not pauses:
         print_line("nothing is paused")
     else:
         print_table(
             ("paused", "since (UTC)", "by", "why"),
             [
-                (pause["shop"] or EVERY_SHOP, pause["paused_at"], pause["paused_by"], pause["reason"])
-                for pause in pauses
+                (pause.shop or EVERY_SHOP, pause.paused_at, pause.paused_by, pause.reason)
+                for pause, _ in pauses
             ],
         )

@@ -1,6 +1,6 @@
 """`holdfast provider`: payment providers, their settlements, and lines that are not booked yet."""
 
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -15,7 +15,12 @@ from holdfast.environment import Environment
 from workers.escrow.card_orders.commands import CorrectCardOrder
 from workers.payment.settlements.commands import AddProvider, MatchSettlement, ResolveLine
 from workers.query.finance.card_overcharges import find_overcharges
-from workers.query.receipts.settlements import find_open_lines, find_providers, find_settlements
+from workers.query.receipts.settlements import (
+    ListedSettlement,
+    find_open_lines,
+    find_providers,
+    find_settlements,
+)
 
 _ShopOption = Annotated[GivenShop | None, typer.Option("--shop", help="Only this shop.", callback=owner_id)]
 
@@ -40,12 +45,12 @@ def list_providers(*, shop: _ShopOption = None, json: JsonOption = False) -> Non
         ("provider", "shop", "format", "payer account", "statement text", "added (UTC)"),
         [
             (
-                row["provider"],
-                row["shop"],
-                row["format"],
-                row["payer_account"] or "",
-                row["statement_text"] or "",
-                row["added_at"],
+                row.provider,
+                row.shop,
+                row.format,
+                row.payer_account or "",
+                row.statement_text or "",
+                row.added_at,
             )
             for row in rows
         ],
@@ -65,24 +70,24 @@ def list_settlements(*, shop: _ShopOption = None, limit: LimitOption = 100, json
         ("provider", "settlement", "state", "net#", "lines#", "open#", "bank entry", "received (UTC)"),
         [
             (
-                row["provider"],
-                row["settlement"],
-                row["state"],
-                money(row["net"], row["currency"]),
-                row["lines"],
-                row["open_lines"],
-                row["entry"] or _suggest(row),
-                row["received_at"],
+                row.provider,
+                row.settlement,
+                row.state,
+                money(row.net, row.currency),
+                row.lines,
+                row.open_lines,
+                row.entry or _suggest(row),
+                row.received_at,
             )
             for row in rows
         ],
     )
 
 
-def _suggest(settlement: dict[str, Any]) -> str:
-    if settlement["returned_in"]:
-        return f"failed? {settlement['returned_in']} returns its sum"
-    return f"perhaps {' or '.join(settlement['candidates'])}" if settlement["candidates"] else ""
+def _suggest(settlement: ListedSettlement) -> str:
+    if settlement.returned_in:
+        return f"failed? {settlement.returned_in} returns its sum"
+    return f"perhaps {' or '.join(settlement.candidates)}" if settlement.candidates else ""
 
 
 @app.command("lines")
@@ -103,15 +108,15 @@ def list_lines(*, shop: _ShopOption = None, limit: LimitOption = 100, json: Json
         ("provider", "settlement", "line", "kind", "reference", "gross#", "fee#", "why", "cause"),
         [
             (
-                row["provider"],
-                row["settlement"],
-                row["line"],
-                row["kind"],
-                row["reference"] or "",
-                money(row["gross"], row["currency"]),
-                money(row["fee"], row["currency"]),
-                row["why"],
-                row["cause"] or "",
+                row.provider,
+                row.settlement,
+                row.line,
+                row.kind,
+                row.reference or "",
+                money(row.gross, row.currency),
+                money(row.fee, row.currency),
+                row.why,
+                row.cause or "",
             )
             for row in rows
         ],
@@ -133,14 +138,16 @@ def list_overcharges(*, shop: _ShopOption = None, json: JsonOption = False) -> N
     if json:
         print_json(rows)
         return
-    amounts = ("amount", "declared", "deducted", "twice")
     print_table(
-        ("shop", "order", *(f"{name}#" for name in amounts), "remedy"),
+        ("shop", "order", "amount#", "declared#", "deducted#", "twice#", "remedy"),
         [
             (
                 row["shop"],
                 row["order"],
-                *(money(row[name], row["currency"]) for name in amounts),
+                money(row["amount"], row["currency"]),
+                money(row["declared"], row["currency"]),
+                money(row["deducted"], row["currency"]),
+                money(row["twice"], row["currency"]),
                 f"{row['remedy']} {row.get('dispute', '')}".rstrip(),
             )
             for row in rows

@@ -102,7 +102,7 @@ def show_record(
         row = store.find_record(connection, record_id)
     if row is None:
         raise CommandFailed(f"there is no record {record_id}")
-    shown = row | _body(bytes(row.pop("body")))
+    shown = {name: value for name, value in row.items() if name != "body"} | _body(row["body"])
     if json:
         print_json(shown)
         return

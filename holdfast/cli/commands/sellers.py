@@ -1,11 +1,12 @@
 """`holdfast seller`: inspect sellers, and manage their lockouts and limits."""
 
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from datetime import datetime
 from functools import partial
 from typing import Annotated, Any
 
 import typer
+from sqlalchemy import Connection
 
 from accounting.actions.policy import Resource
 from accounting.amounts import money
@@ -28,15 +29,16 @@ from holdfast.cli.running import add_command, submitting
 from holdfast.environment import Environment, is_set
 from infra.documents import json_chunks
 from infra.postgres.engine import lift_time_outs, read_now
-from ledger.ids import SellerId
-from workers.escrow.clawbacks.store import find_clawbacks, find_owed
+from ledger.ids import SellerId, ShopId
+from ledger.states import Verification
+from workers.escrow.clawbacks.store import ListedClawback, find_clawbacks, find_owed
 from workers.escrow.credits.commands import CreditSeller
-from workers.payout.destinations.store import find_added_since, find_seller
+from workers.payout.destinations.store import SellerDetails, find_added_since, find_seller
 from workers.payout.erasure.commands import EraseSeller
 from workers.payout.passwords.commands import ResetPassword, UnlockSeller
 from workers.payout.passwords.reset_request_store import find_latest
-from workers.payout.passwords.reset_store import find_proposals, find_undecided
-from workers.payout.pauses.freeze_store import find_frozen_sellers
+from workers.payout.passwords.reset_store import ProposedReset, Undecided, find_proposals, find_undecided
+from workers.payout.pauses.freeze_store import FrozenSeller, find_frozen_sellers
 from workers.payout.schedules.decisions import Schedule
 from workers.payout.schedules.store import list_schedules
 from workers.payout.sellers.commands import (
@@ -46,7 +48,7 @@ from workers.payout.sellers.commands import (
 )
 from workers.payout.verification.commands import UnverifySeller, VerifySeller
 from workers.payout.verification.name_commands import CompareNames
-from workers.payout.verification.store import find_verdict, find_verification
+from workers.payout.verification.store import CurrentVerdict, find_verdict, find_verification
 from workers.payout.withdrawals.facts import describe_account, describe_verdict
 from workers.payout.withdrawals.limit_commands import ChangeSellerLimits
 from workers.payout.withdrawals.reviews.decisions import utc
@@ -134,6 +136,24 @@ def list_sellers(
         print_line(f"there are more: --after {found[limit - 1].seller_id}")
 
 
+@dataclass(frozen=True, slots=True)
+class _SellerReport:
+    """What `seller show` prints."""
+
+    details: SellerDetails
+    balances: list[SellerBalance]
+    proposed_resets: list[ProposedReset]
+    # The event of the seller's open request for a password reset.
+    reset_event_id: str | None
+    undecided_resets: list[Undecided]
+    owed_minor: dict[str, int]
+    freeze: FrozenSeller | None
+    verification: Verification | None
+    verdict: CurrentVerdict | None
+    clawbacks: list[ListedClawback]
+    schedules: list[Schedule]
+
+
 @app.command("show")
 @example("acme s-1")
 def show_seller(shop: ShopArgument, seller: SellerArgument, *, json: JsonOption = False) -> None:
@@ -141,33 +161,56 @@ def show_seller(shop: ShopArgument, seller: SellerArgument, *, json: JsonOption 
     with Environment(Resource.DATABASE).reading() as connection:
         if not is_shop(connection, shop):
             raise unknown("shop", shop)
-        found = find_seller(connection, shop, seller)
-        if found is None:
-            raise CommandFailed(f"shop {shop} has no seller {seller}")
-        balances = read_seller_balances(connection, shop, {seller})
-        found["balances"] = {
-            balance.currency: {part: getattr(balance, part) for part in _PARTS} for balance in balances
-        }
-        found["password_resets_proposed"] = find_proposals(connection, shop, seller)
-        request = find_latest(connection, shop, seller)
-        if request is not None and request.is_open(read_now(connection)):
-            found["password_reset_requested"] = request.event_id
-        if undecided := find_undecided(connection, shop, seller):
-            found["password_resets_undecided"] = list(map(asdict, undecided))
-        found["owed"] = find_owed(connection, shop, seller)
-        found["frozen"] = next(iter(find_frozen_sellers(connection, shop, seller)), None)
-        found["verification"] = find_verification(connection, shop, seller)
-        found["verdict"] = find_verdict(connection, shop, seller)
-        found["claims"] = find_clawbacks(connection, shop, seller, standing_only=True, limit=_CLAWBACKS_SHOWN)
-        schedules = list_schedules(connection, shop, seller)
+        report = _read_seller(connection, shop, seller)
     if json:
-        print_json(found | ({"schedules": list(map(_schedule_as_json, schedules))} if schedules else {}))
+        print_json(_seller_as_json(report))
     else:
-        _print_seller(found, balances)
-        for schedule in schedules:
-            state = f"ended ({schedule.end_reason})" if schedule.end_reason else "active"
-            terms = f"{schedule.currency} to {schedule.destination_id}, {schedule.recurrence}"
-            print_line(f"schedule {schedule.schedule_id}: {terms}; {state}")
+        _print_seller(report)
+
+
+def _read_seller(connection: Connection, shop: ShopId, seller: SellerId) -> _SellerReport:
+    details = find_seller(connection, shop, seller)
+    if details is None:
+        raise CommandFailed(f"shop {shop} has no seller {seller}")
+    balances = read_seller_balances(connection, shop, {seller})
+    proposed_resets = find_proposals(connection, shop, seller)
+    request = find_latest(connection, shop, seller)
+    reset_event_id = None
+    if request is not None and request.is_open(read_now(connection)):
+        reset_event_id = request.event_id
+    return _SellerReport(
+        details=details,
+        balances=balances,
+        proposed_resets=proposed_resets,
+        reset_event_id=reset_event_id,
+        undecided_resets=find_undecided(connection, shop, seller),
+        owed_minor=find_owed(connection, shop, seller),
+        freeze=next(iter(find_frozen_sellers(connection, shop, seller)), None),
+        verification=find_verification(connection, shop, seller),
+        verdict=find_verdict(connection, shop, seller),
+        clawbacks=find_clawbacks(connection, shop, seller, standing_only=True, limit=_CLAWBACKS_SHOWN),
+        schedules=list_schedules(connection, shop, seller),
+    )
+
+
+def _seller_as_json(report: _SellerReport) -> dict[str, object]:
+    document: dict[str, object] = asdict(report.details)
+    document["balances"] = {
+        balance.currency: {part: getattr(balance, part) for part in _PARTS} for balance in report.balances
+    }
+    document["password_resets_proposed"] = report.proposed_resets
+    if report.reset_event_id is not None:
+        document["password_reset_requested"] = report.reset_event_id
+    if report.undecided_resets:
+        document["password_resets_undecided"] = report.undecided_resets
+    document["owed"] = report.owed_minor
+    document["frozen"] = report.freeze
+    document["verification"] = report.verification
+    document["verdict"] = report.verdict
+    document["claims"] = report.clawbacks
+    if report.schedules:
+        document["schedules"] = [_schedule_as_json(schedule) for schedule in report.schedules]
+    return document
 
 
 def _schedule_as_json(schedule: Schedule) -> dict[str, object]:
@@ -175,63 +218,71 @@ def _schedule_as_json(schedule: Schedule) -> dict[str, object]:
     return {name: getattr(schedule, name) for name in names} | asdict(schedule.recurrence)
 
 
-def _print_seller(found: dict[str, Any], balances: list[SellerBalance]) -> None:
-    shop = found["shop"]
-    seller = found["seller"]
-    state = "locked" if found["locked"] else "not locked"
-    if found["locked"]:
-        ends = found["locked_until"]
+def _print_seller(report: _SellerReport) -> None:
+    details = report.details
+    shop = details.shop
+    seller = details.seller
+    state = "locked" if details.locked else "not locked"
+    if details.locked:
+        ends = details.locked_until
         state += f" until {ends:%Y-%m-%d %H:%M:%S} UTC" if ends else " until an operator lifts it"
-    if found["erased_at"] is not None:
-        print_line(f"seller {seller} of {shop} was erased at {found['erased_at']:%Y-%m-%d %H:%M:%S} UTC")
-    elif found["enrolled_at"] is None:
+    if details.erased_at is not None:
+        print_line(f"seller {seller} of {shop} was erased at {details.erased_at:%Y-%m-%d %H:%M:%S} UTC")
+    elif details.enrolled_at is None:
         print_line(f"seller {seller} of {shop} has not enrolled and cannot withdraw yet")
     else:
-        print_line(f"seller {seller} of {shop}: {state}; {found['failed_attempts']} wrong passwords in a row")
-    if found["frozen"]:
-        print_line(
-            f"frozen since {found['frozen']['frozen_at']:%Y-%m-%d %H:%M:%S} UTC: {found['frozen']['reason']}"
-        )
-    if found["passkey_set_at"] is not None:
-        print_line(f"passkey registered at {found['passkey_set_at']:%Y-%m-%d %H:%M:%S} UTC")
-    _print_verification(found)
-    _print_resets(found)
-    if balances:
-        _print_balances(balances)
+        print_line(f"seller {seller} of {shop}: {state}; {details.failed_attempts} wrong passwords in a row")
+    if report.freeze:
+        print_line(f"frozen since {report.freeze.frozen_at:%Y-%m-%d %H:%M:%S} UTC: {report.freeze.reason}")
+    if details.passkey_set_at is not None:
+        print_line(f"passkey registered at {details.passkey_set_at:%Y-%m-%d %H:%M:%S} UTC")
+    _print_verification(report)
+    _print_resets(report)
+    if report.balances:
+        _print_balances(report.balances)
     print_table(
         ("destination", "account", "added (UTC)"),
         [
-            (destination["destination_id"], describe_account(destination), destination["added_at"])
-            for destination in found["destinations"]
+            (destination.destination_id, describe_account(destination), destination.added_at)
+            for destination in details.destinations
         ],
     )
-    for currency, owed in found["owed"].items():
+    for currency, owed in report.owed_minor.items():
         print_line(f"owes {money(owed, currency)}: later releases pay it first")
-    if found["claims"]:
-        print_clawbacks(found["claims"])
+    if report.clawbacks:
+        print_clawbacks(report.clawbacks)
+    _print_schedules(report.schedules)
 
 
-def _print_resets(found: dict[str, Any]) -> None:
-    if found["password_reset_until"]:
-        print_line(f"may enrol a new password until {found['password_reset_until']:%Y-%m-%d %H:%M:%S} UTC")
-    if found["password_reset_lapsed"]:
+def _print_schedules(schedules: list[Schedule]) -> None:
+    for schedule in schedules:
+        state = f"ended ({schedule.end_reason})" if schedule.end_reason else "active"
+        terms = f"{schedule.currency} to {schedule.destination_id}, {schedule.recurrence}"
+        print_line(f"schedule {schedule.schedule_id}: {terms}; {state}")
+
+
+def _print_resets(report: _SellerReport) -> None:
+    details = report.details
+    if details.password_reset_until:
+        print_line(f"may enrol a new password until {details.password_reset_until:%Y-%m-%d %H:%M:%S} UTC")
+    if details.password_reset_lapsed:
         print_line("a password reset was not used in time; no password works until a new one")
-    if "password_reset_requested" in found:
-        print_line(f"requests a password reset, with event {found['password_reset_requested']}")
-    for request in found.get("password_resets_undecided", ()):
-        if request["event_id"] != found.get("password_reset_requested"):
-            refusal = ", refused" if request["is_refused"] else ""
+    if report.reset_event_id is not None:
+        print_line(f"requests a password reset, with event {report.reset_event_id}")
+    for request in report.undecided_resets:
+        if request.event_id != report.reset_event_id:
+            refusal = ", refused" if request.is_refused else ""
             print_line(
-                f"undecided request for a password reset: event {request['event_id']},"
-                f" {request['at']:%Y-%m-%d %H:%M:%S} UTC{refusal}"
+                f"undecided request for a password reset: event {request.event_id},"
+                f" {request.at:%Y-%m-%d %H:%M:%S} UTC{refusal}"
             )
-    for proposal in found["password_resets_proposed"]:
-        print_line(f"{proposal['proposed_by']} proposed a password reset, for event {proposal['event_id']}")
+    for proposal in report.proposed_resets:
+        print_line(f"{proposal.proposed_by} proposed a password reset, for event {proposal.event_id}")
 
 
-def _print_verification(found: dict[str, Any]) -> None:
-    if found["verification"] or found["verdict"]:
-        print_line(describe_verdict(found["verdict"]) + ("" if found["verification"] else "; not required"))
+def _print_verification(report: _SellerReport) -> None:
+    if report.verification or report.verdict:
+        print_line(describe_verdict(report.verdict) + ("" if report.verification else "; not required"))
 
 
 def _print_balances(balances: list[SellerBalance]) -> None:
@@ -345,5 +396,5 @@ def list_frozen(shop: OptionalShopOption = None, *, json: JsonOption = False) ->
     else:
         print_table(
             ("shop", "seller", "since (UTC)", "reason", "silent"),
-            [(row["shop"], row["seller"], row["frozen_at"], row["reason"], row["silent"]) for row in rows],
+            [(row.shop, row.seller, row.frozen_at, row.reason, row.silent) for row in rows],
         )

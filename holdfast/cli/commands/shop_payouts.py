@@ -57,7 +57,7 @@ def list_destinations(shop: ShopArgument, *, json: JsonOption = False) -> None:
     print_table(
         ("destination", "account", "added (UTC)"),
         [
-            (destination["destination_id"], destination["destination"], destination["added_at"])
+            (destination.destination_id, destination.destination, destination.added_at)
             for destination in destinations
         ],
     )
@@ -102,13 +102,13 @@ def list_payouts(shop: ShopArgument, *, json: JsonOption = False) -> None:
         ("payout", "source", "amount#", "to", "state", "operators", "bank"),
         [
             (
-                row["reference"],
-                row["source"],
-                money(row["amount"], row["currency"]),
-                row["destination"],
-                row["state"],
-                ", ".join(filter(None, (row["proposed_by"], row["decided_by"]))),
-                " ".join(filter(None, (row["transfer"], row["reason"]))),
+                row.reference,
+                row.source,
+                money(row.amount, row.currency),
+                row.destination,
+                row.state,
+                ", ".join(filter(None, (row.proposed_by, row.decided_by))),
+                " ".join(filter(None, (row.transfer, row.reason))),
             )
             for row in payouts
         ],

@@ -6,7 +6,7 @@ import secrets
 import sys
 import time
 from dataclasses import replace
-from typing import Any, Final, cast
+from typing import Final, cast
 from uuid import UUID
 
 import typer
@@ -23,7 +23,7 @@ from holdfast.cli.running import add_command, print_result, run, submitting
 from holdfast.environment import Environment
 from infra.postgres.states import ProposalState
 from ledger.ids import ShopId
-from workers.query.shops.webhooks import find_final_status, find_webhook
+from workers.query.shops.webhooks import WebhookStatus, find_final_status, find_webhook
 from workers.shops.store import is_shop
 from workers.webhooks.commands import RemoveWebhook, RetryWebhook, SendTestWebhook, SetWebhook
 from workers.webhooks.decisions import REQUEST_SECONDS
@@ -42,7 +42,7 @@ def generate_secret() -> str:
     return "whsec_" + base64.b64encode(secrets.token_bytes(_SECRET_BYTES)).decode()
 
 
-def _read(shop: ShopId) -> dict[str, Any] | None:
+def _read(shop: ShopId) -> WebhookStatus | None:
     with Environment(Resource.DATABASE).reading() as connection:
         if not is_shop(connection, shop):
             raise unknown("shop", shop)
@@ -72,7 +72,7 @@ def _set(command: SetWebhook, *, operator: str | None, second_operator: str | No
     needs_secret = command.rotate_secret
     if command.url is not None and command.secret_file is None and not needs_secret:
         current = _read(command.shop)
-        needs_secret = current is None or current["discard"]
+        needs_secret = current is None or current.discard
     if not needs_secret:
         return run(command, operator=operator, second_operator=second_operator, json=json)
     secret = generate_secret()
@@ -134,25 +134,35 @@ def show_webhook(shop: ShopArgument, *, json: JsonOption = False) -> None:
     endpoint = _read(shop)
     if endpoint is None:
         raise CommandFailed(f"shop {shop} has no webhook endpoint; add one with `holdfast shop webhook set`")
-    if endpoint["discard"]:
+    if endpoint.discard:
         print_result(Result(endpoint, f"the queue of shop {shop} is kept empty"), as_json=json)
         return
     facts = {
-        "url": endpoint["url"],
-        "types": ", ".join(endpoint["types"]) or "all",
-        "facts only": "yes" if endpoint["facts_only"] else None,
-        "undelivered": endpoint["undelivered"],
-        "oldest since": moment(endpoint["oldest_queued_at"]),
-        "last status": endpoint["last_status"],
-        "last attempt": moment(endpoint["last_attempt_at"]),
-        "last delivery": moment(endpoint["last_delivered_at"]),
-        "down, next probe": moment(endpoint["next_probe_at"]),
-        "old secret signs until": moment(endpoint["old_secret_until"]),
+        "url": endpoint.url,
+        "types": ", ".join(endpoint.types) or "all",
+        "facts only": "yes" if endpoint.facts_only else None,
+        "undelivered": endpoint.undelivered,
+        "oldest since": moment(endpoint.oldest_queued_at),
+        "last status": endpoint.last_status,
+        "last attempt": moment(endpoint.last_attempt_at),
+        "last delivery": moment(endpoint.last_delivered_at),
+        "down, next probe": moment(endpoint.next_probe_at),
+        "old secret signs until": moment(endpoint.old_secret_until),
     }
     lines: list[str | Table] = [
         f"{name}: {value}" for name, value in facts.items() if value not in {None, ""}
     ]
-    if endpoint["failed"]:
+    if endpoint.failed:
         columns = ("failed event", "type", "attempts#", "last status", "next attempt (UTC)")
-        lines.append(Table(columns, [tuple(delivery.values()) for delivery in endpoint["failed"]]))
+        rows = [
+            (
+                delivery.event_id,
+                delivery.type,
+                delivery.attempts,
+                delivery.last_status,
+                delivery.next_attempt_at,
+            )
+            for delivery in endpoint.failed
+        ]
+        lines.append(Table(columns, rows))
     print_result(Result(endpoint, lines), as_json=json)

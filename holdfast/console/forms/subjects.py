@@ -76,7 +76,7 @@ def read_subject(connection: Connection, command: str, values: Values) -> Subjec
     if command == "shop payout propose":
         subject.facts += _payable(connection, shop)
         subject.destinations = [
-            (account["destination_id"], f"{account['destination_id']}: {account['destination']}")
+            (account.destination_id, f"{account.destination_id}: {account.destination}")
             for account in list_destinations(connection, shop, NO_SELLER)
         ]
     subject.facts += _settlement(connection, values)
@@ -156,12 +156,12 @@ def _settlement(connection: Connection, values: Values) -> Iterator[tuple[str, s
         return
     only = (values.get("name", ""), values["settlement"])
     for settlement in find_settlements(connection, None, limit=1, only=only):
-        yield "Net amount", money(settlement["net"], settlement["currency"])
+        yield "Net amount", money(settlement.net, settlement.currency)
     if line := values.get("line"):
         for open_line in find_open_lines(connection, None, limit=1, only=only, line_id=line):
             yield (
                 "Line's amount",
-                f"{money(open_line['gross'], open_line['currency'])} ({open_line['kind'].replace('_', ' ')})",
+                f"{money(open_line.gross, open_line.currency)} ({open_line.kind.replace('_', ' ')})",
             )
 
 

@@ -38,7 +38,13 @@ def show_proposals(visit: Visit) -> Response:
     with visit.reading() as connection:
         proposals = find_proposals(connection, waiting=waiting, after=visit.query.get("after"))
         done = {
-            proposal["proposal_id"]: find_done(connection, proposal, proposal["proposal_id"])
+            proposal["proposal_id"]: find_done(
+                connection,
+                proposal["proposal_id"],
+                command=proposal["command"],
+                state=proposal["state"],
+                content=proposal["content"],
+            )
             for proposal in proposals.items
         }
     return visit.render(
@@ -65,7 +71,7 @@ def show_proposal(
     preview = visit.act().review(number)
     proposal = preview.proposal
     done = preview.done
-    listed = find_list(proposal, done)
+    listed = find_list(proposal["command"], proposal["effect"], done)
     with visit.reading() as connection:
         # A batch that found nothing to propose has no list. Only its output says what it left out.
         empty_batch = find_proposal(connection, number) if done is not None and listed is None else None
@@ -98,7 +104,16 @@ def download_list(visit: Visit) -> Response:
     number = _number(visit)
     with visit.reading() as connection:
         proposal = find_one(connection, number)
-        listed = proposal and find_list(proposal, find_done(connection, proposal, number))
+        listed = None
+        if proposal is not None:
+            done = find_done(
+                connection,
+                number,
+                command=proposal["command"],
+                state=proposal["state"],
+                content=proposal["content"],
+            )
+            listed = find_list(proposal["command"], proposal["effect"], done)
     if not listed:
         raise PageError.not_found(f"list in proposal {number}")
     return Download(visit, listed.export, "proposal", number, listed.shop, has_prose=True)

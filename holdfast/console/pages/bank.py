@@ -94,10 +94,10 @@ def show_settlement(visit: Visit) -> Response:
         versions = find_settlements(connection, None, limit=_SETTLEMENTS_SHOWN, only=only)
         if not versions:
             raise PageError.not_found(f"settlement {visit.need('id')}")
-        settlement = next((version for version in versions if version["state"] != "replaced"), versions[0])
+        settlement = next((version for version in versions if version.state != "replaced"), versions[0])
         lines = find_open_lines(connection, None, limit=_LINES_SHOWN, only=only)
         deposits = find_missing_deposits(connection) if lines else []
-    shop_currency = (settlement["shop"], settlement["currency"])
+    shop_currency = (settlement.shop, settlement.currency)
     deposit = next(
         (missing for missing in deposits if (missing.shop, missing.currency) == shop_currency), None
     )

@@ -1,9 +1,9 @@
 """The console's seller pages: balances, holds, the statement, and why money has not been paid out."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from datetime import UTC, date, datetime, time, timedelta
-from typing import Any, Final
+from typing import Final
 
 from sqlalchemy import Connection
 from starlette.responses import Response
@@ -15,7 +15,7 @@ from infra.postgres.engine import read_now
 from ledger.ids import SellerId, ShopId
 from schemas.currencies import CURRENCY_DIGITS
 from workers.escrow.clawbacks.store import find_clawbacks
-from workers.payout.destinations.store import find_seller
+from workers.payout.destinations.store import SellerDetails, find_seller
 from workers.payout.passkeys.store import requires_passkey
 from workers.payout.pauses.freeze_store import find_frozen_sellers
 from workers.payout.schedules.store import list_schedules
@@ -73,7 +73,7 @@ def show_seller(visit: Visit) -> Response:
             held_net=held_net,
             freeze=freeze,
             verification=status.verification,
-            needs_passkey=profile["passkey_set_at"] is not None or requires_passkey(connection, shop),
+            needs_passkey=profile.passkey_set_at is not None or requires_passkey(connection, shop),
             verdict=find_verdict(connection, shop, seller),
             schedules=list_schedules(connection, shop, seller)[:_SHOWN],
             blocked_by=status.blocked_by,
@@ -97,7 +97,7 @@ def _explain_hold(hold: OpenHold) -> str:
     return reason or "it is being released"
 
 
-def _require_seller(connection: Connection, shop: ShopId, seller: SellerId) -> Mapping[str, Any]:
+def _require_seller(connection: Connection, shop: ShopId, seller: SellerId) -> SellerDetails:
     profile = find_seller(connection, shop, seller)
     if profile is None:
         raise PageError.not_found(f"seller {seller} in shop {shop}")

@@ -307,9 +307,30 @@ def find_named_clawback(connection: Connection, shop_id: ShopId, name: str) -> B
     return None if row is None else BookedClawback(**row._asdict())
 
 
+@dataclass(frozen=True, slots=True)
+class ListedClawback:
+    """A clawback in minor units, as `holdfast clawback list --json` prints it."""
+
+    claim_id: UUID
+    id: str | None
+    shop: ShopId
+    seller: SellerId
+    order_id: OrderId | None
+    currency: str
+    amount: int
+    taken: int
+    cause: str
+    reason: str
+    operator: str | None
+    second_operator: str | None
+    made_at: datetime
+    returned_at: datetime | None
+    is_provider_refund: bool
+
+
 def find_clawbacks(
     connection: Connection, shop_id: ShopId, seller_id: SellerId | None, *, standing_only: bool, limit: int
-) -> list[dict[str, Any]]:
+) -> list[ListedClawback]:
     """Return clawbacks against a shop's sellers, the latest first; minor units."""
     c = claims.c
     query = select(
@@ -334,7 +355,7 @@ def find_clawbacks(
     if standing_only:
         query = query.where(c.returned_at.is_(None))
     query = query.where(c.shop_id == shop_id).order_by(c.made_at.desc(), c.claim_id).limit(limit)
-    return [dict(row) for row in connection.execute(query).mappings()]
+    return [ListedClawback(**row._asdict()) for row in connection.execute(query)]
 
 
 def find_owed(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> dict[str, int]:

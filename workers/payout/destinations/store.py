@@ -1,12 +1,12 @@
 """SQL for sellers' and shops' destinations; `sellers` itself is written by passwords/."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 from uuid import UUID
 
-from sqlalchemy import Connection, select, text, update
+from sqlalchemy import Connection, Row, select, text, update
 
 from infra.crypto.destinations import ERASED_MASK
 from infra.postgres.bulk import insert_rows
@@ -200,17 +200,64 @@ def _columns(key: DestinationKey) -> dict[str, str]:
     return dict(zip(("shop_id", "seller_id", "destination_id"), key, strict=True))
 
 
+@dataclass(frozen=True, slots=True)
+class ListedDestination:
+    """A destination that is not removed; `destination` is its masked account number."""
+
+    destination_id: str
+    destination: str
+    added_at: datetime
+
+
+@dataclass(frozen=True, slots=True)
+class DestinationStatus(ListedDestination):
+    """A destination as its seller and the shop see it; `closed_at` is when the bank reported it closed."""
+
+    closed_at: datetime | None
+    is_by_operators: bool
+
+
+@dataclass(frozen=True, slots=True)
+class DestinationDetails(ListedDestination):
+    """A destination as operators see it; `refused_payout_id` is a payout to it that they rejected."""
+
+    refused_payout_id: UUID | None
+    closed_at: datetime | None
+    is_by_operators: bool
+
+
 def list_destinations(
+    connection: Connection, shop_id: ShopId, seller_id: SellerId
+) -> list[ListedDestination]:
+    """Return the destinations that are not removed, the oldest first; `NO_SELLER` is the shop."""
+    return [ListedDestination(**row._asdict()) for row in _read_destinations(connection, shop_id, seller_id)]
+
+
+def list_destination_statuses(
+    connection: Connection, shop_id: ShopId, seller_id: SellerId
+) -> list[DestinationStatus]:
+    """Return the destinations that are not removed, the oldest first, with what their seller may know."""
+    rows = _read_destinations(connection, shop_id, seller_id, "closed_at", "is_by_operators")
+    return [DestinationStatus(**row._asdict()) for row in rows]
+
+
+def list_usable_destination_ids(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> list[str]:
+    """Return the destinations that are not removed or closed, and have no rejected payout."""
+    rows = _read_destinations(connection, shop_id, seller_id, "closed_at", "refused_payout_id")
+    return [row.destination_id for row in rows if not (row.closed_at or row.refused_payout_id)]
+
+
+def _read_destinations(
     connection: Connection, shop_id: ShopId, seller_id: SellerId, *more: str
-) -> list[dict[str, Any]]:
-    """Return the destinations that are not removed, masked, with `more` columns; `NO_SELLER` is the shop."""
+) -> Sequence[Row[Any]]:
+    """Return the destinations that are not removed, masked, with `more` columns."""
     d = destinations.c
     query = (
         select(d.destination_id, d.masked.label("destination"), d.added_at, *(d[name] for name in more))
         .filter_by(shop_id=shop_id, seller_id=seller_id, removed_at=None)
         .order_by(d.added_at, d.destination_id)
     )
-    return [row._asdict() for row in connection.execute(query)]
+    return connection.execute(query).all()
 
 
 class AddedAccount(NamedTuple):
@@ -252,17 +299,32 @@ def find_active_shops(connection: Connection, shop_ids: Iterable[str]) -> set[st
     }
 
 
-def find_seller(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> dict[str, Any] | None:
+@dataclass(frozen=True, slots=True)
+class SellerDetails:
+    """The first members of `holdfast seller show --json`. The times are None if the seller never enrolled."""
+
+    shop: ShopId
+    seller: SellerId
+    enrolled_at: datetime | None
+    password_changed_at: datetime | None
+    erased_at: datetime | None
+    passkey_set_at: datetime | None
+    failed_attempts: int
+    locked: bool
+    locked_until: datetime | None
+    password_reset_until: datetime | None
+    password_reset_lapsed: bool
+    destinations: list[DestinationDetails]
+
+
+def find_seller(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> SellerDetails | None:
     """
     Return a seller's details for display, without the password hash or full account numbers.
 
     Return None if the seller has not enrolled, appeared in an order or had a verdict.
-
-    `enrolled_at` is None for a seller who has never enrolled.
     """
-    row = (
-        connection.execute(
-            text("""
+    row = connection.execute(
+        text("""
                 SELECT shop_id AS shop, seller_id AS seller, enrolled_at, password_changed_at, erased_at,
                        passkey_set_at, coalesce(failed_attempts, 0) AS failed_attempts,
                        coalesce(locked_by_failures OR locked_until > clock_timestamp(), false) AS locked,
@@ -276,12 +338,12 @@ def find_seller(connection: Connection, shop_id: ShopId, seller_id: SellerId) ->
                    OR EXISTS (SELECT FROM balance_lines WHERE (shop_id, seller_id) = (:shop, :seller))
                    OR EXISTS (SELECT FROM seller_verifications WHERE (shop_id, seller_id) = (:shop, :seller))
             """),
-            {"shop": shop_id, "seller": seller_id},
-        )
-        .mappings()
-        .one_or_none()
-    )
+        {"shop": shop_id, "seller": seller_id},
+    ).one_or_none()
     if row is None:
         return None
     marks = ("refused_payout_id", "closed_at", "is_by_operators")
-    return {**row, "destinations": list_destinations(connection, shop_id, seller_id, *marks)}
+    accounts = _read_destinations(connection, shop_id, seller_id, *marks)
+    return SellerDetails(
+        **row._asdict(), destinations=[DestinationDetails(**account._asdict()) for account in accounts]
+    )

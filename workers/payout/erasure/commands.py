@@ -70,8 +70,8 @@ class EraseSeller(Command):
         end_schedules(work, key, ScheduleEnd.SELLER_ERASED)
         subject = f"{self.shop}/{self.seller}"
         for destination in list_destinations(work.connection, *key):
-            remove_destination(work, (*key, destination["destination_id"]))
-            context.record("destination_removed", subject, {"destination_id": destination["destination_id"]})
+            remove_destination(work, (*key, destination.destination_id))
+            context.record("destination_removed", subject, {"destination_id": destination.destination_id})
         accounts = mark_destinations_erased(work.connection, *key, now=work.now)
         work.emit(new_id(), self.shop, SellerErased(seller_id=self.seller))
         context.record("seller_erased", subject, {"destinations": sorted(accounts)})

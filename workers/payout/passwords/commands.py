@@ -208,7 +208,7 @@ class ResetPassword(Command):
             return self._report_undecided(context, "none", "no reset is proposed or open; nothing is changed")
         context.record("password_reset_cancelled", self._subject, {"ended": ended})
         seller = find_seller(context.connection, self.shop, self.seller)
-        is_valid = seller is not None and not seller["password_reset_lapsed"]
+        is_valid = seller is not None and not seller.password_reset_lapsed
         old = "is valid" if is_valid else "stays invalid, because an earlier reset has lapsed"
         return self._report_undecided(context, "cancelled", f"the reset is cancelled; the old password {old}")
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Final
 from uuid import UUID
 
 from sqlalchemy import Connection, select, text, update
@@ -268,7 +268,17 @@ def find_undecided(connection: Connection, shop_id: ShopId, seller_id: SellerId)
     return [Undecided(*row) for row in connection.execute(query, {"shop": shop_id, "seller": seller_id})]
 
 
-def find_proposals(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> list[dict[str, Any]]:
+@dataclass(frozen=True, slots=True)
+class ProposedReset:
+    """A password reset that awaits a second operator, as `holdfast seller show --json` prints it."""
+
+    event_id: str
+    proposed_by: str
+    proposed_why: str
+    proposed_at: datetime
+
+
+def find_proposals(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> list[ProposedReset]:
     """Return the proposed resets that await a checker, the latest first."""
     agreed = is_agreed_sql(
         "'seller reset-password'", shop="password_resets.shop_id", event="password_resets.event_id"
@@ -279,4 +289,4 @@ def find_proposals(connection: Connection, shop_id: ShopId, seller_id: SellerId)
         .where(text(agreed))
         .order_by(password_resets.c.proposed_at.desc())
     )
-    return [row._asdict() for row in connection.execute(query)]
+    return [ProposedReset(**row._asdict()) for row in connection.execute(query)]

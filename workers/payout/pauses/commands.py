@@ -111,9 +111,9 @@ def describe_remaining_stops(connection: Connection) -> list[str]:
     """Return a line for each stop that still holds all payouts, for a command that has lifted another."""
     stops = [str(stop) for stop in store.find_data_loss_stops(connection)]
     stops += [
-        f"{pause['paused_by']} paused them: run `holdfast payouts resume`"
+        f"{pause.paused_by} paused them: run `holdfast payouts resume`"
         for pause in store.find_pauses(connection)
-        if pause["shop"] is None
+        if pause.shop is None
     ]
     return [f"all payouts are still stopped, because {stop}" for stop in stops]
 

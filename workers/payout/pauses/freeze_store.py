@@ -2,7 +2,7 @@
 
 from dataclasses import asdict, dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 from uuid import UUID
 
 from sqlalchemy import Connection, insert, select, text, update
@@ -58,9 +58,20 @@ def end_freeze(connection: Connection, freeze_id: UUID, *, now: datetime) -> Non
     connection.execute(update(seller_freezes).filter_by(freeze_id=freeze_id).values(ended_at=now))
 
 
+@dataclass(frozen=True, slots=True)
+class FrozenSeller:
+    """A seller's active freeze, as `holdfast seller frozen --json` prints it."""
+
+    shop: ShopId
+    seller: SellerId
+    frozen_at: datetime
+    reason: str
+    silent: bool
+
+
 def find_frozen_sellers(
     connection: Connection, shop_id: ShopId | None, seller_id: SellerId | None = None
-) -> list[dict[str, Any]]:
+) -> list[FrozenSeller]:
     """Return active freezes, optionally of one shop or seller, the latest first."""
     f = seller_freezes.c
     query = select(
@@ -74,7 +85,10 @@ def find_frozen_sellers(
         query = query.where(f.shop_id == shop_id)
     if seller_id is not None:
         query = query.where(f.seller_id == seller_id)
-    return [row._asdict() for row in connection.execute(query.order_by(f.frozen_at.desc(), f.freeze_id))]
+    return [
+        FrozenSeller(**row._asdict())
+        for row in connection.execute(query.order_by(f.frozen_at.desc(), f.freeze_id))
+    ]
 
 
 class FrozenWithdrawal(NamedTuple):

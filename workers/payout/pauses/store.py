@@ -9,7 +9,9 @@ and freezing holds would block buyers' refunds. One operator can freeze, since t
 """
 
 from collections.abc import Iterable
-from typing import Any, Final
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
 
 from sqlalchemy import Connection, delete, func, select, text
 from sqlalchemy.dialects.postgresql import insert
@@ -89,11 +91,21 @@ def pause_all(connection: Connection, *, by: str, why: str) -> None:
     )
 
 
-def find_pauses(connection: Connection) -> list[dict[str, Any]]:
-    """Return the payout pauses; `shop` is None for a pause of all shops."""
+@dataclass(frozen=True, slots=True)
+class PayoutPause:
+    """A pause of payouts; `shop` is None for a pause of all shops."""
+
+    shop: ShopId | None
+    paused_at: datetime
+    paused_by: str
+    reason: str
+
+
+def find_pauses(connection: Connection) -> list[PayoutPause]:
+    """Return the payout pauses, ordered by shop."""
     p = payout_pauses.c
     query = select(func.nullif(p.shop_id, ALL_SHOPS).label("shop"), p.paused_at, p.paused_by, p.reason)
-    return [row._asdict() for row in connection.execute(query.order_by(p.shop_id))]
+    return [PayoutPause(**row._asdict()) for row in connection.execute(query.order_by(p.shop_id))]
 
 
 def find_data_loss_stops(connection: Connection) -> list[DataLossStop]:

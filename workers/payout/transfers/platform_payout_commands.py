@@ -129,10 +129,10 @@ class ProposeShopPayout(_ShopPayoutCommand):
             *(
                 (
                     "Destination",
-                    f"{self.destination}: {account['destination']}, added {account['added_at']:%Y-%m-%d}",
+                    f"{self.destination}: {account.destination}, added {account.added_at:%Y-%m-%d}",
                 )
                 for account in list_destinations(connection, self.shop, NO_SELLER)
-                if account["destination_id"] == self.destination
+                if account.destination_id == self.destination
             ),
         ]
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from datetime import datetime
-from typing import Any, Final
+from typing import Final
 from uuid import UUID
 
 from sqlalchemy import Connection, insert, select, text, update
@@ -251,10 +251,34 @@ def shop_payout_state_sql(alias: str) -> str:
     return f"CASE WHEN {alias}.state = 'proposed' AND NOT {agreed} THEN 'lapsed' ELSE {alias}.state END"
 
 
-def find_shop_payouts(connection: Connection, shop_id: ShopId) -> list[dict[str, Any]]:
+@dataclass(frozen=True, slots=True)
+class ListedShopPayout:
+    """A shop's payout in minor units, as `holdfast shop payout list --json` prints it."""
+
+    reference: str
+    source: str
+    amount: int
+    currency: str
+    destination_id: str
+    destination: str | None
+    state: str
+    proposed_by: str
+    proposed_why: str
+    proposed_at: datetime
+    decided_by: str | None
+    decided_why: str | None
+    decided_at: datetime | None
+    # The state of its transfer. This and the rest are None while it has none.
+    transfer: str | None
+    end_to_end_id: str | None
+    reason: str | None
+    settled_at: datetime | None
+
+
+def find_shop_payouts(connection: Connection, shop_id: ShopId) -> list[ListedShopPayout]:
     """Return a shop's platform balance payouts with their transfer status, the latest first."""
     return [
-        dict(row)
+        ListedShopPayout(**row._asdict())
         for row in connection.execute(
             text(f"""
                 SELECT p.reference, p.source, p.amount_minor AS amount, p.currency, p.destination_id,
@@ -269,7 +293,7 @@ def find_shop_payouts(connection: Connection, shop_id: ShopId) -> list[dict[str,
                 WHERE p.shop_id = :shop ORDER BY p.proposed_at DESC, p.reference
             """),
             {"shop": shop_id, "nobody": NO_SELLER},
-        ).mappings()
+        )
     ]
 
 

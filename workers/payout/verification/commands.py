@@ -82,12 +82,12 @@ class VerifySeller(_RecordVerdict):
         )
         name = last and decrypt_name(vault, last)
         standing = store.find_verdict(work.connection, self.shop, self.seller)
-        wanted = {
-            "state": Verification.VERIFIED,
-            "reference": self.reference,
-            "valid_until": self.valid_until,
-        }
-        if standing is not None and wanted.items() <= standing.items():
+        if (
+            standing is not None
+            and standing.state == Verification.VERIFIED
+            and standing.reference == self.reference
+            and standing.valid_until == self.valid_until
+        ):
             return self._result(context, "is verified already; nothing is changed", changed=False)
         store.lift_revocation(work.connection, self.shop, self.seller, now=now)
         verdict = store.IdentityVerdict(
@@ -102,7 +102,7 @@ class VerifySeller(_RecordVerdict):
         )
         record_verdicts(work, vault, [(verdict, name)], now=now)
         details = {
-            "before": standing["state"] if standing else Verification.UNVERIFIED,
+            "before": standing.state if standing else Verification.UNVERIFIED,
             "reference": self.reference,
             "valid_until": self.valid_until,
             "name": "none" if name is None else "unchanged",
@@ -151,7 +151,7 @@ class UnverifySeller(_RecordVerdict):
             raise CommandFailed(f"shop {self.shop} has no seller {self.seller}")
         now = lock_verdicts(work)
         standing = store.find_verdict(work.connection, self.shop, self.seller)
-        if standing and standing["by_operators"] and standing["state"] == Verification.UNVERIFIED:
+        if standing and standing.by_operators and standing.state == Verification.UNVERIFIED:
             return self._result(context, "is unverified already; nothing is changed", changed=False)
         verdict = store.IdentityVerdict(
             verdict_id=new_id(),
@@ -164,7 +164,7 @@ class UnverifySeller(_RecordVerdict):
             event_id=None,
         )
         record_verdicts(work, None, [(verdict, None)], now=now)
-        before = standing["state"] if standing else Verification.UNVERIFIED
+        before = standing.state if standing else Verification.UNVERIFIED
         context.record("seller_unverified", f"{self.shop}/{self.seller}", {"before": before})
         result = self._result(context, "is unverified until two operators run `holdfast seller verify`")
         return with_stop_report(result, find_open_transfers(work.connection, self.shop, self.seller))

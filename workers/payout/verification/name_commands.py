@@ -22,7 +22,7 @@ class CompareNames(Disclosure):
     def disclose(self, context: Context) -> Mapping[str, object]:
         context.require_shop(self.shop)
         masks = {
-            (self.shop, self.seller, account["destination_id"]): account["destination"]
+            (self.shop, self.seller, account.destination_id): account.destination
             for account in list_destinations(context.connection, self.shop, self.seller)
         }
         found = read_mismatches(context.connection, context.session.vault, masks)

@@ -8,7 +8,7 @@ in which they were recorded makes no difference.
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import asdict, dataclass
 from datetime import datetime
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 from uuid import UUID
 
 from sqlalchemy import Connection, select, text, update
@@ -93,7 +93,18 @@ def find_verification(connection: Connection, shop_id: ShopId, seller_id: Seller
     return find_verifications(connection, [(shop_id, seller_id)]).get((shop_id, seller_id))
 
 
-def find_verdict(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> dict[str, Any] | None:
+@dataclass(frozen=True, slots=True)
+class CurrentVerdict:
+    """The verdict that counts for a seller, as `holdfast seller show --json` prints it."""
+
+    state: str
+    decided_at: datetime
+    valid_until: datetime | None
+    reference: str | None
+    by_operators: bool
+
+
+def find_verdict(connection: Connection, shop_id: ShopId, seller_id: SellerId) -> CurrentVerdict | None:
     """Return the verdict that counts for a seller, for display; None if there is none."""
     row = connection.execute(
         text(f"""
@@ -103,7 +114,7 @@ def find_verdict(connection: Connection, shop_id: ShopId, seller_id: SellerId) -
         """),
         {"shop": shop_id, "seller": seller_id},
     ).one_or_none()
-    return None if row is None else row._asdict()
+    return None if row is None else CurrentVerdict(**row._asdict())
 
 
 @dataclass(frozen=True, slots=True)

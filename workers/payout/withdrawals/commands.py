@@ -157,7 +157,7 @@ class _ReviewWithdrawal(Command):
     def _has_same_scope(self, connection: Connection, subject: str) -> bool:
         """Return whether the first operator's run agrees with this one about `--amount-only`."""
         first = find_actions(connection, action="withdrawal_reviewed", subject=subject, limit=1)
-        return any(run["details"].get("amount_only") for run in first) == self._is_amount_only
+        return any(run.details.get("amount_only") for run in first) == self._is_amount_only
 
     def _lock(self, connection: Connection) -> store.PendingWithdrawal:
         found = _find_withdrawal(connection, self.shop, self.withdrawal)

@@ -1,8 +1,5 @@
 """The current state of a withdrawal and its seller, for the operators who review it."""
 
-from collections.abc import Mapping
-from typing import Any
-
 from sqlalchemy import Connection
 
 from accounting.actions.command import WARNING, Facts
@@ -11,12 +8,12 @@ from accounting.amounts import money
 from accounting.journal.balances import read_seller_balances
 from accounting.journal.postings import SellerCurrency
 from ledger.ids import SellerId, ShopId
-from workers.payout.destinations.store import find_seller
+from workers.payout.destinations.store import DestinationDetails, find_seller
 from workers.payout.gate.reports import is_unsent
 from workers.payout.gate.store import find_open_transfer
 from workers.payout.ids import end_to_end_id_of, payout_id_of
 from workers.payout.pauses.freeze_store import find_freeze
-from workers.payout.verification.store import find_verdict, find_verification
+from workers.payout.verification.store import CurrentVerdict, find_verdict, find_verification
 from workers.payout.withdrawals import store
 from workers.payout.withdrawals.decisions import Limits
 from workers.payout.withdrawals.limit_store import find_limits_of
@@ -108,59 +105,61 @@ def read_seller_facts(
     seller = find_seller(connection, shop_id, seller_id)
     if seller is None:
         return [("Seller", f"{seller_id}, not enrolled")]
-    enrolled_at = seller["enrolled_at"]
-    accounts = seller["destinations"]
+    enrolled_at = seller.enrolled_at
+    accounts = seller.destinations
     frozen = ", frozen" if find_freeze(connection, shop_id, seller_id) else ""
     enrolled = "not enrolled" if enrolled_at is None else f"enrolled {utc(enrolled_at)}"
     facts = [("Seller", f"{seller_id}, {enrolled}{frozen}")]
     if find_verification(connection, shop_id, seller_id) is not None:
         facts.append(("Verification", describe_verdict(find_verdict(connection, shop_id, seller_id))))
     if destination_id is not None:
-        account = next((account for account in accounts if account["destination_id"] == destination_id), None)
+        account = next((account for account in accounts if account.destination_id == destination_id), None)
         described = "unknown or removed" if account is None else describe_account(account)
         facts.append(("Destination", f"{destination_id}: {described}"))
-    if enrolled_at is None:
+    changed_at = seller.password_changed_at
+    if enrolled_at is None or changed_at is None:
         return facts
-    changed_at = seller["password_changed_at"]
     password = f"changed {utc(changed_at)}" if changed_at > enrolled_at else "unchanged since enrolment"
-    if seller["erased_at"] is not None:
-        password = f"erased {utc(seller['erased_at'])}"
-    if seller["password_reset_until"] is not None:
+    if seller.erased_at is not None:
+        password = f"erased {utc(seller.erased_at)}"
+    if seller.password_reset_until is not None:
         password += "; a reset is open"
-    if seller["password_reset_lapsed"]:
+    if seller.password_reset_lapsed:
         password += "; invalid since a reset that was not used"
     added = [
-        f"{account['destination_id']} added {utc(account['added_at'])}"
+        f"{account.destination_id} added {utc(account.added_at)}"
         for account in accounts
-        if account["added_at"] > enrolled_at
+        if account.added_at > enrolled_at
     ]
     facts.append(("Password", password))
-    if seller["passkey_set_at"] is not None:
-        facts.append(("Passkey", f"registered {utc(seller['passkey_set_at'])}"))
+    if seller.passkey_set_at is not None:
+        facts.append(("Passkey", f"registered {utc(seller.passkey_set_at)}"))
     return [*facts, ("Accounts", "; ".join(added) or "none added since enrolment")]
 
 
-def describe_account(account: Mapping[str, Any]) -> str:
+def describe_account(account: DestinationDetails) -> str:
     """Describe one of `find_seller`'s destinations for operators: its masked number, and any warnings."""
-    warnings = [
-        account["is_by_operators"] and "registered by operators, not by the seller",
-        account["closed_at"] and f"reported closed {utc(account['closed_at'])}",
-        account["refused_payout_id"] and "operators rejected a payout to it, and an approval lifts that",
-    ]
-    return "; ".join(filter(None, [account["destination"], *warnings]))
+    parts = [account.destination]
+    if account.is_by_operators:
+        parts.append("registered by operators, not by the seller")
+    if account.closed_at:
+        parts.append(f"reported closed {utc(account.closed_at)}")
+    if account.refused_payout_id:
+        parts.append("operators rejected a payout to it, and an approval lifts that")
+    return "; ".join(filter(None, parts))
 
 
-def describe_verdict(verdict: Mapping[str, Any] | None) -> str:
+def describe_verdict(verdict: CurrentVerdict | None) -> str:
     """Describe the result of `find_verdict` in one line."""
     if verdict is None:
         return "unverified: there is no verdict"
-    decider = " by operators" if verdict["by_operators"] else ""
-    parts = [
-        f"{verdict['state']}: decided {utc(verdict['decided_at'])}{decider}",
-        verdict["valid_until"] and f"valid until {utc(verdict['valid_until'])}",
-        verdict["reference"] and f"reference {verdict['reference']}",
-    ]
-    return ", ".join(filter(None, parts))
+    decider = " by operators" if verdict.by_operators else ""
+    parts = [f"{verdict.state}: decided {utc(verdict.decided_at)}{decider}"]
+    if verdict.valid_until:
+        parts.append(f"valid until {utc(verdict.valid_until)}")
+    if verdict.reference:
+        parts.append(f"reference {verdict.reference}")
+    return ", ".join(parts)
 
 
 def _describe_limits(limits: Limits, currency: str) -> str:

@@ -31,7 +31,7 @@ from workers.payout.destinations.store import (
     DestinationKey,
     find_destinations,
     lift_refusal,
-    list_destinations,
+    list_usable_destination_ids,
 )
 from workers.payout.passwords import store as password_store
 from workers.payout.pauses.store import find_frozen
@@ -223,11 +223,8 @@ class AddSellerDestination(Command):
                 amounts.append(money(total_minor, balance.currency))
         if not amounts:
             raise CommandFailed(f"seller {self.seller} of {self.shop} has no money to pay out")
-        for account in list_destinations(
-            connection, self.shop, self.seller, "closed_at", "refused_payout_id"
-        ):
-            other = account["destination_id"]
-            if other != self.destination and not (account["closed_at"] or account["refused_payout_id"]):
+        for other in list_usable_destination_ids(connection, self.shop, self.seller):
+            if other != self.destination:
                 remove = command_line("seller destination remove", self.shop, self.seller, other)
                 raise CommandFailed(
                     f"seller {self.seller} has the usable destination {other}: pay to it, or run `{remove}`"

@@ -1,7 +1,7 @@
 """The card orders that earlier releases booked differently, mostly at their sellers' cost."""
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final, NotRequired, TypedDict
 
 from sqlalchemy import Connection, text
 
@@ -34,7 +34,23 @@ _EARLIER_DISPUTES: Final = """
 """
 
 
-def find_overcharges(connection: Connection, shop_id: ShopId | None) -> list[dict[str, Any]]:
+class Overcharge(TypedDict):
+    """An order to correct, in minor units, as `holdfast provider overcharges --json` prints it."""
+
+    shop: ShopId
+    order: str
+    currency: str
+    amount: int
+    declared: int
+    deducted: int
+    # What its sellers bore too much.
+    twice: int
+    remedy: str
+    # Only with the remedy `assign`.
+    dispute: NotRequired[str]
+
+
+def find_overcharges(connection: Connection, shop_id: ShopId | None) -> list[Overcharge]:
     """Return the orders that operators should correct, the largest overcharge first; minor units."""
     unexplained = find_paired_reversals(connection, shop_id)
     rows = list(_find_earlier_disputes(connection, shop_id))
@@ -51,14 +67,16 @@ def find_overcharges(connection: Connection, shop_id: ShopId | None) -> list[dic
     return sorted(rows, key=lambda row: (-row["twice"], row["shop"], row["order"]))
 
 
-def _find_earlier_disputes(connection: Connection, shop_id: ShopId | None) -> Iterator[dict[str, Any]]:
+def _find_earlier_disputes(connection: Connection, shop_id: ShopId | None) -> Iterator[Overcharge]:
     disputes = connection.execute(text(_EARLIER_DISPUTES), {"shop": shop_id}).all()
     orders = find_orders(connection, {dispute.payment_id for dispute in disputes})
     for dispute in disputes:
-        yield _row(orders[dispute.payment_id], int(dispute.borne), "assign") | {"dispute": dispute.dispute_id}
+        overcharge = _row(orders[dispute.payment_id], int(dispute.borne), "assign")
+        overcharge["dispute"] = dispute.dispute_id
+        yield overcharge
 
 
-def _row(order: CardOrder, overcharged_minor: int, remedy: str) -> dict[str, Any]:
+def _row(order: CardOrder, overcharged_minor: int, remedy: str) -> Overcharge:
     return {
         "shop": order.shop_id,
         "order": order.order_id,

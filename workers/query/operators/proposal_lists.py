@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from sqlalchemy import Connection, select, text
 
+from accounting.actions.command import Content
 from infra.postgres.arrays import text_array
 from infra.postgres.lookups import FENCE
 from infra.postgres.states import ProposalState
@@ -102,25 +103,27 @@ class CarryOverList:
         return Export(columns, ("amount",), records)
 
 
-def find_done(connection: Connection, proposal: Mapping[Any, Any], number: int) -> Actions | None:
+def find_done(
+    connection: Connection, number: int, *, command: str, state: str, content: Content
+) -> Actions | None:
     """Return an executed batch's action, or no action if it approved nothing. None for any other proposal."""
-    if (proposal["command"], proposal["state"]) != (BATCH, ProposalState.DONE):
+    if (command, state) != (BATCH, ProposalState.DONE):
         return None
     log = operator_actions.c
     logged = select(log.action, log.subject, log.details).where(
-        log.subject == proposal["content"]["shop"], log.proposal_id == number
+        log.subject == content["shop"], log.proposal_id == number
     )
     return connection.execute(logged).mappings().all()
 
 
-def find_list(proposal: Mapping[str, Any], done: Actions | None) -> BatchList | CarryOverList | None:
+def find_list(command: str, effect: Actions | None, done: Actions | None) -> BatchList | CarryOverList | None:
     """Return a proposal's list, if it has one. `done` is the result of `find_done`."""
-    proposed: Actions = proposal["effect"] or ()
-    if proposal["command"] not in {BATCH, _CARRY_OVER} or not (done or proposed):
+    proposed = effect or ()
+    if command not in {BATCH, _CARRY_OVER} or not (done or proposed):
         return None
     action = (done or proposed)[0]
     details = action["details"]
-    if proposal["command"] == _CARRY_OVER:
+    if command == _CARRY_OVER:
         return CarryOverList(details["shop"], details["currency"], details["balances"])
     outcome: Record = {"status": "approved" if done else "proposed", "reasons": []}
     if done is not None and not done:

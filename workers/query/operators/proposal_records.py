@@ -13,7 +13,8 @@ from uuid import UUID
 
 from sqlalchemy import Connection, Row, Table, func, select
 
-from accounting.actions.command import WARNING, Facts
+from accounting.actions.command import WARNING, Content, Facts
+from accounting.actions.context import Effect
 from accounting.actions.store import find_actions
 from accounting.amounts import money
 from banks.iso20022.payments.file_store import find_bank_file, find_missing_files, find_origin
@@ -28,7 +29,7 @@ from workers.escrow.clawbacks.store import find_named_clawback
 from workers.escrow.interruptions.decisions import ALL_SHOPS
 from workers.payout.destinations.store import list_destinations
 from workers.payout.pauses.freeze_store import find_freeze
-from workers.payout.pauses.store import find_pauses
+from workers.payout.pauses.store import PayoutPause, find_pauses
 from workers.payout.withdrawals.batches.decisions import find_resets
 from workers.payout.withdrawals.facts import read_seller_facts, utc
 from workers.query.operators.proposal_lists import BATCH
@@ -88,14 +89,16 @@ class _Proposal:
         return [*self.connection.execute(select(table).filter_by(**equal).order_by(*table.primary_key))]
 
 
-def read_records(connection: Connection, proposal: Mapping[str, Any]) -> list[Record]:
+def read_records(
+    connection: Connection, *, command: str, content: Content, proposed_at: datetime, effect: Effect | None
+) -> list[Record]:
     """Return the records of a proposal that `approvals` has validated; unknown ones are left out."""
     about = _Proposal(
         connection=connection,
-        command=proposal["command"],
-        options=proposal["content"],
-        proposed_at=proposal["proposed_at"],
-        effect=proposal["effect"] or (),
+        command=command,
+        options=content,
+        proposed_at=proposed_at,
+        effect=effect or (),
     )
     records = [record for read in _READERS for record in read(about)]
     if len(records) > _SHOWN:
@@ -163,7 +166,7 @@ def _orders(about: _Proposal) -> Iterator[Record]:
         yield from _named_order(about, about.shop, order)
 
 
-def _named_order(about: _Proposal, shop: str, order: str) -> Iterator[Record]:
+def _named_order(about: _Proposal, shop: str | None, order: str) -> Iterator[Record]:
     for payment in about.rows(tables.payments, shop_id=shop, order_id=order, state="received"):
         yield _order(about, payment)
 
@@ -289,26 +292,26 @@ def _settlements(about: _Proposal) -> Iterator[Record]:
     for settlement in find_settlements(connection, None, limit=1, only=only):
         yield _record(
             f"Settlement {settlement_id} of {provider}",
-            ("Net amount", money(settlement["net"], settlement["currency"])),
-            ("Shop", settlement["shop"]),
-            ("Lines", f"{settlement['lines']}, of which {settlement['open_lines']} are open"),
-            ("Received", settlement["received_at"]),
+            ("Net amount", money(settlement.net, settlement.currency)),
+            ("Shop", settlement.shop),
+            ("Lines", f"{settlement.lines}, of which {settlement.open_lines} are open"),
+            ("Received", settlement.received_at),
         )
         for line in about.values("line"):
             if about.command == "provider match":
-                yield from _entry(about, settlement["bank"], line)
+                yield from _entry(about, settlement.bank, line)
                 continue
             for open_line in find_open_lines(connection, None, limit=1, only=only, line_id=line):
                 yield _record(
                     f"Provider's line {line}",
-                    ("Amount", money(open_line["gross"], open_line["currency"])),
-                    ("Reference", open_line["reference"] or "none"),
-                    ("Fee", _nonzero(open_line["fee"], open_line["currency"])),
-                    ("Type", _words(open_line["kind"])),
-                    ("In review", _words(open_line["cause"])),
+                    ("Amount", money(open_line.gross, open_line.currency)),
+                    ("Reference", open_line.reference or "none"),
+                    ("Fee", _nonzero(open_line.fee, open_line.currency)),
+                    ("Type", _words(open_line.kind)),
+                    ("In review", _words(open_line.cause)),
                 )
         for order in about.values("order"):
-            yield from _named_order(about, settlement["shop"], order)
+            yield from _named_order(about, settlement.shop, order)
 
 
 def _payment_files(about: _Proposal) -> Iterator[Record]:
@@ -402,26 +405,24 @@ def _sellers(about: _Proposal) -> Iterator[Record]:
             facts += [("Frozen", f"{utc(freeze.frozen_at)}, {freeze.reason}{silently}")]
             subject = f"{about.shop}/{seller}"
             for action in find_actions(connection, action="seller_frozen", subject=subject, limit=1):
-                facts += [("Frozen by", f"{action['operator']}: {action['reason'] or 'no reason given'}")]
+                facts += [("Frozen by", f"{action.operator}: {action.reason or 'no reason given'}")]
         if facts:
             yield _record(f"Seller {seller} of {about.shop}", *facts)
 
 
 def _pauses(about: _Proposal) -> Iterator[Record]:
+    pauses: Sequence[PayoutPause | Row[Any]]
     if about.command == "payouts resume":
-        pauses = [pause for pause in find_pauses(about.connection) if (pause["shop"] or "") == about.shop]
+        pauses = [pause for pause in find_pauses(about.connection) if (pause.shop or "") == about.shop]
     elif about.command == "releases resume":
-        pauses = [
-            pause._asdict()
-            for pause in about.rows(tables.release_pauses, shop_id=about.shop or ALL_SHOPS, resumed_at=None)
-        ]
+        pauses = about.rows(tables.release_pauses, shop_id=about.shop or ALL_SHOPS, resumed_at=None)
     else:
         return
     for pause in pauses:
         facts = (
-            ("Since", pause["paused_at"]),
-            ("By", pause["paused_by"]),
-            ("Reason", pause["reason"] or "none given"),
+            ("Since", pause.paused_at),
+            ("By", pause.paused_by),
+            ("Reason", pause.reason or "none given"),
         )
         yield _record(f"Pause of {about.shop or 'all shops'}", *facts)
 
@@ -453,7 +454,7 @@ def _shops(about: _Proposal) -> Iterator[Record]:
         ]
         if about.command == "shop destination add":
             facts += [
-                ("Account now", f"{destination['destination_id']}: {destination['destination']}")
+                ("Account now", f"{destination.destination_id}: {destination.destination}")
                 for destination in list_destinations(connection, shop_id, NO_SELLER)
             ]
         if about.command == "shop close":

@@ -1,7 +1,8 @@
 """Payment providers, their settlements, and the lines that are not booked yet."""
 
 from collections.abc import Collection
-from typing import Any
+from dataclasses import dataclass
+from datetime import datetime
 from uuid import UUID
 
 from sqlalchemy import Connection, text
@@ -40,21 +41,50 @@ _CAUSE = """coalesce((
 ), CASE WHEN l.order_reference IS NULL THEN 'it names no order' ELSE 'no order has this reference' END)"""
 
 
-def _read(connection: Connection, query: str, **values: object) -> list[dict[str, Any]]:
-    return [dict(row) for row in connection.execute(text(query), values).mappings()]
+@dataclass(frozen=True, slots=True)
+class ListedProvider:
+    """A payment provider, as `holdfast provider list --json` prints it."""
+
+    provider: str
+    shop: ShopId
+    format: str
+    payer_account: str | None
+    statement_text: str | None
+    added_at: datetime
 
 
-def find_providers(connection: Connection, shop_id: ShopId | None) -> list[dict[str, Any]]:
+def find_providers(connection: Connection, shop_id: ShopId | None) -> list[ListedProvider]:
     query = f"""
         SELECT provider, shop_id AS shop, format, payer_account, statement_text, added_at FROM providers AS v
         WHERE {_OF_SHOP} ORDER BY provider
     """
-    return _read(connection, query, shop=shop_id)
+    rows = connection.execute(text(query), {"shop": shop_id})
+    return [ListedProvider(**row._asdict()) for row in rows]
+
+
+@dataclass(frozen=True, slots=True)
+class ListedSettlement:
+    """A settlement in minor units, as `holdfast provider settlements --json` prints it."""
+
+    provider: str
+    # None if the provider is not registered.
+    shop: ShopId | None
+    settlement: str
+    net: int
+    currency: str
+    lines: int
+    open_lines: int
+    state: str
+    bank: str
+    entry: str | None
+    received_at: datetime
+    returned_in: str | None
+    candidates: list[str]
 
 
 def find_settlements(
     connection: Connection, shop_id: ShopId | None, *, limit: int, only: tuple[str, str] | None = None
-) -> list[dict[str, Any]]:
+) -> list[ListedSettlement]:
     """
     Return settlements, the latest first, with their state and their number of open lines; minor units.
 
@@ -89,7 +119,9 @@ def find_settlements(
         WHERE {_OF_SHOP} ORDER BY s.received_at DESC, s.settlement_id LIMIT :limit
     """
     provider, settlement_id = only or (None, None)
-    return _read(connection, query, shop=shop_id, limit=limit, provider=provider, only=settlement_id)
+    values = {"shop": shop_id, "limit": limit, "provider": provider, "only": settlement_id}
+    rows = connection.execute(text(query), values)
+    return [ListedSettlement(**row._asdict()) for row in rows]
 
 
 def find_waiting_for_deductions(connection: Connection, payment_ids: Collection[UUID]) -> set[UUID]:
@@ -127,6 +159,23 @@ def _deducted(shops: str) -> str:
             {FENCE}))"""
 
 
+@dataclass(frozen=True, slots=True)
+class ListedLine:
+    """A settlement's open line in minor units, as `holdfast provider lines --json` prints it."""
+
+    provider: str
+    shop: ShopId
+    settlement: str
+    line: str
+    kind: str
+    reference: str | None
+    gross: int
+    fee: int
+    currency: str
+    why: str
+    cause: str | None
+
+
 def find_open_lines(
     connection: Connection,
     shop_id: ShopId | None,
@@ -134,7 +183,7 @@ def find_open_lines(
     limit: int,
     only: tuple[str, str] | None = None,
     line_id: str | None = None,
-) -> list[dict[str, Any]]:
+) -> list[ListedLine]:
     """
     Return the open lines of matched settlements, those in manual review first; minor units.
 
@@ -161,5 +210,6 @@ def find_open_lines(
         ORDER BY l.state <> 'review', s.counted_at, l.line_id LIMIT :limit
     """
     provider, settlement_id = only or (None, None)
-    wanted = {"provider": provider, "only": settlement_id, "line": line_id}
-    return _read(connection, query, shop=shop_id, limit=limit, **wanted)
+    values = {"shop": shop_id, "limit": limit, "provider": provider, "only": settlement_id, "line": line_id}
+    rows = connection.execute(text(query), values)
+    return [ListedLine(**row._asdict()) for row in rows]

@@ -42,7 +42,7 @@ class RequestExport(Command):
         accounts = list_destinations(connection, self.shop, self.seller)
         return [
             ("Reveals", "the seller's whole account numbers, names and addresses"),
-            *(("Account", f"{account['destination_id']}: {account['destination']}") for account in accounts),
+            *(("Account", f"{account.destination_id}: {account.destination}") for account in accounts),
         ]
 
     def execute(self, context: Context) -> Result:
@@ -76,13 +76,13 @@ class DecryptExport(Disclosure):
         approvals = find_actions(
             connection, operator=context.operator, action=_APPROVED, subject=subject, since=since, limit=1
         )
-        if request is None or [approval["database_login"] for approval in approvals] != [request.login]:
+        if request is None or [approval.database_login for approval in approvals] != [request.login]:
             ask = command_line("seller request-export", self.shop, self.seller, why="REASON")
             raise BadUsage(
                 f"HOLDFAST_ENCRYPTION_KEY is not set, and {context.operator} has no approved export of this"
                 f" seller: run `{ask}`"
             )
-        context.record("seller_exported", subject, {"approved_in_proposal": approvals[0]["proposal_id"]})
+        context.record("seller_exported", subject, {"approved_in_proposal": approvals[0].proposal_id})
         vault = context.session.vault
         return {
             name: [*read_section(connection, vault, self.shop, self.seller, name, internal=self.internal)]

@@ -9,7 +9,7 @@ from sqlalchemy import Connection, text
 
 from ledger.ids import SellerId, ShopId
 from ledger.states import ShopState, Verification
-from workers.payout.destinations.store import list_destinations
+from workers.payout.destinations.store import list_destination_statuses
 from workers.payout.passwords.decisions import is_locked
 from workers.payout.verification.store import find_verification
 from workers.payout.withdrawals.decisions import cooling_off_until
@@ -55,22 +55,21 @@ def read_seller_status(
     seller = connection.execute(_SELLER, {"shop": shop_id, "seller": seller_id}).one()
     is_enrolled = seller.enrolled_at is not None
     accounts = []
-    marks = ("closed_at", "is_by_operators")
-    for destination in list_destinations(connection, shop_id, seller_id, *marks) if is_enrolled else ():
+    for destination in list_destination_statuses(connection, shop_id, seller_id) if is_enrolled else ():
         until = cooling_off_until(
             enrolled_at=seller.enrolled_at,
             password_changed_at=seller.password_changed_at,
-            destination_added_at=destination["added_at"],
+            destination_added_at=destination.added_at,
             money_waited=seller.money_waited,
             cooling_off=cooling_off,
         )
         accounts.append(
             Account(
-                destination_id=destination["destination_id"],
-                masked=destination["destination"],
-                added_at=destination["added_at"],
-                is_closed=destination["closed_at"] is not None,
-                is_by_operators=destination["is_by_operators"],
+                destination_id=destination.destination_id,
+                masked=destination.destination,
+                added_at=destination.added_at,
+                is_closed=destination.closed_at is not None,
+                is_by_operators=destination.is_by_operators,
                 cooling_off_until=until if until and now < until else None,
             )
         )

@@ -1,6 +1,8 @@
 """The state of a shop's webhook endpoint, for operators. It reads no secret."""
 
-from typing import Any, Final
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
 from uuid import UUID
 
 from sqlalchemy import Connection, text
@@ -10,7 +12,38 @@ from ledger.ids import ShopId
 _FAILED_SHOWN: Final = 20
 
 
-def find_webhook(connection: Connection, shop_id: ShopId) -> dict[str, Any] | None:
+@dataclass(frozen=True, slots=True)
+class FailedDelivery:
+    """An event whose delivery has failed and will be retried."""
+
+    event_id: UUID
+    type: str
+    attempts: int
+    last_status: str | None
+    next_attempt_at: datetime
+
+
+@dataclass(frozen=True, slots=True)
+class WebhookStatus:
+    """A shop's endpoint and its backlog, as `holdfast shop webhook show --json` prints them."""
+
+    shop: ShopId
+    url: str | None
+    types: list[str]
+    facts_only: bool
+    discard: bool
+    is_down: bool
+    next_probe_at: datetime | None
+    last_status: str | None
+    last_attempt_at: datetime | None
+    last_delivered_at: datetime | None
+    undelivered: int
+    oldest_queued_at: datetime | None
+    old_secret_until: datetime | None
+    failed: list[FailedDelivery]
+
+
+def find_webhook(connection: Connection, shop_id: ShopId) -> WebhookStatus | None:
     """Return a shop's endpoint with its backlog and the oldest failed events; None if it has none."""
     found = connection.execute(
         text("""
@@ -26,7 +59,7 @@ def find_webhook(connection: Connection, shop_id: ShopId) -> dict[str, Any] | No
         """),
         {"shop": shop_id},
     )
-    endpoint = found.mappings().first()
+    endpoint = found.first()
     if endpoint is None:
         return None
     failed = connection.execute(
@@ -36,7 +69,7 @@ def find_webhook(connection: Connection, shop_id: ShopId) -> dict[str, Any] | No
         """),
         {"shop": shop_id, "limit": _FAILED_SHOWN},
     )
-    return {**endpoint, "failed": [dict(row) for row in failed.mappings()]}
+    return WebhookStatus(**endpoint._asdict(), failed=[FailedDelivery(**row._asdict()) for row in failed])
 
 
 def find_final_status(connection: Connection, shop_id: ShopId, event_id: UUID) -> str | None:

@@ -123,21 +123,21 @@ class ResolveBankFile(Command):
                 f"{file} is not a payment file that is unknown, or unanswered for a day;"
                 " see `holdfast bank files list`"
             )
-        if outcome is Resolution.RECEIVED and found["upload_stage"] != UploadStage.UNKNOWN:
+        if outcome is Resolution.RECEIVED and found.upload_stage != UploadStage.UNKNOWN:
             raise CommandFailed(
                 f"{file} is already recorded as submitted; ask the bank for its status report"
             )
-        if outcome is Resolution.RESEND and not found["may_resend"]:
+        if outcome is Resolution.RESEND and not found.may_resend:
             raise CommandFailed(
                 f"{file} has no record of its upload, so it is never uploaded again; use `--outcome cancel`"
             )
         file_store.resolve_file(context.connection, file, outcome)
         details = {
             "outcome": outcome.value,
-            "payments": found["payments"],
-            "amount": found["amount_minor"] or 0,
-            "currency": found["currency"],
-            "step": found["upload_step"],
+            "payments": found.payments,
+            "amount": found.amount_minor or 0,
+            "currency": found.currency,
+            "step": found.upload_step,
             "evidence": self.evidence,
         }
         context.record("bank_file_resolved", file, details)

@@ -59,8 +59,7 @@ def test_an_approver_sees_a_payers_masked_account(bank, harness):
     options = {"bank": bank_id, "line": data["statement_line"]}
     with harness.engine.connect() as connection:
         [record] = read_records(
-            connection,
-            {"command": "suspense return", "content": options, "proposed_at": None, "effect": None},
+            connection, command="suspense return", content=options, proposed_at=None, effect=None
         )
     assert dict(record.facts)["Payer's account"] == "AT61…3201"
 

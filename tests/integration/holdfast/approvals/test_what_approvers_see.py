@@ -116,7 +116,7 @@ def test_both_operators_are_warned_of_damaged_ids_even_in_a_proposal_of_0_8(staf
 def test_a_raised_fee_is_not_called_a_new_shop():
     terms = {"before": {"fee_bps": 250, "funding": "a"}, "after": {"fee_bps": 2_500, "funding": "a"}}
     effect = [{"action": "shop_terms_changed", "subject": "acme", "details": terms}]
-    assert title_of({"command": "shop add", "effect": effect}) == "Change the shop's terms"
+    assert title_of("shop add", effect) == "Change the shop's terms"
     assert describe_effect(effect) == ["shop_terms_changed acme: fee=2.5% -> 25%"]
 
 

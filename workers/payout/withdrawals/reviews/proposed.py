@@ -26,7 +26,7 @@ def read_proposed_warnings(connection: Connection, shop_id: ShopId, withdrawal_i
     """Return the findings of a withdrawal's latest proposal, which must be one to approve it."""
     subject = f"{shop_id}/{withdrawal_id}"
     runs = find_actions(connection, action="withdrawal_reviewed", subject=subject, limit=1)
-    details = runs[0]["details"] if runs else {}
+    details = runs[0].details if runs else {}
     if "warnings" not in details:
         # Release 0.9 recorded none. Its author has at least seen the stored causes.
         row = find_withdrawal(connection, shop_id, withdrawal_id)

@@ -41,7 +41,7 @@ PAYER = "DE02120300000000202051"
 
 
 def states(shop):
-    return sorted(row["state"] for row in read(shop, find_settlements))
+    return sorted(row.state for row in read(shop, find_settlements))
 
 
 def test_a_new_shop_funds_its_orders_only_as_far_as_it_covers_their_fees(new_shop):
@@ -176,7 +176,7 @@ def test_a_line_that_fits_no_order_goes_to_suspense_alone(shop, new_shop):
     assert sorted(one.amount_minor for one in listed) == [70, 9_900, 9_900, 9_999, 10_000]
     assert ("clearing" in shop.balances(), shop.surplus()) == (False, 0)
 
-    [settlement] = {row["settlement"] for row in read(shop, find_open_lines) if row["kind"] == "other"}
+    [settlement] = {row.settlement for row in read(shop, find_open_lines) if row.kind == "other"}
     named = {"name": shop.provider, "settlement": settlement, "why": "x"}
     shop.command(ResolveLine(**named, line=typo["line_id"], order=misnamed["order_id"]))
     shop.command(ResolveLine(**named, line=odd[2]["line_id"], to_shop=True))

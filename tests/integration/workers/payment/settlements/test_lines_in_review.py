@@ -44,7 +44,7 @@ def test_the_platform_balance_covers_a_deduction_in_review(shop):
     orders, stray = [shop.order(200) for _ in range(5)], earlier_refund(700, fee=50)
     resolve = settle(shop, stray, *(line("payment", order, fee=10) for order in orders))
     assert (shop.credited(*orders), payable(shop), shop.surplus()) == ([200] * 5, 200, 0)
-    assert [one["why"] for one in open_lines(shop)] == ["review"]
+    assert [one.why for one in open_lines(shop)] == ["review"]
     resolve(stray, to_shop=True)
     assert (shop.balances(), shop.surplus()) == ({"bank_cash": -1_200, "held": 1_000, "fees": 200}, 0)
 
@@ -97,8 +97,8 @@ def test_the_shop_and_operators_are_told_why_a_card_order_waits(shop, payment, o
     with harness.engine.connect() as connection:
         listed = [one.order_id for one in ORDERS.read(connection, ListFilter(shop.id, why=why), ByOrderId())]
     assert listed == [order["order_id"]]
-    [own] = [one for one in open_lines(shop) if one["reference"] == order["provider_reference"]]
-    assert own["why"] == (why if why.startswith("provider") else "suspense")
+    [own] = [one for one in open_lines(shop) if one.reference == order["provider_reference"]]
+    assert own.why == (why if why.startswith("provider") else "suspense")
 
 
 def test_one_command_gives_the_shop_all_lines_that_name_no_order(shop):
@@ -110,7 +110,7 @@ def test_one_command_gives_the_shop_all_lines_that_name_no_order(shop):
     assert resolve(all=True, to_shop=True).text.endswith("lines assigned: 8, still in review: 1")
     assert (shop.credited(paid), shop.surplus()) == ([10_000], 0)
     assert shop.balances()["fees"] == 1_000 + sum(one["net"] for one in strays)
-    assert sorted(one["cause"] for one in open_lines(shop)) == [
+    assert sorted(one.cause for one in open_lines(shop)) == [
         "no order has this reference",
         f"order {short['order_id']}: the line does not fit it",
     ]
@@ -178,7 +178,7 @@ def test_a_converted_payment_funds_an_order_sent_again_in_the_payouts_currency(s
     foreign = shop.order(currency="CNY")
     converted = line("other", foreign, 1_300, fee=40)
     resolve = settle(shop, converted)
-    assert [one["cause"] for one in open_lines(shop)] == [f"order {foreign['order_id']} is in CNY"]
+    assert [one.cause for one in open_lines(shop)] == [f"order {foreign['order_id']} is in CNY"]
     cancelled = an_event(f"/shops/{shop.id}", "order.cancelled", {"order_id": foreign["order_id"]})
     assert "order.closed" in [one.type for one in shop.harness.send_buyer_requests(cancelled)]
     again = shop.order(1_300)

@@ -26,7 +26,7 @@ def reported(shop, amount=5_000):
 
 def listed(shop, field):
     with shop.harness.engine.connect() as connection:
-        return [row[field] for row in find_settlements(connection, shop.id, limit=9)]
+        return [getattr(row, field) for row in find_settlements(connection, shop.id, limit=9)]
 
 
 def test_a_credit_is_suggested_until_its_text_is_registered(new_shop):

@@ -48,7 +48,7 @@ class Payout:
             "effect": None,
         }
         with self.harness.engine.connect() as connection:
-            [record] = read_records(connection, proposal)
+            [record] = read_records(connection, **proposal)
         return record.title, dict(record.facts)["Amount"]
 
     def is_reported_after_a_restore(self, status):

@@ -133,7 +133,7 @@ def test_a_shops_payout_leaves_only_if_its_balance_covers_a_later_loss(market, s
     with market.harness.engine.connect() as connection:
         [payout] = find_shop_payouts(connection, market.shop)
         fees = find_platform_balance(connection, market.shop, "EUR").fees_minor
-    assert (payout["transfer"], payout["reason"], fees) == (
+    assert (payout.transfer, payout.reason, fees) == (
         ("submitted", None, 1_000 - SHOP_PAYOUT) if is_paid else ("failed", "insufficient_funds", 1_000)
     )
     assert market.violations() == []
