@@ -25,8 +25,8 @@ _NOT_IN_THE_CONSOLE = {"paid_at"}
 
 def _console_shows(column):
     page = (Path(__file__).parents[3] / _PAGE).read_text()
-    [details] = re.findall(r'for one in history\.states\.get\("payments".*?endfor', page, re.DOTALL)
-    return re.search(rf"\bone\.{column}\b", details) is not None
+    [details] = re.findall(r'for payment in history\.states\.get\("payments".*?endfor', page, re.DOTALL)
+    return re.search(rf"\bpayment\.{column}\b", details) is not None
 
 
 def find_missing_places(name, *, is_required):
