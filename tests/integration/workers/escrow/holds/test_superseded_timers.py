@@ -75,7 +75,9 @@ def harness(engine, monkeypatch):
     """With the workers' tolerance for clocks; this machine's is `ahead_seconds` ahead of the database's."""
     harness = Harness(engine, clock_max_offset_seconds=30)
     harness.ahead_seconds = 0
-    monkeypatch.setattr(harness.clock, "_own", lambda: now(harness).timestamp() + harness.ahead_seconds)
+    monkeypatch.setattr(
+        harness.clock, "_machine_time", lambda: now(harness).timestamp() + harness.ahead_seconds
+    )
     yield harness
     harness.close()
 
