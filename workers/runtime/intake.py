@@ -27,13 +27,6 @@ _ALLOWED_WHILE_SUSPENDED = frozenset({DisputeOpened.TYPE, OrderPostponed.TYPE, N
 Rejection = Callable[[InboundEvent, Reason, str], OutgoingData | None]
 
 
-class StoredRequest(NamedTuple):
-    """The event that has used a business key. `content` has the event's own field names, in their order."""
-
-    event_id: str
-    content: Mapping[str, object]
-
-
 class Known(NamedTuple):
     """The record under a business key: the event that created it, and the first field that differs."""
 

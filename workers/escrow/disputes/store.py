@@ -18,9 +18,8 @@ from infra.postgres.references import comparable_sql
 from infra.postgres.tables import dispute_holds, disputes, refunds
 from ledger.ids import OrderId, SellerId, ShopId
 from ledger.states import HoldState
-from workers.business_keys import OrderKey
+from workers.business_keys import OrderKey, StoredRequest
 from workers.escrow.disputes.decisions import OrderMoney, ProtectedHold
-from workers.runtime.intake import StoredRequest
 
 # The second part is the shop's own id of the dispute, or of the refund request.
 DisputeKey = tuple[ShopId, str]

@@ -23,7 +23,7 @@ from ledger.ids import SellerId, ShopId, new_id
 from ledger.states import SellerPayoutState, WithdrawalState
 from schemas.reasons import Reason
 from schemas.withdrawal_requested import WithdrawalRequested
-from workers.business_keys import SellerKey
+from workers.business_keys import SellerKey, StoredRequest
 from workers.payout.destinations.store import DestinationKey
 from workers.payout.gate.decisions import OpenTransfer
 from workers.payout.gate.store import AWAITS_REVIEW
@@ -40,7 +40,6 @@ from workers.payout.withdrawals.decisions import (
     cooling_off_until,
 )
 from workers.payout.withdrawals.terms_store import deduct_holdbacks
-from workers.runtime.intake import StoredRequest
 
 # The second part is the shop's id for the withdrawal.
 _WithdrawalKey = tuple[ShopId, str]
