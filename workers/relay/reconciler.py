@@ -98,12 +98,17 @@ class Round:
 
 @dataclass(frozen=True, slots=True)
 class ScanPart:
-    """A part of the scan. It runs while `queue` is empty; what it returns is counted as `counts`."""
+    """
+    A part of the scan. It runs while `queue` is empty; what it returns is counted as `counts`.
+
+    That is logged as stuck work, unless `is_under_way` then finds that workers may only be late with it.
+    """
 
     name: str
     queue: str | None
     run: Callable[[UnitOfWork, Round], int | None]
     counts: str | None = None
+    is_under_way: Callable[[UnitOfWork, Round], bool] = lambda _work, _scan: False
 
 
 def sweep(
@@ -143,6 +148,7 @@ def _run_jobs(
     wait: bool = False,
 ) -> dict[str, int]:
     found: dict[str, int] = {}
+    under_way: set[str | None] = set()
     with transactions.begin("sweep") as work:
         if wait:
             # Another relay's shared transaction is failing too, so it will not do this job for us.
@@ -156,9 +162,12 @@ def _run_jobs(
                 count = job.run(work, scan) or 0
                 if job.counts is not None:
                     found[job.counts] = found.get(job.counts, 0) + count
+                if count and job.is_under_way(work, scan):
+                    under_way.add(job.counts)
     for what, count in found.items():
         if count:
             SWEPT.labels(what=what).inc(count)
+        if count and what not in under_way:
             log.warning("swept", what=what, count=count)
     return found
 
@@ -216,6 +225,10 @@ def _resume_holds(work: UnitOfWork, scan: Round) -> int:
         ids = try_mark_rescheduled(work.connection, ids, now=work.now)
         work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: ReleaseHold(hold_ids=chunk))
     return len(ids)
+
+
+def _are_releases_under_way(work: UnitOfWork, scan: Round) -> bool:
+    return store.are_releases_under_way(work.connection, now=work.now, grace_seconds=scan.grace_seconds)
 
 
 def _resume_holds_within_limit(work: UnitOfWork, _scan: Round) -> None:
@@ -408,7 +421,7 @@ def _close_statements(work: UnitOfWork, _scan: Round) -> None:
 
 JOBS: Final = (
     ScanPart("payments", ESCROW_HOLD, _resume_payments, "unheld_payments"),
-    ScanPart("holds", ESCROW_RELEASE, _resume_holds, "overdue_holds"),
+    ScanPart("holds", ESCROW_RELEASE, _resume_holds, "overdue_holds", is_under_way=_are_releases_under_way),
     ScanPart("holds_within_limit", ESCROW_RELEASE, _resume_holds_within_limit),
     ScanPart("holds_awaiting_fee", ESCROW_RELEASE, _resume_holds_awaiting_fee),
     ScanPart("clawbacks", ESCROW_RELEASE, _resume_clawbacks, "unsettled_claims"),

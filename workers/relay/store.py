@@ -30,6 +30,7 @@ from infra.postgres.lookups import FENCE
 from infra.postgres.sweep_marks import ALL_TIME, Window, next_window, set_mark
 from workers.escrow.holds.release_conditions_store import is_releasable_sql
 from workers.escrow.interruptions.store import due_at_sql
+from workers.messages import ReleaseHold
 from workers.ordering.replay_store import find_release_limit, waits_for_replay
 from workers.payout.gate.store import gate_sql
 from workers.payout.pauses.freeze_store import awaits_unfreezing_sql, is_frozen_sql
@@ -37,6 +38,8 @@ from workers.payout.transfers.decisions import CHECK_DELAYS_MS
 
 # Finished rows that can become open again are checked in turn: 72,000 an hour, at a scan every five seconds.
 OLD_ROWS_PER_SCAN: Final = 100
+# Bounds the search for a command that was sent a moment ago.
+_LATEST_OUTBOX_ROWS: Final = 5_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +126,35 @@ def find_overdue_holds(
             },
         )
     ]
+
+
+def are_releases_under_way(connection: Connection, *, now: datetime, grace_seconds: float) -> bool:
+    """
+    Return whether a worker may have the commands of the holds that the scan has rescheduled at `now`.
+
+    A queue's depth omits the commands that workers have received. They may have one if it was sent within the
+    grace period, such as a deferred one. They may also be behind: then a release in that period has taken
+    more than half of it.
+    """
+    query = text(f"""
+        SELECT EXISTS (
+            SELECT FROM (SELECT * FROM outbox ORDER BY outbox_id DESC LIMIT :rows) AS o
+            CROSS JOIN LATERAL json_array_elements_text(o.arguments -> 'hold_ids') AS sent(hold_id)
+            CROSS JOIN LATERAL (SELECT * FROM holds WHERE hold_id = CAST(sent.hold_id AS uuid) LIMIT 1) AS h
+            WHERE o.command = :command AND o.delay_ms = 0 AND h.rearmed_at = :now
+              AND {_is_recent_sql("coalesce(o.published_at, o.created_at)")}
+        ) OR EXISTS (
+            SELECT FROM postings AS released
+            CROSS JOIN LATERAL (SELECT * FROM holds WHERE hold_id = released.cause_id LIMIT 1) AS h
+            CROSS JOIN LATERAL (SELECT * FROM payments WHERE payment_id = h.payment_id LIMIT 1) AS p
+            WHERE released.kind = 'released'
+              AND released.booked_at > statement_timestamp() - make_interval(secs => :grace)
+              AND greatest({due_at_sql("h")}, h.allowed_at, h.rearmed_at, p.funded_at)
+                  < released.booked_at - make_interval(secs => :grace) / 2
+        )
+    """)
+    values = {"rows": _LATEST_OUTBOX_ROWS, "command": ReleaseHold.NAME, "now": now, "grace": grace_seconds}
+    return bool(connection.scalar(query, values))
 
 
 def find_stuck_attempts(connection: Connection, *, grace_seconds: float, limit: int) -> list[UUID]:

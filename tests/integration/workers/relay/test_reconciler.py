@@ -13,8 +13,10 @@ from holdfast.doctor.reconciler import check_reconciler
 from infra.observability.metrics import QUEUE_LOOK_REFUSED, SWEPT
 from infra.rabbitmq.queue_depth import UNKNOWN_DEPTH, DepthRefused, QueueDepth
 from infra.rabbitmq.topology import ESCROW_HOLD, ESCROW_RELEASE, PAYOUT_BANK, PAYOUT_PASSWORD
+from tests.workflow_support.cached_plans import begin_without_triggers
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
 from tests.workflow_support.harness import Harness
+from workers.messages import ReleaseHold
 from workers.payment.orders import handlers as payment
 from workers.payout.passwords import handlers as passwords
 from workers.relay import store
@@ -109,6 +111,72 @@ def test_a_hold_that_is_just_funded_or_re_enqueued_is_left_alone(harness: Harnes
     harness.execute("UPDATE payments SET funded_at = funded_at - interval '1 minute'")
     assert found(harness, grace_seconds=15) == {"overdue_holds": 1}
     assert found(harness, grace_seconds=15) == {}
+    harness.run()
+
+
+def a_hold_that_is_a_minute_late(harness):
+    """Return its id. Its order's commands were all sent a minute ago."""
+    shop = harness.a_shop()
+    a_due_hold_without_timer(harness, shop)
+    harness.commands = []
+    minute = "interval '1 minute'"
+    harness.execute(
+        f"UPDATE holds SET held_at = held_at - {minute}, release_at = release_at - {minute}"
+        " WHERE shop_id = :shop",
+        shop=shop,
+    )
+    harness.execute(f"UPDATE payments SET funded_at = funded_at - {minute} WHERE shop_id = :shop", shop=shop)
+    harness.execute(
+        f"UPDATE outbox SET created_at = created_at - {minute}, published_at = published_at - {minute}"
+    )
+    return harness.value("SELECT hold_id FROM holds WHERE shop_id = :shop", shop=shop)
+
+
+def warnings_of_a_scan_that_resends(harness, hold_id):
+    with capture_logs() as logs:
+        assert found(harness, grace_seconds=15) == {"overdue_holds": 1}
+    assert str(hold_id) in harness.commands[-1].arguments
+    return [line["what"] for line in logs if line["event"] == "swept"]
+
+
+def send_release(harness, hold_id):
+    with harness.transactions.begin("resume_deferred") as work:
+        work.command(ESCROW_RELEASE, ReleaseHold(hold_ids=(hold_id,)))
+
+
+@pytest.fixture
+def no_recent_release(harness):
+    with begin_without_triggers(harness.engine) as connection:
+        connection.exec_driver_sql(
+            "UPDATE postings SET booked_at = booked_at - interval '1 minute' WHERE kind = 'released'"
+        )
+
+
+def test_each_lost_release_is_warned_of_while_other_holds_are_released_on_time(harness, no_recent_release):
+    for _ in range(2):
+        a_due_hold_without_timer(harness, shop := harness.a_shop())
+        punctual = harness.value("SELECT hold_id FROM holds WHERE shop_id = :shop", shop=shop)
+        lost = a_hold_that_is_a_minute_late(harness)
+        send_release(harness, punctual)
+        harness.run()
+        assert warnings_of_a_scan_that_resends(harness, lost) == ["overdue_holds"]
+        harness.run()
+
+
+def test_a_late_release_whose_command_was_just_sent_is_resent_without_a_warning(harness, no_recent_release):
+    """As when it has waited for a long statement, and a worker has just received it again."""
+    hold_id = a_hold_that_is_a_minute_late(harness)
+    send_release(harness, hold_id)
+    assert warnings_of_a_scan_that_resends(harness, hold_id) == []
+    harness.run()
+
+
+def test_a_late_release_is_resent_without_a_warning_while_workers_are_behind(harness, no_recent_release):
+    first = a_hold_that_is_a_minute_late(harness)
+    second = a_hold_that_is_a_minute_late(harness)
+    send_release(harness, first)
+    harness.run()
+    assert warnings_of_a_scan_that_resends(harness, second) == []
     harness.run()
 
 
