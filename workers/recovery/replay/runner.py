@@ -67,6 +67,7 @@ _PUBLISH_AT_ONCE = 250
 _RELEASE_SECONDS = 30.0
 _OLD_WORKERS_SECONDS = 30.0
 _COMPARISON_SECONDS = 60.0
+_LONG_WAIT_SECONDS = 1.0
 
 _Replay = Callable[[Sequence[RetainedMessage]], ReplayProgress]
 
@@ -186,7 +187,7 @@ class _Replaying:
         self._advance(ReplayProgress(reached_at=max(undecided.values())))
         with self._begin_commands() as work:
             wake_earlier_withdrawals(work, undecided)
-        self._wait(lambda connection: not find(connection), seconds=_RELEASE_SECONDS)
+        self._wait("earlier withdrawals", lambda connection: not find(connection), seconds=_RELEASE_SECONDS)
 
     def _go_through(
         self, replay_stage: _Replay, *, skips: Callable[[RetainedMessage], bool], before: int | None = None
@@ -313,7 +314,7 @@ class _Replaying:
             return
         self._advance(ReplayProgress(reached_at=latest(before, self._is_authentic)))
         self._release(partial(store.find_due_holds, sellers=sorted(sellers)))
-        self._wait(lambda connection: not find_moving(connection), seconds=_RELEASE_SECONDS)
+        self._wait("bank status", lambda connection: not find_moving(connection), seconds=_RELEASE_SECONDS)
         # A bank that does not answer delays the replay only once for each seller.
         with self._process.engine.connect() as connection:
             self._stalled |= find_moving(connection)
@@ -351,7 +352,7 @@ class _Replaying:
         self._release_for(withdrawals)
         # One deadline for the whole pass, so that a withdrawal that is never covered cannot delay every later
         # one.
-        self._wait(nothing_comes, seconds=self._near_until - time.monotonic())
+        self._wait("money", nothing_comes, seconds=self._near_until - time.monotonic())
         covered = self._find_covered(window)
         withheld = self._leave_out_booked([retained for retained in window if retained not in covered])
         return self._publish([retained for retained in window if retained not in withheld]).plus(
@@ -433,19 +434,23 @@ class _Replaying:
             ids = find(work.connection)
             work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: ReleaseHold(hold_ids=chunk))
         if ids:
-            self._wait(lambda connection: not find(connection), seconds=_RELEASE_SECONDS)
+            self._wait("releases", lambda connection: not find(connection), seconds=_RELEASE_SECONDS)
 
     def _begin_commands(self) -> AbstractContextManager[UnitOfWork]:
         """Begin a transaction that only sends commands; a relay that takes over sends them again."""
         return self._process.transactions.begin("replay_release")
 
-    def _wait(self, holds: Callable[[Connection], bool], *, seconds: float) -> None:
+    def _wait(self, what: str, is_over: Callable[[Connection], bool], *, seconds: float) -> None:
+        """Wait for a condition, but at most `seconds`. Payouts are stopped meanwhile, so log a long wait."""
         began = time.monotonic()
         while time.monotonic() < began + seconds:
             with self._process.engine.connect() as connection:
-                if holds(connection):
-                    return
+                if is_over(connection):
+                    break
             self._pause(since=began)
+        waited_seconds = time.monotonic() - began
+        if waited_seconds >= _LONG_WAIT_SECONDS:
+            log.info("replay_wait_done", what=what, seconds=round(waited_seconds, 1))
 
     def _pause(self, *, since: float) -> None:
         """Pause for a tenth of the wait so far, so that polling takes little time from the workers."""
@@ -481,7 +486,7 @@ class _Replaying:
 
         def republish(messages: Sequence[KeptMessage], is_done: Callable[[], bool]) -> None:
             self._send_all(messages)
-            self._wait(lambda _connection: is_done(), seconds=_COMPARISON_SECONDS)
+            self._wait("comparison", lambda _connection: is_done(), seconds=_COMPARISON_SECONDS)
 
         def is_authentic(message: KeptMessage) -> bool:
             self._go_on()
