@@ -1,9 +1,9 @@
 """
 Earlier releases with unfinished work upgrade by docs/operate/upgrade.md: `make test-upgrade`.
 
-The previous release is also rolled back by docs/operate/roll-back.md, trades, and is upgraded again. The
-pages' commands run in a shell, where stand-ins record the calls of `systemctl`. A process
-then starts from the environment that its unit names.
+The last two upgrades are also rolled back by docs/operate/roll-back.md, and repeated after more trade. The
+pages' commands run in a shell, where stand-ins record the calls of `systemctl`. A process then starts from
+the environment that its unit names.
 
 Needs the git history, the package index, and a Python outside the folders that the units' sandbox hides. The
 file's name keeps it out of other runs. A protection day lasts seconds, so that the old release's timers end
@@ -52,8 +52,10 @@ OLD_RELEASES = {
     "0.7.1": ("6b71be56", "requirements/production.lock"),
     "0.8.0": ("d92b4c76", "requirements/production.lock"),
     "0.9.0": ("0c71d3bd", "requirements/production.lock"),
+    "0.10.1": ("0d7696c6", "requirements/production.lock"),
 }
-PREVIOUS = [*OLD_RELEASES][-1]
+# The previous release, and the last one that has an older schema.
+ROLLED_BACK = {"0.9.0", "0.10.1"}
 DAY_SECONDS = 4
 TODAY = datetime.now(UTC).date()
 WEB = ("api", "sellers", "console", "webhooks", "exporter")
@@ -543,7 +545,7 @@ def test_unfinished_work_of_the_old_release_finishes_after_the_upgrade(site, ver
         leave_messages_and_files(site, shop)
         api_key = add_api_key(site)
         assert site.order_state(api_key, "o-1") == "released"
-        upgrade(site, shop, rolls_back=version == PREVIOUS)
+        upgrade(site, shop, rolls_back=version in ROLLED_BACK)
         finish(site, shop, proposals)
         assert site.order_state(api_key, "o-7") == "released"
 
