@@ -433,8 +433,16 @@ class _Replaying:
         with self._begin_commands() as work:
             ids = find(work.connection)
             work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: ReleaseHold(hold_ids=chunk))
-        if ids:
-            self._wait("releases", lambda connection: not find(connection), seconds=_RELEASE_SECONDS)
+        if not ids:
+            return
+        # In the second pass holds keep falling due, so a busy seller always has one that is not yet released.
+        is_second_pass = self._state() is ReplayState.DEFERRED
+
+        def are_released(connection: Connection) -> bool:
+            due = set(find(connection))
+            return due.isdisjoint(ids) if is_second_pass else not due
+
+        self._wait("releases", are_released, seconds=_RELEASE_SECONDS)
 
     def _begin_commands(self) -> AbstractContextManager[UnitOfWork]:
         """Begin a transaction that only sends commands; a relay that takes over sends them again."""
