@@ -153,6 +153,8 @@ FAULTS: dict[str, tuple[str, Callable[[Faults], None]]] = {
     "up": ("each pool scaled up to three", Faults.scale_up),
     "down": ("each pool scaled down to one", Faults.scale_down),
 }
-# These must record no outage, and delay no release by more than `ROUTINE_SECONDS`.
+# These must record no outage, and no release may wait more than `ROUTINE_SECONDS` while a processor has time
+# to spare. New processes share the servers' processors here, so the whole delay may be `SATURATED_SECONDS`.
 ROUTINE = frozenset({"replace", "restart", "up", "down"})
 ROUTINE_SECONDS = 5
+SATURATED_SECONDS = 10

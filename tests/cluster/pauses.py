@@ -45,6 +45,14 @@ class Waits:
                 longest[step] = max(longest.get(step, 0), end - start)
         return longest
 
+    def periods(self, step: Step, since: float, until: float) -> list[tuple[float, float]]:
+        """Return the start and end of this step's waits that ended in this period."""
+        return [
+            (start, end)
+            for of_step, start, end in self._all()
+            if of_step is step and end is not None and since < end <= until
+        ]
+
     def _all(self) -> list[tuple[Step, float, float | None]]:
         with self._lock:
             return [(key[0], start, self._ends.get(key)) for key, start in self._starts.items()]

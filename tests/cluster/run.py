@@ -17,8 +17,9 @@ from tests.chaos.accounting import Account, account_for, summary
 from tests.chaos.findings import Inspector
 from tests.chaos.load import Buyers, ShopDriver
 from tests.cluster.deployment import DATABASE, DAY_SECONDS, Deployment
-from tests.cluster.faults import FAULTS, ROUTINE, ROUTINE_SECONDS, Faults
+from tests.cluster.faults import FAULTS, ROUTINE, ROUTINE_SECONDS, SATURATED_SECONDS, Faults
 from tests.cluster.pauses import Step, pause_table
+from tests.cluster.processors import Processors
 from tests.cluster.steady_shop import SteadyShop
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.harness import database_engine
@@ -83,11 +84,12 @@ class _Run:
         self._drivers = [self._steady, self._mixed]
         self._ada, self._ben = deployment.register_operators()
         self._faults = Faults(deployment, self._steady.waits)
+        self._processors = Processors()
         self._pauses: dict[str, dict[Step, float]] = {}
         self._problems = self._faults.problems
 
     def execute(self, faults: Sequence[str]) -> tuple[bool, str]:
-        listeners = _Threads(*(driver.listen for driver in self._drivers))
+        listeners = _Threads(self._processors.watch, *(driver.listen for driver in self._drivers))
         self._enrol_sellers()
         buyers = _Threads(Buyers(self._drivers, self._system.bank_url).pay)
         shops = _Threads(
@@ -140,14 +142,20 @@ class _Run:
         inject(self._faults)
         self._deployment.database.wait_until_healthy()
         self._faults.wait_for_service()
-        self._pauses[description] = self._steady.waits.longest(began, time.time())
-        outages, late = (
-            self._deployment.count_outages() - earlier_outages,
-            self._pauses[description][Step.RELEASE],
+        ended = time.time()
+        self._pauses[description] = self._steady.waits.longest(began, ended)
+        outages = self._deployment.count_outages() - earlier_outages
+        late = self._pauses[description][Step.RELEASE]
+        waited = max(
+            end - start - self._processors.saturated_seconds(start, end)
+            for start, end in self._steady.waits.periods(Step.RELEASE, began, ended)
         )
-        result = f"outages recorded: {outages}; releases up to {late:.1f} s late"
+        result = (
+            f"outages recorded: {outages}; releases up to {late:.1f} s late,"
+            f" and up to {waited:.1f} s while a processor had time to spare"
+        )
         self._say(f"  {result}")
-        if is_routine and (outages or late > ROUTINE_SECONDS):
+        if is_routine and (outages or waited > ROUTINE_SECONDS or late > SATURATED_SECONDS):
             self._problems.append(f"{description}: {result}")
         _holdfast(self._ben, "proposal", "approve", str(proposal))
         states = {one["shop"]: one["state"] for one in _holdfast(self._ben, "shop", "list")}

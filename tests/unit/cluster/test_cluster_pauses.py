@@ -1,6 +1,7 @@
 """`make test-cluster` sees a pause, and does not take a stalled system for a recovered one."""
 
 from tests.cluster.pauses import Step, Waits, pause_table
+from tests.cluster.processors import Processors, Sample
 
 
 def served_at(waits, moment):
@@ -39,3 +40,12 @@ def test_a_wait_counts_in_full_for_the_period_in_which_it_ends():
     assert pauses["no fault"] == dict.fromkeys(Step, 0.5)
     assert pauses["failover"] == dict.fromkeys(Step, 0.5) | {Step.RELEASE: 22}
     assert pause_table(pauses).endswith("longest pause: 22.0 s (failover)")
+
+
+def test_only_time_without_a_spare_processor_counts_as_saturated():
+    processors = Processors()
+    idle_seconds = {10: 0, 11: 1.5, 12: 1.5, 13: 1.55, 14: 2.0, 15: 2.0}
+    processors.samples = [Sample(at, idle) for at, idle in idle_seconds.items()]
+    assert processors.saturated_seconds(10, 15) == 3
+    assert processors.saturated_seconds(11.5, 14) == 1.5
+    assert processors.saturated_seconds(15, 30) == 0, "time that nobody sampled excuses nothing"
