@@ -6,13 +6,15 @@ queue with a backlog, because the work may be queued rather than lost.
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from functools import partial
 from typing import Final
 from uuid import UUID
 
 import structlog
+from sqlalchemy.exc import SQLAlchemyError
 
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
 from infra.messaging.asked_again import take_answered
@@ -101,14 +103,15 @@ class ScanPart:
     """
     A part of the scan. It runs while `queue` is empty; what it returns is counted as `counts`.
 
-    That is logged as stuck work, unless `is_under_way` then finds that workers may only be late with it.
+    That is logged as stuck work, unless `is_under_way` finds that workers may only be late with it. It is
+    asked after the commit, so that it cannot delay the work.
     """
 
     name: str
     queue: str | None
     run: Callable[[UnitOfWork, Round], int | None]
     counts: str | None = None
-    is_under_way: Callable[[UnitOfWork, Round], bool] = lambda _work, _scan: False
+    is_under_way: Callable[[UnitOfWork, Round, datetime], bool] | None = None
 
 
 def sweep(
@@ -148,7 +151,6 @@ def _run_jobs(
     wait: bool = False,
 ) -> dict[str, int]:
     found: dict[str, int] = {}
-    under_way: set[str | None] = set()
     with transactions.begin("sweep") as work:
         if wait:
             # Another relay's shared transaction is failing too, so it will not do this job for us.
@@ -162,14 +164,21 @@ def _run_jobs(
                 count = job.run(work, scan) or 0
                 if job.counts is not None:
                     found[job.counts] = found.get(job.counts, 0) + count
-                if count and job.is_under_way(work, scan):
-                    under_way.add(job.counts)
     for what, count in found.items():
         if count:
             SWEPT.labels(what=what).inc(count)
-        if count and what not in under_way:
-            log.warning("swept", what=what, count=count)
+            if not _is_under_way(transactions, what, scan, scanned_at=work.now):
+                log.warning("swept", what=what, count=count)
     return found
+
+
+def _is_under_way(transactions: Transactions, what: str, scan: Round, *, scanned_at: datetime) -> bool:
+    """Return whether workers may only be late with this kind of work; False if that cannot be read."""
+    for job in JOBS:
+        if job.counts == what and job.is_under_way is not None:
+            with suppress(SQLAlchemyError), transactions.begin("sweep") as work:
+                return job.is_under_way(work, scan, scanned_at)
+    return False
 
 
 def _is_empty(work: UnitOfWork, queue: str, queue_depth: QueueDepth) -> bool:
@@ -227,8 +236,8 @@ def _resume_holds(work: UnitOfWork, scan: Round) -> int:
     return len(ids)
 
 
-def _are_releases_under_way(work: UnitOfWork, scan: Round) -> bool:
-    return store.are_releases_under_way(work.connection, now=work.now, grace_seconds=scan.grace_seconds)
+def _are_releases_under_way(work: UnitOfWork, scan: Round, scanned_at: datetime) -> bool:
+    return store.are_releases_under_way(work.connection, now=scanned_at, grace_seconds=scan.grace_seconds)
 
 
 def _resume_holds_within_limit(work: UnitOfWork, _scan: Round) -> None:

@@ -142,6 +142,8 @@ def are_releases_under_way(connection: Connection, *, now: datetime, grace_secon
             CROSS JOIN LATERAL json_array_elements_text(o.arguments -> 'hold_ids') AS sent(hold_id)
             CROSS JOIN LATERAL (SELECT * FROM holds WHERE hold_id = CAST(sent.hold_id AS uuid) LIMIT 1) AS h
             WHERE o.command = :command AND o.delay_ms = 0 AND h.rearmed_at = :now
+              -- The scan's own command.
+              AND o.created_at <> :now
               AND {_is_recent_sql("coalesce(o.published_at, o.created_at)")}
         ) OR EXISTS (
             SELECT FROM postings AS released

@@ -180,6 +180,15 @@ def test_a_late_release_is_resent_without_a_warning_while_workers_are_behind(har
     harness.run()
 
 
+def test_a_release_is_resent_and_warned_of_if_that_question_fails(harness, monkeypatch):
+    hold_id = a_hold_that_is_a_minute_late(harness)
+    monkeypatch.setattr(
+        store, "are_releases_under_way", lambda connection, **_: connection.exec_driver_sql("SELECT 1 / 0")
+    )
+    assert warnings_of_a_scan_that_resends(harness, hold_id) == ["overdue_holds"]
+    harness.run()
+
+
 def test_attempts_are_left_alone_while_a_worker_checks_one_that_is_as_late(harness: Harness) -> None:
     for _ in range(2):
         a_password_nobody_checks(harness, harness.a_shop())
