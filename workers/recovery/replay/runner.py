@@ -423,26 +423,26 @@ class _Replaying:
     def _release_for(
         self, withdrawals: Sequence[RequestedWithdrawal], *, coming: Sequence[UUID] = ()
     ) -> None:
-        """Release due holds only where that matters, because a release waits for other queues."""
-        with self._process.engine.connect() as connection:
+        """
+        Release due holds only where that matters, because a release waits for other queues.
+
+        The wait ends once the withdrawals are covered. In the second pass holds keep falling due, so a busy
+        seller always has one that is not released yet.
+        """
+
+        def find_needed(connection: Connection) -> list[UUID]:
             short = store.find_sellers_needing_release(connection, withdrawals, coming=coming) - self._put_off
-        self._release(lambda connection: store.find_due_holds(connection, sellers=sorted(short)))
+            return store.find_due_holds(connection, sellers=sorted(short))
+
+        self._release(find_needed)
 
     def _release(self, find: Callable[[Connection], list[UUID]]) -> None:
         """Request the release of the holds that were due at the time the replay has reached."""
         with self._begin_commands() as work:
             ids = find(work.connection)
             work.command_for_each(ESCROW_RELEASE, ids, lambda chunk: ReleaseHold(hold_ids=chunk))
-        if not ids:
-            return
-        # In the second pass holds keep falling due, so a busy seller always has one that is not yet released.
-        is_second_pass = self._state() is ReplayState.DEFERRED
-
-        def are_released(connection: Connection) -> bool:
-            due = set(find(connection))
-            return due.isdisjoint(ids) if is_second_pass else not due
-
-        self._wait("releases", are_released, seconds=_RELEASE_SECONDS)
+        if ids:
+            self._wait("releases", lambda connection: not find(connection), seconds=_RELEASE_SECONDS)
 
     def _begin_commands(self) -> AbstractContextManager[UnitOfWork]:
         """Begin a transaction that only sends commands; a relay that takes over sends them again."""

@@ -1,15 +1,14 @@
-"""Before a withdrawal, a replay waits for the releases that can decide it, and for no later ones."""
+"""Before a withdrawal, a replay waits for the releases that can decide it, and for no others."""
 
 import threading
-from functools import partial
 from types import SimpleNamespace
 
 import pytest
 
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
-from workers.payment.statement_entries.handlers import receive_bank_events
 from workers.recovery.replay import store
 from workers.recovery.replay.runner import _Replaying
+from workers.recovery.replay.windows import RequestedWithdrawal
 
 SETTINGS = SimpleNamespace(broker_url="amqp://unused", keep_inbound=False)
 
@@ -34,31 +33,29 @@ def shop(harness):
         store.give_up_replay(connection)
 
 
-def due_order(harness, shop, *, funded=True):
+def due_order(harness, shop):
+    """Give the seller a hold of 100.00 that is due, but not released."""
     order = order_data(splits={"s-1": 10_000})
     harness.send_orders(order_paid(shop, order))
-    if funded:
-        harness.send_bank_events(bank_credited(credit_data(order)))
+    harness.send_bank_events(bank_credited(credit_data(order)))
     harness.pass_protection(shop, order["order_id"])
-    return order
 
 
-def release_for_a_withdrawal(harness, shop, state, workers):
+def release_in_second_pass(harness, shop, amounts, workers):
+    """Release for withdrawals of these amounts, and return the states of the seller's holds."""
     with harness.transactions.begin("replay") as work:
         store.ask_for_replay(work.connection, since=work.now, asked_by="ada", why="restored")
         replay = store.find_newest_replay(work.connection)
-    harness.execute(
-        "UPDATE replays SET state = :state, reached_at = asked_at WHERE state = 'asked'", state=state
-    )
+    harness.execute("UPDATE replays SET state = 'deferred' WHERE state = 'asked'")
     process = SimpleNamespace(engine=harness.engine, transactions=harness.transactions, settings=SETTINGS)
     replaying = _Replaying(process, workers, replay, SimpleNamespace(is_lost=False))
-    replaying._release(partial(store.find_due_holds, sellers=[(shop, "s-1")]))
+    replaying._release_for([RequestedWithdrawal(shop, "s-1", "CNY", amount) for amount in amounts])
     assert workers.steps == [], "the replay went on too soon"
     rows = harness.execute("SELECT state FROM holds WHERE shop_id = :shop ORDER BY 1", shop=shop)
     return [row.state for row in rows]
 
 
-def test_the_second_pass_does_not_wait_for_holds_that_fall_due_meanwhile(harness, shop):
+def test_a_covered_withdrawal_does_not_wait_for_holds_that_fall_due_meanwhile(harness, shop):
     due_order(harness, shop)
 
     def release_while_another_falls_due():
@@ -66,16 +63,19 @@ def test_the_second_pass_does_not_wait_for_holds_that_fall_due_meanwhile(harness
         due_order(harness, shop)
 
     workers = Workers(lambda: None, release_while_another_falls_due)
-    assert release_for_a_withdrawal(harness, shop, "deferred", workers) == ["held", "released"]
+    assert release_in_second_pass(harness, shop, [10_000], workers) == ["held", "released"]
 
 
-def test_the_first_pass_also_waits_for_a_due_hold_that_is_funded_meanwhile(harness, shop):
+@pytest.mark.parametrize("amounts", [[15_000], [10_000, 5_000]])
+def test_withdrawals_wait_for_such_a_hold_if_they_need_its_money(harness, shop, amounts):
     due_order(harness, shop)
-    unfunded = due_order(harness, shop, funded=False)
+    later = order_data(splits={"s-1": 10_000})
+    harness.send_orders(order_paid(shop, later))
+    harness.send_bank_events(bank_credited(credit_data(later)))
 
-    def release_while_another_is_funded():
+    def release_while_it_falls_due():
         harness.run()
-        receive_bank_events(harness.transactions, [bank_credited(credit_data(unfunded))])
+        harness.pass_protection(shop, later["order_id"])
 
-    workers = Workers(release_while_another_is_funded, harness.run)
-    assert release_for_a_withdrawal(harness, shop, "in_order", workers) == ["released", "released"]
+    workers = Workers(release_while_it_falls_due, lambda: harness.fire_timers("release_hold"))
+    assert release_in_second_pass(harness, shop, amounts, workers) == ["released", "released"]
