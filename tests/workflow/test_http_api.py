@@ -321,6 +321,7 @@ def test_a_key_that_is_not_a_registered_api_key_opens_nothing(system, api, shop,
     assert published(system, shop) == before
 
 
+@pytest.mark.matrix(keep=1)
 @pytest.mark.parametrize("scope", ["orders", "sellers"])
 def test_a_key_reaches_only_its_scope(system, api, scope):
     signer = system.a_shop()

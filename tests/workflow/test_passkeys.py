@@ -88,6 +88,7 @@ def test_a_thief_changes_nothing_and_can_only_pay_the_seller(system, shops):
     assert_withdrawals_reach_the_seller(system, http, shop, "robbed")
 
 
+@pytest.mark.release
 def test_a_cancelled_reset_leaves_the_passkey_in_force(system, shops):
     http, shop = shops
     device = enrol(shop, "reset")

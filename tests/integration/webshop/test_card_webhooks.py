@@ -218,7 +218,7 @@ TWO_CASES = {
 }
 
 
-@pytest.mark.matrix(keep=1)
+@pytest.mark.release
 @pytest.mark.parametrize("story", TWO_CASES.values(), ids=TWO_CASES)
 def test_two_cases_on_one_payment_end_alike_in_every_order(shop, story):
     steps = [*range(len(story.webhooks)), "release", "report"]

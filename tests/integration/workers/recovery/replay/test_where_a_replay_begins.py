@@ -233,6 +233,7 @@ def test_every_queues_watermark_is_renewed_although_no_work_waits(site, monkeypa
     assert found == [None, now]
 
 
+@pytest.mark.release
 def test_an_old_lost_message_whose_id_was_taken_since_the_restore_is_reported(site):
     event_id = site.publish("order.cancelled", order_id="o-1")
     since = site.moment_behind_all()
@@ -266,6 +267,7 @@ def test_messages_recorded_as_unreadable_or_forged_are_not_replayed_forever(site
     assert forged != forgotten
 
 
+@pytest.mark.release
 def test_an_unreadable_message_is_replayed_if_its_quarantine_record_was_lost(site):
     for body in (b'{"recorded', b'{"lost'):
         site.publish_body("order.paid", body)
@@ -350,6 +352,7 @@ def test_a_held_withdrawal_is_republished_and_never_withheld(site, harness, avai
     harness.run()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("is_finalized", [False, True])
 def test_only_a_finalized_installation_waits_for_a_held_withdrawal(site, harness, monkeypatch, is_finalized):
     """No worker reads the queue here. To the relay that is the same as one of 0.8, which ignores the copy."""
@@ -384,6 +387,7 @@ def lease(site: Site, seconds: float = 60) -> tuple[replays.Replay, datetime] | 
         return replays.lease_replay(connection, lease_seconds=seconds)
 
 
+@pytest.mark.release
 def test_a_replay_that_begins_right_after_an_outage_leaves_the_relay_consuming(site: Site) -> None:
     """A failover is followed by a replay, which waits for the relay's own consumers to record forgeries."""
     site.publish()
@@ -420,6 +424,7 @@ def test_a_relay_that_lost_its_lease_records_no_progress(site: Site) -> None:
     assert lease(site) is None, "the new holder keeps its lease"
 
 
+@pytest.mark.release
 def test_a_lease_is_renewed_in_the_background_and_never_for_long(site: Site) -> None:
     """What is left of the lease is how long a replay stands still after its relay is killed."""
     ask(site)
