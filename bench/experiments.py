@@ -25,7 +25,9 @@ Steps = Iterator[tuple[str, Callable[[], Figures]]]
 
 _TWO_ZONES = Network(servers_ms=2)
 _SLOW_BANK = Network(servers_ms=2, bank_ms=200)
-_SPARSE_SECONDS = 5
+# Longer than the caches last, and shorter than a consumer's lease takes to fall due for renewal. At that
+# period, each order could wake the consumer just in time to renew, and would be charged those round trips.
+_SPARSE_SECONDS = 4
 # By the events in a message.
 _ORDERS_PER_SECOND = dict(zip(BATCH_SIZES, (800, 1400), strict=True))
 _ORDER_POOLS = [pool for pool in POOLS if pool != "payout"]
