@@ -280,6 +280,12 @@ class Transactions:
         return self._open(name, optimistic=False)
 
     @contextmanager
+    def read(self) -> Iterator[Connection]:
+        """Open a transaction for queries alone. A crash in it loses nothing, so it has no failpoints."""
+        with self._begin_transaction() as (connection, _):
+            yield connection
+
+    @contextmanager
     def _open(self, name: str, *, optimistic: bool) -> Iterator[UnitOfWork]:
         failpoint(f"{name}: before begin")
         began = self._clock.begin_look()

@@ -14,6 +14,7 @@ from typing import Final
 from uuid import UUID
 
 import structlog
+from sqlalchemy import Connection
 from sqlalchemy.exc import SQLAlchemyError
 
 from accounting.journal.unit_of_work import Transactions, UnitOfWork
@@ -111,7 +112,7 @@ class ScanPart:
     queue: str | None
     run: Callable[[UnitOfWork, Round], int | None]
     counts: str | None = None
-    is_under_way: Callable[[UnitOfWork, Round, datetime], bool] | None = None
+    is_under_way: Callable[[Connection, Round, datetime], bool] | None = None
 
 
 def sweep(
@@ -176,8 +177,8 @@ def _is_under_way(transactions: Transactions, what: str, scan: Round, *, scanned
     """Return whether workers may only be late with this kind of work; False if that cannot be read."""
     for job in JOBS:
         if job.counts == what and job.is_under_way is not None:
-            with suppress(SQLAlchemyError), transactions.begin("sweep") as work:
-                return job.is_under_way(work, scan, scanned_at)
+            with suppress(SQLAlchemyError), transactions.read() as connection:
+                return job.is_under_way(connection, scan, scanned_at)
     return False
 
 
@@ -236,8 +237,8 @@ def _resume_holds(work: UnitOfWork, scan: Round) -> int:
     return len(ids)
 
 
-def _are_releases_under_way(work: UnitOfWork, scan: Round, scanned_at: datetime) -> bool:
-    return store.are_releases_under_way(work.connection, now=scanned_at, grace_seconds=scan.grace_seconds)
+def _are_releases_under_way(connection: Connection, scan: Round, scanned_at: datetime) -> bool:
+    return store.are_releases_under_way(connection, now=scanned_at, grace_seconds=scan.grace_seconds)
 
 
 def _resume_holds_within_limit(work: UnitOfWork, _scan: Round) -> None:
