@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import date, datetime
-from typing import NamedTuple, NotRequired, TypedDict
+from typing import Any, NamedTuple, NotRequired, TypedDict, cast
 
-from sqlalchemy import Connection, text
+from sqlalchemy import Connection, Row, text
 
 from banks.iso20022.payments.gate_store import is_stopped_sql
 from banks.iso20022.payments.upload_store import is_answered_sql, is_unknown_sql
@@ -88,18 +88,19 @@ def find_bank_files(connection: Connection, *, limit: int, after: str | None = N
     page = "ORDER BY at DESC, file LIMIT :limit"
     pages = (f"(SELECT * FROM ({query}) AS files WHERE {is_next} {page})" for query in (_INCOMING, _OUTGOING))
     rows = connection.execute(text(f"{' UNION ALL '.join(pages)} {page}"), {"limit": limit, "after": after})
-    return [
-        BankFileRow(
-            file=row.file,
-            direction=row.direction,
-            state=row.state,
-            sentence=row.sentence,
-            statements=row.statements,
-            entries=row.entries,
-            at=row.at,
-        )
-        for row in rows
-    ]
+    return [_to_bank_file_row(row) for row in rows]
+
+
+def _to_bank_file_row(row: Row[Any]) -> BankFileRow:
+    return BankFileRow(
+        file=row.file,
+        direction=row.direction,
+        state=row.state,
+        sentence=row.sentence,
+        statements=row.statements,
+        entries=row.entries,
+        at=row.at,
+    )
 
 
 class FilePayment(TypedDict):
@@ -147,15 +148,7 @@ def find_bank_file(connection: Connection, file: str) -> BankFile | None:
     row = connection.execute(query, {"file": file}).first()
     if row is None:
         return None
-    bank_file = BankFile(
-        file=row.file,
-        direction=row.direction,
-        state=row.state,
-        sentence=row.sentence,
-        statements=row.statements,
-        entries=row.entries,
-        at=row.at,
-    )
+    bank_file = cast(BankFile, _to_bank_file_row(row))
     if bank_file["direction"] == "out":
         bank_file["payments"] = _find_file_payments(connection, file)
         return bank_file

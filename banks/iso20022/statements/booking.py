@@ -101,9 +101,6 @@ class StatementBook:
         summary = _Summary(notes=overlaps.notes, warnings=overlaps.warnings)
         batches = _in_batches(read_statements(path, self._profile))
         for position, surveyed in enumerate(surveys):
-            writer = LineWriter(
-                connection=connection, vault=self._vault, rules=rules, surveyed=surveyed, file=file
-            )
             tally = overlaps.tallies[file].get(position)
             reading = _Reading(
                 connection=connection,
@@ -111,12 +108,11 @@ class StatementBook:
                 rules=rules,
                 surveyed=surveyed,
                 file=file,
-                writer=writer,
                 summary=summary,
                 tally=tally,
             )
             reading.read(iter(batches.__next__, []))
-            summary.lines += writer.lines
+            summary.lines += reading.writer.lines
         for earlier, tallies in overlaps.tallies.items():
             if earlier != file:
                 self._book_proven(connection, earlier, tallies, summary, rules)
@@ -167,21 +163,17 @@ class StatementBook:
                 for _ in iter(batches.__next__, []):
                     keep_alive()
                 continue
-            writer = LineWriter(
-                connection=connection, vault=self._vault, rules=rules, surveyed=surveyed, file=file
-            )
             reading = _Reading(
                 connection=connection,
                 vault=self._vault,
                 rules=rules,
                 surveyed=surveyed,
                 file=file,
-                writer=writer,
                 summary=_Summary(),
                 tally=tallies[position],
             )
             reading.read(iter(batches.__next__, []))
-            lines += writer.lines
+            lines += reading.writer.lines
         summary.notes.append(f"{lines} lines booked from {file}, which this file shows to be no repeats")
 
 
@@ -194,7 +186,7 @@ class _Reading:
     rules: Rules
     surveyed: Survey
     file: str
-    writer: LineWriter
+    writer: LineWriter = field(init=False)
     summary: _Summary
     # Decides about the entries without a bank id; None where they are identified by their line id alone.
     tally: Tally | None
@@ -221,6 +213,15 @@ class _Reading:
     known_names: list[str] = field(default_factory=list)
     # Occurrences per entry identity: two identical entries are two bookings.
     seen: Counter[bytes] = field(default_factory=Counter)
+
+    def __post_init__(self) -> None:
+        self.writer = LineWriter(
+            connection=self.connection,
+            vault=self.vault,
+            rules=self.rules,
+            surveyed=self.surveyed,
+            file=self.file,
+        )
 
     def read(self, batches: Iterator[list[Entry]]) -> None:
         statement = self.surveyed.statement
