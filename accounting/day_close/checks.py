@@ -127,13 +127,13 @@ def in_order(statements: Sequence[Statement]) -> list[Statement]:
     """Order each day's statements so that each opens with the last closing balance; numbers are optional."""
     ordered: list[Statement] = []
     for _, of_day in groupby(statements, lambda statement: statement.last_day):
-        unplaced = list(of_day)
-        while unplaced:
+        remaining = list(of_day)
+        while remaining:
             ended_at = ordered[-1].closing_minor if ordered else None
             following = next(
-                (statement for statement in unplaced if statement.opening_minor == ended_at), unplaced[0]
+                (statement for statement in remaining if statement.opening_minor == ended_at), remaining[0]
             )
-            unplaced.remove(following)
+            remaining.remove(following)
             ordered.append(following)
     return ordered
 

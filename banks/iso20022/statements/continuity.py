@@ -111,13 +111,13 @@ def in_order(statements: Sequence[ReadStatement]) -> list[ReadStatement]:
     )
     for _, of_day in groupby(by_number, key=lambda statement: statement.last_day):
         # Numbers are optional, so the balances decide within a day.
-        unplaced = [*of_day]
-        while unplaced:
-            ends = {ordered[-1].closing_minor} if ordered else _starts(unplaced)
+        remaining = [*of_day]
+        while remaining:
+            ends = {ordered[-1].closing_minor} if ordered else _starts(remaining)
             continuing = (
-                position for position, statement in enumerate(unplaced) if statement.opening_minor in ends
+                position for position, statement in enumerate(remaining) if statement.opening_minor in ends
             )
-            ordered.append(unplaced.pop(next(continuing, 0)))
+            ordered.append(remaining.pop(next(continuing, 0)))
     return ordered
 
 
