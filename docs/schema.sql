@@ -970,6 +970,7 @@ CREATE TABLE connector.payment_files (
     upload_changed_at timestamp with time zone,
     may_resend boolean DEFAULT false NOT NULL,
     resolution text,
+    waits_in_out_as text,
     CONSTRAINT payment_files_stage_check CHECK ((stage = ANY (ARRAY['decided'::text, 'kept'::text, 'handed_over'::text])))
 );
 

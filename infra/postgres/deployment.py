@@ -68,6 +68,8 @@ class Gate(Enum):
     RELEASE_0_9 = "0137"
     # They know none of the features that release 0.10 adds.
     RELEASE_0_10 = "0148"
+    # They know none of the features that release 0.12 adds.
+    RELEASE_0_12 = "0149"
 
     @property
     def sql(self) -> str:
