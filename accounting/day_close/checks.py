@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import date
 from enum import StrEnum
-from itertools import groupby, pairwise
+from itertools import pairwise
 from typing import Any, Final
 
 from sqlalchemy import Connection
@@ -24,6 +24,7 @@ from accounting.reconciliation.store import (
 )
 from accounting.safeguarding.decisions import Requirement
 from accounting.safeguarding.store import find_operator_funds_booked, read_requirement, require_snapshot
+from ledger.statement_order import in_order
 
 OPENING_BALANCE_NOTE: Final = (
     "An opening balance counts as your company's money and covers shortfalls, so sellers' money must come by"
@@ -123,19 +124,13 @@ def reconcile_day(
     )
 
 
-def in_order(statements: Sequence[Statement]) -> list[Statement]:
-    """Order each day's statements so that each opens with the last closing balance; numbers are optional."""
-    ordered: list[Statement] = []
-    for _, of_day in groupby(statements, lambda statement: statement.last_day):
-        remaining = list(of_day)
-        while remaining:
-            ended_at = ordered[-1].closing_minor if ordered else None
-            following = next(
-                (statement for statement in remaining if statement.opening_minor == ended_at), remaining[0]
-            )
-            remaining.remove(following)
-            ordered.append(following)
-    return ordered
+def find_ordered_statements(connection: Connection, account: OperatingAccount) -> list[Statement]:
+    """Return an account's statements in the order in which the bank made them."""
+    return in_order(
+        find_statements(connection, account),
+        opening_minor=account.opening_minor,
+        opening_day=account.opening_day,
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,7 +208,7 @@ def _read_resource(connection: Connection, account: OperatingAccount, day: date)
     Movements after that balance come from the ledger. An account with no known balance counts as zero.
     """
     since = account.opening_day or date.min
-    statements = in_order(find_statements(connection, account))
+    statements = find_ordered_statements(connection, account)
     last = next((statement for statement in reversed(statements) if since < statement.last_day <= day), None)
     if last is None:
         is_open = account.opening_day is not None and account.opening_day <= day
@@ -239,7 +234,7 @@ def check_day(
         account for account in find_operating_accounts(connection, None) if account.currency == currency
     ]
     reconciled = (
-        reconcile_day(connection, account, in_order(find_statements(connection, account)), day)
+        reconcile_day(connection, account, find_ordered_statements(connection, account), day)
         for account in accounts
     )
     clients = [account for account in accounts if account.purpose == "clients"]

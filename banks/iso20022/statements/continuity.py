@@ -5,15 +5,14 @@ reported twice.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import date
 from enum import StrEnum
-from itertools import groupby
-from typing import Protocol
 
 from banks.iso20022.calendars import BankDays
 from banks.iso20022.formats.amounts import decimal_text
+from ledger.statement_order import Extent, in_order
 
 
 class Break(StrEnum):
@@ -52,21 +51,6 @@ class Problem:
     message: str
 
 
-class Extent(Protocol):
-    """A statement's days, number and balances."""
-
-    @property
-    def first_day(self) -> date: ...
-    @property
-    def last_day(self) -> date: ...
-    @property
-    def sequence(self) -> int | None: ...
-    @property
-    def opening_minor(self) -> int | None: ...
-    @property
-    def closing_minor(self) -> int | None: ...
-
-
 def is_gap_explained(before: Extent, after: Extent, *, every_business_day: bool) -> bool:
     """
     Whether the bank issued no statement for the business days between two statements.
@@ -97,10 +81,9 @@ def own_problem(statement: ReadStatement) -> Problem | None:
     )
 
 
-def in_order(statements: Sequence[ReadStatement]) -> list[ReadStatement]:
-    """Put statements of one account in the order in which the bank made them."""
-    ordered: list[ReadStatement] = []
-    by_number = sorted(
+def sort_by_number(statements: Iterable[ReadStatement]) -> list[ReadStatement]:
+    """Sort statements by period, number and page, which `in_order` keeps where the balances allow it."""
+    return sorted(
         statements,
         key=lambda statement: (
             statement.last_day,
@@ -109,25 +92,6 @@ def in_order(statements: Sequence[ReadStatement]) -> list[ReadStatement]:
             statement.page,
         ),
     )
-    for _, of_day in groupby(by_number, key=lambda statement: statement.last_day):
-        # Numbers are optional, so the balances decide within a day.
-        remaining = [*of_day]
-        while remaining:
-            ends = {ordered[-1].closing_minor} if ordered else _starts(remaining)
-            continuing = (
-                position for position, statement in enumerate(remaining) if statement.opening_minor in ends
-            )
-            ordered.append(remaining.pop(next(continuing, 0)))
-    return ordered
-
-
-def _starts(statements: Sequence[ReadStatement]) -> set[int | None]:
-    closings = {
-        statement.closing_minor
-        for statement in statements
-        if statement.closing_minor != statement.opening_minor
-    }
-    return {statement.opening_minor for statement in statements} - closings
 
 
 def adjoining(statement: ReadStatement, others: Sequence[ReadStatement]) -> set[str]:
@@ -254,7 +218,7 @@ def find_problems(
         until: the first day of which no statement is expected yet.
     """
     before: ReadStatement | None = None
-    for statement in in_order(statements):
+    for statement in in_order(sort_by_number(statements)):
         problem = own_problem(statement)
         if problem is not None:
             yield problem

@@ -20,7 +20,7 @@ from banks.iso20022.payments import store
 from banks.iso20022.payments.schemes import is_within_sepa
 from banks.iso20022.statements import reading_store
 from banks.iso20022.statements.batches import Breakdown, OpenBatch, choose_breakdown, entries_of
-from banks.iso20022.statements.continuity import in_order
+from banks.iso20022.statements.continuity import sort_by_number
 from banks.iso20022.statements.decisions import (
     Known,
     Line,
@@ -36,6 +36,7 @@ from banks.settlements.store import find_provider_accounts
 from infra.crypto.destinations import mask_iban
 from infra.crypto.encryption import DecryptionFailed, Vault
 from ledger.references import comparable
+from ledger.statement_order import in_order
 from schemas.bank_line import CreditKind, DebitKind
 from schemas.fields import format_rfc3339
 
@@ -225,7 +226,7 @@ class LineWriter:
             and row["closing_minor"] is not None
             and not row["awaits_pages"]
         }
-        last = in_order([*map(reading_store.as_read_statement, of_day.values())])[-1]
+        last = in_order(sort_by_number(map(reading_store.as_read_statement, of_day.values())))[-1]
         row = {name: of_day[last.statement_id][name] for name in _COPIED}
         row |= {"statement_id": version_id(statement_id, stored["versions"] + 1), "file": self._file}
         row |= {"opening_minor": last.closing_minor, "net_minor": 0, "entries": 0}

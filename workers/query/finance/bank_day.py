@@ -12,11 +12,11 @@ from typing import Final
 
 from sqlalchemy import Connection, text
 
-from accounting.day_close.checks import in_order
+from accounting.day_close.checks import find_ordered_statements
 from accounting.journal.account_statements import final_from
 from accounting.journal.bank_entries import ENTRIES, BankEntry, find_bank_entries
 from accounting.journal.booked_postings import POSTING_COLUMNS, BookedPosting
-from accounting.reconciliation.store import OperatingAccount, find_operating_accounts, find_statements
+from accounting.reconciliation.store import OperatingAccount, find_operating_accounts
 from banks.iso20022.calendar_store import find_calendar
 from infra.postgres.engine import read_now
 from ledger.ids import ShopId
@@ -104,7 +104,7 @@ def explain_provisional(connection: Connection, currency: str, day: date) -> Ite
 
 def _find_incomplete_day(connection: Connection, account: OperatingAccount, day: date) -> date | None:
     """Return the first day up to `day` of which the account may lack entries."""
-    statements = in_order(find_statements(connection, account))
+    statements = find_ordered_statements(connection, account)
     calendar = find_calendar(connection, account.bank_id)
     days = days_without_statement(account, statements, today=day + _DAY, calendar=calendar)
     days += [

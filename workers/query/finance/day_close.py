@@ -8,7 +8,13 @@ from zoneinfo import ZoneInfo
 from sqlalchemy import Connection
 
 from accounting.amounts import money
-from accounting.day_close.checks import Reconciled, Safeguarded, in_order, reconcile_day, safeguard_day
+from accounting.day_close.checks import (
+    Reconciled,
+    Safeguarded,
+    find_ordered_statements,
+    reconcile_day,
+    safeguard_day,
+)
 from accounting.reconciliation.store import (
     OperatingAccount,
     Statement,
@@ -94,7 +100,7 @@ def _reconcile(
     connection: Connection, account: OperatingAccount, day: date | None, today: date, *, whole: bool
 ) -> Iterator[Reconciled]:
     """Yield the account's result for the day, and each requested business day whose statement is missing."""
-    statements = in_order(find_statements(connection, account))
+    statements = find_ordered_statements(connection, account)
     calendar = find_calendar(connection, account.bank_id)
     if day is None:
         missing = days_without_statement(account, statements, today=today, calendar=calendar)

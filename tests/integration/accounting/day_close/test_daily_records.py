@@ -31,6 +31,7 @@ from tests.workflow_support.events import (
     bank_credited,
     bank_debited,
     credit_data,
+    debit_data,
     fresh,
     order_data,
     order_paid,
@@ -76,6 +77,39 @@ def test_a_day_is_recorded_when_its_statement_has_closed_and_never_changed(
     assert found == second
     assert f"{today()}, sim/{account.upper()}: unexplained" in set_up("audit").out
     assert "unexplained" in set_up("reconcile", "--records").out
+
+
+@pytest.mark.parametrize(
+    ("currency", "amounts", "opening"),
+    [("MXN", (100_00, 900_00), ()), ("RON", (100_00, -100_00), ("--opening", "0"))],
+    ids=["no opening balance", "the opening balance recurs"],
+)
+def test_a_first_day_of_unnumbered_statements_closes_with_the_last_balance(
+    set_up: Holdfast, harness: Harness, currency: str, amounts: tuple[int, int], opening: tuple[str, ...]
+) -> None:
+    as_of = ("--as-of", str(yesterday())) if opening else ()
+    account = an_account(set_up, harness, currency, *opening, *as_of)
+    balance_minor = 0
+    statements = []
+    for statement_id, amount in zip(("9", "10"), amounts, strict=True):
+        of_statement = {"account": account, "statement_id": statement_id, "booked_at": f"{today()}T12:00:00Z"}
+        order = order_data(splits={"s-1": abs(amount)}, currency=currency)
+        if amount > 0:
+            credit = credit_data(order, **of_statement)
+            harness.send_bank_events(bank_credited(credit))
+        else:
+            reversal = debit_data(order, takes_back=credit["statement_line"], **of_statement)
+            harness.send_bank_events(bank_debited(reversal | {"bank_reference": credit["bank_reference"]}))
+        data = statement_data(account, str(today()), balance_minor, amount, currency=currency)
+        statements.append(statement_closed(data | {"statement_id": statement_id}))
+        balance_minor += amount
+    harness.send_bank_events(*statements)
+    pauses_before = pauses(set_up)
+    relay_looks(harness)
+    [record] = recorded(set_up, "reconcile", "--account", account)
+    assert record["closing"] == sum(amounts)
+    assert record["verdict"] == "ok"
+    assert pauses(set_up) == pauses_before
 
 
 def test_a_day_waits_for_all_lines_and_what_they_lead_to(set_up: Holdfast, harness: Harness) -> None:

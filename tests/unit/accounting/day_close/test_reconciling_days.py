@@ -5,9 +5,9 @@ from itertools import permutations
 
 import pytest
 
-from accounting.day_close.checks import in_order
 from accounting.reconciliation.store import OperatingAccount, Statement
 from banks.iso20022.calendars import StatementCalendar
+from ledger.statement_order import in_order
 from workers.query.finance.day_close import days_without_statement
 
 # A Friday; the Thursday and Friday after it are the holidays of Christmas.
