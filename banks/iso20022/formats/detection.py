@@ -78,15 +78,23 @@ def decode(content: bytes) -> str:
 
 
 def read_text(file: IO[bytes], encoding: str | None = None) -> Iterator[str]:
-    """Yield a file's text in chunks; its bytes take precedence over the encoding that it declares."""
+    """
+    Yield a file's text in chunks; its bytes take precedence over the encoding that it declares.
+
+    Raises:
+        Unreadable: it declares a codec that is no character encoding, such as `idna`.
+    """
     chunk = file.read(_CHUNK_BYTES)
     encoding = encoding or _encoding(chunk)
     errors = "replace" if encoding.startswith(("utf-16", "utf-32")) else _AS_WINDOWS_1252
     decoder = codecs.getincrementaldecoder(encoding)(errors)
-    while chunk:
-        yield decoder.decode(chunk)
-        chunk = file.read(_CHUNK_BYTES)
-    yield decoder.decode(b"", final=True)
+    try:
+        while chunk:
+            yield decoder.decode(chunk)
+            chunk = file.read(_CHUNK_BYTES)
+        yield decoder.decode(b"", final=True)
+    except UnicodeError:
+        raise Unreadable(f"cannot be decoded as {encoding}: ask its sender for a file in UTF-8") from None
 
 
 def shows_encoding(path: Path) -> bool:

@@ -422,7 +422,7 @@ def _require_intact(unpacked: Unpacked) -> None:
 
 
 def _is_pgp(path: Path) -> bool:
-    return is_armored(path) or (starts_with_packet(path) and _as_report(path) is None)
+    return is_armored(path) or (starts_with_packet(path) and _peek_report(path) is None)
 
 
 def _as_report(path: Path) -> Report | None:
@@ -434,12 +434,22 @@ def _as_report(path: Path) -> Report | None:
     return None
 
 
+def _peek_report(path: Path) -> Report | None:
+    """Like `_as_report`, for use before a file can be refused: reading it reports any defect later."""
+    try:
+        return _as_report(path)
+    except Exception as error:
+        if _is_ours(error):
+            raise
+        return None
+
+
 def _identity(path: Path, name: str) -> str:
     """Return the hash that detects duplicate files.
 
     A provider report's hash includes the provider from its file name, so a misnamed report can be resent.
     """
-    report = _as_report(path)
+    report = _peek_report(path)
     provider = provider_in_name(report, name) if report else ""
     return hashlib.sha256(f"{provider} {digest(path)}".encode()).hexdigest() if provider else digest(path)
 

@@ -8,6 +8,7 @@ import zipfile
 import pytest
 
 from banks.iso20022.formats.detection import MAX_FILE_BYTES
+from banks.iso20022.statements import reading
 from infra import failpoints
 from tests.workflow_support import iso_files as iso
 
@@ -96,3 +97,27 @@ def test_a_file_past_the_size_limit_is_refused_unread(connector):
     connector.receive("1.xml", statement(1))
     assert (amounts(connector), files(connector, "refused")) == ([100], ["huge.xml"])
     (connector.profile.folders.refused / "huge.xml").unlink()
+
+
+@pytest.mark.parametrize("pack", [bytes, zipped], ids=["plain", "zipped"])
+def test_a_file_in_an_unusable_encoding_is_refused_alone(connector, pack):
+    connector.receive("0.xml", pack(b'<?xml version="1.0" encoding="idna"?><Document/>'))
+    connector.receive("1.xml", statement(1))
+    [reason] = connector.query("SELECT sentence FROM connector.received_files WHERE state = 'refused'")
+    assert reason.startswith("cannot be decoded as idna")
+    assert amounts(connector) == [100]
+
+
+def test_any_error_in_recognising_a_file_refuses_only_that_file(connector, monkeypatch):
+    def fail(_):
+        raise RecursionError
+
+    monkeypatch.setattr(reading, "recognise", fail)
+    # Its first byte could begin a PGP message, so a retry has to recognise it too.
+    content = b"\x85 is no statement"
+    connector.receive("0.txt", content)
+    connector.execute("UPDATE connector.received_files SET state = 'retry'")
+    connector.receive("1.xml", statement(1))
+    connector.receive("0.txt", content)
+    assert files(connector, "refused") == ["0.txt"]
+    assert amounts(connector) == [100]
