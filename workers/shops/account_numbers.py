@@ -5,7 +5,7 @@ from schwifty.exceptions import SchwiftyException
 from sqlalchemy import Connection
 
 from accounting.errors import CommandFailed
-from banks.iso20022.ibans import check_iban
+from banks.iso20022.ibans import check_iban, is_qr_iban
 from ledger.references import comparable
 from workers.shops.collection.store import find_other_bank_of_iban
 
@@ -35,4 +35,13 @@ def check_new_account(connection: Connection, bank: str, account: str) -> None:
     if other is not None:
         raise CommandFailed(
             f"{account} is already registered at bank {other}; an IBAN can be registered at only one bank"
+        )
+
+
+def check_payable_by_buyers(account: str) -> None:
+    """Refuse a QR-IBAN, which may be named with its currency as `IBAN/CHF`."""
+    if is_qr_iban(account.partition("/")[0]):
+        raise CommandFailed(
+            f"buyers cannot pay into {account}: it is a QR-IBAN, for which their banks refuse an order's"
+            " reference. Use the account's ordinary IBAN"
         )

@@ -26,7 +26,7 @@ from workers.payment.statement_entries.operating_accounts import (
     count_since_opening,
     explain_waiting,
 )
-from workers.shops.account_numbers import check_new_account, is_registry_iban
+from workers.shops.account_numbers import check_new_account, check_payable_by_buyers, is_registry_iban
 from workers.shops.bank_accounts import store
 from workers.shops.collection.commands import require_attribution
 from workers.shops.collection.store import find_collection_account, lock_ownership
@@ -156,6 +156,8 @@ class AddBankAccount(_AccountCommand):
         }
         if known is None:
             check_new_account(connection, self.bank, self.account)
+            if self.purpose is AccountPurpose.CLIENTS:
+                check_payable_by_buyers(self.account)
             store.insert_bank_account(
                 connection,
                 self.bank,
@@ -271,6 +273,7 @@ class ChooseReceivingAccount(_AccountCommand):
 
     def execute(self, context: Context) -> Result:
         connection = context.connection
+        check_payable_by_buyers(self.account)
         lock_ownership(connection)
         owned = find_collection_account(connection, self.bank, self.key)
         if owned is None or store.lock_bank_account(connection, self.bank, self.key) is not None:

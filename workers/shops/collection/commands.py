@@ -16,7 +16,7 @@ from accounting.errors import BadUsage, CommandFailed
 from infra.postgres.deployment import Gate
 from ledger.ids import ShopId
 from ledger.references import MAX_PREFIX_LENGTH, comparable, is_prefix
-from workers.shops.account_numbers import check_new_account, is_registry_iban
+from workers.shops.account_numbers import check_new_account, check_payable_by_buyers, is_registry_iban
 from workers.shops.collection import store
 from workers.shops.store import find_bank_ids
 
@@ -161,6 +161,7 @@ class AddCollection(_CollectionCommand):
         if known is not None and not known.ended:
             return False
         check_new_account(connection, bank, account)
+        check_payable_by_buyers(account)
         store.put_collection_account(
             connection, bank, key, account=account, is_iban=is_registry_iban(key), shop_id=self.shop
         )

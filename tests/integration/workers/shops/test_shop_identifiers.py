@@ -11,6 +11,7 @@ from tests.workflow_support.events import bank_credited, credit_data, fresh, ord
 from tests.workflow_support.harness import Harness, unfinalized
 
 IBAN = "DE75 5121 0800 1245 1261 99"
+QR_IBAN = "CH4431999123000889012"
 
 
 @pytest.fixture
@@ -231,6 +232,20 @@ def test_an_iban_with_wrong_check_digits_is_not_registered(ready):
     assert refused.exit_code == 1
     assert "check digits" in refused.err
     assert mistyped not in ready("bank", "account", "list").out
+
+
+@pytest.mark.parametrize("account", [QR_IBAN, f"{QR_IBAN}/CHF"])
+def test_a_qr_iban_is_not_registered_for_clients_money(ready, account):
+    refused = ready("bank", "account", "add", "sim", account, "--currency", "CHF", "--purpose", "clients")
+    assert refused.exit_code == 1
+    assert "ordinary IBAN" in refused.err
+    assert QR_IBAN not in ready("bank", "account", "list").out
+
+
+def test_a_qr_iban_is_not_registered_as_a_collection_account(ready):
+    refused = ready("shop", "add", fresh("shop"), "--collection-account", QR_IBAN, "--bank", "sim")
+    assert refused.exit_code == 1
+    assert "ordinary IBAN" in refused.err
 
 
 def test_two_banks_may_share_a_domestic_number_that_passes_the_iban_check_by_chance(ready):

@@ -216,3 +216,15 @@ def test_buyers_are_sent_only_to_a_registered_clients_account_in_their_currency(
             choose(harness, account, currency=currency)
     with pytest.raises(ValueError, match="one line"):
         choose(harness, holder="Acme\nNL91ABNA0417164300")
+
+
+def test_a_stored_qr_iban_stays_but_cannot_be_chosen_for_buyers(harness):
+    qr_iban = "CH4431999123000889012"
+    harness.execute(
+        "INSERT INTO bank_accounts (bank_id, account_key, account, currency, purpose, is_iban)"
+        " VALUES ('haus', :iban, :iban, 'CHF', 'clients', true)",
+        iban=qr_iban,
+    )
+    register(harness, qr_iban, "CHF")
+    with pytest.raises(CommandFailed, match="ordinary IBAN"):
+        choose(harness, qr_iban, currency="CHF")
