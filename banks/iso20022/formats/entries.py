@@ -115,6 +115,11 @@ class Entry:
         return self
 
     @property
+    def as_release_0_11(self) -> "Entry":
+        """The entry as release 0.11 read it, which took Romanian MT940 subfields for plain text."""
+        return self
+
+    @property
     def other_ibans(self) -> tuple[str, ...]:
         """The IBANs that the bank shows outside the parties' fields and the payer's own text."""
         return ()

@@ -54,6 +54,9 @@ _SUBFIELD = re.compile(
 _ANY_SUBFIELD = re.compile(r"/[A-Z]{2,4}/")
 # Numbered subfields with another separator than `?`. Some banks put the code on a line of its own first.
 _OTHER_SEPARATOR = re.compile(r"(?:\d{3})?(\d{3})([~<>])(?=\d\d)")
+# Romanian banks' separators. Payers can type `+`, as in a phone number, so only known subfields count.
+_ROMANIAN_START = re.compile(r"(?:\d{3})?(\d{3})([+^])(00|20)")
+_ROMANIAN_NUMBER = r"(2\d|3[0-3]|38(?=[A-Z]{2})|6[0-5])"
 # The subfields that the payer fills in, besides /REMI/.
 _PAYERS_NUMBERED = re.compile(r"\?(?:2\d|32|33|6\d).*?(?=\?\d\d|$)")
 _PURPOSE = re.compile(r"\?(?:2\d|6[0-5])(.*?)(?=\?\d\d|$)")
@@ -86,6 +89,7 @@ class _Field:
 @dataclass(frozen=True, slots=True)
 class _Entry(Entry):
     earlier: Entry | None = None
+    unstructured: Entry | None = None
     ibans: tuple[str, ...] = field(default=(), repr=False)
     purpose: tuple[str, ...] = field(default=(), repr=False)
 
@@ -96,6 +100,10 @@ class _Entry(Entry):
     @property
     def as_release_0_3(self) -> Entry:
         return self.earlier or self
+
+    @property
+    def as_release_0_11(self) -> Entry:
+        return self.unstructured or self
 
     @property
     def other_ibans(self) -> tuple[str, ...]:
@@ -287,10 +295,44 @@ def _closed(statement: Statement, closing: _Balance, line: int) -> Statement:
 def _entry(swift_field: _Field, currency: str, encoding: str | None) -> Entry:
     # Lines are cut at any character, so they join without a space.
     narrative = "".join(swift_field.narrative)
+    entry = _read_entry(swift_field, _from_other_separator(narrative), currency, encoding)
+    if romanian := _from_romanian(narrative):
+        return replace(_read_entry(swift_field, romanian, currency, encoding), unstructured=entry)
+    return entry
+
+
+def _from_other_separator(narrative: str) -> str:
+    """Return numbered subfields with `?` as their separator; empty if the text has none with another."""
+    start = _OTHER_SEPARATOR.match(narrative)
+    if start is None:
+        return ""
+    subfields = start[2] + narrative[start.end() :].replace("?", " ")
+    return start[1] + re.sub(rf"{start[2]}(?=\d\d)", "?", subfields)
+
+
+def _from_romanian(narrative: str) -> str:
+    """Return subfields that `^` or `+` separates with `?` instead; empty if there are none, or in doubt."""
+    start = _ROMANIAN_START.match(narrative)
+    if start is None:
+        return ""
+    code, separator, first_number = start.groups()
+    rest = narrative[start.end() :].replace("?", " ")
+    parts = [first_number, *re.split(re.escape(separator) + _ROMANIAN_NUMBER, rest)]
+    subfields = dict(zip(parts[::2], parts[1::2], strict=True))
+    if len(subfields) < len(parts[::2]):
+        # The payer wrote one of two subfields with the same number, and it could be either.
+        return ""
+    if subfields.get("33", "").rstrip().endswith("/"):
+        # Then it holds an id of the payer, and not the rest of their name.
+        del subfields["33"]
+    return code + "".join(f"?{number}{value}" for number, value in subfields.items())
+
+
+def _read_entry(swift_field: _Field, separated: str, currency: str, encoding: str | None) -> _Entry:
+    """Read an entry; `separated` replaces its text if that has subfields with another separator than `?`."""
+    narrative = separated or "".join(swift_field.narrative)
     lines = swift_field.narrative
-    if separated := _OTHER_SEPARATOR.match(narrative):
-        subfields = separated[2] + narrative[separated.end() :].replace("?", " ")
-        narrative = separated[1] + re.sub(rf"{separated[2]}(?=\d\d)", "?", subfields)
+    if separated:
         lines = [narrative]
     elif _ANY_SUBFIELD.match(narrative) and (known := _SUBFIELD.search(narrative)) and known.start():
         lines = [narrative[known.start() :]]

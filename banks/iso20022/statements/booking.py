@@ -38,7 +38,13 @@ from banks.iso20022.statements.lines import FIRST_LINES, MAX_ID, LineWriter, pri
 from banks.iso20022.statements.overlaps import Overlaps, Tally, with_nearby_days
 from banks.iso20022.statements.reading_store import payer_context
 from banks.iso20022.statements.releases import EarlierFiles
-from banks.iso20022.statements.surveys import Survey, balance_warning, read_statements, survey
+from banks.iso20022.statements.surveys import (
+    Survey,
+    balance_warning,
+    read_statements,
+    refuse_imitated_entries,
+    survey,
+)
 from infra.crypto.encryption import DecryptionFailed, Vault
 from ledger.references import comparable
 
@@ -95,6 +101,8 @@ class StatementBook:
         """Book a camt or MT940 file; return a summary for `bank files`."""
         rules = self._rules_of(connection, path, file)
         surveys = _as_first_read(surveys, rules)
+        if not rules.as_release_0_11:
+            refuse_imitated_entries(surveys)
         overlaps = Overlaps(connection, self._profile, file)
         if not rules.as_release_0_3:
             overlaps.compare(surveys)
@@ -133,6 +141,7 @@ class StatementBook:
             adds_quoted="0.5" not in releases,
             as_release_0_6="0.6" in releases,
             as_release_0_7="0.7" in releases,
+            as_release_0_11="0.11" in releases,
         )
 
     def _book_proven(
@@ -225,6 +234,8 @@ class _Reading:
 
     def read(self, batches: Iterator[list[Entry]]) -> None:
         statement = self.surveyed.statement
+        if self.rules.as_release_0_11:
+            batches = ([entry.as_release_0_11 for entry in batch] for batch in batches)
         book_by = self.surveyed.book_by
         books = statement.format is book_by
         closes = statement.format is (EntryFormat.STATEMENT if self._by_notifications else book_by)

@@ -95,6 +95,8 @@ class Rules:
     as_release_0_6: bool = False
     # For a file of release 0.7 or earlier, which took a statement without a period for one of a single day.
     as_release_0_7: bool = False
+    # For a file of release 0.11 or earlier, which is read by that release's rules.
+    as_release_0_11: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -55,7 +55,12 @@ def content_key(entry: Entry) -> str:
     if has_bank_id(entry):
         return ""
     read = entry.as_release_0_3
-    given = [str(entry.signed_minor), read.information, *references_of(read), *entry.other_ibans]
+    given = [
+        str(entry.signed_minor),
+        read.information,
+        *references_of(read),
+        *entry.as_release_0_11.other_ibans,
+    ]
     for detail in read.details:
         given += [
             detail.debtor.account,
@@ -158,9 +163,8 @@ class BookedEntries:
             *references_of(entry),
             "",
         )
-        if (is_renumbered or not any(ours and theirs for ours, theirs in ids)) and not _reads_alike(
-            entry, booked
-        ):
+        needs_same_text = is_renumbered or not any(ours and theirs for ours, theirs in ids)
+        if needs_same_text and not any(_reads_alike(read, booked) for read in (entry, entry.as_release_0_11)):
             return False
         return not _differ(comparable(first.debtor.account), comparable(self._payer_of(booked)))
 

@@ -2,9 +2,10 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import date
+from itertools import groupby
 from pathlib import Path
 
 from banks.iso20022.formats import camt, mt940
@@ -19,6 +20,7 @@ from ledger.references import comparable
 
 _SHOWN_DIGITS = 4
 _NAMED_ENTRIES = 3
+_NAMED_SUSPECTS = 50
 # A German bank code and account number, which a German IBAN consists of.
 _GERMAN_ACCOUNT = re.compile(r"(\d{8})/0*(\d{1,10})")
 
@@ -41,6 +43,8 @@ class Survey:
     currencies: set[str] = field(default_factory=set)
     # The entries that are booked, in the file's order.
     movements: list[Movement] = field(default_factory=list)
+    # For MT940: the line in the file of each of these.
+    movement_lines: list[int] = field(default_factory=list)
     # Warnings about individual entries, with their line numbers in the file.
     oddities: dict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
 
@@ -76,6 +80,8 @@ class Survey:
         self.entries += 1
         if entry.amount_minor:
             self.movements.append((content_key(entry), entry.signed_minor))
+            if self.statement.format is EntryFormat.MT940:
+                self.movement_lines.append(entry.line)
         self.currencies.add(entry.currency)
         self.days |= {entry.booked_on, entry.id_day}
         self.by_day[entry.id_day] += entry.signed_minor
@@ -103,6 +109,64 @@ def balance_warning(
             f" {decimal_text(difference, currency)} {currency}"
         )
     return None
+
+
+def refuse_imitated_entries(surveys: Sequence[Survey]) -> None:
+    """
+    Refuse MT940 in which a payer's text may have been read as an entry.
+
+    Where a bank wraps a text just before `:61:`, only the balances show that the line is no entry.
+
+    Raises:
+        Unreadable: a statement or page does not add up, but would without one of its entries.
+    """
+    of_mt940 = (surveyed for surveyed in surveys if surveyed.statement.format is EntryFormat.MT940)
+    for _, with_same_balances in groupby(of_mt940, key=_name_and_balances):
+        pages = [*with_same_balances]
+        unbalanced = [page for page in pages if _excess_minor([page])]
+        # Some banks repeat a statement's balances on each of its pages.
+        if unbalanced and all(page.statement.is_paged for page in pages):
+            if not _excess_minor(pages):
+                continue
+            _refuse_excess_entry(pages)
+        for page in unbalanced:
+            _refuse_excess_entry([page])
+
+
+def _name_and_balances(surveyed: Survey) -> tuple[str, str, int | None, int | None]:
+    statement = surveyed.statement
+    return statement.account, statement.statement_id, statement.opening_minor, statement.closing_minor
+
+
+def _excess_minor(pages: Sequence[Survey]) -> int:
+    """Return by how much the entries exceed the change of the balance; MT940 always has both balances."""
+    statement = pages[0].statement
+    change_minor = (statement.closing_minor or 0) - (statement.opening_minor or 0)
+    return sum(page.net_minor for page in pages) - change_minor
+
+
+def _refuse_excess_entry(pages: Sequence[Survey]) -> None:
+    excess_minor = _excess_minor(pages)
+    lines = [
+        line
+        for page in pages
+        for line, (_, amount_minor) in zip(page.movement_lines, page.movements, strict=True)
+        if amount_minor == excess_minor
+    ]
+    if not lines:
+        return
+    statement = pages[0].statement
+    suspects = "the entry at line" if len(lines) == 1 else "one of the entries at lines"
+    named = ", ".join(map(str, lines[:_NAMED_SUSPECTS]))
+    if more := len(lines[_NAMED_SUSPECTS:]):
+        named += f" and {more} more"
+    raise Unreadable(
+        f"statement {statement.statement_id} does not add up, but would without {suspects} {named}"
+        f" ({decimal_text(excess_minor, statement.currency)} {statement.currency}), which may be a payer's"
+        " text. Compare with the account at the bank. If the bank has no such entry, put a space before its"
+        " :61: in the refused file and run `holdfast bank files retry`; otherwise ask for a corrected"
+        " statement"
+    )
 
 
 def read_statements(

@@ -25,7 +25,9 @@ def file_id(bank):
 def send(bank, movement, narrative):
     """Deliver an entry whose text is wrapped at 65 characters; return the kinds of the lines."""
     wrapped = "\r\n".join(re.findall(".{1,65}", narrative))
-    bank.send(mt940("0", "0", f":61:2612181218{movement}", f":86:{wrapped}"))
+    mark, amount = re.match(r"(R?[CD])([\d,]+)", movement).groups()
+    closing = ("" if mark in ("C", "RD") else "-") + amount.replace(",", ".")
+    bank.send(mt940("0", closing, f":61:2612181218{movement}", f":86:{wrapped}"))
     return [line["kind"] for line in bank.emitted()]
 
 

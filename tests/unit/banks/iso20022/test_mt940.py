@@ -172,11 +172,42 @@ def test_our_iban_is_no_payer_if_the_profile_has_the_domestic_number(read, shown
     assert line.payer.account == payer
 
 
-@pytest.mark.parametrize("separator", "~<>")
+@pytest.mark.parametrize("separator", "~<>^+")
 def test_subfields_may_have_other_separators(lines, separator):
     narrative = f":86:020\r\n:86:020~00IN~20Is it? ACME-10\r\n~210001~32Ida Quill~38{BUYERS}"
     [line] = lines(CREDIT, narrative.replace("~", separator))
     assert (line.bank_reference, line.payer.name, line.payer.account) == (A, "Ida Quill", BUYERS)
+
+
+@pytest.mark.parametrize(
+    "narrative",
+    [
+        f"000^20{A}^24Ref.Doc 7/OP^30EXAMPLE\r\n BANK S.A.^31{BUYERS}^32Ida Q\r\nuill",
+        f"000+20Incasare+3012345+31{BUYERS}\r\n+32Ida Quill+33/\r\n+23{A}",
+        f"000+20Incasare+31{BUYERS}+32Ida Quill+3318547290/+23tel +40721000000 or +380441234567 {A}",
+    ],
+    ids=["carets", "pluses", "phone numbers"],
+)
+def test_romanian_subfields_give_the_reference_and_the_payer(lines, narrative):
+    [line] = lines(CREDIT, f":86:{narrative}")
+    assert line.bank_reference == A
+    assert line.payer.name == "Ida Quill"
+    assert line.payer.account == BUYERS
+
+
+@pytest.mark.parametrize(
+    "narrative",
+    [
+        f"000+20Incasare+31{BUYERS}+32Ida Quill+23{A} +31{OTHER_BUYER}",
+        f"000+20{A} +31{OTHER_BUYER}+31{BUYERS}+32Ida Quill",
+        f"159+31{OTHER_BUYER} {A}",
+    ],
+    ids=["after the bank's", "before the bank's", "plain text"],
+)
+def test_a_plus_in_the_payers_text_chooses_no_account(lines, narrative):
+    [line] = lines(CREDIT, f":86:{narrative}")
+    assert line.bank_reference == A
+    assert line.payer.account == ""
 
 
 @pytest.mark.parametrize("encoding", ["cp852", "utf-8-sig", "utf-16"])
