@@ -948,6 +948,30 @@ CREATE TABLE connector.open_batches (
     shown json NOT NULL
 );
 
+CREATE TABLE connector.payee_mismatches (
+    end_to_end_id text NOT NULL,
+    message_id text NOT NULL,
+    file text NOT NULL,
+    found_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    reviewed_at timestamp with time zone
+);
+
+CREATE TABLE connector.payment_decisions (
+    decision_id bigint NOT NULL,
+    message_id text NOT NULL,
+    end_to_end_ids text[] NOT NULL,
+    statement_line text
+);
+
+ALTER TABLE connector.payment_decisions ALTER COLUMN decision_id ADD GENERATED ALWAYS AS IDENTITY (
+    SEQUENCE NAME connector.payment_decisions_decision_id_seq
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1
+);
+
 CREATE TABLE connector.payment_files (
     message_id text NOT NULL,
     account text NOT NULL,
@@ -970,7 +994,9 @@ CREATE TABLE connector.payment_files (
     upload_changed_at timestamp with time zone,
     may_resend boolean DEFAULT false NOT NULL,
     resolution text,
-    waits_in_out_as text,
+    out_name text,
+    left_out_at timestamp with time zone,
+    is_resolved_in_out boolean DEFAULT false NOT NULL,
     CONSTRAINT payment_files_stage_check CHECK ((stage = ANY (ARRAY['decided'::text, 'kept'::text, 'handed_over'::text])))
 );
 
@@ -1067,6 +1093,7 @@ CREATE TABLE connector.transfers (
     service_level text,
     payee_location bytea,
     payee_check text,
+    is_cancelled boolean DEFAULT false NOT NULL,
     CONSTRAINT transfers_amount_minor_check CHECK ((amount_minor > 0)),
     CONSTRAINT transfers_check CHECK (((returned_minor >= 0) AND (returned_minor <= amount_minor))),
     CONSTRAINT transfers_state_check CHECK ((state = ANY (ARRAY['pending'::text, 'settled'::text, 'rejected'::text, 'returned'::text])))
@@ -3478,6 +3505,12 @@ ALTER TABLE ONLY connector.loss_checks
 
 ALTER TABLE ONLY connector.open_batches
     ADD CONSTRAINT open_batches_pkey PRIMARY KEY (statement_line);
+
+ALTER TABLE ONLY connector.payee_mismatches
+    ADD CONSTRAINT payee_mismatches_pkey PRIMARY KEY (end_to_end_id);
+
+ALTER TABLE ONLY connector.payment_decisions
+    ADD CONSTRAINT payment_decisions_pkey PRIMARY KEY (decision_id);
 
 ALTER TABLE ONLY connector.payment_files
     ADD CONSTRAINT payment_files_pkey PRIMARY KEY (message_id);

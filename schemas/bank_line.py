@@ -50,7 +50,8 @@ class BankLine(EventData):
     """One statement entry.
 
     Its content consists of the fields that every bank reports. Fields in `NO_CONTENT` may be absent and
-    arrive later under the same `statement_line`; once filled in they never change.
+    arrive later under the same `statement_line`; once filled in they never change. The one exception is a
+    debit of the kind `other`, which becomes a `reversal` if it gains `takes_back`.
     """
 
     SUBJECT: ClassVar[str] = "statement_line"

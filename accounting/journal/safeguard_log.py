@@ -28,6 +28,8 @@ from infra.postgres.tables import metadata
 
 ACCEPTED: Final = "safeguard_accepted"
 MIGRATED: Final = "database_migrated"
+# The evidence of a resolution that the payout worker takes over from the bank connector.
+CANCELLED_IN_FILE: Final = "operators cancelled it in its payment file"
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +130,12 @@ SAFEGUARDS: Final[Mapping[str, Safeguard]] = {
     # The relay pauses payouts when money is missing.
     "payout_pauses": Safeguard(routine="before IS NULL AND after ->> 'paused_by' = 'holdfast'"),
     "release_pauses": Safeguard(),
-    "ended_instructions": Safeguard(ignored=("asked_at",)),
+    # The payout worker records operators' cancellation at the connector when the bank pays all the same.
+    "ended_instructions": Safeguard(
+        ignored=("asked_at",),
+        routine=f"""before IS NULL AND after ->> 'verdict' = 'not_made'
+                    AND after ->> 'evidence' = '{CANCELLED_IN_FILE}'""",
+    ),
     # Workers detect and replay a data loss, and end it only after a complete replay.
     "forgotten": Safeguard(
         routine="after IS NOT NULL AND (after ->> 'state' <> 'ended' OR before ->> 'state' = 'replayed')"

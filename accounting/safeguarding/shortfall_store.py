@@ -5,6 +5,7 @@ The daily check adds up every posting. This one runs for each to-do list, so it 
 is missing as far as shops' negative platform balances exceed the company's own money in the client accounts.
 """
 
+from collections.abc import Mapping
 from typing import Final
 
 from sqlalchemy import Connection, text
@@ -52,18 +53,22 @@ _BUFFERS: Final = f"""
 """
 
 
-def find_shortfalls(connection: Connection) -> dict[str, int]:
+def find_shortfalls(
+    connection: Connection, awaited_debits: Mapping[str, int] | None = None
+) -> dict[str, int]:
     """
     Return what the company must pay into the client accounts, by currency; minor units.
 
     A seller owes 180.00 to a shop whose platform balance is 50.00. With a buffer of 100.00, that is 30.00.
+    `awaited_debits` has the sums of the debits in suspense that do not count yet, by currency.
     """
     shortfalls = {}
     for row in connection.execute(text(_BUFFERS)).all():
+        buffer_minor = int(row.buffer) + (awaited_debits or {}).get(row.currency, 0)
         # An exact platform balance reads the shop's open holds, which a sufficient buffer saves.
-        if row.most_lacking <= row.buffer:
+        if row.most_lacking <= buffer_minor:
             continue
         deficits = (find_deficit(connection, shop_id, row.currency) for shop_id in row.shops or ())
-        if (shortfall_minor := sum(deficits) - int(row.buffer)) > 0:
+        if (shortfall_minor := sum(deficits) - buffer_minor) > 0:
             shortfalls[row.currency] = shortfall_minor
     return shortfalls

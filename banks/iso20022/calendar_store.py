@@ -18,6 +18,14 @@ def find_calendar(connection: Connection, bank_id: str) -> StatementCalendar | N
     )
 
 
+def find_paying_calendar(connection: Connection) -> StatementCalendar:
+    """Return the calendar of this database's connector; the profile's defaults until it has stored one."""
+    bank_id = connection.scalar(text("SELECT bank_id FROM connector.journal"))
+    return (bank_id and find_calendar(connection, bank_id)) or StatementCalendar(
+        None, every_business_day=True
+    )
+
+
 def save_calendar(connection: Connection, bank_id: str, calendar: StatementCalendar) -> None:
     """Store a calendar, and keep the past holidays from before its list, which still explain old gaps."""
     connection.execute(

@@ -60,7 +60,11 @@ class BankDays:
         local = now.astimezone(self.zone)
         late = local.time() >= self.cut_off
         day = self.next_business_day(local.date() + timedelta(days=late))
-        for _ in range(lead_days):
+        return self.add_business_days(day, lead_days)
+
+    def add_business_days(self, day: date, count: int) -> date:
+        """Return the business day that is so many business days after a day."""
+        for _ in range(count):
             day = self.next_business_day(day + timedelta(days=1))
         return day
 
@@ -84,6 +88,11 @@ class StatementCalendar:
 
     holidays: Collection[date] | None
     every_business_day: bool
+
+    @property
+    def days(self) -> BankDays:
+        """The business days. The bank's time zone and cut-off are not known here."""
+        return BankDays(ZoneInfo("UTC"), time(), self.holidays)
 
 
 def last_due(now: datetime, times: Collection[time], days: BankDays) -> datetime | None:

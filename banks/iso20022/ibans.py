@@ -28,6 +28,22 @@ def is_iban(number: str) -> bool:
     return _remainder(compact[4:] + compact[:4]) == 1
 
 
+def is_other_account(shown: str, sent: str) -> bool:
+    """Whether a bank shows another account than was sent, and not that one in another form.
+
+    `DE89 3704 0044 0532 0130 00` may be shown as `532013000`, as `37040044/532013000` or as `DE89****3000`.
+    """
+    if is_iban(shown) and is_iban(sent):
+        return _compact(shown) != _compact(sent)
+    return not (_is_part_of(shown, sent) or _is_part_of(sent, shown))
+
+
+def _is_part_of(number: str, other: str) -> bool:
+    """Whether the other number has each group of this one's digits, apart from leading zeros."""
+    other_digits = re.sub("[^0-9]", "", other)
+    return all(group.lstrip("0") in other_digits for group in re.findall("[0-9]+", number))
+
+
 def is_qr_iban(number: str) -> bool:
     """Whether a number is a QR-IBAN, which accepts only payments with the reference of a Swiss QR-bill."""
     return is_iban(number) and _QR_IBAN.fullmatch(_compact(number)) is not None

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from banks.iso20022.payments.file_store import WAITS_IN_OUT
 from holdfast.console.formats import capitalized, moment, money
 from ledger.accounts import AccountKind
 from ledger.postings import PostingKind
@@ -67,13 +68,14 @@ def headline(history: History, state: str | None, details: OrderDetails | None) 
         for payout in history.states.get("shop_payouts", ()):
             reason = next((transfer["reason"] for transfer in history.states["transfers"]), None)
             amount = money(payout["amount_minor"], payout["currency"])
-            return f"The payout of {amount} to the shop {_PAID_OUT[state or '']}{_because(reason)}."
+            where = _with_connector(history) or _PAID_OUT[state or ""]
+            return f"The payout of {amount} to the shop {where}{_because(reason)}."
         return "No money was booked: the message was rejected."
     if isinstance(status, OrderStatus):
         is_unpaid = state in {ShownOrder.UNPAID, ShownOrder.CHARGED_BACK}
         where = _where_order(status, history, details, is_unpaid=is_unpaid)
     else:
-        where = _where_withdrawal(status)
+        where = _where_withdrawal(status, history)
     sentences = [f"{where}{_waits(status, history, state)}"]
     sentences += map(capitalized, history.explain_deliveries(moment))
     return f"{'. '.join(sentences)}."
@@ -189,7 +191,18 @@ def _for_sellers(history: History, *, is_unpaid: bool) -> Iterator[tuple[int, st
             )
 
 
-def _where_withdrawal(status: WithdrawalStatus) -> str:
+def _with_connector(history: History) -> str | None:
+    """Return where a transfer is that the ISO 20022 connector has accepted, which the bank may not have."""
+    if not any(row["is_sent_by_file"] and row["state"] == "submitted" for row in history.states["transfers"]):
+        return None
+    if any(file["reason"] == WAITS_IN_OUT for file in history.states["bank_files"]):
+        return "is in a payment file that the bank's client has not collected"
+    return "was accepted by the bank connector"
+
+
+def _where_withdrawal(status: WithdrawalStatus, history: History) -> str:
     where = _WITHDRAWN[status.state].format(seller=status.seller_id)
+    if with_connector := _with_connector(history):
+        where = f"for {status.seller_id} {with_connector}"
     reason = status.why if status.state == "rejected" else status.bank_reason
     return f"{money(status.amount_minor, status.currency)} {where}{_because(reason)}"

@@ -5,8 +5,10 @@ from typing import Final
 # The connector has full access to its own schema; operators read it, and retry, cancel or resolve files.
 DECIDED_ABOUT_FILES: Final = (
     "GRANT UPDATE (state) ON connector.received_files TO {role}",
-    "GRANT UPDATE (lost_at, resolution) ON connector.payment_files TO {role}",
-    "GRANT UPDATE (state, reason, changed_at) ON connector.transfers TO {role}",
+    "GRANT UPDATE (lost_at, resolution, is_resolved_in_out) ON connector.payment_files TO {role}",
+    "GRANT UPDATE (state, reason, is_cancelled, changed_at) ON connector.transfers TO {role}",
+    "GRANT INSERT (message_id, end_to_end_ids, statement_line) ON connector.payment_decisions TO {role}",
+    "GRANT UPDATE (reviewed_at) ON connector.payee_mismatches TO {role}",
     "GRANT INSERT (forgotten_id, lost_until, proof, listed) ON connector.loss_checks TO {role}",
 )
 # What `reconcile` and the exporter's to-do list read; nothing about payers or payees.
@@ -15,24 +17,46 @@ _FOR_VIEWERS: Final = {
     "received_files": "file, state, sentence, received_at",
     "payment_files": (
         "message_id, currency, upload_stage, upload_problem, upload_changed_at, resolution, lost_at,"
-        " account, execution_day"
+        " account, execution_day, out_name, handed_over_at, answered_at"
     ),
     "transfers": "end_to_end_id, message_id, state, hold_reason, amount_minor, currency, changed_at",
+    "payee_mismatches": "end_to_end_id, message_id, file, found_at, reviewed_at",
+}
+# Enough to see whether a debit fits a payment file, which the close of a day and the to-do list ask.
+_FOR_DEBITS: Final = {
+    "journal": "bank_id",
+    "calendars": "bank_id, holidays, every_business_day",
+    "statements": "account, statement_id, currency, last_day, read_at",
+    "lines": (
+        "statement_line, is_credit, kind, account, currency, amount_minor, booked_on, statement_id,"
+        " end_to_end_id"
+    ),
+    "payment_files": (
+        "message_id, account, currency, execution_day, stage, upload_stage, upload_step, out_name,"
+        " answered_at"
+    ),
+    "transfers": "end_to_end_id, message_id, state, hold_reason, amount_minor, settled_line, is_cancelled",
 }
 CONNECTOR: Final = (
     "REVOKE ALL ON ALL TABLES IN SCHEMA connector FROM {operator}",
-    "GRANT USAGE ON SCHEMA connector TO {bank}, {approvals}, {operator}, {viewer}, {payout}",
+    "GRANT USAGE ON SCHEMA connector TO {bank}, {approvals}, {operator}, {viewer}, {payout}, {relay}",
     "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA connector TO {bank}",
     "GRANT SELECT ON ALL TABLES IN SCHEMA connector TO {approvals}, {operator}",
     "GRANT SELECT (reach) ON connector.journal TO {payout}",
+    "GRANT SELECT (end_to_end_id, state, is_cancelled) ON connector.transfers TO {payout}",
     *(statement.format(role="{approvals}") for statement in DECIDED_ABOUT_FILES),
     *(f"GRANT SELECT ({names}) ON connector.{table} TO {{viewer}}" for table, names in _FOR_VIEWERS.items()),
+    *(
+        f"GRANT SELECT ({names}) ON connector.{table} TO {{relay}}, {{viewer}}"
+        for table, names in _FOR_DEBITS.items()
+    ),
 )
 
 # The paragraph about this schema in docs/reference/database-roles.md.
 ABOUT_CONNECTOR: Final = (
     "The schema `connector` is the bank connector's journal. `holdfast_bank` has all rights on its tables."
     " Operators can read them and record decisions about files. `holdfast_viewer` can read the state of files"
-    " and payments, but no payer or payee. `holdfast_payout` can read which accounts the connector can pay."
-    " No other role has access."
+    " and payments, but no payer or payee. `holdfast_payout` can read which accounts the connector can pay,"
+    " and which payments operators have cancelled. `holdfast_relay` and `holdfast_viewer` can read the"
+    " amounts of statement entries and payments. No other role has access."
 )

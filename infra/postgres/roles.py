@@ -287,7 +287,7 @@ GRANTS: Final[Mapping[str, Mapping[str, str]]] = {
         "payouts": "r",
         "transfers": "riu",
         "transfer_gate": "r",
-        "ended_instructions": "ru",
+        "ended_instructions": "riu",
         "refunds": "ru",
         "refund_parts": "ru",
         "credit_returns": "riu",

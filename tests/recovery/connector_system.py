@@ -31,14 +31,15 @@ class Site:
         self.disk, self.copy, self.received = (folder / name for name in ("disk", "copy", "received"))
         self._balance, self._statements = Decimal(0), 0
 
-    def open(self, *, with_copy=False):
+    def open(self, *, with_copy=False, statements=""):
+        """`statements` has keys for that section of the profile."""
         system = self.system
         for one in (self.disk, self.copy, self.received):
             one.mkdir()
         profile = PROFILE.replace('id = "haus"', f'id = "sim"\nsigning_key = "{self.folder}/bank.key"')
         if with_copy:
             profile += f"copy_command = {json.dumps(['cp', '{path}', f'{self.copy}/{{name}}'])}\n"
-        (self.disk / "bank.toml").write_text(profile)
+        (self.disk / "bank.toml").write_text(f"{profile}[statements]\n{statements}")
         system.holdfast("migrate")
         login, password = fresh("hf-bank"), secrets.token_hex(8)
         sql(system, f"CREATE ROLE \"{login}\" LOGIN PASSWORD '{password}' IN ROLE {role_name('bank')}")
@@ -228,11 +229,13 @@ class Site:
         self.deliver(self.debits(self.files()[before:]))
         unfinished = """
             SELECT 1 FROM transfers WHERE ended_at IS NULL
-            UNION ALL SELECT 1 FROM bank_debits WHERE booked_as IS NULL
+            UNION ALL SELECT 1 FROM bank_debits WHERE booked_as IS NULL AND credit_id IS NULL
         """
         self.wait(lambda: not sql(self.system, unfinished), "all is settled, and no debit is in suspense")
         assert self.paid() == dict.fromkeys(ACCOUNTS, SALES)
-        assert sql(self.system, "SELECT sum(amount_minor) FROM bank_debits") == [(2 * SALES,)]
+        # An assigned debit is offset by a credit, and replaced by its payments' debits.
+        debited = "SELECT sum(amount_minor) FROM bank_debits WHERE credit_id IS NULL"
+        assert sql(self.system, debited) == [(2 * SALES,)]
         is_ok, found = report(self.system)
         assert is_ok, found
         assert self.system.broken_promises() == []

@@ -51,7 +51,7 @@ settle_seconds = 0
 """
 TABLES = (
     "payment_files, transfers, returns, announced_returns, received_files, lines, statements, open_batches,"
-    " breakdowns, extracts, settlement_parts, loss_checks"
+    " breakdowns, extracts, settlement_parts, loss_checks, payment_decisions, payee_mismatches"
 )
 
 
@@ -67,11 +67,12 @@ def dying_at(place: str) -> Callable[[str], None]:
     return end
 
 
-def die(connector, place):
+def die(connector, place, work=None):
+    """Do the work, by default a pass of the writer, until it reaches a crash point; return whether it did."""
     with pytest.MonkeyPatch.context() as dying:
         dying.setattr(failpoints, "_at_each", dying_at(place))
         try:
-            connector.write()
+            (work or connector.write)()
         except Died:
             return True
     return False

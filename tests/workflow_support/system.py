@@ -28,7 +28,7 @@ from tests.workflow_support.canaries import must_be_nowhere, plant, seen_in
 from tests.workflow_support.child_processes import Child, start_process
 from tests.workflow_support.outsider import Ed25519Key, HmacKey, Key, Shop, fresh
 from tests.workflow_support.passkeys import ORIGIN
-from tests.workflow_support.schemas import schema_variable
+from tests.workflow_support.schemas import in_schema, schema_variable
 from tests.workflow_support.shortcuts import cheap_verifier
 
 WORKERS = ("payment", "bank-events", "escrow", "payout", "query", "relay")
@@ -338,5 +338,5 @@ class Terminal:
 
 def sql(system, statement, *values):
     with psycopg.connect(system.environment["HOLDFAST_DATABASE_URL"], autocommit=True) as connection:
-        cursor = connection.execute(statement, values or None)
+        cursor = connection.execute(in_schema(statement), values or None)
         return cursor.fetchall() if cursor.description is not None else []

@@ -22,6 +22,7 @@ _TESTS_OF_HANDLERS = (
     "integration/workers/ordering",
     "integration/workers/payment",
     "integration/workers/payout",
+    "integration/workers/shops/bank_files",
 )
 # The first prefix that matches a module decides.
 _PROCESS_OF = {

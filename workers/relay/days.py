@@ -27,6 +27,7 @@ from accounting.day_close.store import (
 from infra.postgres.engine import lift_time_outs
 from infra.settings import PausePayoutsOn
 from workers.payout.pauses.store import pause_all
+from workers.shops.bank_files.awaited_debits import leave_out_waiting
 
 log = structlog.get_logger(__name__)
 
@@ -54,9 +55,8 @@ class Days:
             if not try_begin_day_close(connection):
                 return False
             lift_time_outs(connection)
-            for currency, day in find_due_days(
-                connection, settled_seconds=self._settled_seconds, look_again=look_again
-            ):
+            due = find_due_days(connection, settled_seconds=self._settled_seconds, look_again=look_again)
+            for currency, day in leave_out_waiting(connection, due):
                 self._keep(as_records(connection, *check_day(connection, currency, day)))
         if look_again:
             self._looked_again_at = monotonic()

@@ -58,6 +58,7 @@ ALWAYS: Final = {
     "suspense combine": "credit_combined",
     "suspense debit": "debit_decided",
     "suspense end": "credit_return_ended",
+    "suspense match-file": "debit_assigned",
     "suspense match-return": "return_matched",
     "suspense repay": "debt_repaid",
     "suspense return": "credit_sent_back",
@@ -86,6 +87,7 @@ IN_PRODUCTION: Final = {
 # checks those that waited for an approver or name one.
 CONDITIONAL: Final = {
     "bank account add": "bank_account_added",
+    "bank files review": "bank_payees_reviewed",
     "bound set": "bound_changed",
     "claim add": "claim_added",
     "keys rotate": "own_key_rotated",

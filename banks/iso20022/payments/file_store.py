@@ -3,14 +3,16 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import date, datetime
-from typing import Any, NamedTuple, NotRequired, TypedDict, cast
+from typing import Any, Final, NamedTuple, NotRequired, TypedDict, cast
 
 from sqlalchemy import Connection, Row, text
 
 from banks.iso20022.payments.gate_store import is_stopped_sql
-from banks.iso20022.payments.upload_store import is_answered_sql, is_unknown_sql
+from banks.iso20022.payments.upload_store import is_answered_sql, is_unknown_sql, waits_in_out_sql
 from banks.iso20022.transport.upload_stages import DISCARD, Resolution
 from banks.settlements.store import ReportedSettlement, find_settlements
+
+WAITS_IN_OUT: Final = "it still waits in the folder `out`, uncollected"
 
 # Incoming and outgoing files in one list. Payment files in stage `decided` have no bytes yet and are omitted.
 _INCOMING = """
@@ -29,7 +31,9 @@ _OUTGOING = f"""
                 WHEN f.resolution IS NOT NULL THEN 'resolved; waits for the connector'
                 WHEN f.upload_stage = 'not_started' THEN 'not uploaded yet'
                 WHEN f.upload_stage IN ('started', 'uploaded') THEN 'its upload is not complete'
-                ELSE coalesce(f.upload_problem, f.sentence, '') END,
+                WHEN {waits_in_out_sql("f")} THEN concat_ws('; ', f.upload_problem, '{WAITS_IN_OUT}')
+                WHEN f.answered_at IS NULL THEN coalesce(f.upload_problem, '')
+                ELSE coalesce(f.sentence, '') END,
            0, (SELECT count(*) FROM connector.transfers AS t WHERE t.message_id = f.message_id),
            f.created_at AS at
     FROM connector.payment_files AS f WHERE f.stage <> 'decided'
@@ -113,6 +117,8 @@ class FilePayment(TypedDict):
     reason: str | None
     bank_status: str | None
     hold_reason: str | None
+    # The bank's file whose debit names another account, until an operator has reviewed that.
+    other_account_in: str | None
 
 
 # A statement in an incoming file, with its balances in minor units. A class cannot have the key `from`.
@@ -162,8 +168,10 @@ def _find_file_payments(connection: Connection, file: str) -> list[FilePayment]:
     rows = connection.execute(
         text("""
             SELECT end_to_end_id, amount_minor AS amount, currency, state, reason, bank_status,
-                   CASE state WHEN 'pending' THEN hold_reason END AS hold_reason
-            FROM connector.transfers WHERE message_id = :file ORDER BY seq
+                   CASE state WHEN 'pending' THEN hold_reason END AS hold_reason,
+                   (SELECT file FROM connector.payee_mismatches
+                    WHERE end_to_end_id = t.end_to_end_id AND reviewed_at IS NULL) AS other_account_in
+            FROM connector.transfers AS t WHERE message_id = :file ORDER BY seq
         """),
         {"file": file},
     )
@@ -176,6 +184,7 @@ def _find_file_payments(connection: Connection, file: str) -> list[FilePayment]:
             reason=row.reason,
             bank_status=row.bank_status,
             hold_reason=row.hold_reason,
+            other_account_in=row.other_account_in,
         )
         for row in rows
     ]
@@ -229,18 +238,63 @@ def retry_bank_file(connection: Connection, file: str) -> bool:
     return asked.rowcount > 0
 
 
-def cancel_held_payments(connection: Connection, file: str, end_to_end_ids: Sequence[str]) -> list[str]:
-    """Reject those of a file's payments that the bank holds; return their ids."""
-    cancelled = connection.execute(
+def cancel_payments(connection: Connection, file: str, end_to_end_ids: Sequence[str]) -> None:
+    """Fail those of a file's payments that are pending, as operators have decided."""
+    connection.execute(
         text("""
-            UPDATE connector.transfers SET state = 'rejected', reason = 'CANC', changed_at = clock_timestamp()
-            WHERE message_id = :file AND end_to_end_id = ANY(:ids)
-                AND state = 'pending' AND hold_reason IS NOT NULL
-            RETURNING end_to_end_id
+            UPDATE connector.transfers
+            SET state = 'rejected', reason = 'CANC', is_cancelled = true, changed_at = clock_timestamp()
+            WHERE message_id = :file AND state = 'pending'
+              AND end_to_end_id IN (SELECT unnest(CAST(:ids AS text[])))
         """),
         {"file": file, "ids": list(end_to_end_ids)},
     )
-    return sorted(cancelled.scalars())
+
+
+@dataclass(frozen=True, slots=True)
+class SentFile:
+    """A payment file's account and days, and where it is."""
+
+    account: str
+    currency: str
+    execution_day: date
+    created_at: datetime
+    # When the bank or its client got it; None unless its upload is complete.
+    handed_over_at: datetime | None
+    is_in_out: bool
+    left_out_at: datetime | None
+    # False if the bank provably never had it.
+    may_have_left: bool
+
+
+def may_have_left_sql(file: str) -> str:
+    """SQL: an upload of this payment file has begun, now or before operators had it sent again."""
+    return f"""({file}.stage <> 'decided'
+                AND ({file}.upload_stage, {file}.upload_step) IS DISTINCT FROM ('not_started', 1))"""
+
+
+def lock_sent_file(connection: Connection, file: str) -> SentFile | None:
+    """Lock a payment file, so that operators make one decision about it at a time."""
+    rows = connection.execute(
+        text(f"""
+            SELECT account, currency, execution_day, created_at, left_out_at,
+                   out_name IS NOT NULL AS is_in_out,
+                   CASE WHEN stage = 'handed_over' THEN greatest(handed_over_at, left_out_at) END
+                       AS handed_over_at,
+                   {may_have_left_sql("f")} AS may_have_left
+            FROM connector.payment_files AS f WHERE message_id = :file AND stage <> 'decided' FOR UPDATE
+        """),
+        {"file": file},
+    )
+    return next((SentFile(**row._asdict()) for row in rows), None)
+
+
+def lock_pending_payments(connection: Connection, file: str) -> list[FilePayment]:
+    """Lock and return the pending payments of a file."""
+    query = """SELECT FROM connector.transfers WHERE message_id = :file AND state = 'pending'
+               ORDER BY seq FOR UPDATE"""
+    connection.execute(text(query), {"file": file})
+    return [payment for payment in _find_file_payments(connection, file) if payment["state"] == "pending"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -275,12 +329,28 @@ def lock_unresolved_file(connection: Connection, file: str) -> UnresolvedFile | 
     return next((UnresolvedFile(**row._asdict()) for row in rows), None)
 
 
-def resolve_file(connection: Connection, file: str, resolution: Resolution) -> None:
-    """Store operators' decision, which the connector records in its archive and then applies."""
+def resolve_file(
+    connection: Connection, file: str, resolution: Resolution, *, waits_in_out: bool = False
+) -> None:
+    """Store operators' decision, which the connector records in its archive and then applies.
+
+    A decision about a file that `waits_in_out` holds only if the connector still finds it there.
+    """
     connection.execute(
-        text("UPDATE connector.payment_files SET resolution = :resolution WHERE message_id = :file"),
-        {"file": file, "resolution": resolution.value},
+        text("""
+            UPDATE connector.payment_files SET resolution = :resolution, is_resolved_in_out = :waits
+            WHERE message_id = :file
+        """),
+        {"file": file, "resolution": resolution.value, "waits": waits_in_out},
     )
+
+
+def mark_payees_reviewed(connection: Connection, file: str, end_to_end_ids: Sequence[str]) -> set[str]:
+    """End the review of those of a file's payments whose debit names another account; return their ids."""
+    query = """UPDATE connector.payee_mismatches SET reviewed_at = clock_timestamp()
+               WHERE message_id = :file AND end_to_end_id = ANY(:ids) AND reviewed_at IS NULL
+               RETURNING end_to_end_id"""
+    return {*connection.scalars(text(query), {"file": file, "ids": list(end_to_end_ids)})}
 
 
 class DiscardedTotals(TypedDict):

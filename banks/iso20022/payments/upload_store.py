@@ -6,14 +6,24 @@ from banks.iso20022.payments.store import Row
 from banks.iso20022.transport.upload_stages import Upload, UploadStage
 from infra.postgres.lookups import FENCE
 
+# What a file's name in the bank's folder is made of, and the name under which it waits in `out`.
+_NAMING = "message_id, account, service_level, execution_day, out_name"
 _SET_UPLOAD = """
     UPDATE connector.payment_files
     SET upload_stage = :stage, upload_step = :step, upload_problem = :problem, may_resend = :may_resend,
-        upload_changed_at = clock_timestamp(), resolution = NULL,
+        upload_changed_at = clock_timestamp(), resolution = NULL, out_name = NULL, left_out_at = NULL,
         stage = CASE WHEN :is_final THEN 'handed_over' ELSE 'kept' END,
         handed_over_at = CASE WHEN :is_submitted THEN clock_timestamp() END
     WHERE message_id = :id AND lost_at IS NULL
 """
+
+
+def is_cancelled_sql(transfer: str) -> str:
+    """SQL: operators have failed this payment, and no debit has settled it since."""
+    # Earlier releases marked only a cancelled file, and not its payments.
+    return f"""({transfer}.state = 'rejected' AND ({transfer}.is_cancelled OR EXISTS (
+        SELECT FROM connector.payment_files
+        WHERE message_id = {transfer}.message_id AND upload_stage = 'cancelled' {FENCE})))"""
 
 
 def is_answered_sql(file: str) -> str:
@@ -26,6 +36,11 @@ def is_answered_sql(file: str) -> str:
 def is_unknown_sql(file: str) -> str:
     """SQL: the outcome of this file's upload waits for the bank's answer or for operators."""
     return f"({file}.upload_stage = 'unknown' AND {file}.resolution IS NULL AND {file}.lost_at IS NULL)"
+
+
+def waits_in_out_sql(file: str) -> str:
+    """SQL: this file is still in the local folder `out`, and nothing shows that the bank has it."""
+    return f"({file}.out_name IS NOT NULL AND NOT {is_answered_sql(file)})"
 
 
 def pending_files_sql(columns: str) -> str:
@@ -49,8 +64,8 @@ def find_open_uploads(connection: Connection, folder: str) -> list[Row]:
     # An earlier release sets only `stage`, and does so for any file whose temporary name is absent.
     rows = connection.execute(
         text(f"""
-            SELECT message_id, account, service_level, execution_day, stage, upload_stage, upload_step,
-                   resolution, {is_answered_sql("f")} AS is_answered
+            SELECT {_NAMING}, stage, upload_stage, upload_step, resolution, is_resolved_in_out,
+                   {is_answered_sql("f")} AS is_answered
             FROM connector.payment_files AS f
             WHERE folder = :folder AND lost_at IS NULL
               AND (stage = 'kept' OR upload_stage NOT IN ('submitted', 'cancelled', 'discarded')
@@ -60,6 +75,38 @@ def find_open_uploads(connection: Connection, folder: str) -> list[Row]:
         {"folder": folder},
     )
     return [*rows.mappings()]
+
+
+def find_unpaid_uploads(connection: Connection) -> list[Row]:
+    """Return the files with pending payments whose upload has ended, or may have."""
+    query = f"""SELECT {_NAMING} FROM ({pending_files_sql("*")}) AS f
+                WHERE upload_stage IN ('submitted', 'unknown') AND lost_at IS NULL"""
+    return [*connection.execute(text(query)).mappings()]
+
+
+def set_out_name(connection: Connection, message_id: str, name: str | None) -> None:
+    """Record the name under which a file waits in `out`, or with None that it has left."""
+    connection.execute(
+        text("""
+            UPDATE connector.payment_files
+            SET out_name = :name,
+                left_out_at = CASE WHEN CAST(:name AS text) IS NULL THEN clock_timestamp() END
+            WHERE message_id = :id AND out_name IS DISTINCT FROM :name
+        """),
+        {"id": message_id, "name": name},
+    )
+
+
+def drop_resolution(connection: Connection, message_id: str, problem: str) -> None:
+    """Drop operators' decision about a file that has left `out` since they made it."""
+    connection.execute(
+        text("""
+            UPDATE connector.payment_files SET resolution = NULL, upload_problem = :problem, out_name = NULL,
+                left_out_at = coalesce(left_out_at, clock_timestamp())
+            WHERE message_id = :id
+        """),
+        {"id": message_id, "problem": problem},
+    )
 
 
 def advance(connection: Connection, message_id: str, upload: Upload) -> bool:
@@ -97,7 +144,8 @@ def reject_payments(connection: Connection, message_id: str) -> None:
     """Fail the pending payments of a cancelled file."""
     connection.execute(
         text("""
-            UPDATE connector.transfers SET state = 'rejected', reason = 'CANC', changed_at = clock_timestamp()
+            UPDATE connector.transfers
+            SET state = 'rejected', reason = 'CANC', is_cancelled = true, changed_at = clock_timestamp()
             WHERE message_id = :id AND state = 'pending'
         """),
         {"id": message_id},

@@ -14,6 +14,7 @@ from sqlalchemy import Connection, Engine
 
 from banks.iso20022.formats.pain001 import read_payment_file
 from banks.iso20022.payments import gate_store, upload_store
+from banks.iso20022.payments.out_folder import WaitingFiles
 from banks.iso20022.payments.retention_store import find_pending
 from banks.iso20022.profile import Profile
 from banks.iso20022.transport.folders import FolderSession, NothingSent, Refused, unfinished_name
@@ -29,6 +30,7 @@ File = Mapping[str, Any]
 
 _VANISHED = "its temporary file has vanished, so the bank may have collected or discarded it"
 _CHANGED = "its temporary file does not have the size that was uploaded"
+_COLLECTED = "it was not cancelled or resent, because it left the folder `out` first; ask the bank again"
 
 
 class Uploader:
@@ -53,6 +55,7 @@ class Uploader:
             forget_copy(kept)
         # Files that the bank has, and whose record could not be written yet.
         self._delivered: set[str] = set()
+        self._out = WaitingFiles(engine, profile.folders.out, self._name)
 
     def reconcile(self) -> list[tuple[File, Upload]]:
         """Apply the archive's records, the bank's answers and operators' decisions; needs no login.
@@ -62,6 +65,7 @@ class Uploader:
         with self._engine.begin() as connection:
             files = upload_store.find_open_uploads(connection, self._kept.id)
         uploads = [(file, self._reconcile(file)) for file in files]
+        self._out.update()
         return [(file, upload) for file, upload in uploads if self._needs_the_bank(file, upload)]
 
     def update_copy(self) -> bool:
@@ -104,7 +108,7 @@ class Uploader:
         if resolution == DISCARD:
             is_unsent = upload.stage is UploadStage.NOT_STARTED
             return self._advance(message_id, upload, UploadStage.DISCARDED) if is_unsent else upload
-        return upload if resolution is None else self._resolve(message_id, upload, Resolution(resolution))
+        return upload if resolution is None else self._resolve(file, upload, Resolution(resolution))
 
     def _unrecorded(self, file: File) -> Upload:
         """Return the stage of a file without a record; earlier releases archived a file after its upload."""
@@ -114,7 +118,10 @@ class Uploader:
             may_resend=False,
         )
 
-    def _resolve(self, message_id: str, upload: Upload, resolution: Resolution) -> Upload:
+    def _resolve(self, file: File, upload: Upload, resolution: Resolution) -> Upload:
+        message_id = file["message_id"]
+        if resolution is not Resolution.RECEIVED and not self._withdraw(file):
+            return upload
         log.warning("payment_file_resolved", message_id=message_id, resolution=resolution)
         match resolution:
             case Resolution.RECEIVED:
@@ -128,6 +135,20 @@ class Uploader:
             case _:
                 assert_never(resolution)
 
+    def _withdraw(self, file: File) -> bool:
+        """Take a file out of `out`; return whether the operators' decision about it still holds."""
+        if not self._out.is_accessible:
+            return False
+        if self._out.withdraw(file):
+            failpoint("resolution: withdrawn")
+            return True
+        if not file["is_resolved_in_out"]:
+            return True
+        with self._engine.begin() as connection:
+            upload_store.drop_resolution(connection, file["message_id"], _COLLECTED)
+        log.error("payment_file_not_resolved", message_id=file["message_id"], problem=_COLLECTED)
+        return False
+
     def send(self, session: FolderSession, file: File, upload: Upload) -> bool:
         """Run the remaining stages of a file that `reconcile` returned; return whether it is submitted.
 
@@ -140,6 +161,8 @@ class Uploader:
             upload = self._upload(session, file, upload)
         if upload.stage is UploadStage.UPLOADED:
             upload = self._rename(session, file, upload)
+        if upload.stage is UploadStage.SUBMITTED:
+            self._out.look_for(file)
         return upload.stage is UploadStage.SUBMITTED
 
     def _inspect(self, session: FolderSession, file: File, upload: Upload) -> Upload:
@@ -219,6 +242,7 @@ class Uploader:
         upload = replace(upload, stage=UploadStage.SUBMITTED, step=upload.step + 1, problem=None)
         self._kept.record_upload(message_id, upload)
         self._delivered.discard(message_id)
+        self._out.release(message_id)
         failpoint("payments: submitted")
         with self._engine.begin() as connection:
             upload_store.catch_up(connection, message_id, upload)
@@ -261,6 +285,8 @@ class Uploader:
 
     def _apply(self, connection: Connection, message_id: str, upload: Upload) -> None:
         """Bring a file's payments into line with a stage that the archive has recorded."""
+        if upload.stage in (UploadStage.NOT_STARTED, UploadStage.CANCELLED):
+            self._out.release(message_id)
         if upload.stage is UploadStage.CANCELLED:
             upload_store.reject_payments(connection, message_id)
         if upload.stage is UploadStage.DISCARDED:

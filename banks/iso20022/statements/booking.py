@@ -113,6 +113,7 @@ class StatementBook:
             reading = _Reading(
                 connection=connection,
                 vault=self._vault,
+                kept=self._profile.folders.kept,
                 rules=rules,
                 surveyed=surveyed,
                 file=file,
@@ -175,6 +176,7 @@ class StatementBook:
             reading = _Reading(
                 connection=connection,
                 vault=self._vault,
+                kept=self._profile.folders.kept,
                 rules=rules,
                 surveyed=surveyed,
                 file=file,
@@ -192,6 +194,7 @@ class _Reading:
 
     connection: Connection
     vault: Vault
+    kept: Path
     rules: Rules
     surveyed: Survey
     file: str
@@ -230,6 +233,7 @@ class _Reading:
             rules=self.rules,
             surveyed=self.surveyed,
             file=self.file,
+            kept=self.kept,
         )
 
     def read(self, batches: Iterator[list[Entry]]) -> None:

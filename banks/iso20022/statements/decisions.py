@@ -53,6 +53,8 @@ class OurTransfer:
     is_refused: bool = False
     # Whether the bank holds it; the rest of its file may be debited without it.
     is_held: bool = False
+    # Whether it is refused only because operators cancelled it; the bank may pay it all the same.
+    is_cancelled: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,6 +126,8 @@ class Line:
     payer: Party = _NO_PARTY
     # Of a debit that Holdfast did not order.
     payee_account: str = ""
+    # Of a debit that settles a transfer: the account that the bank says it has paid.
+    paid_account: str = ""
     settles: str = ""
     returns: str = ""
     # Whether it covers transactions that the entry does not itemize; a camt.054 may list them.
@@ -159,6 +163,16 @@ def named_files(entry: Entry) -> list[str]:
     return names + [
         name for detail in entry.details for name in (detail.message_id, detail.payment_information_id)
     ]
+
+
+def paid_by_batch(of_file: Sequence[OurTransfer], amount_minor: int) -> Sequence[OurTransfer]:
+    """Return the payments of a file that one debit of this amount pays; none if the amount does not say."""
+    undebited = [transfer for transfer in of_file if not transfer.is_debited]
+    accepted = [transfer for transfer in undebited if not transfer.is_refused]
+    released = [transfer for transfer in accepted if not transfer.is_held]
+    with_cancelled = [transfer for transfer in undebited if transfer.is_cancelled or not transfer.is_refused]
+    candidates = (accepted, undebited, released, with_cancelled)
+    return next((transfers for transfers in candidates if _sum(transfers) == amount_minor), ())
 
 
 def explain_breakdown(
@@ -282,19 +296,10 @@ class _Explanation:
             if all(map(self._may_be_our_debit, entry.details or [Detail()])):
                 names += file_ids_in(searched_text(entry, entry.details))
         of_file = next((files[name] for name in names if name in files), ())
-        undebited = [transfer for transfer in of_file if not transfer.is_debited and self._is_about(transfer)]
-        accepted = [transfer for transfer in undebited if not transfer.is_refused]
-        released = [transfer for transfer in accepted if not transfer.is_held]
-        transfers = next(
-            (
-                candidates
-                for candidates in (accepted, undebited, released)
-                if _sum(candidates) == entry.amount_minor
-            ),
-            (),
-        )
+        transfers = paid_by_batch([*filter(self._is_about, of_file)], entry.amount_minor)
         if not shown <= {transfer.end_to_end_id for transfer in transfers}:
             return []
+        paid_accounts = {detail.end_to_end_id: self._paid_account(detail) for detail in entry.details}
         return [
             Line(
                 is_credit=False,
@@ -304,6 +309,7 @@ class _Explanation:
                 end_to_end_id=transfer.end_to_end_id,
                 entry_reference=entry.reference or entry.servicer_reference,
                 reason="settled in a batch",
+                paid_account=paid_accounts.get(transfer.end_to_end_id, ""),
                 settles=transfer.end_to_end_id,
             )
             for transfer in transfers
@@ -450,7 +456,13 @@ class _Explanation:
 
     def _debit(self, detail: Detail, line: Line, ours: OurTransfer | None) -> Line:
         if ours is not None:
-            sent = replace(line, kind=DebitKind.TRANSFER, bank_reference="", settles=ours.end_to_end_id)
+            sent = replace(
+                line,
+                kind=DebitKind.TRANSFER,
+                bank_reference="",
+                paid_account=self._paid_account(detail),
+                settles=ours.end_to_end_id,
+            )
             # A second debit or a different amount stays `other`; do not guess.
             return sent if line.amount_minor == ours.amount_minor and not ours.is_debited else line
         if self._is_operating_account(detail.creditor.account):
@@ -460,6 +472,11 @@ class _Explanation:
         if self.entry.is_reversal or self._is_return(detail):
             return replace(line, kind=DebitKind.REVERSAL, takes_back=self._taken_back(line))
         return replace(line, payee_account=detail.creditor.account)
+
+    def _paid_account(self, detail: Detail) -> str:
+        # Some banks put the statement's own account into every party's field.
+        account = detail.creditor.account
+        return "" if _is_one_account(account, self.account) else account
 
     def _taken_back(self, line: Line) -> str:
         """Return the line id of the credit that a reversal undoes; empty unless exactly one matches."""

@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import date
+from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -30,6 +31,7 @@ from banks.iso20022.statements.decisions import (
     known_after,
     named_files,
 )
+from banks.iso20022.statements.payee_checks import PayeeChecker
 from banks.iso20022.statements.reading_store import payer_context
 from banks.iso20022.statements.surveys import Survey
 from banks.settlements.store import find_provider_accounts
@@ -63,8 +65,9 @@ class LineWriter:
     """Writes the lines of one statement or notification, in the caller's transaction."""
 
     def __init__(
-        self, connection: Connection, vault: Vault, rules: Rules, surveyed: Survey, file: str
+        self, connection: Connection, vault: Vault, rules: Rules, surveyed: Survey, file: str, *, kept: Path
     ) -> None:
+        self._payees = PayeeChecker(kept, file)
         self._connection = connection
         self._vault = vault
         self._rules = rules
@@ -80,6 +83,7 @@ class LineWriter:
         self._open: list[dict[str, Any]] = []
         self._used: set[str] = set()
         self._settled: dict[str, str | None] = {}
+        self._paid_accounts: dict[str, str] = {}
         self._returns: list[dict[str, Any]] = []
         self.lines = 0
         # The number of batch entries that were booked without itemising all of their transactions.
@@ -130,7 +134,11 @@ class LineWriter:
         for entry in debits:
             lines = explain(entry, self._number, self._known, self._rules)
             self._settled |= {line.settles: None for line in lines if line.settles}
+            self._note_paid_accounts(lines)
         self._flush()
+
+    def _note_paid_accounts(self, lines: Iterable[Line]) -> None:
+        self._paid_accounts |= {line.settles: line.paid_account for line in lines if line.paid_account}
 
     # --- breakdowns ---
 
@@ -207,30 +215,12 @@ class LineWriter:
 
     def _supplement(self, statement_id: str) -> str:
         """Return the statement id for a batch's offsetting lines; add a statement if its own is complete."""
-        connection = self._connection
-        account = self._account
-        stored = reading_store.find_statement(connection, account, statement_id)
-        if (
-            stored is None
-            or stored["awaits_pages"]
-            or None in (stored["opening_minor"], stored["closing_minor"])
-        ):
+        row = describe_supplement(self._connection, self._account, statement_id)
+        if row is None:
             return statement_id
-        # It follows the day's last statement, so that it leaves the day's closing balance as it is.
-        of_day = {
-            row["statement_id"]: row
-            for row in reading_store.find_statements_between(
-                connection, account, stored["last_day"], stored["last_day"]
-            )
-            if row["last_day"] == stored["last_day"]
-            and row["closing_minor"] is not None
-            and not row["awaits_pages"]
-        }
-        last = in_order(sort_by_number(map(reading_store.as_read_statement, of_day.values())))[-1]
-        row = {name: of_day[last.statement_id][name] for name in _COPIED}
-        row |= {"statement_id": version_id(statement_id, stored["versions"] + 1), "file": self._file}
-        row |= {"opening_minor": last.closing_minor, "net_minor": 0, "entries": 0}
-        store.insert_rows(connection, "statements", [row], returning="statement_id")
+        store.insert_rows(
+            self._connection, "statements", [row | {"file": self._file}], returning="statement_id"
+        )
         return str(row["statement_id"])
 
     def _open_batch(self, entry: Entry, lines: Mapping[str, Line]) -> OpenBatch | None:
@@ -300,6 +290,7 @@ class LineWriter:
     def _add(self, lines: Mapping[str, Line], place: _Place, *, awaits_breakdown: bool = False) -> None:
         self._known = known_after(self._known, lines)
         self.lines += len(lines)
+        self._note_paid_accounts(lines.values())
         for name, line in lines.items():
             row = self._row(line, name, place)
             if awaits_breakdown and line.is_open and line.kind is DebitKind.OTHER:
@@ -326,12 +317,15 @@ class LineWriter:
             reading_store.use_breakdowns(connection, self._used)
         if self._settled:
             reading_store.settle(connection, self._settled)
+        if self._paid_accounts:
+            self._payees.check(connection, self._paid_accounts)
         if self._returns:
             reading_store.book_returns(connection, self._returns)
         self._rows = []
         self._open = []
         self._used = set()
         self._settled = {}
+        self._paid_accounts = {}
         self._returns = []
 
     def _provider_account(self, line: Line) -> str:
@@ -388,6 +382,24 @@ class LineWriter:
             "payer_masked": mask_iban(line.payer.account) if payer else None,
             "file": self._file,
         }
+
+
+def describe_supplement(connection: Connection, account: str, statement_id: str) -> dict[str, Any] | None:
+    """Return the row of a statement for lines that cancel out; None if this one can still take them."""
+    stored = reading_store.find_statement(connection, account, statement_id)
+    if stored is None or stored["awaits_pages"] or None in (stored["opening_minor"], stored["closing_minor"]):
+        return None
+    # It follows the day's last statement, so that it leaves the day's closing balance as it is.
+    day = stored["last_day"]
+    of_day = {
+        row["statement_id"]: row
+        for row in reading_store.find_statements_between(connection, account, day, day)
+        if row["last_day"] == day and row["closing_minor"] is not None and not row["awaits_pages"]
+    }
+    last = in_order(sort_by_number(map(reading_store.as_read_statement, of_day.values())))[-1]
+    row = {name: of_day[last.statement_id][name] for name in _COPIED}
+    row |= {"statement_id": version_id(statement_id, stored["versions"] + 1)}
+    return row | {"opening_minor": last.closing_minor, "net_minor": 0, "entries": 0}
 
 
 def printable(text: str) -> str:

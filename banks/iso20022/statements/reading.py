@@ -33,6 +33,7 @@ from banks.iso20022.payments import store
 from banks.iso20022.profile import Profile
 from banks.iso20022.statements import reading_store, statuses
 from banks.iso20022.statements.booking import FileOutcome, StatementBook
+from banks.iso20022.statements.operator_decisions import OperatorDecisions
 from banks.iso20022.statements.releases import READING_ORDER, VERIFIED, read_order
 from banks.iso20022.statements.surveys import Survey, survey
 from banks.iso20022.transport.archives import Unpacked, unpack
@@ -46,7 +47,7 @@ from banks.iso20022.transport.folders import (
     safe_name,
     settled_files,
 )
-from banks.iso20022.transport.kept_files import folder_version, list_in_batches, sync_file
+from banks.iso20022.transport.kept_files import append_durably, folder_version, list_in_batches
 from banks.iso20022.transport.pgp import Keyring, is_armored, plain_name, starts_with_packet
 from banks.settlements import store as settlement_store
 from banks.settlements.reports import (
@@ -96,6 +97,7 @@ class FileReader:
         # The folder whose files are booked as they are.
         self._inbox = self._folders.incoming if keyring is None else self._folders.done / VERIFIED
         self._book = StatementBook(profile, vault)
+        self._decisions = OperatorDecisions(profile.folders.kept)
         # The original position of each file that waits to be read again after a restore.
         self._recalled: dict[str, int] = {}
         # The journal and `done` when they last agreed, apart from the files that this reader has added.
@@ -120,7 +122,21 @@ class FileReader:
         finally:
             # Read the files already here even if fetching from the bank's server fails.
             count = self._read_waiting()
+            self._apply_decisions()
         return count
+
+    def _apply_decisions(self) -> None:
+        """Apply operators' decisions, once the journal has every file that they may follow."""
+        with self._engine.begin() as connection:
+            if not self._decisions.has_work(connection):
+                return
+            self._recall_payments(connection)
+        has_read_all = not self.recall() and not self._recalled
+        with self._engine.begin() as connection:
+            self._decisions.apply(connection, has_read_all=has_read_all)
+        failpoint("decisions: applied")
+        if has_read_all:
+            self._decisions.wait_for_files()
 
     def _read_waiting(self) -> int:
         incoming = self._folders.incoming
@@ -336,6 +352,8 @@ class FileReader:
             # Otherwise a restored journal would not recognise our own payments.
             self._recall_payments(connection)
         with self._engine.begin() as connection:
+            self._decisions.apply(connection)
+        with self._engine.begin() as connection:
             applied = statuses.apply_reports(connection, reports) if reports else None
             if applied is None:
                 outcome = self._apply(connection, path, name, kind, surveys)
@@ -397,10 +415,7 @@ class FileReader:
     def _put_away(self, path: Path, folder: Path, name: str) -> None:
         if folder == self._folders.done and not (folder / name).exists():
             self._latest.append(name)
-            with (self._folders.kept / READING_ORDER).open("ab") as order:
-                # The newline comes first, so that a write cut short does not damage the next name.
-                order.write(b"\n" + os.fsencode(name))
-                sync_file(order)
+            append_durably(self._folders.kept / READING_ORDER, os.fsencode(name))
         was_unchanged = folder_version(folder) == self._done_version
         move(path, folder / name)
         if was_unchanged:

@@ -9,12 +9,16 @@ from typing import Any
 from sqlalchemy import Connection, text
 
 from banks.iso20022.payments.store import Row
+from banks.iso20022.payments.upload_store import is_cancelled_sql
 from banks.iso20022.statements.continuity import ReadStatement
 from banks.iso20022.statements.decisions import BookedCredit, Known, OurTransfer
 from banks.iso20022.statements.duplicates import BookedEntry
 from infra.postgres.lookups import lookup_sql
 
-_TRANSFER = "end_to_end_id, amount_minor, currency, account, settled_line, returned_minor, state, hold_reason"
+_TRANSFER = """
+    end_to_end_id, amount_minor, currency, account, settled_line, returned_minor, state, hold_reason,
+    is_cancelled
+"""
 
 
 def payer_context(statement_line: str) -> str:
@@ -164,6 +168,7 @@ def _transfers(connection: Connection, condition: str, ids: Collection[str]) -> 
                 is_written=row["message_id"] is not None,
                 is_refused=row["state"] == "rejected",
                 is_held=row["state"] == "pending" and row["hold_reason"] is not None,
+                is_cancelled=row["is_cancelled"],
             ),
         )
         for row in rows
@@ -283,11 +288,17 @@ def close_batch(connection: Connection, statement_line: str, *, offset_line: str
 
 
 def settle(connection: Connection, settled: Mapping[str, str | None]) -> None:
-    """Mark transfers as settled, each with its statement line if there is one yet."""
+    """Mark transfers as settled, each with its statement line if there is one yet.
+
+    The bank's debit overrides operators' cancellation, but not its own rejection.
+    """
+    is_paid_late = is_cancelled_sql("t")
     connection.execute(
-        text("""
+        text(f"""
             UPDATE connector.transfers AS t
-            SET state = CASE t.state WHEN 'pending' THEN 'settled' ELSE t.state END,
+            SET state = CASE WHEN t.state = 'pending' OR {is_paid_late} THEN 'settled' ELSE t.state END,
+                reason = CASE WHEN NOT {is_paid_late} THEN t.reason END,
+                is_cancelled = t.is_cancelled OR {is_paid_late},
                 settled_line = coalesce(t.settled_line, settled.line), changed_at = clock_timestamp()
             FROM unnest(CAST(:ids AS text[]), CAST(:lines AS text[])) AS settled (end_to_end_id, line)
             WHERE t.end_to_end_id = settled.end_to_end_id
@@ -412,6 +423,19 @@ def find_statements_between(
             ORDER BY s.read_at
         """),
         {"account": account, "first": first_day, "last": last_day},
+    )
+    return [*rows.mappings()]
+
+
+def find_statements_since(connection: Connection, account: str, day: date) -> list[Row]:
+    """Return an account's statements and pages from a day on, and those of the last day before it."""
+    rows = connection.execute(
+        text("""
+            SELECT * FROM connector.statements WHERE account = :account AND last_day >= coalesce(
+                (SELECT max(last_day) FROM connector.statements WHERE account = :account AND last_day < :day),
+                :day)
+        """),
+        {"account": account, "day": day},
     )
     return [*rows.mappings()]
 

@@ -87,9 +87,7 @@ class KeptFiles:
         return self._added, folder_version(self.folder)
 
     def path(self, message_id: str) -> Path:
-        if not _MESSAGE_ID.match(message_id):
-            raise ValueError("not a payment file id")
-        return self.folder / f"{message_id}{_SUFFIX}"
+        return payment_file_path(self.folder, message_id)
 
     def has(self, message_id: str) -> bool:
         return self.path(message_id).exists()
@@ -190,6 +188,12 @@ class KeptFiles:
         return path.read_text(encoding="ascii").strip()
 
 
+def payment_file_path(folder: Path, message_id: str) -> Path:
+    if not _MESSAGE_ID.match(message_id):
+        raise ValueError("not a payment file id")
+    return folder / f"{message_id}{_SUFFIX}"
+
+
 def encode_upload(upload: Upload) -> bytes:
     return msgspec.json.encode(upload) + b"\n"
 
@@ -225,6 +229,17 @@ def write_durably(path: Path, content: bytes) -> None:
     write_unfinished(unfinished, content)
     unfinished.replace(path)
     sync_path(path.parent)
+
+
+def append_durably(path: Path, line: bytes) -> None:
+    """Add a line to a file, durably."""
+    is_new = not path.exists()
+    with path.open("ab") as file:
+        # The newline comes first, so that a write cut short does not damage the next line.
+        file.write(b"\n" + line)
+        sync_file(file)
+    if is_new:
+        sync_path(path.parent)
 
 
 def write_unfinished(path: Path, content: bytes) -> None:

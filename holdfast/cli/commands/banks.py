@@ -40,6 +40,7 @@ from workers.shops.bank_files.commands import (
     ResolveBankFile,
     RetryBankFile,
 )
+from workers.shops.bank_files.debit_commands import ReviewPayees
 from workers.shops.keys.commands import AddBankKey, ExpireBankKey, RevokeBankKey, describe_keys
 from workers.shops.store import is_bank
 
@@ -68,6 +69,7 @@ add_command(files_app, "retry", RetryBankFile)
 add_command(files_app, "cancel", CancelHeldPayments)
 add_command(files_app, "resolve", ResolveBankFile)
 add_command(files_app, "discard", DiscardBankFile)
+add_command(files_app, "review", ReviewPayees)
 add_command(files_app, "confirm", ConfirmBankList)
 add_command(files_app, "lost", DeclareFilesLost)
 
@@ -177,7 +179,9 @@ def show_file(file: FileArgument, *, json: JsonOption = False) -> None:
                     payment["end_to_end_id"],
                     money(payment["amount"], payment["currency"]),
                     "held at the bank" if payment["hold_reason"] else payment["state"],
-                    payment["hold_reason"] or payment["reason"] or "",
+                    f"its debit in {payment['other_account_in']} names another account"
+                    if payment["other_account_in"]
+                    else payment["hold_reason"] or payment["reason"] or "",
                 )
                 for payment in found["payments"]
             ],

@@ -378,6 +378,13 @@ def _print_suspense(rows: list[SuspenseEntry], total: int) -> None:
             )
             amount = money(transfer.amount, transfer.currency)
             print_line(f"{row.statement_line} may return {name} of {amount}: `{match}`")
+        for fit in row.files:
+            print_line(f"{row.statement_line} fits payment file {fit.file} {fit.description}")
+        if row.files:
+            match = command_line(
+                "suspense match-file", row.bank_id, row.statement_line, file="FILE", why="REASON"
+            )
+            print_line(f"ask the bank which file it paid, and then run `{match}`")
     print_line(
         f"{len(rows)} of {total} entries; match a credit with `holdfast suspense assign`, or"
         " send it back with `holdfast suspense return`"

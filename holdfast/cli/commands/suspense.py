@@ -7,6 +7,7 @@ from holdfast.cli.running import add_command
 from workers.payment.statement_entries import commands
 from workers.payment.statement_entries.return_commands import MatchReturn
 from workers.payout.refunds.commands import ResolveCreditReturn
+from workers.shops.bank_files.debit_commands import MatchFile
 
 app = typer.Typer(
     help="Resolve bank credits and debits that match no order or transfer.", no_args_is_help=True
@@ -16,6 +17,7 @@ add_command(app, "accept", commands.AcceptCredit)
 add_command(app, "combine", commands.CombineCredits)
 add_command(app, "split", commands.SplitCredit)
 add_command(app, "match-return", MatchReturn)
+add_command(app, "match-file", MatchFile)
 add_command(app, "repay", commands.RepayDebt)
 add_command(app, "return", commands.ReturnCredit)
 add_command(app, "undo", commands.UndoMatch)

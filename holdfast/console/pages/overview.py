@@ -65,6 +65,13 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
         is_urgent=True,
         forms={None: {"book-funding": "Book funding"}},
     ),
+    TaskKind.OTHER_PAYEES: _Wording(
+        "Check payments to other accounts",
+        "The bank's debit names another account than Holdfast sent. Ask the bank where the money went, and to"
+        " recall it if it was diverted. Leave this to an operator who did not handle the file.",
+        is_urgent=True,
+        forms={None: {"bank-files-review": "Record finding"}},
+    ),
     TaskKind.UNRECONCILED: _Wording(
         "Explain a difference to the bank", "A closed day does not match the ledger.", "/bank", is_urgent=True
     ),
@@ -124,16 +131,18 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     TaskKind.SETTLEMENTS: _Wording(
         "Resolve provider settlements", "A line matches no order, or the bank entry is overdue."
     ),
-    TaskKind.SUSPENSE: _Wording("Match bank entries", "They belong to no order yet.", "/suspense"),
+    TaskKind.SUSPENSE: _Wording("Match bank entries", "They belong to no order or payment yet.", "/suspense"),
     TaskKind.MISSING_STATEMENTS: _Wording(
         "Ask the bank for statements", "Without them, nobody checks that the money is there."
     ),
     TaskKind.BANK_FILES: _Wording(
         "Check bank files",
-        "A file was refused or stopped, an upload's outcome is unknown, or the bank holds a payment.",
+        "A file was refused, stopped or not collected, an upload's outcome is unknown, or the bank holds a"
+        " payment.",
         forms={
             "refused": {"bank-files-retry": "Read again"},
             "unknown": {"bank-files-resolve": "Resolve"},
+            "uncollected": {"bank-files-resolve": "Resolve"},
             "stopped": {"bank-files-discard": "Discard"},
             "held": {"bank-files-cancel": "Mark as failed"},
         },

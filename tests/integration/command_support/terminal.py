@@ -145,6 +145,11 @@ class Terminal:
         """Run a command that needs a second operator only where logins are enforced."""
         return self(*arguments, *(("--second-operator", "ben") if self._logins else ()))
 
+    def as_operator(self, name, *arguments):
+        """Run a command under an operator's login, and leave its proposal open if it becomes one."""
+        with self._as(name):
+            return self._run(*arguments)
+
     def _refuse(self, maker, number, arguments, stdin):
         with self._as(maker):
             assert self._run("proposal", "reject", number).exit_code == 0

@@ -469,6 +469,10 @@ _LATE_FIELDS: Final = (
 _LATE_FIELDS_BY_TABLE: Final = {"bank_credits": ("collection_account",), "bank_debits": ("takes_back",)}
 _BY_LINE: Final = {"bank_id": "CAST(:banks AS text[])", "statement_line": "CAST(:lines AS text[])"}
 _TYPES: Final = {"value_date": "date"}
+_IS_OFFSET: Final = f"""
+    (old.kind, given.kind) = ('other', 'reversal') AND old.takes_back IS NULL AND given.takes_back IS NOT NULL
+    AND {is_unmatched_debit_sql("old")}
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -574,13 +578,18 @@ def fill_in(
     """
     Fill the empty fields of known entries with the same content; return the ids of those that changed.
 
-    Existing values are never overwritten. The caller has locked the entries.
+    Existing values are not overwritten, with one exception: a debit of the kind `other` that is still in
+    suspense becomes a `reversal` when the bank names the credit that offsets it. The caller has locked the
+    entries.
     """
     names = [*_LATE_FIELDS, *_LATE_FIELDS_BY_TABLE[table]]
     given = {name: [_reported(getattr(row, name)) for row in rows] for name in names}
     missing = " OR ".join(f"(old.{name} IS NULL AND given.{name} IS NOT NULL)" for name in names)
     arrays = ", ".join(f"CAST(:{name} AS {_TYPES.get(name, 'text')}[])" for name in names)
-    changes = ", ".join(f"{name} = coalesce(old.{name}, given.{name})" for name in names)
+    values = {name: f"coalesce(old.{name}, given.{name})" for name in names}
+    if table == "bank_debits":
+        values["kind"] = f"CASE WHEN {_IS_OFFSET} THEN given.kind ELSE {values['kind']} END"
+    changes = ", ".join(f"{name} = {value}" for name, value in values.items())
     changed = connection.execute(
         text(f"""
             UPDATE {table} AS old SET {changes}

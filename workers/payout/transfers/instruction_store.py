@@ -177,6 +177,14 @@ def insert_resolution(
     )
 
 
+def find_paid_after_cancellation(connection: Connection, end_to_end_ids: Sequence[str]) -> set[str]:
+    """Return those that operators cancelled at the ISO 20022 connector, which has since found them paid."""
+    query = """SELECT end_to_end_id FROM connector.transfers
+               WHERE end_to_end_id IN (SELECT unnest(CAST(:ids AS text[])))
+                 AND is_cancelled AND state IN ('settled', 'returned')"""
+    return {*connection.scalars(text(query), {"ids": list(end_to_end_ids)})}
+
+
 @dataclass(frozen=True, slots=True)
 class ResolvedInstruction:
     """A manually resolved instruction that is due for another status check; `key` identifies its row."""

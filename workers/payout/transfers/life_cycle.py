@@ -18,6 +18,7 @@ import structlog
 from prometheus_client import Counter
 from sqlalchemy import Connection
 
+from accounting.journal.safeguard_log import CANCELLED_IN_FILE
 from accounting.journal.unit_of_work import UnitOfWork
 from infra.crypto.encryption import Vault
 from infra.messaging.commands import Command
@@ -43,7 +44,12 @@ from workers.payout.transfers.decisions import (
     decide_unusable_response,
     mismatches_transfer,
 )
-from workers.payout.transfers.instruction_store import BankInstruction, InstructionTable, insert_resolution
+from workers.payout.transfers.instruction_store import (
+    BankInstruction,
+    InstructionTable,
+    find_paid_after_cancellation,
+    insert_resolution,
+)
 from workers.payout.transfers.payee_store import PayeeCheck, find_payee_checks
 from workers.payout.transfers.store import Transfer
 
@@ -327,7 +333,7 @@ def book(
     that may be about a lost transfer with the same id; the bank has compared only a submission's content.
     """
     evaluations: list[_Evaluation[RowT]] = []
-    rows = life.lock(work.connection, keys)
+    rows = _resolve_cancelled(work, life.lock(work.connection, keys), answers)
     by_id_alone = {id_ for id_, answer in answers.items() if answer.status in _ACCEPTED and not answer.posted}
     checks = find_payee_checks(work.connection, by_id_alone & {row.end_to_end_id for row in rows})
     for row in rows:
@@ -355,6 +361,39 @@ def book(
         booked=booked,
         discrepancies=[evaluation for evaluation in evaluations if evaluation.discrepancy is not None],
     )
+
+
+def _resolve_cancelled(
+    work: UnitOfWork, rows: Sequence[RowT], answers: Mapping[str, TransferAnswer]
+) -> list[RowT]:
+    """
+    Treat a failed instruction that the bank has paid as resolved by operators, if they had cancelled it.
+
+    They did that in its payment file, so Holdfast saw only a rejection. It is then booked as paid late.
+    """
+    contradicted = [
+        row.end_to_end_id
+        for row in rows
+        if row.state is TransferState.FAILED
+        and row.verdict is None
+        and row.end_to_end_id in answers
+        and answers[row.end_to_end_id].status in _PAID
+    ]
+    cancelled = find_paid_after_cancellation(work.connection, contradicted) if contradicted else set()
+    for row in rows:
+        if row.end_to_end_id in cancelled:
+            insert_resolution(
+                work.connection,
+                row.end_to_end_id,
+                EndVerdict.NOT_MADE,
+                key=row.key,
+                is_payout=isinstance(row, Transfer),
+                evidence=CANCELLED_IN_FILE,
+                now=work.now,
+            )
+    return [
+        replace(row, verdict=EndVerdict.NOT_MADE) if row.end_to_end_id in cancelled else row for row in rows
+    ]
 
 
 def book_answers(

@@ -2,8 +2,7 @@
 
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
-from datetime import UTC, date, time, timedelta
-from zoneinfo import ZoneInfo
+from datetime import UTC, date, timedelta
 
 from sqlalchemy import Connection
 
@@ -23,7 +22,7 @@ from accounting.reconciliation.store import (
 )
 from accounting.safeguarding.store import find_currencies
 from banks.iso20022.calendar_store import find_calendar
-from banks.iso20022.calendars import BankDays, StatementCalendar
+from banks.iso20022.calendars import StatementCalendar
 from banks.iso20022.statements.continuity import is_gap_explained
 from infra.postgres.engine import lift_time_outs, read_now
 
@@ -156,8 +155,7 @@ def _missing_days(
             statements[earlier - 1], statements[earlier], every_business_day=calendar.every_business_day
         )
 
-    days = BankDays(ZoneInfo("UTC"), time(), calendar.holidays)
-    return [*filter(is_missing, days.business_days(after, before))]
+    return [*filter(is_missing, calendar.days.business_days(after, before))]
 
 
 def _last_closed_day(connection: Connection, accounts: Sequence[OperatingAccount]) -> date:

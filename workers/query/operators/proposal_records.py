@@ -37,10 +37,12 @@ from workers.query.receipts.settlements import find_open_lines, find_settlements
 from workers.query.sellers.seller_figures import read_seller_figures
 from workers.query.shops.balances import find_open_disputes, read_shop_balances
 from workers.query.shops.shop_list import find_shops
+from workers.shops.bank_files.debit_store import find_debits_in_suspense, find_fitting_files
 
 # The most items of one list that are shown; the rest are counted.
 _SHOWN: Final = 20
 _LARGEST_SHOWN: Final = 10
+_FILES_SHOWN: Final = 200
 _SHOP_BALANCES: Final = {
     "held": "Held plus unpaid",
     "available": "Available",
@@ -139,6 +141,8 @@ def _entry(about: _Proposal, bank: str, line: str) -> Iterator[Record]:
                 ("End-to-end id", entry.end_to_end_id),
                 ("Surplus", kind == "Credit" and _nonzero(entry.surplus_minor, entry.currency)),
             )
+            if kind == "Debit":
+                yield from _fitting_files(about, line)
             for payment in (
                 about.rows(tables.payments, payment_id=entry.payment_id) if entry.payment_id else ()
             ):
@@ -146,6 +150,16 @@ def _entry(about: _Proposal, bank: str, line: str) -> Iterator[Record]:
             if about.command == "suspense end" and kind == "Credit":
                 for sent in about.rows(tables.credit_returns, credit_id=entry.credit_id):
                     yield _record("Return", *_instruction(sent))
+
+
+def _fitting_files(about: _Proposal, line: str) -> Iterator[Record]:
+    debits = find_debits_in_suspense(about.connection, lines=[line])
+    if fitting := find_fitting_files(about.connection, debits, with_ended=True).get(line):
+        yield _record(
+            "Payment files that fit its amount",
+            *((fit.file, fit.description) for fit in fitting[:_FILES_SHOWN]),
+            ("Not shown", fitting[_FILES_SHOWN:] and f"{len(fitting) - _FILES_SHOWN} older files"),
+        )
 
 
 def _instruction(row: Row[Any]) -> list[tuple[str, object]]:
@@ -315,7 +329,7 @@ def _settlements(about: _Proposal) -> Iterator[Record]:
 
 
 def _payment_files(about: _Proposal) -> Iterator[Record]:
-    if not about.command.startswith("bank files "):
+    if not about.command.startswith(("bank files ", "suspense match-file")):
         return
     if about.command == "bank files confirm":
         details = about.effect[0]["details"]

@@ -24,8 +24,10 @@ from accounting.reconciliation.settlement_store import is_replaced_sql
 from accounting.reconciliation.standing_rule_store import IS_CREDIT_FOR_OPERATORS
 from accounting.reconciliation.suspense import IS_OPEN_DEBIT
 from accounting.safeguarding.shortfall_store import find_shortfalls
+from banks.iso20022.payments.file_store import WAITS_IN_OUT
 from banks.iso20022.payments.gate_store import is_stopped_sql
-from banks.iso20022.payments.upload_store import is_unknown_sql, pending_files_sql
+from banks.iso20022.payments.upload_store import is_unknown_sql, pending_files_sql, waits_in_out_sql
+from infra.postgres.lookups import FENCE
 from infra.postgres.references import comparable_sql
 from workers.payout.gate.store import AWAITS_REVIEW
 from workers.payout.passwords.reset_request_store import is_open_sql
@@ -34,6 +36,7 @@ from workers.payout.withdrawals.reviews.store import read_warnings
 from workers.query.listing.paging import Page, read_page
 from workers.query.records.disputes import has_deduction_sql, lacks_line_sql
 from workers.query.shops.deposits import MissingDeposit, find_missing_deposits
+from workers.shops.bank_files.awaited_debits import sum_awaited_debits
 
 # Counts stop here, so that a flood of one kind does not slow down the list of all kinds.
 COUNT_AT_MOST: Final = 1_000
@@ -50,6 +53,7 @@ class TaskKind(StrEnum):
     FAILED_AUDIT = "failed_audit"
     STOPPED_PROCESSES = "stopped_processes"
     SHORTFALL = "shortfall"
+    OTHER_PAYEES = "other_payees"
     UNRECONCILED = "unreconciled"
     PAUSED = "paused"
     PAUSED_RELEASES = "paused_releases"
@@ -138,6 +142,11 @@ _OLDEST_UNCONFIRMED: Final = f"""
     SELECT min(execution_day) AS day FROM ({pending_files_sql("account, execution_day, upload_stage")}) AS f
     WHERE {comparable_sql("f.account")} = a.account_key AND f.upload_stage = 'submitted'
       AND f.execution_day > coalesce(newest.day, '-infinity')"""
+_FILE_TOTAL: Final = """(
+    SELECT CAST(sum(amount_minor) AS bigint) FROM connector.transfers WHERE message_id = f.message_id)"""
+_OF_WAITING_FILES: Final = (
+    "message_id, currency, upload_stage, resolution, out_name, handed_over_at, answered_at"
+)
 _MONEY: Final = {"shop": "shop_id", "amount": "amount_minor", "currency": "currency"}
 _KEY_NOTICE: Final = "interval '30 days'"
 _IS_LIVE: Final = "expires_at > statement_timestamp()"
@@ -192,6 +201,20 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         "CAST(NULL AS timestamptz)",
         "name",
         detail="name",
+    ),
+    TaskKind.OTHER_PAYEES: _cases(
+        f"""connector.payee_mismatches AS m CROSS JOIN LATERAL (
+                SELECT amount_minor, currency FROM connector.transfers
+                WHERE end_to_end_id = m.end_to_end_id {FENCE}) AS t
+            WHERE reviewed_at IS NULL""",
+        "found_at",
+        "end_to_end_id",
+        what="'transfer'",
+        id="end_to_end_id",
+        amount="amount_minor",
+        currency="currency",
+        detail="'its debit in ' || file || ' names another account than payment file ' || message_id",
+        target=_object(file="message_id", payment="end_to_end_id"),
     ),
     TaskKind.UNRECONCILED: _cases(
         f"""({NEWEST_RECORDS}) AS newest WHERE verdict <> 'ok' AND NOT EXISTS (
@@ -383,11 +406,26 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         "message_id",
         what="'file'",
         id="message_id",
-        amount="""(SELECT CAST(sum(amount_minor) AS bigint) FROM connector.transfers
-                   WHERE message_id = f.message_id)""",
+        amount=_FILE_TOTAL,
         currency="currency",
-        detail="'outcome unknown: ' || upload_problem",
+        detail=f"""'outcome unknown: ' || upload_problem
+                   || CASE WHEN {waits_in_out_sql("f")} THEN '; {WAITS_IN_OUT}' ELSE '' END""",
         variant="'unknown'",
+        target=_object(file="message_id"),
+    )
+    + " UNION ALL "
+    + _cases(
+        f"""({pending_files_sql(_OF_WAITING_FILES)}) AS f
+            WHERE upload_stage = 'submitted' AND resolution IS NULL AND {waits_in_out_sql("f")}
+              AND handed_over_at < statement_timestamp() - interval '1 day'""",
+        "handed_over_at",
+        "message_id",
+        what="'file'",
+        id="message_id",
+        amount=_FILE_TOTAL,
+        currency="currency",
+        detail=f"'{WAITS_IN_OUT}'",
+        variant="'uncollected'",
         target=_object(file="message_id"),
     )
     + " UNION ALL "
@@ -526,7 +564,7 @@ def find_tasks(connection: Connection, overdue: Overdue) -> list[Task]:
         min((deposit.since for deposit in deposits), default=None),
         deposits,
     ]
-    shortfalls = find_shortfalls(connection)
+    shortfalls = find_shortfalls(connection, sum_awaited_debits(connection))
     found[TaskKind.SHORTFALL] = [len(shortfalls), None, (), shortfalls]
     return [Task(kind, *found[kind]) for kind in TaskKind if found[kind][0]]
 
@@ -541,7 +579,7 @@ def find_cases(
         return Page([blank | asdict(deposit) | {"target": {"shop": deposit.shop}} for deposit in deposits])
     if kind is TaskKind.SHORTFALL:
         unfilled = dict.fromkeys((*_TEXT_COLUMNS, "since", "detail")) | {"target": {}}
-        shortfalls = find_shortfalls(connection).items()
+        shortfalls = find_shortfalls(connection, sum_awaited_debits(connection)).items()
         return Page(
             [
                 unfilled | {"currency": currency, "amount": shortfall_minor}

@@ -38,6 +38,7 @@ from workers.query.listing.paging import follows
 from workers.query.receipts.quoted_orders import QuotedOrder, find_quoted_orders
 from workers.query.receipts.reference_hints import likeness
 from workers.query.receipts.returned_transfers import QuotingCredit, SentTransfer, find_returned_transfers
+from workers.shops.bank_files.debit_store import FittingFile, find_debits_in_suspense, find_fitting_files
 
 _HINTS: Final = 5
 _ALWAYS: Final = datetime.fromtimestamp(0, UTC)
@@ -147,6 +148,8 @@ class SuspenseEntry:
     quoted: list[QuotedOrder]
     # Our transfers that the credit may return, because it quotes the start of their ids.
     transfers: list[SentTransfer]
+    # The payment files that the debit may have paid, by its amount alone.
+    files: list[FittingFile]
 
     @property
     def key(self) -> tuple[object, ...]:
@@ -274,8 +277,11 @@ def find_suspense(
         )
         for row, entry_texts in zip(rows, texts, strict=True)
     ]
+    debit_lines = [row["statement_line"] for row in rows if row["kind"] == "debit"]
+    debits = find_debits_in_suspense(connection, lines=debit_lines) if debit_lines else []
+    files = find_fitting_files(connection, debits, with_ended=True)
     return [
-        _with_hints(orders, transfers=transfers, **row)
+        _with_hints(orders, transfers=transfers, files=files.get(row["statement_line"], []), **row)
         for row, orders, transfers in zip(
             rows, quoted, find_returned_transfers(connection, credits_), strict=True
         )

@@ -8,6 +8,8 @@ from uuid import UUID
 from sqlalchemy import Connection
 
 from accounting.reconciliation.suspense import IS_OPEN_CREDIT, IS_OPEN_DEBIT
+from banks.iso20022.payments.file_store import WAITS_IN_OUT
+from banks.iso20022.payments.upload_store import waits_in_out_sql
 from ledger.ids import refund_attempt_id
 from workers.query.trace.history import read_rows, values_of
 from workers.query.trace.timeline import Row
@@ -165,11 +167,11 @@ def find_files(connection: Connection, end_to_end_ids: Sequence[str], lines: Seq
     """Return the payment files that carried these instructions, and the files that reported these lines."""
     return read_rows(
         connection,
-        """
+        f"""
         SELECT DISTINCT f.message_id AS file, 'paid by' AS what,
                coalesce(f.handed_over_at, f.created_at) AS at,
                coalesce(CASE t.state WHEN 'pending' THEN 'held at the bank with ' || t.hold_reason END,
-                        f.sentence, '') AS reason
+                        CASE WHEN {waits_in_out_sql("f")} THEN '{WAITS_IN_OUT}' END, f.sentence, '') AS reason
         FROM connector.transfers AS t JOIN connector.payment_files AS f ON f.message_id = t.message_id
         WHERE t.end_to_end_id = ANY(CAST(:ids AS text[]))
         UNION

@@ -309,6 +309,8 @@ def _sentence(table: str, column: str, row: Row, usual: str) -> str:
         return _COMMISSION_ONLY[column]
     if row.get("is_provider_refund"):
         return _PROVIDER_REFUNDS.get((table, column), usual)
+    if row.get("is_sent_by_file"):
+        usual = _BY_FILE.get(column, usual)
     is_repeated = (table, column) == ("transfers", "ended_at") and row["ended_at"] == row["settled_at"]
     if is_repeated and row["state"] == TransferState.SETTLED:
         return ""
@@ -353,6 +355,11 @@ _PROVIDER_REFUNDS: Final = {
     ("taken_parts", "returned_at"): "deduction for a refund reversed",
     ("claims", "made_at"): "refund deducted from {seller_id}",
     ("claims", "returned_at"): "deduction for a refund reversed for {seller_id}",
+}
+# The ISO 20022 connector accepts a transfer before any file has it.
+_BY_FILE: Final = {
+    "sent_at": "transfer submitted to the bank connector",
+    "submitted_at": "bank connector accepted it for a payment file",
 }
 _POSTPONEMENTS: Final = {
     "postponement.accepted": "delivery postponed for {seller_id}",

@@ -40,8 +40,9 @@ _ATTEMPTS: Final = """
 _TRANSFERS: Final = """
     SELECT payout_id, end_to_end_id, state, reason, created_at, sent_at, submitted_at, settled_at,
            ended_at, refused_at, doubted_at, returned_minor, bank_said,
-           CASE WHEN bank_said IS NOT NULL THEN touched_at END AS bank_said_at
-    FROM transfers WHERE payout_id = ANY(CAST(:payouts AS uuid[]))
+           CASE WHEN bank_said IS NOT NULL THEN touched_at END AS bank_said_at,
+           EXISTS (SELECT FROM connector.transfers WHERE end_to_end_id = t.end_to_end_id) AS is_sent_by_file
+    FROM transfers AS t WHERE payout_id = ANY(CAST(:payouts AS uuid[]))
 """
 _IS_AGREED: Final = is_agreed_sql("'withdrawal ' || verdict", shop=":shop", withdrawal=":withdrawal")
 _REVIEWS: Final = f"""

@@ -1,8 +1,8 @@
 """Operator commands for the files that the ISO 20022 connector exchanges with a bank."""
 
+from collections.abc import Iterable
+from datetime import timedelta
 from typing import Annotated
-
-from pydantic import Field
 
 from accounting.actions import fields
 from accounting.actions.command import Command
@@ -10,18 +10,22 @@ from accounting.actions.context import Context
 from accounting.actions.fields import Argument, Option
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
-from accounting.actions.result import Result, command_line
+from accounting.actions.result import Result, command_line, moment
 from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
+from banks.iso20022.calendar_store import find_paying_calendar
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.payments import completeness_store, file_store
 from banks.iso20022.payments.bank_list import ListedFile, read_bank_list
 from banks.iso20022.payments.completeness_store import Proof
+from banks.iso20022.payments.file_store import FilePayment, SentFile
+from banks.iso20022.statements import decision_store
 from banks.iso20022.transport.upload_stages import Resolution, UploadStage
 from infra.postgres.deployment import Gate
 from schemas.fields import format_rfc3339
+from workers.shops.bank_files.safeguards import find_obstacle_to_lapse, require_no_debit
 
-_FileArgument = Annotated[str, Argument("FILE", "The file name, as `bank files list` shows it.")]
+FileArgument = Annotated[str, Argument("FILE", "The file name, as `bank files list` shows it.")]
 
 
 class RetryBankFile(Command):
@@ -31,7 +35,7 @@ class RetryBankFile(Command):
     example = "camt053-2026-11-23.xml --why 'ticket 4711'"
     form = Form("Read a refused bank file again")
 
-    file: _FileArgument
+    file: FileArgument
 
     def execute(self, context: Context) -> Result:
         if not file_store.retry_bank_file(context.connection, self.file):
@@ -44,23 +48,30 @@ class RetryBankFile(Command):
 
 class CancelHeldPayments(Command):
     """
-    Mark payments as failed that the bank put on hold and then cancelled. Needs two operators.
+    Mark payments as failed that the bank has accepted or held, and will not make. Needs two operators.
 
-    Use it only if the bank sends no status report (pain.002) for the cancellation. This cancels nothing at
-    the bank, and the money can be withdrawn again, so get the bank's written confirmation first.
+    This cancels nothing at the bank, and the money can be withdrawn again. So first get the bank's written
+    confirmation that the order is deleted, and can no longer be signed. Stop the bank's client, and delete
+    the file from its queue. A payment that the bank holds can be cancelled at once. Any other must wait for
+    three business days after its execution day and its hand-over, and for all statements up to yesterday.
     """
 
     policy = Policy("bank files cancel", Approval.TWO, "failing payments that the bank holds")
     example = "HFNR6JLFHCQEWMJW --payment 27b25d14 --evidence 'the bank, by letter'"
     button = "fail the payments"
-    form = Form("Fail payments that the bank cancelled")
+    form = Form(
+        "Fail payments that the bank will not make",
+        "This cancels nothing at the bank, and the money can be withdrawn again. First get the bank's written"
+        " confirmation that the order is deleted, and can no longer be signed.",
+    )
 
-    file: _FileArgument
+    file: FileArgument
     payment: Annotated[
         tuple[str, ...],
-        Field(min_length=1),
-        Option(help="A payment's id, as `bank files show` lists it; repeatable."),
-    ]
+        Option(
+            help="A payment's id, as `bank files show` lists it; repeatable. By default, every pending one."
+        ),
+    ] = ()
     evidence: Annotated[
         fields.Text, Option(help="The bank's evidence, such as a letter or a statement entry.")
     ]
@@ -70,26 +81,64 @@ class CancelHeldPayments(Command):
         return self.why or self.evidence
 
     def execute(self, context: Context) -> Result:
-        file = self.file
-        cancelled = file_store.cancel_held_payments(context.connection, file, self.payment)
-        if others := sorted({*self.payment} - {*cancelled}):
-            raise CommandFailed(
-                f"{others[0]} is not a held payment of {file}; see `{command_line('bank files show', file)}`"
-            )
-        context.record("bank_payments_cancelled", file, {"payments": cancelled, "evidence": self.evidence})
+        connection = context.connection
+        name = self.file
+        file = _lock_file(context, name)
+        payments = self._lock_payments(context)
+        warnings = [require_no_debit(connection, name, file, payments)]
+        if accepted := [payment["end_to_end_id"] for payment in payments if payment["hold_reason"] is None]:
+            context.require_finalized(Gate.RELEASE_0_12, "would not book a later debit of such a payment")
+            if obstacle := find_obstacle_to_lapse(connection, name, file, context.now):
+                raise CommandFailed(f"{accepted[0]} is not a held payment, and {obstacle}")
+            if not find_paying_calendar(connection).every_business_day:
+                warnings.append("this bank has no statement on a quiet day: check that you have its newest")
+        cancelled = sorted(payment["end_to_end_id"] for payment in payments)
+        file_store.cancel_payments(connection, name, cancelled)
+        decision_store.add(connection, name, cancelled)
+        context.record("bank_payments_cancelled", name, {"payments": cancelled, "evidence": self.evidence})
         return Result(
-            {"file": file, "cancelled": cancelled},
+            {"file": name, "cancelled": cancelled},
             f"payments cancelled: {len(cancelled)}; they fail at the next status check, within an hour",
+            warning=_joined(warnings),
         )
+
+    def _lock_payments(self, context: Context) -> list[FilePayment]:
+        show = command_line("bank files show", self.file)
+        pending = file_store.lock_pending_payments(context.connection, self.file)
+        named = set(self.payment)
+        if others := sorted(named - {payment["end_to_end_id"] for payment in pending}):
+            raise CommandFailed(
+                f"{others[0]} is not a held payment of {self.file}, nor any other pending one; see `{show}`"
+            )
+        if not pending:
+            raise CommandFailed(f"{self.file} has no pending payment; see `{show}`")
+        payments = [payment for payment in pending if not named or payment["end_to_end_id"] in named]
+        ids = sorted(payment["end_to_end_id"] for payment in payments)
+        if any(action["details"]["payments"] != ids for action in context.approved_effect or ()):
+            raise CommandFailed(f"the bank has paid or rejected some of {self.file} since this was proposed")
+        return payments
+
+
+def _lock_file(context: Context, name: str) -> SentFile:
+    file = file_store.lock_sent_file(context.connection, name)
+    if file is None:
+        raise CommandFailed(f"there is no payment file {name}: see `holdfast bank files list`")
+    return file
+
+
+def _joined(warnings: Iterable[str | None]) -> str | None:
+    return "; ".join(filter(None, warnings)) or None
 
 
 class ResolveBankFile(Command):
     """
     Record whether the bank has a payment file whose outcome is unknown. Needs two operators.
 
-    Ask the bank about the file's id first, and have it delete any incomplete or temporary copy. If the bank
-    has the file after all, `resend` or `cancel` can pay its payments twice. The command also takes a file
-    that the bank has not answered for a day.
+    If the bank has the file, or gets it later, `resend` or `cancel` can pay its payments twice. So first stop
+    the bank's client, and delete the file from the client's own queue, or from the SFTP server's folder. Then
+    ask the bank by the file's id, and by its amount and day, because some programs replace the id. The
+    connector itself takes the file out of a local folder `out`. The command also takes a file that the bank
+    has not answered for a day.
     """
 
     policy = Policy("bank files resolve", Approval.TWO, "resolving a payment file")
@@ -97,10 +146,12 @@ class ResolveBankFile(Command):
     button = "resolve the file"
     form = Form(
         "Resolve a payment file",
-        "Ask the bank first. If it has the file after all, resending or cancelling can pay twice.",
+        "If the bank has the file, or gets it later, resending or cancelling can pay twice. First delete it"
+        " from the queue of the bank's client, or from the SFTP server's folder. Then ask the bank by the"
+        " file's id, and by its amount and day.",
     )
 
-    file: _FileArgument
+    file: FileArgument
     outcome: Annotated[
         Resolution,
         Option(
@@ -131,13 +182,16 @@ class ResolveBankFile(Command):
             raise CommandFailed(
                 f"{file} has no record of its upload, so it is never uploaded again; use `--outcome cancel`"
             )
-        file_store.resolve_file(context.connection, file, outcome)
+        sent = _lock_file(context, file)
+        warning = None if outcome is Resolution.RECEIVED else self._require_unpaid(context, sent)
+        file_store.resolve_file(context.connection, file, outcome, waits_in_out=sent.is_in_out)
         details = {
             "outcome": outcome.value,
             "payments": found.payments,
             "amount": found.amount_minor or 0,
             "currency": found.currency,
             "step": found.upload_step,
+            "waits_in_out": sent.is_in_out,
             "evidence": self.evidence,
         }
         context.record("bank_file_resolved", file, details)
@@ -146,7 +200,28 @@ class ResolveBankFile(Command):
             Resolution.RESEND: "will be uploaded again with the same id",
             Resolution.CANCEL: "will be cancelled; its payments fail at the next status check",
         }[outcome]
-        return Result({"file": file, "outcome": outcome.value}, f"{file} {effect}")
+        if sent.is_in_out and outcome is not Resolution.RECEIVED:
+            show = command_line("bank files show", file)
+            effect += f". If the bank's client takes it first, nothing changes: see `{show}`"
+        return Result({"file": file, "outcome": outcome.value}, f"{file} {effect}", warning=warning)
+
+    def _require_unpaid(self, context: Context, file: SentFile) -> str | None:
+        """Refuse if the bank may have got or paid the file since operators asked it; return any warning."""
+        name = self.file
+        was_in_out = any(action["details"].get("waits_in_out") for action in context.approved_effect or ())
+        if was_in_out and not file.is_in_out:
+            raise CommandFailed(
+                f"{name} has left the folder `out` since this was proposed, so the bank may have it now:"
+                " ask the bank again"
+            )
+        payments = file_store.lock_pending_payments(context.connection, name)
+        warnings = [require_no_debit(context.connection, name, file, payments)]
+        if file.left_out_at is not None and context.now - file.left_out_at < timedelta(days=1):
+            warnings.append(
+                f"{name} left the folder `out` only at {moment(file.left_out_at)} UTC, and may still be on"
+                " its way: an earlier answer of the bank does not count"
+            )
+        return _joined(warnings)
 
 
 class DiscardBankFile(Command):
@@ -161,7 +236,7 @@ class DiscardBankFile(Command):
     button = "discard the file"
     form = Form("Discard a payment file that a stop holds")
 
-    file: _FileArgument
+    file: FileArgument
 
     def execute(self, context: Context) -> Result:
         context.require_finalized(Gate.PROMISES, "would upload a discarded file")
@@ -176,10 +251,14 @@ class DiscardBankFile(Command):
                 f"no stop holds a payment file {self.file}, or it is being discarded:"
                 " see `holdfast bank files list`"
             )
+        # A file that operators had sent again may have been paid after all.
+        payments = file_store.lock_pending_payments(context.connection, self.file)
+        warning = require_no_debit(context.connection, self.file, _lock_file(context, self.file), payments)
         context.record("bank_file_discarded", self.file, totals)
         return Result(
             {"file": self.file, "payments": totals["payments"]},
             f"{self.file} will be discarded; those of its payments that may leave go into a new file",
+            warning=warning,
         )
 
 

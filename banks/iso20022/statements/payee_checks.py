@@ -1,0 +1,58 @@
+"""Compares the account that a payment's debit names with the one in its payment file."""
+
+from collections import defaultdict
+from collections.abc import Mapping
+from functools import lru_cache
+from pathlib import Path
+
+import structlog
+from sqlalchemy import Connection, text
+
+from banks.iso20022.formats.messages import Unreadable
+from banks.iso20022.formats.pain001 import read_payment_file
+from banks.iso20022.ibans import is_other_account
+from banks.iso20022.payments import store
+from banks.iso20022.transport.kept_files import payment_file_path
+from infra.postgres.lookups import lookup_sql
+
+log = structlog.get_logger(__name__)
+
+_CACHED_FILES = 8
+_FILES = lookup_sql(
+    "connector.transfers", "end_to_end_id, message_id", {"end_to_end_id": "CAST(:ids AS text[])"}
+)
+
+
+class PayeeChecker:
+    """Records the debits of one incoming file that went to another account than the connector has sent."""
+
+    def __init__(self, kept: Path, file: str) -> None:
+        self._kept = kept
+        self._file = file
+        # A payment file's debits come in many batches of entries.
+        self._sent_accounts = lru_cache(maxsize=_CACHED_FILES)(self._read_sent_accounts)
+
+    def check(self, connection: Connection, debited_accounts: Mapping[str, str]) -> None:
+        """Compare the payees' accounts that debits name, given by end-to-end id."""
+        by_file: dict[str, list[str]] = defaultdict(list)
+        for row in connection.execute(text(_FILES), {"ids": [*debited_accounts]}):
+            by_file[row.message_id].append(row.end_to_end_id)
+        mismatches = []
+        for message_id, end_to_end_ids in by_file.items():
+            sent = self._sent_accounts(message_id)
+            mismatches += [
+                {"end_to_end_id": end_to_end_id, "message_id": message_id, "file": self._file}
+                for end_to_end_id in end_to_end_ids
+                if is_other_account(debited_accounts[end_to_end_id], sent.get(end_to_end_id, ""))
+            ]
+        new = store.insert_rows(connection, "payee_mismatches", mismatches, returning="end_to_end_id")
+        for end_to_end_id in new:
+            log.error("debit_names_another_account", end_to_end_id=end_to_end_id, file=self._file)
+
+    def _read_sent_accounts(self, message_id: str) -> dict[str, str]:
+        try:
+            payments = read_payment_file(payment_file_path(self._kept, message_id)).payments
+        except (FileNotFoundError, Unreadable):
+            # Operators have declared it lost. The debit settles its payment all the same.
+            return {}
+        return {payment.end_to_end_id: payment.payee_account for payment in payments}

@@ -1,0 +1,18 @@
+import pytest
+
+from tests.integration.workers.shops.bank_files.marketplace import (
+    Marketplace,
+    RestartableBank,
+    open_connector,
+)
+
+
+@pytest.fixture
+def market(clock, set_up, make_harness, engine, tmp_path):  # noqa: PLR0917
+    connector = open_connector(engine, tmp_path)
+    harness = make_harness(RestartableBank(connector))
+    yield Marketplace(connector, harness, set_up, clock)
+    connector.kept.close()
+    # The next test's connector has not seen this one's transfers.
+    harness.delayed.clear()
+    harness.execute("DELETE FROM payout_pauses")

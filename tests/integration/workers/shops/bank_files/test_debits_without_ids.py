@@ -1,0 +1,216 @@
+"""Operators assign a debit that has none of our ids to the payments that it paid."""
+
+import pytest
+
+from tests.integration.workers.shops.bank_files.marketplace import EVIDENCE, SALES, debit
+from tests.workflow_support import iso_files as iso
+from tests.workflow_support.harness import unfinalized
+from tests.workflow_support.iso_connector import die, publish
+
+
+@pytest.fixture
+def file(market):
+    """A file with 10.00 for `s-a` and 20.00 for `s-b`, which the bank has got."""
+    file = market.withdraw(a=1_000, b=2_000)
+    market.run_client()
+    return file
+
+
+def assign(market, file, *payments):
+    """Return the command that assigns the oldest debit in suspense."""
+    line = market.debits_in_suspense()[0]["statement_line"]
+    return "suspense", "match-file", "haus", line, "--file", file, *(f"--payment={id_}" for id_ in payments)
+
+
+def read_journal(market):
+    lines = market.connector.query("SELECT data FROM connector.lines ORDER BY statement_line")
+    statements = market.connector.query(
+        "SELECT (statement_id, opening_minor, closing_minor, net_minor) FROM connector.statements ORDER BY 1"
+    )
+    return lines, statements
+
+
+@pytest.mark.parametrize(
+    "details",
+    [{}, {"batch": "THE-BANKS-OWN-ID"}, {"end_to_end_id": "OTHER-ID", "text": ["SEPA transfer"]}],
+    ids=["no id", "another file id", "another payment id"],
+)
+def test_assigned_debit_settles_the_file_and_the_day_reconciles(market, file, details):
+    day = market.end_day(debit(3_000, **details))
+    assert market.transfer_states(file) == ["submitted", "submitted"]
+
+    market.succeed(*assign(market, file))
+    market.run_connector()
+    assert market.transfer_states(file) == ["settled", "settled"]
+    assert market.available() == {"a": SALES - 1_000, "b": SALES - 2_000}
+    assert market.reconciles(day)
+
+
+def test_debits_are_assigned_to_named_payments(market, file):
+    day = market.end_day(debit(2_000), debit(1_000))
+    payments = dict(zip((1_000, 2_000), market.payments(file), strict=True))
+    assert "name those that it paid" in market.refusal(*assign(market, file))
+    for entry in market.debits_in_suspense():
+        market.succeed(*assign(market, file, payments[entry["amount_minor"]]))
+        market.run_connector()
+    assert market.transfer_states(file) == ["settled", "settled"]
+    assert market.reconciles(day)
+
+
+@pytest.mark.parametrize("order", [list, reversed])
+def test_lines_of_an_assignment_are_booked_in_any_order(market, file, order):
+    day = market.end_day(debit(3_000))
+    market.succeed(*assign(market, file))
+    market.connector.reader.read_new()
+    market.book(order(publish(market.connector)))
+    assert market.transfer_states(file) == ["settled", "settled"]
+    assert market.reconciles(day)
+
+
+def test_debit_that_operators_called_no_reversal_can_still_be_assigned(market, file):
+    day = market.end_day(debit(3_000, batch="OTHER", parts=[("X-1", "1.00")]))
+    for entry in market.debits_in_suspense():
+        market.by_two("suspense", "debit", "haus", entry["statement_line"], "--no-reversal")
+    market.succeed(*assign(market, file))
+    market.run_connector()
+    assert market.reconciles(day)
+
+
+def test_assignment_is_refused_unless_debit_and_payments_agree(market, file):
+    first, second = market.payments(file)
+    market.end_day(debit(3_000))
+    assert "the payments are 10.00 EUR" in market.refusal(*assign(market, file, first))
+    assert "not an unpaid payment" in market.refusal(*assign(market, file, first, "unknown"))
+    assert "no payment file" in market.refusal(*assign(market, "HFUNKNOWN"))
+    assert market.cli(*assign(market, file), "--why", "alone").exit_code == 2
+    with unfinalized(market.harness.engine, "0148"):
+        assert "migrate --finalize" in market.refusal(*assign(market, file))
+    market.connector.execute("UPDATE connector.payment_files SET account = 'ANOTHER'")
+    assert "another account" in market.refusal(*assign(market, file, first, second))
+
+
+def test_one_file_is_not_assigned_two_debits(market, file):
+    market.end_day(debit(3_000), debit(3_000))
+    second = market.debits_in_suspense()[1]["statement_line"]
+    market.succeed(*assign(market, file))
+    again = ("suspense", "match-file", "haus", second, "--file", file)
+    assert "already being assigned" in market.refusal(*again)
+    market.run_connector()
+    assert "already has its debit" in market.refusal(*again)
+    assert [entry["statement_line"] for entry in market.debits_in_suspense()] == [second]
+
+
+def test_assignment_is_dropped_if_the_files_own_debit_is_read_first(market, file):
+    market.end_day(debit(3_000))
+    proposal = market.propose(*assign(market, file))
+    market.approve(proposal)
+    # As if the connector had been reading that statement during the approval.
+    [request] = market.harness.execute("DELETE FROM connector.payment_decisions RETURNING *")
+    market.send_statement(market.today, debit(3_000, batch=file))
+    market.harness.execute(
+        "INSERT INTO connector.payment_decisions (message_id, end_to_end_ids, statement_line)"
+        " VALUES (:message_id, :end_to_end_ids, :statement_line)",
+        **request._asdict(),
+    )
+    market.run_connector()
+    assert market.transfer_states(file) == ["settled", "settled"]
+    assert [entry["amount_minor"] for entry in market.debits_in_suspense()] == [3_000]
+
+
+def test_debit_is_not_matched_by_amount_and_shows_paid_files_too(market):
+    yesterdays = market.withdraw(a=10_000)
+    market.run_client()
+    market.end_day(debit(10_000, batch=yesterdays))
+    todays = market.withdraw(b=10_000)
+    market.run_client()
+    market.end_day(debit(10_000))
+
+    assert market.transfer_states(todays) == ["submitted"]
+    [entry] = market.debits_in_suspense()
+    assert [(fit["file"], fit["state"]) for fit in entry["files"]] == [
+        (todays, "pending"),
+        (yesterdays, "paid"),
+    ]
+    proposal = market.cli("proposal", "show", market.propose(*assign(market, todays))).out
+    assert yesterdays in proposal
+    assert "already paid" in proposal
+
+
+@pytest.mark.matrix(keep=2)
+@pytest.mark.parametrize("amount_minor", [3_000, 1_000], ids=["the file", "one payment"])
+@pytest.mark.parametrize("is_booked", [True, False], ids=["in suspense", "still in the broker"])
+def test_cancel_and_resend_are_refused_while_a_fitting_debit_is_open(market, file, amount_minor, is_booked):
+    market.end_days(5)
+    market.send_statement(market.today, debit(amount_minor))
+    events = publish(market.connector)
+    if is_booked:
+        market.book(events)
+        market.end_days(10)
+    for outcome in ("cancel", "resend"):
+        refusal = market.refusal("bank", "files", "resolve", file, "--outcome", outcome, *EVIDENCE)
+        assert "may have paid these payments" in refusal
+    cancel = ("bank", "files", "cancel", file, "--payment", market.payments(file)[0], *EVIDENCE)
+    assert "may have paid these payments" in market.refusal(*cancel)
+
+    market.book(events)
+    [entry] = market.debits_in_suspense()
+    market.succeed("book", "charge", "haus", entry["statement_line"])
+    market.succeed(*cancel)
+
+
+def test_other_payment_of_the_file_is_cancelled_with_a_warning(market, file):
+    market.end_day(debit(1_000))
+    market.end_days(4)
+    result = market.succeed("bank", "files", "cancel", file, "--payment", market.payments(file)[1], *EVIDENCE)
+    assert "unexplained debits on this account" in result.err
+
+
+def test_discard_is_refused_if_the_first_upload_of_a_resent_file_was_debited(market, file):
+    market.end_days(2)
+    market.succeed("bank", "files", "resolve", file, "--outcome", "resend", *EVIDENCE)
+    market.cli("payouts", "pause", "--why", "a doubt")
+    market.end_day(debit(3_000))
+    assert "may have paid these payments" in market.refusal("bank", "files", "discard", file)
+
+
+@pytest.mark.matrix(keep=2)
+@pytest.mark.parametrize("loses_journal", [False, True])
+@pytest.mark.parametrize("crash_point", ["decisions: recorded", "decisions: applied"])
+def test_assignment_is_booked_once_after_a_crash(market, file, crash_point, loses_journal):
+    day = market.end_day(debit(3_000))
+    market.succeed(*assign(market, file))
+    assert die(market.connector, crash_point, market.connector.reader.read_new)
+    market.restart_connector(loses_journal=loses_journal)
+    market.run_connector()
+    assert market.transfer_states(file) == ["settled", "settled"]
+    assert market.reconciles(day)
+
+
+def test_files_give_the_same_lines_when_they_are_read_again_around_decisions(market, file):
+    """The debit of 10.00 names the file, and would pay its remainder if the cancellation came first."""
+    paid, lapsed = market.payments(file)
+    market.end_day(debit(1_000, batch=file, servicer_reference="BATCH-1"))
+    market.succeed(*assign(market, file, paid))
+    market.run_connector()
+    itemised = iso.Entry("10.00", "DBIT", paid, servicer_reference="BATCH-1", code="PMNT/ICDT/ESCT")
+    market.connector.receive("details.xml", iso.notification([itemised], account=market.account))
+    market.end_days(4)
+    market.succeed("bank", "files", "cancel", file, "--payment", lapsed, *EVIDENCE)
+    day = market.end_day(debit(1_000, end_to_end_id=paid))
+    before = read_journal(market)
+
+    market.restart_connector(loses_journal=True)
+    market.run_connector()
+    assert read_journal(market) == before
+    assert market.available() == {"a": SALES - 1_000, "b": SALES}
+    assert [entry["booked_at"][:10] for entry in market.debits_in_suspense()] == [str(day)]
+
+
+def test_record_that_a_crash_cut_short_does_not_hide_the_next(market, file):
+    (market.connector.kept.folder / ".decisions").write_bytes(b'\n{"message_id":"HF')
+    day = market.end_day(debit(3_000))
+    market.succeed(*assign(market, file))
+    market.connector.reader.read_new()
+    market.restart_connector(loses_journal=True)
+    market.run_connector()
+    assert market.reconciles(day)
