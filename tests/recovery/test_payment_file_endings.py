@@ -1,4 +1,4 @@
-"""Three ways in which a payment file goes wrong, in a whole installation. Each seller gets their sales, once."""
+"""Three ways in which a payment file goes wrong, in a whole installation. Each seller is paid once."""
 
 import pytest
 
@@ -133,7 +133,11 @@ def test_decision_outlasts_a_restore(site, go_wrong, restored_to):
 
     site.restore_database(stopping=WORKERS)
     site.start()
+    site.await_findings()
+    # The operators' action is lost, so payouts do not resume by themselves.
+    site.system.holdfast("recover", "resume", *BY_TWO)
+    # The timer of the next status check is lost too, and the overdue scan asks after an hour.
+    sql(site.system, "UPDATE transfers SET touched_at = touched_at - interval '1 day' WHERE ended_at IS NULL")
     await_end(site, withdrawal, event)
-    site.wait(lambda: not sql(site.system, "SELECT FROM open_data_losses"), "the recovery has ended")
     site.check_books(**paid)
     check_day(site)

@@ -8,7 +8,7 @@ from tests.integration.workers.shops.bank_files.marketplace import (
 
 
 @pytest.fixture
-def market(clock, set_up, make_harness, engine, tmp_path):  # noqa: PLR0917
+def market(clock, set_up, make_harness, engine, tmp_path):
     connector = open_connector(engine, tmp_path)
     harness = make_harness(RestartableBank(connector))
     yield Marketplace(connector, harness, set_up, clock)

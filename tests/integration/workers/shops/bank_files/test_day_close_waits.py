@@ -1,4 +1,4 @@
-"""The close of a day waits one business day for operators to assign a debit. Each test leaves no shortfall."""
+"""The close of a day waits one business day for a debit's assignment. Each test leaves no shortfall."""
 
 from datetime import timedelta
 
