@@ -52,6 +52,8 @@ class Reconciled:
     statements: Sequence[Statement] = ()
     cash: Cash = _NO_CASH
     continuous: bool = False
+    # For a day in or after a gap, the first and last day of the export that fills it; never stored.
+    days_to_export: tuple[date, date] | None = None
 
     @property
     def difference_minor(self) -> int | None:

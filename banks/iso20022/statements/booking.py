@@ -36,6 +36,7 @@ from banks.iso20022.statements.duplicates import (
 )
 from banks.iso20022.statements.lines import FIRST_LINES, MAX_ID, LineWriter, printable, version_id
 from banks.iso20022.statements.overlaps import Overlaps, Tally, with_nearby_days
+from banks.iso20022.statements.periods import Part, Period, divide, part_of_new_entry, part_of_repeat
 from banks.iso20022.statements.reading_store import payer_context
 from banks.iso20022.statements.releases import EarlierFiles
 from banks.iso20022.statements.surveys import (
@@ -214,13 +215,12 @@ class _Reading:
     separate: set[str] = field(default_factory=set)
     other_pages: set[str] = field(default_factory=set)
     booked: BookedEntries | None = None
-    net_minor: int = 0
-    # The number of entries read so far; of those, the new ones, and the repeats found by counting.
+    # The statement's days, divided where stored statements overlap them. Each part may become a statement.
+    parts: list[Part] = field(default_factory=list)
+    # The number of entries read so far; of those, the repeats found by counting.
     entries: int = 0
-    new: int = 0
     counted: int = 0
-    # Entries booked before: their sum, their number by statement, and their ids until `booked` is loaded.
-    known_minor: int = 0
+    # Entries booked before: their number by statement, and their ids until `booked` is loaded.
     known: Counter[str] = field(default_factory=Counter)
     known_names: list[str] = field(default_factory=list)
     # Occurrences per entry identity: two identical entries are two bookings.
@@ -327,7 +327,36 @@ class _Reading:
                 f"is in {statement.currency}, and this account's earlier statements are in {other_currency}:"
                 f" list its {other_currency} account first in the profile"
             )
+        self.parts = self._divide()
         return not self._is_booked_in_another_format(nearby)
+
+    @property
+    def _is_divisible(self) -> bool:
+        """Whether the statement's entries tell the balance at the end of each of its days."""
+        statement = self.surveyed.statement
+        if self.rules.as_release_0_11 or self._by_notifications or statement.is_paged:
+            return False
+        opening = statement.opening_minor
+        return opening is not None and opening + self.surveyed.net_minor == statement.closing_minor
+
+    def _divide(self) -> list[Part]:
+        """Return the statement's parts with their ids: only one, unless it overlaps stored statements."""
+        statement = self.surveyed.statement
+        period = Period(statement.first_day, statement.last_day)
+        if not self._is_divisible:
+            return [Part(period, is_covered=True, statement_id=self.stored_id)]
+        stored = {row["statement_id"]: Period(row["earliest_day"], row["last_day"]) for row in self.nearby}
+        overlapping = [days for statement_id, days in stored.items() if statement_id not in self.separate]
+        parts = divide(Period(self.surveyed.earliest_day, statement.last_day), overlapping, stored.values())
+        *earlier, last = parts
+        last.statement_id = self.stored_id
+        if not earlier:
+            last.period = period
+        for part in earlier:
+            name = f"{part.period.first_day:%Y%m%d}..{part.period.last_day:%Y%m%d}"
+            versions = sum(statement_id.partition("~")[0] == name for statement_id in stored)
+            part.statement_id = version_id(name, versions + 1) if versions else name
+        return parts
 
     def _is_booked_in_another_format(self, nearby: Sequence[store.Row]) -> bool:
         """Whether this statement's days were already booked from another format, before `book_by` changed.
@@ -373,7 +402,7 @@ class _Reading:
         for index, entry in indexed.items():
             if index not in names:
                 self.counted += 1
-                self.known_minor += entry.signed_minor
+                part_of_repeat(self.parts, entry.booked_on).known_minor += entry.signed_minor
                 continue
             name = names[index]
             earlier = stored.get(name)
@@ -383,13 +412,14 @@ class _Reading:
             if tally is not None:
                 tally.record(index, name)
             if earlier is None:
+                part = part_of_new_entry(self.parts, entry.booked_on)
+                part.new += 1
+                part.net_minor += entry.signed_minor
                 day = entry.booked_on if self._by_notifications else None
-                new.append((entry, name, self.stored_id if day is None else self._statement_id(day)))
-                self.net_minor += entry.signed_minor
+                new.append((entry, name, part.statement_id if day is None else self._statement_id(day)))
             else:
                 self.known[earlier] += 1
-                self.known_minor += entry.signed_minor
-        self.new += len(new)
+                part_of_repeat(self.parts, entry.booked_on).known_minor += entry.signed_minor
         with_breakdowns = self.surveyed.book_by is EntryFormat.STATEMENT and not self.rules.as_release_0_2
         self.writer.book(new, with_breakdowns=with_breakdowns)
 
@@ -486,9 +516,8 @@ class _Reading:
     # --- the statement ---
 
     def _close(self) -> None:
-        """Store the statement's header and balances, if it contains anything new."""
+        """Store the statement's header and balances, for each part that has new entries or new days."""
         statement = self.surveyed.statement
-        before = self.before
         opening = statement.opening_minor
         if not statement.is_paged and (
             warning := balance_warning(
@@ -501,28 +530,61 @@ class _Reading:
         ):
             self.summary.warnings.append(warning)
         self._check_revision()
+        *earlier, last = self.parts
+        for part in earlier:
+            closing = (opening or 0) + part.known_minor + part.net_minor
+            if part.new or self._adds_days(part, closing):
+                self._store(part, opening, closing)
+            opening = closing
         # After a gap it is stored even without new entries, so that the gap raises an alert.
         is_after_gap = self.tally is not None and self.tally.is_after_gap
-        if not (self.new or is_after_gap) and (before is not None or self.known or self.counted):
-            return
+        closing_minor = statement.closing_minor
+        if last.new or self._adds_days(last, closing_minor) or is_after_gap or self._is_further_statement():
+            self._store(last, opening, closing_minor)
+
+    def _adds_days(self, part: Part, closing_minor: int | None) -> bool:
+        """Whether a part without new entries has days that no stored statement covers."""
+        if part.is_covered:
+            return False
+        # Releases up to 0.7 kept only the last day of a statement without a period, so ask the balance.
+        return self.surveyed.statement.states_period or any(
+            row["closing_minor"] == closing_minor and row["last_day"] < part.period.first_day
+            for row in self.nearby
+        )
+
+    def _is_further_statement(self) -> bool:
+        """Whether a statement without new entries or days repeats nothing, so that its balances count."""
+        if self.before is not None or self.known or self.counted or len(self.parts) > 1:
+            return False
+        # The quiet days within a longer statement would come before it, and seem to leave a gap.
+        statement = self.surveyed.statement
+        return not self._is_divisible or all(
+            row["opening_minor"] == statement.closing_minor
+            for row in self.nearby
+            if row["earliest_day"] <= statement.last_day < row["last_day"]
+        )
+
+    def _store(self, part: Part, opening_minor: int | None, closing_minor: int | None) -> None:
+        """Store a part, given the bank's balances before and after its days."""
+        statement = self.surveyed.statement
         if self.waiting_page is not None:
             reading_store.add_to_page(
-                self.connection, statement.account, self.stored_id, self.new, self.net_minor
+                self.connection, statement.account, part.statement_id, part.new, part.net_minor
             )
             return
-        opening, closing = self._balances()
+        opening, closing = self._balances(part, opening_minor, closing_minor)
         row = {
             "account": statement.account,
-            "statement_id": self.stored_id,
+            "statement_id": part.statement_id,
             "sequence": statement.sequence,
             "page": statement.page,
-            "first_day": statement.first_day,
-            "last_day": statement.last_day,
+            "first_day": part.period.first_day,
+            "last_day": part.period.last_day,
             "currency": statement.currency,
             "opening_minor": opening,
             "closing_minor": closing,
-            "net_minor": self.surveyed.net_minor if self._by_notifications else self.net_minor,
-            "entries": self.new,
+            "net_minor": self.surveyed.net_minor if self._by_notifications else part.net_minor,
+            "entries": part.new,
             "file": self.file,
             "format": self.surveyed.book_by,
             "page_of": statement.statement_id if statement.is_paged else None,
@@ -542,29 +604,35 @@ class _Reading:
         # With adjoining balances it is another statement under the same id.
         if before is None or before["statement_id"] in self.separate:
             return
+        statement = self.surveyed.statement
+        is_revised = statement.opening_minor == before["opening_minor"] and (
+            statement.closing_minor != before["closing_minor"]
+        )
+        if statement.first_day > before["first_day"] and not is_revised:
+            # An export of fewer days, from a bank that gives all of them one id.
+            return
         found = self.known[before["statement_id"]] + self.counted
         if found < before["entries"] and not (self.tally is not None and self.tally.is_other_period):
             raise Unreadable(
-                f"statement {self.surveyed.statement.statement_id} was read before, with"
+                f"statement {statement.statement_id} was read before, with"
                 f" {before['entries']} entries of which it now has {found}"
             )
 
-    def _balances(self) -> tuple[int | None, int | None]:
+    def _balances(
+        self, part: Part, opening: int | None, closing: int | None
+    ) -> tuple[int | None, int | None]:
         """Return the balances before and after the new entries, without those that were booked before."""
-        statement = self.surveyed.statement
-        opening = statement.opening_minor
-        closing = statement.closing_minor
         if opening is None:
             return None, closing
-        usual = opening + self.known_minor
-        if self.known_minor and usual + self.net_minor == closing and not self._by_notifications:
+        usual = opening + part.known_minor
+        if part.known_minor and usual + part.net_minor == closing and not self._by_notifications:
             # Later parts of the statement may have arrived first: the new entries then fill a gap.
-            later = [row for row in self.nearby if row["last_day"] >= statement.last_day]
+            later = [row for row in self.nearby if row["last_day"] >= part.period.last_day]
             starts = {row["opening_minor"] for row in later}
             if usual not in {row["closing_minor"] for row in self.nearby} or usual in starts:
                 for start in (opening, *(row["closing_minor"] for row in later)):
-                    if start is not None and start not in starts and start + self.net_minor in starts:
-                        return start, start + self.net_minor
+                    if start is not None and start not in starts and start + part.net_minor in starts:
+                        return start, start + part.net_minor
         return usual, closing
 
 

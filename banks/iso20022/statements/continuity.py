@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import date
 from enum import StrEnum
+from itertools import accumulate
 
 from banks.iso20022.calendars import BankDays
 from banks.iso20022.formats.amounts import decimal_text
@@ -64,6 +65,21 @@ def is_gap_explained(before: Extent, after: Extent, *, every_business_day: bool)
     if before.sequence is None or after.sequence is None or after.sequence <= before.sequence:
         return not every_business_day
     return after.sequence == before.sequence + 1
+
+
+def days_to_export(closed_on: date, resumes_on: date, days: BankDays) -> tuple[date, date]:
+    """
+    Return the first and last day of the export that fills a gap between two statements.
+
+    If no business day lies between them, the first may have been exported before its day had ended.
+    """
+    between = [*days.business_days(closed_on, resumes_on)] or sorted((closed_on, resumes_on))
+    return between[0], between[-1]
+
+
+def export_advice(first_day: date, last_day: date) -> str:
+    """Tell an operator which days' statement to get from the bank."""
+    return f"export {first_day}" if first_day == last_day else f"export {first_day} to {last_day}"
 
 
 def own_problem(statement: ReadStatement) -> Problem | None:
@@ -217,39 +233,43 @@ def find_problems(
         every_business_day: whether the bank issues a statement even for a day without entries.
         until: the first day of which no statement is expected yet.
     """
+    ordered = in_order(sort_by_number(statements))
+    # A later statement may cover days before the next one.
+    earliest_days = [*accumulate((statement.first_day for statement in reversed(ordered)), min)]
     before: ReadStatement | None = None
-    for statement in in_order(sort_by_number(statements)):
+    for statement, resumes_on in zip(ordered, reversed(earliest_days), strict=True):
         problem = own_problem(statement)
         if problem is not None:
             yield problem
         if before is not None:
-            yield from _between(before, statement, days, every_business_day=every_business_day)
+            if not is_gap_explained(before, statement, every_business_day=every_business_day):
+                yield from _missing(before, resumes_on, days)
+            yield from _balance_break(before, statement, days)
         before = statement
     if before is not None and every_business_day:
         yield from _missing(before, until, days)
 
 
-def _between(
-    before: ReadStatement, after: ReadStatement, days: BankDays, *, every_business_day: bool
-) -> Iterator[Problem]:
-    if not is_gap_explained(before, after, every_business_day=every_business_day):
-        yield from _missing(before, after.first_day, days)
+def _balance_break(before: ReadStatement, after: ReadStatement, days: BankDays) -> Iterator[Problem]:
     if before.closing_minor is None or after.opening_minor is None:
         return
     if before.closing_minor == after.opening_minor:
         return
     overlaps = after.first_day <= before.last_day and after.opening_minor == before.opening_minor
     difference = decimal_text(after.opening_minor - before.closing_minor, after.currency)
+    advice = "" if overlaps else f": {export_advice(*days_to_export(before.last_day, after.first_day, days))}"
     yield Problem(
         Break.OVERLAP if overlaps else Break.GAP,
         after.statement_id,
         (
             f"statement {after.statement_id} of {after.last_day} opens {difference} {after.currency} "
-            f"away from the closing balance of {before.statement_id} of {before.last_day}"
+            f"away from the closing balance of {before.statement_id} of {before.last_day}{advice}"
         ),
     )
 
 
 def _missing(before: ReadStatement, until: date, days: BankDays) -> Iterator[Problem]:
-    for day in days.business_days(before.last_day, until):
-        yield Problem(Break.MISSING_DAY, before.statement_id, f"the statement for {day} is missing")
+    missing = [*days.business_days(before.last_day, until)]
+    for day in missing:
+        message = f"the statement for {day} is missing: {export_advice(missing[0], missing[-1])}"
+        yield Problem(Break.MISSING_DAY, before.statement_id, message)

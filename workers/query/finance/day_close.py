@@ -2,6 +2,7 @@
 
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from datetime import UTC, date, timedelta
 
 from sqlalchemy import Connection
@@ -23,7 +24,7 @@ from accounting.reconciliation.store import (
 from accounting.safeguarding.store import find_currencies
 from banks.iso20022.calendar_store import find_calendar
 from banks.iso20022.calendars import StatementCalendar
-from banks.iso20022.statements.continuity import is_gap_explained
+from banks.iso20022.statements.continuity import days_to_export, export_advice, is_gap_explained
 from infra.postgres.engine import lift_time_outs, read_now
 
 _DAY = timedelta(days=1)
@@ -72,12 +73,13 @@ def check_safeguarding(connection: Connection, day: date | None = None) -> list[
 
 def describe_reconciliation_problems(reconciled: Reconciled) -> str:
     """Return why an account does not reconcile; empty if it does."""
+    advice = f": {export_advice(*reconciled.days_to_export)}" if reconciled.days_to_export else ""
     if not reconciled.statements:
-        return "no statement"
+        return f"no statement{advice}"
     reasons = (
         ("entries are missing", not all(statement.is_complete for statement in reconciled.statements)),
-        ("opening balance differs from the previous closing balance", not reconciled.continuous),
         ("ledger and bank differ", reconciled.difference_minor != 0),
+        (f"opening balance differs from the previous closing balance{advice}", not reconciled.continuous),
     )
     return ", ".join(reason for reason, holds in reasons if holds)
 
@@ -105,12 +107,44 @@ def _reconcile(
         missing = days_without_statement(account, statements, today=today, calendar=calendar)
     else:
         missing = _missing_days(account, statements, calendar, after=day - _DAY, before=day + _DAY)
+    bank_days = _or_default(calendar, account).days
     for missing_day in missing:
-        yield Reconciled(account, missing_day)
+        gap = _gap_around(missing_day, account, statements, today=today)
+        yield Reconciled(account, missing_day, days_to_export=days_to_export(*gap, bank_days))
     at = day or max((statement.last_day for statement in statements), default=None)
     found = reconcile_day(connection, account, statements, at, whole=whole) if at else None
     if found is not None:
-        yield found
+        balance_gap = _find_balance_gap(found, statements)
+        yield replace(found, days_to_export=days_to_export(*balance_gap, bank_days) if balance_gap else None)
+
+
+def _gap_around(
+    day: date, account: OperatingAccount, statements: Sequence[Statement], *, today: date
+) -> tuple[date, date]:
+    """Return the day before a gap in the statements, and the day after it."""
+    later = bisect_left(statements, day, key=lambda statement: statement.last_day)
+    began_after = account.opening_day or account.added_at.astimezone(UTC).date()
+    closed_on = statements[later - 1].last_day if later else min(began_after, day - _DAY)
+    resumes_on = min((statement.first_day for statement in statements[later:]), default=today)
+    return closed_on, max(resumes_on, day + _DAY)
+
+
+def _find_balance_gap(reconciled: Reconciled, statements: Sequence[Statement]) -> tuple[date, date] | None:
+    """Return the last day before a break in a day's balances, and the first day after it."""
+    earlier = [statement for statement in statements if statement.last_day < reconciled.day]
+    closed_on = earlier[-1].last_day if earlier else reconciled.account.opening_day
+    closing_minor = earlier[-1].closing_minor if earlier else reconciled.account.opening_minor
+    for statement in reconciled.statements:
+        if closed_on is not None and statement.opening_minor != closing_minor:
+            return closed_on, statement.first_day
+        closed_on = statement.last_day
+        closing_minor = statement.closing_minor
+    return None
+
+
+def _or_default(calendar: StatementCalendar | None, account: OperatingAccount) -> StatementCalendar:
+    holidays = None if account.currency == "EUR" else frozenset[date]()
+    return calendar or StatementCalendar(holidays, every_business_day=True)
 
 
 def days_without_statement(
@@ -141,9 +175,7 @@ def _missing_days(
     before: date,
 ) -> list[date]:
     """Return the business days strictly between two days for which the bank has a statement that we lack."""
-    calendar = calendar or StatementCalendar(
-        None if account.currency == "EUR" else frozenset(), every_business_day=True
-    )
+    calendar = _or_default(calendar, account)
 
     def is_missing(day: date) -> bool:
         earlier = bisect_left(statements, day, key=lambda statement: statement.last_day)

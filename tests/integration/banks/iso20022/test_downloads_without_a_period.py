@@ -90,6 +90,7 @@ def test_a_new_download_is_compared_with_those_that_release_0_7_read(bank, old, 
         bank.send(download(*old))
     bank.send(download(*new))
     assert amounts(bank) == ALL
+    assert {"gap", "overlap"}.isdisjoint(bank.breaks())
 
 
 @pytest.mark.release

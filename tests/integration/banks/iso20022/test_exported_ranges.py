@@ -1,0 +1,192 @@
+"""Exports of overlapping ranges, without numbers, leave each day covered and each entry booked once."""
+
+import random
+from collections import Counter
+from dataclasses import replace
+from datetime import UTC, date, datetime
+from itertools import permutations
+
+import pytest
+
+from banks.iso20022.statements import reading_store
+from banks.iso20022.statements.feed import STATEMENT_CLOSED
+from banks.iso20022.watch import statement_problems
+from tests.workflow_support.exports import FORMATS, Booking, balance_at, export
+from tests.workflow_support.harness import unfinalized
+from tests.workflow_support.iso_connector import publish
+
+
+def december(day):
+    return date(2026, 12, day)
+
+
+# The 7th is a Monday. The 8th and 9th are quiet, and the 15th has two payments that look the same.
+HISTORY = [
+    Booking(december(day), euros)
+    for day, euros in [(7, 70), (10, 100), (11, -30), (15, 25), (15, 25), (17, 40), (21, 210), (23, -5)]
+]
+RANGES = {
+    "quiet days": [(7, 7), (7, 9), (10, 10), (7, 10)],
+    "overlapping": [(7, 15), (10, 21), (15, 23)],
+    "a day twice": [(7, 14), (15, 15), (15, 15), (16, 18)],
+    "a skipped week, alone": [(7, 11), (21, 23), (14, 18)],
+    "a skipped week, with the others": [(7, 11), (21, 23), (7, 23)],
+    "quiet days within another": [(7, 7), (8, 21), (9, 9)],
+    "quiet days between entries": [(7, 21), (18, 18), (12, 14)],
+    "within another": [(8, 9), (15, 17), (7, 21)],
+}
+
+
+def with_bank_ids(history):
+    return [replace(booking, bank_id=f"B-{number}") for number, booking in enumerate(history)]
+
+
+def start_again(bank, form):
+    bank.forget_everything()
+    for path in bank.profile.folders.done.iterdir():
+        path.unlink()
+    bank.configure(f'book_by = "{form}"')
+
+
+def send(bank, form, ranges, history=HISTORY):
+    for number, (first, last) in enumerate(ranges):
+        # No two downloads have the same bytes.
+        bank.send(export(history, december(first), december(last), form) + b"\n" * number)
+
+
+def breaks(bank):
+    with bank.engine.begin() as connection:
+        rows = reading_store.find_statements(connection, days=100_000)
+    before_the_history = datetime(2026, 12, 1, tzinfo=UTC)
+    return [problem.message for problem in statement_problems(rows, bank.profile, before_the_history)]
+
+
+def events(bank):
+    return [(event.id, event.data) for event in publish(bank)]
+
+
+def check_books(bank, history, ranges):
+    """Compare what the connector publishes with the account's history."""
+    first = december(min(first for first, _ in ranges))
+    last = december(max(last for _, last in ranges))
+    expected = Counter(
+        (f"{booking.day}", 100 * abs(booking.euros)) for booking in history if first <= booking.day <= last
+    )
+    assert bank.query("SELECT sentence FROM connector.received_files WHERE state <> 'read'") == [], ranges
+    assert Counter((line["booked_at"][:10], line["amount"]) for line in bank.emitted()) == expected, ranges
+    assert breaks(bank) == [], ranges
+    statements = [event.data for event in publish(bank) if event.type == STATEMENT_CLOSED]
+    assert max(statement["to"] for statement in statements) == f"{last}", ranges
+    for statement in statements:
+        assert statement["closing"] == 100 * balance_at(history, date.fromisoformat(statement["to"])), ranges
+
+
+@pytest.mark.parametrize("form", FORMATS)
+@pytest.mark.parametrize("case", RANGES)
+def test_exports_in_any_order_book_each_entry_once_and_leave_no_break(bank, form, case):
+    for ranges in sorted({*permutations(RANGES[case])}):
+        start_again(bank, form)
+        send(bank, form, ranges)
+        check_books(bank, HISTORY, ranges)
+
+
+@pytest.mark.matrix(keep=6)
+@pytest.mark.parametrize("form", FORMATS)
+@pytest.mark.parametrize("seed", range(40))
+def test_random_exports_and_then_the_whole_period_leave_no_break(bank, form, seed):
+    chance = random.Random(seed)  # noqa: S311
+    days = sorted(chance.choices(range(7, 24), k=10))
+    history = [Booking(december(day), chance.choice([25, 25, 40, -25, -7])) for day in days]
+    if seed % 2:
+        history = with_bank_ids(history)
+    ranges = [sorted(chance.choices(range(7, 24), k=2)) for _ in range(4)]
+    ranges.insert(chance.randrange(1, 5), (7, 23))
+    start_again(bank, form)
+    send(bank, form, ranges, history)
+    check_books(bank, history, ranges)
+
+
+@pytest.mark.parametrize("form", FORMATS)
+def test_an_export_that_ended_at_noon_is_completed_on_its_own_day(bank, form):
+    start_again(bank, form)
+    send(bank, form, [(7, 15)], HISTORY[:4])
+    send(bank, form, [(10, 21)])
+    assert bank.closed() == [(0, 165_00), (165_00, 190_00), (190_00, 440_00)]
+    assert breaks(bank) == []
+
+
+def test_a_repeat_with_a_later_value_date_leaves_no_break(bank):
+    """Without booking dates, MT940 shows an entry of the 10th on its value date, the 14th."""
+    start_again(bank, "mt940")
+    for first, last in [(7, 11), (7, 17)]:
+        content = export(HISTORY, december(first), december(last), "mt940")
+        bank.send(content.replace(b":61:2612101210", b":61:261214"))
+    assert bank.closed() == [(0, 140_00), (140_00, 230_00)]
+
+
+@pytest.mark.parametrize("ranges", [*permutations([(7, 11), (21, 23), (7, 23)])], ids=str)
+def test_exports_without_a_period_fill_a_skipped_week(bank, ranges):
+    for first, last in ranges:
+        bank.send(export(HISTORY, december(first), december(last), "camt.053").replace(b"FrToDt", b"Othr"))
+    assert len(bank.emitted()) == len(HISTORY)
+    assert "gap" not in bank.breaks()
+
+
+def test_an_export_without_a_period_covers_the_quiet_days_after_its_repeats(bank):
+    for first, last in [(7, 7), (10, 10), (7, 9)]:
+        bank.send(export(HISTORY, december(first), december(last), "camt.053").replace(b"FrToDt", b"Othr"))
+    assert breaks(bank) == []
+
+
+def test_a_revision_that_drops_an_entry_is_refused_although_it_begins_later(bank):
+    send(bank, "camt.053", [(14, 17)], with_bank_ids(HISTORY))
+    send(bank, "camt.053", [(15, 17)], with_bank_ids(HISTORY[:5]))
+    [reason] = bank.query("SELECT sentence FROM connector.received_files WHERE state = 'refused'")
+    assert "with 3 entries of which it now has 2" in reason
+
+
+@pytest.mark.parametrize("form", FORMATS)
+def test_a_skipped_week_names_the_days_to_export(bank, form):
+    start_again(bank, form)
+    send(bank, form, [(7, 11), (21, 23)])
+    assert len(breaks(bank)) == 5 + 1
+    for message in breaks(bank):
+        assert message.endswith("export 2026-12-14 to 2026-12-18")
+
+
+def test_a_gap_between_adjacent_days_names_both_to_export(bank):
+    send(bank, "camt.053", [(7, 15)], HISTORY[:4])
+    send(bank, "camt.053", [(16, 21)])
+    [message] = breaks(bank)
+    assert message.endswith("export 2026-12-15 to 2026-12-16")
+    send(bank, "camt.053", [(15, 16)])
+    assert breaks(bank) == []
+
+
+@pytest.mark.parametrize("form", FORMATS)
+@pytest.mark.parametrize("case", RANGES)
+def test_exports_give_the_same_events_after_a_restore(bank, form, case):
+    start_again(bank, form)
+    send(bank, form, RANGES[case])
+    before = events(bank)
+    bank.forget_everything()
+    bank.reader.start()
+    assert events(bank) == before
+
+
+@pytest.mark.parametrize("form", FORMATS)
+def test_exports_of_release_0_11_keep_their_statements_after_a_restore(bank, form):
+    start_again(bank, form)
+    with unfinalized(bank.engine, "0148"):
+        send(bank, form, [(7, 7), (7, 9), (10, 10), (10, 15)])
+    before = events(bank)
+    periods = [(data["from"], data["to"]) for _, data in before if "closing" in data]
+    assert periods == [
+        (f"{december(first)}", f"{december(last)}") for first, last in [(7, 7), (10, 10), (10, 15)]
+    ]
+    bank.forget_everything()
+    bank.configure(f'book_by = "{form}"')
+    bank.reader.start()
+    assert events(bank) == before
+    send(bank, form, [(8, 9)])
+    assert breaks(bank) == []
