@@ -168,6 +168,8 @@ class Bank(_Part):
     holidays: Literal["TARGET"] | tuple[date, ...] = "TARGET"
     # The key with which the connector signs its events.
     signing_key: Path = Path("bank.key")
+    # Operators carry the files between the console and their online banking.
+    by_hand: bool = False
 
     def holidays_remaining(self, today: date) -> timedelta | None:
         """Return the time until the last listed holiday; None if there is no list that could run out."""

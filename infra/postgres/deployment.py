@@ -69,7 +69,7 @@ class Gate(Enum):
     # They know none of the features that release 0.10 adds.
     RELEASE_0_10 = "0148"
     # They know none of the features that release 0.12 adds.
-    RELEASE_0_12 = "0149"
+    RELEASE_0_12 = "0151"
 
     @property
     def sql(self) -> str:
