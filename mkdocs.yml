@@ -185,6 +185,7 @@ nav:
       - Banks:
           - reference/bank-profile.md
           - reference/bank-files.md
+          - reference/taking-payments.md
           - reference/statements.md
           - reference/provider-reports.md
           - reference/bank-entries.md

@@ -462,6 +462,20 @@ CREATE FUNCTION public.note_evidence_written() RETURNS void
     ON CONFLICT (what) DO UPDATE SET settled_until = excluded.settled_until
 $$;
 
+CREATE FUNCTION public.note_file_taken(request bigint, file text, payments bigint, amount bigint, currency text) RETURNS boolean
+    LANGUAGE sql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+        INSERT INTO operator_actions (operator, action, subject, reason, details, database_login, proposal_id)
+        SELECT asked.operator, 'bank_file_taken', file, asked.reason,
+               jsonb_build_object('payments', payments, 'amount', amount, 'currency', currency),
+               asked.database_login, asked.proposal_id
+        FROM operator_actions AS asked
+        WHERE asked.subject = 'take ' || request AND asked.action = 'payments_requested'
+        ORDER BY asked.action_id DESC LIMIT 1
+        RETURNING true
+    $$;
+
 CREATE FUNCTION public.note_full_audit(messages bigint, ok boolean) RETURNS void
     LANGUAGE sql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public'
@@ -850,7 +864,8 @@ ALTER TABLE connector.breakdowns ALTER COLUMN seq ADD GENERATED ALWAYS AS IDENTI
 CREATE TABLE connector.calendars (
     bank_id text NOT NULL,
     holidays date[],
-    every_business_day boolean NOT NULL
+    every_business_day boolean NOT NULL,
+    by_hand jsonb
 );
 
 CREATE TABLE connector.extracts (
@@ -875,6 +890,33 @@ CREATE TABLE connector.extracts (
 
 ALTER TABLE connector.extracts ALTER COLUMN seq ADD GENERATED ALWAYS AS IDENTITY (
     SEQUENCE NAME connector.extracts_seq_seq
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1
+);
+
+CREATE TABLE connector.file_answers (
+    request_id bigint NOT NULL,
+    message_id text NOT NULL,
+    upload_step integer,
+    sealed text NOT NULL
+);
+
+CREATE TABLE connector.file_requests (
+    request_id bigint NOT NULL,
+    reply_key text NOT NULL,
+    operator text NOT NULL,
+    message_id text,
+    requested_at timestamp with time zone NOT NULL,
+    epoch text NOT NULL,
+    ended_at timestamp with time zone,
+    problem text
+);
+
+ALTER TABLE connector.file_requests ALTER COLUMN request_id ADD GENERATED ALWAYS AS IDENTITY (
+    SEQUENCE NAME connector.file_requests_request_id_seq
     START WITH 1
     INCREMENT BY 1
     NO MINVALUE
@@ -997,6 +1039,7 @@ CREATE TABLE connector.payment_files (
     out_name text,
     left_out_at timestamp with time zone,
     is_resolved_in_out boolean DEFAULT false NOT NULL,
+    taken_by text,
     CONSTRAINT payment_files_stage_check CHECK ((stage = ANY (ARRAY['decided'::text, 'kept'::text, 'handed_over'::text])))
 );
 
@@ -3488,6 +3531,15 @@ ALTER TABLE ONLY connector.calendars
 ALTER TABLE ONLY connector.extracts
     ADD CONSTRAINT extracts_pkey PRIMARY KEY (file, "position");
 
+ALTER TABLE ONLY connector.file_answers
+    ADD CONSTRAINT file_answers_pkey PRIMARY KEY (request_id, message_id);
+
+ALTER TABLE ONLY connector.file_requests
+    ADD CONSTRAINT file_requests_pkey PRIMARY KEY (request_id);
+
+ALTER TABLE ONLY connector.file_requests
+    ADD CONSTRAINT file_requests_reply_key_key UNIQUE (reply_key);
+
 ALTER TABLE ONLY connector.journal
     ADD CONSTRAINT journal_only_one_key UNIQUE (only_one);
 
@@ -4391,6 +4443,9 @@ CREATE TRIGGER withdrawal_limits_logged AFTER INSERT OR DELETE OR UPDATE ON publ
 CREATE TRIGGER withdrawal_reviews_logged AFTER INSERT OR DELETE OR UPDATE ON public.withdrawal_reviews FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{payout_id}', '{}');
 
 CREATE TRIGGER withdrawal_terms_logged AFTER INSERT OR DELETE OR UPDATE ON public.withdrawal_terms FOR EACH ROW EXECUTE FUNCTION public.log_safeguard_change('{shop_id,seller_id,currency}', '{}');
+
+ALTER TABLE ONLY connector.file_answers
+    ADD CONSTRAINT file_answers_request_id_fkey FOREIGN KEY (request_id) REFERENCES connector.file_requests(request_id) ON DELETE CASCADE;
 
 ALTER TABLE ONLY connector.returns
     ADD CONSTRAINT returns_end_to_end_id_fkey FOREIGN KEY (end_to_end_id) REFERENCES connector.transfers(end_to_end_id);

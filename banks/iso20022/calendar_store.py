@@ -1,8 +1,12 @@
 """SQL for the profile's statement calendar, which the connector stores for readers that have no profile."""
 
+import json
+from datetime import time
+from zoneinfo import ZoneInfo
+
 from sqlalchemy import Connection, text
 
-from banks.iso20022.calendars import StatementCalendar
+from banks.iso20022.calendars import BankDays, StatementCalendar
 
 
 def find_calendar(connection: Connection, bank_id: str) -> StatementCalendar | None:
@@ -44,4 +48,28 @@ def save_calendar(connection: Connection, bank_id: str, calendar: StatementCalen
             "holidays": None if calendar.holidays is None else sorted(calendar.holidays),
             "every_business_day": calendar.every_business_day,
         },
+    )
+
+
+def find_days_by_hand(connection: Connection) -> BankDays | None:
+    """Return the bank's calendar if operators bank by hand; otherwise None."""
+    query = text("SELECT holidays, by_hand FROM connector.calendars WHERE by_hand IS NOT NULL")
+    row = connection.execute(query).first()
+    if row is None:
+        return None
+    return BankDays(
+        zone=ZoneInfo(row.by_hand["time_zone"]),
+        cut_off=time.fromisoformat(row.by_hand["cut_off"]),
+        holidays=None if row.holidays is None else frozenset(row.holidays),
+    )
+
+
+def save_days_by_hand(connection: Connection, bank_id: str, days: BankDays | None) -> None:
+    """Record beside a stored calendar that operators bank by hand or, with None, that they do not."""
+    terms = None if days is None else {"time_zone": days.zone.key, "cut_off": days.cut_off.isoformat()}
+    connection.execute(
+        text(
+            "UPDATE connector.calendars SET by_hand = CASE bank_id WHEN :bank THEN CAST(:terms AS jsonb) END"
+        ),
+        {"bank": bank_id, "terms": terms and json.dumps(terms)},
     )

@@ -68,6 +68,23 @@ class BankDays:
             day = self.next_business_day(day + timedelta(days=1))
         return day
 
+    def next_cut_off(self, now: datetime) -> datetime:
+        return datetime.combine(self.execution_day(now), self.cut_off, self.zone)
+
+    def end_of(self, day: date) -> datetime:
+        return datetime.combine(day + timedelta(days=1), time(), self.zone)
+
+    def business_seconds(self, since: datetime, until: datetime) -> float:
+        """Return how much of a period falls on business days: Friday noon to Monday noon is one day."""
+        seconds = 0.0
+        start = since.astimezone(self.zone)
+        while start < until:
+            end = self.end_of(start.date())
+            if self.is_business_day(start.date()):
+                seconds += min(end, until).timestamp() - start.timestamp()
+            start = end
+        return seconds
+
     def business_days(self, after: date, before: date) -> Iterator[date]:
         """Yield the business days strictly between two days."""
         day = after + timedelta(days=1)

@@ -410,6 +410,22 @@ class Profile(_Part):
             raise ValueError("folders: two of them have the same path")
         return self
 
+    @model_validator(mode="after")
+    def _check_by_hand(self) -> Self:
+        given = self.payments.model_fields_set
+        contradicts = {
+            "[sftp]": self.sftp is not None,
+            "[pgp]": self.pgp is not None,
+            "payments.write_at": "write_at" in given,
+            "payments.every_seconds": self.payments.every_seconds is not None,
+        }
+        if self.bank.by_hand and (keys := [key for key, is_set in contradicts.items() if is_set]):
+            raise ValueError(
+                "bank.by_hand: a file is written when an operator takes it, and goes to the bank as it is;"
+                f" remove {' and '.join(keys)}"
+            )
+        return self
+
     @property
     def days(self) -> BankDays:
         holidays = None if self.bank.holidays == "TARGET" else frozenset(self.bank.holidays)
@@ -427,6 +443,8 @@ class Profile(_Part):
         yield from self._swiss_address_warnings()
         yield from self._austrian_schema_warnings()
         terms = self.payments
+        if self.bank.by_hand and "at_most" not in terms.model_fields_set:
+            yield "payments.at_most: set it to your online banking's limit of payments in a file"
         is_german = {account.bank_country for account in self.accounts} <= {"AT", "CH", "DE", "LI"}
         if terms.characters != "sepa":
             return

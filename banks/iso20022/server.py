@@ -23,9 +23,11 @@ from starlette.routing import Route
 
 from banks.interface import TransferInterface, no_such_thing, refused
 from banks.iso20022.book import JournalBook, reencrypt_payers
-from banks.iso20022.calendar_store import save_calendar
+from banks.iso20022.by_hand import check_start_by_hand
+from banks.iso20022.calendar_store import save_calendar, save_days_by_hand
 from banks.iso20022.lock import ConnectorLock
 from banks.iso20022.payments.completeness import Completeness
+from banks.iso20022.payments.request_store import delete_old_requests
 from banks.iso20022.payments.routing_store import record_reach
 from banks.iso20022.payments.writing import PaymentWriter
 from banks.iso20022.profile import BadProfile, Profile, read_profile
@@ -169,6 +171,8 @@ def _take_over(engine: Engine, lock: ConnectorLock, profile: Profile) -> KeptFil
     if problem is not None:
         raise CannotStart(problem)
     lock.hold()
+    with engine.begin() as connection:
+        check_start_by_hand(connection, profile)
     return KeptFiles(profile.folders.kept)
 
 
@@ -358,6 +362,8 @@ def watch_journal(
     with engine.begin() as connection:
         record_reach(connection, profile, polled_at=polled_at, now=datetime.now(UTC))
         save_calendar(connection, profile.bank.id, profile.statement_calendar)
+        save_days_by_hand(connection, profile.bank.id, profile.days if profile.bank.by_hand else None)
+        delete_old_requests(connection)
         statuses.refresh_held_files(connection)
         report_problems(connection, profile, datetime.now(UTC))
         reencrypt_payers(connection, vault)

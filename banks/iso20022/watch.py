@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Mapping, Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from itertools import groupby
 from pathlib import Path
 from typing import Any
@@ -10,6 +10,7 @@ from typing import Any
 import structlog
 from sqlalchemy import Connection, text
 
+from banks.iso20022.calendars import BankDays
 from banks.iso20022.payments.gate_store import is_stopped_sql
 from banks.iso20022.payments.upload_store import is_unknown_sql, pending_files_sql
 from banks.iso20022.profile import Profile
@@ -34,6 +35,8 @@ log = structlog.get_logger(__name__)
 _CHECKED_DAYS = 60
 # A day's statement arrives overnight or the next morning.
 _EXPECTED_AFTER = timedelta(hours=36)
+# Business days after a file's execution day: one for a late signature, and one to add the export.
+_ANSWERED_BY_HAND_WITHIN = timedelta(days=2)
 # Banks take weeks to exchange a key.
 _KEY_WARNING = timedelta(days=30)
 
@@ -53,19 +56,39 @@ def report_problems(connection: Connection, profile: Profile, now: datetime) -> 
                    (SELECT count(*) FROM connector.payment_files AS f WHERE {is_stopped_sql("f")}) AS stopped,
                    (SELECT count(*) FROM pending_files
                     WHERE stage = 'handed_over' AND answered_at IS NULL AND lost_at IS NULL
-                        AND handed_over_at < clock_timestamp() - interval '1 day') AS unanswered,
+                        AND handed_over_at < clock_timestamp() - interval '1 day'
+                        AND NOT :by_hand) AS unanswered,
                    (SELECT coalesce(sum(held), 0) FROM pending_files WHERE answer = 'held') AS held,
                    -- After a day the rejected file, if it is ours, counts as unanswered.
                    (SELECT count(*) FROM connector.received_files WHERE has_unmatched_rejection
                         AND received_at > statement_timestamp() - interval '1 day') AS unmatched
-        """)
+        """),
+        {"by_hand": profile.bank.by_hand},
     ).one()
     BANK_FILES_REFUSED.set(counts.refused)
-    BANK_FILES_UNANSWERED.set(counts.unanswered)
+    BANK_FILES_UNANSWERED.set(
+        _count_unanswered_by_hand(connection, profile.days, now)
+        if profile.bank.by_hand
+        else counts.unanswered
+    )
     BANK_FILES_UNKNOWN.set(counts.unknown)
     BANK_FILES_STOPPED.set(counts.stopped)
     BANK_PAYMENTS_HELD.set(counts.held)
     BANK_REJECTIONS_UNMATCHED.set(counts.unmatched)
+
+
+def _count_unanswered_by_hand(connection: Connection, days: BankDays, now: datetime) -> int:
+    """Count the files that no export mentions, although there was time to sign them and to add one."""
+    files = connection.execute(
+        text(f"""
+            SELECT execution_day, handed_over_at FROM ({pending_files_sql("*")}) AS f
+            WHERE handed_over_at IS NOT NULL AND answered_at IS NULL AND lost_at IS NULL
+        """)
+    )
+    # A file that was resent keeps its old execution day.
+    last_days = [max(file.execution_day, days.execution_day(file.handed_over_at)) for file in files]
+    waits = [days.business_seconds(days.end_of(day), now) for day in last_days]
+    return sum(seconds > _ANSWERED_BY_HAND_WITHIN.total_seconds() for seconds in waits)
 
 
 def report_key_expiry(expires_at: Mapping[str, float], now: datetime) -> None:
@@ -96,6 +119,9 @@ def report_fetches(incoming: Path, now: datetime) -> None:
 def statement_problems(rows: Sequence[Mapping[str, Any]], profile: Profile, now: datetime) -> list[Problem]:
     """Return every break between the statements of each account."""
     until = (now - _EXPECTED_AFTER).astimezone(profile.days.zone).date() + timedelta(days=1)
+    if profile.bank.by_hand:
+        # The days after the last export are not a break; `holdfast_by_hand_wait_seconds` reports them.
+        until = date.min
     problems: list[Problem] = []
     for _, of_account in groupby(rows, key=lambda row: row["account"]):
         statements = [

@@ -26,6 +26,7 @@ from holdfast.console.pages import (
     seller,
     shops,
     suspense,
+    taking,
 )
 from holdfast.console.protection import SITE
 from holdfast.console.web import Call, Console, PageError, show_error
@@ -36,7 +37,7 @@ ROUTES: list[BaseRoute] = [
     for module in (login, overview, search, approvals, seller, suspense, bank, quarantine, activity, actions)
     for route in module.ROUTES
 ]
-ROUTES += [*lists.ROUTES, *shops.ROUTES, *reports.ROUTES, *records.ROUTES, *names.ROUTES]
+ROUTES += [*lists.ROUTES, *shops.ROUTES, *reports.ROUTES, *records.ROUTES, *names.ROUTES, *taking.ROUTES]
 
 
 def create_app(console: Console) -> ASGIApp:

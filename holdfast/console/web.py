@@ -24,6 +24,7 @@ from holdfast.console import formats
 from holdfast.console.identities import UnknownIdentity, read_identities
 from holdfast.console.readings import Readings
 from holdfast.console.sessions import Session, Sessions
+from holdfast.console.takes import Takes
 from holdfast.web_protection import Exposure
 from infra.settings import Settings
 from workers.payout.withdrawals.facts import describe_account
@@ -81,6 +82,7 @@ class Console:
         self.identities = read_identities(settings)
         self.sessions = sessions or Sessions(settings)
         self.readings = Readings(settings)
+        self.takes = Takes()
 
     def cookie_name(self, name: str) -> str:
         """Return a cookie's full name, with any prefix that makes browsers bind it to this exact host."""

@@ -254,7 +254,8 @@ BANK_FILES_REFUSED = Gauge(
 )
 BANK_FILES_UNANSWERED = Gauge(
     "holdfast_bank_files_unanswered",
-    "Payment files submitted more than a day ago with no status from the bank. Normal: 0.",
+    "Payment files with no status from the bank a day after their submission or, with `bank.by_hand`, two"
+    " business days after their execution day. Normal: 0.",
 )
 BANK_FILES_UNKNOWN = Gauge(
     "holdfast_bank_files_unknown",

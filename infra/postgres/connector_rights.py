@@ -10,16 +10,23 @@ DECIDED_ABOUT_FILES: Final = (
     "GRANT INSERT (message_id, end_to_end_ids, statement_line) ON connector.payment_decisions TO {role}",
     "GRANT UPDATE (reviewed_at) ON connector.payee_mismatches TO {role}",
     "GRANT INSERT (forgotten_id, lost_until, proof, listed) ON connector.loss_checks TO {role}",
+    # A request only: whoever could write an answer could give an operator a forged payment file.
+    (
+        "GRANT INSERT (reply_key, operator, message_id, requested_at, epoch) ON connector.file_requests"
+        " TO {role}"
+    ),
 )
 # What `reconcile` and the exporter's to-do list read; nothing about payers or payees.
 _FOR_VIEWERS: Final = {
-    "calendars": "bank_id, holidays, every_business_day",
+    "calendars": "bank_id, holidays, every_business_day, by_hand",
     "received_files": "file, state, sentence, received_at",
     "payment_files": (
         "message_id, currency, upload_stage, upload_problem, upload_changed_at, resolution, lost_at,"
         " account, execution_day, out_name, handed_over_at, answered_at"
     ),
-    "transfers": "end_to_end_id, message_id, state, hold_reason, amount_minor, currency, changed_at",
+    "transfers": (
+        "end_to_end_id, message_id, state, hold_reason, amount_minor, currency, changed_at, accepted_at"
+    ),
     "payee_mismatches": "end_to_end_id, message_id, file, found_at, reviewed_at",
 }
 # Enough to see whether a debit fits a payment file, which the close of a day and the to-do list ask.
@@ -42,6 +49,7 @@ CONNECTOR: Final = (
     "GRANT USAGE ON SCHEMA connector TO {bank}, {approvals}, {operator}, {viewer}, {payout}, {relay}",
     "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA connector TO {bank}",
     "GRANT SELECT ON ALL TABLES IN SCHEMA connector TO {approvals}, {operator}",
+    "GRANT EXECUTE ON FUNCTION note_file_taken TO {bank}",
     "GRANT SELECT (reach) ON connector.journal TO {payout}",
     "GRANT SELECT (end_to_end_id, state, is_cancelled) ON connector.transfers TO {payout}",
     *(statement.format(role="{approvals}") for statement in DECIDED_ABOUT_FILES),
@@ -59,4 +67,7 @@ ABOUT_CONNECTOR: Final = (
     " and payments, but no payer or payee. `holdfast_payout` can read which accounts the connector can pay,"
     " and which payments operators have cancelled. `holdfast_relay` and `holdfast_viewer` can read the"
     " amounts of statement entries and payments. No other role has access."
+    " When operators bank by hand, `holdfast_approvals` inserts their requests, and only `holdfast_bank` can"
+    " write an answer, which it encrypts to a key in the requester's memory. It logs each taken file through"
+    " the function `note_file_taken`, under the operator who asked."
 )

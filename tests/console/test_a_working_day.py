@@ -34,6 +34,8 @@ FOR_ADMINISTRATORS = {
     TaskKind.FULL_QUEUES,
     TaskKind.WEBHOOKS,
 }
+# This day's bank has a client. test_taking_payments.py has the item.
+ONLY_BY_HAND = {TaskKind.PAYMENTS_TO_TAKE}
 # One screen of each layout, and a form with each kind of field.
 SCREENS = (
     *("to-do-complete-failed-refunds", "to-do-ask-shops-for-a-deposit", "confirm-suspense-split"),
@@ -228,7 +230,8 @@ def test_two_operators_clear_every_kind_of_to_do_and_export_the_journal(office, 
         clear_the_shortfall(team)
         team.ada.get_by_role("link", name="Overview").click()
         expect(team.ada.get_by_text("Nothing needs an operator right now.")).to_be_visible()
-    assert (team.kinds, team.uninspected) == (set(TaskKind) - FOR_ADMINISTRATORS, set())
+    assert team.kinds == set(TaskKind) - FOR_ADMINISTRATORS - ONLY_BY_HAND
+    assert team.uninspected == set()
 
     refunds = dict(harness.execute("SELECT refund_id, state FROM refunds"))
     assert refunds == dict.fromkeys(("r-1", "r-2", "r-3", "r-4", "d-1"), "settled") | dict.fromkeys(

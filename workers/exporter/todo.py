@@ -6,6 +6,7 @@ from prometheus_client.core import GaugeMetricFamily
 from sqlalchemy import Connection
 
 from infra.postgres.engine import read_now
+from workers.exporter.by_hand import read_by_hand_gauges
 from workers.query.operators.tasks import COUNT_AT_MOST, Overdue, TaskKind, find_tasks
 
 # Those that the console expects too; a test compares them with the launcher's catalogue.
@@ -27,4 +28,4 @@ def read_todo_gauges(connection: Connection, overdue: Overdue) -> list[GaugeMetr
         task = tasks.get(kind)
         items.add_metric([kind], task.count if task else 0)
         oldest.add_metric([kind], max(0.0, (now - task.since).total_seconds()) if task and task.since else 0)
-    return [items, oldest]
+    return [items, oldest, *read_by_hand_gauges(connection, tasks)]

@@ -308,17 +308,39 @@ def read_payment_file(path: Path) -> KeptFile:
                 payments=payments,
                 service_level=fields.first("PmtTpInf/SvcLvl/Cd") or None,
             )
-        currency = fields.first("Amt/InstdAmt@Ccy")
-        try:
-            amount = minor_units(fields.first("Amt/InstdAmt"), currency)
-        except WrongAmount as error:
-            raise Unreadable(f"Amt/InstdAmt: {error}", line=fields.line) from None
-        payments.append(
-            KeptPayment(
-                end_to_end_id=fields.first("PmtId/EndToEndId"),
-                amount_minor=amount,
-                currency=currency,
-                payee_account=fields.first("CdtrAcct/Id/IBAN", "CdtrAcct/Id/Othr/Id"),
-            )
-        )
+        payments.append(_read_payment(fields))
     raise Unreadable("has no PmtInf, so it is not one of our payment files")
+
+
+def read_payees(path: Path) -> list[dict[str, object]]:
+    """Return each payment of a payment file with its payee's name and account, as JSON."""
+    payees: list[dict[str, object]] = []
+    for _, element in read_elements(path, ("CdtTrfTxInf",)):
+        fields = Fields(element)
+        payment = _read_payment(fields)
+        bank = "CdtrAgt/FinInstnId"
+        payees.append(
+            {
+                "end_to_end_id": payment.end_to_end_id,
+                "amount_minor": payment.amount_minor,
+                "currency": payment.currency,
+                "name": fields.first("Cdtr/Nm"),
+                "account": payment.payee_account,
+                "bank_code": fields.first(f"{bank}/ClrSysMmbId/MmbId", f"{bank}/BICFI", f"{bank}/BIC"),
+            }
+        )
+    return payees
+
+
+def _read_payment(fields: Fields) -> KeptPayment:
+    currency = fields.first("Amt/InstdAmt@Ccy")
+    try:
+        amount = minor_units(fields.first("Amt/InstdAmt"), currency)
+    except WrongAmount as error:
+        raise Unreadable(f"Amt/InstdAmt: {error}", line=fields.line) from None
+    return KeptPayment(
+        end_to_end_id=fields.first("PmtId/EndToEndId"),
+        amount_minor=amount,
+        currency=currency,
+        payee_account=fields.first("CdtrAcct/Id/IBAN", "CdtrAcct/Id/Othr/Id"),
+    )

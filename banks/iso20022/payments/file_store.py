@@ -25,14 +25,15 @@ _OUTGOING = f"""
     SELECT f.message_id AS file, 'out',
            CASE WHEN f.upload_stage IN ('unknown', 'cancelled', 'discarded') THEN f.upload_stage
                 WHEN {is_stopped_sql("f")} THEN 'stopped'
-                WHEN f.answered_at IS NULL THEN 'written' ELSE 'answered' END,
+                WHEN f.answered_at IS NOT NULL THEN 'answered'
+                WHEN f.taken_by IS NOT NULL AND f.upload_stage = 'submitted' THEN 'taken' ELSE 'written' END,
            CASE WHEN f.lost_at IS NOT NULL THEN 'its bytes are lost, two operators said'
                 WHEN f.missing_since IS NOT NULL THEN 'its bytes are missing from the folder of kept files'
                 WHEN f.resolution IS NOT NULL THEN 'resolved; waits for the connector'
                 WHEN f.upload_stage = 'not_started' THEN 'not uploaded yet'
                 WHEN f.upload_stage IN ('started', 'uploaded') THEN 'its upload is not complete'
                 WHEN {waits_in_out_sql("f")} THEN concat_ws('; ', f.upload_problem, '{WAITS_IN_OUT}')
-                WHEN f.answered_at IS NULL THEN coalesce(f.upload_problem, '')
+                WHEN f.answered_at IS NULL THEN coalesce(f.upload_problem, 'taken by ' || f.taken_by, '')
                 ELSE coalesce(f.sentence, '') END,
            0, (SELECT count(*) FROM connector.transfers AS t WHERE t.message_id = f.message_id),
            f.created_at AS at
@@ -312,7 +313,7 @@ class UnresolvedFile:
 
 
 def lock_unresolved_file(connection: Connection, file: str) -> UnresolvedFile | None:
-    """Lock a payment file whose outcome is unknown, or that the bank has not answered for a day."""
+    """Lock a payment file that is unknown, was taken by an operator, or is unanswered for a day."""
     rows = connection.execute(
         text(f"""
             SELECT upload_stage, upload_step, upload_problem, may_resend, currency, pending.*
@@ -321,7 +322,8 @@ def lock_unresolved_file(connection: Connection, file: str) -> UnresolvedFile | 
                 FROM connector.transfers WHERE message_id = f.message_id AND state = 'pending'
             ) AS pending
             WHERE message_id = :file AND lost_at IS NULL AND resolution IS NULL AND NOT {is_answered_sql("f")}
-              AND (upload_stage = 'unknown' OR handed_over_at < clock_timestamp() - interval '1 day')
+              AND (upload_stage = 'unknown' OR handed_over_at < clock_timestamp() - interval '1 day'
+                   OR upload_stage = 'submitted' AND taken_by IS NOT NULL)
             FOR UPDATE OF f
         """),
         {"file": file},

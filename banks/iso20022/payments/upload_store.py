@@ -12,6 +12,7 @@ _SET_UPLOAD = """
     UPDATE connector.payment_files
     SET upload_stage = :stage, upload_step = :step, upload_problem = :problem, may_resend = :may_resend,
         upload_changed_at = clock_timestamp(), resolution = NULL, out_name = NULL, left_out_at = NULL,
+        taken_by = :taken_by,
         stage = CASE WHEN :is_final THEN 'handed_over' ELSE 'kept' END,
         handed_over_at = CASE WHEN :is_submitted THEN clock_timestamp() END
     WHERE message_id = :id AND lost_at IS NULL
@@ -127,6 +128,7 @@ def _values(message_id: str, upload: Upload) -> dict[str, object]:
         "step": upload.step,
         "problem": upload.problem,
         "may_resend": upload.may_resend,
+        "taken_by": upload.taken_by,
         "is_final": upload.stage in (UploadStage.SUBMITTED, UploadStage.CANCELLED, UploadStage.DISCARDED),
         "is_submitted": upload.stage is UploadStage.SUBMITTED,
     }

@@ -13,8 +13,10 @@ from msgspec.structs import replace
 from sqlalchemy import Connection, Engine
 
 from banks.iso20022.formats.pain001 import read_payment_file
-from banks.iso20022.payments import gate_store, upload_store
+from banks.iso20022.payments import gate_store, request_store, upload_store
 from banks.iso20022.payments.out_folder import WaitingFiles
+from banks.iso20022.payments.replies import seal_reply
+from banks.iso20022.payments.request_store import FileRequest
 from banks.iso20022.payments.retention_store import find_pending
 from banks.iso20022.profile import Profile
 from banks.iso20022.transport.folders import FolderSession, NothingSent, Refused, unfinished_name
@@ -105,10 +107,22 @@ class Uploader:
             return upload
         if file["is_answered"] or message_id in self._delivered:
             return self._submitted(message_id, upload)
+        if interruption := self._why_not_continued(upload):
+            return self._unknown(message_id, upload, interruption)
         if resolution == DISCARD:
             is_unsent = upload.stage is UploadStage.NOT_STARTED
             return self._advance(message_id, upload, UploadStage.DISCARDED) if is_unsent else upload
         return upload if resolution is None else self._resolve(file, upload, Resolution(resolution))
+
+    def _why_not_continued(self, upload: Upload) -> str | None:
+        """Return the problem of an interrupted attempt whose outcome no login can find out."""
+        if upload.stage not in (UploadStage.STARTED, UploadStage.UPLOADED):
+            return None
+        if upload.taken_by is not None:
+            return f"{upload.taken_by} may have taken it, before a crash or a restore"
+        return (
+            "its upload was interrupted before banking by hand began" if self._profile.bank.by_hand else None
+        )
 
     def _unrecorded(self, file: File) -> Upload:
         """Return the stage of a file without a record; earlier releases archived a file after its upload."""
@@ -165,6 +179,22 @@ class Uploader:
             self._out.look_for(file)
         return upload.stage is UploadStage.SUBMITTED
 
+    def give(self, take: FileRequest, file: File, upload: Upload) -> bool:
+        """Give a file that `reconcile` returned to the operator who takes it; return whether they get it."""
+        message_id = file["message_id"]
+        content = self._kept.path(message_id).read_bytes()
+        sealed = seal_reply(take.reply_key, {"name": self._name(file), "content": content.decode()})
+        # As after a direct upload, nothing shows how far an interrupted attempt got.
+        upload = self._start(message_id, replace(upload, is_direct=True, size_bytes=len(content)), take)
+        if upload.stage is not UploadStage.STARTED:
+            return False
+        failpoint("takes: started")
+        with self._engine.begin() as connection:
+            request_store.insert_answer(connection, take, message_id, sealed, upload_step=upload.step + 1)
+        failpoint("takes: answered")
+        self._submitted(message_id, upload)
+        return True
+
     def _inspect(self, session: FolderSession, file: File, upload: Upload) -> Upload:
         """Find out what an interrupted attempt has left at the bank."""
         message_id = file["message_id"]
@@ -191,10 +221,6 @@ class Uploader:
             content = self._keyring.encrypt(content, self._name(file))
         is_direct = self._profile.sftp is not None and self._profile.sftp.submit == "direct"
         upload = replace(upload, is_direct=is_direct, size_bytes=len(content))
-        if self._copy is not None:
-            if not self.update_copy():
-                return upload
-            self._copy.announce(message_id, replace(upload, stage=UploadStage.STARTED, step=upload.step + 1))
         upload = self._start(message_id, upload)
         if upload.stage is not UploadStage.STARTED:
             return upload
@@ -209,8 +235,13 @@ class Uploader:
             return self._submitted(message_id, upload)
         return self._advance(message_id, upload, UploadStage.UPLOADED)
 
-    def _start(self, message_id: str, upload: Upload) -> Upload:
+    def _start(self, message_id: str, upload: Upload, take: FileRequest | None = None) -> Upload:
         """Pass the point of no return, unless the file may not leave now. Every attempt begins here."""
+        attempt = replace(upload, taken_by=None if take is None else take.operator)
+        if self._copy is not None:
+            if not self.update_copy():
+                return upload
+            self._copy.announce(message_id, replace(attempt, stage=UploadStage.STARTED, step=upload.step + 1))
         payments = {
             payment.end_to_end_id for payment in read_payment_file(self._kept.path(message_id)).payments
         }
@@ -219,10 +250,12 @@ class Uploader:
             gate_store.block_stops(connection)
             if upload_store.has_open_data_loss(connection) or gate_store.is_stopped(connection, message_id):
                 return upload
-            if not self._may_upload():
+            if not self._may_upload() or (take and not request_store.is_open(connection, take)):
                 return upload
             if payments == find_pending(connection, message_id):
-                return self._record(connection, message_id, upload, UploadStage.STARTED)
+                if take and not request_store.log_take(connection, take, message_id):
+                    return upload
+                return self._record(connection, message_id, attempt, UploadStage.STARTED)
         return self._unknown(message_id, upload, "some of its payments have ended or are in another file")
 
     def _rename(self, session: FolderSession, file: File, upload: Upload) -> Upload:

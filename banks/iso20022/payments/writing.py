@@ -8,6 +8,7 @@ puts their payments in a new file. So neither a copied folder nor a process pres
 """
 
 import json
+import math
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -27,6 +28,7 @@ from banks.iso20022.formats.pain001 import (
     write_payment_file,
 )
 from banks.iso20022.payments import gate_store, store, upload_store
+from banks.iso20022.payments.answering import RequestAnswerer
 from banks.iso20022.payments.cancelling import cancel_payments
 from banks.iso20022.payments.schemes import Route, UnwritableTransfer, choose_route
 from banks.iso20022.payments.store import PayeeCheck
@@ -87,6 +89,7 @@ class PaymentWriter:
         self._uploader = Uploader(
             engine=engine, profile=profile, kept=kept, keyring=keyring, may_upload=may_upload
         )
+        self._answerer = RequestAnswerer(engine, kept, self._uploader, may_upload)
         # Payment files that this process has created in the journal but not archived yet.
         self._decided: set[str] = set()
         self._cancel_at = 0.0
@@ -210,14 +213,19 @@ class PaymentWriter:
         return message_id in self._decided or self._kept.has(message_id)
 
     def write_due(self, now: datetime) -> int:
-        """Write and upload the payment files that are due; return how many were submitted.
+        """Write and upload the files that are due, or that operators take; return how many were submitted.
 
         Raises:
             FilesMissing: see `recall`.
         """
+        if self._profile.bank.by_hand:
+            # What a failed take has not archived is abandoned, and gets a new execution day at the next.
+            self._decided.clear()
         self._catch_up()
         uploads = self._uploader.reconcile()
         self._cancel_now_and_then(now)
+        if self._profile.bank.by_hand:
+            return self._answerer.answer_all(lambda: self._commit_files(now))
         with self._engine.begin() as connection:
             has_work = bool(self._find_due(connection, now) or self._decided or uploads)
             if upload_store.has_open_data_loss(connection):
@@ -243,13 +251,20 @@ class PaymentWriter:
 
     def _is_any_due(self, connection: Connection, now: datetime) -> bool:
         """Return whether a file would be due if the gate let every payment pass."""
+        if self._profile.bank.by_hand:
+            return False
         return any(self._is_due(waiting, now) for waiting in store.find_waiting(connection, ask_gate=False))
 
     def _find_due(self, connection: Connection, now: datetime) -> list[Mapping[str, Any]]:
-        """Return the groups of waiting payments that are due for a file."""
+        """Return a group of waiting payments for each file that is due; a take gets them all."""
         # In batches, so that the transaction is never idle for long.
         while unrouted := store.lock_unrouted(connection, limit=_ROUTED_AT_ONCE):
             self._route(connection, unrouted)
+        if self._profile.bank.by_hand:
+            files: list[Mapping[str, Any]] = []
+            for waiting in store.find_waiting(connection):
+                files += [waiting] * math.ceil(waiting["payments"] / self._profile.payments.at_most)
+            return files
         if not self._is_any_due(connection, now):
             return []
         return [waiting for waiting in store.find_waiting(connection) if self._is_due(waiting, now)]

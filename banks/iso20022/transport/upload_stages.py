@@ -50,3 +50,5 @@ class Upload(Struct, frozen=True):
     problem: str | None = None
     # False for a file that was archived without a record.
     may_resend: bool = True
+    # The operator who got the file in the latest attempt; None if that was an upload.
+    taken_by: str | None = None

@@ -1,10 +1,12 @@
 """`holdfast bank`: bank accounts, files and profiles, and the connectors' signing keys."""
 
+import tempfile
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
+from sqlalchemy import Connection
 
 from accounting.actions.policy import Resource
 from accounting.amounts import money
@@ -20,8 +22,10 @@ from holdfast.cli.options import (
     LimitOption,
 )
 from holdfast.cli.output import print_json, print_line, print_table
-from holdfast.cli.running import add_command, print_result
+from holdfast.cli.running import add_command, print_result, submitting
 from holdfast.environment import Environment
+from holdfast.taking import SentRequest, send_request
+from infra.files import write_whole
 from infra.rabbitmq.access import bank_user, permission_definitions
 from infra.settings import read_schema
 from workers.shops.bank_accounts.commands import (
@@ -41,6 +45,8 @@ from workers.shops.bank_files.commands import (
     RetryBankFile,
 )
 from workers.shops.bank_files.debit_commands import ReviewPayees
+from workers.shops.bank_files.signing import find_file_to_sign
+from workers.shops.bank_files.take_commands import TakePayments
 from workers.shops.keys.commands import AddBankKey, ExpireBankKey, RevokeBankKey, describe_keys
 from workers.shops.store import is_bank
 
@@ -159,17 +165,80 @@ def list_files(*, limit: LimitOption = 100, json: JsonOption = False) -> None:
     )
 
 
+@files_app.command("take")
+@example("payment-files")
+def take_files(
+    folder: Annotated[Path, typer.Argument(metavar="FOLDER", help="Where to save the files; it is created.")],
+    *,
+    json: JsonOption = False,
+) -> None:
+    """
+    Take all waiting payments, as files for your online banking.
+
+    It needs the role finance, and `bank.by_hand` in the bank profile. Each file goes to you alone, and only
+    once: upload it once, and have another operator sign it at the bank. No stop holds its payments any more.
+    """
+    _require_writable(folder)
+    saved = []
+    problems = []
+    with submitting(command := TakePayments()) as me, Environment(Resource.DATABASE).engine() as engine:
+        sent = send_request(me, command)
+        problem = sent.wait(engine).problem
+        with engine.connect() as connection:
+            for file in sent.files(connection):
+                try:
+                    saved.append(_save(connection, sent, file, folder))
+                except (CommandFailed, OSError) as error:
+                    problems.append(f"{file} is taken, but not saved ({error}): see `bank files resolve`")
+    if json:
+        print_json(saved)
+    else:
+        for row in saved:
+            print_line(
+                f"{row['path']}: {money(row['amount'], row['currency'])} (payments: {row['payments']})"
+            )
+    if problem or problems or not saved:
+        nothing = "nothing was taken: another operator was first, or the payments were stopped"
+        raise CommandFailed("; ".join(filter(None, [problem, *problems])) or nothing)
+
+
+def _require_writable(folder: Path) -> None:
+    """Refuse before anything is taken, because a file is handed out only once."""
+    try:
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        tempfile.TemporaryFile(dir=folder).close()
+    except OSError as error:
+        raise CommandFailed(f"nothing was taken: {folder} cannot be written: {error.strerror}") from None
+
+
+def _save(connection: Connection, sent: SentRequest, file: str, folder: Path) -> dict[str, Any]:
+    download = sent.open_file(connection, file)
+    path = folder / download.name
+    write_whole(path, download.content, mode=0o600, durable=True)
+    taken = download.taken
+    return {
+        "file": file,
+        "path": str(path),
+        "payments": taken.payments,
+        "amount": taken.amount_minor,
+        "currency": taken.currency,
+    }
+
+
 @files_app.command("show")
 @example("HFNR6JLFHCQEWMJW")
 def show_file(file: FileArgument, *, json: JsonOption = False) -> None:
     """Show a file's payments and their status, or the statements or settlements that it contains."""
     with Environment(Resource.DATABASE).reading() as connection:
         found = find_bank_file(connection, file)
+        taken = find_file_to_sign(connection, file)
     if found is None:
         raise CommandFailed(f"there is no file {file}: see `holdfast bank files list`")
     if json:
         print_json(found)
         return
+    if taken is not None and taken.objections:
+        print_line(f"do not sign: {'; '.join(taken.objections)}")
     print_line(f"{found['file']}: {found['state']}{'. ' if found['sentence'] else ''}{found['sentence']}")
     if found["direction"] == "out":
         print_table(

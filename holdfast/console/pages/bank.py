@@ -10,12 +10,15 @@ from starlette.responses import Response
 from accounting.day_close.checks import sum_opening_balances
 from accounting.day_close.store import DayRecord, DayRecordKind, find_day_records, find_newest_records
 from accounting.reconciliation.store import find_operating_accounts
+from banks.iso20022.calendar_store import find_days_by_hand
 from banks.iso20022.payments.file_store import find_bank_file, find_bank_files
 from holdfast.console.web import PageError, Visit, page
 from workers.payout.pauses.store import find_data_loss_stops, find_pauses
 from workers.query.listing.paging import Page
+from workers.query.operators.by_hand import find_payments_to_take
 from workers.query.receipts.settlements import find_open_lines, find_settlements
 from workers.query.shops.deposits import find_missing_deposits
+from workers.shops.bank_files.signing import find_file_to_sign
 
 _DAYS_A_PAGE: Final = 14
 _FILES_A_PAGE: Final = 15
@@ -35,6 +38,9 @@ def show_bank(visit: Visit) -> Response:
         safeguarding = [record for record in newest if record.kind is DayRecordKind.SAFEGUARDING]
         return visit.render(
             "bank",
+            is_by_hand=find_days_by_hand(connection) is not None,
+            to_take=find_payments_to_take(connection),
+            has_takes=bool(visit.console.takes.of(visit.session.login)),
             pauses=find_pauses(connection),
             data_loss_stops=find_data_loss_stops(connection),
             safeguarding=safeguarding,
@@ -83,9 +89,10 @@ def _latest(records: Iterable[DayRecord]) -> list[DayRecord]:
 def show_file(visit: Visit) -> Response:
     with visit.reading() as connection:
         file = find_bank_file(connection, visit.need("id"))
+        taken = find_file_to_sign(connection, visit.need("id"))
     if file is None:
         raise PageError.not_found(f"bank file {visit.need('id')}")
-    return visit.render("bank_file", file=file)
+    return visit.render("bank_file", file=file, taken=taken)
 
 
 def show_settlement(visit: Visit) -> Response:

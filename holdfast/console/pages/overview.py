@@ -90,6 +90,9 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     TaskKind.PROPOSALS: _Wording(
         "Approve or reject proposals", "Each needs a second operator.", "/approvals"
     ),
+    TaskKind.PAYMENTS_TO_TAKE: _Wording(
+        "Take payments to the bank", "Upload their files to your online banking.", "/bank"
+    ),
     TaskKind.UNKNOWN_TRANSFERS: _Wording(
         "Ask the bank about transfers",
         "Then record whether it paid them.",

@@ -34,6 +34,7 @@ from workers.payout.passwords.reset_request_store import is_open_sql
 from workers.payout.withdrawals.reviews.decisions import summarize
 from workers.payout.withdrawals.reviews.store import read_warnings
 from workers.query.listing.paging import Page, read_page
+from workers.query.operators.by_hand import PaymentsToTake, find_payments_to_take
 from workers.query.records.disputes import has_deduction_sql, lacks_line_sql
 from workers.query.shops.deposits import MissingDeposit, find_missing_deposits
 from workers.shops.bank_files.awaited_debits import sum_awaited_debits
@@ -59,6 +60,7 @@ class TaskKind(StrEnum):
     PAUSED_RELEASES = "paused_releases"
     UNPROCESSED = "unprocessed"
     PROPOSALS = "proposals"
+    PAYMENTS_TO_TAKE = "payments_to_take"
     UNKNOWN_TRANSFERS = "unknown_transfers"
     REVIEWS = "reviews"
     FAILED_REFUNDS = "failed_refunds"
@@ -89,6 +91,7 @@ class Task:
     deposits: Sequence[MissingDeposit] = ()
     # What the company must pay in, by currency; minor units.
     shortfalls: Mapping[str, int] = field(default_factory=dict)
+    to_take: PaymentsToTake | None = None
 
 
 _TEXT_COLUMNS: Final = ("what", "shop", "id", "currency", "variant")
@@ -566,6 +569,10 @@ def find_tasks(connection: Connection, overdue: Overdue) -> list[Task]:
     ]
     shortfalls = find_shortfalls(connection, sum_awaited_debits(connection))
     found[TaskKind.SHORTFALL] = [len(shortfalls), None, (), shortfalls]
+    found[TaskKind.PAYMENTS_TO_TAKE] = [0]
+    if to_take := find_payments_to_take(connection):
+        count = min(to_take.waiting.count, COUNT_AT_MOST)
+        found[TaskKind.PAYMENTS_TO_TAKE] = [count, to_take.waiting.since, (), {}, to_take]
     return [Task(kind, *found[kind]) for kind in TaskKind if found[kind][0]]
 
 
@@ -586,6 +593,9 @@ def find_cases(
                 for currency, shortfall_minor in shortfalls
             ]
         )
+    if kind is TaskKind.PAYMENTS_TO_TAKE:
+        # They are taken together, so there is no case to choose.
+        return Page([])
     others = [column(name, NullType) for name in (*_TEXT_COLUMNS, "target", "amount", "detail")]
     cases = text(_CASES[kind]).bindparams(**overdue.values(_CASES[kind]))
     table = cases.columns(column("since", DateTime(timezone=True)), column("key", Text), *others)

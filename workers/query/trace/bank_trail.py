@@ -171,7 +171,8 @@ def find_files(connection: Connection, end_to_end_ids: Sequence[str], lines: Seq
         SELECT DISTINCT f.message_id AS file, 'paid by' AS what,
                coalesce(f.handed_over_at, f.created_at) AS at,
                coalesce(CASE t.state WHEN 'pending' THEN 'held at the bank with ' || t.hold_reason END,
-                        CASE WHEN {waits_in_out_sql("f")} THEN '{WAITS_IN_OUT}' END, f.sentence, '') AS reason
+                        CASE WHEN {waits_in_out_sql("f")} THEN '{WAITS_IN_OUT}' END, f.sentence,
+                        'taken by ' || f.taken_by, '') AS reason
         FROM connector.transfers AS t JOIN connector.payment_files AS f ON f.message_id = t.message_id
         WHERE t.end_to_end_id = ANY(CAST(:ids AS text[]))
         UNION

@@ -13,12 +13,13 @@ from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result, command_line, moment
 from accounting.amounts import money
 from accounting.errors import BadUsage, CommandFailed
-from banks.iso20022.calendar_store import find_paying_calendar
+from banks.iso20022.calendar_store import find_days_by_hand, find_paying_calendar
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.payments import completeness_store, file_store
 from banks.iso20022.payments.bank_list import ListedFile, read_bank_list
 from banks.iso20022.payments.completeness_store import Proof
 from banks.iso20022.payments.file_store import FilePayment, SentFile
+from banks.iso20022.payments.take_store import find_taken_file
 from banks.iso20022.statements import decision_store
 from banks.iso20022.transport.upload_stages import Resolution, UploadStage
 from infra.postgres.deployment import Gate
@@ -85,7 +86,7 @@ class CancelHeldPayments(Command):
         name = self.file
         file = _lock_file(context, name)
         payments = self._lock_payments(context)
-        warnings = [require_no_debit(connection, name, file, payments)]
+        warnings = [require_no_debit(connection, name, file, payments), _warn_of_downloads(context, name)]
         if accepted := [payment["end_to_end_id"] for payment in payments if payment["hold_reason"] is None]:
             context.require_finalized(Gate.RELEASE_0_12, "would not book a later debit of such a payment")
             if obstacle := find_obstacle_to_lapse(connection, name, file, context.now):
@@ -126,6 +127,13 @@ def _lock_file(context: Context, name: str) -> SentFile:
     return file
 
 
+def _warn_of_downloads(context: Context, name: str) -> str | None:
+    taken = find_taken_file(context.connection, name)
+    if taken is None:
+        return None
+    return f"{taken.taken_by} took it: a download or an unsigned order that is not deleted can still be paid"
+
+
 def _joined(warnings: Iterable[str | None]) -> str | None:
     return "; ".join(filter(None, warnings)) or None
 
@@ -138,7 +146,8 @@ class ResolveBankFile(Command):
     the bank's client, and delete the file from the client's own queue, or from the SFTP server's folder. Then
     ask the bank by the file's id, and by its amount and day, because some programs replace the id. The
     connector itself takes the file out of a local folder `out`. The command also takes a file that the bank
-    has not answered for a day.
+    has not answered for a day, and at once a file that an operator took. For that one, first delete every
+    download, and the unsigned order at the bank.
     """
 
     policy = Policy("bank files resolve", Approval.TWO, "resolving a payment file")
@@ -147,16 +156,17 @@ class ResolveBankFile(Command):
     form = Form(
         "Resolve a payment file",
         "If the bank has the file, or gets it later, resending or cancelling can pay twice. First delete it"
-        " from the queue of the bank's client, or from the SFTP server's folder. Then ask the bank by the"
-        " file's id, and by its amount and day.",
+        " from the queue of the bank's client, or from the SFTP server's folder. If an operator took it,"
+        " delete every download, and the unsigned order at the bank. Then ask the bank by the file's id, and"
+        " by its amount and day.",
     )
 
     file: FileArgument
     outcome: Annotated[
         Resolution,
         Option(
-            help="received: the bank has the file. resend: it does not; upload it again with the same id."
-            " cancel: it does not; fail the payments."
+            help="received: the bank has the file. resend: it does not; upload it again with the same id,"
+            " or offer it to the next take. cancel: it does not; fail the payments."
         ),
     ]
     evidence: Annotated[fields.Text, Option(help="The bank's evidence, such as a letter or a ticket number.")]
@@ -173,6 +183,11 @@ class ResolveBankFile(Command):
             raise CommandFailed(
                 f"{file} is not a payment file that is unknown, or unanswered for a day;"
                 " see `holdfast bank files list`"
+            )
+        approved_steps = {action["details"].get("step") for action in context.approved_effect or ()}
+        if approved_steps - {found.upload_step}:
+            raise CommandFailed(
+                f"{file} has been sent or resolved since this was proposed: ask the bank again"
             )
         if outcome is Resolution.RECEIVED and found.upload_stage != UploadStage.UNKNOWN:
             raise CommandFailed(
@@ -200,6 +215,8 @@ class ResolveBankFile(Command):
             Resolution.RESEND: "will be uploaded again with the same id",
             Resolution.CANCEL: "will be cancelled; its payments fail at the next status check",
         }[outcome]
+        if outcome is Resolution.RESEND and find_days_by_hand(context.connection) is not None:
+            effect = "goes to the next take, unchanged"
         if sent.is_in_out and outcome is not Resolution.RECEIVED:
             show = command_line("bank files show", file)
             effect += f". If the bank's client takes it first, nothing changes: see `{show}`"
@@ -216,6 +233,7 @@ class ResolveBankFile(Command):
             )
         payments = file_store.lock_pending_payments(context.connection, name)
         warnings = [require_no_debit(context.connection, name, file, payments)]
+        warnings.append(_warn_of_downloads(context, name))
         if file.left_out_at is not None and context.now - file.left_out_at < timedelta(days=1):
             warnings.append(
                 f"{name} left the folder `out` only at {moment(file.left_out_at)} UTC, and may still be on"

@@ -17,6 +17,7 @@ from accounting.actions.store import find_actions
 from accounting.amounts import money
 from accounting.errors import CommandFailed
 from banks.iso20022.payments import file_store
+from banks.iso20022.payments.take_store import find_taken_file
 from banks.iso20022.statements import decision_store, reading_store
 from banks.iso20022.statements.decisions import OurTransfer, paid_by_batch
 from infra.postgres.deployment import Gate
@@ -27,7 +28,7 @@ from workers.shops.bank_files.debit_store import UnexplainedDebit, find_debits_i
 
 _PAYMENT_HELP: Final = "A payment's id, as `bank files show` lists it; repeatable."
 # The actions by which an operator decides where a file goes.
-_HANDLING: Final = ("bank_file_resolved",)
+_HANDLING: Final = ("bank_file_taken", "bank_file_resolved")
 _ACTIONS_READ: Final = 1_000
 
 
@@ -173,6 +174,10 @@ class ReviewPayees(Command):
         return self.why or self.finding
 
     def required_approval(self, context: Context) -> str | None:
+        # From `kept`, since a restore may have lost the take from the action log.
+        taken = find_taken_file(context.connection, self.file)
+        if taken is not None and is_same_person(taken.taken_by, context.operator):
+            return self.policy.what
         for name in _HANDLING:
             for action in find_actions(
                 context.connection, action=name, subject=self.file, limit=_ACTIONS_READ

@@ -193,6 +193,7 @@ def pages_of(books):
         "bank": "/bank",
         "bank-day": f"/bank/day?day={books.day}",
         "bank-file": "/bank/file?id=HF-1",
+        "bank-taken": "/bank/taken",
         "quarantine": "/quarantine",
         "message": f"/quarantine/message?id={books.message}",
         "activity": "/activity",

@@ -78,7 +78,7 @@ def test_a_viewer_reads_every_kind_of_the_to_do_list(engine, harness):
         grant_roles(connection)
         connection.execute(text("INSERT INTO audit_failures VALUES ('any', now() - interval '2 hours')"))
         connection.execute(text(f"SET LOCAL ROLE {role_name('viewer')}"))
-        items, oldest = (
+        items, oldest, *_by_hand = (
             {sample.labels["kind"]: sample.value for sample in family.samples}
             for family in read_todo_gauges(connection, Overdue(60, 60))
         )

@@ -19,6 +19,10 @@ _OWN_RULES = {
     TaskKind.PAUSED_RELEASES: ("HoldfastReleasesPaused", {"holdfast_release_pause_seconds": _TWO_DAYS}),
     TaskKind.UNPROCESSED: ("HoldfastRequestsNotExecuted", {}),
     TaskKind.PROPOSALS: ("HoldfastProposalWaits", {}),
+    TaskKind.PAYMENTS_TO_TAKE: (
+        "HoldfastBankingByHandWaits",
+        {'holdfast_by_hand_wait_seconds{what="payments"}': _TWO_DAYS},
+    ),
     TaskKind.REVIEWS: ("HoldfastWithdrawalsInReview", {}),
     TaskKind.FAILED_REFUNDS: ("HoldfastRefundsFail", {}),
     TaskKind.CARD_REFUNDS: ("HoldfastCardItemsOverdue", {'holdfast_card_items_overdue{what="refunds"}': 1}),

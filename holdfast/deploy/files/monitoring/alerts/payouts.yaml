@@ -12,9 +12,11 @@ groups:
           summary: 'The outcome of {{ $value }} transfers has been unknown for an hour'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#transfers-have-an-unknown-status'
 
-      # Longer than a weekend with a holiday.
+      # Longer than a weekend with a holiday. While operators bank by hand, only business days count.
       - alert: HoldfastTransferOld
-        expr: holdfast_oldest_transfer_seconds{installation=""} > 4 * 86400
+        expr: |-
+          holdfast_oldest_transfer_seconds{installation=""} > 4 * 86400
+          unless holdfast_oldest_transfer_business_seconds{installation=""} <= 4 * 86400
         for: 1h
         labels: {severity: warning}
         annotations:

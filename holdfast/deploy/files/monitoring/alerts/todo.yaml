@@ -21,9 +21,13 @@ groups:
           summary: 'Client money is missing in {{ $value }} currencies; the to-do list has the amounts'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#a-shortfall-is-booked'
 
-      # A proposal lapses after three days.
+      # A proposal lapses after three days. The ages in business days exist only while operators bank by hand.
       - alert: HoldfastProposalWaits
-        expr: 'max(holdfast_todo_oldest_seconds{kind="proposals", installation=""}) > 4 * 3600'
+        expr: |-
+          (
+            max(holdfast_todo_oldest_business_seconds{kind="proposals", installation=""})
+            or max(holdfast_todo_oldest_seconds{kind="proposals", installation=""})
+          ) > 4 * 3600
         for: 0m
         labels: {severity: warning}
         annotations:
@@ -39,15 +43,25 @@ groups:
           summary: 'An operator request has waited {{ $value | humanizeDuration }} to be executed'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#requests-are-not-executed'
 
+      # Weekends and the bank's holidays do not count.
+      - alert: HoldfastBankingByHandWaits
+        expr: 'max by (what) (holdfast_by_hand_wait_seconds{installation=""}) > 86400'
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Banking by hand: {{ $labels.what }} have waited for more than a business day'
+          runbook_url: '{{ $externalLabels.holdfast_runbook }}#payments-or-statements-wait-for-an-operator'
+
       # Covers every kind, including new ones, except those that another rule reports in full and sooner.
       - alert: HoldfastTodoOverdue
         expr: |-
           max by (kind) (holdfast_todo_oldest_seconds{
-            kind!="shortfall",
+            kind!~"shortfall|payments_to_take",
             kind!~"data_loss|failed_audit|stopped_processes|unreconciled|paused|paused_releases|unprocessed",
             kind!~"proposals|reviews|failed_refunds|card_refunds|suspense|disputes|full_queues|webhooks",
             installation=""
           }) > 86400
+          unless max by (kind) (holdfast_todo_oldest_business_seconds{installation=""}) <= 86400
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -271,3 +271,33 @@ tests:
             exp_annotations:
               summary: '30 sellers were locked by wrong passwords within 15 minutes'
               runbook_url: 'https://docs.example.com/runbook.html#many-sellers-are-locked-at-once'
+
+  - name: HoldfastTransferOld stays quiet over a weekend by hand
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_oldest_transfer_seconds'
+        values: '432000x70'
+      - series: 'holdfast_oldest_transfer_business_seconds'
+        values: '259200x70'
+    alert_rule_test:
+      - eval_time: 65m
+        alertname: HoldfastTransferOld
+        exp_alerts: []
+
+  - name: HoldfastTransferOld fires after four business days by hand
+    interval: 1m
+    external_labels: {holdfast_runbook: 'https://docs.example.com/runbook.html'}
+    input_series:
+      - series: 'holdfast_oldest_transfer_seconds'
+        values: '604800x70'
+      - series: 'holdfast_oldest_transfer_business_seconds'
+        values: '432000x70'
+    alert_rule_test:
+      - eval_time: 65m
+        alertname: HoldfastTransferOld
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: 'A transfer has had no final bank status for 7d 0h 0m 0s'
+              runbook_url: 'https://docs.example.com/runbook.html#a-transfer-takes-days'

@@ -1,0 +1,116 @@
+"""SQL for what operators who bank by hand see: the payments that wait, and a taken file as it is now."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import date, datetime
+
+from sqlalchemy import Connection, text
+
+from banks.iso20022.payments.gate_store import is_stopped_sql, verdict_sql
+
+
+@dataclass(frozen=True, slots=True)
+class WaitingPayments:
+    """The payments that the next take gets."""
+
+    count: int
+    # Minor units, by currency.
+    sums: Mapping[str, int]
+    since: datetime
+
+
+def find_waiting_payments(connection: Connection) -> WaitingPayments | None:
+    """Return the payments that may leave, and are in no file or in one that nobody has; None if none is."""
+    rows = connection.execute(
+        text(f"""
+            SELECT currency, count(*) AS payments, CAST(sum(amount_minor) AS bigint) AS amount_minor,
+                   min(since) AS since
+            FROM (
+                SELECT currency, amount_minor, accepted_at AS since FROM connector.transfers AS t
+                WHERE message_id IS NULL AND state = 'pending' AND {verdict_sql("t")} = 'send'
+                UNION ALL
+                SELECT t.currency, t.amount_minor, f.upload_changed_at FROM connector.payment_files AS f
+                JOIN connector.transfers AS t ON t.message_id = f.message_id AND t.state = 'pending'
+                WHERE f.upload_stage = 'not_started' AND f.lost_at IS NULL AND NOT {is_stopped_sql("f")}
+            ) AS waiting GROUP BY currency ORDER BY currency
+        """)
+    ).all()
+    if not rows:
+        return None
+    return WaitingPayments(
+        count=sum(row.payments for row in rows),
+        sums={row.currency: row.amount_minor for row in rows},
+        since=min(row.since for row in rows),
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class TakenFile:
+    """A file that an operator took, with what its signer must know."""
+
+    file: str
+    taken_by: str
+    account: str
+    currency: str
+    execution_day: date
+    # The first day on which the bank can have paid it.
+    first_day: date
+    upload_stage: str
+    resolution: str | None
+    payments: int
+    amount_minor: int
+    # Numbers of payments. The stopped ones are pending too.
+    pending: int
+    stopped: int
+    failed: int
+    debited: int
+    # Whether a debit without our ids equals its sum, or one of its payments.
+    fits_a_debit: bool = False
+
+    @property
+    def objections(self) -> list[str]:
+        """Every reason for which the file must not be uploaded or signed now."""
+        is_cancelled = self.upload_stage in ("cancelled", "discarded") or self.resolution == "cancel"
+        is_withdrawn = self.upload_stage == "not_started" or self.resolution == "resend"
+        objections = []
+        if is_cancelled:
+            objections.append("it is cancelled")
+        elif is_withdrawn:
+            objections.append("it waits to be taken again, and every earlier download is void")
+        elif self.upload_stage != "submitted":
+            objections.append("its take was interrupted, so two operators must resolve it")
+        if self.debited:
+            objections.append(f"the bank has already debited {self._name(self.debited)}")
+        if self.fits_a_debit:
+            objections.append("a debit without our ids fits it, so the bank may have paid it already")
+        if self.failed and not is_cancelled:
+            objections.append(
+                f"operators have cancelled, or the bank has rejected, {self._name(self.failed)}"
+            )
+        if self.stopped:
+            objections.append(f"Holdfast has stopped {self._name(self.stopped)} since the take")
+        return objections
+
+    def _name(self, count: int) -> str:
+        return "its payment" if self.payments == 1 else f"{count} of its {self.payments} payments"
+
+
+def find_taken_file(connection: Connection, file: str) -> TakenFile | None:
+    """Return a payment file; None unless an operator took it."""
+    row = connection.execute(
+        text(f"""
+            SELECT message_id AS file, taken_by, account, currency, execution_day, upload_stage, resolution,
+                   least(execution_day, CAST(created_at AT TIME ZONE 'UTC' AS date)) AS first_day, totals.*
+            FROM connector.payment_files AS f, LATERAL (
+                SELECT count(*) AS payments, CAST(coalesce(sum(amount_minor), 0) AS bigint) AS amount_minor,
+                       count(*) FILTER (WHERE state = 'pending') AS pending,
+                       count(*) FILTER (WHERE state = 'pending' AND {verdict_sql("t")} <> 'send') AS stopped,
+                       count(*) FILTER (WHERE state = 'rejected') AS failed,
+                       count(*) FILTER (WHERE state IN ('settled', 'returned')) AS debited
+                FROM connector.transfers AS t WHERE message_id = f.message_id
+            ) AS totals
+            WHERE message_id = :file AND taken_by IS NOT NULL
+        """),
+        {"file": file},
+    ).one_or_none()
+    return None if row is None else TakenFile(**row._asdict())

@@ -1,0 +1,512 @@
+"""An operator who banks by hand gets each payment in at most one file, whatever crashes or is restored."""
+
+import json
+import shutil
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from sqlalchemy import text
+from sqlalchemy.exc import ProgrammingError
+
+from accounting.actions.context import CommandSession, ExecutedProposal
+from accounting.actions.disclosure import ReplyKey
+from accounting.errors import BadUsage, CommandFailed
+from banks.iso20022.by_hand import check_start_by_hand
+from banks.iso20022.payments.take_store import find_taken_file, find_waiting_payments
+from banks.iso20022.server import watch_journal
+from banks.iso20022.transport.upload_stages import Resolution, UploadStage
+from banks.startup_errors import CannotStart
+from infra import failpoints
+from infra.postgres.roles import GRANTS, grant_roles, role_name
+from infra.settings import Settings
+from tests.integration.banks.iso20022.connector_process import START_SECONDS, environment, running
+from tests.workflow_support import iso_files as iso
+from tests.workflow_support.commands import execute
+from tests.workflow_support.iso_connector import die, shown
+from tests.workflow_support.takes import (
+    PROFILE_BY_HAND,
+    TAKE_PLACES,
+    answering,
+    ask,
+    downloads,
+    payments_in,
+    problem_of,
+    resolve,
+    switch,
+    take,
+    unknown_files,
+)
+from workers.shops.bank_files.take_commands import ShowPayees, TakePayments
+
+__all__ = ["environment", "running"]
+
+PLACES = ["payments: decided", "payments: kept", "payments: noted", *TAKE_PLACES, "payments: submitted"]
+UPLOAD_PLACES = [
+    f"payments: {place}"
+    for place in ("decided", "kept", "noted", "started", "prepared", "uploaded", "released", "submitted")
+]
+RESTORED_TABLES = ("payment_files", "transfers", "file_requests", "file_answers")
+
+
+@pytest.fixture
+def connector(connector):
+    switch(connector, by_hand=True)
+    yield connector
+    connector.execute("DELETE FROM payout_pauses; DELETE FROM forgotten; DELETE FROM connector.calendars")
+
+
+def take_what_waits(harness, connector, operator="ben"):
+    connector.write()
+    with connector.engine.connect() as connection:
+        is_waiting = find_waiting_payments(connection) is not None
+    return take(harness, connector, operator) if is_waiting else []
+
+
+def objections(connector, file):
+    with connector.engine.connect() as connection:
+        return find_taken_file(connection, file).objections
+
+
+def back_up(connector):
+    query = "SELECT coalesce(json_agg(t), '[]') FROM connector.{} AS t"
+    return {table: connector.query(query.format(table))[0] for table in RESTORED_TABLES}
+
+
+def restore(connector, backup):
+    connector.forget_everything()
+    with connector.engine.begin() as connection:
+        for table, rows in backup.items():
+            statement = f"""INSERT INTO connector.{table} OVERRIDING SYSTEM VALUE
+                            SELECT * FROM json_populate_recordset(NULL::connector.{table}, :rows)"""
+            connection.execute(text(statement), {"rows": json.dumps(rows)})
+    connector.restart()
+
+
+def lose_data(connector):
+    connector.execute(
+        "INSERT INTO forgotten (forgotten_id, forgotten_until, server)"
+        " VALUES (gen_random_uuid(), now(), '{}')"
+    )
+
+
+def pause(connector):
+    connector.execute("INSERT INTO payout_pauses (shop_id, paused_by, reason) VALUES ('*', 'sam', 'fraud')")
+
+
+def test_nothing_is_written_until_an_operator_asks(connector):
+    switch(connector, by_hand=True, at_most=1)
+    connector.pay("w-1")
+    connector.writer.write_due(datetime.now(UTC) + timedelta(days=9))
+    assert connector.kept.names() == set()
+    assert connector.query("SELECT message_id FROM connector.payment_files") == []
+
+
+def test_a_take_gets_all_waiting_payments_in_files_of_at_most(connector, harness):
+    switch(connector, by_hand=True, at_most=2)
+    names = [f"w-{number}" for number in range(5)]
+    for name in names:
+        connector.pay(name)
+    files = take(harness, connector)
+    assert sorted(file.taken.payments for file in files) == [1, 2, 2]
+    assert payments_in(files) == names
+    assert connector.out() == []
+    for file in files:
+        assert file.content == connector.kept.path(file.taken.file).read_text()
+        assert file.name == f"{file.taken.file}.xml"
+
+
+def test_kept_and_the_action_log_name_the_operator_of_a_taken_file(connector, harness):
+    connector.pay("w-1", 4_000)
+    [download] = take(harness, connector, "ben")
+    file = download.taken.file
+    [logged] = harness.execute("SELECT * FROM operator_actions WHERE subject = :file", file=file)
+    assert connector.kept.find_upload(file).taken_by == "ben"
+    assert logged.operator == "ben"
+    assert logged.action == "bank_file_taken"
+    assert logged.details == {"payments": 1, "amount": 4_000, "currency": "EUR"}
+    assert shown(connector, file)["state"] == "taken"
+
+
+def test_of_two_operators_who_ask_at_once_only_one_gets_the_payments(connector, harness):
+    connector.pay("w-1")
+    connector.pay("w-2")
+    with ThreadPoolExecutor(2) as threads:
+        takes = [*threads.map(lambda operator: ask(harness, operator), ("ada", "ben"))]
+    with answering(connector):
+        for sent in takes:
+            sent.wait(harness.engine)
+    assert sorted(payments_in(downloads(harness, sent)) for sent in takes) == [[], ["w-1", "w-2"]]
+
+
+def test_no_account_of_a_taken_file_is_stored_or_logged_in_plain_text(connector, harness, capsys, caplog):
+    connector.pay("w-1")
+    [download] = take(harness, connector)
+    ask(harness, "ben", ShowPayees(file=download.taken.file))
+    connector.write()
+    actions = connector.query("SELECT CAST(a AS text) FROM operator_actions AS a")
+    stored = json.dumps([back_up(connector), actions])
+    assert iso.BUYERS in download.content
+    assert iso.BUYERS not in stored
+    assert iso.BUYERS not in "".join(capsys.readouterr()) + caplog.text
+
+
+@pytest.mark.parametrize(("stop", "message"), [(pause, "payouts are paused"), (lose_data, "lost data")])
+def test_a_take_is_refused_during_a_pause_or_a_data_loss(connector, harness, stop, message):
+    connector.pay("w-1")
+    stop(connector)
+    with pytest.raises(CommandFailed, match=message):
+        ask(harness)
+
+
+@pytest.mark.parametrize("stop", [pause, lose_data])
+def test_a_request_from_before_a_stop_gets_nothing_even_after_the_stop(connector, harness, stop):
+    connector.pay("w-1")
+    sent = ask(harness)
+    stop(connector)
+    connector.write()
+    connector.execute("DELETE FROM payout_pauses; DELETE FROM forgotten")
+    connector.write()
+    assert downloads(harness, sent) == []
+    assert connector.kept.names() == set()
+
+
+def test_a_take_is_refused_without_the_profile_key(connector, harness):
+    switch(connector, by_hand=False)
+    connector.pay("w-1")
+    with pytest.raises(CommandFailed, match=r"does not set `bank\.by_hand`"):
+        ask(harness)
+
+
+@pytest.mark.parametrize("reply_key", ["", "short", "A" * 43])
+def test_a_take_whose_answer_nobody_could_decrypt_is_refused(connector, harness, reply_key):
+    connector.pay("w-1")
+    with pytest.raises(BadUsage, match="not an X25519 public key"):
+        execute(harness, TakePayments(reply_key=reply_key))
+
+
+def test_a_take_with_the_key_of_another_request_is_refused(connector, harness):
+    connector.pay("w-1")
+    sent = ask(harness)
+    with pytest.raises(BadUsage, match="another request has used it"):
+        execute(harness, TakePayments(reply_key=sent.key.public), operator="ben")
+
+
+def age_requests(connector, seconds):
+    connector.execute(
+        f"UPDATE connector.file_requests SET requested_at = requested_at - interval '{seconds} seconds'"
+    )
+
+
+def test_a_request_lapses_after_a_minute(connector, harness):
+    connector.pay("w-1")
+    sent = ask(harness)
+    age_requests(connector, 61)
+    connector.write()
+    assert "lapsed" in problem_of(harness, sent)
+    assert connector.kept.names() == set()
+
+
+def test_a_file_whose_request_lapses_during_its_copy_goes_to_the_next_take(connector, harness, monkeypatch):
+    connector.pay("w-1")
+    sent = ask(harness)
+    with monkeypatch.context() as slow:
+        slow.setattr("banks.iso20022.payments.uploading.seal_reply", lambda *_: age_requests(connector, 61))
+        connector.write()
+    assert "lapsed" in problem_of(harness, sent)
+    assert downloads(harness, sent) == []
+    assert payments_in(take(harness, connector, "ben")) == ["w-1"]
+
+
+@pytest.mark.parametrize("cause", ["a minute", "a restore"])
+def test_a_request_lapses_in_the_queue_of_approvals(connector, harness, cause):
+    connector.pay("w-1")
+    proposed_at = harness.value("SELECT now()") - timedelta(seconds=61 if cause == "a minute" else 0)
+    if cause == "a restore":
+        lose_data(connector)
+        connector.execute("UPDATE forgotten SET state = 'ended', ended_at = now(), ended_by = 'ada'")
+    command = TakePayments(reply_key=ReplyKey().public)
+    queued = ExecutedProposal(1, "ada", proposed_at)
+    session = CommandSession(
+        harness.engine, Settings.model_construct(), command.policy, why="", operator="ada", request=queued
+    )
+    with pytest.raises(CommandFailed, match="has lapsed"):
+        command.run(session)
+
+
+def test_a_request_that_the_action_log_lacks_gets_no_file(connector, harness):
+    connector.pay("w-1")
+    sent = ask(harness)
+    connector.execute("UPDATE connector.file_requests SET request_id = DEFAULT")
+    connector.write()
+    assert downloads(harness, sent) == []
+
+
+def test_only_the_connector_can_write_an_answer_and_only_approvals_a_request(connector):
+    with connector.engine.begin() as connection:
+        grant_roles(connection)
+
+    def holders(condition):
+        query = f"SELECT {condition}"
+        return {name for name in GRANTS if connector.query(query.format(role=role_name(name))) == [True]}
+
+    # Until logins are enforced, operators write what `approvals` does.
+    may_ask = holders("has_any_column_privilege('{role}', 'connector.file_requests', 'INSERT')") - {
+        "operator"
+    }
+    assert may_ask == {"approvals", "bank"}
+    assert holders("has_any_column_privilege('{role}', 'connector.file_requests', 'UPDATE')") == {"bank"}
+    assert holders("has_any_column_privilege('{role}', 'connector.file_answers', 'INSERT, UPDATE')") == {
+        "bank"
+    }
+    function = "CAST('note_file_taken' AS regproc)"
+    assert holders(f"has_function_privilege('{{role}}', {function}, 'EXECUTE')") == {"bank"}
+    with pytest.raises(ProgrammingError, match="permission denied"):
+        connector.execute(f"SET LOCAL ROLE {role_name('viewer')}; SELECT * FROM connector.file_answers")
+
+
+def test_answers_are_deleted_after_an_hour(connector, harness):
+    connector.pay("w-1")
+    take(harness, connector)
+    age_requests(connector, 3_601)
+    watch_journal(connector.engine, connector.profile, connector.vault)
+    assert connector.query("SELECT sealed FROM connector.file_answers") == []
+
+
+def test_a_resent_file_goes_unchanged_to_the_next_take_and_no_longer_to_the_first(connector, harness):
+    connector.pay("w-1")
+    sent = ask(harness)
+    connector.write()
+    [first] = downloads(harness, sent)
+    resolve(harness, first.taken.file, Resolution.RESEND)
+    with pytest.raises(CommandFailed, match="every earlier download is void"):
+        downloads(harness, sent)
+    connector.pay("w-2")
+    connector.write()
+    again, new = take(harness, connector, "ben")
+    assert again.content == first.content
+    assert again.taken.taken_by == "ben"
+    assert payments_in([new]) == ["w-2"]
+    assert downloads(harness, sent) == []
+
+
+def test_a_taken_file_that_is_cancelled_at_once_fails_its_payments_and_warns_the_signer(connector, harness):
+    connector.pay("w-1")
+    [download] = take(harness, connector)
+    file = download.taken.file
+    assert objections(connector, file) == []
+    resolve(harness, file, Resolution.CANCEL)
+    assert objections(connector, file) == ["it is cancelled"]
+    connector.write()
+    assert objections(connector, file) == ["it is cancelled"]
+    assert connector.state("w-1") == ("rejected", "CANC")
+
+
+def test_the_signer_is_warned_of_every_debit_and_stop(connector, harness):
+    connector.pay("w-1")
+    connector.pay("w-2")
+    [download] = take(harness, connector)
+    debit = iso.Entry("10.00", "DBIT", "w-1", code="PMNT/ICDT/ESCT")
+    connector.receive("day.xml", iso.statement([debit], "10.00", "0.00"))
+    pause(connector)
+    assert objections(connector, download.taken.file) == [
+        "the bank has already debited 1 of its 2 payments",
+        "Holdfast has stopped 1 of its 2 payments since the take",
+    ]
+
+
+def test_the_signer_gets_the_payees_of_the_archived_file_and_the_look_is_logged(connector, harness):
+    connector.pay("w-1", 4_000)
+    [download] = take(harness, connector)
+    file = download.taken.file
+    sent = ask(harness, "ben", ShowPayees(file=file))
+    connector.write()
+    with harness.engine.connect() as connection:
+        [payee] = sent.open_answer(connection, file)["payees"]
+    assert payee["name"] == "A Seller"
+    assert payee["account"] == iso.BUYERS
+    assert payee["amount_minor"] == 4_000
+    looks = "SELECT operator FROM operator_actions WHERE subject = :f AND action = 'bank_file_payees_shown'"
+    assert harness.value(looks, f=file) == "ben"
+
+
+def test_payees_are_shown_only_for_a_taken_file_with_pending_payments(connector, harness):
+    connector.pay("w-1")
+    [download] = take(harness, connector)
+    resolve(harness, download.taken.file, Resolution.CANCEL)
+    switch(connector, by_hand=False)
+    connector.pay("w-2")
+    connector.write()
+    switch(connector, by_hand=True)
+    assert len(connector.kept.names()) == 2
+    for file in (*connector.kept.names(), "../bank.key"):
+        with pytest.raises(CommandFailed, match="nothing is to sign"):
+            ask(harness, "ben", ShowPayees(file=file))
+
+
+def copy_to(connector, folder, script=""):
+    folder.mkdir(exist_ok=True)
+    command = ("sh", "-c", f'{script}\ncp "$1" "{folder}/$2"', "-", "{path}", "{name}")
+    connector.restart(folders=connector.profile.folders.model_copy(update={"copy_command": command}))
+
+
+def test_no_file_is_taken_while_the_copy_of_kept_fails(connector, harness, tmp_path):
+    copy_to(connector, tmp_path / "copy", 'case "$2" in *.xml) exit 1;; esac')
+    connector.pay("w-1")
+    sent = ask(harness)
+    with pytest.raises(OSError, match="did not copy"):
+        connector.write()
+    assert downloads(harness, sent) == []
+    assert "connector has failed" in problem_of(harness, sent)
+    copy_to(connector, tmp_path / "copy")
+    assert payments_in(take(harness, connector)) == ["w-1"]
+
+
+def test_a_payment_taken_just_before_the_machine_is_lost_is_not_in_the_next_file(
+    connector, harness, tmp_path
+):
+    copy_to(connector, tmp_path / "copy")
+    connector.pay("w-1")
+    backup = back_up(connector)
+    sent = ask(harness)
+    assert die(connector, "takes: given")
+    [download] = downloads(harness, sent)
+    shutil.rmtree(connector.kept.folder)
+    shutil.copytree(tmp_path / "copy", connector.kept.folder)
+    restore(connector, backup)
+    connector.pay("w-2")
+    assert payments_in(take(harness, connector, "ben")) == ["w-2"]
+    assert shown(connector, download.taken.file)["sentence"].startswith("ada may have taken it")
+
+
+@pytest.mark.matrix(keep=len(PLACES))
+@pytest.mark.parametrize("is_restored", [False, True], ids=["restarted", "restored"])
+@pytest.mark.parametrize("place", PLACES)
+def test_after_a_crash_a_payment_is_in_one_download_or_operators_resend_it(
+    connector, harness, place, is_restored
+):
+    connector.pay("w-1")
+    backup = back_up(connector)
+    sent = ask(harness)
+    assert die(connector, place)
+    connector.restart()
+    connector.write()
+    files = downloads(harness, sent)
+    if is_restored:
+        restore(connector, backup)
+    files += take_what_waits(harness, connector)
+    if place in ("takes: started", "takes: answered"):
+        assert files == []
+        [file] = unknown_files(connector)
+        resolve(harness, file, Resolution.RESEND)
+        files = take_what_waits(harness, connector)
+    assert payments_in(files) == ["w-1"]
+
+
+@pytest.mark.matrix(keep=3)
+@pytest.mark.parametrize("place", ["the request", *PLACES])
+def test_a_restore_to_any_step_of_a_take_revives_neither_its_request_nor_its_payment(
+    connector, harness, monkeypatch, place
+):
+    connector.pay("w-1")
+    sent = ask(harness)
+    backups = {"the request": back_up(connector)}
+    with monkeypatch.context() as watching:
+        watching.setattr(
+            failpoints, "_at_each", lambda reached: backups.update({reached: back_up(connector)})
+        )
+        connector.write()
+    [download] = downloads(harness, sent)
+    restore(connector, backups[place])
+    connector.pay("w-2")
+    connector.write()
+    assert connector.kept.names() == {download.taken.file}
+    assert shown(connector, download.taken.file)["sentence"] == "taken by ada"
+    assert payments_in(take(harness, connector, "ben")) == ["w-2"]
+
+
+def test_a_restored_decision_to_resend_does_not_offer_a_file_that_was_taken_again(connector, harness):
+    connector.pay("w-1")
+    [download] = take(harness, connector)
+    resolve(harness, download.taken.file, Resolution.RESEND)
+    backups = [back_up(connector)]
+    connector.write()
+    backups.append(back_up(connector))
+    take(harness, connector, "ben")
+    for backup in backups:
+        restore(connector, backup)
+        assert take_what_waits(harness, connector, "ada") == []
+
+
+@pytest.mark.matrix(keep=3)
+@pytest.mark.parametrize("place", [*PLACES, None])
+def test_a_switch_to_a_client_at_any_step_of_a_take_pays_once(connector, harness, place):
+    connector.pay("w-1")
+    sent = ask(harness)
+    die(connector, place)
+    switch(connector, by_hand=False)
+    connector.write()
+    for file in unknown_files(connector):
+        resolve(harness, file, Resolution.RESEND)
+        connector.write()
+        assert connector.kept.find_upload(file).taken_by is None
+    assert payments_in(downloads(harness, sent)) + connector.paid() == ["w-1"]
+
+
+@pytest.mark.matrix(keep=4)
+@pytest.mark.parametrize("place", UPLOAD_PLACES)
+@pytest.mark.parametrize("by_sftp", [False, True], ids=["folder", "sftp"])
+def test_a_switch_to_banking_by_hand_at_any_step_of_an_upload_pays_once(
+    connector, harness, server, place, by_sftp
+):
+    out = server.folder / "out" if by_sftp else connector.profile.folders.out
+    switch(connector, by_hand=False)
+    connector.restart(sftp=server.terms(server.key) if by_sftp else None)
+    connector.pay("w-1")
+    assert die(connector, place)
+    at_bank = ["w-1" for _ in out.glob("HF*.xml")]
+    connector.restart(sftp=None)
+    switch(connector, by_hand=True)
+    files = take_what_waits(harness, connector)
+    for file in unknown_files(connector):
+        resolve(harness, file, Resolution.RECEIVED if at_bank else Resolution.RESEND)
+        files += take_what_waits(harness, connector)
+    assert at_bank + payments_in(files) == ["w-1"]
+    assert {connector.kept.find_upload(file).stage for file in connector.kept.names()} == {
+        UploadStage.SUBMITTED
+    }
+
+
+def check_start(connector):
+    with connector.engine.connect() as connection:
+        check_start_by_hand(connection, connector.profile)
+
+
+@pytest.mark.parametrize("place", ["payments: uploaded", "payments: submitted"])
+def test_the_profile_key_is_refused_while_out_holds_a_payment_file(connector, place):
+    switch(connector, by_hand=False)
+    connector.pay("w-1")
+    assert die(connector, place)
+    check_start(connector)
+    [path] = connector.profile.folders.out.iterdir()
+    (path.parent / "README").touch()
+    switch(connector, by_hand=True)
+    with pytest.raises(CannotStart, match=f"holds the payment file {path.name}"):
+        check_start(connector)
+    path.unlink()
+    check_start(connector)
+
+
+def test_the_profile_key_is_refused_until_the_upgrade_is_finalized(connector):
+    with connector.engine.connect() as connection:
+        connection.execute(text("UPDATE deployment SET oldest_code = '0148'"))
+        with pytest.raises(CannotStart, match="holdfast migrate --finalize"):
+            check_start_by_hand(connection, connector.profile)
+
+
+def test_the_process_does_not_start_by_hand_beside_a_file_in_out(running):
+    (running.folder / "bank.toml").write_text(PROFILE_BY_HAND)
+    (running.folder / "out" / "HFNR6JLFHCQEWMJW.xml").touch()
+    running.start(until="holds the payment file HFNR6JLFHCQEWMJW.xml")
+    assert running.child.wait(START_SECONDS) != 0
+    running.child = None

@@ -1,0 +1,133 @@
+"""Operators take payments in the console and on the command line, under their own logins."""
+
+import json
+import stat
+
+import pytest
+
+from holdfast.cli.app import main
+from holdfast.console.pages import taking
+from tests.workflow_support import iso_files as iso
+from tests.workflow_support.events import fresh
+from tests.workflow_support.takes import answering, connector_by_hand
+
+
+@pytest.fixture
+def connector(office, tmp_path):
+    with connector_by_hand(office.harness.engine, tmp_path) as connector:
+        connector.pay(fresh("w"), 4_000, type="iban", iban=iso.BUYERS, holder_name="Zoe Seller")
+        yield connector
+
+
+@pytest.fixture
+def file(connector, ada):
+    """The id of a file that ada has taken."""
+    with answering(connector):
+        ada.submit("/bank/take")
+    [file] = connector.kept.names()
+    return file
+
+
+def resolve(office, ada, ben, file, outcome):
+    form = {"outcome": outcome, "evidence": "the portal", "why": "not at the bank"}
+    proposal = ada.run(f"/actions/bank-files-resolve?file={file}", **form)
+    return lambda: ben.approve(proposal.url.params["id"], office.ben.password)
+
+
+def test_the_to_do_list_has_the_count_sum_and_cut_off_and_a_button_for_finance(connector, ada, sam):
+    connector.pay("w-2", 10_000)
+    overview = ada.read("/")
+    assert "2 payments, in all 140.00 EUR" in overview
+    assert "15:00 (Europe/Berlin)" in overview
+    assert "Take the payments" in overview
+    assert "Take the payments" not in sam.read("/")
+
+
+def test_an_operator_without_the_role_finance_takes_nothing(connector, sam):
+    with answering(connector):
+        response = sam.submit("/bank/take")
+    assert "needs the role finance" in response.text
+    assert connector.kept.names() == set()
+
+
+def test_a_download_is_repeated_for_the_takers_login_and_for_no_other(office, connector, file, ada, ben):
+    first = ada.submit(f"/bank/download?id={file}")
+    with office.logged_in(office.ada) as later:
+        second = later.submit(f"/bank/download?id={file}")
+    assert first.content == connector.kept.path(file).read_bytes()
+    assert first.headers["content-disposition"] == f'attachment; filename="{file}.xml"'
+    assert "no-store" in first.headers["cache-control"]
+    assert second.content == first.content
+    assert ben.submit(f"/bank/download?id={file}").status_code == 404
+
+
+def test_a_restarted_console_has_no_download_and_names_the_remedy(office, file):
+    with office.another_console() as url, office.logged_in(office.ada, url) as ada:
+        response = ada.submit(f"/bank/download?id={file}")
+    assert response.status_code == 404
+    assert "resend" in response.text
+
+
+def test_a_take_that_outlasts_its_response_is_found_by_reloading(connector, ada, monkeypatch):
+    monkeypatch.setattr(taking, "_WAIT_SECONDS", 0)
+    assert "still being written" in ada.submit("/bank/take").text
+    monkeypatch.undo()
+    with answering(connector):
+        # It is answered after the first.
+        ada.submit("/bank/take")
+    [file] = connector.kept.names()
+    assert file in ada.read("/bank/taken")
+
+
+def test_the_signers_page_shows_accounts_only_through_a_logged_disclosure(connector, file, ben, sam):
+    page = ben.read(f"/bank/file?id={file}")
+    assert f"File id {file} Payments 1 Sum 40.00 EUR" in page
+    assert iso.BUYERS not in page
+    with answering(connector):
+        shown = ben.submit(f"/bank/payees?id={file}")
+        refused = sam.submit(f"/bank/payees?id={file}")
+    assert iso.BUYERS in shown.text
+    assert "Zoe Seller" in shown.text
+    assert "needs the role finance" in refused.text
+    assert "Bank file payees shown" in ben.read("/activity")
+
+
+def test_a_cancelled_file_begins_with_do_not_sign_and_has_no_download(office, file, ada, ben):
+    approve = resolve(office, ada, ben, file, "cancel")
+    approve()
+    page = ben.read(f"/bank/file?id={file}")
+    assert page.index("Do not sign this file. It is cancelled.") < page.index("File to the bank")
+    assert ada.submit(f"/bank/download?id={file}").status_code == 409
+
+
+def test_a_proposal_about_an_earlier_take_does_not_cancel_the_next_one(office, connector, file, ada, ben):
+    approve_cancel = resolve(office, ada, ben, file, "cancel")
+    approve_resend = resolve(office, ada, ben, file, "resend")
+    approve_resend()
+    connector.write()
+    with answering(connector):
+        ben.submit("/bank/take")
+    approve_cancel()
+    connector.write()
+    assert connector.query("SELECT state FROM connector.transfers") == ["pending"]
+
+
+def test_the_command_saves_the_files_for_their_owner_only(office, connector, tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("HOLDFAST_DATABASE_URL", office.ben.url)
+    with answering(connector):
+        assert main(["bank", "files", "take", str(tmp_path / "downloads"), "--json"]) == 0
+    [path] = (tmp_path / "downloads").iterdir()
+    output = capsys.readouterr().out
+    [saved] = json.loads(output[output.index("[\n") :])
+    assert saved["amount"] == 4_000
+    assert path.read_bytes() == connector.kept.path(saved["file"]).read_bytes()
+    assert stat.S_IMODE(path.stat().st_mode) == 0o600
+    assert main(["bank", "files", "take", str(tmp_path / "downloads")]) == 1
+    assert "no payment waits" in capsys.readouterr().err
+
+
+def test_the_command_takes_nothing_if_it_cannot_save(office, connector, tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("HOLDFAST_DATABASE_URL", office.ben.url)
+    assert main(["bank", "files", "take", str(tmp_path / "bank.toml" / "downloads")]) == 1
+    assert "nothing was taken" in capsys.readouterr().err
+    assert connector.query("SELECT request_id FROM connector.file_requests") == []

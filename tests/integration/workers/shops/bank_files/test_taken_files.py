@@ -1,0 +1,71 @@
+"""A taken file meets a debit under another id, a debit to another account, and a cancellation."""
+
+import pytest
+
+from banks.iso20022.formats.pain001 import read_payment_file
+from tests.integration.workers.shops.bank_files.marketplace import EVIDENCE, SALES, debit
+from tests.workflow_support.takes import ask, downloads, switch
+
+STRANGERS = "DE02300209000106531065"
+
+
+@pytest.fixture
+def market(market):
+    switch(market.connector, by_hand=True)
+    return market
+
+
+def withdraw_and_take(market, amount_minor, operator="linus"):
+    market.harness.seller_withdraws(market.shop.platform.withdraws("s-a", amount_minor, currency="EUR"))
+    sent = ask(market.harness, operator)
+    market.write()
+    [download] = downloads(market.harness, sent)
+    return download.taken.file
+
+
+def test_a_debit_under_another_id_warns_the_signer_of_that_file_but_not_of_a_later_one(market):
+    file = withdraw_and_take(market, 1_000)
+    market.end_day(debit(1_000, batch="THE-BANKS-OWN-ID"))
+    later = withdraw_and_take(market, 1_000)
+    assert market.cli("bank", "files", "show", file).out.startswith("do not sign: a debit")
+    assert "do not sign" not in market.cli("bank", "files", "show", later).out
+
+
+@pytest.mark.parametrize("loses_journal", [False, True], ids=["", "after a restore"])
+def test_the_operator_who_took_a_file_cannot_end_its_review_alone(market, monkeypatch, loses_journal):
+    if loses_journal:
+        # A restore loses the take from the action log.
+        monkeypatch.setattr("banks.iso20022.payments.request_store.log_take", lambda *_: True)
+    file = withdraw_and_take(market, 1_000)
+    [payment] = market.payments(file)
+    market.restart_connector(loses_journal=loses_journal)
+    market.end_day(debit(1_000, end_to_end_id=payment, payee=STRANGERS))
+    review = ("bank", "files", "review", file, "--payment", payment, "--finding", "a merger")
+    assert "needs two operators" in market.cli(*review, "--operator", "linus").err
+    assert market.cli(*review, "--operator", "ada").exit_code == 0
+
+
+def test_the_first_taker_of_a_resent_file_has_handled_it_too(market):
+    file = withdraw_and_take(market, 1_000)
+    market.succeed("bank", "files", "resolve", file, "--outcome", "resend", *EVIDENCE)
+    market.write()
+    ask(market.harness, "mary")
+    market.write()
+    [payment] = market.payments(file)
+    market.end_day(debit(1_000, end_to_end_id=payment, payee=STRANGERS))
+    review = ("bank", "files", "review", file, "--payment", payment, "--finding", "a merger")
+    assert "needs two operators" in market.cli(*review, "--operator", "linus").err
+
+
+def test_a_taken_file_that_is_cancelled_returns_its_money_and_is_in_no_later_take(market):
+    file = withdraw_and_take(market, 4_000)
+    result = market.succeed("bank", "files", "resolve", file, "--outcome", "cancel", *EVIDENCE)
+    market.run_connector()
+    assert "linus took it" in result.err
+    assert market.available()["a"] == SALES
+
+    later = withdraw_and_take(market, 1_000)
+    [payment] = read_payment_file(market.connector.kept.path(later)).payments
+    day = market.end_day(debit(1_000, end_to_end_id=payment.end_to_end_id))
+    assert market.available()["a"] == SALES - 1_000
+    assert market.reconciles(day)
