@@ -1,7 +1,8 @@
 """
 The bank that runs beside an installation: the simulated one, or the connector to real banks.
 
-`HOLDFAST_BANK=iso20022 holdfast up` runs the connector, with local folders in place of a bank's.
+`HOLDFAST_BANK=iso20022 holdfast up` runs the connector, with local folders in place of a bank's. With
+`HOLDFAST_BANK=by-hand`, operators carry its files.
 """
 
 import base64
@@ -23,6 +24,7 @@ from infra.files import secret, write_whole
 
 BANK_ID = "sim"
 _CONNECTOR = "iso20022"
+_BY_HAND = "by-hand"
 
 # The account is the default one of PyPI's `mock-bank`, so the two work together without configuration.
 _PROFILE = """# Made by `holdfast up` and yours from then on; docs/operate/banks.md explains it.
@@ -35,7 +37,7 @@ id = "{bank_id}"
 time_zone = "UTC"
 holidays = []
 signing_key = "{signing_key}"
-
+{by_hand}
 [[accounts]]
 id = "NL41MOCK0000000001"
 currency = "EUR"
@@ -44,7 +46,7 @@ holder = "ACME Corporation"
 [payments]
 initiating_party = "ACME Corporation"
 umlauts = "plain"
-every_seconds = 2
+{timing}
 
 [statements]
 every_business_day = false
@@ -62,7 +64,8 @@ class PrivateBank:
         self._folder = folder
         self._key_file = secrets_folder / "bank.key"
         self._given_profile = caller.get(BANK_PROFILE_VARIABLE)
-        self.is_connector = caller.get(CONNECTOR_VARIABLE) == _CONNECTOR
+        self.is_connector = caller.get(CONNECTOR_VARIABLE) in (_CONNECTOR, _BY_HAND)
+        self._is_by_hand = caller.get(CONNECTOR_VARIABLE) == _BY_HAND
 
     def commands(self) -> dict[str, tuple[str, ...]]:
         """Return the bank's commands by process name."""
@@ -91,11 +94,17 @@ class PrivateBank:
         return base64.b64encode(public.public_bytes_raw()).decode()
 
     def _make_profile(self) -> Path:
-        path = self._folder / "profile.toml"
+        path = self._folder / ("by-hand.toml" if self._is_by_hand else "profile.toml")
         for name in ("out", "in"):
             (self._folder / name).mkdir(parents=True, exist_ok=True)
         if not path.exists():
-            write_whole(path, _PROFILE.format(bank_id=BANK_ID, signing_key=self._key_file))
+            profile = _PROFILE.format(
+                bank_id=BANK_ID,
+                signing_key=self._key_file,
+                by_hand="by_hand = true\n" if self._is_by_hand else "",
+                timing="at_most = 200" if self._is_by_hand else "every_seconds = 2",
+            )
+            write_whole(path, profile)
         return path
 
 

@@ -26,7 +26,7 @@ JOURNAL_VARIABLE = "SIMULATED_BANK_JOURNAL"
 BANK_KEY_VARIABLE = "SIMULATED_BANK_KEY_FILE"
 # Set only beside the simulated bank; enables the simulated buyer.
 SIMULATED_BANK_VARIABLE = "SIMULATED_BANK_URL"
-# Which bank runs, `iso20022` for the connector to real banks, and the connector's profile.
+# Which bank runs, `iso20022` or `by-hand` for the connector to real banks, and the connector's profile.
 CONNECTOR_VARIABLE = "HOLDFAST_BANK"
 BANK_PROFILE_VARIABLE = "HOLDFAST_BANK_PROFILE"
 # Secret variables, and the processes that may receive each.

@@ -1,0 +1,16 @@
+"""The bank profiles that a local installation writes."""
+
+from pathlib import Path
+
+import pytest
+
+from banks.iso20022.profile import read_profile
+from holdfast.sandbox.private_bank import PrivateBank
+
+
+@pytest.mark.parametrize(("bank", "by_hand"), [("iso20022", False), ("by-hand", True)])
+def test_a_local_installation_gets_a_valid_profile_for_either_mode(tmp_path, bank, by_hand):
+    variables = PrivateBank(tmp_path, tmp_path / "secrets", {"HOLDFAST_BANK": bank}).environment()
+    profile = read_profile(Path(variables["HOLDFAST_BANK_PROFILE"]))
+    assert profile.bank.by_hand is by_hand
+    assert [*profile.warnings()] == []
