@@ -7,6 +7,7 @@ that no rule explains is published as `other` for manual review, never as the re
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from typing import Self
 
 from banks.iso20022.formats.answers import NO_REASON
 from banks.iso20022.formats.entries import Detail, Entry, Party
@@ -14,6 +15,7 @@ from banks.iso20022.formats.own_ids import as_ours, file_ids_in, searched_text, 
 from banks.iso20022.formats.reason_codes import reason_code
 from banks.iso20022.formats.references import MAX_REFERENCE, MAX_TEXT, ReferenceFinder, text_of
 from banks.iso20022.ibans import is_iban
+from banks.iso20022.profile import Profile
 from banks.iso20022.statements.batches import OpenBatch, Shown, not_shown, split, split_as_release_0_2
 from ledger.references import comparable
 from schemas.bank_line import CreditKind, DebitKind
@@ -99,6 +101,17 @@ class Rules:
     as_release_0_7: bool = False
     # For a file of release 0.11 or earlier, which is read by that release's rules.
     as_release_0_11: bool = False
+
+    @classmethod
+    def of(cls, profile: Profile) -> Self:
+        """Return the rules for a file that is read for the first time."""
+        terms = profile.statements
+        return cls(
+            references=ReferenceFinder(terms.references, respells=terms.ignore_separators),
+            accounts=frozenset(comparable(account.id) for account in profile.accounts),
+            charge_codes=frozenset(terms.charge_codes),
+            interest_codes=frozenset(terms.interest_codes),
+        )
 
 
 @dataclass(frozen=True, slots=True)

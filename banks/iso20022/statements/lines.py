@@ -3,7 +3,7 @@
 import hashlib
 import json
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import date
 from pathlib import Path
@@ -45,6 +45,8 @@ from schemas.fields import format_rfc3339
 log = structlog.get_logger(__name__)
 
 MAX_ID = 64
+# The number of entries that are classified and stored at once.
+BATCH = 500
 # Id suffixes of an entry's first line: unsplit, split by its own details, or split by a camt.054.
 FIRST_LINES = ("", ".1", ".b1")
 _COPIED = ("account", "sequence", "page", "first_day", "last_day", "currency", "closing_minor", "format")
@@ -285,7 +287,7 @@ class LineWriter:
                 self._breakdowns[key][row["id"]] = Breakdown(
                     row["id"], row["content"], row["message_id"], entry
                 )
-        self._known = _find_known(self._connection, [*entries, *listed], self._account)
+        self._known = find_known_of(self._connection, [*entries, *listed], self._account)
 
     def _add(self, lines: Mapping[str, Line], place: _Place, *, awaits_breakdown: bool = False) -> None:
         self._known = known_after(self._known, lines)
@@ -402,6 +404,22 @@ def describe_supplement(connection: Connection, account: str, statement_id: str)
     return row | {"opening_minor": last.closing_minor, "net_minor": 0, "entries": 0}
 
 
+def in_batches(read: Iterator[tuple[object, Entry | None]]) -> Iterator[list[Entry]]:
+    """Yield the booked entries in batches, and an empty one at the end of each statement."""
+    batch: list[Entry] = []
+    for _, entry in read:
+        if entry is not None:
+            if entry.is_booked and entry.amount_minor:
+                batch.append(entry)
+            if len(batch) < BATCH:
+                continue
+        if batch:
+            yield batch
+            batch = []
+        if entry is None:
+            yield []
+
+
 def printable(text: str) -> str:
     """Replace all but printable ASCII with `?`, for fields that the event contract restricts to it."""
     return "".join(character if " " <= character <= "~" else "?" for character in text)
@@ -446,7 +464,8 @@ def _batch_of(row: store.Row) -> OpenBatch:
     )
 
 
-def _find_known(connection: Connection, entries: Sequence[Entry], account: str) -> Known:
+def find_known_of(connection: Connection, entries: Sequence[Entry], account: str) -> Known:
+    """Load the transfers, payment files and credits that these entries name."""
     details = [detail for entry in entries for detail in entry.details]
     texts = [searched_text(entry, entry.details) for entry in entries]
     quoted = {

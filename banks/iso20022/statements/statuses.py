@@ -27,13 +27,16 @@ class Applied:
     has_unmatched_rejection: bool
 
 
-def apply_reports(connection: Connection, reports: Sequence[StatusReport]) -> Applied:
-    """Apply each report to the payment file that it names."""
+def find_reported_files(connection: Connection, reports: Sequence[StatusReport]) -> set[str]:
+    """Return the ids of our payment files that these reports name."""
     quoted_ids = {report.message_id for report in reports}
     quoted_ids |= {batch.batch_id for report in reports for batch in report.batches}
-    our_files = store.find_file_ids(
-        connection, {spelling for name in quoted_ids for spelling in spellings(name)}
-    )
+    return store.find_file_ids(connection, {spelling for name in quoted_ids for spelling in spellings(name)})
+
+
+def apply_reports(connection: Connection, reports: Sequence[StatusReport]) -> Applied:
+    """Apply each report to the payment file that it names."""
+    our_files = find_reported_files(connection, reports)
     unmatched: list[str] = []
     others: list[str] = []
     for report in (part for whole in reports for part in answers.by_file(whole, our_files)):

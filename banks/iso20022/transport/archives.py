@@ -42,7 +42,15 @@ class Unpacked:
     damaged: list[str] = field(default_factory=list)
 
 
-def unpack(path: Path, name: str, folder: Path) -> Unpacked:
+@dataclass(frozen=True, slots=True)
+class SizeLimit:
+    """How much an archive may unpack to, and the message that refuses more."""
+
+    max_bytes: int
+    message: str
+
+
+def unpack(path: Path, name: str, folder: Path, *, limit: SizeLimit | None = None) -> Unpacked:
     """
     Put the intact members of the archive or container with this name into a folder.
 
@@ -53,7 +61,7 @@ def unpack(path: Path, name: str, folder: Path) -> Unpacked:
     shutil.rmtree(staging, ignore_errors=True)
     staging.mkdir()
     try:
-        unpacking = _Unpacking(staging, path.stat().st_size)
+        unpacking = _Unpacking(staging, limit or _usual_limit(path.stat().st_size))
         unpacking.extract(path, name, depth=1)
         files = [staged.replace(free_path(folder / member_name)) for staged, member_name in unpacking.staged]
         sync_path(folder)
@@ -64,13 +72,23 @@ def unpack(path: Path, name: str, folder: Path) -> Unpacked:
         shutil.rmtree(staging, ignore_errors=True)
 
 
+def _usual_limit(packed_bytes: int) -> SizeLimit:
+    max_bytes_by_ratio = max(_ANY_RATIO_BYTES, packed_bytes * _MAX_RATIO)
+    if max_bytes_by_ratio >= MAX_FILE_BYTES:
+        return SizeLimit(MAX_FILE_BYTES, f"unpacks to more than the limit of {MAX_FILE_BYTES >> 30} GiB")
+    return SizeLimit(
+        max_bytes_by_ratio,
+        f"unpacks to more than {_MAX_RATIO} times its size, the limit of the compression ratio;"
+        " if it is genuine, unpack it into the incoming folder yourself",
+    )
+
+
 class _Unpacking:
     """Extracts an archive and any archives nested in it, all under the same limits."""
 
-    def __init__(self, staging: Path, packed_bytes: int) -> None:
+    def __init__(self, staging: Path, limit: SizeLimit) -> None:
         self._staging = staging
-        max_bytes_by_ratio = max(_ANY_RATIO_BYTES, packed_bytes * _MAX_RATIO)
-        self._max_bytes = min(MAX_FILE_BYTES, max_bytes_by_ratio)
+        self._limit = limit
         self._bytes = 0
         self._members = 0
         self.staged: list[tuple[Path, str]] = []
@@ -122,14 +140,8 @@ class _Unpacking:
             sync_file(file)
 
     def _check_size(self, unpacked_bytes: int) -> None:
-        if unpacked_bytes <= self._max_bytes:
-            return
-        if self._max_bytes == MAX_FILE_BYTES:
-            raise Unreadable(f"unpacks to more than the limit of {MAX_FILE_BYTES >> 30} GiB")
-        raise Unreadable(
-            f"unpacks to more than {_MAX_RATIO} times its size, the limit of the compression ratio;"
-            " if it is genuine, unpack it into the incoming folder yourself"
-        )
+        if unpacked_bytes > self._limit.max_bytes:
+            raise Unreadable(self._limit.message)
 
 
 def _chunks(open_member: _Open) -> Iterator[bytes]:
