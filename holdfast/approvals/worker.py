@@ -17,6 +17,7 @@ import structlog
 from sqlalchemy import Connection, Engine
 from sqlalchemy.exc import SQLAlchemyError
 
+from accounting.retention.personal_store import clear_expired_proposals
 from holdfast.approvals import store
 from holdfast.approvals.executor import Executor
 from infra.outages import Outage, cause_of
@@ -33,6 +34,8 @@ _POLL_SECONDS: Final = 1.0
 _STOP_SECONDS: Final = 0.2
 _AFTER_ERROR_SECONDS: Final = 0.1
 _TAKE_OVER_SECONDS: Final = 2.0
+# How often the files of expired proposals are deleted. A statement names payers.
+_CLEAR_SECONDS: Final = 3600.0
 
 
 def main() -> int:
@@ -69,6 +72,7 @@ def execute_all(engine: Engine, settings: Settings, stopping: threading.Event) -
 
 def _work(engine: Engine, executor: Executor, stopping: threading.Event) -> None:
     passed_over: list[int] = []
+    clear_at = 0.0
     with engine.connect() as session:
         session = session.execution_options(isolation_level="AUTOCOMMIT")  # noqa: PLW2901 - the same connection
         while not (stopping.is_set() or store.try_lock_executor(session)):
@@ -78,6 +82,9 @@ def _work(engine: Engine, executor: Executor, stopping: threading.Event) -> None
                 while not stopping.is_set():
                     proposal = store.find_next(session, passed_over)
                     if proposal is None:
+                        if time.monotonic() >= clear_at:
+                            clear_expired_proposals(session)
+                            clear_at = time.monotonic() + _CLEAR_SECONDS
                         wait()
                         continue
                     try:
