@@ -20,7 +20,7 @@ from pydantic_core import ErrorDetails
 from sqlalchemy import Connection
 
 from accounting.actions.context import CommandSession, Context
-from accounting.actions.fields import InputFile, ValidationContext, WhyOption
+from accounting.actions.fields import FileLimit, InputFile, ValidationContext, WhyOption
 from accounting.actions.form import Form
 from accounting.actions.policy import Approval, Policy
 from accounting.actions.result import Result
@@ -60,6 +60,8 @@ class BaseCommand(BaseModel):
     """Its form in the console, if any. The console serves each `Form` in the class's own body."""
     confirms_warnings: ClassVar[bool] = False
     """Whether an operator on a terminal is shown its `WARNING` facts, and asked, before agreeing to it."""
+    file_limit: ClassVar[FileLimit] = FileLimit()
+    """How much the command line and the console read of its `RawFile`."""
     defined: ClassVar[dict[str, type["BaseCommand"]]] = {}
     """The commands that have been imported, by name."""
 

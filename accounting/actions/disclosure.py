@@ -8,7 +8,7 @@ request therefore holds nothing that another operator, a backup or a later erasu
 import json
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Annotated, Any
+from typing import Annotated, Any, ClassVar
 
 from nacl.exceptions import CryptoError
 from nacl.public import PrivateKey, PublicKey, SealedBox
@@ -24,6 +24,9 @@ from infra.documents import as_json_text
 
 class Disclosure(Command):
     """A command that changes nothing but the action log. Run it with `Operator.disclose`."""
+
+    extra_seconds: ClassVar[float] = 0
+    """How much longer than for other commands its caller waits, since a late answer is lost."""
 
     reply_key: Annotated[str, Option(help="The public key that the answer is encrypted to.")] = ""
 

@@ -73,6 +73,14 @@ class RawFile(InputFile):
 
 
 @dataclass(frozen=True, slots=True)
+class FileLimit:
+    """The largest `RawFile` that a command takes, and what to do about a larger one."""
+
+    max_bytes: int = 8 << 20
+    remedy: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class ValidationContext:
     """The validation context of a command: its files by name, and whether it comes from the database."""
 

@@ -186,7 +186,7 @@ class Operator:
         outcome = self.submit(command.model_copy(update={"reply_key": key.public}), as_json=True)
         if isinstance(outcome, Result):
             return key.open(as_json_text(outcome.data))
-        found = self.wait(outcome)
+        found = self.wait(outcome, seconds=WAIT_SECONDS + command.extra_seconds)
         if found.state != ProposalState.DONE or found.printed is None:
             message = found.complained or f"request {outcome} is {found.state}"
             raise CommandFailed(message, exit_code=found.exit_code or FAILED)

@@ -1,4 +1,4 @@
-"""Lets an approver check the bank account in a proposal's encrypted file."""
+"""Lets an approver check a proposal's encrypted file: a bank account, or a statement's entries."""
 
 from collections.abc import Mapping
 from typing import Annotated, Any, Final
@@ -8,17 +8,21 @@ from pydantic import Field
 from accounting.actions.command import Facts
 from accounting.actions.context import Context
 from accounting.actions.disclosure import Disclosure
-from accounting.actions.fields import Argument, InputFile
+from accounting.actions.fields import Argument, InputFile, RawFile
 from accounting.actions.policy import Actor, Approval, Area, Policy, Resource
 from accounting.errors import CommandFailed
 from holdfast.approvals import store
 from holdfast.approvals.request_files import decrypt_files
+from holdfast.approvals.store import Proposal
 from workers.payout.sellers.commands import read_account
+from workers.shops.bank_files.adding_commands import AddBankFiles, read_entries
 
 # Other commands' files are secrets, and are never disclosed.
 REGISTER_AN_ACCOUNT: Final = frozenset({"shop destination add", "seller destination add"})
 DIFFERENT_ACCOUNT: Final = "the proposal has a different account number than you typed: do not approve it"
 _LABELS: Final = {"iban": "IBAN", "bic": "BIC", "holder_name": "Holder"}
+
+_ProposalArgument = Annotated[int, Field(ge=1, lt=2**63), Argument("N", "The proposal's number.")]
 
 
 class ShowProposedAccount(Disclosure):
@@ -28,26 +32,54 @@ class ShowProposedAccount(Disclosure):
         "proposal account", Approval.ONE, area=Area.SENDERS, uses=Resource.DATABASE | Resource.VAULT
     )
 
-    proposal: Annotated[int, Field(ge=1, lt=2**63), Argument("N", "The proposal's number.")]
+    proposal: _ProposalArgument
 
     def disclose(self, context: Context) -> Mapping[str, object]:
-        connection = context.connection
-        session = context.session
         number = self.proposal
-        shown = store.find_one(connection, number)
-        found = store.find_proposal(connection, number)
-        if shown is None or found is None or found.command not in REGISTER_AN_ACCOUNT:
+        found = store.find_proposal(context.connection, number, with_files=True)
+        if found is None or found.command not in REGISTER_AN_ACCOUNT:
             raise CommandFailed(f"proposal {number} registers no payout account")
-        if shown["state"] != "proposed" or found.sealed is None:
-            raise CommandFailed(f"proposal {number} is {shown['state']}, so its account is not shown")
-        actor = Actor(context.operator, session.request.login if session.request else "")
-        roles = shown["takes_role"] or ()
-        if not store.find_roles(connection, actor) & set(roles):
-            raise CommandFailed(f"checking the account needs the role {' or '.join(roles)}")
-        files = decrypt_files(session.engine, session.vault, found.command, found.sealed)
+        files = _decrypt_for_approver(context, found, "account")
         name = found.content["file"]
         context.record("proposed_account_viewed", f"proposal {number}")
         return read_account(InputFile(name, files[name])).model_dump(mode="json", exclude={"type"})
+
+
+class ShowProposedEntries(Disclosure):
+    """Read the entries of an open proposal's bank files for an operator who has a role that approves it."""
+
+    policy = Policy(
+        "proposal entries", Approval.ONE, area=Area.SENDERS, uses=Resource.DATABASE | Resource.VAULT
+    )
+    extra_seconds = 110
+
+    proposal: _ProposalArgument
+
+    def disclose(self, context: Context) -> Mapping[str, object]:
+        number = self.proposal
+        found = store.find_proposal(context.connection, number, with_files=True)
+        if found is None or found.command != AddBankFiles.policy.name:
+            raise CommandFailed(f"proposal {number} adds no bank file")
+        files = _decrypt_for_approver(context, found, "file")
+        name = found.content["upload"]
+        entries = read_entries(context.connection, RawFile(name, files[name]), found.effect or ())
+        context.record("proposed_entries_viewed", f"proposal {number}")
+        return {"entries": entries}
+
+
+def _decrypt_for_approver(context: Context, proposal: Proposal, what: str) -> Mapping[str, str]:
+    """Return the files of an open proposal, if the operator has a role that approves it."""
+    session = context.session
+    number = proposal.proposal_id
+    shown = store.find_one(context.connection, number)
+    if shown is None or shown["state"] != "proposed" or proposal.sealed is None:
+        state = proposal.state if shown is None else shown["state"]
+        raise CommandFailed(f"proposal {number} is {state}, so its {what} is not shown")
+    actor = Actor(context.operator, session.request.login if session.request else "")
+    roles = shown["takes_role"] or ()
+    if not store.find_roles(context.connection, actor) & set(roles):
+        raise CommandFailed(f"checking the {what} needs the role {' or '.join(roles)}")
+    return decrypt_files(session.engine, session.vault, proposal.command, proposal.sealed)
 
 
 def is_same_number(account: Mapping[str, Any], typed: str) -> bool:

@@ -106,6 +106,7 @@ def format_details(action: Mapping[str, Any]) -> dict[str, Any]:
     # These lists can have thousands of items; an open proposal's records summarize them.
     details.pop("balances", None)
     details.pop("batch", None)
+    details.pop("preview", None)
     # A dry run has only a placeholder for the approver.
     details.pop("second_operator", None)
     return details

@@ -150,9 +150,11 @@ def _notify_on_commit(connection: Connection) -> None:
     connection.execute(text(f"NOTIFY {_channel(connection)}"))
 
 
-def find_proposal(connection: Connection, proposal_id: int) -> Proposal | None:
+def find_proposal(connection: Connection, proposal_id: int, *, with_files: bool = False) -> Proposal | None:
+    """Return a request, by default without its encrypted files: they can be large, and callers poll."""
+    columns = _COLUMNS if with_files else _COLUMNS.replace("sealed", "NULL AS sealed")
     row = connection.execute(
-        text(f"SELECT {_COLUMNS} FROM proposals WHERE proposal_id = :id"), {"id": proposal_id}
+        text(f"SELECT {columns} FROM proposals WHERE proposal_id = :id"), {"id": proposal_id}
     ).one_or_none()
     return None if row is None else Proposal(**row._mapping)  # noqa: SLF001 - SQLAlchemy's documented name
 

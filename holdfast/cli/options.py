@@ -26,7 +26,6 @@ else:
 
 STANDARD_INPUT = "-"
 _MAX_FILE_BYTES = 64 << 10
-_MAX_RAW_FILE_BYTES = 8 << 20
 
 Value = TypeVar("Value")
 
@@ -172,15 +171,15 @@ def read_text_file(path: str, option: str = "the option") -> str:
     return _read_file(path, _MAX_FILE_BYTES, decode_text)
 
 
-def read_raw_file(path: str) -> fields.RawFile:
+def read_raw_file(path: str, limit: fields.FileLimit) -> fields.RawFile:
     """Read a file or standard input unchanged; raises `BadUsage` if that fails."""
-    return _read_file(path, _MAX_RAW_FILE_BYTES, partial(fields.RawFile.of, path))
+    return _read_file(path, limit.max_bytes, partial(fields.RawFile.of, path), remedy=limit.remedy)
 
 
-def _read_file(path: str, max_bytes: int, decode: Callable[[bytes], Value]) -> Value:
+def _read_file(path: str, max_bytes: int, decode: Callable[[bytes], Value], *, remedy: str = "") -> Value:
     try:
         return decode(read_bytes(None if path == STANDARD_INPUT else Path(path), max_bytes=max_bytes))
     except OSError as error:
         raise BadUsage(f"cannot read {path}: {error.strerror}") from error
     except BadText as error:
-        raise BadUsage(f"{path}: {error}") from None
+        raise BadUsage(": ".join(filter(None, (path, str(error), remedy)))) from None

@@ -74,7 +74,7 @@ def add_command(
             if plain is InputFile:
                 values[name] = InputFile(value, read_text_file(value, f"--{name.replace('_', '-')}"))
             elif plain is RawFile:
-                values[name] = read_raw_file(value)
+                values[name] = read_raw_file(value, kind.file_limit)
         command = kind(**values)
         return (runner or run)(command, operator=operator, second_operator=second_operator, json=json)
 

@@ -22,6 +22,7 @@ ALWAYS: Final = {
     "actions accept": ACCEPTED,
     "bank account assign": "cash_assigned",
     "bank account instructions": "bank_account_receives",
+    "bank files add": "bank_files_added",
     "bank files cancel": "bank_payments_cancelled",
     "bank files confirm": "bank_list_confirmed",
     "bank files discard": "bank_file_discarded",

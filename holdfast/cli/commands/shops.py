@@ -121,7 +121,7 @@ def check_carry_over(
 
     Exits 1 if an id looks damaged or a seller is erased, and 2 if the list has bad lines.
     """
-    listed = read_raw_file(file)
+    listed = read_raw_file(file, CarryOverBalances.file_limit)
     try:
         balances = read_balances(listed.content)
     except BadBalanceFile as error:

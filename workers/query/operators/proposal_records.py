@@ -32,6 +32,7 @@ from workers.payout.pauses.freeze_store import find_freeze
 from workers.payout.pauses.store import PayoutPause, find_pauses
 from workers.payout.withdrawals.batches.decisions import find_resets
 from workers.payout.withdrawals.facts import read_seller_facts, utc
+from workers.query.operators.proposal_bank_files import ADD_BANK_FILES, describe_added_files
 from workers.query.operators.proposal_lists import BATCH
 from workers.query.receipts.settlements import find_open_lines, find_settlements
 from workers.query.sellers.seller_figures import read_seller_figures
@@ -102,6 +103,9 @@ def read_records(
         proposed_at=proposed_at,
         effect=effect or (),
     )
+    if command == ADD_BANK_FILES:
+        # Never shortened: its approver vouches for every member.
+        return [Record(title, facts) for title, facts in describe_added_files(about.effect)]
     records = [record for read in _READERS for record in read(about)]
     if len(records) > _SHOWN:
         return [*records[:_SHOWN], _record("More", ("Not shown", f"{len(records) - _SHOWN} records"))]

@@ -2,25 +2,30 @@
 
 import subprocess
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import httpx
 
+from accounting.actions.fields import RawFile
 from banks.iso20022.formats.pain001 import read_payment_file
 from banks.keys import make_signing_key
 from infra.files import write_whole
 from schemas.bank_credited import BankCredited
 from schemas.bank_debited import BankDebited
 from schemas.bank_statement_closed import BankStatementClosed
-from tests.integration.banks.iso20022.connector_process import START_SECONDS, environment, take
+from tests.integration.banks.iso20022.connector_process import START_SECONDS, environment, running, take
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.child_processes import start_process, wait_until
+from tests.workflow_support.commands import execute
+from tests.workflow_support.harness import Harness
 from tests.workflow_support.inbound import Inbound
 from tests.workflow_support.iso_connector import PROFILE
 from workers.payout.bank import HttpBank
 from workers.payout.instructions import BankStatus, TransferInstruction
+from workers.shops.bank_files.adding_commands import AddBankFiles
 
-__all__ = ["environment"]
+__all__ = ["environment", "running"]
 
 SWISS = {"type": "iban", "iban": "CH9300762011623852957", "bic": "UBSWCHZH80A", "holder_name": "A Seller"}
 SOLD = TransferInstruction("w-1", 1000, "EUR", "d-1", SWISS)
@@ -75,3 +80,13 @@ def test_payouts_out_and_credits_in_by_the_real_client_and_broker(
         log.close()
         inbound.close()
     assert exit_code == 0, (tmp_path / "bank.log").read_text()
+
+
+def test_connector_with_its_own_encryption_key_reads_an_added_file(running, connector):
+    (running.folder / "bank.toml").write_text(PROFILE.replace("[bank]", "[bank]\nby_hand = true"))
+    running.start()
+    exported = iso.statement([iso.Entry("12.50", text=["ACME-1"])], "0.00", "12.50")
+    with closing(Harness(connector.engine)) as harness:
+        execute(harness, AddBankFiles(upload=RawFile.of("export.xml", exported)))
+    running.wait_for_log("bank_file_read")
+    assert [line["amount"] for line in connector.emitted()] == [1250]

@@ -6,10 +6,17 @@ production mode, and every approval limit is 0.
 """
 
 import json
+import tomllib
 from contextlib import closing
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 
+from nacl.public import PrivateKey
+from sqlalchemy import text
+
+from banks.iso20022.added.store import save_terms
+from banks.iso20022.added.terms import ReadingTerms
+from banks.iso20022.profile import Profile
 from holdfast.command_names import current_name
 from infra.crypto.destinations import destination_context
 from ledger.ids import key_id
@@ -17,6 +24,7 @@ from tests.integration.command_support.command_runs import a_public_key
 from tests.integration.command_support.forgotten_transfers import forgotten_payout
 from tests.integration.command_support.recorded_messages import a_message, record
 from tests.integration.workers.payout.withdrawals.withdrawal_support import set_limits
+from tests.workflow_support import iso_files as iso
 from tests.workflow_support.banks import NO_ANSWER, REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.commands import execute
@@ -34,6 +42,7 @@ from tests.workflow_support.events import (
     refund_requested,
 )
 from tests.workflow_support.harness import Harness, unfinalized
+from tests.workflow_support.iso_connector import PROFILE
 from workers.escrow.clawbacks.commands import AddClawback
 from workers.payment.statement_entries.commands import ReturnCredit
 from workers.payout.instructions import BankStatus
@@ -177,6 +186,17 @@ def _a_payment_file(world, missing_since):
         file=(file := fresh("HF")),
     )
     return file
+
+
+@case("bank files add")
+def an_exported_statement(world):
+    profile = Profile.model_validate(tomllib.loads(PROFILE))
+    with world.harness.engine.begin() as connection:
+        # No connector runs here to read what an earlier case has added.
+        connection.execute(text("DELETE FROM connector.added_files"))
+        save_terms(connection, ReadingTerms.of(profile, bytes(PrivateKey.generate().public_key)))
+    exported = iso.statement([iso.Entry("1.00")], "0.00", "1.00", message_id=fresh("M"), day=date(2025, 1, 2))
+    return Case(("bank", "files", "add", "-"), stdin=exported.decode())
 
 
 @case("bank files cancel")

@@ -112,7 +112,8 @@ def test_bad_usage_is_exit_2_and_one_line(run: Run, arguments: tuple[str, ...]) 
 
 
 _FILES = {
-    name: str(Path(__file__).with_name(name)) for name in ("account.json", "balances.csv", "received.csv")
+    name: str(Path(__file__).with_name(name))
+    for name in ("account.json", "balances.csv", "received.csv", "statement.xml")
 }
 _TWO_NAMES = {
     name: [_FILES.get(word, word) for word in shlex.split(command.example)]

@@ -1,0 +1,66 @@
+"""The stored preview of a proposal to add bank files, as its approver compares it with the bank."""
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from accounting.actions.command import WARNING, Facts
+from accounting.actions.context import Effect
+from accounting.amounts import money
+from banks.iso20022.added.payments import Change
+from banks.iso20022.formats.messages import MessageKind
+
+ADD_BANK_FILES: Final = "bank files add"
+_LABELS: Final = {
+    Change.SETTLES: "Settles",
+    Change.FAILS: "Fails",
+    Change.RETURNS: "Books as returned",
+    Change.HOLDS: "Marks as held",
+}
+
+
+def describe_added_files(effect: Effect) -> Iterator[tuple[str, Facts]]:
+    """Yield a title and facts for each statement and status report, and for the payments of each file."""
+    for member in effect[0]["details"]["preview"]["members"]:
+        file = member["file"]
+        payments = [*map(_describe_payment, member["payments"])]
+        if member["kind"] == MessageKind.STATUS:
+            about = ", ".join(member["payment_files"]) or "none of Holdfast's payment files"
+            unchanged = [("Payments", "it fails none")]
+            yield "Status report", [("File", file), ("About", about), *(payments or unchanged)]
+            continue
+        for statement in member["statements"]:
+            yield _title(statement), [("File", file), *_describe_statement(statement)]
+        if payments:
+            yield f"Payments in {file}", payments
+
+
+def _title(statement: Mapping[str, Any]) -> str:
+    days = " to ".join(dict.fromkeys((statement["first_day"], statement["last_day"])))
+    page = f", page {statement['page']}" if statement["page"] else ""
+    return f"Statement of {days}{page}"
+
+
+def _describe_statement(statement: Mapping[str, Any]) -> Facts:
+    def amount(name: str) -> str:
+        amount_minor = statement[name]
+        return "not given" if amount_minor is None else money(amount_minor, statement["currency"])
+
+    def total(count: int, name: str) -> str:
+        return f"{amount(name)} in {count:,} {'entry' if count == 1 else 'entries'}" if count else "none"
+
+    use = "" if statement["is_booked"] else "; it completes the format that is booked"
+    return [
+        ("Account", statement["account"]),
+        ("Format", statement["format"] + use),
+        ("Opening balance", amount("opening")),
+        ("Credits", total(statement["credits"], "credited")),
+        ("Debits", total(statement["debits"], "debited")),
+        ("Closing balance", amount("closing")),
+        *((WARNING, warning) for warning in statement["warnings"]),
+    ]
+
+
+def _describe_payment(payment: Mapping[str, Any]) -> tuple[str, str]:
+    reason = f" ({payment['reason']})" if payment["reason"] else ""
+    amount = money(payment["amount"], payment["currency"])
+    return _LABELS[payment["change"]], f"{amount}, payment {payment['end_to_end_id']}{reason}"
