@@ -43,6 +43,7 @@ LABELS: Final[Mapping[str, Mapping[str, str]]] = {
         "debit_decided": "debit resolved",
         "bound_changed": "approval limit changed",
         "forgetting_ended": "data loss resolved",
+        "bank_files_added": "bank files added",
         "bank_list_confirmed": "bank's list of payment files confirmed",
         "ledger_resealed": "subtotals rebuilt",
         "line_booked": "statement entry booked",

@@ -176,6 +176,10 @@ class Sessions:
         session.used = self._clock()
         return session, operator
 
+    def exists(self, token: str) -> bool:
+        """Whether a token belongs to a session, without asking the database if that is still valid."""
+        return token in self._sessions
+
     def end(self, session: Session) -> None:
         with self._lock:
             self._sessions.pop(session.token, None)

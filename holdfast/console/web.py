@@ -1,9 +1,9 @@
 """What every page shares: its request with the operator who sent it, templates, and error pages."""
 
 import secrets
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from datetime import date
 from http import HTTPStatus
 from typing import Final, Self, TypeVar
@@ -18,10 +18,12 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 from starlette.routing import Route
 
+from accounting.actions.fields import FileLimit, RawFile
 from accounting.errors import CommandFailed, one_line
 from holdfast.approvals.api import Operator
 from holdfast.console import formats
 from holdfast.console.identities import UnknownIdentity, read_identities
+from holdfast.console.multipart import is_multipart, parse_multipart
 from holdfast.console.readings import Readings
 from holdfast.console.sessions import Session, Sessions
 from holdfast.console.takes import Takes
@@ -36,10 +38,14 @@ from workers.query.trace.reasons import explain
 log = structlog.get_logger(__name__)
 
 _Call = TypeVar("_Call", bound="Call")
+# Returns the limit of the file in a request's form; None if that form has no file.
+_LimitOf = Callable[[Request], FileLimit | None]
 
 MAX_FORM_BYTES: Final = 16 * 1024
 # A dispute has a field for each seller of its order.
 _MAX_FIELDS: Final = 500
+_TOO_LONG: Final = "The form is too long. Shorten its text."
+_NOT_VALID: Final = "The request is not valid. Start again from the menu."
 _FILTERS: Final = (
     formats.money,
     formats.number,
@@ -120,6 +126,8 @@ class Call:
     request: Request
     query: Mapping[str, str]
     form: Mapping[str, str]
+    # The files of a form, whose field has the file's name as its value.
+    uploads: Sequence[RawFile] = field(default=(), kw_only=True)
 
     @property
     def address(self) -> str:
@@ -182,7 +190,9 @@ class Visit(Call):
 
     def act(self) -> Operator:
         """Return the API for submitting commands and reviewing proposals under this operator's login."""
-        return Operator(self.session.engine, self.console.settings)
+        operator = Operator(self.session.engine, self.console.settings)
+        operator.has_encryption_key = False
+        return operator
 
     def link(self, **changes: str | None) -> str:
         """Link to this page with some parameters changed."""
@@ -205,8 +215,10 @@ def redirect(location: str) -> Response:
     return RedirectResponse(location, HTTPStatus.SEE_OTHER)
 
 
-def page(path: str, handle: Callable[[Visit], Response], method: str = "GET") -> Route:
-    """Route a page that needs a login, and a CSRF token if it is a form."""
+def page(
+    path: str, handle: Callable[[Visit], Response], method: str = "GET", *, file_limit: _LimitOf | None = None
+) -> Route:
+    """Route a page that needs a login, and a CSRF token if it is a form; `file_limit` allows a file."""
 
     def authenticate(call: Call) -> Response:
         resumed = call.console.sessions.resume(call.cookie("session"), call.bound_login())
@@ -219,6 +231,7 @@ def page(path: str, handle: Callable[[Visit], Response], method: str = "GET") ->
             request=call.request,
             query=call.query,
             form=call.form,
+            uploads=call.uploads,
             session=session,
             operator=operator,
         )
@@ -226,17 +239,20 @@ def page(path: str, handle: Callable[[Visit], Response], method: str = "GET") ->
             visit.require_token(visit.session.csrf)
         return _showing_errors(handle, visit)
 
-    return public_page(path, authenticate, method)
+    return public_page(path, authenticate, method, file_limit=file_limit)
 
 
-def public_page(path: str, handle: Callable[[Call], Response], method: str = "GET") -> Route:
+def public_page(
+    path: str, handle: Callable[[Call], Response], method: str = "GET", *, file_limit: _LimitOf | None = None
+) -> Route:
     """Route a page that needs no login. The handler runs in a thread."""
 
     async def endpoint(request: Request) -> Response:
         console: Console = request.app.state.console
         try:
-            form = _parse(await _read_body(request)) if method == "POST" else {}
-            call = Call(console, request, _parse(request.scope["query_string"]), form)
+            call = Call(console, request, _parse(request.scope["query_string"]), {})
+            if method == "POST":
+                call = await _with_form(call, file_limit(request) if file_limit else None)
         except PageError as error:
             return show_error(Call(console, request, {}, {}), error)
         except ClientDisconnect:
@@ -265,20 +281,44 @@ def _showing_errors(handle: Callable[[_Call], Response], call: _Call) -> Respons
         return show_error(call, PageError(message, HTTPStatus.SERVICE_UNAVAILABLE))
 
 
-async def _read_body(request: Request) -> bytes:
-    body = b""
+async def _with_form(call: Call, file_limit: FileLimit | None) -> Call:
+    request = call.request
+    content_type = request.headers.get("content-type", "")
+    if file_limit is None or not is_multipart(content_type):
+        body = await _read_body(request, MAX_FORM_BYTES, _TOO_LONG)
+        return replace(call, form=_parse(body))
+    # Only operators may fill the console's memory. Anyone else is sent to the login page.
+    if not call.console.sessions.exists(call.cookie("session")):
+        return call
+    too_large = f"The file is larger than {file_limit.max_bytes >> 20} MiB: {file_limit.remedy}."
+    body = await _read_body(request, file_limit.max_bytes + MAX_FORM_BYTES, too_large)
+    try:
+        pairs, uploads = parse_multipart(content_type, body, max_parts=_MAX_FIELDS)
+    except ValueError:
+        raise PageError(_NOT_VALID) from None
+    if sum(len(name) + len(value) for name, value in pairs) > MAX_FORM_BYTES:
+        raise PageError(_TOO_LONG, HTTPStatus.REQUEST_ENTITY_TOO_LARGE)
+    return replace(call, form=_without_nul(pairs), uploads=uploads)
+
+
+async def _read_body(request: Request, max_bytes: int, refusal: str) -> bytes:
+    body = bytearray()
     async for chunk in request.stream():
         body += chunk
-        if len(body) > MAX_FORM_BYTES:
-            raise PageError("The form is too long. Shorten its text.", HTTPStatus.REQUEST_ENTITY_TOO_LARGE)
-    return body
+        if len(body) > max_bytes:
+            raise PageError(refusal, HTTPStatus.REQUEST_ENTITY_TOO_LARGE)
+    return bytes(body)
 
 
 def _parse(encoded: bytes) -> dict[str, str]:
     try:
         pairs = parse_qsl(encoded.decode(), errors="strict", max_num_fields=_MAX_FIELDS)
     except ValueError:
-        raise PageError("The request is not valid. Start again from the menu.") from None
+        raise PageError(_NOT_VALID) from None
+    return _without_nul(pairs)
+
+
+def _without_nul(pairs: Sequence[tuple[str, str]]) -> dict[str, str]:
     if any("\0" in name + value for name, value in pairs):
         raise PageError("The request contains a NUL character. Remove it and try again.")
     return dict(pairs)

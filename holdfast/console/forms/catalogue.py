@@ -34,6 +34,10 @@ class CommandForm(Form):
         ]
 
     @property
+    def takes_upload(self) -> bool:
+        return any(field.kind is FieldKind.UPLOAD for field in self.fields)
+
+    @property
     def explanation(self) -> str:
         return self.text or self.reword(_DUAL_CONTROL.sub("", " ".join((self.kind.__doc__ or "").split())))
 

@@ -9,7 +9,7 @@ from typing import Any, Final, assert_never, get_args, get_origin
 from pydantic.fields import FieldInfo
 
 from accounting.actions.command import BaseCommand
-from accounting.actions.fields import Argument, InputFile, Option
+from accounting.actions.fields import Argument, InputFile, Option, RawFile, ValidationContext
 from accounting.amounts import AMOUNT_HELP, Amount, check_currency, parse_amount
 from accounting.errors import BadUsage
 from holdfast.console.changes import Pairs
@@ -69,7 +69,9 @@ class FieldKind(StrEnum):
     PARTS = "parts"
     """An amount for each choice."""
     FILE = "file"
-    """Not offered: the console has no key with which to encrypt a file for the `approvals` process."""
+    """Not offered: such a text file has a secret or an account, and stays on the operator's own machine."""
+    UPLOAD = "upload"
+    """A file that is passed on unchanged. Its value is its name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,13 +169,18 @@ def _kind_of(annotation: Any) -> tuple[FieldKind, Sequence[tuple[str, str]]]:  #
         tuple: FieldKind.LIST,
         Amount: FieldKind.AMOUNT,
         InputFile: FieldKind.FILE,
+        RawFile: FieldKind.UPLOAD,
         int: FieldKind.NUMBER,
     }
     return next((kind for type_, kind in kinds.items() if type_ in types), FieldKind.TEXT), ()
 
 
 def build_command(
-    command: type[BaseCommand], fields: Sequence[Field], values: Values, currency: str
+    command: type[BaseCommand],
+    fields: Sequence[Field],
+    values: Values,
+    currency: str,
+    uploads: Sequence[RawFile] = (),
 ) -> tuple[BaseCommand, Pairs]:
     """
     Build a command from a form's values; return it with those values as they were understood.
@@ -193,8 +200,9 @@ def build_command(
         except ValueError as error:
             raise BadUsage(f"{field.label} in {currency or 'no currency'}: {error}.") from None
         shown.append((field.label, text))
+    source = ValidationContext({upload.name: upload.text for upload in uploads})
     try:
-        return command.decode(content, why=str(content.pop("why"))), shown
+        return command.decode(content, why=str(content.pop("why")), source=source), shown
     except BadUsage as error:
         message = str(error).removeprefix(f"`{command.policy.name}`: ")
         option, _, cause = message.partition(": ")
@@ -233,7 +241,7 @@ def _read(field: Field, values: Values, currency: str) -> tuple[object, str]:
         case FieldKind.LIST:
             items = [line.strip() for line in text.splitlines() if line.strip()]
             read = items, ", ".join(items)
-        case FieldKind.TEXT | FieldKind.NUMBER | FieldKind.CHOICE | FieldKind.FILE:
+        case FieldKind.TEXT | FieldKind.NUMBER | FieldKind.CHOICE | FieldKind.FILE | FieldKind.UPLOAD:
             read = text, labels.get(text, text)
         case _:
             assert_never(field.kind)

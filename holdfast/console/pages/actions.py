@@ -8,9 +8,11 @@ from dataclasses import dataclass, replace
 from http import HTTPStatus
 from typing import Final
 
+from starlette.requests import Request
 from starlette.responses import Response
 
 from accounting.actions.command import BaseCommand
+from accounting.actions.fields import FileLimit
 from accounting.actions.policy import Approval
 from accounting.actions.result import Result
 from accounting.errors import BadUsage, CommandFailed
@@ -154,7 +156,9 @@ def review(visit: Visit) -> Response:
     """Show the confirmation page for a submitted form, and keep the parsed command in the session."""
     filled = _read_form(visit)
     try:
-        command, shown = build_command(filled.form.kind, filled.fields, filled.values, filled.currency)
+        command, shown = build_command(
+            filled.form.kind, filled.fields, filled.values, filled.currency, visit.uploads
+        )
     except BadUsage as error:
         return _show(visit, filled, str(error))
     return _ask(visit, _Unconfirmed(filled, command, shown, visit.act().facts(command)))
@@ -167,6 +171,10 @@ def _ask(visit: Visit, reviewed: _Unconfirmed, problem: str = "") -> Response:
     unconfirmed = visit.session.unconfirmed
     for old in [*unconfirmed][: 1 - _MAX_UNCONFIRMED]:
         unconfirmed.pop(old, None)
+    # Files are large, so a session keeps only the latest.
+    for old, draft in [*unconfirmed.items()]:
+        if command.files and isinstance(draft, _Unconfirmed) and draft.command.files:
+            unconfirmed.pop(old, None)
     unconfirmed[token] = reviewed
     return visit.render(
         "confirm",
@@ -242,8 +250,13 @@ def _done(visit: Visit, filled: _Filled, output: str, warning: str, *, is_change
     return redirect(filled.back)
 
 
+def _file_limit(request: Request) -> FileLimit | None:
+    form = FORMS.get(request.path_params["name"])
+    return form.kind.file_limit if form is not None and form.takes_upload else None
+
+
 ROUTES: Final = (
     page("/actions/{name}", show_form),
-    page("/actions/{name}", review, "POST"),
+    page("/actions/{name}", review, "POST", file_limit=_file_limit),
     page("/confirm", confirm, "POST"),
 )

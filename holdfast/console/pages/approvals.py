@@ -1,6 +1,8 @@
 """The console's pages on which a second operator reviews, approves or rejects proposals."""
 
 from http import HTTPStatus
+from itertools import groupby
+from operator import itemgetter
 from typing import Final
 
 from starlette.responses import Response
@@ -13,6 +15,7 @@ from holdfast.approvals.commands import (
     DIFFERENT_ACCOUNT,
     REGISTER_AN_ACCOUNT,
     ShowProposedAccount,
+    ShowProposedEntries,
     describe_whole_account,
     is_same_number,
 )
@@ -26,6 +29,7 @@ from holdfast.console.sessions import LoginRefused
 from holdfast.console.web import PageError, Visit, page, redirect
 from infra.postgres.states import ProposalState
 from workers.query.operators.activity import find_proposals, has_logged_action
+from workers.query.operators.proposal_bank_files import ADD_BANK_FILES
 from workers.query.operators.proposal_lists import BatchList, find_done, find_list
 
 # How long a page waits for the `approvals` process before it shows the request as queued.
@@ -85,6 +89,7 @@ def show_proposal(
         records=preview.records,
         has_account=proposal["command"] in REGISTER_AN_ACCOUNT,
         account=account,
+        has_entries=proposal["command"] == ADD_BANK_FILES,
         effect=effect_of(proposal["command"]),
         is_rejection=proposal["command"].endswith(" reject"),
         command=current_name(proposal["command"]),
@@ -173,6 +178,15 @@ def check_account(visit: Visit) -> Response:
     return show_proposal(visit, DIFFERENT_ACCOUNT, HTTPStatus.CONFLICT, whole)
 
 
+def show_entries(visit: Visit) -> Response:
+    """It is a POST because each look is logged. The entries are in this response only."""
+    visit.require_enforced_logins()
+    number = _number(visit)
+    entries = visit.act().disclose(ShowProposedEntries(proposal=number))["entries"]
+    files = [(file, [*of_file]) for file, of_file in groupby(entries, key=itemgetter("file"))]
+    return visit.render("entries", number=number, files=files)
+
+
 def reject(visit: Visit) -> Response:
     number = _number(visit)
     visit.require_enforced_logins()
@@ -190,5 +204,6 @@ ROUTES: Final = (
     page("/proposal/list.csv", download_list),
     page("/proposal/approve", approve, "POST"),
     page("/proposal/account", check_account, "POST"),
+    page("/proposal/entries", show_entries, "POST"),
     page("/proposal/reject", reject, "POST"),
 )
