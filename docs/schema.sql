@@ -836,6 +836,25 @@ CREATE FUNCTION public.taken_from_hold(of_hold uuid) RETURNS TABLE(at timestamp 
     OFFSET 0
 $$;
 
+CREATE TABLE connector.added_files (
+    sha256 text NOT NULL,
+    seq bigint NOT NULL,
+    file text NOT NULL,
+    terms_digest text NOT NULL,
+    sealed bytea NOT NULL,
+    added_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    CONSTRAINT added_files_file_check CHECK ((file ~ '^[A-Za-z0-9_-][A-Za-z0-9._-]*$'::text))
+);
+
+ALTER TABLE connector.added_files ALTER COLUMN seq ADD GENERATED ALWAYS AS IDENTITY (
+    SEQUENCE NAME connector.added_files_seq_seq
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1
+);
+
 CREATE TABLE connector.announced_returns (
     end_to_end_id text NOT NULL,
     reason text NOT NULL
@@ -1041,6 +1060,13 @@ CREATE TABLE connector.payment_files (
     is_resolved_in_out boolean DEFAULT false NOT NULL,
     taken_by text,
     CONSTRAINT payment_files_stage_check CHECK ((stage = ANY (ARRAY['decided'::text, 'kept'::text, 'handed_over'::text])))
+);
+
+CREATE TABLE connector.reading_terms (
+    only_one boolean DEFAULT true NOT NULL,
+    settings jsonb NOT NULL,
+    public_key bytea NOT NULL,
+    CONSTRAINT reading_terms_only_one_check CHECK (only_one)
 );
 
 CREATE TABLE connector.received_files (
@@ -3519,6 +3545,9 @@ CREATE TABLE public.withdrawal_terms (
     CONSTRAINT withdrawal_terms_share_check CHECK ((((holdback_bps IS NULL) = (holdback_days IS NULL)) AND ((holdback_bps >= 0) AND (holdback_bps <= 10000)) AND (holdback_days >= 0)))
 );
 
+ALTER TABLE ONLY connector.added_files
+    ADD CONSTRAINT added_files_pkey PRIMARY KEY (sha256);
+
 ALTER TABLE ONLY connector.announced_returns
     ADD CONSTRAINT announced_returns_pkey PRIMARY KEY (end_to_end_id);
 
@@ -3566,6 +3595,9 @@ ALTER TABLE ONLY connector.payment_decisions
 
 ALTER TABLE ONLY connector.payment_files
     ADD CONSTRAINT payment_files_pkey PRIMARY KEY (message_id);
+
+ALTER TABLE ONLY connector.reading_terms
+    ADD CONSTRAINT reading_terms_pkey PRIMARY KEY (only_one);
 
 ALTER TABLE ONLY connector.received_files
     ADD CONSTRAINT received_files_pkey PRIMARY KEY (file);
