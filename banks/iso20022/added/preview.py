@@ -5,7 +5,7 @@ A `MemberPreview` is stored for ever with its proposal, so it has nothing that a
 has, and is only ever disclosed.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import date, datetime
 from functools import partial
@@ -25,7 +25,13 @@ from banks.iso20022.profile import Profile
 from banks.iso20022.statements import reading_store
 from banks.iso20022.statements.decisions import Line, Rules
 from banks.iso20022.statements.lines import in_batches, printable
-from banks.iso20022.statements.surveys import Survey, balance_warning, read_statements, survey
+from banks.iso20022.statements.surveys import (
+    Survey,
+    balance_warning,
+    read_statements,
+    refuse_imitated_entries,
+    survey,
+)
 
 # 10 MiB of MT940 can have eight times as many, and all other commands wait for a preview.
 MAX_ENTRIES: Final = 50_000
@@ -119,6 +125,7 @@ class Previewer:
         surveys = survey(member.path, self._profile, self._count_entry, details=True)
         for surveyed in surveys:
             _require_booked_format(surveyed)
+        _refuse_imitated_entries(surveys)
         if self._added_at is not None:
             statements = [surveyed.statement for surveyed in surveys]
             require_ended_days(member.path, statements, self._added_at, self._profile.days.zone)
@@ -157,6 +164,17 @@ def _require_booked_format(surveyed: Survey) -> None:
             f"is {given}, and would book nothing, because `book_by` in the bank profile is {book_by}: export"
             f' {book_by}, or if the bank has none, set `book_by = "{given}"` and restart the connector'
         )
+
+
+def _refuse_imitated_entries(surveys: Sequence[Survey]) -> None:
+    try:
+        refuse_imitated_entries(surveys)
+    except Unreadable as error:
+        # The reader's remedy needs a file in its folder `refused`.
+        message = str(error).replace(
+            "the refused file and run `holdfast bank files retry`", "the file and add that"
+        )
+        raise Unreadable(message) from None
 
 
 def _summarize(surveyed: Survey, repeat_warning: str | None) -> StatementPreview:

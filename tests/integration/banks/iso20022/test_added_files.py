@@ -186,6 +186,16 @@ def test_member_that_cannot_be_shown_refuses_the_whole_upload(bank, add, member,
     assert bank.emitted() == []
 
 
+def test_mt940_with_an_imitated_entry_is_refused_until_its_remedy_is_followed(bank, add):
+    bank.configure('book_by = "mt940"')
+    imitated = MT940.replace(b":62F:", b":61:261218C900,00NTRFACME-100002\r\n:62F:")
+    with pytest.raises(CommandFailed, match="put a space before its :61: in the file and add that"):
+        add(imitated)
+    add(imitated.replace(b":61:261218C900", b" :61:261218C900"))
+    bank.read_added()
+    assert bank.amounts() == [20_000]
+
+
 def test_damaged_member_refuses_the_intact_ones(add):
     packed = zipped({"a.xml": STATEMENT, "b.xml": b"second member"}, zipfile.ZIP_STORED)
     with pytest.raises(CommandFailed, match=r"member b\.xml can't be unpacked"):
