@@ -22,6 +22,7 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 
 from banks.interface import TransferInterface, no_such_thing, refused
+from banks.iso20022.added.delivery import Delivery
 from banks.iso20022.book import JournalBook, reencrypt_payers
 from banks.iso20022.by_hand import check_start_by_hand
 from banks.iso20022.calendar_store import save_calendar, save_days_by_hand
@@ -88,12 +89,14 @@ def run_connector(runner: Runner) -> None:
     writer, reader, completeness = _set_up_exchange(
         runner, engine, lock, vault=vault, profile=profile, kept=kept, bank_side=bank_side, keyring=keyring
     )
+    added = Delivery(engine, profile, key)
     feed = JournalFeed(engine)
     publisher = Publisher(str(settings.broker_url), name=f"bank-{profile.bank.id}")
     events = EventPublisher(feed, publisher, key, f"/banks/{profile.bank.id}")
 
     def recover() -> None:
         lock.hold()
+        added.publish_terms()
         writer.start()
         completeness.check()
 
@@ -113,7 +116,7 @@ def run_connector(runner: Runner) -> None:
     )
     loops = {
         "payments": repeated("payments", lambda: writer.write_due(datetime.now(UTC)), _PASS_SECONDS),
-        "statements": _reading(reader, feed, completeness),
+        "statements": _reading(reader, added, feed, completeness),
         "stamp": repeated("stamp", completeness.stamp, _PASS_SECONDS),
         "publishing": repeated("publishing", lambda: events.publish_next(runner.stopping), 0),
         "retention": _retaining(engine, profile, kept),
@@ -187,7 +190,7 @@ def _describe_link(bank_side: BankSide) -> dict[str, object]:
     }
 
 
-def _reading(reader: FileReader, feed: JournalFeed, completeness: Completeness) -> Loop:
+def _reading(reader: FileReader, added: Delivery, feed: JournalFeed, completeness: Completeness) -> Loop:
     """Return the loop that reads incoming files and periodically re-reads those lost in a restore."""
     recall_at = 0.0
 
@@ -197,7 +200,9 @@ def _reading(reader: FileReader, feed: JournalFeed, completeness: Completeness) 
             return
         if time.monotonic() >= recall_at:
             reader.recall()
+            added.publish_terms()
             recall_at = time.monotonic() + _WATCH_SECONDS
+        added.deliver()
         if reader.read_new():
             feed.wake()
 

@@ -15,6 +15,7 @@ DECIDED_ABOUT_FILES: Final = (
         "GRANT INSERT (reply_key, operator, message_id, requested_at, epoch) ON connector.file_requests"
         " TO {role}"
     ),
+    "GRANT INSERT (sha256, file, terms_digest, sealed) ON connector.added_files TO {role}",
 )
 # What `reconcile` and the exporter's to-do list read; nothing about payers or payees.
 _FOR_VIEWERS: Final = {

@@ -34,7 +34,15 @@ from banks.iso20022.statements.duplicates import (
     references_of,
     statement_line,
 )
-from banks.iso20022.statements.lines import FIRST_LINES, MAX_ID, LineWriter, printable, version_id
+from banks.iso20022.statements.lines import (
+    BATCH,
+    FIRST_LINES,
+    MAX_ID,
+    LineWriter,
+    in_batches,
+    printable,
+    version_id,
+)
 from banks.iso20022.statements.overlaps import Overlaps, Tally, with_nearby_days
 from banks.iso20022.statements.periods import Part, Period, divide, part_of_new_entry, part_of_repeat
 from banks.iso20022.statements.reading_store import payer_context
@@ -47,11 +55,9 @@ from banks.iso20022.statements.surveys import (
     survey,
 )
 from infra.crypto.encryption import DecryptionFailed, Vault
-from ledger.references import comparable
 
 log = structlog.get_logger(__name__)
 
-_BATCH = 500
 _SHOWN_WARNINGS = 5
 
 
@@ -89,12 +95,7 @@ class StatementBook:
         terms = profile.statements
         self._profile = profile
         self._vault = vault
-        self._rules = Rules(
-            references=ReferenceFinder(terms.references, respells=terms.ignore_separators),
-            accounts=frozenset(comparable(account.id) for account in profile.accounts),
-            charge_codes=frozenset(terms.charge_codes),
-            interest_codes=frozenset(terms.interest_codes),
-        )
+        self._rules = Rules.of(profile)
         self._earlier = EarlierFiles(profile.folders)
         self._exact_references = ReferenceFinder(terms.references, is_exact=True)
 
@@ -108,7 +109,7 @@ class StatementBook:
         if not rules.as_release_0_3:
             overlaps.compare(surveys)
         summary = _Summary(notes=overlaps.notes, warnings=overlaps.warnings)
-        batches = _in_batches(read_statements(path, self._profile))
+        batches = in_batches(read_statements(path, self._profile))
         for position, surveyed in enumerate(surveys):
             tally = overlaps.tallies[file].get(position)
             reading = _Reading(
@@ -167,7 +168,7 @@ class StatementBook:
                 " deliver a statement of its days again"
             )
             return
-        batches = _in_batches(read_statements(path, self._profile))
+        batches = in_batches(read_statements(path, self._profile))
         lines = 0
         for position, surveyed in enumerate(surveys):
             if position not in tallies:
@@ -462,7 +463,7 @@ class _Reading:
         """Return the stored entries that this statement may duplicate under another id; loaded up front."""
         if self.booked is None:
             references = None
-            if self.surveyed.entries <= _BATCH:
+            if self.surveyed.entries <= BATCH:
                 references = {reference for entry in entries for reference in references_of(entry)}
             found = reading_store.find_booked_entries(
                 self.connection,
@@ -677,19 +678,3 @@ def _as_first_read(surveys: Sequence[Survey], rules: Rules) -> Sequence[Survey]:
         return replace(statement, states_period=True) if rules.as_release_0_7 else statement
 
     return [replace(surveyed, statement=as_first_read(surveyed.statement)) for surveyed in surveys]
-
-
-def _in_batches(read: Iterator[tuple[object, Entry | None]]) -> Iterator[list[Entry]]:
-    """Yield the booked entries in batches, and an empty one at the end of each statement."""
-    batch: list[Entry] = []
-    for _, entry in read:
-        if entry is not None:
-            if entry.is_booked and entry.amount_minor:
-                batch.append(entry)
-            if len(batch) < _BATCH:
-                continue
-        if batch:
-            yield batch
-            batch = []
-        if entry is None:
-            yield []

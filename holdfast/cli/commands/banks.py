@@ -36,6 +36,7 @@ from workers.shops.bank_accounts.commands import (
     EndBankAccount,
 )
 from workers.shops.bank_accounts.store import find_accounts_with_cash
+from workers.shops.bank_files.adding_commands import AddBankFiles
 from workers.shops.bank_files.commands import (
     CancelHeldPayments,
     ConfirmBankList,
@@ -71,6 +72,7 @@ add_command(account_app, "assign", AssignCash)
 add_command(account_app, "end", EndBankAccount)
 add_command(account_app, "instructions", ChooseReceivingAccount)
 add_command(account_app, "payouts", ChoosePayoutAccount)
+add_command(files_app, "add", AddBankFiles)
 add_command(files_app, "retry", RetryBankFile)
 add_command(files_app, "cancel", CancelHeldPayments)
 add_command(files_app, "resolve", ResolveBankFile)
