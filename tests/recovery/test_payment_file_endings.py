@@ -3,7 +3,7 @@
 import pytest
 
 from tests.recovery.connector_system import BY_TWO, SALES, Site
-from tests.recovery.restored_system import database_time
+from tests.recovery.restored_system import database_time, replay
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.days import stay_within_one_day
 from tests.workflow_support.system import WORKERS, sql
@@ -134,6 +134,7 @@ def test_decision_outlasts_a_restore(site, go_wrong, restored_to):
     site.restore_database(stopping=WORKERS)
     site.start()
     site.await_findings()
+    replay(site.system, site.moment)
     # The operators' action is lost, so payouts do not resume by themselves.
     site.system.holdfast("recover", "resume", *BY_TWO)
     # The timer of the next status check is lost too, and the overdue scan asks after an hour.

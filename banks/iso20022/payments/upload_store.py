@@ -80,7 +80,7 @@ def find_open_uploads(connection: Connection, folder: str) -> list[Row]:
 
 def find_unpaid_uploads(connection: Connection) -> list[Row]:
     """Return the files with pending payments whose upload has ended, or may have."""
-    query = f"""SELECT {_NAMING} FROM ({pending_files_sql("*")}) AS f
+    query = f"""SELECT {_NAMING}, upload_step FROM ({pending_files_sql("*")}) AS f
                 WHERE upload_stage IN ('submitted', 'unknown') AND lost_at IS NULL"""
     return [*connection.execute(text(query)).mappings()]
 

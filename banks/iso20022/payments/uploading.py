@@ -18,6 +18,7 @@ from banks.iso20022.payments.out_folder import WaitingFiles
 from banks.iso20022.payments.replies import seal_reply
 from banks.iso20022.payments.request_store import FileRequest
 from banks.iso20022.payments.retention_store import find_pending
+from banks.iso20022.payments.store import find_epoch
 from banks.iso20022.profile import Profile
 from banks.iso20022.transport.folders import FolderSession, NothingSent, Refused, unfinished_name
 from banks.iso20022.transport.kept_copy import KeptCopy, forget_copy
@@ -58,6 +59,7 @@ class Uploader:
         # Files that the bank has, and whose record could not be written yet.
         self._delivered: set[str] = set()
         self._out = WaitingFiles(engine, profile.folders.out, self._name)
+        self._epoch: object = None
 
     def reconcile(self) -> list[tuple[File, Upload]]:
         """Apply the archive's records, the bank's answers and operators' decisions; needs no login.
@@ -65,10 +67,22 @@ class Uploader:
         Returns the files that wait to be sent, oldest first.
         """
         with self._engine.begin() as connection:
+            epoch = find_epoch(connection)
+            if epoch != self._epoch:
+                self._recall_resolutions(connection)
             files = upload_store.find_open_uploads(connection, self._kept.id)
+        self._epoch = epoch
         uploads = [(file, self._reconcile(file)) for file in files]
         self._out.update()
         return [(file, upload) for file, upload in uploads if self._needs_the_bank(file, upload)]
+
+    def _recall_resolutions(self, connection: Connection) -> None:
+        """A restore can bring a file back as submitted after it was cancelled or resent."""
+        for file in upload_store.find_unpaid_uploads(connection):
+            upload = self._kept.find_upload(file["message_id"])
+            if upload is not None and upload.step > file["upload_step"]:
+                upload_store.catch_up(connection, file["message_id"], upload)
+                self._apply(connection, file["message_id"], upload)
 
     def update_copy(self) -> bool:
         """Bring the copy of `kept` up to date, if there is one; return whether it is.

@@ -22,6 +22,20 @@ def resolve(file, outcome):
     return "bank", "files", "resolve", file, "--outcome", outcome, *EVIDENCE
 
 
+def back_up_journal(market):
+    query = "SELECT CAST(jsonb_agg(saved) AS text) FROM connector.{} AS saved"
+    return {table: market.harness.value(query.format(table)) for table in ("payment_files", "transfers")}
+
+
+def restore_journal(market, backup):
+    for table in reversed(backup):
+        market.harness.execute(f"DELETE FROM connector.{table}")
+    for table, rows in backup.items():
+        saved = f"jsonb_populate_recordset(CAST(NULL AS connector.{table}), CAST(:rows AS jsonb))"
+        insert = f"INSERT INTO connector.{table} OVERRIDING SYSTEM VALUE SELECT * FROM {saved}"
+        market.harness.execute(insert, rows=rows)
+
+
 def test_cancelled_file_is_not_paid_when_the_client_is_repaired(market, file):
     market.succeed(*resolve(file, "cancel"))
     market.run_connector()
@@ -64,6 +78,19 @@ def test_decision_lapses_if_the_client_collects_the_file_first(market, file, out
     assert market.available()["a"] == SALES - 10_000
     shown = market.cli("bank", "files", "show", file).out
     assert "ask the bank again" in (approved.err if collected == "before the approval" else shown)
+
+
+@pytest.mark.parametrize("outcome", ["cancel", "resend"])
+def test_decision_outlasts_a_restore_to_when_the_file_was_submitted(market, file, outcome):
+    backup = back_up_journal(market)
+    market.succeed(*resolve(file, outcome))
+    market.connector.writer.start()
+    restore_journal(market, backup)
+    market.restart_connector()
+    market.run_connector()
+    market.run_client()
+    assert market.paid()["a"] == SALES - market.available()["a"]
+    assert market.paid()["a"] == (10_000 if outcome == "resend" else 0)
 
 
 def test_operators_who_ask_again_are_warned_and_can_cancel_a_collected_file(market, file):
