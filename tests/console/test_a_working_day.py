@@ -13,6 +13,7 @@ from playwright.sync_api import expect
 from accounting.safeguarding.shortfall_store import find_shortfalls
 from tests.console.browser import inspect, log_in
 from tests.integration.command_support.command_runs import outbox_mark, relay_since
+from tests.integration.command_support.file_debits import add_debit_to_another_account
 from tests.integration.holdfast.console.chores import (
     NEW_ACCOUNT,
     a_credit,
@@ -40,6 +41,7 @@ ONLY_BY_HAND = {TaskKind.PAYMENTS_TO_TAKE}
 SCREENS = (
     *("to-do-complete-failed-refunds", "to-do-ask-shops-for-a-deposit", "confirm-suspense-split"),
     *("form-dispute-resolve", "form-withdrawal-resolve", "form-suspense-split", "form-provider-resolve"),
+    "to-do-check-payments-to-other-accounts",
 )
 
 
@@ -133,6 +135,8 @@ def clear_transfers(team):
     team.do(team.row("Complete failed refunds", "r-2"), "Retry")
     team.do(team.row("Complete failed refunds", "r-3"), "Settle by hand")
     team.do(team.row("Check bank files", "under investigation"), "Mark as failed", evidence)
+    finding = {"Finding": "The bank forwarded it after a merger"}
+    team.do(team.row("Check payments to other accounts", "77.00 EUR"), "Record finding", finding)
     team.do(team.row("Check bank files", "truncated"), "Read again")
     # As the connector does once it has read the corrected file.
     team.office.harness.execute("UPDATE connector.received_files SET state = 'read' WHERE state = 'retry'")
@@ -214,6 +218,7 @@ def test_two_operators_clear_every_kind_of_to_do_and_export_the_journal(office, 
     harness.send_seller_requests(platform.enrols("s-forgot"))
     harness.send_seller_requests(platform.requests_reset("s-forgot"))
     add_erased_seller(harness)
+    add_debit_to_another_account(harness, 7_700)
     a_credit(harness, "L-930", 312, text="Interest")
     harness.execute("INSERT INTO payout_pauses VALUES ('lantern', now(), 'sam', 'A buyer reported fraud')")
     harness.execute("INSERT INTO release_pauses VALUES ('lantern', now(), 'sam', 'Its site is down')")

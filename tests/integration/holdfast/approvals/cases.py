@@ -7,6 +7,7 @@ production mode, and every approval limit is 0.
 
 import json
 import tomllib
+from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
@@ -21,6 +22,11 @@ from holdfast.command_names import current_name
 from infra.crypto.destinations import destination_context
 from ledger.ids import key_id
 from tests.integration.command_support.command_runs import a_public_key
+from tests.integration.command_support.file_debits import (
+    add_debit_to_another_account,
+    add_debit_without_ids,
+    add_submitted_file,
+)
 from tests.integration.command_support.forgotten_transfers import forgotten_payout
 from tests.integration.command_support.recorded_messages import a_message, record
 from tests.integration.workers.payout.withdrawals.withdrawal_support import set_limits
@@ -58,11 +64,16 @@ EVIDENCE = ("--paid", "--evidence", "a letter")
 
 @dataclass(frozen=True)
 class Case:
-    """`checker` is a command by which the second operator approves, instead of `proposal approve`."""
+    """
+    `checker` is a command by which the second operator approves, instead of `proposal approve`.
+
+    `involve` makes an operator need a second one, for a command that others may run alone.
+    """
 
     maker: tuple
     stdin: str = ""
     checker: tuple = ()
+    involve: Callable = lambda _operator: None
 
 
 def case(*names):
@@ -253,6 +264,19 @@ def a_file_with_an_unknown_outcome(world):
         file=(file := _a_payment_file(world, "NULL")),
     )
     return file, "--outcome", "cancel", "--evidence", "a letter"
+
+
+@case("bank files review")
+def a_file_that_the_reviewer_has_taken(world):
+    file, payment = add_debit_to_another_account(world.harness, 5_000)
+
+    def make_taker(operator):
+        query = "UPDATE connector.payment_files SET taken_by = :name WHERE message_id = :file"
+        world.harness.execute(query, name=operator.name, file=file)
+
+    make_taker(world.staff.ada)
+    review = ("bank", "files", "review", file, "--payment", payment, "--finding", "a merger")
+    return Case(review, involve=make_taker)
 
 
 @case("bank key add")
@@ -632,6 +656,12 @@ def a_return_without_a_status(world):
         harness.run()
     world.sent_long_ago("credit_returns")
     return "sim", entry, *EVIDENCE
+
+
+@case("suspense match-file")
+def a_debit_without_our_ids(world):
+    file, _ = add_submitted_file(world.harness, 6_543)
+    return "sim", add_debit_without_ids(world.harness, 6_543), "--file", file
 
 
 @case("suspense match-return")

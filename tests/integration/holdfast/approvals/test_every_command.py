@@ -65,7 +65,7 @@ def propose_again(staff, who, command):
     return proposal.proposal_id
 
 
-def lapsed_proposals(staff, first, command):
+def lapsed_proposals(staff, case, first, command):
     """Yield a rejected, a withdrawn and an expired proposal, and one of a removed operator."""
     ada = staff.ada
     assert staff.run(staff.ben, "proposal", "reject", first).exit_code == 0
@@ -78,7 +78,9 @@ def lapsed_proposals(staff, first, command):
     staff.expire(expired := propose_again(staff, ada, command))
     yield expired
 
-    void = propose_again(staff, eve := staff.hire(), command)
+    case.involve(eve := staff.hire())
+    void = propose_again(staff, eve, command)
+    case.involve(ada)
     staff.operator(ada).submit(RemoveOperator(name=eve.name))
     yield void
 
@@ -133,7 +135,7 @@ def test_only_a_standing_proposal_and_a_second_operator_execute_it(staff, name, 
         assert_audited(staff, [first], EFFECT_ACTIONS[name])
         return
 
-    for number in lapsed_proposals(staff, first, command):
+    for number in lapsed_proposals(staff, case, first, command):
         assert_lapsed(number)
     in_a_shell = propose_again(staff, ada, command)
     assert approves_in_a_shell(staff, ben, case, printed.replace(str(first), str(in_a_shell)), audited=True)
