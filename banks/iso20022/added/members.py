@@ -19,6 +19,7 @@ from banks.iso20022.formats.camt import kind_of
 from banks.iso20022.formats.detection import Format, format_of
 from banks.iso20022.formats.messages import MessageKind, Unreadable
 from banks.iso20022.formats.xml_files import has_mixed_messages
+from banks.iso20022.statements.added_names import added_name
 from banks.iso20022.transport.archives import SizeLimit, unpack
 from banks.iso20022.transport.folders import free_path
 from banks.settlements.reports import recognise
@@ -30,7 +31,6 @@ _MAX_MEMBERS: Final = 1_000
 # An archive, however nested, and then XML with messages of several kinds.
 _MAX_DEPTH: Final = 2
 _MAX_NAME: Final = 100
-_HASH_IN_NAME: Final = 12
 _EXPORT_INSTEAD: Final = "export the statement as camt.053 (XML) or MT940"
 
 
@@ -48,9 +48,9 @@ class Member:
 
     @property
     def name(self) -> str:
-        """Its name in the journal. The hash keeps it apart from any file that was read under older rules."""
+        """Its name in the journal."""
         suffix = "sta" if self.kind is MessageKind.MT940 else "xml"
-        return f"{self.path.stem}.{self.sha256[:_HASH_IN_NAME]}.{suffix}"
+        return added_name(self.path.stem, self.sha256, suffix)
 
 
 @contextmanager

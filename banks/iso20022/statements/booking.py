@@ -10,7 +10,7 @@ import json
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import date
+from datetime import date, timedelta
 from functools import partial
 from itertools import groupby
 from pathlib import Path
@@ -25,6 +25,7 @@ from banks.iso20022.payments import store
 from banks.iso20022.profile import Profile
 from banks.iso20022.statements import reading_store
 from banks.iso20022.statements.continuity import ReadStatement, adjoining, complete_statements
+from banks.iso20022.statements.contradictions import Export, lacks_booked_entries
 from banks.iso20022.statements.decisions import Rules
 from banks.iso20022.statements.duplicates import (
     BookedEntries,
@@ -99,8 +100,13 @@ class StatementBook:
         self._earlier = EarlierFiles(profile.folders)
         self._exact_references = ReferenceFinder(terms.references, is_exact=True)
 
-    def book(self, connection: Connection, path: Path, file: str, surveys: Sequence[Survey]) -> FileOutcome:
-        """Book a camt or MT940 file; return a summary for `bank files`."""
+    def book(
+        self, connection: Connection, path: Path, file: str, surveys: Sequence[Survey], *, is_added: bool
+    ) -> FileOutcome:
+        """Book a camt or MT940 file; return a summary for `bank files`.
+
+        A file that `is_added` has passed through an operator's hands, and must agree with what is booked.
+        """
         rules = self._rules_of(connection, path, file)
         surveys = _as_first_read(surveys, rules)
         if not rules.as_release_0_11:
@@ -123,6 +129,8 @@ class StatementBook:
                 tally=tally,
             )
             reading.read(iter(batches.__next__, []))
+            if is_added:
+                reading.refuse_contradiction()
             summary.lines += reading.writer.lines
         for earlier, tallies in overlaps.tallies.items():
             if earlier != file:
@@ -224,6 +232,9 @@ class _Reading:
     # Entries booked before: their number by statement, and their ids until `booked` is loaded.
     known: Counter[str] = field(default_factory=Counter)
     known_names: list[str] = field(default_factory=list)
+    # The signed amounts of the repeats, and the days of the new entries.
+    repeats_minor: list[int] = field(default_factory=list)
+    new_days: set[date] = field(default_factory=set)
     # Occurrences per entry identity: two identical entries are two bookings.
     seen: Counter[bytes] = field(default_factory=Counter)
 
@@ -403,7 +414,7 @@ class _Reading:
         for index, entry in indexed.items():
             if index not in names:
                 self.counted += 1
-                part_of_repeat(self.parts, entry.booked_on).known_minor += entry.signed_minor
+                self._note_repeat(entry)
                 continue
             name = names[index]
             earlier = stored.get(name)
@@ -414,15 +425,20 @@ class _Reading:
                 tally.record(index, name)
             if earlier is None:
                 part = part_of_new_entry(self.parts, entry.booked_on)
+                self.new_days.add(entry.booked_on)
                 part.new += 1
                 part.net_minor += entry.signed_minor
                 day = entry.booked_on if self._by_notifications else None
                 new.append((entry, name, part.statement_id if day is None else self._statement_id(day)))
             else:
                 self.known[earlier] += 1
-                part_of_repeat(self.parts, entry.booked_on).known_minor += entry.signed_minor
+                self._note_repeat(entry)
         with_breakdowns = self.surveyed.book_by is EntryFormat.STATEMENT and not self.rules.as_release_0_2
         self.writer.book(new, with_breakdowns=with_breakdowns)
+
+    def _note_repeat(self, entry: Entry) -> None:
+        self.repeats_minor.append(entry.signed_minor)
+        part_of_repeat(self.parts, entry.booked_on).known_minor += entry.signed_minor
 
     def _identify(self, entries: Mapping[int, Entry]) -> tuple[dict[int, str], dict[str, str]]:
         """Return the ids of the entries not counted as repeats, and the statement id of each stored one."""
@@ -597,6 +613,40 @@ class _Reading:
         if statement.is_paged:
             self.summary.notes.append(
                 f"page {statement.page} of statement {statement.statement_id}, closed once it is complete"
+            )
+
+    def refuse_contradiction(self) -> None:
+        """After `read`, refuse a statement that has new entries in place of some that are booked."""
+        if not self.new_days or self._by_notifications:
+            return
+        statement = replace(self._as_read(), first_day=self.surveyed.earliest_day)
+        is_page = self.surveyed.statement.is_paged
+        stored = [
+            replace(reading_store.as_read_statement(row), first_day=row["earliest_day"])
+            for row in self.nearby
+            if row["statement_id"] in self.overlapping
+            and row["earliest_day"] <= statement.last_day
+            and statement.first_day <= row["last_day"]
+            # Some banks give each page of a statement another id.
+            and not (is_page and row["awaits_pages"])
+        ]
+        if not stored:
+            return
+        first_day = max(statement.first_day, min(other.first_day for other in stored))
+        last_day = min(statement.last_day, max(other.last_day for other in stored))
+        booked = reading_store.find_booked_entries(
+            self.connection,
+            self.surveyed.statement.account,
+            [other.statement_id for other in stored],
+            days=[first_day + timedelta(days=offset) for offset in range((last_day - first_day).days + 1)],
+            references=None,
+        )
+        export = Export(statement, is_page, self.new_days, self.repeats_minor)
+        if lacks_booked_entries(export, stored, booked):
+            raise Unreadable(
+                f"statement {self.surveyed.statement.statement_id} lacks entries that are booked from"
+                f" {first_day} to {last_day}, and has others, so it may book them twice: export whole"
+                " days again yourself; if that is refused too, export only the days that are missing"
             )
 
     def _check_revision(self) -> None:

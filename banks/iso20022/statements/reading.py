@@ -32,6 +32,7 @@ from banks.iso20022.formats.xml_files import has_mixed_messages
 from banks.iso20022.payments import store
 from banks.iso20022.profile import Profile
 from banks.iso20022.statements import reading_store, statuses
+from banks.iso20022.statements.added_names import is_added
 from banks.iso20022.statements.booking import FileOutcome, StatementBook
 from banks.iso20022.statements.operator_decisions import OperatorDecisions
 from banks.iso20022.statements.releases import READING_ORDER, VERIFIED, read_order
@@ -356,7 +357,7 @@ class FileReader:
         with self._engine.begin() as connection:
             applied = statuses.apply_reports(connection, reports) if reports else None
             if applied is None:
-                outcome = self._apply(connection, path, name, kind, surveys)
+                outcome = self._apply(connection, path, row, kind, surveys)
                 statuses.refresh_held_files(connection)
             else:
                 outcome = FileOutcome(statements=0, entries=applied.entries, sentence=applied.summary)
@@ -392,10 +393,18 @@ class FileReader:
         self._put_away(report.path, self._folders.done, name)
 
     def _apply(
-        self, connection: Connection, path: Path, name: str, kind: MessageKind, surveys: Sequence[Survey]
+        self,
+        connection: Connection,
+        path: Path,
+        row: dict[str, object],
+        kind: MessageKind,
+        surveys: Sequence[Survey],
     ) -> FileOutcome:
         if kind is not MessageKind.RETURN:
-            return self._book.book(connection, path, name, surveys)
+            name = str(row["file"])
+            return self._book.book(
+                connection, path, name, surveys, is_added=is_added(name, str(row["sha256"]))
+            )
         returns = answers.read_returns(path)
         quoted = {spelling for announced in returns for spelling in spellings(announced.end_to_end_id)}
         ours = reading_store.find_transfer_ids(connection, quoted)

@@ -129,10 +129,10 @@ LATER_EXPORTS = {
         False,
     ),
     "the day's next statement": (iso.statement([ALTERED], "200", "400", sequence=2), 2, False),
-    "an altered reference": (iso.statement([ALTERED], "0", "200", sequence=2), 2, True),
+    "an altered reference": (iso.statement([ALTERED], "0", "200", sequence=2), 1, True),
     "a removed reference": (
         iso.statement([replace(CREDIT, servicer_reference="")], "0", "200", sequence=2),
-        2,
+        1,
         True,
     ),
 }
@@ -140,11 +140,11 @@ LATER_EXPORTS = {
 
 @pytest.mark.parametrize("is_one_upload", [False, True], ids=["after the first is booked", "in one upload"])
 @pytest.mark.parametrize("name", LATER_EXPORTS)
-def test_approver_is_warned_exactly_if_a_credit_would_be_booked_twice(bank, add, name, is_one_upload):
-    later, times, is_booked_twice = LATER_EXPORTS[name]
+def test_approver_is_warned_exactly_if_a_booked_credit_comes_altered(bank, add, name, is_one_upload):
+    later, times, is_altered = LATER_EXPORTS[name]
     if not is_one_upload:
         bank.receive("first.xml", STATEMENT)
-    assert is_warned_of(bank, *([STATEMENT, later] if is_one_upload else [later])) is is_booked_twice
+    assert is_warned_of(bank, *([STATEMENT, later] if is_one_upload else [later])) is is_altered
     add(zipped({"a.xml": STATEMENT, "b.xml": later}))
     bank.read_added()
     assert bank.amounts() == [20_000] * times
