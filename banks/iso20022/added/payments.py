@@ -48,6 +48,7 @@ class Payments:
         self._connection = connection
         self._rules = rules
         self._changed: dict[str, OurTransfer] = {}
+        # By status reports alone, because the reader may refuse a statement or take its debit for a repeat.
         self._statuses: dict[str, SentPayment] = {}
         self._changes: list[PaymentChange] = []
 
@@ -86,13 +87,15 @@ class Payments:
         sent = self._statuses[name]
         is_refused = status.outcome is PaymentOutcome.REJECTED
         is_held = status.outcome is PaymentOutcome.HELD
-        if sent.state != "pending" or transfer.is_debited or transfer.is_refused or transfer.returned_minor:
+        if sent.state != "pending":
             return
         if not (is_refused or answers.supersedes(status, reported_at, sent)):
             return
-        self._changed[name] = replace(transfer, is_refused=is_refused, is_held=is_held)
+        if not (transfer.is_debited or transfer.returned_minor):
+            self._changed[name] = replace(transfer, is_refused=is_refused, is_held=is_held)
         self._statuses[name] = replace(
             sent,
+            state="rejected" if is_refused else sent.state,
             bank_status=status.code,
             bank_status_at=reported_at or sent.bank_status_at,
             hold_reason=status.hold_reason,

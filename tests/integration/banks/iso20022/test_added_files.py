@@ -327,10 +327,6 @@ UPLOADS = {
         ],
         {"w-1": "fails", "w-2": "settles", "w-3": "settles"},
     ),
-    "a batch debit, and then its rejection": (
-        lambda file: [statement_of(debit("30.00", batch=file)), iso.status_report(file, "RJCT")],
-        {"w-1": "settles", "w-2": "settles", "w-3": "settles"},
-    ),
 }
 
 
@@ -348,6 +344,29 @@ def test_preview_names_exactly_the_payments_that_the_connector_then_changes(bank
         FROM connector.transfers WHERE state <> 'pending' OR hold_reason IS NOT NULL
     """)
     assert dict(changed) == expected
+
+
+def test_rejection_behind_a_booked_debit_is_shown_and_fails_nothing(bank, add):
+    file = written(bank, "w-1", "w-2", "w-3")
+    debited = statement_of(debit("30.00", batch=file))
+    upload = zipped({"a.xml": debited, "b.xml": iso.status_report(file, "RJCT")})
+    shown = [payment.change.value for member in preview(bank, upload) for payment in member.payments]
+    add(upload)
+    bank.read_added()
+    assert bank.query("SELECT state FROM connector.transfers") == ["settled"] * 3
+    assert shown == ["settles"] * 3 + ["fails"] * 3
+
+
+def test_rejection_behind_a_debit_is_shown_since_the_reader_may_refuse_that_statement(bank, add):
+    file = written(bank, "w-1")
+    bank.receive("first.xml", STATEMENT)
+    revised = statement_of(debit("10.00", end_to_end_id="w-1"))
+    upload = zipped({"a.xml": revised, "b.xml": iso.status_report(file, "RJCT")})
+    shown = [payment.change.value for member in preview(bank, upload) for payment in member.payments]
+    add(upload)
+    bank.read_added()
+    assert bank.state("w-1") == ("rejected", "AC04")
+    assert shown == ["settles", "fails"]
 
 
 def test_file_is_refused_without_by_hand_but_an_approved_one_is_still_read(bank, add):
