@@ -61,6 +61,8 @@ class WaitingFiles:
             epoch = find_epoch(connection)
             is_due = epoch != self._epoch or time.monotonic() >= self._survey_at
             unpaid = upload_store.find_unpaid_uploads(connection) if is_due else []
+        if epoch != self._epoch:
+            self._remove_cancelled()
         if is_due:
             self._waiting = {}
             for file in unpaid:
@@ -71,6 +73,14 @@ class WaitingFiles:
             if not self._has(message_id, name):
                 self._record(message_id, None)
                 del self._waiting[message_id]
+
+    def _remove_cancelled(self) -> None:
+        """Release 0.11 left a cancelled file in the folder, and a restored disk can bring one back."""
+        with self._engine.begin() as connection:
+            cancelled = upload_store.find_cancelled_uploads(connection)
+        for file in cancelled:
+            if self.withdraw(file):
+                self.release(file["message_id"])
 
     def withdraw(self, file: File) -> bool:
         """Take a file out of the client's reach; return whether the client had not taken it.

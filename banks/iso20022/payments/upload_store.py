@@ -85,6 +85,11 @@ def find_unpaid_uploads(connection: Connection) -> list[Row]:
     return [*connection.execute(text(query)).mappings()]
 
 
+def find_cancelled_uploads(connection: Connection) -> list[Row]:
+    query = f"SELECT {_NAMING} FROM connector.payment_files WHERE upload_stage = 'cancelled'"
+    return [*connection.execute(text(query)).mappings()]
+
+
 def set_out_name(connection: Connection, message_id: str, name: str | None) -> None:
     """Record the name under which a file waits in `out`, or with None that it has left."""
     connection.execute(

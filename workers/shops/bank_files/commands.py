@@ -234,6 +234,11 @@ class ResolveBankFile(Command):
         payments = file_store.lock_pending_payments(context.connection, name)
         warnings = [require_no_debit(context.connection, name, file, payments)]
         warnings.append(_warn_of_downloads(context, name))
+        if self.outcome is Resolution.CANCEL and not Gate.RELEASE_0_12.is_open(context.connection):
+            warnings.append(
+                f"a connector of the previous release leaves {name} in the folder `out`: until the upgrade is"
+                " finalized, delete it there yourself"
+            )
         if file.left_out_at is not None and context.now - file.left_out_at < timedelta(days=1):
             warnings.append(
                 f"{name} left the folder `out` only at {moment(file.left_out_at)} UTC, and may still be on"

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.integration.workers.shops.bank_files.marketplace import EVIDENCE, SALES, debit
+from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.iso_connector import die
 from workers.query.operators.tasks import TaskKind
 
@@ -124,6 +125,27 @@ def test_seller_is_paid_at_most_once_after_a_crash_in_the_decision(
     assert market.paid()["a"] == paid_minor
     assert market.available()["a"] == SALES - paid_minor
     assert [*market.connector.profile.folders.out.iterdir()] == []
+
+
+def test_file_that_release_0_11_has_cancelled_is_taken_out_at_the_next_start(market, file):
+    [path] = market.connector.out()
+    content = path.read_bytes()
+    market.succeed(*resolve(file, "cancel"))
+    market.run_connector()
+    # That release's connector leaves it there.
+    path.write_bytes(content)
+    market.restart_connector()
+
+    market.withdraw(a=10_000)
+    market.run_client()
+    assert market.paid()["a"] == 10_000
+    assert market.available()["a"] == SALES - 10_000
+
+
+def test_operators_are_told_to_delete_the_file_while_release_0_11_may_run(market, file):
+    with unfinalized(market.harness.engine, "0148"):
+        result = market.succeed(*resolve(file, "cancel"))
+    assert "delete it there yourself" in result.err
 
 
 def test_decision_waits_while_the_folder_is_not_mounted(market, file, tmp_path):
