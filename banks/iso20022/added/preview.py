@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from datetime import date, datetime
 from functools import partial
 from itertools import count
+from operator import itemgetter
 from typing import Final
 
 from sqlalchemy import Connection
@@ -17,8 +18,9 @@ from sqlalchemy import Connection
 from banks.iso20022.added.members import EXPORT_LESS, Member, refusing
 from banks.iso20022.added.payments import PaymentChange, Payments
 from banks.iso20022.added.periods import require_ended_days
-from banks.iso20022.added.repeats import Repeats
+from banks.iso20022.added.repeats import Explained, Repeats
 from banks.iso20022.formats import answers
+from banks.iso20022.formats.amounts import decimal_text
 from banks.iso20022.formats.entries import Entry, EntryFormat, Party
 from banks.iso20022.formats.messages import MessageKind, Unreadable
 from banks.iso20022.profile import Profile
@@ -137,8 +139,10 @@ class Previewer:
             for entry, lines in self._explain(surveyed, iter(batches.__next__, [])):
                 number = next(numbers)
                 self.entries += [_show(member, number, entry, line) for line in lines]
-                explained.append((entry, lines[0]))
-            previews.append(_summarize(surveyed, self._repeats.find_warning(surveyed, explained)))
+                explained.append((entry, lines))
+            first_lines: list[Explained] = [(entry, lines[0]) for entry, lines in explained]
+            warnings = (self._repeats.find_warning(surveyed, first_lines), _warn_of_netting(explained))
+            previews.append(_summarize(surveyed, warnings))
         return previews
 
     def _count_entry(self) -> None:
@@ -177,11 +181,29 @@ def _refuse_imitated_entries(surveys: Sequence[Survey]) -> None:
         raise Unreadable(message) from None
 
 
-def _summarize(surveyed: Survey, repeat_warning: str | None) -> StatementPreview:
+def _warn_of_netting(explained: Sequence[tuple[Entry, list[Line]]]) -> str | None:
+    """Warn of credits that no total shows: an entry of 1.00 can be a credit of 1,000.00 less charges."""
+    netted = []
+    for entry, lines in explained:
+        credited_minor = sum(line.amount_minor for line in lines if line.is_credit)
+        if credited_minor > max(entry.signed_minor, 0):
+            netted.append((credited_minor, entry))
+    if not netted:
+        return None
+    credited_minor, entry = max(netted, key=itemgetter(0))
+    currency = entry.currency
+    return (
+        f"entries book more credit than their amount ({len(netted)}, such as"
+        f" {decimal_text(entry.signed_minor, currency)} {currency} on {entry.booked_on}, with credits of"
+        f" {decimal_text(credited_minor, currency)} {currency}). Reject it unless the bank shows each part"
+    )
+
+
+def _summarize(surveyed: Survey, of_entries: Sequence[str | None]) -> StatementPreview:
     statement = surveyed.statement
     credits_ = [amount_minor for _, amount_minor in surveyed.movements if amount_minor > 0]
     debits = [-amount_minor for _, amount_minor in surveyed.movements if amount_minor < 0]
-    warnings = filter(None, (repeat_warning, *_find_warnings(surveyed)))
+    warnings = filter(None, (*of_entries, *_find_warnings(surveyed)))
     return StatementPreview(
         account=printable(statement.account),
         currency=printable(statement.currency),

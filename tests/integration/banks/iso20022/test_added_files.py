@@ -113,6 +113,20 @@ def test_credit_slipped_between_true_balances_is_warned_of(add):
     assert "does not add up" in result.warning
 
 
+@pytest.mark.parametrize("offset", ["charges", "a debit"])
+def test_small_entry_that_hides_a_large_credit_is_warned_of(bank, add, offset):
+    if offset == "charges":
+        parts = [("ACME-100001", "1000.00"), ("ACME-100002", "1.00")]
+        entry = iso.Entry("1.00", batch="B", parts=parts, charges="500.00")
+    else:
+        entry = iso.Entry("1.00", batch="B", parts=[("ACME-100001", "1000.00"), ("ACME-100002", "999.00")])
+    exported = iso.statement([entry], "0.00", "1.00")
+    result = add(exported.replace(b"999.00</Amt><CdtDbtInd>CRDT", b"999.00</Amt><CdtDbtInd>DBIT"))
+    bank.read_added()
+    assert bank.booked()[0] == (100_000, "ACME-100001")
+    assert "such as 1.00 EUR on 2026-12-18, with credits of 100" in result.warning
+
+
 def is_warned_of(bank, *contents):
     members = preview(bank, zipped({f"{number}.xml": content for number, content in enumerate(contents)}))
     return any("twice" in warning for warning in members[-1].statements[0].warnings)
