@@ -309,6 +309,9 @@ class _Explanation:
             if all(map(self._may_be_our_debit, entry.details or [Detail()])):
                 names += file_ids_in(searched_text(entry, entry.details))
         of_file = next((files[name] for name in names if name in files), ())
+        if self.rules.as_release_0_11:
+            # That release did not tell a cancelled payment from a rejected one.
+            of_file = [replace(transfer, is_cancelled=False) for transfer in of_file]
         transfers = paid_by_batch([*filter(self._is_about, of_file)], entry.amount_minor)
         if not shown <= {transfer.end_to_end_id for transfer in transfers}:
             return []
