@@ -167,9 +167,13 @@ def _describe_supplement(connection: Connection, debit: store.Row) -> dict[str, 
 def _assign(connection: Connection, decision: Decision, debit: store.Row) -> None:
     name = debit["statement_line"]
     statement_id = debit["statement_id"]
-    if decision.supplement is not None:
-        statement_id = decision.supplement["statement_id"]
-        store.insert_rows(connection, "statements", [decision.supplement], returning="statement_id")
+    supplement = decision.supplement
+    if supplement is not None and supplement["file"] != debit["file"]:
+        # That file was lost, and the export that replaces it may have other days and balances.
+        supplement = _describe_supplement(connection, debit)
+    if supplement is not None:
+        statement_id = supplement["statement_id"]
+        store.insert_rows(connection, "statements", [supplement], returning="statement_id")
     names = {
         end_to_end_id: f"{name}.a{number}"
         for number, end_to_end_id in enumerate(decision.end_to_end_ids, start=1)

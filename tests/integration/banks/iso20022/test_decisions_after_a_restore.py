@@ -1,7 +1,12 @@
 """Operators' decisions meet statements that were first read under other conditions."""
 
+from datetime import date
+
 from banks.iso20022.payments import file_store
+from banks.iso20022.statements import decision_store
+from tests.integration.banks.iso20022.exported_ranges import breaks, start_again
 from tests.workflow_support import iso_files as iso
+from tests.workflow_support.exports import Booking, export
 from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.iso_connector import written
 
@@ -15,3 +20,24 @@ def test_batch_debit_with_a_cancelled_payment_keeps_the_line_that_release_0_11_g
             file_store.cancel_payments(connection, file, ["w-2"])
         bank.receive("statement.xml", iso.statement([debit], "20.00", "0.00"))
     assert [(line["amount"], line["kind"]) for line in bank.emitted()] == [(2_000, "other")]
+
+
+def test_assignment_leaves_no_break_if_its_debit_comes_again_in_a_longer_export(bank):
+    history = [
+        Booking(date(2026, 12, 7), 70, bank_id="B-1"),
+        Booking(date(2026, 12, 9), -10, text="", bank_id="B-2"),
+        Booking(date(2026, 12, 14), 5, bank_id="B-3"),
+    ]
+    file = written(bank, "w-1")
+    bank.receive("first.xml", export(history, date(2026, 12, 7), date(2026, 12, 9), "camt.053"))
+    [debit] = bank.query("SELECT statement_line FROM connector.lines WHERE NOT is_credit")
+    with bank.engine.begin() as connection:
+        decision_store.add(connection, file, ["w-1"], debit=debit)
+    bank.reader.read_new()
+
+    # The machine is lost with its folder `done`.
+    start_again(bank, "camt.053")
+    bank.writer.start()
+    bank.receive("again.xml", export(history, date(2026, 12, 7), date(2026, 12, 14), "camt.053"))
+    assert bank.state("w-1") == ("settled", None)
+    assert breaks(bank) == []
