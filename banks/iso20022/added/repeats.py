@@ -6,7 +6,7 @@ altered references would agree with the bank in all that an approver can see, an
 """
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from datetime import date
 from typing import Final
 
@@ -22,6 +22,8 @@ from banks.iso20022.statements.overlaps import with_nearby_days
 from banks.iso20022.statements.surveys import Survey
 
 _NAMED_AT_MOST: Final = 3
+# What the ids of the upload's own statements begin with.
+_OF_UPLOAD: Final = "upload "
 
 # An entry with its first line.
 Explained = tuple[Entry, Line]
@@ -36,17 +38,17 @@ class Repeats:
         self._earlier: dict[str, list[tuple[ReadStatement, list[BookedEntry]]]] = {}
 
     def find_warning(self, surveyed: Survey, entries: Sequence[Explained]) -> str | None:
-        """Return a warning if new entries have the day and amount of booked ones that the statement lacks."""
+        """Return a warning if the statement lacks booked entries, which it may have in another form."""
         if surveyed.statement.format is not surveyed.book_by or not entries:
             return None
         earlier = self._earlier.setdefault(surveyed.statement.account, [])
-        statement = _as_read(surveyed, f"upload {len(earlier)}")
+        statement = _as_read(surveyed, f"{_OF_UPLOAD}{len(earlier)}")
         booked = self._find_booked(surveyed, statement, earlier)
         new = _remove_repeats(booked, surveyed, entries, statement.statement_id)
         earlier.append((statement, new))
         doubled = Counter(map(_appearance, new)) & Counter(map(_appearance, booked.values()))
         if not doubled:
-            return None
+            return self._warn_of_part(surveyed, booked.values())
         currency = statement.currency
         named = [
             f"{decimal_text(amount_minor, currency)} {currency} on {day}"
@@ -55,6 +57,22 @@ class Repeats:
         return (
             f"it may book entries twice ({doubled.total()}, such as {', '.join(named)}): Holdfast has the"
             " same day and amount under another bank reference. Reject it unless the bank shows both"
+        )
+
+    def _warn_of_part(self, surveyed: Survey, lacking: Iterable[BookedEntry]) -> str | None:
+        """The reader cannot tell a part of a booked day from a further statement of that day."""
+        if surveyed.statement.format is EntryFormat.NOTIFICATION:
+            return None
+        days = [
+            entry.booked_on
+            for entry in lacking
+            if entry.signed_minor and not entry.statement_id.startswith(_OF_UPLOAD)
+        ]
+        if not days:
+            return None
+        return (
+            f"it may book entries twice: it lacks some that Holdfast has booked for {min(days)}. Reject it"
+            " unless the bank itself has divided that day in this way"
         )
 
     def _find_booked(

@@ -16,7 +16,7 @@ from tests.integration.banks.iso20022.exported_ranges import (
     with_bank_ids,
 )
 from tests.workflow_support import iso_files as iso
-from tests.workflow_support.by_hand import BankByHand
+from tests.workflow_support.by_hand import BankByHand, zipped
 from tests.workflow_support.commands import execute
 from tests.workflow_support.exports import Booking, export
 from tests.workflow_support.harness import Harness
@@ -44,8 +44,9 @@ def bank(engine, tmp_path):
 @pytest.fixture
 def add(engine, bank):
     def add(content):
-        execute(harness, AddBankFiles(upload=RawFile.of("export", content)))
+        result = execute(harness, AddBankFiles(upload=RawFile.of("export", content)))
         bank.read_added()
+        return result
 
     with closing(Harness(engine)) as harness:
         yield add
@@ -102,8 +103,22 @@ def test_true_exports_are_booked_in_any_order(bank, add, form, history, case):
     for ranges in sorted({*permutations(RANGES[case])})[::2]:
         start_again(bank, form)
         for number, (first, last) in enumerate(ranges):
-            add(export(history, december(first), december(last), form) + b"\n" * number)
+            result = add(export(history, december(first), december(last), form) + b"\n" * number)
+            assert result.warning is None
         check_books(bank, history, ranges)
+
+
+def test_part_of_a_booked_day_is_warned_of_whatever_its_entries_look_like(bank, add):
+    third = replace(SMALL, servicer_reference="B-3")
+    add(iso.statement([LARGE, SMALL, third], "0", "400"))
+    altered = replace(SMALL, payer=iso.BUYERS.replace("E", "\N{CYRILLIC CAPITAL LETTER IE}"))
+    middle = iso.statement([altered], "200", "300", sequence=3)
+    parts = {
+        "1.xml": iso.statement([LARGE], "0", "200", sequence=2),
+        "2.xml": middle.replace(b"<Ntry>", b"<Ntry><NtryRef>123456789</NtryRef>"),
+        "3.xml": iso.statement([third], "300", "400", sequence=4),
+    }
+    assert "may book entries twice" in add(zipped(parts)).warning
 
 
 def test_statements_of_one_day_are_booked_in_any_order(bank, add):
