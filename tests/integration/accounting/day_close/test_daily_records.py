@@ -16,8 +16,9 @@ from accounting.day_close.checks import DayOutcome
 from accounting.day_close.store import DayRecord, DayRecordKind
 from accounting.reconciliation import store as reconciliation
 from infra.postgres.engine import read_now
+from infra.postgres.namespace import use_schema
 from infra.postgres.roles import role_name
-from infra.settings import PausePayoutsOn
+from infra.settings import PausePayoutsOn, read_schema
 from tests.integration.command_support.client_accounts import (
     DAYS_LATER,
     a_day_passes,
@@ -330,6 +331,7 @@ def test_a_relay_records_and_pauses_with_its_own_rights_alone(
         close_statements(connection)
     url = "postgresql+psycopg://" + database_url.split("://", 1)[1]
     engine = create_engine(url, connect_args={"options": f"-c role={role_name('relay')}"})
+    use_schema(engine, read_schema())
     Days(engine, PausePayoutsOn.SHORTFALL, settled_seconds=DAYS_LATER).record()
     engine.dispose()
     assert [one["verdict"] for one in recorded(set_up, "reconcile", "--account", account)] == ["ok"]

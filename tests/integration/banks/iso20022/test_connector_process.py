@@ -21,6 +21,7 @@ from tests.workflow_support.commands import execute
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.inbound import Inbound
 from tests.workflow_support.iso_connector import PROFILE
+from tests.workflow_support.takes import PROFILE_BY_HAND
 from workers.payout.bank import HttpBank
 from workers.payout.instructions import BankStatus, TransferInstruction
 from workers.shops.bank_files.adding_commands import AddBankFiles
@@ -83,7 +84,7 @@ def test_payouts_out_and_credits_in_by_the_real_client_and_broker(
 
 
 def test_connector_with_its_own_encryption_key_reads_an_added_file(running, connector):
-    (running.folder / "bank.toml").write_text(PROFILE.replace("[bank]", "[bank]\nby_hand = true"))
+    (running.folder / "bank.toml").write_text(PROFILE_BY_HAND)
     running.start()
     exported = iso.statement([iso.Entry("12.50", text=["ACME-1"])], "0.00", "12.50")
     with closing(Harness(connector.engine)) as harness:

@@ -1,7 +1,7 @@
 """Reading references better changes no entry that is already booked."""
 
 from banks.iso20022.formats.references import ReferenceFinder
-from banks.iso20022.statements import booking as statements
+from banks.iso20022.statements import decisions
 from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.statement_files import mt940
 
@@ -12,7 +12,7 @@ FILE = mt940("0", "50", CREDIT, ":86:ACME 100001", CREDIT, ":86:166?20SVWZ+ACME-
 def test_files_of_release_0_4_book_nothing_again_and_give_the_same_lines_after_a_restore(bank, monkeypatch):
     with monkeypatch.context() as released, unfinalized(bank.engine, "0090"):
         released.setattr(
-            statements, "ReferenceFinder", lambda given, **_: ReferenceFinder(given, is_exact=True)
+            decisions, "ReferenceFinder", lambda given, **_: ReferenceFinder(given, is_exact=True)
         )
         bank.configure('book_by = "mt940"')
         bank.send(FILE)
