@@ -7,6 +7,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from banks.iso20022.added.delivery import Delivery
 from banks.iso20022.profile import read_profile
+from banks.iso20022.server import watch_journal
 from tests.workflow_support.iso_connector import PROFILE, Bank
 
 
@@ -27,9 +28,9 @@ class BankByHand(Bank):
     def open(self):
         super().open()
         terms = self.profile.bank.model_copy(update={"by_hand": self.by_hand})
-        self.delivery = Delivery(
-            self.engine, self.profile.model_copy(update={"bank": terms}), self.signing_key
-        )
+        profile = self.profile.model_copy(update={"bank": terms})
+        watch_journal(self.engine, profile, self.vault)
+        self.delivery = Delivery(self.engine, profile, self.signing_key)
         self.delivery.publish_terms()
 
     def read_added(self):
