@@ -20,7 +20,7 @@ _LABELS: Final = {
 
 def describe_added_files(effect: Effect) -> Iterator[tuple[str, Facts]]:
     """Yield a title and facts for each statement and status report, and for the payments of each file."""
-    for member in effect[0]["details"]["preview"]["members"]:
+    for member in sorted(effect[0]["details"]["preview"]["members"], key=_first_day):
         file = member["file"]
         payments = [*map(_describe_payment, member["payments"])]
         if member["kind"] == MessageKind.STATUS:
@@ -32,6 +32,11 @@ def describe_added_files(effect: Effect) -> Iterator[tuple[str, Facts]]:
             yield _title(statement), [("File", file), *_describe_statement(statement)]
         if payments:
             yield f"Payments in {file}", payments
+
+
+def _first_day(member: Mapping[str, Any]) -> str:
+    """Return the day as ISO text, or nothing for a status report. A ZIP has its files in any order."""
+    return min((str(statement["first_day"]) for statement in member["statements"]), default="")
 
 
 def _title(statement: Mapping[str, Any]) -> str:

@@ -1,6 +1,7 @@
 """Two operators add a bank's files: on the command line and in the console, under their own logins."""
 
 from dataclasses import replace
+from datetime import date
 
 import pytest
 from sqlalchemy import text
@@ -89,6 +90,15 @@ def test_approver_sees_every_member_and_payment(staff, bank, propose):
     assert "Closing balance: 190.00 EUR" in shown
     assert "Settles: 10.00 EUR, payment w-1" in shown
     assert "Fails: 10.00 EUR, payment w-2 (AC04)" in shown
+
+
+def test_approver_sees_statements_in_the_order_of_their_days(staff, propose):
+    members = {
+        "10.xml": iso.statement([], day=date(2026, 12, 18), sequence=10),
+        "9.xml": iso.statement([], day=date(2026, 12, 17), sequence=9),
+    }
+    shown = staff.run(staff.ben, "proposal", "show", propose(zipped(members))).out
+    assert shown.index("Statement of 2026-12-17") < shown.index("Statement of 2026-12-18")
 
 
 def test_entries_are_disclosed_to_an_approver_logged_and_never_stored(staff, propose, monkeypatch):
