@@ -128,7 +128,7 @@ END
         mark_done distrust
         delete_copy_marker
         echo "Payments will be in doubt until the bank's list is confirmed."
-        echo "Taking over a copy does not shut out the old machine: destroy it, and have the bank revoke its access."
+        echo "Taking over a copy does not shut out the old machine: destroy it, and have the bank revoke any client's access."
     fi
 }
 
@@ -382,6 +382,23 @@ restore_alerts() {
     start_alerts
 }
 
+# print_bank_work SINCE
+print_bank_work() {
+    local shut_out="Have the bank revoke the old machine's access"
+    local statements="Set up the bank's client, and have it fetch all statements and status reports since $1."
+    if grep -Eqs '^\s*by_hand\s*=\s*true' "$profile"; then
+        shut_out="Have operators delete their downloads and the bank's unsigned orders"
+        statements="Have operators export the statements from ${1%T*} up to yesterday, and add them in the console."
+    fi
+    if is_done distrust; then
+        cat <<END
+- Payments are in doubt, and no statement is read. $shut_out, and
+  confirm the bank's list of received files: docs/operate/lost-connector.md#end-the-doubt
+END
+    fi
+    echo "- $statements"
+}
+
 print_remaining_work() {
     local operators shops shop since
     mapfile -t operators < <(list_operators)
@@ -394,14 +411,8 @@ The database is restored to $(recall restored_to). The restore has paused releas
 What remains is explained in docs/operate/restore.md#4-repeat-what-was-lost:
 
 END
-    if is_done distrust; then
-        cat <<END
-- Payments are in doubt, and no statement is read. Have the bank revoke the old machine's access, and
-  confirm its list of received files: docs/operate/lost-connector.md#end-the-doubt
-END
-    fi
+    print_bank_work "$since"
     cat <<END
-- Set up the bank's client, and have it fetch all statements and status reports since $since.
 - Send each shop its events again, and have it resend its own since that time:
 END
     for shop in $shops; do
