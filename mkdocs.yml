@@ -125,6 +125,7 @@ nav:
           - operate/high-availability.md
       - Bank:
           - operate/connector.md
+          - operate/bank-client.md
           - operate/sftp-and-pgp.md
           - operate/payment-references.md
           - operate/fetch-reports.md

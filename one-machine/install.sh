@@ -106,7 +106,7 @@ require_installation_settings() {
 }
 
 require_profile() {
-    local example=$source_dir/examples/banks/german.toml example_iban content
+    local example=$source_dir/examples/banks/by-hand.toml example_iban content
     [ -e "$profile" ] || fail "there is no $profile. Copy $example there, and edit it."
     example_iban=$(grep -om1 'DE[0-9]\{20\}' "$example")
     content=$(sed 's/#.*//' "$profile" | tr -d ' \t\r')

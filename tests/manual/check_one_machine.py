@@ -2,7 +2,8 @@
 The page for one machine leads to a payout, and its backup restores on another: `make test-one-machine`.
 
 The file's name keeps it out of other runs. The packages are preloaded, Caddy is its own authority, a mounted
-folder is the storage, and a day lasts five seconds. One machine runs at a time.
+folder is the storage, and a day lasts five seconds. The bank has a client with folders. One machine runs at
+a time.
 """
 
 import re
@@ -149,7 +150,7 @@ def check_refusals_of_install(shell):
         "two different logins": edited(_SETTINGS, "s/ada ben/ada ada/"),
         "reserved": edited(_SETTINGS, "s/ada ben/ada root/"),
         "is no setting": edited(_SETTINGS, "s/^DOMAIN/DOMIAN/"),
-        "example's IBAN": f"mount --bind /opt/holdfast/source/examples/banks/german.toml {_PROFILE}",
+        "example's IBAN": f"mount --bind /opt/holdfast/source/examples/banks/by-hand.toml {_PROFILE}",
         "nothing is mounted": "umount /mnt/backup",
         "storage belongs to another": "mount -t tmpfs none /mnt/backup; touch /mnt/backup/owner",
         "data in PostgreSQL": "cd /var/lib/postgresql/15/main; mount -t tmpfs none base; mkdir base/16384",
@@ -326,6 +327,7 @@ def restore_with_interruptions(shell, key):
     for lost in ("withdrawals WHERE seller_id = 's-3'", "payments WHERE order_id = 'o-5'"):
         assert machine.sql(f"SELECT count(*) FROM {lost}") == "0\n", "the loss is not real"
     assert "in doubt" not in printed
+    assert "Set up the bank's client" in printed
     check_restored_files(shell)
     check_listeners_and_alerts(shell)
     check_fetching(shell)

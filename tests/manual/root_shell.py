@@ -28,8 +28,12 @@ _FETCH = "holdfast-fetch@acme-stripe"
 _EDIT_SETTINGS = f"""sed -i -e '/^DOMAIN=/c DOMAIN={DOMAIN}' \\
     -e '/^HEARTBEAT_URL=/c HEARTBEAT_URL={HEARTBEAT_URL}' \\
     -e '/^ALERT_WEBHOOK_URL=/c ALERT_WEBHOOK_URL=http://127.0.0.1:8099/alerts' /etc/holdfast/machine.conf"""
-_EDIT_PROFILE = rf"""sed -i -e 's/{_EXAMPLE_IBAN}/{IBAN}/; s/^write_at = .*/every_seconds = 2/' \
-    -e '/^\[statements\]/a every_business_day = false' /var/lib/holdfast-bank/profile.toml"""
+PROFILE = "/var/lib/holdfast-bank/profile.toml"
+PUT_IN_THE_ACCOUNT = f"sed -i 's/{_EXAMPLE_IBAN}/{IBAN}/' {PROFILE}"
+# Unless a test chooses otherwise, the bank has a client, which gets each payment at once.
+USE_A_CLIENT = rf"""sed -i -e '/^by_hand = /d; /^write_at = /d' -e '/^\[payments\]/a every_seconds = 2' \
+    -e '/^\[statements\]/a every_business_day = false' {PROFILE}"""
+_EDIT_PROFILE = f"{PUT_IN_THE_ACCOUNT} && {USE_A_CLIENT}"
 _SHORTEN_THE_DAYS = r"""
 mkdir -p /etc/holdfast
 printf 'HOLDFAST_PROTECTION_DAY_SECONDS=5\nHOLDFAST_COOLING_OFF_SECONDS=86400\n' > /etc/holdfast/settings.env
@@ -41,7 +45,7 @@ _OURS = {
     "git nfs-common nano": "git nfs-common",
     "storage.example.com:/holdfast /mnt/backup nfs4 _netdev,nofail": "/storage /mnt/backup none bind",
     "nano /etc/holdfast/machine.conf": _EDIT_SETTINGS,
-    "nano /var/lib/holdfast-bank/profile.toml": _EDIT_PROFILE,
+    f"nano {PROFILE}": _EDIT_PROFILE,
     "SHOP_PUBLIC_KEY": '"$(/opt/holdfast/venv/bin/python -m holdfast_client keygen --bearer acme)"',
     "--api-url https://escrow.example.com": f"--api-url https://escrow.{DOMAIN}",
     "--page-url https://payouts.example.com": f"--page-url https://payouts.{DOMAIN}",

@@ -94,7 +94,7 @@ def test_the_connector_reports_how_long_its_holidays_last(name, days):
     assert warnings == ([0, 1, 1] if name == "uk" else [0, 0, 0])
 
 
-@pytest.mark.parametrize("name", ["german", "plain", "sftp-pgp"])
+@pytest.mark.parametrize("name", ["by-hand", "german", "plain", "sftp-pgp"])
 def test_the_example_profiles_are_good(name: str) -> None:
     profile = read_profile(CHECKOUT / "examples" / "banks" / f"{name}.toml")
     assert profile.folders.kept.is_absolute()
