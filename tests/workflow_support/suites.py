@@ -51,6 +51,7 @@ PATHS = {
         "console/test_in_a_browser.py",
         "console/test_seller_journey.py",
         "install/test_locked_wheel.py",
+        "recovery/test_banking_by_hand.py",
     ),
     # These need other programs, or set up installations from nothing.
     "console": ("console",),
