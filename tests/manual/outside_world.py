@@ -30,7 +30,7 @@ def _as_decimal(amount_minor):
 
 
 class World:
-    """Each order is for 12.50. `shell` is that of the machine which the host names point to."""
+    """An order is for 12.50 by default. `shell` is that of the machine which the host names point to."""
 
     def __init__(self, shell, folder, *, fee_bps=FEE_BPS):
         self.shell, self._folder = shell, folder
@@ -91,20 +91,25 @@ class World:
         )
         self.wait_for_event("seller.accepted", seller_id=seller)
 
-    def order(self, order_id, seller):
+    def order(self, order_id, seller, price_minor=PRICE_MINOR):
         order = {
             "order_id": order_id,
             "buyer_id": "b-7",
-            "amount": PRICE_MINOR,
+            "amount": price_minor,
             "currency": "EUR",
             "paid_at": "2026-11-23T08:00:00Z",
-            "splits": [{"seller_id": seller, "amount": PRICE_MINOR}],
+            "splits": [{"seller_id": seller, "amount": price_minor}],
         }
         request = f"curl {_API}/order.paid {_AS_THE_SHOP} -H 'Idempotency-Key: paid-{order_id}'"
         assert self._call(f"{request} --json '{json.dumps(order)}'")["type"] == "order.held"
 
-    def withdraw(self, seller):
-        wanted = {"amount": self.net_minor, "currency": "EUR", "destination_id": self.destinations[seller]}
+    def find_reference(self, order_id):
+        instructions = self._call(f"curl '{_API}/payment-instructions?order_id={order_id}' {_AS_THE_SHOP}")
+        return instructions["reference"]
+
+    def withdraw(self, seller, amount_minor=None):
+        amount_minor = amount_minor or self.net_minor
+        wanted = {"amount": amount_minor, "currency": "EUR", "destination_id": self.destinations[seller]}
         return self._ask_on_the_page(seller, "withdrawal.requested", "withdrawal_id", wanted)
 
     def collect(self):
@@ -139,8 +144,7 @@ class World:
 
     def buy(self, order_id, seller):
         self.order(order_id, seller)
-        instructions = self._call(f"curl '{_API}/payment-instructions?order_id={order_id}' {_AS_THE_SHOP}")
-        self.book(PRICE_MINOR, text=[instructions["reference"]])
+        self.book(PRICE_MINOR, text=[self.find_reference(order_id)])
 
     def pay_in(self, words):
         """Transfer 100.00 of our own, and book it with the page's command that has these words."""
