@@ -388,7 +388,8 @@ print_bank_work() {
     local statements="Set up the bank's client, and have it fetch all statements and status reports since $1."
     if grep -Eqs '^\s*by_hand\s*=\s*true' "$profile"; then
         shut_out="Have operators delete their downloads and the bank's unsigned orders"
-        statements="Have operators export the statements from ${1%T*} up to yesterday, and add them in the console."
+        # A lost export can have days from long before SINCE.
+        statements="Have operators export all days after Holdfast's last statement, up to yesterday, and add them in the console."
     fi
     if is_done distrust; then
         cat <<END

@@ -137,7 +137,7 @@ def test_operators_who_bank_by_hand_pay_each_withdrawal_once_although_the_machin
         new = leaving.enter_context(empty_machine(tmp_path / "new", repository, storage))
         new.machine.run("cat > acme.api-key", shop_key)
         printed = restore(new, key)
-        assert "add them in the console" in printed
+        assert "export all days after Holdfast's last statement" in printed
         assert "bank's client" not in printed
         site.world.point_to(new)
         assert site.count("operator_actions WHERE action = 'bank_file_payees_shown'") == 1, (
