@@ -136,7 +136,7 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     ),
     TaskKind.SUSPENSE: _Wording("Match bank entries", "They belong to no order or payment yet.", "/suspense"),
     TaskKind.MISSING_STATEMENTS: _Wording(
-        "Ask the bank for statements", "Without them, nobody checks that the money is there."
+        "Get missing statements", "Without them, nobody checks that the money is there."
     ),
     TaskKind.BANK_FILES: _Wording(
         "Check bank files",

@@ -91,7 +91,7 @@ def test_a_statement_is_missing_after_the_longest_weekend_or_while_it_lacks_entr
     assert ("EUR account …0001 at sim has no statement after" in text, ACCOUNT in text) == (True, False)
     assert "Nothing is left" in listed("last_day = current_date, closed_at = NULL")
     assert "lacks entries" in listed("received_at = now() - interval '61 minutes'")
-    assert "1 Ask the bank for statements" in ada.read("/")
+    assert "1 Get missing statements" in ada.read("/")
     assert "Nothing is left" in listed("closed_at = now()")
 
 
