@@ -151,7 +151,7 @@ test-guides: ## run the examples in PHP, Java and Go against a whole system; ins
 	@$(set_up) guides
 	$(bin)/pytest --suite guides
 
-test-upgrade: ## manual: upgrade installations of six releases from 0.4.0 to 0.10.1 with unfinished work, and roll the last two back
+test-upgrade: ## manual: upgrade installations of seven releases from 0.4.0 to 0.11.0 with unfinished work, and roll the last two back
 	@$(set_up) dev
 	$(bin)/pytest -rP --show-capture=stdout tests/manual/check_upgrade.py
 

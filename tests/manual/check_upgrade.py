@@ -53,9 +53,10 @@ OLD_RELEASES = {
     "0.8.0": ("d92b4c76", "requirements/production.lock"),
     "0.9.0": ("0c71d3bd", "requirements/production.lock"),
     "0.10.1": ("0d7696c6", "requirements/production.lock"),
+    "0.11.0": ("f8f753bd", "requirements/production.lock"),
 }
-# The previous release, and the last one that has an older schema.
-ROLLED_BACK = {"0.9.0", "0.10.1"}
+# The last two releases.
+ROLLED_BACK = {"0.10.1", "0.11.0"}
 DAY_SECONDS = 4
 TODAY = datetime.now(UTC).date()
 WEB = ("api", "sellers", "console", "webhooks", "exporter")
