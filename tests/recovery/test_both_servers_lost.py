@@ -201,6 +201,7 @@ def recover(site, shop, lost, commands):
 
     assert site.findings() == unknown[1:]
     site.as_ada(import_payout.replace("w-1", lost["imported"][0]).replace("s-1", "s-3"))
+    wait_until(lambda: not site.findings(), what="the imported payout's account is compared")
     site.as_owner(report)
     assert "the database has lost data" in site.as_ada(status)
     site.as_owner(resume)
