@@ -5,13 +5,14 @@ The CLI and the console both call this. The key that opens an answer exists only
 
 import time
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Final
 
 from sqlalchemy import Connection, Engine
 
 from accounting.actions.disclosure import ReplyKey
 from accounting.actions.result import Result
 from accounting.errors import CommandFailed
+from banks.iso20022.formats.pain001 import ShownPayment
 from banks.iso20022.payments import request_store
 from banks.iso20022.payments.take_store import TakenFile
 from holdfast.approvals import store
@@ -92,14 +93,17 @@ class SentRequest:
             raise CommandFailed(f"{file} has been resolved since you took it, or the take is too old")
         if taken.objections:
             raise CommandFailed(f"{file} must not go to the bank: {'; '.join(taken.objections)}")
-        answer = self.open_answer(connection, file)
+        answer = self.key.open(self._find_sealed(connection, file))
         return Download(taken, answer["name"], answer["content"])
 
-    def open_answer(self, connection: Connection, file: str) -> dict[str, Any]:
+    def open_payees(self, connection: Connection, file: str) -> list[ShownPayment]:
+        return [*self.key.open(self._find_sealed(connection, file))["payees"]]
+
+    def _find_sealed(self, connection: Connection, file: str) -> str:
         sealed = request_store.find_answer(connection, self.key.public, file)
         if sealed is None:
             raise CommandFailed(f"the connector's answer about {file} is gone")
-        return self.key.open(sealed)
+        return sealed
 
 
 def send_request(operator: Operator, command: ConnectorRequest) -> SentRequest:

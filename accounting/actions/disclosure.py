@@ -7,11 +7,9 @@ request therefore holds nothing that another operator, a backup or a later erasu
 
 import json
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Annotated, Any, ClassVar
 
-from nacl.exceptions import CryptoError
-from nacl.public import PrivateKey, PublicKey, SealedBox
+from nacl.public import PrivateKey, SealedBox
 
 from accounting.actions.command import Command, Rule
 from accounting.actions.context import Context
@@ -19,7 +17,7 @@ from accounting.actions.fields import Option
 from accounting.actions.result import Result
 from accounting.errors import BadUsage, CommandFailed
 from infra.crypto.own_keys import decode_base64url, encode_base64url
-from infra.documents import as_json_text
+from infra.crypto.replies import is_reply_key, seal_reply
 
 
 class Disclosure(Command):
@@ -35,11 +33,13 @@ class Disclosure(Command):
         raise NotImplementedError
 
     def execute(self, context: Context) -> Result:
-        answer = as_json_text(self.disclose(context)).encode()
-        with suppress(CryptoError, ValueError):
-            sealed = SealedBox(PublicKey(decode_base64url(self.reply_key))).encrypt(answer)
-            return Result({"sealed": encode_base64url(sealed)}, "the answer is encrypted for its requester")
-        raise BadUsage(f"`{self.policy.name}`: reply_key: is not an X25519 public key")
+        answer = self.disclose(context)
+        self.require_reply_key()
+        return Result(seal_reply(self.reply_key, answer), "the answer is encrypted for its requester")
+
+    def require_reply_key(self) -> None:
+        if not is_reply_key(self.reply_key):
+            raise BadUsage(f"`{self.policy.name}`: reply_key: is not an X25519 public key")
 
     def _check_approval(self, context: Context, rule: Rule | None) -> None:  # noqa: ARG002 - the base's
         # It cannot wait as a proposal: the caller's key would be gone by then.

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime
 from pathlib import Path
+from typing import TypedDict
 from xml.sax.saxutils import escape
 
 from anyascii import anyascii
@@ -312,9 +313,20 @@ def read_payment_file(path: Path) -> KeptFile:
     raise Unreadable("has no PmtInf, so it is not one of our payment files")
 
 
-def read_payees(path: Path) -> list[dict[str, object]]:
+class ShownPayment(TypedDict):
+    """A payment as the signer of its file compares it with the bank's order."""
+
+    end_to_end_id: str
+    amount_minor: int
+    currency: str
+    name: str
+    account: str
+    bank_code: str
+
+
+def read_payees(path: Path) -> list[ShownPayment]:
     """Return each payment of a payment file with its payee's name and account, as JSON."""
-    payees: list[dict[str, object]] = []
+    payees: list[ShownPayment] = []
     for _, element in read_elements(path, ("CdtTrfTxInf",)):
         fields = Fields(element)
         payment = _read_payment(fields)

@@ -10,10 +10,10 @@ from sqlalchemy.exc import SQLAlchemyError
 from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.formats.pain001 import read_payees
 from banks.iso20022.payments import request_store, upload_store
-from banks.iso20022.payments.replies import is_reply_key, seal_reply
 from banks.iso20022.payments.request_store import FileRequest
 from banks.iso20022.payments.uploading import Uploader
 from banks.iso20022.transport.kept_files import KeptFiles
+from infra.crypto.replies import is_reply_key, seal_reply
 from infra.failpoints import failpoint
 
 LAPSED: Final = "the request has lapsed, after a minute or at a restart of the database"

@@ -13,7 +13,6 @@ from typing import Any
 from sqlalchemy import Engine
 
 from banks.iso20022.payments import upload_store
-from banks.iso20022.payments.store import find_epoch
 from banks.iso20022.transport.folders import move
 from infra.failpoints import failpoint
 from infra.files import sync_path
@@ -53,17 +52,15 @@ class WaitingFiles:
         if found is not None:
             self._waiting[message_id] = found
 
-    def update(self) -> None:
-        """Notice which files have left. Once a minute and after a restore, look for every unpaid file."""
+    def update(self, epoch: object) -> None:
+        """Notice which files have left. Once a minute and in a new `epoch`, look for every unpaid file."""
         if not self.is_accessible:
             return
-        with self._engine.begin() as connection:
-            epoch = find_epoch(connection)
-            is_due = epoch != self._epoch or time.monotonic() >= self._survey_at
-            unpaid = upload_store.find_unpaid_uploads(connection) if is_due else []
         if epoch != self._epoch:
             self._remove_cancelled()
-        if is_due:
+        if epoch != self._epoch or time.monotonic() >= self._survey_at:
+            with self._engine.begin() as connection:
+                unpaid = upload_store.find_unpaid_uploads(connection)
             self._waiting = {}
             for file in unpaid:
                 self.look_for(file)

@@ -4,6 +4,8 @@
 and only the requester, who holds the private half of `reply_key` in memory, can decrypt it.
 """
 
+import json
+from collections.abc import Mapping
 from datetime import datetime
 from typing import Final, NamedTuple
 
@@ -85,7 +87,12 @@ def log_take(connection: Connection, request: FileRequest, message_id: str) -> b
 
 
 def insert_answer(
-    connection: Connection, request: FileRequest, message_id: str, sealed: str, *, upload_step: int | None
+    connection: Connection,
+    request: FileRequest,
+    message_id: str,
+    sealed: Mapping[str, str],
+    *,
+    upload_step: int | None,
 ) -> None:
     """Store an answer. `upload_step` is the step at which a taken file counts as submitted."""
     connection.execute(
@@ -94,7 +101,7 @@ def insert_answer(
             SELECT request_id, :file, :step, :sealed FROM connector.file_requests WHERE reply_key = :key
             ON CONFLICT DO NOTHING
         """),
-        {"key": request.reply_key, "file": message_id, "step": upload_step, "sealed": sealed},
+        {"key": request.reply_key, "file": message_id, "step": upload_step, "sealed": json.dumps(sealed)},
     )
 
 

@@ -5,8 +5,8 @@ upload starts again only if the bank provably has nothing. Otherwise its outcome
 answers the file or two operators resolve it.
 """
 
-from collections.abc import Callable, Mapping
-from typing import Any, assert_never
+from collections.abc import Callable
+from typing import assert_never
 
 import structlog
 from msgspec.structs import replace
@@ -14,8 +14,7 @@ from sqlalchemy import Connection, Engine
 
 from banks.iso20022.formats.pain001 import read_payment_file
 from banks.iso20022.payments import gate_store, request_store, upload_store
-from banks.iso20022.payments.out_folder import WaitingFiles
-from banks.iso20022.payments.replies import seal_reply
+from banks.iso20022.payments.out_folder import File, WaitingFiles
 from banks.iso20022.payments.request_store import FileRequest
 from banks.iso20022.payments.retention_store import find_pending
 from banks.iso20022.payments.store import find_epoch
@@ -25,11 +24,10 @@ from banks.iso20022.transport.kept_copy import KeptCopy, forget_copy
 from banks.iso20022.transport.kept_files import KeptFiles
 from banks.iso20022.transport.pgp import Keyring
 from banks.iso20022.transport.upload_stages import DISCARD, Resolution, Upload, UploadStage
+from infra.crypto.replies import seal_reply
 from infra.failpoints import failpoint
 
 log = structlog.get_logger(__name__)
-
-File = Mapping[str, Any]
 
 _VANISHED = "its temporary file has vanished, so the bank may have collected or discarded it"
 _CHANGED = "its temporary file does not have the size that was uploaded"
@@ -73,7 +71,7 @@ class Uploader:
             files = upload_store.find_open_uploads(connection, self._kept.id)
         self._epoch = epoch
         uploads = [(file, self._reconcile(file)) for file in files]
-        self._out.update()
+        self._out.update(epoch)
         return [(file, upload) for file, upload in uploads if self._needs_the_bank(file, upload)]
 
     def _recall_resolutions(self, connection: Connection) -> None:

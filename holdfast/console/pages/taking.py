@@ -64,7 +64,7 @@ def show_payees(visit: Visit) -> Response:
     if progress.problem or not progress.has_ended:
         raise CommandFailed(progress.problem or "the bank connector has not answered; run `holdfast doctor`")
     with visit.reading() as connection:
-        payees = sent.open_answer(connection, file)["payees"]
+        payees = sent.open_payees(connection, file)
         taken = find_file_to_sign(connection, file)
     return visit.render("bank_payees", file=file, taken=taken, payees=payees)
 

@@ -2,7 +2,6 @@
 
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Final
 
 from sqlalchemy import Connection, text
 
@@ -13,8 +12,7 @@ from banks.iso20022.payments.take_store import WaitingPayments, find_waiting_pay
 from banks.iso20022.payments.upload_store import pending_files_sql
 from infra.postgres.engine import read_now
 from infra.postgres.references import comparable_sql
-
-_ADDS_STATEMENTS: Final = "bank files add"
+from workers.query.operators.proposal_bank_files import ADD_BANK_FILES
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +38,7 @@ def find_oldest_proposal(connection: Connection, *, adds_statements: bool) -> da
             SELECT min(proposed_at) FROM proposals
             WHERE state = 'proposed' AND expires_at > statement_timestamp() AND (command = :command) = :is_it
         """),
-        {"command": _ADDS_STATEMENTS, "is_it": adds_statements},
+        {"command": ADD_BANK_FILES, "is_it": adds_statements},
     )
     return proposed_at
 

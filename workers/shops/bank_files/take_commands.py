@@ -9,7 +9,6 @@ from accounting.actions.policy import Approval, Policy
 from accounting.errors import BadUsage, CommandFailed
 from banks.iso20022.calendar_store import find_days_by_hand
 from banks.iso20022.payments import request_store
-from banks.iso20022.payments.replies import is_reply_key
 from banks.iso20022.payments.take_store import find_taken_file, find_waiting_payments
 from banks.iso20022.payments.upload_store import has_open_data_loss
 from workers.payout.pauses.store import find_pauses
@@ -21,8 +20,7 @@ class ConnectorRequest(Disclosure):
     def ask(self, context: Context, message_id: str | None = None) -> int:
         """Store the request, and return its id."""
         connection = context.connection
-        if not is_reply_key(self.reply_key):
-            raise BadUsage(f"`{self.policy.name}`: reply_key: is not an X25519 public key")
+        self.require_reply_key()
         if find_days_by_hand(connection) is None:
             raise CommandFailed("operators carry no files here: the bank profile does not set `bank.by_hand`")
         if has_open_data_loss(connection):

@@ -322,7 +322,7 @@ def test_the_signer_gets_the_payees_of_the_archived_file_and_the_look_is_logged(
     sent = ask(harness, "ben", ShowPayees(file=file))
     connector.write()
     with harness.engine.connect() as connection:
-        [payee] = sent.open_answer(connection, file)["payees"]
+        [payee] = sent.open_payees(connection, file)
     assert payee["name"] == "A Seller"
     assert payee["account"] == iso.BUYERS
     assert payee["amount_minor"] == 4_000
