@@ -29,6 +29,8 @@ def report(db: Connection, notice: dict[str, Any]) -> None:
 
 def name_sellers(db: Connection, order: Row, case_id: str, cents: dict[str, int]) -> None:
     """Divide a refund or dispute among sellers, by sending its first notice again with shares."""
+    if not is_accepted(db, "order.paid", order.order_id):
+        raise Conflict("Holdfast has not accepted this order")
     first = find_event(db, NOTICE, f"refund {case_id}") or find_event(db, NOTICE, f"dispute {case_id}")
     if first is None or first.data["provider_reference"] != order.provider_reference:
         raise Conflict("no webhook has reported this refund or dispute of the order")

@@ -33,6 +33,8 @@ class Cart(BaseModel):
     buyer_id: Id
     splits: Annotated[dict[Id, Cents], Field(min_length=1, max_length=20)]
     card: Card | None = None
+    # For a trial order. By default the shop's terms decide.
+    protection_days: Annotated[int, Field(strict=True, ge=3, le=7)] | None = None
 
 
 def list_parts(cents: dict[str, int]) -> list[dict[str, object]]:
@@ -41,7 +43,7 @@ def list_parts(cents: dict[str, int]) -> list[dict[str, object]]:
 
 def place_order(db: Connection, cart: Cart, bank_reference: str) -> None:
     """Store an order together with its `order.paid`."""
-    row = cart.model_dump(exclude={"card"}) | {
+    row = cart.model_dump(exclude={"card", "protection_days"}) | {
         "provider_reference": cart.card and cart.card.provider_reference
     }
     if not insert_new(db, orders, **row):
@@ -58,9 +60,11 @@ def place_order(db: Connection, cart: Cart, bank_reference: str) -> None:
         "splits": list_parts(cart.splits),
         "bank_reference": bank_reference,
     }
-    send_once(
-        db, cart.order_id, "order.paid", cart.order_id, data | (cart.card.model_dump() if cart.card else {})
-    )
+    if cart.card:
+        data |= cart.card.model_dump()
+    if cart.protection_days:
+        data["protection_days"] = cart.protection_days
+    send_once(db, cart.order_id, "order.paid", cart.order_id, data)
 
 
 def ask_where_to_pay(publisher: Publisher, paid: Row) -> object:

@@ -41,6 +41,14 @@ shipments = Table(
     # The warehouse sets this before it sends the parcel.
     Column("is_sent", Boolean, nullable=False, default=False),
 )
+deliveries = Table(
+    "deliveries",
+    metadata,
+    Column("order_id", Text, primary_key=True),
+    Column("seller_id", Text, primary_key=True),
+    # "carrier" or "buyer".
+    Column("confirmed_by", Text, nullable=False),
+)
 outbox = Table(
     "outbox",
     metadata,

@@ -12,7 +12,7 @@ import uuid
 from datetime import datetime
 from typing import Any
 
-from sqlalchemy import Connection, Engine, Row, select
+from sqlalchemy import Connection, Engine, Row, exists, select
 
 from examples.webshop.database import insert_new, outbox
 from holdfast_client import Event, InvalidData, Publisher
@@ -67,6 +67,9 @@ def record_answer(db: Connection, event_id: str, rejection: str | None, answered
     sent = db.execute(outbox.select().filter_by(event_id=event_id, answer=None)).first()
     if sent is None:
         return
+    if rejection and sent.type.startswith("dispute."):
+        # Page somebody: unless a dispute is accepted, the seller gets the money when the period ends.
+        log.critical("%s has had no effect: %s", sent.key, rejection)
     if rejection and _should_retry(db, sent, rejection):
         change = as_new(delay_seconds=RETRY_SECONDS)
     else:
@@ -84,14 +87,27 @@ def _should_retry(db: Connection, sent: Row, reason: str) -> bool:
     if sent.type == NOTICE:
         # The provider will not repeat it, and its order must not ship without it.
         return is_accepted(db, "order.paid", sent.order_id)
-    return reason in {"shop_suspended", "unknown_order"} and sent.type != "refund.requested"
+    if sent.type == "refund.requested":
+        return False
+    if reason == "unknown_order":
+        # A restored Holdfast lacks the order until `resend.py` has run.
+        return is_accepted(db, "order.paid", sent.order_id)
+    return reason == "shop_suspended"
 
 
 def publish_due(engine: Engine, publisher: Publisher) -> int:
     """Try to publish some of the events that are due; return how many."""
     now = time.time()
     is_due = outbox.c.send_at <= now
-    oldest = select(outbox.c.key).where(is_due).order_by(outbox.c.send_at).limit(50)
+    # A refund that overtakes its order is rejected for good. Only a notice may come before its order.
+    paid = outbox.alias("paid").c
+    awaits_order = exists().where(
+        paid.order_id == outbox.c.order_id,
+        paid.type == "order.paid",
+        paid.answer.is_(None),
+    )
+    may_go = outbox.c.type.in_(["order.paid", NOTICE]) | ~awaits_order
+    oldest = select(outbox.c.key).where(is_due, may_go).order_by(outbox.c.send_at).limit(50)
     lease = outbox.update().where(outbox.c.key.in_(oldest.with_for_update(skip_locked=True)))
     with engine.begin() as db:
         due = db.execute(lease.values(send_at=now + LEASE_SECONDS).returning(outbox)).all()

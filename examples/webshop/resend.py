@@ -19,7 +19,7 @@ from holdfast_client import HoldfastError, InvalidData, Publisher, Rejected
 
 def list_events(engine: Engine, since: datetime) -> list[Row]:
     """
-    Return the events that were accepted since then, and after them those without an answer.
+    Return the events that were accepted since then, and after them those without an answer, orders first.
 
     A rejected one is left out. The restored Holdfast could accept it, such as a complaint that had come after
     the release, and nobody here would ever resolve that.
@@ -28,7 +28,7 @@ def list_events(engine: Engine, since: datetime) -> list[Row]:
     unanswered = outbox.select().filter_by(answer=None)
     with engine.connect() as db:
         # Read first, so that an event which is answered meanwhile is in both lists, and never in neither.
-        last = db.execute(unanswered.order_by(outbox.c.send_at)).all()
+        last = db.execute(unanswered.order_by(outbox.c.type != "order.paid", outbox.c.send_at)).all()
         first = db.execute(accepted.order_by(outbox.c.answered_at)).all()
     return [*first, *last]
 

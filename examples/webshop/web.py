@@ -19,7 +19,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse
 from starlette.routing import Route
 
-from examples.webshop import after_sales, cards, consumer, outbox, providers, shipping
+from examples.webshop import after_sales, cards, consumer, deliveries, outbox, providers, shipping
 from examples.webshop.after_sales import PARTS, SOME_PARTS, Complaint
 from examples.webshop.checkout import Cart, ask_where_to_pay, place_order
 from examples.webshop.database import ACCOUNTS, connect, entries, lock_order
@@ -59,13 +59,20 @@ def show_order(db: Connection, request: Request, _body: bytes) -> object:
 
 
 def _lock(db: Connection, request: Request, sellers: Iterable[str]) -> Row:
-    """Return the request's order, which Holdfast has accepted and which has these sellers."""
+    """Return the request's order, which Holdfast has not rejected and which has these sellers."""
     order = lock_order(db, request.path_params["id"])
     if order is None or not order.splits.keys() >= set(sellers):
         raise HTTPException(404, "no such order, or it has no such seller")
-    if not outbox.is_accepted(db, "order.paid", order.order_id):
-        raise outbox.Conflict("Holdfast has not accepted this order")
+    if outbox.find_event(db, "order.paid", order.order_id).answer not in {None, outbox.ACCEPTED}:
+        raise outbox.Conflict("Holdfast has rejected this order")
     return order
+
+
+def confirm_delivery(db: Connection, request: Request, body: bytes) -> object:
+    confirmation = deliveries.Confirmation.model_validate_json(body)
+    seller_id = request.path_params["seller"]
+    order = _lock(db, request, [seller_id])
+    return {"holdfast": deliveries.confirm(db, order.order_id, seller_id, confirmation)}
 
 
 def complain(db: Connection, request: Request, body: bytes) -> object:
@@ -189,6 +196,7 @@ def create_app(engine: Engine, publisher: Publisher, webhook_secret: str | None 
     routes = [
         route("POST", "/orders", check_out),
         route("GET", "/orders/{id}", show_order),
+        route("PUT", "/orders/{id}/deliveries/{seller}", confirm_delivery),
         route("PUT", "/orders/{id}/complaints/{name}", complain),
         route("PUT", "/orders/{id}/complaints/{name}/resolution", resolve),
         route("PUT", "/orders/{id}/refunds/{name}", refund),

@@ -53,7 +53,6 @@ def test_a_repeated_checkout_orders_once_and_a_changed_one_is_refused(http):
 
 def test_a_bad_request_about_an_order_is_refused_and_sends_nothing(http):
     http.post("/orders", json=CART).raise_for_status()
-    assert http.put("/orders/o-1/refunds/r", json={"A": 1}).status_code == 409
     with http.app.state.engine.begin() as db:
         outbox.record_answer(db, rows(http, database.outbox)[0].event_id, None, answered_at=0)
     assert http.get("/orders/o-1").json() == {"order_id": "o-1", "holdfast": "accepted", "ships": None}
@@ -69,11 +68,21 @@ def test_a_bad_request_about_an_order_is_refused_and_sends_nothing(http):
         ("o-1/complaints/c", {"sellers": ["A"]}, 400, "reason"),
         ("o-1/complaints/c", {"sellers": ["A"], "reason": "a\0b"}, 400, "reason"),
         ("o-1/complaints/c/resolution", {}, 409, "not accepted this complaint"),
+        ("o-1/deliveries/C", {"confirmed_by": "buyer"}, 404, "no such seller"),
+        ("o-1/deliveries/A", {}, 400, "confirmed_by"),
         ("o-1/cases/dp_1", {"A": 1}, 409, "no webhook"),
     ]:
         response = http.put(f"/orders/{path}", json=body)
         assert (response.status_code, text in response.text) == (status, True), response.text
     assert [one.type for one in rows(http, database.outbox)] == ["order.paid", "refund.requested"]
+
+
+def test_refund_of_a_rejected_order_is_refused(http):
+    http.post("/orders", json=CART).raise_for_status()
+    [paid] = rows(http, database.outbox)
+    with http.app.state.engine.begin() as db:
+        outbox.record_answer(db, paid.event_id, "invalid_data", answered_at=0)
+    assert http.put("/orders/o-1/refunds/r", json={"A": 1}).status_code == 409
 
 
 @pytest.mark.parametrize(

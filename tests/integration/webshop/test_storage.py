@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from examples.webshop import cards, consumer, database, outbox, resend
+from examples.webshop import cards, consumer, database, deliveries, outbox, resend
 from examples.webshop.checkout import Cart, place_order
 from holdfast_client import Event, Refused, Rejected, Unavailable, stripe_notice
 from tests.integration.webshop.webhooks import Stripe
@@ -102,6 +102,26 @@ def test_resend_follows_the_order_of_the_answers_and_leaves_out_older_and_reject
     # A second restore could lose what was just booked again.
     again = resend.list_events(engine, datetime.fromisoformat(TIME))
     assert [event.order_id for event in again] == ["late", "open"]
+
+
+def test_resend_sends_an_unanswered_order_before_its_refund(engine):
+    commit(engine, place_order, CART, "REF")
+    commit(engine, outbox.send_once, "o-1", "refund.requested", "r-1", {"order_id": "o-1"})
+    broker = Broker({})
+    outbox.publish_due(engine, broker)
+    assert broker.published == ["o-1"]
+    events = resend.list_events(engine, datetime.now(UTC))
+    assert [event.type for event in events] == ["order.paid", "refund.requested"]
+
+
+def test_delivery_that_is_confirmed_during_the_funding_is_reported(engine):
+    commit(engine, place_order, CART.model_copy(update={"card": None}), "REF")
+    funded = Event({"id": "e-1", "type": "order.funded", "data": {"order_id": "o-1"}})
+    confirmation = deliveries.Confirmation(confirmed_by="buyer")
+    confirm = partial(commit, engine, deliveries.confirm, "o-1", "A", confirmation)
+    handle = partial(consumer.handle, engine, funded)
+    while_paused(engine, "examples.webshop.deliveries.find_event", confirm, handle)
+    assert commit(engine, outbox.find_event, "order.delivered", "o-1:A")
 
 
 def test_a_cancellation_during_its_orders_answer_is_not_lost(engine):
