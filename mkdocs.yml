@@ -35,20 +35,21 @@ markdown_extensions:
 validation:
   nav: {omitted_files: info, not_found: warn, absolute_links: warn}
   links: {not_found: warn, anchors: warn, absolute_links: warn, unrecognized_links: warn}
-# Every page of docs/ must be listed here. Each tab is a folder; deployed alerts link to runbook.md, so it stays.
+not_in_nav: /start/protection-period.md # only forwards older links
+# Every other page of docs/ must be listed here. Each tab is a folder; deployed alerts link to runbook.md, so it stays.
 nav:
   - Start:
       - Overview: index.md
       - start/quick-start.md
       - start/what-you-need.md
       - start/concepts.md
-      - start/protection-period.md
       - start/states.md
       - start/local-installation.md
       - start/sandbox.md
       - start/glossary.md
   - Shops:
       - Integrate:
+          - shops/terms.md
           - shops/integrate.md
           - shops/refunds.md
           - shops/errors.md
@@ -77,8 +78,7 @@ nav:
           - shops/ban-a-seller.md
           - shops/charge-a-seller.md
           - shops/credit-a-seller.md
-      - Terms:
-          - shops/terms.md
+      - Other terms:
           - shops/holdback.md
           - shops/standing-rules.md
   - Finance:
@@ -163,6 +163,7 @@ nav:
           - reference/reasons.md
           - reference/seller-rules.md
           - reference/refunds.md
+          - reference/interruptions.md
       - Cards:
           - reference/card-payments.md
           - reference/card-notices.md

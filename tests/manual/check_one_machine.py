@@ -224,6 +224,8 @@ def trade(world):
     for number, seller in enumerate(ACCOUNTS, 1):
         world.enrol(seller)
         world.buy(f"o-{number}", seller)
+        world.wait_for_event("order.funded", order_id=f"o-{number}")
+        world.deliver(f"o-{number}", seller)
     for number in range(1, len(ACCOUNTS) + 1):
         world.wait_for_event("hold.released", order_id=f"o-{number}")
     world.pay_out("s-1")
@@ -442,6 +444,8 @@ def recover_from_snapshot(world, shell, key, payouts):
 
 
 def trade_on(world, imported_payouts):
+    world.wait_for_event("order.funded", order_id="o-5")
+    world.deliver("o-5", "s-1")
     for payout in imported_payouts:
         world.wait_for_event("payout.settled", withdrawal_id=payout.withdrawal_id)
     for seller in ("s-2", "s-3"):

@@ -58,6 +58,8 @@ class Site:
 
     def sell(self, order_id, seller, amount_minor):
         self.world.order(order_id, seller, amount_minor)
+        # Unlike a real shop, before the funding: the steps expect a release to follow the statement.
+        self.world.deliver(order_id, seller)
         return self.world.find_reference(order_id)
 
     def count(self, rows):

@@ -154,12 +154,14 @@ def lose_a_dispute(shop):
     """The buyer pays 60.00 for A's item and 40.00 for B's, and wins a dispute about B's."""
     card = {"provider": "acme-stripe", "provider_reference": "pi_1"}
     cart = {"order_id": "o-1", "buyer_id": "b-1", "splits": {"A": 6_000, "B": 4_000}, "card": card}
-    shop.call("POST", "/orders", cart)
+    shop.call("POST", "/orders", cart | {"protection_days": 3})
 
     def wait_until_it_ships(sellers):
         shop.wait_until(lambda: shop.call("GET", "/orders/o-1")["ships"] == sellers, f"{sellers} may ship")
 
     wait_until_it_ships(["A", "B"])
+    for seller in ("A", "B"):
+        shop.call_until_accepted("PUT", f"/orders/o-1/deliveries/{seller}", {"confirmed_by": "carrier"})
     body, signature = Stripe("charge.dispute.closed", "lost", 4_000).signed("pi_1")
     shop.call("POST", "/webhooks/stripe", body, header=f"Stripe-Signature: {signature}")
     shop.call("PUT", "/orders/o-1/cases/pi_1-1", {"B": 4_000})

@@ -99,9 +99,16 @@ class World:
             "currency": "EUR",
             "paid_at": "2026-11-23T08:00:00Z",
             "splits": [{"seller_id": seller, "amount": price_minor}],
+            "protection_days": 3,
         }
         request = f"curl {_API}/order.paid {_AS_THE_SHOP} -H 'Idempotency-Key: paid-{order_id}'"
         assert self._call(f"{request} --json '{json.dumps(order)}'")["type"] == "order.held"
+
+    def deliver(self, order_id, seller):
+        delivery = {"order_id": order_id, "seller_ids": [seller]}
+        request = f"curl {_API}/order.delivered {_AS_THE_SHOP} -H 'Idempotency-Key: delivered-{order_id}'"
+        [answer] = self._call(f"{request} --json '{json.dumps(delivery)}'")
+        assert answer["type"] == "hold.scheduled"
 
     def find_reference(self, order_id):
         instructions = self._call(f"curl '{_API}/payment-instructions?order_id={order_id}' {_AS_THE_SHOP}")

@@ -53,10 +53,11 @@ _OURS = {
     "nano /etc/holdfast/fetch-acme-stripe.key": "echo rk_live_1 > /etc/holdfast/fetch-acme-stripe.key",
     "--format stripe --since": "--format stripe --url http://127.0.0.1:8099 --since",
     # With the short day, an order would expire within minutes.
-    "--protection-days 3": "--protection-days 3 --unpaid-days 0",
+    "--postpone-days 60": "--postpone-days 60 --unpaid-days 0",
 }
 _OURS_FOR_0_10 = {
     "git clone": "git clone --branch previous",
+    "--protection-days 3": "--protection-days 3 --unpaid-days 0",
     "DOMAIN=example.com": f"DOMAIN={DOMAIN}",
     "https://heartbeat.example.com/holdfast": "http://127.0.0.1:8099/heartbeat",
 }
@@ -120,6 +121,13 @@ def read_set_up():
         start = _find_booking(commands, words)
         del commands[start : start + 3]
     return commands
+
+
+def read_terms():
+    """Return the options of the page's `shop create` that are not its key or an address."""
+    [command] = [command for command in read_set_up() if "shop create" in command]
+    options = re.findall(r"(--[\w-]+) (\S+)", command)
+    return [f"{name}={value}" for name, value in options if not name.endswith(("-url", "--ed25519"))]
 
 
 def read_booking(words):

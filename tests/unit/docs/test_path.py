@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.manual.root_shell import FEE_BPS, RootShell, read_booking, read_set_up
+from tests.manual.root_shell import FEE_BPS, RootShell, read_booking, read_set_up, read_terms
 
 CHECKOUT = Path(__file__).parents[3]
 DOCS = CHECKOUT / "docs"
@@ -39,6 +39,17 @@ def test_going_live_creates_a_shop_that_gets_every_answer_by_webhook():
     assert "--facts-only" not in command
 
 
+def test_terms_page_ends_in_the_command_of_going_live():
+    page = DOCS / "shops/terms.md"
+    assert page in PAGES
+    [options] = re.findall(r"\$ holdfast shop create acme (.*)", page.read_text(encoding="utf-8"))
+    assert options == " ".join(read_terms()).replace("=", " ")
+
+
+def test_the_path_links_to_keeping_books():
+    assert any("books.md)" in page.read_text(encoding="utf-8") for page in PAGES)
+
+
 def test_the_providers_account_is_not_the_client_account():
     payer_account = find_command("provider add").partition("--payer-account ")[2]
     assert payer_account
@@ -60,6 +71,7 @@ def test_the_machine_tests_replace_every_editor_and_outside_host_of_the_page():
     typed = "\n".join(map(RootShell(machine=None).fill_in, read_set_up()))
     assert re.findall(r"nano \S+|\S*example\.com\S*|SHOP_PUBLIC_KEY|ENTRY", typed) == []
     assert "--url http://127.0.0.1" in typed
+    assert "--unpaid-days 0" in typed
     for words in ("book funding", "shop deposit"):
         show, _propose, approve = read_booking(words)
         assert show.endswith("suspense list")

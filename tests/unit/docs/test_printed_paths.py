@@ -33,3 +33,13 @@ def test_every_named_path_of_the_manual_exists():
     named = {(file, path.decode()) for file in files for path in _PATH.findall(file.read_bytes())}
     assert len(named) > 50
     assert sorted((file, path) for file, path in named if not (CHECKOUT / path).exists()) == []
+
+
+def test_every_anchor_that_the_machines_scripts_print_exists():
+    scripts = "".join(file.read_text(encoding="utf-8") for file in (CHECKOUT / "one-machine").glob("*.sh"))
+    links = re.findall(r"(docs/[\w/-]+\.md)#([\w-]+)", scripts)
+    assert links
+    for page, anchor in links:
+        headings = re.findall(r"(?m)^#+ (.*)", (CHECKOUT / page).read_text(encoding="utf-8"))
+        anchors = [re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") for heading in headings]
+        assert anchor in anchors

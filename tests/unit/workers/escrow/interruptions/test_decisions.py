@@ -1,4 +1,4 @@
-"""How long releases wait after an outage or a pause; see docs/start/protection-period.md."""
+"""How long releases wait after an outage or a pause; see docs/reference/interruptions.md."""
 
 from datetime import UTC, datetime, timedelta
 
