@@ -1181,6 +1181,15 @@ CREATE TABLE public.alembic_version (
     version_num character varying(32) NOT NULL
 );
 
+CREATE TABLE public.api_check (
+    only_one boolean DEFAULT true NOT NULL,
+    checked_at timestamp with time zone NOT NULL,
+    decided_until timestamp with time zone,
+    outage_started_at timestamp with time zone,
+    problem text,
+    CONSTRAINT api_check_only_one_check CHECK (only_one)
+);
+
 CREATE TABLE public.archives (
     archive_id uuid NOT NULL,
     kind text NOT NULL,
@@ -3622,6 +3631,9 @@ ALTER TABLE ONLY connector.transfers
 
 ALTER TABLE ONLY public.alembic_version
     ADD CONSTRAINT alembic_version_pkc PRIMARY KEY (version_num);
+
+ALTER TABLE ONLY public.api_check
+    ADD CONSTRAINT api_check_pkey PRIMARY KEY (only_one);
 
 ALTER TABLE ONLY public.archives
     ADD CONSTRAINT archives_kind_since_key UNIQUE (kind, since);

@@ -2,6 +2,7 @@
 
 import base64
 import binascii
+import ipaddress
 import os
 import re
 from collections.abc import Iterator, Mapping
@@ -12,6 +13,7 @@ from typing import Annotated, Self
 from pydantic import (
     AfterValidator,
     AmqpDsn,
+    BeforeValidator,
     DirectoryPath,
     Field,
     FilePath,
@@ -51,6 +53,8 @@ SECRET_SETTINGS = (
     "sellers_signing_key",
 )
 _MAX_SECRET_BYTES = 64 << 10
+# In `HOLDFAST_API_CHECK_URL`: where to connect instead of the host's own address.
+ADDRESS_PARAMETER = "address"
 PUBLIC_SCHEMA = "public"
 # The names of roles and logins include the schema's, and PostgreSQL truncates names at 63 bytes.
 _MAX_SCHEMA_CHARACTERS = 30
@@ -123,6 +127,27 @@ def _names_its_user(value: HttpUrl) -> HttpUrl:
     if not value.username or not value.password:
         raise ValueError("must name a user and password of the broker: https://user:password@host:15671")
     return value
+
+
+def _is_check_url(value: HttpUrl) -> HttpUrl:
+    if value.username or value.password or value.fragment:
+        raise ValueError("must have no user, password or fragment")
+    parameters = value.query_params()
+    names = [name for name, _ in parameters]
+    if len(set(names)) < len(names) or not set(names) <= {ADDRESS_PARAMETER, CA_FILE_PARAMETER}:
+        raise ValueError(
+            f"may have only the parameters {ADDRESS_PARAMETER} and {CA_FILE_PARAMETER}, once each"
+        )
+    if ADDRESS_PARAMETER in names:
+        try:
+            ipaddress.ip_address(dict(parameters)[ADDRESS_PARAMETER])
+        except ValueError:
+            raise ValueError(f"its {ADDRESS_PARAMETER} must be an IP address") from None
+    return value
+
+
+def _none_if_empty(value: object) -> object:
+    return value or None
 
 
 # Pydantic would look through all installed packages for plugins, and show them each secret that it validates.
@@ -417,6 +442,13 @@ class Settings(BaseSettings):
     """Request rate limit per shop in each `api` process."""
     api_wait_seconds: Annotated[PositiveFloat, Field(le=20)] = 10.0
     """How long a confirmed request waits for its answer before it gets the status 202; at most 20."""
+    api_check_url: Annotated[
+        Annotated[HttpUrl, AfterValidator(_is_check_url)] | None, BeforeValidator(_none_if_empty)
+    ] = None
+    """
+    The API's address as shops use it, such as `https://escrow.example.com`. Relays
+    [check it](interruptions.md#check-the-api) every second, and delay releases while it cannot be reached.
+    """
 
     sellers_address: str = "127.0.0.1"
     """
@@ -449,7 +481,7 @@ class Settings(BaseSettings):
             raise ValueError(UNENCODED_PASSWORD)
         return url
 
-    @field_validator("broker_management_url", "bank_url")
+    @field_validator("broker_management_url", "bank_url", "api_check_url")
     @classmethod
     def _has_a_usable_ca_file(cls, url: HttpUrl | None) -> HttpUrl | None:
         ca_file = None if url is None else split_ca_file(str(url))[1]
@@ -580,6 +612,7 @@ _HINTS = {
     "console_url": "example: https://console.example.com",
     "console_tls_certificate": "example: /etc/holdfast/console.crt",
     "console_tls_key": "example: /etc/holdfast/console.key",
+    "api_check_url": "example: https://escrow.example.com",
     "api_proxies": "example: 10.0.0.7,10.1.0.0/24",
     "api_tls_certificate": "example: /etc/holdfast/api.crt",
     "api_tls_key": "example: /etc/holdfast/api.key",

@@ -31,6 +31,7 @@ from infra.postgres.namespace import schema_of
 from infra.postgres.revisions import current_revision, pending_contraction, schema_problem
 from infra.postgres.rights_check import find_foreign_logins, find_missing_rights, may_everybody_create
 from infra.settings import PUBLIC_SCHEMA, Environment, Settings
+from workers.escrow.interruptions.api_store import find_api_state
 from workers.escrow.interruptions.store import find_interruptions, find_outage_delay
 from workers.payout.pauses.store import find_data_loss_stops, find_pauses
 from workers.payout.withdrawals.store import count_in_review
@@ -308,6 +309,7 @@ def _payouts(connection: Connection, _settings: Settings) -> Iterator[Diagnosis]
 def _releases(connection: Connection) -> Diagnosis:
     """Warn of a pause, which may be forgotten, and of outages that keep prolonging the wait."""
     interruptions = find_interruptions(connection)
+    api = find_api_state(connection)
     details = []
     for interruption in interruptions:
         shop = interruption["shop"] or "all shops"
@@ -329,6 +331,12 @@ def _releases(connection: Connection) -> Diagnosis:
         details.insert(0, str(delay))
         if delay.needs_attention and not is_paused:
             remedy = "check whether a relay keeps restarting or losing its connections, and run two relays"
+            if api is not None:
+                remedy += "; their logs also show whether the check of HOLDFAST_API_CHECK_URL keeps failing"
+    if api is not None and api.outage_started_at is not None:
+        details.insert(0, f"relays cannot reach the API ({api.problem})")
+        api_remedy = "check the API, its proxy and its certificate, and the relays' HOLDFAST_API_CHECK_URL"
+        remedy = f"{api_remedy}; {remedy}" if is_paused else api_remedy
     return Diagnosis("releases", True, "; ".join(details) or "not paused or delayed", remedy)
 
 

@@ -1,7 +1,8 @@
-"""A dispute that is sent in time, and retried, finds the money held although the database was down."""
+"""A dispute that is sent in time, and retried, finds the money held although the database or API was down."""
 
 from datetime import UTC, datetime, timedelta
 
+import httpx
 import pytest
 
 from tests.workflow_support.child_processes import wait_until
@@ -54,6 +55,44 @@ def test_a_dispute_that_got_503_over_the_deadline_still_freezes_the_hold(young_s
             assert system.holdfast_json("trace", "--shop", shop.id, "--order", disputed["order_id"])[
                 "why"
             ] == ("disputed")
+        assert system.broken_promises() == []
+    finally:
+        system.close()
+
+
+def test_a_dispute_refused_by_a_stopped_api_still_freezes_the_hold(young_server, broker, tmp_path):
+    url = young_server.url("holdfast")
+    system = System(broker_url=broker.url, database_url=url, folder=tmp_path, day_seconds=DAY_SECONDS)
+    try:
+        system.start(patience=180)
+        with running_api(system, tmp_path) as api:
+            relay = system.processes["relay"]
+            relay.stop()
+            relay.use(HOLDFAST_API_CHECK_URL=api.url)
+            relay.start()
+            http, shop = an_http_shop(system, api, "--funding", "announced", days=3)
+            disputed = http.order()
+            kept = http.order()
+            orders = [shop.event("order.paid", order) for order in (disputed, kept)]
+            shop.publish(shop.message(*orders, batch=True))
+            release_at = datetime.fromisoformat(shop.wait_for_event("order.held").data["release_at"])
+            dispute = {"dispute_id": fresh("d"), "order_id": disputed["order_id"], "reason": "it never came"}
+
+            # The period ends before the failure has lasted long enough to be an outage.
+            wait_for(release_at - timedelta(seconds=5))
+            api.kill()
+            with pytest.raises(httpx.TransportError):
+                http.post("dispute.opened", dispute, "e-1")
+            assert datetime.now(UTC) < release_at
+            wait_for(release_at + timedelta(seconds=8))
+            back_at = datetime.now(UTC)
+            api.start()
+            api.wait_until_ready()
+
+            assert http.ask("dispute.opened", dispute, "e-1").json()["type"] == "dispute.accepted"
+            released = shop.wait_for_event("hold.released").data
+            assert released["order_id"] == kept["order_id"]
+            assert datetime.fromisoformat(released["released_at"]) > back_at + timedelta(seconds=DAY_SECONDS)
         assert system.broken_promises() == []
     finally:
         system.close()

@@ -23,7 +23,7 @@ OWNERS = {
     "workers/escrow/credits/": "seller_credits",
     "workers/escrow/disputes/": "dispute_holds disputes",
     "workers/escrow/holds/": "holds",
-    "workers/escrow/interruptions/": "outages release_pauses",
+    "workers/escrow/interruptions/": "api_check outages release_pauses",
     "workers/ordering/": "deferred_commands pending_events pending_messages",
     "workers/payment/orders/": "payments",
     "workers/payment/settlements/": "card_adjustments card_movements providers settlement_lines settlements",

@@ -29,7 +29,7 @@ Subjects, lowest first. Each imports only those listed before it; `pyproject.tom
 
 Tables, by the package that writes them:
 
-    interruptions/  outages release_pauses
+    interruptions/  api_check outages release_pauses
     holds/          holds
     clawbacks/      claims taken_parts
     credits/        seller_credits

@@ -40,7 +40,7 @@ from workers.ordering.decisions import AGENT_QUEUES
 from workers.payout.links.store import delete_old_links, mark_drained
 from workers.recovery.data_loss_detection import HighWater
 from workers.recovery.replay.runner import replay_next
-from workers.relay import deferred_work, stream_coverage, unrouted
+from workers.relay import api_check, deferred_work, stream_coverage, unrouted
 from workers.relay.anchor import extend_chain, sign_and_export_head
 from workers.relay.days import Days
 from workers.relay.lost_events import resend_lost_events
@@ -121,6 +121,7 @@ def plan_loops(process: WorkerProcess, high_water: HighWater, stopping: threadin
         Loop("events", lambda: publish_events(process) > 0, outbox_pause),
         Loop("deferred", deferred.run_once, deferred_work.IDLE_SECONDS),
         Loop("high_water", high_water.compare_and_mark, settings.mark_seconds),
+        _plan_api_check(process),
         Loop("seal", seal, _SEAL_SECONDS),
         Loop("chain", partial(chain, process), min(_CHAIN_SECONDS, settings.chain_head_seconds)),
         Loop("sweep", partial(scan, process, depth), settings.sweep_seconds),
@@ -136,6 +137,15 @@ def plan_loops(process: WorkerProcess, high_water: HighWater, stopping: threadin
         measure = partial(stream_coverage.export_coverage, str(settings.broker_url), kept)
         plan.append(Loop("stream_coverage", measure, stream_coverage.INTERVAL_SECONDS))
     return plan
+
+
+def _plan_api_check(process: WorkerProcess) -> Loop:
+    url = process.settings.api_check_url
+    if url is None:
+        end_check = partial(api_check.end_check_if_abandoned, process.engine)
+        return Loop("api_check", end_check, api_check.ABANDONED_SECONDS)
+    watch = api_check.ApiWatch(process.engine, api_check.ApiProbe(str(url)))
+    return Loop("api_check", watch.check, api_check.CHECK_SECONDS)
 
 
 def build_loops(process: WorkerProcess, stopping: threading.Event) -> Sequence[threading.Thread]:

@@ -132,6 +132,19 @@ outages = Table(
     Index(None, "waits_until"),
 )
 
+# What the relays' checks of the HTTP API have shown, in one row. A hold is released only if it came due
+# before `decided_until`, which is null while no relay checks. `outage_started_at` is set during an outage.
+api_check = Table(
+    "api_check",
+    metadata,
+    Column("only_one", Boolean, primary_key=True, server_default=text("true")),
+    moment("checked_at"),
+    moment("decided_until", nullable=True),
+    moment("outage_started_at", nullable=True),
+    Column("problem", Text, nullable=True),
+    CheckConstraint("only_one", name="only_one"),
+)
+
 # Operators' pauses of releases, open and past; '*' pauses all shops. The view `interruptions` adds `outages`.
 release_pauses = Table(
     "release_pauses",

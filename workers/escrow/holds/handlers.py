@@ -56,6 +56,7 @@ from workers.escrow.holds.release_conditions import (
     last_allowed_at,
 )
 from workers.escrow.holds.resume import set_timer, set_timers
+from workers.escrow.interruptions.api_store import find_decided_until
 from workers.messages import HoldFunds, ReleaseHold, SettleClawbacks, UpdateCases
 from workers.ordering.decisions import Prerequisite, order_subject
 from workers.ordering.handlers import CommandDeferrer
@@ -193,7 +194,7 @@ class _Released:
 def _release_due(work: UnitOfWork, hold_ids: Sequence[UUID]) -> _Released:
     """Release the holds that are due and reschedule the timers that fired early."""
     batch = _lock(work, hold_ids)
-    done = _decide(work, batch.holds, batch.replay)
+    done = _decide(work, batch.holds, batch)
     done.releases[:] = _defer_newly_allowed(work, batch.deferrer, done.releases)
     _set_aside_awaiting_fee(work, done)
     _book(work, done)
@@ -204,7 +205,7 @@ def _release_with_fee(work: UnitOfWork, holds: Sequence[AwaitingFee]) -> _Releas
     """Fund and release one shop's card orders whose provider's fee is paid from their commission."""
     fees = FeesFromCommission(work, holds)
     batch = _lock(work, [hold.hold_id for hold in holds])
-    done = _decide(work, fees.assume_funded(batch.holds), batch.replay)
+    done = _decide(work, fees.assume_funded(batch.holds), batch)
     done.releases[:] = fees.fund(_defer_newly_allowed(work, batch.deferrer, fees.keep_covered(done.releases)))
     _book(work, done)
     return done
@@ -215,6 +216,7 @@ class _LockedBatch:
     holds: list[Hold]
     deferrer: CommandDeferrer
     replay: ReplayPosition | None
+    api_decided_until: datetime | None
 
 
 def _lock(work: UnitOfWork, hold_ids: Sequence[UUID]) -> _LockedBatch:
@@ -237,13 +239,14 @@ def _lock(work: UnitOfWork, hold_ids: Sequence[UUID]) -> _LockedBatch:
     # After the watermarks, which go on only once the replay is requested.
     replay = find_replay_position(work.connection)
     skipped = superseded | deferrer.defer(due, queue=ESCROW_RELEASE, command=ReleaseHold)
+    api_decided_until = find_decided_until(work.connection)
     holds = store.lock_holds(work.connection, [id_ for id_ in hold_ids if id_ not in skipped])
-    return _LockedBatch(holds, deferrer, replay)
+    return _LockedBatch(holds, deferrer, replay, api_decided_until)
 
 
-def _decide(work: UnitOfWork, locked: Sequence[Hold], replay: ReplayPosition | None) -> _Released:
+def _decide(work: UnitOfWork, locked: Sequence[Hold], batch: _LockedBatch) -> _Released:
     done = _Released(work.now)
-    restored_to, due_until = replay or (None, None)
+    restored_to, due_until = batch.replay or (None, None)
     over_limit = _find_over_limit(work, locked)
     for hold in locked:
         done.add(
@@ -255,6 +258,7 @@ def _decide(work: UnitOfWork, locked: Sequence[Hold], replay: ReplayPosition | N
                 restored_to=restored_to,
                 again_at=work.now + _REPLAY_PAUSE,
                 within_limit=hold.hold_id not in over_limit,
+                api_decided_until=batch.api_decided_until,
             )
         )
     return done

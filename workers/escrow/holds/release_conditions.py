@@ -15,12 +15,15 @@ A hold is released when all of these are true:
 5. The order is not charged back, and no unresolved bank debit may concern it.
 6. Without a credit, the shop stays within its exposure limit (`exposure_store`).
 7. No outage or pause delays it: its shop could object, and has had time to retry (`escrow.interruptions`).
+8. If relays check the HTTP API, they have decided whether it was down when the hold came due. That takes a
+   second, or ten if it is down (`interruptions.api_decisions`).
 
 `release_conditions_store` states 1 and 4 to 7 in SQL for queries; a test holds the two equal.
 """
 
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
+from typing import Final
 from uuid import UUID
 
 from msgspec import Struct
@@ -30,6 +33,9 @@ from ledger.ids import OrderId, SellerId, ShopId
 from ledger.release_conditions import is_backed
 from ledger.states import HoldState
 from workers.escrow.holds.decisions import Funding
+
+# The time between two checks of the API.
+_API_CHECK_PAUSE: Final = timedelta(seconds=1)
 
 
 class Hold(Struct, frozen=True, gc=False):
@@ -132,6 +138,7 @@ def decide_release(  # noqa: PLR0911 - one return for each condition
     restored_to: datetime | None = None,
     again_at: datetime | None = None,
     within_limit: bool = True,
+    api_decided_until: datetime | None = None,
 ) -> ReleaseDecision:
     """
     Decide what to do when a hold's timer fires. Never release early; a duplicate timer does nothing.
@@ -147,6 +154,7 @@ def decide_release(  # noqa: PLR0911 - one return for each condition
         restored_to: the replay's restore point. A hold counts as due from a credit or resolution before it.
         again_at: when to retry a hold that the replay or a notice delays.
         within_limit: whether a release without a credit stays within the shop's exposure limit.
+        api_decided_until: how far the checks of the API have decided; None if no relay checks it.
     """
     if hold.must_start_period:
         return StartPeriod(hold.hold_id)
@@ -161,6 +169,8 @@ def decide_release(  # noqa: PLR0911 - one return for each condition
         return missing
     if confirmed_until < hold.due_at:
         return AwaitClock(hold.hold_id)
+    if api_decided_until is not None and api_decided_until <= hold.due_at:
+        return Wait(hold.hold_id, until=now + _API_CHECK_PAUSE)
     return Release(hold, hold.commission.on(hold.remaining_minor))
 
 

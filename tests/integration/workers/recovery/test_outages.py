@@ -4,6 +4,7 @@ import socket
 import time
 from contextlib import closing
 from datetime import timedelta
+from types import SimpleNamespace
 from uuid import UUID
 
 import pytest
@@ -11,13 +12,16 @@ from sqlalchemy import text
 
 from infra.messaging.queue_progress import store_report
 from infra.postgres.engine import read_now
+from infra.postgres.polling import poll
 from infra.rabbitmq.mark_stream import MarksInMemory, MarksUnavailable
 from infra.rabbitmq.probes import Probe, ProbeReport
 from infra.rabbitmq.publisher import Publisher
 from tests.integration.workers.recovery.database_copies import losses, newest
 from tests.workflow_support.harness import Harness
+from workers.escrow.interruptions.api_store import find_api_state
 from workers.escrow.interruptions.store import find_interruptions, record_outage
 from workers.recovery.data_loss_detection import HighWater
+from workers.relay.api_check import ApiWatch
 from workers.relay.deferred_work import resume_commands
 
 # Long, so that the test's own slowness is no gap.
@@ -120,3 +124,16 @@ def test_after_a_restore_the_outage_starts_at_the_brokers_last_checkpoint_and_lo
         copies.relay(engine).compare_and_mark()
         assert len(losses(engine)) == 1
         assert starts(engine) == [now - timedelta(hours=2), now - timedelta(hours=1), checkpoint]
+
+
+def test_an_api_check_on_a_restored_database_waits_for_its_first_checkpoint(copies):
+    first = copies.names[0]
+    with copies.engine(first) as engine:
+        copies.relay(engine).compare_and_mark()
+    with copies.engine(copies.copy(first)) as engine:
+        watch = ApiWatch(engine, SimpleNamespace(find_problem=lambda: "status 503"))
+        watch.check()
+        assert poll(engine, find_api_state) is None
+        copies.relay(engine).compare_and_mark()
+        watch.check()
+        assert poll(engine, find_api_state).problem == "status 503"

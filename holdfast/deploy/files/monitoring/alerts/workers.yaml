@@ -203,11 +203,12 @@ groups:
           summary: 'The broker denies the relay access to the length of {{ $labels.queue }}'
           runbook_url: '{{ $externalLabels.holdfast_runbook }}#the-overdue-scan-lacks-broker-rights'
 
-      # Shops repeat these requests, so nothing is lost, but their checkouts wait.
+      # Shops repeat these requests, so nothing is lost, but their checkouts wait. Relays may request
+      # /v1/keys every second, which would hide the failures of a quiet shop.
       - alert: HoldfastApiFails
         expr: |-
-          sum(rate(holdfast_api_requests_total{status=~"5..", installation=""}[5m]))
-          / sum(rate(holdfast_api_requests_total{installation=""}[5m])) > 0.05
+          sum(rate(holdfast_api_requests_total{status=~"5..", route!="/v1/keys", installation=""}[5m]))
+          / sum(rate(holdfast_api_requests_total{route!="/v1/keys", installation=""}[5m])) > 0.05
         for: 5m
         labels: {severity: critical}
         annotations:

@@ -5,6 +5,7 @@ from datetime import timedelta
 from infra.postgres.engine import read_now
 from tests.integration.command_support.command_runs import actions_on
 from tests.integration.workers.escrow.disputes.dispute_support import held_order, released_now
+from workers.escrow.interruptions.api_store import record_check
 from workers.escrow.interruptions.store import record_outage
 
 WHY = ("--why", "its site is down")
@@ -50,3 +51,18 @@ def test_status_and_doctor_show_the_total_delay_by_a_relay_that_keeps_restarting
         assert line.split()[:5] == ["warning", "releases", "total", "delay", "4:00:00,"]
     finally:
         harness.execute("DELETE FROM outages")
+
+
+def test_doctor_names_the_setting_while_relays_cannot_reach_the_api(set_up, harness):
+    with harness.engine.begin() as connection:
+        record_check(
+            connection, started_at=read_now(connection) - timedelta(seconds=10), problem="status 502"
+        )
+    try:
+        [line] = [line for line in set_up("doctor").out.splitlines() if " releases  " in line]
+        assert line.startswith("warning")
+        assert "relays cannot reach the API (status 502)" in line
+        assert "HOLDFAST_API_CHECK_URL" in set_up("doctor").out
+    finally:
+        harness.execute("DELETE FROM outages")
+        harness.execute("DELETE FROM api_check")

@@ -294,6 +294,9 @@ tests:
         values: '0+90x20'
       - series: 'holdfast_api_requests_total{route="/v1/order.paid",status="503"}'
         values: '0+10x20'
+      # The checks of two relays.
+      - series: 'holdfast_api_requests_total{route="/v1/keys",status="200"}'
+        values: '0+120x20'
     alert_rule_test:
       - eval_time: 14m
         alertname: HoldfastApiFails

@@ -1,6 +1,6 @@
 """Releases around interruptions, replays and the exposure limit. `test_decisions` has the ordinary cases."""
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from uuid import UUID
 
 import pytest
@@ -50,6 +50,14 @@ def test_a_hold_that_came_due_in_an_outage_is_released_when_the_wait_ends():
     hold = replace(DUE_AT_11, delayed_until=at(14))
     assert decide(hold, 13) == Wait(ID, until=at(14))
     assert decide(hold, 14) == Release(hold, fee_minor=2_00)
+
+
+@pytest.mark.parametrize(
+    "hold", [replace(DUE_AT_11, release_at=at(12)), replace(DUE_AT_11, delayed_until=at(12))]
+)
+def test_a_hold_waits_until_the_api_check_has_passed_its_due_time(hold):
+    assert decide(hold, 14, api_decided_until=at(12)) == Wait(ID, until=at(14) + timedelta(seconds=1))
+    assert decide(hold, 14, api_decided_until=at(13)) == Release(hold, fee_minor=2_00)
 
 
 @pytest.mark.parametrize(

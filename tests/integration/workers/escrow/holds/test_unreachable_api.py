@@ -1,0 +1,120 @@
+"""No hold is released before the relays know whether the API was down when it came due."""
+
+from datetime import UTC, datetime, timedelta
+from itertools import count
+
+import pytest
+
+from tests.integration.workers.escrow.disputes.dispute_support import disputed, held_order, state_of
+from workers.relay.api_check import ApiWatch, end_check_if_abandoned
+
+pytestmark = pytest.mark.usefixtures("clock")
+
+_MONTHS = count()
+
+
+class Story:
+    """An order whose period ends at second 0, and a relay that checks the API when the test says so."""
+
+    def __init__(self, harness, clock):
+        self.harness = harness
+        self.clock = clock
+        self.shop = harness.a_shop()
+        self.due_at = datetime.now(UTC).replace(microsecond=0) + timedelta(days=30 * next(_MONTHS) + 10)
+        self.problem = None
+        clock.set(self.due_at - timedelta(days=3))
+        self.order = held_order(harness, self.shop)
+
+    def go_to(self, second):
+        self.clock.set(self.due_at + timedelta(seconds=second))
+
+    def find_problem(self):
+        return self.problem
+
+    def check(self, *seconds, problem=None):
+        self.problem = problem
+        for second in seconds:
+            self.go_to(second)
+            ApiWatch(self.harness.engine, self).check()
+
+    def state_at(self, second):
+        self.go_to(second)
+        self.harness.fire_timers("release_hold")
+        return state_of(self.harness, self.order)
+
+
+@pytest.fixture
+def story(harness, clock):
+    yield Story(harness, clock)
+    harness.execute("DELETE FROM api_check")
+
+
+def test_a_hold_is_released_after_the_next_successful_check(story):
+    story.check(-1)
+    assert story.state_at(0) == "held"
+    story.check(1)
+    assert story.state_at(1) == "released"
+
+
+def test_a_short_failure_delays_a_release_only_while_it_lasts(story):
+    story.check(-2)
+    story.check(-1, 6, problem="status 502")
+    assert story.state_at(6) == "held"
+    story.check(7)
+    assert story.state_at(7) == "released"
+
+
+def test_a_dispute_retried_after_an_api_outage_finds_the_money(story):
+    story.check(-20)
+    for second in range(-19, 100, 7):
+        story.check(second, problem="status 502")
+        assert story.state_at(second) == "held"
+    story.check(100)
+    assert story.state_at(125) == "held"
+    disputed(story.harness, story.shop, story.order)
+    assert story.state_at(1_000) == "frozen"
+
+
+def test_releases_wait_as_long_again_as_the_api_was_down(story):
+    story.check(-20)
+    story.check(*range(-19, 100, 20), problem="status 502")
+    story.check(100, 219)
+    assert story.state_at(219) == "held"
+    story.check(221)
+    assert story.state_at(221) == "released"
+
+
+def test_a_hold_that_was_due_before_the_failure_is_released(story):
+    story.check(1)
+    story.check(2, problem="status 502")
+    assert story.state_at(2) == "released"
+
+
+def test_a_check_made_while_the_clock_was_ahead_releases_nothing(story):
+    story.check(3_600)
+    assert story.state_at(0) == "held"
+    story.check(1)
+    assert story.state_at(1) == "released"
+
+
+def test_releases_go_on_once_no_relay_has_the_setting(story):
+    story.check(-1)
+    story.go_to(20)
+    end_check_if_abandoned(story.harness.engine)
+    assert story.state_at(20) == "held"
+    story.go_to(30)
+    end_check_if_abandoned(story.harness.engine)
+    assert story.state_at(30) == "released"
+
+
+def test_a_hold_of_a_period_lost_in_a_restore_waits_for_no_check(story):
+    story.check(-60)
+    story.harness.execute(
+        "INSERT INTO forgotten (forgotten_id, forgotten_until, server)"
+        " VALUES (gen_random_uuid(), :until, '{}')",
+        until=story.due_at + timedelta(seconds=1),
+    )
+    try:
+        assert story.state_at(600) == "released"
+    finally:
+        story.harness.execute("DELETE FROM forgotten")

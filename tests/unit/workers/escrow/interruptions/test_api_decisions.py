@@ -1,0 +1,86 @@
+"""Which checks of the API make an outage, and from when. Times are seconds after noon."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from workers.escrow.interruptions.api_decisions import ApiCheck, evaluate_check
+
+NOON = datetime(2027, 1, 5, 12, tzinfo=UTC)
+
+
+def at(second):
+    return NOON + timedelta(seconds=second)
+
+
+def success(second, *, took=0):
+    return ApiCheck(at(second), at(second + took), None)
+
+
+def failure(second, *, took=0):
+    return ApiCheck(at(second), at(second + took), "status 502")
+
+
+def evaluate(checks, *, lost_until=None):
+    """Return how far the checks have decided, and the end of each outage by its start."""
+    state = None
+    outages = {}
+    for check in checks:
+        verdict = evaluate_check(state, check, lost_until=lost_until)
+        state = verdict.state
+        if verdict.outage_started_at is not None:
+            outages[verdict.outage_started_at] = check.ended_at
+    return state.decided_until, outages
+
+
+def test_a_slow_success_decides_only_until_its_start():
+    assert evaluate([success(0, took=4)]) == (at(0), {})
+
+
+def test_nine_seconds_of_failure_stay_undecided():
+    assert evaluate([success(0), failure(1), failure(9)]) == (at(0), {})
+
+
+def test_a_success_within_ten_seconds_leaves_no_outage():
+    assert evaluate([success(0), failure(1), failure(9), success(10)]) == (at(10), {})
+
+
+def test_ten_seconds_of_failure_are_an_outage_from_the_last_success():
+    assert evaluate([success(0), failure(1), failure(10)]) == (at(10), {at(0): at(10)})
+
+
+def test_one_outage_grows_until_a_check_succeeds():
+    checks = [success(0), failure(10), failure(11), failure(30), success(31), success(32), failure(33)]
+    assert evaluate(checks) == (at(32), {at(0): at(31)})
+
+
+def test_checks_that_time_out_are_an_outage_too():
+    assert evaluate([success(0), failure(1, took=5), failure(7, took=5)]) == (at(12), {at(0): at(12)})
+
+
+def test_one_relay_that_always_fails_causes_no_outage():
+    checks = [check for second in range(30) for check in (success(second), failure(second - 20, took=20))]
+    assert evaluate(checks) == (at(29), {})
+
+
+def test_a_late_success_does_not_undo_a_decision():
+    assert evaluate([success(3), success(0, took=4)]) == (at(3), {})
+
+
+def test_an_api_that_never_answered_is_down_from_the_first_check():
+    assert evaluate([failure(0), failure(10)]) == (at(10), {at(0): at(10)})
+
+
+@pytest.mark.parametrize("second", [-3_600, 3_600], ids=["long ago", "clock was ahead"])
+def test_a_check_from_another_time_does_not_start_an_outage(second):
+    assert evaluate([success(second), failure(0), failure(10)]) == (at(10), {at(0): at(10)})
+
+
+def test_an_outage_in_a_backup_does_not_grow_over_the_time_since():
+    checks = [success(0), failure(10), failure(3_600), failure(3_610)]
+    assert evaluate(checks) == (at(3_610), {at(0): at(10), at(3_600): at(3_610)})
+
+
+def test_an_outage_after_a_quick_failover_starts_after_the_lost_period():
+    checks = [success(0), failure(12), failure(18)]
+    assert evaluate(checks, lost_until=at(8)) == (at(18), {at(8): at(18)})
