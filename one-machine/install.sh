@@ -5,6 +5,8 @@
 . "$script_dir/servers.sh"
 # shellcheck source=one-machine/alerts.sh
 . "$script_dir/alerts.sh"
+# shellcheck source=one-machine/api-check.sh
+. "$script_dir/api-check.sh"
 # shellcheck source=one-machine/rehearse.sh
 . "$script_dir/rehearse.sh"
 
@@ -227,6 +229,7 @@ END
     echo "Each operator now types a password for the web console. Nobody may learn both."
     as_administrator init --out "$config_dir" --bank-profile "$profile" "${options[@]}" --proxies 127.0.0.1 \
         --api-url "https://escrow.$DOMAIN" --sellers-url "https://payouts.$DOMAIN" --json <&3 >/dev/null
+    set_api_check
     remember identity "$DOMAIN $OPERATORS"
 }
 

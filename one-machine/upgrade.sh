@@ -4,6 +4,8 @@
 
 # shellcheck source=one-machine/alerts.sh
 . "$script_dir/alerts.sh"
+# shellcheck source=one-machine/api-check.sh
+. "$script_dir/api-check.sh"
 # shellcheck source=one-machine/rehearse.sh
 . "$script_dir/rehearse.sh"
 
@@ -22,6 +24,7 @@ main() {
     if runs_commit "$commit"; then
         at_exit print_way_back
         echo "This machine already runs commit $commit. For a newer one, first update $source_dir with git."
+        start_api_check
     else
         upgrade_to "$commit"
     fi
@@ -67,6 +70,7 @@ upgrade_to() {
     verify_broker_users
     show "Installing the new units"
     install_units
+    start_api_check
     replace_processes
     show "Installing the new backup script, and backing up"
     install_backup_script
@@ -262,6 +266,23 @@ verify_broker_users() (
     password=$(cat "$config_dir/admin.password")
     HOLDFAST_BROKER_MANAGEMENT_URL=http://admin:$password@127.0.0.1:15672 limited 600 "$venv/bin/holdfast" topology verify
 )
+
+# A relay of the old release gets the setting when it is replaced.
+start_api_check() {
+    local units unit
+    set_api_check_if_it_passes
+    has_api_check_setting || return 0
+    units=$(list_processes)
+    for unit in $units; do
+        if [[ $unit == holdfast-relay@* ]] && runs_new_release "$unit" && ! has_api_check "$unit"; then
+            show "Restarting $unit, so that it checks the API"
+            limited $ready_seconds systemctl restart "$unit"
+            wait_until_ready "$unit"
+        fi
+    done
+}
+
+has_api_check() { grep -qsz ^HOLDFAST_API_CHECK_URL= "/proc/$(main_pid_of "$1")/environ"; }
 
 # Prints a process's place in the order of "Replace the workers".
 group_of() {
