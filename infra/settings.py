@@ -336,7 +336,7 @@ class Settings(BaseSettings):
     mark_seconds: PositiveFloat = 1.0
     """
     How often a relay [checks for data loss](../operate/data-loss.md) and writes a
-    checkpoint. A shorter [outage](../start/protection-period.md#interruptions) can go unnoticed.
+    checkpoint. A shorter [outage](interruptions.md) can go unnoticed.
     """
 
     chain_head_seconds: PositiveFloat = 60.0
