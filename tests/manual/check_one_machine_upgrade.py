@@ -24,6 +24,7 @@ from tests.manual.root_shell import (
     read_commands,
     restore,
 )
+from tests.workflow_support.child_processes import wait_until
 
 pytestmark = pytest.mark.timeout(3600)
 
@@ -226,6 +227,7 @@ def finish_the_upgrade(shell, key, release):
 def check_upgraded(shell, key, release):
     assert read_environments(shell) == {release.environment}
     assert shell.machine.run("cat /storage/release") == NEW_RELEASE
+    wait_until(lambda: shell.machine.sql("SELECT problem IS NULL FROM api_check") == "t\n", "a check passes")
     assert read_archived_commit(shell, key) == release.commit
     assert shell.machine.run("sudo -iu ada which holdfast") == f"{release.environment}/bin/holdfast\n"
 

@@ -1,5 +1,5 @@
 """
-The example shop, on a host of its own, takes a card order to a payout: `make test-one-machine`.
+The example shop, on a host of its own, trades with the machine: `make test-one-machine`.
 
 The machine is set up by its page. The two hosts share only a private link, and both use HTTPS with the
 test's own certificate authority. The test plays Stripe, the bank and the seller.
@@ -9,6 +9,7 @@ import json
 import shlex
 import subprocess
 from contextlib import ExitStack, contextmanager
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -62,6 +63,8 @@ UPDATE sellers SET enrolled_at = enrolled_at + interval '{days} days',
     password_changed_at = password_changed_at + interval '{days} days';
 UPDATE destinations SET added_at = added_at + interval '{days} days'
 """
+# The wait after an outage is at most a day, and the shop's next attempt must fit into it.
+_DAY_SECONDS = 20
 _STRIPES_ACCOUNT = "IE29AIBK93115212345678"
 
 
@@ -104,7 +107,10 @@ def serving_https(machine, folder, prefix):
     return running([*prefix, "env", f"HOME={folder}", ROOT / "usr/bin/caddy", "run"])
 
 
-def test_the_example_shop_takes_a_card_order_through_a_dispute_to_a_payout_over_https(tmp_path):
+@pytest.fixture(scope="module")
+def live_shop(tmp_path_factory):
+    """Yield the example shop and the world of a machine that has gone live with it."""
+    tmp_path = tmp_path_factory.mktemp("webshop")
     repository = tmp_path / "repository"
     storage = tmp_path / "storage"
     folder = tmp_path / "shop"
@@ -121,6 +127,7 @@ def test_the_example_shop_takes_a_card_order_through_a_dispute_to_a_payout_over_
         public_key = shop.run_module("holdfast_client", "keygen", "--bearer", "acme").stdout.strip()
         shell.values |= {"SHOP_PUBLIC_KEY": public_key, WEBHOOK_URL: f"https://{SHOP_HOST}/webhooks/holdfast"}
         prepare_to_install(shell)
+        shell.machine.run(f"sed -i '/DAY_SECONDS/s/=.*/={_DAY_SECONDS}/' /etc/holdfast/settings.env")
         shell.type_through("holdfast-machine install", given=f"stored\n{PASSWORDS}")
         shell.type_up_to("shop webhook test")
         (folder / "acme.holdfast.json").write_text(shell.machine.run("cat /home/ada/acme.holdfast.json"))
@@ -128,26 +135,66 @@ def test_the_example_shop_takes_a_card_order_through_a_dispute_to_a_payout_over_
         shell.type_the_rest()
         world = World(shell, tmp_path)
         world.pay_in("shop deposit")
+        yield shop, world
 
-        lose_a_dispute(shop)
-        shell.machine.run("cd /srv/hausbank; cat > new; mv new in/acme-stripe_2026-12-01.csv", _REPORT)
-        world.book(4_300, payer=_STRIPES_ACCOUNT, text=["STRIPE"])
-        shop.wait_for_balances("A", held=0, available=5_400, commission=600)
-        shop.wait_for_balances("B", held=0, available=0, owed=0)
 
-        withdraw(shop, shell.machine, "A", 5_400)
-        payment = world.wait_for_payment()
-        assert (payment.payee_account, payment.amount_minor) == (ACCOUNTS["s-1"], 5_400)
-        world.debit(payment)
-        shop.wait_for_balances("A", available=0, in_payout=0, paid_out=5_400)
+def test_the_example_shop_takes_a_card_order_through_a_dispute_to_a_payout_over_https(live_shop):
+    shop, world = live_shop
+    shell = world.shell
+    lose_a_dispute(shop)
+    shell.machine.run("cd /srv/hausbank; cat > new; mv new in/acme-stripe_2026-12-01.csv", _REPORT)
+    world.book(4_300, payer=_STRIPES_ACCOUNT, text=["STRIPE"])
+    shop.wait_for_balances("A", held=0, available=5_400, commission=600)
+    shop.wait_for_balances("B", held=0, available=0, owed=0)
 
-        resent = shop.run_module("examples.webshop.resend", "2020-01-01T00:00:00Z")
-        assert resent.returncode == 0, resent.stderr
-        assert shop.read("SELECT DISTINCT answer FROM outbox") == [("accepted",)]
-        assert "Traceback" not in shop.read_log()
-        assert world.collect() == []
-        shell.machine.sql(_MOVE_THE_ENROLMENT.format(days=2))
-        shell.type("sudo -iu ada holdfast audit --full")
+    withdraw(shop, shell.machine, "A", 5_400)
+    payment = world.wait_for_payment()
+    assert (payment.payee_account, payment.amount_minor) == (ACCOUNTS["s-1"], 5_400)
+    world.debit(payment)
+    shop.wait_for_balances("A", available=0, in_payout=0, paid_out=5_400)
+
+    resent = shop.run_module("examples.webshop.resend", "2020-01-01T00:00:00Z")
+    assert resent.returncode == 0, resent.stderr
+    assert shop.read("SELECT DISTINCT answer FROM outbox") == [("accepted",)]
+    assert "Traceback" not in shop.read_log()
+    assert world.collect() == []
+    shell.machine.sql(_MOVE_THE_ENROLMENT.format(days=2))
+    shell.type("sudo -iu ada holdfast audit --full")
+
+
+def test_a_dispute_finds_the_money_after_caddy_was_down_at_the_periods_end(live_shop):
+    shop, world = live_shop
+    machine = world.shell.machine
+    cart = {"order_id": "o-2", "buyer_id": "b-2", "splits": {"C": 10_000, "D": 5_000}, "protection_days": 3}
+    ordered = shop.call("POST", "/orders", cart)
+    world.book(15_000, text=[ordered["payment_reference"]])
+    for seller in ("C", "D"):
+        shop.call_until_accepted("PUT", f"/orders/o-2/deliveries/{seller}", {"confirmed_by": "carrier"})
+    scheduled = world.wait_for_event("hold.scheduled", order_id="o-2", seller_id="C")
+    release_at = datetime.fromisoformat(scheduled["release_at"])
+
+    wait_for(release_at - timedelta(seconds=19))
+    machine.run("systemctl stop caddy")
+    complaint = {"sellers": ["C"], "reason": "It came broken."}
+    assert shop.call("PUT", "/orders/o-2/complaints/c-1", complaint) == {"holdfast": "pending"}
+    assert datetime.now(UTC) < release_at
+    wait_for(release_at + timedelta(seconds=15))
+    assert "relays cannot reach the API" in world.shell.type("sudo -iu ada holdfast doctor")
+    machine.run("systemctl start caddy")
+
+    def find_answer():
+        answer = shop.call("PUT", "/orders/o-2/complaints/c-1", complaint)["holdfast"]
+        return answer != "pending" and answer
+
+    assert shop.wait_until(find_answer, "the dispute is answered") == "accepted"
+    shop.call_until_accepted("PUT", "/orders/o-2/complaints/c-1/resolution", {"C": 10_000})
+    assert world.wait_for_payment().amount_minor == 10_000
+    shop.wait_for_balances("C", held=0, available=0)
+    shop.wait_for_balances("D", held=0, available=4_500)
+
+
+def wait_for(moment):
+    wait_until(lambda: datetime.now(UTC) > moment, f"it is {moment}", patience=4 * _DAY_SECONDS)
 
 
 def lose_a_dispute(shop):
