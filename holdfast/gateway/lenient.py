@@ -1,8 +1,9 @@
 """
 Rewrites what ordinary HTTP clients send into the contract's spelling, before the API signs it.
 
-Each rewrite has only one possible meaning. Amounts are never converted, and what is not understood is left
-for validation to report. Signed messages and sealed content cannot be rewritten, and stay strict.
+Each rewrite has only one possible meaning, and only a dispute's reason can lose text. Amounts are never
+converted, and what is not understood is left for validation to report. Signed messages and sealed content
+cannot be rewritten, and stay strict.
 """
 
 import re
@@ -13,6 +14,10 @@ from typing import Final
 from pydantic import BaseModel
 
 from schemas.json_schemas import JsonSchema, schema_of
+from schemas.unicode_text import is_one_line
+
+MAX_REASON_LENGTH: Final = 200
+NO_REASON: Final = "none given"
 
 _ID_FIELD: Final = re.compile(r".*_ids?|reference|provider_reference")
 _OFFSET_WITHOUT_COLON: Final = re.compile(r"([+-][0-9]{2})([0-9]{2})\Z")
@@ -22,6 +27,20 @@ _BREAKS: Final = re.compile("[\t\n\r\x85\u2028\u2029]+")
 def normalize(model: type[BaseModel], data: object) -> object:
     """Return a copy of a body or of query parameters, for validation by `model`."""
     return _normalize("", data, *_schema(model))
+
+
+def repair_dispute_reason(reason: object) -> object:
+    """
+    Return a valid reason for any text, or none, so that a buyer's wording cannot lose a dispute.
+
+    The result must never change: it is part of the dispute's content, and the Python client makes the same.
+    """
+    if reason is None or reason == "":
+        return NO_REASON
+    if not isinstance(reason, str):
+        return reason
+    text = _BREAKS.sub(" ", reason)[:MAX_REASON_LENGTH]
+    return "".join(character if is_one_line(character) else " " for character in text)
 
 
 @cache

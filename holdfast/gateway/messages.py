@@ -2,8 +2,10 @@
 
 import codecs
 import hashlib
+import json
 import re
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from http import HTTPStatus
@@ -16,7 +18,7 @@ from pydantic import BaseModel, ValidationError
 from starlette.requests import Request
 
 from holdfast.gateway.answers import Sent, sent_of
-from holdfast.gateway.lenient import normalize
+from holdfast.gateway.lenient import normalize, repair_dispute_reason
 from holdfast.gateway.problems import Problem, invalid
 from holdfast.gateway.routes import IDEMPOTENCY_HEADER, IDEMPOTENCY_KEY_PATTERN, PREFER_HEADER, RESPOND_ASYNC
 from infra.crypto.bearer_keys import BearerKey
@@ -25,6 +27,7 @@ from infra.messaging.ingress import InboundEvent
 from infra.rabbitmq.exchange_names import INBOUND_EXCHANGE
 from infra.rabbitmq.messages import Outgoing
 from ledger.references import MAX_DERIVING_PREFIX_LENGTH
+from schemas.disputes import DisputeOpened
 from schemas.envelope import (
     BATCH_CONTENT_TYPE,
     SINGLE_CONTENT_TYPE,
@@ -127,13 +130,7 @@ def sign_event(
 
     `reference` is the `bank_reference` for an order that has none.
     """
-    try:
-        # Exactly one JSON value, so that the body cannot add attributes to the envelope.
-        raw = decode(data.removeprefix(codecs.BOM_UTF8), type=Raw)
-    except DecodeError as error:
-        raise invalid(f"the body is not JSON: {error}") from None
-    except RecursionError:
-        raise invalid("the body is nested too deeply") from None
+    raw = _read_json_value(type_, data.removeprefix(codecs.BOM_UTF8))
     event = OwnEvent(id=event_id, source=f"/shops/{bearer.shop_id}", type=type_, time=now, data=raw)
     body = encode_event(event)
     envelopes = read_envelopes(body, SINGLE_CONTENT_TYPE)
@@ -150,8 +147,25 @@ def sign_event(
     return Submission(Outgoing(INBOUND_EXCHANGE, type_, body, SINGLE_CONTENT_TYPE, headers=headers), events)
 
 
+def _read_json_value(type_: str, body: bytes) -> Raw:
+    """Raise `Problem` unless the body is exactly one JSON value, which cannot add to the envelope."""
+    try:
+        return decode(body, type=Raw)
+    except DecodeError as error:
+        if type_ == DisputeOpened.TYPE:
+            # msgspec refuses a lone surrogate, which JavaScript leaves where it cuts a text within an emoji.
+            with suppress(ValueError, RecursionError):
+                json.loads(body.decode())
+                return Raw(body)
+        raise invalid(f"the body is not JSON: {error}") from None
+    except RecursionError:
+        raise invalid("the body is nested too deeply") from None
+
+
 def _rewrite(type_: str, data: dict[str, object]) -> Raw:
     """Return invalid `data` in the contract's spelling; raises `Problem` for what is invalid even so."""
+    if type_ == DisputeOpened.TYPE:
+        data = data | {"reason": repair_dispute_reason(data.get("reason"))}
     normalized = normalize(INBOUND[type_], data)
     if isinstance(validated := validate_data(type_, normalized), InvalidData):
         lacks_reference = type_ == OrderPaid.TYPE and data.get("bank_reference") is None

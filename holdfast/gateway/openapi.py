@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from holdfast.gateway.access import SIGNATURE_SECONDS
 from holdfast.gateway.feed import FeedQuery
+from holdfast.gateway.lenient import MAX_REASON_LENGTH, NO_REASON
 from holdfast.gateway.problems import PROBLEM_TYPE
 from holdfast.gateway.reads import READS, ReadRoute
 from holdfast.gateway.resources import OrderDetails, Resource
@@ -26,6 +27,7 @@ from holdfast.gateway.routes import (
     RESPOND_ASYNC,
 )
 from schemas.answers import ANSWERS, OrderStatusReported
+from schemas.disputes import DisputeOpened
 from schemas.envelope import (
     BATCH_CONTENT_TYPE,
     ID_HEADER,
@@ -77,7 +79,10 @@ _SEALING: Final = (
 # By status: the name of the response, and its meaning.
 _PROBLEMS: Final = {
     "400": ("Invalid", "The request is invalid, and `errors` lists the fields. Nothing was published."),
-    "401": ("Unauthorized", "The key or signature is missing, unknown, expired or revoked."),
+    "401": (
+        "Unauthorized",
+        "The key or signature is missing, unknown, expired or revoked, or the signer's clock is wrong.",
+    ),
     "403": ("Forbidden", "The key lacks the scope."),
     "413": ("TooLarge", "An event has more than 64 KiB, or a batch more than 1 MiB or 256 events."),
     "415": ("WrongMediaType", "The body has another `Content-Type`."),
@@ -384,6 +389,7 @@ def _event_schemas() -> dict[str, JsonSchema]:
         schemas |= {**sealed.get("$defs", {}), f"{_name(type_)}Sealed": _embeddable(sealed)}
     _require_sealed(schemas)
     _make_reference_optional(schemas)
+    _allow_any_dispute_reason(schemas)
     order = schemas[f"{_name(OrderStatusReported.TYPE)}Event"]
     test = {"type": {"const": TEST_EVENT}, "data": _ref("WebhookTest")}
     return schemas | {
@@ -412,6 +418,21 @@ def _make_reference_optional(schemas: dict[str, JsonSchema]) -> None:
     name = _name(OrderPaid.TYPE)
     schemas[name]["required"].remove("bank_reference")
     schemas[f"{name}Event"]["properties"]["data"] |= {"required": ["bank_reference"]}
+
+
+def _allow_any_dispute_reason(schemas: dict[str, JsonSchema]) -> None:
+    """The API repairs a reason, so a generated client must not refuse it. A self-signed one stays strict."""
+    name = _name(DisputeOpened.TYPE)
+    dispute = schemas[name]
+    strict = {"properties": {"reason": dispute["properties"]["reason"]}, "required": ["reason"]}
+    schemas[f"{name}Event"]["properties"]["data"] |= strict
+    dispute["required"].remove("reason")
+    dispute["properties"]["reason"] = _TEXT | {
+        "description": (
+            "With an API key, control characters and line breaks become spaces, the first"
+            f" {MAX_REASON_LENGTH} characters are kept, and an empty or missing reason becomes `{NO_REASON}`."
+        )
+    }
 
 
 def _read_schemas() -> dict[str, JsonSchema]:

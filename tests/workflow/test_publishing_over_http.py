@@ -132,3 +132,20 @@ def test_a_route_with_an_api_key_honours_the_preference_among_others(system, api
         response = client.http.post("/v1/order.paid", json=order, headers=headers)
         applied = "respond-async" if status == 202 else None
         assert (response.status_code, response.headers.get("Preference-Applied")) == (status, applied)
+
+
+@pytest.mark.parametrize("fields", [{}, {"reason": "x" * 199 + "\ud83d and more"}], ids=["none", "long"])
+def test_dispute_with_an_unusable_reason_freezes_its_money_once(system, api, shop, publisher, fields):
+    order = an_order(shop)
+    publisher.request("order.paid", order)
+    dispute = {"dispute_id": fresh("x"), "order_id": order["order_id"]} | fields
+    event_id = fresh("e")
+
+    answer = publisher.request("dispute.opened", dispute, event_id=event_id)
+    assert answer.type == "dispute.accepted"
+    assert count_holds(system, [order], "frozen") == 1
+
+    client = HttpShop(api.url, add_api_key(system, shop.id)[1])
+    headers = {"Idempotency-Key": event_id, "Content-Type": "application/json"}
+    repeat = client.http.post("/v1/dispute.opened", content=json.dumps(dispute), headers=headers)
+    assert repeat.json()["id"] == answer.id

@@ -14,7 +14,7 @@ from holdfast_client.broker import Broker
 from holdfast_client.errors import Unavailable
 from holdfast_client.event_types import QUERIES, SUBJECTS
 from holdfast_client.keys import HoldfastKeys, SigningKey, StrPath, check_shop_id
-from holdfast_client.lenient import Id, normalize, normalize_id
+from holdfast_client.lenient import Id, normalize, normalize_id, repair_dispute_reason
 from holdfast_client.outages import log
 
 CONTENT_TYPE = "application/cloudevents+json"
@@ -72,6 +72,8 @@ class Sender:
         data = normalize(data)
         if type_ == "order.paid" and "order_id" in data and "bank_reference" not in data:
             data["bank_reference"] = self.reference(str(data["order_id"]))
+        if type_ == "dispute.opened":
+            data["reason"] = repair_dispute_reason(data.get("reason"))
         if type_ in QUERIES:
             # Not a random id: a query that is repeated under its event id must keep its content.
             data.setdefault("request_id", event_id)
