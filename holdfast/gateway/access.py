@@ -99,6 +99,8 @@ class Access:
             except SignatureRefused as error:
                 if error.reason is QuarantineReason.WRONG_SCOPE:
                     raise Problem(HTTPStatus.FORBIDDEN, error.detail) from None
+                if error.reason is QuarantineReason.STALE_TIMESTAMP:
+                    raise unauthorized(f"{error.detail}, and sign each attempt anew") from None
                 raise unauthorized(f"{error.detail}; sign now, with a registered Ed25519 key") from None
 
         return await self._admit(shop_id, check)

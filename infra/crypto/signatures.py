@@ -176,9 +176,10 @@ def verify(
     unix_s = int(timestamp)
     age_s = now.timestamp() - unix_s
     if not -max_ahead_s <= age_s <= max_age_s:
+        direction = "old" if age_s > 0 else "ahead"
         raise SignatureRefused(
             QuarantineReason.STALE_TIMESTAMP,
-            f"{TIMESTAMP_HEADER} is {round(abs(age_s))} s {'old' if age_s > 0 else 'ahead'}",
+            f"{TIMESTAMP_HEADER} is {round(abs(age_s))} s {direction}; check the sender's clock",
             signed=True,
         )
     if right_key is None:

@@ -1,7 +1,9 @@
 """A `Publisher` without a broker's URL, and the API's `Prefer: respond-async`, with the example's outbox."""
 
 import json
+import time
 from datetime import UTC, datetime
+from types import SimpleNamespace
 
 import pytest
 from sqlalchemy import create_engine
@@ -149,3 +151,14 @@ def test_dispute_with_an_unusable_reason_freezes_its_money_once(system, api, sho
     headers = {"Idempotency-Key": event_id, "Content-Type": "application/json"}
     repeat = client.http.post("/v1/dispute.opened", content=json.dumps(dispute), headers=headers)
     assert repeat.json()["id"] == answer.id
+
+
+@pytest.mark.parametrize(("offset_seconds", "direction"), [(600, "ahead"), (-600, "old")])
+def test_refusal_of_a_wrong_clock_names_the_clock_and_no_key(
+    shop, publisher, monkeypatch, offset_seconds, direction
+):
+    wrong_clock = SimpleNamespace(time=lambda: time.time() + offset_seconds)
+    monkeypatch.setattr("holdfast_client.outgoing.time", wrong_clock)
+    with pytest.raises(Refused, match=f"s {direction}; check the sender's clock") as raised:
+        publisher.publish("order.paid", an_order(shop))
+    assert "key" not in str(raised.value)

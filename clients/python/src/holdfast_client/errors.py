@@ -4,7 +4,8 @@ from holdfast_client.events import Event
 
 _CLIENT_ADVICE = (
     "Wait again, or find the cause:\n"
-    "- an unregistered key or a malformed id: `holdfast quarantine list` shows the event\n"
+    "- an unregistered key, a malformed id or a wrong clock on this machine: `holdfast quarantine list` shows"
+    " the event\n"
     "- a webhook or --discard takes the shop's events: see `holdfast shop webhook show SHOP`\n"
     "- a worker is stopped or behind: see `holdfast doctor`\n"
     "- otherwise, a Consumer or a client with another store has received the answer"
@@ -34,7 +35,7 @@ class BadSignature(HoldfastError):
 
 
 class Refused(HoldfastError):
-    """The broker or the API refuses the login, key, queue or event type; a retry will not help."""
+    """The broker or the API refuses the login, key, clock, queue or event type; a retry will not help."""
 
 
 class InvalidData(HoldfastError, ValueError):

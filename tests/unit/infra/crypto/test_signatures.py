@@ -221,6 +221,7 @@ def test_a_timestamp_at_the_edge_of_the_window_is_accepted(seconds: int) -> None
 def test_a_timestamp_outside_the_window_is_stale(seconds: float) -> None:
     refused = refusal(V1A_HEADERS, V1A_KEY, now=NOW + timedelta(seconds=seconds))
     assert refused.reason is QuarantineReason.STALE_TIMESTAMP
+    assert "the sender's clock" in refused.detail
 
 
 @pytest.mark.parametrize(
