@@ -2,6 +2,7 @@
 
 import ipaddress
 import ssl
+import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -15,12 +16,16 @@ from holdfast_client.events import Event
 from holdfast_client.outages import OutageLog, pauses
 from holdfast_client.outgoing import CONTENT_TYPE, Outgoing
 from holdfast_client.per_process import PerProcess
+from holdfast_client.proxies import PROXY_ERRORS, describe_unusable_proxy, mention_proxy
 from holdfast_client.urls import check_login, malformed
 
 # The API answers 202 after ten seconds, so a longer silence is a lost connection.
 _LONGEST_ATTEMPT_SECONDS = 30
 _SHORTEST_ATTEMPT_SECONDS = 1
 _CONNECT_SECONDS = 5
+# A thread uses one connection at a time, and none waits for another's: slow answers must not delay a publish.
+# Beyond its limit on idle connections httpx closes them after each use, which costs a TLS handshake an event.
+_POOL_LIMITS = httpx.Limits(max_connections=None, max_keepalive_connections=None)
 _TRY_LATER = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS)
 _NO_ANSWER_ADVICE = (
     "Holdfast may still act on it: send it again with that event_id. `holdfast doctor` shows whether a"
@@ -44,12 +49,10 @@ class Api:
         self._place = f"the API at {self._url.netloc.decode()}"
         self._timeout_seconds = timeout_seconds
         self._outage = OutageLog()
-        self._http = PerProcess(
-            # As for the broker, the system's certificate authorities are trusted.
-            lambda: httpx.Client(
-                verify=ssl.create_default_context(), trust_env=not _is_loopback(self._url.host)
-            )
-        )
+        self._may_use_proxy = not _is_loopback(self._url.host)
+        self._http = PerProcess(self._create_pool)
+        # Loading the certificate authorities is slow, so the threads of a first burst must not each do it.
+        self._pool_lock = PerProcess(threading.Lock)
 
     def request(self, event: Outgoing, sign: _Sign, deadline: float) -> Event:
         """Post an event until it is answered, or `time.monotonic` reaches the deadline."""
@@ -74,9 +77,17 @@ class Api:
             pause = back_off
             try:
                 response = self._post(event.body, sign(event) | preference, deadline)
-            except httpx.RequestError as error:
+            except Unavailable as error:
+                # Waiting cannot fix a proxy variable.
+                problem = str(error)
+                self._outage.failed(problem)
+                break
+            # The resolver raises `UnicodeError` for a host name with an empty or overlong label.
+            except (httpx.RequestError, UnicodeError) as error:
                 may_be_accepted |= isinstance(error, httpx.ReadTimeout)
-                problem = f"{self._place} is unavailable: {error!r}"
+                proxy = mention_proxy(self._url.scheme) if self._may_use_proxy else ""
+                cause = "a host name is malformed" if isinstance(error, UnicodeError) else repr(error)
+                problem = f"{self._place} is unavailable: {cause}{proxy}"
                 self._outage.failed(problem)
             else:
                 if response.status_code in _TRY_LATER or response.is_server_error:
@@ -101,10 +112,21 @@ class Api:
         if (http := self._http.pop()) is not None:
             http.close()
 
+    def _create_pool(self) -> httpx.Client:
+        """Raises `Unavailable` if a proxy variable is unusable."""
+        # As for the broker, the system's certificate authorities are trusted.
+        tls = ssl.create_default_context()
+        with suppress(*PROXY_ERRORS):
+            return httpx.Client(verify=tls, trust_env=self._may_use_proxy, limits=_POOL_LIMITS)
+        # Not chained to httpx's error, which can quote a password.
+        raise Unavailable(f"{self._place} is unavailable: {describe_unusable_proxy()}")
+
     def _post(self, body: bytes, headers: dict[str, str], deadline: float) -> httpx.Response:
         wanted_seconds = max(deadline - time.monotonic(), _SHORTEST_ATTEMPT_SECONDS)
         seconds = min(wanted_seconds, _LONGEST_ATTEMPT_SECONDS)
-        return self._http.get().post(
+        with self._pool_lock.get():
+            http = self._http.get()
+        return http.post(
             self._url,
             content=body,
             headers=headers | {"Content-Type": CONTENT_TYPE},

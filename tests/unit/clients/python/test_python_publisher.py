@@ -3,8 +3,10 @@
 import asyncio
 import base64
 import json
+import os
 import threading
 import time
+import traceback
 import uuid
 from contextlib import ExitStack
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -12,20 +14,33 @@ from types import SimpleNamespace
 
 import pytest
 
-from holdfast_client import BadKey, NoAnswer, Publisher, Refused, SigningKey, Unavailable, generate_key
+from holdfast_client import (
+    BadKey,
+    NoAnswer,
+    Publisher,
+    Refused,
+    SigningKey,
+    Unavailable,
+    generate_key,
+)
 from holdfast_client.keys import HoldfastKeys, generate_api_key
 
 KEY = SigningKey(base64.b64encode(bytes([7]) * 32).decode())
 ANSWER = {"id": "a-1", "type": "order.closed", "data": {}}
 CANCEL = ("order.cancelled", {"order_id": "o-1"})
 NO_RESPONSE = (0, None)
+ACCEPTED = (202, {"detail": "accepted"})
 
 
 @pytest.fixture
 def api():
-    """Gives the `responses` in order, and then repeats the last; each is a status and a body."""
+    """
+    Gives the `responses` in order, and then repeats the last; each is a status and a body.
+
+    An event whose id is in `held` waits for that future, and gets its result as the response.
+    """
     played = SimpleNamespace(
-        responses=[(200, ANSWER)], requests=[], retry_after="0", is_open=threading.Event()
+        responses=[(200, ANSWER)], requests=[], retry_after="0", is_open=threading.Event(), held={}
     )
     played.is_open.set()
 
@@ -36,14 +51,20 @@ def api():
                 (self.path, {name.lower(): one for name, one in self.headers.items()}, body)
             )
             played.is_open.wait()
-            status, content = played.responses.pop(0) if played.responses[1:] else played.responses[0]
+            if held := played.held.get(self.headers["webhook-id"]):
+                status, content = held.result(timeout=60)
+            else:
+                status, content = played.responses.pop(0) if played.responses[1:] else played.responses[0]
             if status:
                 self.send_response_only(status)
                 self.send_header("Retry-After", played.retry_after)
                 self.end_headers()
                 self.wfile.write((content if isinstance(content, str) else json.dumps(content)).encode())
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+    class Server(ThreadingHTTPServer):
+        request_queue_size = 128
+
+    with Server(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever, args=[0.01]).start()
         played.url = f"http://127.0.0.1:{server.server_port}"
         yield played
@@ -236,3 +257,64 @@ def test_call_that_waits_behind_another_ends_at_its_own_deadline_and_is_never_se
 
     asyncio.run(main())
     assert len(sent) == 1
+
+
+@pytest.fixture
+def proxied(api, connect, monkeypatch):
+    """A publisher for a name that only its proxy, which is `api`, can reach."""
+    for name in list(os.environ):
+        if name.lower().endswith("_proxy"):
+            monkeypatch.delenv(name)
+    monkeypatch.setenv("HTTP_PROXY", api.url)
+    return connect(broker_url=None, api_url="http://holdfast.invalid", timeout_seconds=0)
+
+
+@pytest.mark.parametrize("method", ["publish", "request", "publish_async", "request_async"])
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("NO_PROXY", "hunter2.invalid,fd00::/8"),
+        ("no_proxy", "hunter2.invalid,[::1]"),
+        ("ALL_PROXY", "socks5://shop:hunter2@{address}"),
+        ("all_proxy", "socks://hunter2@{address}"),
+        ("HTTPS_PROXY", "http://shop:hunter2#@{address}"),
+    ],
+)
+def test_unusable_proxy_variable_is_named_without_its_value(
+    api, proxied, monkeypatch, caplog, *, method, name, value
+):
+    monkeypatch.setenv(name, value.format(address=api.url.removeprefix("http://")))
+    send = getattr(proxied, method)
+
+    def call():
+        result = send(*CANCEL, event_id="e-1")
+        return asyncio.run(result) if asyncio.iscoroutine(result) else result
+
+    with pytest.raises(Unavailable, match=name) as raised:
+        call()
+    assert raised.value.event_id == "e-1"
+    assert "HTTP_PROXY" not in str(raised.value)
+    assert name in caplog.text
+    assert "hunter2" not in "".join(traceback.format_exception(raised.value)) + caplog.text
+    assert api.requests == []
+
+    monkeypatch.delenv(name)
+    call()
+    assert len(api.requests) == 1
+
+
+def test_proxy_that_drops_the_connection_is_named(api, proxied):
+    api.responses = [NO_RESPONSE]
+    with pytest.raises(Unavailable, match="HTTP_PROXY"):
+        proxied.publish(*CANCEL)
+
+
+def test_proxy_with_a_malformed_host_is_named(api, proxied, monkeypatch):
+    monkeypatch.setenv("HTTP_PROXY", api.url.replace(".1:", "..1:"))
+    with pytest.raises(Unavailable, match="HTTP_PROXY"):
+        proxied.publish(*CANCEL)
+
+
+def test_api_on_loopback_ignores_proxy_variables(connect, monkeypatch):
+    monkeypatch.setenv("no_proxy", "fd00::/8")
+    assert connect().request(*CANCEL).envelope == ANSWER
