@@ -2,8 +2,8 @@
 
 import asyncio
 import time
-from collections.abc import Callable, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Mapping
+from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from typing import Self, TypeVar, cast
 
@@ -15,6 +15,7 @@ from holdfast_client.events import SellerLink
 from holdfast_client.keys import SigningKey, StrPath
 from holdfast_client.lenient import Id
 from holdfast_client.links import LinkRequest
+from holdfast_client.ordered_pool import OrderedPool
 from holdfast_client.outgoing import Outgoing, Sender, check_id
 from holdfast_client.per_process import PerProcess
 from holdfast_client.references import derive_reference
@@ -22,7 +23,9 @@ from holdfast_client.shop_file import ShopFile
 
 Result = TypeVar("Result")
 
+# Together they stay far below the API's limit of 1,000 requests in progress for a shop.
 _REQUEST_THREADS = 64
+_HTTP_PUBLISH_THREADS = 32
 
 
 class Publisher:
@@ -71,8 +74,9 @@ class Publisher:
             self._require_api("a shop without broker_url")
         self._page_url = page_url
         self._timeout_seconds = timeout_seconds
-        # Not the loop's own executor, and one for each server: slow answers must not delay a checkout.
-        self._publish_thread = PerProcess(lambda: ThreadPoolExecutor(1, "holdfast-publish"))
+        # Not the loop's own executor, and separate ones: slow answers must not delay a checkout.
+        self._broker_thread = PerProcess(lambda: ThreadPoolExecutor(1, "holdfast-publish"))
+        self._http_publishes = PerProcess(lambda: OrderedPool(_HTTP_PUBLISH_THREADS, self._publish))
         self._request_threads = PerProcess(lambda: ThreadPoolExecutor(_REQUEST_THREADS, "holdfast-request"))
 
     @classmethod
@@ -128,7 +132,8 @@ class Publisher:
 
     def close(self) -> None:
         """Wait for the calls from asyncio, and close the connections. A later call opens new ones."""
-        for threads in (self._publish_thread.pop(), self._request_threads.pop()):
+        self._http_publishes.get().drain()
+        for threads in (self._broker_thread.pop(), self._request_threads.pop()):
             if threads is not None:
                 threads.shutdown()
         if self._broker is not None:
@@ -225,9 +230,19 @@ class Publisher:
         secrets: Mapping[str, object] | None = None,
         event_id: Id | None = None,
     ) -> str:
-        """Like `publish`. If the call is cancelled, the event may still be published."""
+        """
+        Like `publish`. If the call is cancelled, the event may still be published.
+
+        Over AMQP, events are sent one at a time. Over HTTPS they are sent concurrently, but calls with one
+        `order_id` keep their order, and a call without one waits for all earlier calls. If a call raises
+        `Unavailable`, or is cancelled before it is sent, those that wait for it raise `Unavailable` unsent.
+        """
         event = self._sender.encode(type_, data, secrets, event_id)
-        return await self._in_thread(self._publish_thread, self._publish, event)
+        if self._broker is None:
+            call = self._http_publishes.get().submit(event, self._deadline())
+        else:
+            call = self._broker_thread.get().submit(self._publish, event, self._deadline())
+        return await self._await_call(call, event)
 
     async def request_async(
         self,
@@ -239,7 +254,8 @@ class Publisher:
     ) -> AnyEvent:
         """Like `request`. If the call is cancelled, the event may still be sent."""
         event = self._sender.encode(type_, data, secrets, event_id)
-        return await self._in_thread(self._request_threads, self._request, event)
+        call = self._request_threads.get().submit(self._request, event, self._deadline())
+        return await self._await_call(call, event)
 
     async def create_seller_link_async(
         self, seller_id: Id, *, page_url: str | None = None, return_url: str, locale: str | None = None
@@ -274,15 +290,8 @@ class Publisher:
             )
         return self._api
 
-    async def _in_thread(
-        self,
-        threads: PerProcess[ThreadPoolExecutor],
-        send: Callable[[Outgoing, float], Result],
-        event: Outgoing,
-    ) -> Result:
-        """Send an event from a thread. The wait for that thread counts towards the timeout."""
-        deadline = self._deadline()
-        call = threads.get().submit(send, event, deadline)
+    async def _await_call(self, call: Future[Result], event: Outgoing) -> Result:
+        """Return the result of a thread's call. The wait for that thread counts towards the timeout."""
         result = asyncio.wrap_future(call)
         try:
             await asyncio.wait([result], timeout=max(self._timeout_seconds, 1))

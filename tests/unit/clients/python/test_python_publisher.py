@@ -3,11 +3,13 @@
 import asyncio
 import base64
 import json
+import multiprocessing
 import os
 import threading
 import time
 import traceback
 import uuid
+from concurrent.futures import Future
 from contextlib import ExitStack
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import SimpleNamespace
@@ -16,6 +18,7 @@ import pytest
 
 from holdfast_client import (
     BadKey,
+    InvalidData,
     NoAnswer,
     Publisher,
     Refused,
@@ -24,6 +27,7 @@ from holdfast_client import (
     generate_key,
 )
 from holdfast_client.keys import HoldfastKeys, generate_api_key
+from tests.workflow_support.child_processes import wait_until
 
 KEY = SigningKey(base64.b64encode(bytes([7]) * 32).decode())
 ANSWER = {"id": "a-1", "type": "order.closed", "data": {}}
@@ -318,3 +322,194 @@ def test_proxy_with_a_malformed_host_is_named(api, proxied, monkeypatch):
 def test_api_on_loopback_ignores_proxy_variables(connect, monkeypatch):
     monkeypatch.setenv("no_proxy", "fd00::/8")
     assert connect().request(*CANCEL).envelope == ANSWER
+
+
+def received(api):
+    return [headers["webhook-id"] for _, headers, _ in api.requests]
+
+
+async def start(publisher, event_id, order_id=None):
+    """Return the task of a call that has taken its place in the publisher's order."""
+    call = publisher.publish_async("order.cancelled", {"order_id": order_id}, event_id=event_id)
+    task = asyncio.create_task(call)
+    await asyncio.sleep(0)
+    return task
+
+
+async def start_held(api, publisher, event_id, order_id=None):
+    """Return the task of a call that the API has received, and does not respond to yet."""
+    api.held[event_id] = Future()
+    task = await start(publisher, event_id, order_id)
+    await asyncio.to_thread(wait_until, lambda: event_id in received(api), f"{event_id} arrives")
+    return task
+
+
+def test_call_waits_only_for_earlier_calls_of_its_order(api, connect):
+    async def main():
+        publisher = connect(broker_url=None)
+        order = await start_held(api, publisher, "order", 17)
+        refund = await start(publisher, "refund", "17")
+        dispute = await start(publisher, "dispute", 17)
+        await publisher.publish_async(*CANCEL, event_id="other")
+        assert received(api) == ["order", "other"]
+        api.held["order"].set_result(ACCEPTED)
+        await asyncio.gather(order, refund, dispute)
+
+    asyncio.run(main())
+    assert received(api) == ["order", "other", "refund", "dispute"]
+
+
+def test_call_without_an_order_waits_for_all_earlier_calls(api, connect):
+    async def main():
+        publisher = connect(broker_url=None)
+        first = await start_held(api, publisher, "first", "o-2")
+        second = await start_held(api, publisher, "second", "o-3")
+        resolution = await start(publisher, "resolution")
+        api.held["second"].set_result(ACCEPTED)
+        await second
+        await publisher.publish_async(*CANCEL, event_id="later")
+        assert received(api) == ["first", "second", "later"]
+        api.held["first"].set_result(ACCEPTED)
+        await asyncio.gather(first, resolution)
+
+    asyncio.run(main())
+    assert received(api)[-1] == "resolution"
+
+
+def test_calls_behind_an_unavailable_one_fail_unsent_and_can_be_repeated(api, connect):
+    api.retry_after = "3600"
+
+    async def main():
+        publisher = connect(broker_url=None)
+        calls = {"order": await start_held(api, publisher, "order", "o-1")}
+        calls["refund"] = await start(publisher, "refund", "o-1")
+        calls["resolution"] = await start(publisher, "resolution")
+        other = await start_held(api, publisher, "other", "o-2")
+        other_refund = await start(publisher, "other refund", "o-2")
+        api.held["order"].set_result((503, {}))
+        for event_id, call in calls.items():
+            with pytest.raises(Unavailable) as raised:
+                await call
+            assert raised.value.event_id == event_id
+        api.held["other"].set_result(ACCEPTED)
+        await asyncio.gather(other, other_refund)
+        await publisher.publish_async(*CANCEL, event_id="repeat")
+
+    asyncio.run(main())
+    assert received(api) == ["order", "other", "other refund", "repeat"]
+
+
+@pytest.mark.parametrize(("status", "error"), [(400, InvalidData), (403, Refused)])
+def test_event_that_is_refused_for_good_holds_back_no_dispute(api, connect, status, error):
+    async def main():
+        publisher = connect(broker_url=None)
+        delivery = await start_held(api, publisher, "delivery", "o-1")
+        dispute = await start(publisher, "dispute", "o-1")
+        api.held["delivery"].set_result((status, {"detail": "no"}))
+        with pytest.raises(error):
+            await delivery
+        assert await dispute == "dispute"
+
+    asyncio.run(main())
+
+
+def test_call_that_is_cancelled_while_being_sent_keeps_its_place(api, connect):
+    async def main():
+        publisher = connect(broker_url=None)
+        order = await start_held(api, publisher, "order", "o-2")
+        refund = await start(publisher, "refund", "o-2")
+        order.cancel()
+        await publisher.publish_async(*CANCEL, event_id="other")
+        assert received(api) == ["order", "other"]
+        api.held["order"].set_result(ACCEPTED)
+        assert await refund == "refund"
+
+    asyncio.run(main())
+
+
+def test_call_that_is_cancelled_while_waiting_is_not_overtaken(api, connect):
+    async def main():
+        publisher = connect(broker_url=None)
+        order = await start_held(api, publisher, "order", "o-1")
+        dispute = await start(publisher, "dispute", "o-1")
+        resolution = await start(publisher, "resolution")
+        dispute.cancel()
+        with pytest.raises(Unavailable, match="dispute"):
+            await resolution
+        repeat = await start(publisher, "repeat", "o-1")
+        api.held["order"].set_result(ACCEPTED)
+        await asyncio.gather(order, repeat)
+
+    asyncio.run(main())
+    assert received(api) == ["order", "repeat"]
+
+
+@pytest.mark.system
+def test_call_behind_a_hanging_one_of_its_order_times_out_unsent(connect, monkeypatch):
+    sent = []
+    confirm = threading.Event()
+    monkeypatch.setattr(
+        "holdfast_client.api.Api.publish", lambda _api, event, *_: (sent.append(event.id), confirm.wait(60))
+    )
+
+    async def main():
+        async with connect(broker_url=None, timeout_seconds=0) as publisher:
+            order = await start(publisher, "order", "o-1")
+            with pytest.raises(Unavailable, match="still waiting"):
+                await publisher.publish_async(*CANCEL, event_id="refund")
+            confirm.set()
+            await order
+
+    asyncio.run(main())
+    assert sent == ["order"]
+
+
+def test_32_events_are_sent_at_once_beside_waiting_requests(api, connect):
+    api.is_open.clear()
+
+    async def main():
+        publisher = connect(broker_url=None)
+        requests = [asyncio.create_task(publisher.request_async(*CANCEL)) for _ in range(64)]
+        events = [await start(publisher, f"e-{number}", number) for number in range(40)]
+        await asyncio.to_thread(wait_until, lambda: len(api.requests) >= 96, "both pools are busy")
+        assert sum("prefer" in headers for _, headers, _ in api.requests) == 32
+        api.is_open.set()
+        await asyncio.gather(*requests, *events)
+
+    asyncio.run(main())
+
+
+def test_order_holds_across_event_loops_and_close_waits_for_every_call(api, connect):
+    publisher = connect(broker_url=None)
+    asyncio.run(start_held(api, publisher, "order", "o-2"))
+
+    async def main():
+        refund = await start(publisher, "refund", "o-2")
+        await publisher.publish_async(*CANCEL, event_id="other")
+        closing = asyncio.create_task(asyncio.to_thread(publisher.close))
+        await asyncio.sleep(0)
+        api.held["order"].set_result(ACCEPTED)
+        await closing
+        assert received(api) == ["order", "other", "refund"]
+        await refund
+        assert await publisher.publish_async(*CANCEL, event_id="reopened") == "reopened"
+
+    asyncio.run(main())
+
+
+@pytest.mark.system
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_forked_process_does_not_wait_for_its_parents_calls(api, connect):
+    publisher = connect(broker_url=None)
+    asyncio.run(start_held(api, publisher, "parent", "o-1"))
+
+    def publish_and_close():
+        asyncio.run(publisher.publish_async(*CANCEL, event_id="child"))
+        publisher.close()
+
+    child = multiprocessing.get_context("fork").Process(target=publish_and_close, daemon=True)
+    child.start()
+    child.join(60)
+    api.held["parent"].set_result(ACCEPTED)
+    assert child.exitcode == 0
+    assert received(api) == ["parent", "child"]
