@@ -21,7 +21,8 @@ NAME = TypeAdapter(Annotated[Id, Field(max_length=20, title="name")])
 
 class Complaint(BaseModel):
     sellers: Annotated[set[Id], Field(min_length=1)]
-    reason: Annotated[str, Field(pattern=r"^[^\p{Cc}\p{Zl}\p{Zp}]{1,200}$")]
+    # The buyer's own words, or none. The client shortens and cleans them.
+    reason: str = ""
 
 
 def complain(db: Connection, order: Row, name: str, complaint: Complaint) -> str:

@@ -14,6 +14,7 @@ from accounting.journal.balances import read_seller_balances
 from examples.webshop import consumer, database, outbox
 from examples.webshop.web import create_app
 from holdfast_client import Event
+from holdfast_client.lenient import repair_dispute_reason
 from tests.integration.webshop.webhooks import SECRET
 from tests.integration.workers.query.query_support import query_tools, send_query
 from tests.workflow_support.cards import CardShop, line
@@ -69,6 +70,9 @@ class Webshop:
         return order_id
 
     def publish(self, type_, data, *, event_id):
+        if type_ == "dispute.opened":
+            # As the client does.
+            data = data | {"reason": repair_dispute_reason(data["reason"])}
         state = self.harness.value("SELECT state FROM shops WHERE shop_id = :id", id=self.holdfast.id)
         source = f"/shops/{self.holdfast.id}"
         self._published.append(an_event(source, type_, data, event_id=event_id, active=state == "active"))
@@ -103,8 +107,8 @@ class Webshop:
             card = {"provider": self.holdfast.provider, "provider_reference": order.id}
             self.http.post("/orders", json=cart | {"card": card if by_card else None}).raise_for_status()
 
-    def complain(self, order, name):
-        complaint = {"sellers": [order.seller(name)], "reason": "It came broken."}
+    def complain(self, order, name, reason="It came broken."):
+        complaint = {"sellers": [order.seller(name)], "reason": reason}
         self.http.put(f"/orders/{order.id}/complaints/{name}", json=complaint).raise_for_status()
 
     def put(self, order, path, cents):

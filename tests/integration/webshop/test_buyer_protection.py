@@ -164,6 +164,15 @@ def test_rejected_dispute_raises_an_alert(shop, order, go_to_day, caplog):
     assert re.search(f"{order.id}.*not_refundable", alert)
 
 
+@pytest.mark.parametrize("reason", ["", "x" * 201, "a\0b"], ids=["empty", "long", "control character"])
+def test_complaint_in_any_wording_keeps_the_sellers_money_held(shop, order, go_to_day, reason):
+    pay(shop, order)
+    shop.complain(order, "A", reason)
+    shop.exchange()
+    go_to_day(37)
+    assert shop.of(order) == (A_HELD, B_PAID)
+
+
 def test_invalid_dispute_raises_an_alert_while_the_money_is_held(shop, order, caplog):
     pay(shop, order)
     shop.complain(order, "A")
