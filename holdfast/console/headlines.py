@@ -1,5 +1,6 @@
-"""One sentence about an order or payout: where its money is, and what it waits for."""
+"""A summary of an order or payout: where its money is, and what it waits for."""
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Final
 
@@ -53,6 +54,12 @@ _DEDUCTED: Final[Mapping[str, str]] = {
     "taken_back_minor": "deducted",
     "fee_minor": "commission",
 }
+# By a clawback's cause.
+_CLAWBACKS: Final[Mapping[str, str]] = {
+    "chargeback": "After the release, the {whose} part of the chargeback, {amount}, was clawed back",
+    "refund": "After the release, the {whose} part of the refund, {amount}, was deducted",
+    "operator": "Operators clawed back {amount}",
+}
 
 
 def payout_state(history: History) -> str | None:
@@ -76,7 +83,10 @@ def headline(history: History, state: str | None, details: OrderDetails | None) 
         where = _where_order(status, history, details, is_unpaid=is_unpaid)
     else:
         where = _where_withdrawal(status, history)
-    sentences = [f"{where}{_waits(status, history, state)}"]
+    frozen = history.explain_frozen()
+    sentences = [capitalized(frozen)] if frozen else []
+    sentences.append(f"{where}{_waits(status, history, state)}")
+    sentences += _describe_clawbacks(history)
     sentences += map(capitalized, history.explain_deliveries(moment))
     return f"{'. '.join(sentences)}."
 
@@ -107,7 +117,8 @@ def _waits(status: OrderStatus | WithdrawalStatus, history: History, state: str 
     if state == ShownOrder.REFUND_FAILED and status.why == Why.PEOPLE:
         return ". An operator must retry the refund, or record it as paid"
     until = f" ({moment(status.until)} UTC)" if isinstance(status, WithdrawalStatus) and status.until else ""
-    return f" and waits because {waits}{until}"
+    verb = "also waits" if history.frozen_holds else "waits"
+    return f" and {verb} because {waits}{until}"
 
 
 def _waits_for_period(status: OrderStatus) -> str:
@@ -138,7 +149,7 @@ def _where_order(
         return f"Nothing is held: the order of {total} {cause}, and is cancelled"
     if status.state is OrderState.RECEIVED:
         return f"{total} is announced but not held yet"
-    parts = [*_refunded(history), *_taken_back(history, details), *_for_sellers(history, is_unpaid=is_unpaid)]
+    parts = [*_refunded(history), *_taken_back(details), *_for_sellers(history, is_unpaid=is_unpaid)]
     parts.insert(0, (status.surplus_minor, "of overpayment is owed to the buyer"))
     sentence = " and ".join(
         f"{money(part_minor, status.currency)} {what}" for part_minor, what in parts if part_minor > 0
@@ -165,17 +176,23 @@ def _refunded(history: History) -> Iterator[tuple[int, str]]:
     yield owed_minor - failed_minor, "is to be refunded to the buyer"
 
 
-def _taken_back(history: History, details: OrderDetails | None) -> Iterator[tuple[int, str]]:
+def _taken_back(details: OrderDetails | None) -> Iterator[tuple[int, str]]:
     if details:
         yield details.provider_refunded, "was refunded by the provider"
         yield details.charged_back, "was charged back"
-    clawbacks = [clawback for clawback in history.states["claims"] if not clawback["returned_at"]]
-    others = [
-        clawback
-        for clawback in clawbacks
-        if clawback["cause"] != "refund" and not clawback.get("is_provider_refund")
-    ]
-    yield sum(clawback["amount_minor"] for clawback in others), "was clawed back after release"
+
+
+def _describe_clawbacks(history: History) -> Iterator[str]:
+    """Yield a sentence for each cause. A seller's part of a reversal is not an amount on top of it."""
+    by_cause: dict[str, list[Row]] = defaultdict(list)
+    for clawback in history.states.get("claims", ()):
+        if clawback["amount_minor"] and not clawback["returned_at"]:
+            by_cause["refund" if clawback.get("is_provider_refund") else clawback["cause"]].append(clawback)
+    for cause, clawbacks in by_cause.items():
+        amount = money(sum(clawback["amount_minor"] for clawback in clawbacks), clawbacks[0]["currency"])
+        sellers = {clawback["seller_id"] for clawback in clawbacks}
+        whose = "seller's" if len(sellers) == 1 else "sellers'"
+        yield _CLAWBACKS[cause].format(amount=amount, whose=whose)
 
 
 def _for_sellers(history: History, *, is_unpaid: bool) -> Iterator[tuple[int, str]]:

@@ -12,8 +12,12 @@ _TRANSFER: Final = {
 }
 # By the kind of record, because one stored name means different things: a `settled` refund is refunded.
 LABELS: Final[Mapping[str, Mapping[str, str]]] = {
-    "order": {"unpaid": "awaiting funds", "refunding": "refund under way"},
-    "hold": {"frozen": "disputed", "refunded": "no longer held"},
+    "order": {
+        "unpaid": "awaiting funds",
+        "refunding": "refund under way",
+        "frozen_for_refund": "frozen for a card refund",
+    },
+    "hold": {"refunded": "no longer held"},
     "transfer": _TRANSFER,
     "payout": _TRANSFER,
     "withdrawal": _TRANSFER | {"checking": "being checked", "accepted": _TRANSFER["ready"]},
@@ -128,7 +132,7 @@ TONES: Final[Mapping[str, str]] = {
         " wrong_format wrong_total refund_failed charged_back overdue locked suspended revoked erased"
         " declined",
         "warn": "pending proposed frozen open unpaid disputed refunding waiting in_review cooling_off"
-        " seller_frozen in_debt closing with_provider partly_refunded unverified",
+        " seller_frozen in_debt closing with_provider partly_refunded unverified frozen_for_refund",
     }.items()
     for state in states.split()
 }

@@ -463,14 +463,17 @@ _PUBLIC_HALVES: Final = {
 _REPEATS: Final = {"password_attempts": ("attempt_id", "state", "sealed_id")}
 # Enough to find the postings of a refund that went back in several transfers.
 _REFUND_RETURNS: Final = {"credit_returns": ("return_id", "refund_key")}
+# Enough to tell a buyer's dispute from a card case's freeze, without the complaint.
+_FREEZES: Final = {
+    "disputes": ("dispute_key", "shop_id", "order_id", "dispute_id", "state", "case_id", "awaits_line_since"),
+    "dispute_holds": ("dispute_key", "hold_id"),
+}
 # Readable columns of otherwise closed tables: enough to count waiting messages, without their content.
 COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     "escrow": {"sellers": ("shop_id", "seller_id", "erased_at")},
     "query": {
         "sellers": ("shop_id", "seller_id"),
-        # Enough to tell a buyer's dispute from a card case's freeze.
-        "disputes": ("dispute_key", "shop_id", "order_id", "dispute_id", "state", "case_id"),
-        "dispute_holds": ("dispute_key", "hold_id"),
+        **_FREEZES,
         **_REFUND_RETURNS,
     },
     "api": {
@@ -498,6 +501,7 @@ COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
         ),
         # Also enough to show that a request is waiting.
         "password_attempts": (*_REPEATS["password_attempts"], "shop_id", "seller_id", "purpose"),
+        **_FREEZES,
         **_PUBLIC_HALVES,
         **_REFUND_RETURNS,
     },

@@ -23,7 +23,7 @@ def test_a_wrong_password_is_explained(open_tab, office):
 
 def test_an_order_is_found_and_says_where_its_money_is(ada):
     search(ada, "lantern-1001")
-    expect(ada.get_by_text("is held for s-2 and waits because a dispute is open.")).to_be_visible()
+    expect(ada.get_by_text("frozen because a dispute is open.")).to_be_visible()
 
 
 def test_orders_are_filtered_by_a_sellers_share(ada):

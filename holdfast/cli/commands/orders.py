@@ -94,12 +94,19 @@ def _print_found(orders: list[OrderStatus]) -> None:
                 order.buyer_id,
                 order.bank_reference,
                 order.state,
-                order.why,
+                _describe_wait(order),
                 money(order.amount_minor, order.currency),
             )
             for order in orders
         ],
     )
+
+
+def _describe_wait(order: OrderStatus) -> str | None:
+    """Name a freeze first, which `why` does not while the order lacks its payment."""
+    if order.frozen_holds and order.why is not Why.DISPUTED:
+        return f"frozen, {order.why}"
+    return order.why
 
 
 def _describe_found(order: OrderStatus) -> dict[str, object]:
@@ -154,7 +161,7 @@ def list_orders(
             (
                 order.order_id,
                 order.state,
-                order.why,
+                _describe_wait(order),
                 money(order.amount_minor, order.currency),
                 order.next_release,
             )

@@ -141,13 +141,16 @@ def _trace_record(shop: ShopId, what: str, id_: str, *, outbox: bool, json: bool
 
 
 def _print_status(subject: str, history: History) -> None:
+    if frozen := history.explain_frozen():
+        print_line(frozen)
     if (status := history.status) is not None:
         next_steps = _NEXT_CARD_STEPS if history.is_card else _NEXT_STEPS
         reasons = (history.explain_wait(status.why), next_steps.get(status.why or ""))
         if delay := _delay(history):
             reasons = (explain_delay(delay), "see `holdfast releases status`")
         cause = history.deferred or ": ".join(filter(None, reasons))
-        print_line(f"{subject} is {status.state}" + (f"; it waits: {cause}" if cause else ""))
+        waits = "it also waits" if frozen else "it waits"
+        print_line(f"{subject} is {status.state}" + (f"; {waits}: {cause}" if cause else ""))
     for delivery in history.explain_deliveries(moment):
         print_line(delivery)
     if isinstance(status, WithdrawalStatus) and status.warnings is not None:

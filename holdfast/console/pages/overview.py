@@ -157,8 +157,9 @@ _WORDINGS: Final[Mapping[TaskKind, _Wording]] = {
     ),
     TaskKind.DISPUTES: _Wording(
         "Follow up overdue disputes",
-        "Ask the shop to resolve them, or decide for it.",
-        forms={None: {"dispute-resolve": "Resolve"}},
+        "Ask the shop to resolve them, or decide for it. End a card case's freeze only if the shop does not"
+        " respond.",
+        forms={None: {"dispute-resolve": "Resolve"}, "freeze": {"dispute-resolve": "End the freeze"}},
     ),
     TaskKind.QUARANTINE: _Wording(
         "Replay or discard messages", "They could not be processed.", "/quarantine"

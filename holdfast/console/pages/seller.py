@@ -38,7 +38,7 @@ from workers.query.sellers.seller_profile import (
 )
 from workers.query.sellers.seller_requests import find_latest_requests
 from workers.query.sellers.seller_status import read_seller_status
-from workers.query.trace.timeline import WAITS, explain_delay, explain_why
+from workers.query.trace.timeline import WAITS, explain_delay, explain_frozen_hold, explain_why
 
 _SHOWN: Final = 10
 _REQUESTS_SHOWN: Final = 50
@@ -59,8 +59,8 @@ def show_seller(visit: Visit) -> Response:
         # A cooling-off is shown with the withdrawal that it delays.
         status = read_seller_status(connection, shop, seller, now=now, cooling_off=timedelta(0))
         has_holds = any(balance.held or balance.unpaid for balance in balances)
-        held_net = {
-            balance.currency: sum_held_sales(connection, shop, seller, balance.currency).paid.net_minor
+        held_sales = {
+            balance.currency: sum_held_sales(connection, shop, seller, balance.currency)
             for balance in balances
             if balance.held
         }
@@ -70,7 +70,7 @@ def show_seller(visit: Visit) -> Response:
             seller=seller,
             profile=profile,
             balances=balances,
-            held_net=held_net,
+            held_sales=held_sales,
             freeze=freeze,
             verification=status.verification,
             needs_passkey=profile.passkey_set_at is not None or requires_passkey(connection, shop),
@@ -91,6 +91,8 @@ def show_seller(visit: Visit) -> Response:
 
 
 def _explain_hold(hold: OpenHold) -> str:
+    if hold.freezes:
+        return explain_frozen_hold(hold.freezes, hold.why, is_card=hold.is_card)
     if hold.delay is not None:
         return explain_delay(hold.delay)
     reason = explain_why(hold.why, is_card=hold.is_card, awaits_delivery=hold.delivery is not None)

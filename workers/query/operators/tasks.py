@@ -483,7 +483,9 @@ _CASES: Final[Mapping[TaskKind, str]] = {
         what="'order'",
         shop="shop_id",
         id="order_id",
-        detail="'dispute ' || dispute_id || ': ' || complaint",
+        detail="""CASE WHEN case_id IS NULL THEN 'dispute ' || dispute_id || ': ' || complaint
+            ELSE complaint || ', frozen as ' || dispute_id END""",
+        variant="CASE WHEN case_id IS NOT NULL THEN 'freeze' END",
         target=_object(shop="shop_id", dispute="dispute_id"),
     ),
     TaskKind.QUARANTINE: _cases("recorded_messages WHERE state = 'open'", "first_seen_at", "record_id"),

@@ -137,6 +137,7 @@ ORDER_STATES: Final[Mapping[str, str]] = {
     ShownOrder.RECEIVED: _candidates(OrderState.RECEIVED),
     ShownOrder.HELD: _has_share(is_open_hold_sql("h")),
     ShownOrder.DISPUTED: _candidates(Why.DISPUTED),
+    ShownOrder.FROZEN_FOR_REFUND: _candidates(Why.DISPUTED),
     ShownOrder.PARTLY_RELEASED: _candidates(OrderState.PARTLY_RELEASED),
     ShownOrder.RELEASED: _candidates(OrderState.RELEASED),
     ShownOrder.REFUNDING: _has_refund(is_open_refund_sql("r")),

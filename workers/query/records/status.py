@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import StrEnum
+from itertools import chain
 from typing import Any, Final
 from uuid import UUID
 
@@ -50,6 +51,7 @@ from workers.query.listing.filters import by_ids_sql, by_names_sql
 from workers.query.listing.lists import ListFilter
 from workers.query.receipts.settlements import find_waiting_for_deductions
 from workers.query.records.cases import notices_of_sql
+from workers.query.records.freezes import Freeze, FreezeCause, find_freezes
 from workers.query.records.order_content import OrderContent, content_sql
 
 # By then the overdue scan has retried several times, so anything still stuck needs an operator.
@@ -78,6 +80,7 @@ class ShownOrder(StrEnum):
     RECEIVED = "received"  # about to be held
     HELD = "held"
     DISPUTED = "disputed"
+    FROZEN_FOR_REFUND = "frozen_for_refund"  # only card refunds freeze it
     PARTLY_RELEASED = "partly_released"
     RELEASED = "released"
     REFUNDING = "refunding"
@@ -133,6 +136,8 @@ class HoldStatus:
     delay: Delay | None = None
     # Set while a delivery would still move `release_at`.
     delivery: AwaitedDelivery | None = None
+    # Read only for operators.
+    freezes: Sequence[Freeze] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,10 +176,12 @@ class OrderStatus(OrderContent):
         is_returned = self.state is OrderState.REFUNDED
         is_open = self.state in {OrderState.RECEIVED, OrderState.HELD}
         ended = {RefundState.SETTLED, RefundState.REJECTED, RefundState.CANCELLED}
+        freeze_causes = {freeze.cause for hold in self.holds for freeze in hold.freezes}
         ranked = {
             ShownOrder.CHARGED_BACK: self.is_charged_back and not self.is_provider_refund,
             ShownOrder.REFUND_FAILED: RefundState.FAILED in self.refund_states,
-            ShownOrder.DISPUTED: any(hold.state is HoldState.FROZEN for hold in self.holds),
+            ShownOrder.FROZEN_FOR_REFUND: freeze_causes == {FreezeCause.CARD_REFUND},
+            ShownOrder.DISPUTED: bool(self.frozen_holds),
             ShownOrder.REFUNDING: is_returned and not ended.issuperset(self.refund_states),
             ShownOrder.REFUNDED: is_returned and RefundState.SETTLED in self.refund_states,
             ShownOrder.UNPAID: is_open and not self.is_funded and not self.is_backed,
@@ -184,6 +191,10 @@ class OrderStatus(OrderContent):
             ShownOrder.CHARGED_BACK if is_returned and not self.is_provider_refund else ShownOrder(self.state)
         )
         return next((state for state, applies in ranked.items() if applies), plain)
+
+    @property
+    def frozen_holds(self) -> list[HoldStatus]:
+        return [hold for hold in self.holds if hold.state is HoldState.FROZEN]
 
     @property
     def seller_ids(self) -> list[SellerId]:
@@ -325,8 +336,12 @@ def _read_orders(
     deducted = find_waiting_for_deductions(
         connection, [row.payment_id for row in payments if row.awaits_cover]
     )
+    frozen_ids = [hold.hold_id for hold in chain(*holds.values()) if hold.state == HoldState.FROZEN]
+    freezes = find_freezes(connection, frozen_ids) if for_operators else {}
     return [
-        _order_status(row, holds.get(row.payment_id, ()), is_cover_for_deduction=row.payment_id in deducted)
+        _order_status(
+            row, holds.get(row.payment_id, ()), freezes, is_cover_for_deduction=row.payment_id in deducted
+        )
         for row in payments
     ]
 
@@ -379,7 +394,11 @@ def _find_holds(
 
 
 def _order_status(
-    payment: Row[Any], rows: Sequence[Row[Any]], *, is_cover_for_deduction: bool
+    payment: Row[Any],
+    rows: Sequence[Row[Any]],
+    freezes: Mapping[UUID, Sequence[Freeze]],
+    *,
+    is_cover_for_deduction: bool,
 ) -> OrderStatus:
     backing = Backing(
         is_backed=payment.is_backed,
@@ -412,6 +431,7 @@ def _order_status(
             ),
             delay=_delay(row),
             delivery=_awaited_delivery(row),
+            freezes=freezes.get(row.hold_id, ()),
         )
         for row in rows
     )

@@ -13,6 +13,7 @@ from accounting.facts import left_of_hold_sql
 from infra.postgres.tables import holds
 from ledger.commission import Commission
 from ledger.ids import SellerId, ShopId
+from ledger.states import HoldState
 from workers.escrow.holds.commission_store import commission_sql
 from workers.query.sellers.sales import Figures
 from workers.query.sellers.unpaid_holds import IS_UNPAID, is_open_hold_of
@@ -57,25 +58,29 @@ class HeldSum(NamedTuple):
 class HeldSales(NamedTuple):
     paid: HeldSum
     unpaid: HeldSum
+    # The part of `paid` that a dispute or a card case freezes.
+    frozen: HeldSum
 
 
 def sum_held_sales(connection: Connection, shop_id: ShopId, seller_id: SellerId, currency: str) -> HeldSales:
     """Add up a seller's open holds. Each release rounds its own fee, so only equal holds are grouped."""
     open_holds = (
-        select(IS_UNPAID.label("is_unpaid"), _LEFT, _COMMISSION)
+        select(IS_UNPAID.label("is_unpaid"), holds.c.state, _LEFT, _COMMISSION)
         .select_from(holds)
         .where(is_open_hold_of(shop_id, seller_id, currency))
         .subquery()
     )
     groups = connection.execute(select(open_holds, func.count()).group_by(*open_holds.c))
-    paid = unpaid = HeldSum()
-    for is_unpaid, left_minor, commission, count in groups:
+    paid = unpaid = frozen = HeldSum()
+    for is_unpaid, state, left_minor, commission, count in groups:
         fee_minor = Commission(*commission).on(left_minor)
         if is_unpaid:
             unpaid = _add(unpaid, left_minor * count, fee_minor * count)
         else:
             paid = _add(paid, left_minor * count, fee_minor * count)
-    return HeldSales(paid=paid, unpaid=unpaid)
+            if state == HoldState.FROZEN:
+                frozen = _add(frozen, left_minor * count, fee_minor * count)
+    return HeldSales(paid=paid, unpaid=unpaid, frozen=frozen)
 
 
 def _add(total: HeldSum, left_minor: int, fee_minor: int) -> HeldSum:

@@ -1,6 +1,6 @@
 """One seller: their open holds as operators see them, and their statement."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
@@ -17,6 +17,7 @@ from ledger.states import HoldState
 from ledger.waiting import Why
 from workers.query.listing.exports import Export, Record
 from workers.query.listing.paging import BadCursor, Page, read_key, read_page, write_key
+from workers.query.records.freezes import Freeze
 from workers.query.records.status import AwaitedDelivery, Delay, OrderStatus, find_order_statuses
 from workers.query.sellers.balances import (
     BREAKDOWN,
@@ -49,6 +50,7 @@ class OpenHold:
     delay: Delay | None
     delivery: AwaitedDelivery | None
     is_card: bool
+    freezes: Sequence[Freeze]
 
 
 def find_open_holds(
@@ -87,6 +89,7 @@ def _open_hold(row: RowMapping, order: OrderStatus) -> OpenHold:
         delay=status.delay if status.why is Why.PERIOD else None,
         delivery=status.delivery,
         is_card=order.provider is not None,
+        freezes=status.freezes,
     )
 
 

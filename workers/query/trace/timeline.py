@@ -1,6 +1,6 @@
 """The history of one order or withdrawal: its timeline, and what it waits for."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -9,9 +9,10 @@ from uuid import UUID
 from accounting.actions.result import moment
 from accounting.amounts import money
 from ledger.postings import PostingKind
-from ledger.states import DisputeState, HoldState, RefundState, TransferState
+from ledger.states import HoldState, RefundState, TransferState
 from ledger.waiting import Why
-from workers.query.records.status import AwaitedDelivery, Delay, OrderStatus, WithdrawalStatus
+from workers.query.records.freezes import Freeze, FreezeCause
+from workers.query.records.status import AwaitedDelivery, Delay, HoldStatus, OrderStatus, WithdrawalStatus
 from workers.query.trace.reasons import explain
 
 Row = dict[str, Any]
@@ -46,6 +47,12 @@ _CARD_WAITS: Final[Mapping[str, str]] = {
     Why.CHARGED_BACK: "the card provider has deducted the whole payment",
     Why.PEOPLE: "it needs manual review: a line of the provider's report, a failed refund, or stuck work",
 }
+_CARD_CASES: Final[Mapping[FreezeCause, str]] = {
+    FreezeCause.CARD_REFUND: "card refund",
+    FreezeCause.CARD_INQUIRY: "card inquiry",
+    FreezeCause.CARD_DISPUTE: "card dispute",
+    FreezeCause.LOST_CARD_DISPUTE: "lost card dispute",
+}
 
 
 def explain_why(why: str | None, *, is_card: bool, awaits_delivery: bool) -> str | None:
@@ -55,6 +62,30 @@ def explain_why(why: str | None, *, is_card: bool, awaits_delivery: bool) -> str
     if why == Why.PERIOD and awaits_delivery:
         return "no delivery has been reported"
     return _CARD_WAITS[why] if is_card and why in _CARD_WAITS else WAITS.get(why)
+
+
+def explain_freezes(freezes: Iterable[Freeze]) -> str:
+    """Return why money is frozen, in words; each reason once."""
+    return " and ".join(dict.fromkeys(map(_explain_freeze, freezes))) or WAITS[Why.DISPUTED]
+
+
+def _explain_freeze(freeze: Freeze) -> str:
+    if freeze.cause is FreezeCause.DISPUTE:
+        return WAITS[Why.DISPUTED]
+    case = f"{_CARD_CASES[freeze.cause]} {freeze.case_id}"
+    if freeze.has_deduction:
+        return f"the order's booked lines do not cover {case}"
+    if freeze.awaits_line:
+        return f"{case} has no booked line in the provider's reports yet"
+    return f"{case} is open"
+
+
+def explain_frozen_hold(freezes: Iterable[Freeze], why: Why | None, *, is_card: bool) -> str:
+    """Return why a hold is frozen, and then what else it waits for."""
+    frozen = f"it is frozen: {explain_freezes(freezes)}"
+    if why in {None, Why.DISPUTED}:
+        return frozen
+    return f"{frozen}; also, {explain_why(why, is_card=is_card, awaits_delivery=False)}"
 
 
 def explain_delay(delay: Delay) -> str:
@@ -99,6 +130,15 @@ class History:
         return isinstance(self.status, OrderStatus) and self.status.provider is not None
 
     @property
+    def frozen_holds(self) -> list[HoldStatus]:
+        return self.status.frozen_holds if isinstance(self.status, OrderStatus) else []
+
+    @property
+    def freezes(self) -> dict[str, Freeze]:
+        """What freezes any of an order's holds, by dispute id."""
+        return {freeze.dispute_id: freeze for hold in self.frozen_holds for freeze in hold.freezes}
+
+    @property
     def _awaits_only_deliveries(self) -> bool:
         holds = self.status.holds if isinstance(self.status, OrderStatus) else ()
         return all(hold.delivery for hold in holds if hold.state is HoldState.HELD)
@@ -120,14 +160,30 @@ class History:
             )
         return texts
 
+    def explain_frozen(self) -> str | None:
+        """Return whose shares of an order are frozen, and why; None if none is."""
+        if not (isinstance(self.status, OrderStatus) and self.frozen_holds):
+            return None
+        sellers = [hold.seller_id for hold in self.frozen_holds]
+        if len(sellers) == len(self.status.holds):
+            subject = "the order is"
+        elif len(sellers) == 1:
+            subject = f"the share of {sellers[0]} is"
+        else:
+            subject = f"the shares of {', '.join(sellers)} are"
+        return f"{subject} frozen because {explain_freezes(self.freezes.values())}"
+
     def explain_wait(self, why: str | None) -> str | None:
-        """Return a reason for waiting in words. A card case's freeze is no buyer's dispute."""
-        if why != Why.DISPUTED:
-            return explain_why(why, is_card=self.is_card, awaits_delivery=self._awaits_only_deliveries)
-        reasons = (
-            _explain_freeze(row) for row in self.states["disputes"] if row["state"] == DisputeState.OPEN
-        )
-        return " and ".join(dict.fromkeys(reasons)) or WAITS[Why.DISPUTED]
+        """Return a reason for waiting in words; None for a freeze, which `explain_frozen` has."""
+        if why == Why.DISPUTED:
+            return None
+        return explain_why(why, is_card=self.is_card, awaits_delivery=self._awaits_only_deliveries)
+
+    def _explain_hold(self, row: Row) -> str | None:
+        for hold in self.frozen_holds:
+            if hold.hold_id == row["hold_id"]:
+                return explain_frozen_hold(hold.freezes, hold.why, is_card=self.is_card)
+        return self.explain_wait(row["why"])
 
     def milestones(self) -> list[TimelineEntry]:
         """Return the state changes that concern the money, without Holdfast's own processing steps."""
@@ -208,7 +264,7 @@ class History:
             case "holds", "held_at" if self._is_unfunded:
                 remark = "without money at the bank for it"
             case "holds", "release_at" if row["released_at"] is None and row["why"] not in _NO_OBSTACLE:
-                remark = f"but {self.explain_wait(row['why'])}"
+                remark = f"but {self._explain_hold(row)}"
             case "card_notices", "received_at":
                 remark = _describe_notice(row)
             case "postponements", "occurred_at":
@@ -254,16 +310,6 @@ class History:
         return sum(
             row["amount_minor"] for row in self.entries if (row["kind"], row["cause_id"]) == (kind, cause_id)
         )
-
-
-def _explain_freeze(dispute: Row) -> str:
-    if "case_id" not in dispute:
-        return WAITS[Why.DISPUTED]
-    if "has_deduction" in dispute:
-        return f"the order's booked lines do not cover card case {dispute['case_id']}"
-    if "awaits_line_since" in dispute:
-        return f"card case {dispute['case_id']} has no booked line in the provider's reports yet"
-    return f"card case {dispute['case_id']} is open"
 
 
 def _find_sellers_part(clawback: Row, column: str) -> int:

@@ -1,7 +1,10 @@
 """An order's page shows its card cases, and calls no refund a complaint."""
 
+import pytest
+
 from tests.integration.holdfast.console.office import download, text_of
 from tests.workflow_support.cards import CardShop, line
+from tests.workflow_support.events import dispute_opened
 
 
 def test_a_frozen_refund_is_found_and_explained(office, ada):
@@ -12,7 +15,7 @@ def test_a_frozen_refund_is_found_and_explained(office, ada):
     [freeze] = download(ada, f"/disputes.csv?shop={shop.id}")
     for wanted in (freeze["case_id"], freeze["dispute_id"]):
         page = text_of(ada.get("/search", params={"q": wanted}))
-        assert "waits because card case re_<b> has no booked line" in page
+        assert "The share of a is frozen because card refund re_<b> has no booked line" in page
     assert "re_<b> Refund Refunded a: 20.00 EUR 20.00 EUR" in page
     assert "the buyer pays 40.00 EUR for the part of a, 40.00 EUR for the part of b." in page
 
@@ -20,3 +23,61 @@ def test_a_frozen_refund_is_found_and_explained(office, ada):
     assert f"frozen as {freeze['dispute_id']}" in ada.read("/todo?kind=card_refunds")
     form = ada.get("/actions/dispute-resolve", params={"shop": shop.id, "dispute": freeze["dispute_id"]})
     assert "so enter no refund" in text_of(form)
+
+
+def notified_order(office, case):
+    """Return a shop and its order of 50.00, which has a case before the provider's payout."""
+    shop = CardShop(office.harness, currency="EUR")
+    order = shop.order(50_00)
+    shop.notify(order, "c1", case, 50_00)
+    return shop, order
+
+
+@pytest.mark.parametrize(
+    ("case", "reason"),
+    [
+        ("refund refunded", "card refund c1 has no booked line"),
+        ("inquiry open", "card inquiry c1 is open"),
+        ("dispute open", "card dispute c1 is open"),
+        ("dispute lost", "lost card dispute c1 has no booked line"),
+    ],
+)
+def test_an_unsettled_card_order_says_first_why_it_is_frozen(office, ada, case, reason):
+    shop, order = notified_order(office, case)
+    page = ada.read(f"/order?shop={shop.id}&id={order['order_id']}")
+    assert page.index(f"The order is frozen because {reason}") < page.index("settlement has not arrived")
+    seller_page = ada.read(f"/seller?shop={shop.id}&id=s-1")
+    assert "50.00 EUR of the held money is frozen" in seller_page
+    assert f"{order['order_id']} it is frozen: {reason}" in seller_page
+    [listed] = download(ada, f"/orders.csv?shop={shop.id}")
+    assert listed["waits_for"] == "no_credit"
+
+
+def test_a_card_refund_is_neither_called_a_dispute_nor_offered_resolve(office, ada):
+    shop, order = notified_order(office, "refund refunded")
+    page = ada.read(f"/order?shop={shop.id}&id={order['order_id']}")
+    assert f"{order['order_id']} Frozen for a card refund" in page
+    assert "Dispute" not in page
+    assert "Resolve" not in page
+    assert len(download(ada, f"/orders.csv?shop={shop.id}&state=frozen_for_refund")) == 1
+    assert download(ada, f"/orders.csv?shop={shop.id}&state=disputed") == []
+    assert "Freeze for card refund c1" in ada.read(f"/disputes?shop={shop.id}")
+
+
+def test_a_buyers_dispute_beside_a_card_refund_is_still_a_dispute(office, ada):
+    shop, order = notified_order(office, "refund refunded")
+    office.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1"))
+    page = ada.read(f"/order?shop={shop.id}&id={order['order_id']}")
+    assert f"{order['order_id']} Disputed" in page
+    assert "card refund c1 has no booked line" in page
+    assert page.count("Resolve") == 1
+
+
+def test_an_overdue_freeze_is_offered_to_be_ended(office, ada):
+    shop, _ = notified_order(office, "refund refunded")
+    office.harness.execute(
+        "UPDATE disputes SET opened_at = now() - interval '31 days' WHERE shop_id = :shop", shop=shop.id
+    )
+    page = ada.read("/todo?kind=disputes")
+    assert "card refund c1, frozen as c1~" in page
+    assert "End the freeze" in page

@@ -154,7 +154,7 @@ def test_every_kind_of_task_lists_its_cases(office):
     ("wanted", "path", "says"),
     [
         ("o-1000", "/order", "is held for s-1 until the protection period ends on"),
-        (" o-1001 ", "/order", "is held for s-2 and waits because a dispute is open."),
+        (" o-1001 ", "/order", "frozen because a dispute is open."),
         ("lantern-1 119", "/order", "was released to s-5."),
         (
             "e-o-2001",

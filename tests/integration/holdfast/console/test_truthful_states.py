@@ -27,6 +27,7 @@ from tests.workflow_support.events import (
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.schedules import a_run, allow_schedules
 from tests.workflow_support.shops import HandlerShop, start_periods_at_delivery
+from workers.escrow.clawbacks.commands import AddClawback
 from workers.escrow.postponements.commands import EndPostponement
 from workers.payout.withdrawals.limit_commands import ChangeSellerLimits
 
@@ -152,7 +153,8 @@ def test_a_charged_back_order_is_not_shown_as_released(ada, paying):
     paying.send_bank_events(bank_debited(debit_data(order)))
     badge, headline, _ = read(ada, "order", shop, order["order_id"])
     assert badge == "Charged back"
-    assert headline.startswith("50.00 EUR was charged back and 50.00 EUR was clawed back after release")
+    assert headline.startswith("50.00 EUR was charged back and 50.00 EUR was released to s-1.")
+    assert headline.endswith("the seller's part of the chargeback, 50.00 EUR, was clawed back.")
 
 
 @pytest.mark.parametrize(
@@ -179,7 +181,34 @@ def test_a_partial_chargeback_after_the_release_is_shown_with_its_commission(ada
     shop.release(order)
     shop.settle(line("chargeback", order, -40_00))
     _, headline, _ = read(ada, "order", shop.id, order["order_id"])
-    assert headline.startswith("40.00 EUR was charged back and 36.00 EUR was clawed back after release")
+    assert headline == (
+        "40.00 EUR was charged back and 90.00 EUR was released to s-1."
+        " After the release, the seller's part of the chargeback, 36.00 EUR, was clawed back."
+    )
+
+
+def test_each_deduction_after_the_release_is_named_with_its_cause(ada, paying):
+    shop = CardShop(paying, currency="EUR", fee_bps=1_000, refund_days=14)
+    shop.deposit(100_00)
+    shop.settle(line("payment", order := shop.order(100_00)))
+    shop.release(order)
+    paying.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 10_00}))
+    shop.settle(line("refund", order, -10_00))
+    shop.settle(line("chargeback", order, -30_00))
+    shop.command(AddClawback(shop=shop.id, seller="s-1", order=order["order_id"], amount="5.00 EUR", why="x"))
+    _, headline, _ = read(ada, "order", shop.id, order["order_id"])
+    assert "the seller's part of the chargeback, 27.00 EUR, was clawed back." in headline
+    assert "the seller's part of the refund, 9.00 EUR, was deducted." in headline
+    assert "Operators clawed back 5.00 EUR." in headline
+
+
+def test_a_disputed_order_without_its_transfer_says_first_that_it_is_frozen(ada, paying):
+    shop, order = an_order(paying, paid=False)
+    paying.send_buyer_requests(dispute_opened(shop, order, dispute_id="d-1"))
+    _, headline, timeline = read(ada, "order", shop, order["order_id"])
+    assert headline.startswith("The order is frozen because a dispute is open.")
+    assert headline.endswith("also waits because the bank's credit has not arrived.")
+    assert "(but it is frozen: a dispute is open; also, the bank's credit has not arrived)" in timeline
 
 
 def test_a_card_refund_awaits_the_provider_and_the_journal_names_its_order(ada, paying):

@@ -90,6 +90,17 @@ def test_a_freeze_whose_chargeback_is_booked_is_not_said_to_lack_a_line(set_up, 
     assert overdue(shop) == 0
 
 
+def test_trace_and_lists_name_a_freeze_before_the_settlement(set_up, shop):
+    order = shop.order(splits=CART)
+    shop.notify(order, "re_1", "refund refunded", 6_000, shares=A)
+    trace = ("trace", "--shop", shop.id, "--order", order["order_id"])
+    frozen, waits = set_up(*trace).out.splitlines()[-2:]
+    assert "is frozen because card refund re_1 has no booked line" in frozen
+    assert waits.endswith("it also waits: the card provider's settlement has not arrived")
+    assert set_up(*trace, "--json").json["why"] == "no_credit"
+    assert "frozen, no_credit" in set_up("order", "list", "--shop", shop.id).out
+
+
 def test_trace_follows_a_case_from_before_its_order_to_its_line(set_up, shop):
     def trace(id_, *more):
         return set_up("trace", "--shop", shop.id, "--case", id_, *more)
@@ -106,7 +117,7 @@ def test_trace_follows_a_case_from_before_its_order_to_its_line(set_up, shop):
     shop.notify(order, "re_2", "refund failed", 100, shares={"z": 100})
     shop.settle(line("payment", order))
     frozen = trace("re_1").out
-    assert "it waits: card case re_1 has no booked line" in frozen
+    assert "frozen because card refund re_1 has no booked line" in frozen
     assert ("dispute is open" in frozen, "z is not a seller" in frozen) == (False, True)
 
     shop.settle(line("refund", order, -6_000))
