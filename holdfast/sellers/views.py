@@ -25,6 +25,7 @@ from infra.crypto.own_keys import KeyUse
 from infra.documents import as_csv_text
 from infra.keys.own import find_own_public_keys
 from infra.postgres.deployment import Gate
+from ledger.states import HoldState
 from ledger.waiting import Why
 from schemas.currencies import CURRENCY_DIGITS
 from schemas.fields import parse_rfc3339
@@ -43,6 +44,7 @@ from workers.payout.withdrawals.scheduled.outlook import RunWait, find_wait
 from workers.payout.withdrawals.terms import Conditions, PayoutTerms
 from workers.payout.withdrawals.terms_store import find_conditions, find_terms
 from workers.query.listing.paging import PAGE_SIZE
+from workers.query.records.freezes import Freeze, find_freezes
 from workers.query.records.status import (
     HoldStatus,
     WithdrawalStatus,
@@ -154,7 +156,7 @@ def show_overview(visit: Visit) -> Response:
 
 
 def _describe_held(visit: Visit, balance: Document) -> Document:
-    """Return what is held for paid and for unpaid orders, before and after the commission."""
+    """Return what is held for paid, frozen and unpaid orders, before and after the commission."""
     currency = balance["currency"]
     sales = sum_held_sales(visit.connection, visit.link.shop_id, visit.link.seller_id, currency)
     terms = _find_terms(visit, currency)
@@ -162,6 +164,8 @@ def _describe_held(visit: Visit, balance: Document) -> Document:
     return {
         "held": sales.paid.left_minor,
         "held_net": sales.paid.net_minor,
+        "frozen": sales.frozen.left_minor,
+        "frozen_net": sales.frozen.net_minor,
         "unpaid": sales.unpaid.left_minor,
         "unpaid_net": sales.unpaid.net_minor,
         "holds_back_more": has_share or balance["held_back"] < (terms.holdback_minor or 0),
@@ -300,11 +304,19 @@ def show_holds(visit: Visit) -> Response:
         visit.connection, [(visit.link.shop_id, row["order_id"]) for row in page.items]
     )
     holds = {hold.hold_id: hold for order in orders.values() for hold in order.holds}
-    items = [_describe_hold(row, holds[row["hold_id"]], now=visit.now) for row in page.items]
+    statuses = [holds[row["hold_id"]] for row in page.items]
+    frozen_ids = [status.hold_id for status in statuses if status.state is HoldState.FROZEN]
+    freezes = find_freezes(visit.connection, frozen_ids)
+    items = [
+        _describe_hold(row, status, freezes.get(status.hold_id, ()), now=visit.now)
+        for row, status in zip(page.items, statuses, strict=True)
+    ]
     return json_response({"items": items, "next": page.next})
 
 
-def _describe_hold(row: RowMapping, status: HoldStatus, *, now: datetime) -> Document:
+def _describe_hold(
+    row: RowMapping, status: HoldStatus, freezes: Sequence[Freeze], *, now: datetime
+) -> Document:
     sale = read_held_sale(row)
     return {
         "order_id": row["order_id"],
@@ -319,6 +331,7 @@ def _describe_hold(row: RowMapping, status: HoldStatus, *, now: datetime) -> Doc
         "delivery": status.delivery and asdict(status.delivery),
         "is_card": row["is_card"],
         "starts_at_funding": bool(row["starts_at_funding"]),
+        "frozen_for": sorted({freeze.cause for freeze in freezes}),
         "waits_for": HOLD_WAITS[status.why] or ("interruption" if status.delay else None),
         "delayed_until": status.delay and status.delay.until,
     }

@@ -141,7 +141,8 @@ class Phone:
         self.save(name)
         for scheme in SCHEMES[self.language]:
             tab.emulate_media(color_scheme=scheme)
-            assert tab.evaluate(VIOLATIONS) == [], (name, scheme)
+            violations = tab.evaluate(VIOLATIONS)
+            assert violations == [], (name, scheme, violations)
         assert not re.search(r"undefined|null|NaN|false|[{}]", tab.locator("body").inner_text()), name
         tab.set_viewport_size(NARROW)
         assert tab.evaluate("document.documentElement.scrollWidth") <= NARROW["width"], name

@@ -111,7 +111,7 @@ AMOUNTS = {"en": "€1,234.50", "de": "1.234,50\xa0€", "zh": "€1,234.50"}
 @pytest.mark.parametrize("language", CATALOGUES)
 def test_every_screen_is_accessible_and_fits_a_phone(open_tab, url, market, language):
     phone = Phone(open_tab, url, market.link("ada", locale=language), language)
-    phone.sees("hold.dispute")
+    phone.sees("frozen.dispute")
     phone.check("01-balance")
     for name, (path, title, text) in SCREENS.items():
         phone.open(path, title)

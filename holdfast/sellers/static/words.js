@@ -59,6 +59,7 @@ export function money(minor, { currency, digits }, options = {}) {
 
 export const signedMoney = (minor, unit) =>
   money(minor, unit, { signDisplay: "exceptZero" }).replace("-", "−");
+export const netMoney = (minor, unit) => money(minor, unit).replace("-", "−");
 export const plainAmount = (minor, { digits }) =>
   new Intl.NumberFormat(locale, fixed(digits)).format(decimalText(minor, digits));
 export const decimalMark = () => (new Intl.NumberFormat(locale).format(0.5).includes(",") ? "," : ".");

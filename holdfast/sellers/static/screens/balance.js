@@ -11,6 +11,7 @@ import {
   h,
   hint,
   list,
+  notice,
   pagedRows,
   row,
   section,
@@ -55,35 +56,56 @@ function describeDelivery(hold) {
   );
 }
 
-// During an upgrade, a server of the previous release may answer. It sends none of the net amounts.
+/** A frozen order has no date: neither its payment nor its delivery would release it. */
+function describeFreeze(hold) {
+  const reasons = sentences(...hold.frozen_for.map((cause) => t(`frozen.${cause}`)));
+  const isPaymentInDoubt = ["checks", "reversed"].includes(hold.waits_for);
+  return [
+    h("span.badge.warn", {}, t("hold.frozen")),
+    h("span.line", {}, reasons),
+    isPaymentInDoubt && h("span.line", {}, describeWait(hold)),
+  ];
+}
+
+function describeHold(hold) {
+  if (hold.frozen_for?.length) return describeFreeze(hold);
+  return hold.delivery ? describeDelivery(hold) : describeWait(hold);
+}
+
+// During an upgrade, a server of the previous release may answer. It sends no net amounts and no freezes.
 function holdRow(hold, balance) {
   const figures = breakdown(hold, balance);
   return row({
     title: t("common.order", { id: hold.order_id }),
-    detail: [
-      h("span", {}, hold.delivery ? describeDelivery(hold) : describeWait(hold)),
-      figures.length > 0 && h("span.breakdown", {}, figures),
-    ],
+    detail: [h("span", {}, describeHold(hold)), figures.length > 0 && h("span.breakdown", {}, figures)],
     value: money(hold.net ?? hold.amount - hold.fee, balance),
+    note: hold.frozen_for?.length > 0 && t("hold.uncertain"),
   });
 }
 
 const hasHeldFees = (balance) => balance.held_net < balance.held;
 
-/** What the held amount is after, and what may still come off it. */
+/** What the held amount is after, and what may still come off it. Frozen money is not promised. */
 function explainHeld(balance) {
-  const sums = hasHeldFees(balance) && {
-    net: money(balance.held_net, balance),
-    gross: money(balance.held, balance),
-    fees: money(balance.held - balance.held_net, balance),
+  const gross = balance.held - (balance.frozen ?? 0);
+  const net = balance.held_net - (balance.frozen_net ?? 0);
+  const sums = net < gross && {
+    net: money(net, balance),
+    gross: money(gross, balance),
+    fees: money(gross - net, balance),
   };
   return sentences(
     t("balance.held_help"),
-    sums && t("balance.held_sum", sums),
+    sums && t(balance.frozen ? "balance.unfrozen_sum" : "balance.held_sum", sums),
     t("balance.held_may_fall"),
     balance.owed > 0 && t("balance.held_pays_debt", { owed: money(balance.owed, balance) }),
     balance.holds_back_more && t("balance.held_feeds_reserve"),
   );
+}
+
+function frozenNotice(overview, balance) {
+  if (!balance.frozen) return null;
+  return notice("warn", t("balance.frozen", { amount: money(balance.frozen_net, balance), shop: overview.shop.name }));
 }
 
 function hero(overview, balance, canAct) {
@@ -174,7 +196,7 @@ export async function showBalance(overview, parameters) {
       notices,
       hero(overview, balance, !obstacle),
       details(overview, balance),
-      section(t("balance.held"), held),
+      section(t("balance.held"), frozenNotice(overview, balance), held),
       balance.unpaid > 0 && list(unpaidRow(balance)),
     ],
   };

@@ -15,10 +15,13 @@ import {
   row,
   section,
 } from "../parts.js";
+import { salesChart } from "../sales_chart.js";
 import { read, readFile } from "../session.js";
-import { day, formatDate, locale, money, signedMoney, t } from "../words.js";
+import { periodQuery, sumPeriod } from "../totals.js";
+import { day, formatDate, locale, money, netMoney, signedMoney, t } from "../words.js";
 
 const MONTHS = 24;
+const CHART_MONTHS = 12;
 const YEARS = 10;
 
 /** How a price becomes the seller's amount; nothing if there is only one figure. */
@@ -88,30 +91,29 @@ function totalRows(totals, unit) {
     totals.refunds !== 0 && change(t("totals.refunds"), -totals.refunds),
     totals.clawbacks !== 0 && change(t("totals.clawbacks"), -totals.clawbacks),
     change(t("totals.fees"), -totals.fees),
-    row({ title: t("totals.net"), value: money(totals.net, unit).replace("-", "−"), isTotal: true }),
+    row({ title: t("totals.net"), value: netMoney(totals.net, unit), isTotal: true }),
     totals.credits !== 0 && change(t("totals.credits"), totals.credits),
     totals.carried_over !== 0 && change(t("movement.carried_over"), totals.carried_over),
   ];
 }
 
-const readTotals = (query) => read("statement-totals", query).catch(() => null);
-
-/** A period with many sales comes in parts. The rest of the screen does not wait for them. */
-function totalsSection(first, query, unit) {
+/** The rest of the screen does not wait for the totals. */
+function totalsSection(period, unit, sum) {
   const place = h("div", { "aria-live": "polite" }, list(row({ title: hint(t("totals.adding")) })));
-  async function addUp() {
-    const totals = { ...first?.totals };
-    let part = first;
-    while (part?.next) {
-      part = await readTotals({ ...query, from: part.next });
-      if (!place.isConnected) return;
-      for (const [name, value] of Object.entries(part?.totals ?? {})) totals[name] += value;
-    }
-    place.replaceChildren(part ? list(totalRows(totals, unit)) : notice("warn", t("totals.failed")));
-  }
-  addUp();
+  sum(period, place).then((totals) =>
+    place.replaceChildren(totals ? list(totalRows(totals, unit)) : notice("warn", t("totals.failed"))),
+  );
   const zone = new Intl.DateTimeFormat().resolvedOptions().timeZone;
   return section(t("totals.title"), hint(t("totals.help", { zone })), place);
+}
+
+/** Return a function that adds up each period once, so that a month's bar equals its totals on the same screen. */
+function summingOnce(unit) {
+  const sums = new Map();
+  return (period, place) => {
+    if (!sums.has(period)) sums.set(period, sumPeriod(period, unit, place));
+    return sums.get(period);
+  };
 }
 
 export async function showStatement(overview, parameters) {
@@ -120,9 +122,10 @@ export async function showStatement(overview, parameters) {
   if (!balance) return { ...screen, body: empty("list", t("statement.none"), t("balance.none_help")) };
   const periods = listPeriods();
   const period = periods.find((one) => one.name === parameters.period) ?? periods[0];
-  const query = { currency: balance.currency, from: period.from.toISOString(), to: period.to.toISOString() };
+  const query = periodQuery(period, balance);
   const readLines = (after) => read("statement", { ...query, after });
-  const [page, totals] = await Promise.all([readLines(), readTotals(query)]);
+  const page = await readLines();
+  const sum = summingOnce(balance);
   const choice = selectField(
     t("statement.period"),
     periods.map((one) => [one.name, one.label]),
@@ -136,7 +139,8 @@ export async function showStatement(overview, parameters) {
   const body = [
     currencySwitch(overview, balance, "/statement"),
     choice.element,
-    page.items.length > 0 && totalsSection(totals, query, balance),
+    page.items.length > 0 && totalsSection(period, balance, sum),
+    salesChart(periods.slice(0, CHART_MONTHS), period, balance, sum),
     section(
       t("statement.entries"),
       list(

@@ -12,6 +12,7 @@ from tests.workflow_support.commands import execute
 from tests.workflow_support.events import (
     bank_credited,
     credit_data,
+    dispute_opened,
     order_delivered,
     order_paid,
     order_postponed,
@@ -120,6 +121,41 @@ def test_a_card_providers_deductions_are_announced_as_the_statement_lists_them(h
     assert read("overview")["balances"][0]["held_net"] == 58_50
     shop.release(order)
     assert by_order(read("statement", **ALL_TIME)["items"], "amount") == announced
+
+
+@pytest.mark.parametrize(
+    ("case", "cause"),
+    [
+        ("refund refunded", "card_refund"),
+        ("inquiry open", "card_inquiry"),
+        ("dispute open", "card_dispute"),
+        ("dispute lost", "lost_card_dispute"),
+    ],
+)
+def test_an_unsettled_card_order_has_the_cause_of_its_freeze(harness, page_of, case, cause):
+    shop = CardShop(harness, currency="EUR", fee_bps=1_000)
+    shop.notify(shop.order(50_00), "c1", case, 50_00)
+    shop.order(20_00)
+    read = page_of(shop.id)
+    assert {hold["net"]: hold["frozen_for"] for hold in read("holds")["items"]} == {45_00: [cause], 18_00: []}
+    [balance] = read("overview")["balances"]
+    assert balance["held_net"] == 63_00
+    assert balance["frozen_net"] == 45_00
+
+
+def test_another_sellers_card_refund_is_not_shown_as_a_freeze(harness, page_of):
+    shop = CardShop(harness, currency="EUR")
+    order = shop.order(splits={"s-1": 60_00, "s-2": 40_00})
+    shop.notify(order, "c1", "refund refunded", 40_00, shares={"s-2": 40_00})
+    [hold] = page_of(shop.id)("holds")["items"]
+    assert hold["frozen_for"] == []
+
+
+def test_a_disputed_order_is_frozen_while_it_awaits_its_transfer(harness, page_of):
+    shop = HandlerShop(harness, currency="EUR")
+    harness.send_buyer_requests(dispute_opened(shop.id, shop.order(50_00), dispute_id="d-1"))
+    [hold] = page_of(shop.id)("holds", unpaid=True)["items"]
+    assert hold["frozen_for"] == ["dispute"]
 
 
 def test_the_page_knows_whether_a_release_adds_to_the_holdback(harness, page_of):

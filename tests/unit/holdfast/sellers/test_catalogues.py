@@ -17,6 +17,7 @@ from schemas.answers import WithdrawalStatusReported
 from schemas.inbound import INBOUND
 from schemas.reasons import Reason
 from workers.payout.withdrawals.scheduled.outlook import RunWait
+from workers.query.records.freezes import FreezeCause
 from workers.query.sellers.balances import DeductionKind
 
 CATALOGUES = read_catalogues()
@@ -66,6 +67,7 @@ def test_every_state_and_movement_has_words():
     states = {*PAYOUT_STATES.values(), "cooling_off", "not_verified"}
     wanted = {
         *(f"hold.{one}" for one in HOLD_WAITS.values() if one),
+        *(f"frozen.{cause}" for cause in FreezeCause),
         *(f"state.{one}{ending}" for one in states for ending in ("", "_help")),
         *(f"bank.{one}" for one in BANK_PROBLEMS.values()),
         *(f"schedule.waits.{one}" for one in RunWait),

@@ -1,0 +1,78 @@
+"""A frozen order's pages say so first, to its seller and to operators."""
+
+import re
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.console.browser import inspect, log_in
+from tests.console.seller_browser import CATALOGUES, Phone
+from tests.workflow_support.cards import CardShop, line
+from tests.workflow_support.links import add_link, enable_page
+from tests.workflow_support.seller_page import serving_page
+from tests.workflow_support.shops import start_periods_at_delivery
+
+REASONS = {"A-2": "frozen.card_refund", "A-4": "frozen.card_dispute"}
+
+
+@pytest.fixture(scope="module")
+def shop(office):
+    """A-1 is released and partly charged back. The others await their settlement, and A-4 its delivery."""
+    shop = CardShop(office.harness, currency="EUR", fee_bps=1_000)
+    office.harness.execute("UPDATE shops SET page_name = 'Acme' WHERE shop_id = :shop", shop=shop.id)
+    enable_page(office.harness, shop.id)
+    released = shop.order(100_00, order_id="A-1")
+    shop.settle(line("payment", released))
+    shop.release(released)
+    shop.settle(line("chargeback", released, -30_00))
+    shop.notify(shop.order(50_00, order_id="A-2"), "re_1", "refund refunded", 50_00)
+    shop.order(20_00, order_id="A-3")
+    start_periods_at_delivery(office.harness, shop.id)
+    shop.notify(shop.order(80_00, order_id="A-4"), "dp_1", "dispute open", 80_00)
+    return shop
+
+
+@pytest.fixture(scope="module")
+def url(database_url, broker_url):
+    with serving_page(database_url, broker_url) as url:
+        yield url
+
+
+@pytest.mark.parametrize("language", CATALOGUES)
+def test_a_frozen_order_shows_its_reason_instead_of_a_date(open_tab, url, shop, language):
+    words = CATALOGUES[language]
+    phone = Phone(open_tab, url, add_link(shop.harness, shop.id, "s-1", locale=language), language)
+    phone.sees("hold.card_from")
+    for order_id, reason in REASONS.items():
+        state = phone.tab.get_by_role("listitem").filter(has_text=order_id).locator(".what .detail > span")
+        expect(state.first).to_have_text(words["hold.frozen"] + words[reason])
+    phone.check("33-frozen-orders")
+
+
+def test_the_seller_is_not_promised_frozen_money(open_tab, url, shop):
+    tab = open_tab(url, path=f"/#{add_link(shop.harness, shop.id, 's-1')}")
+    expect(tab.get_by_text("€117.00 is frozen")).to_be_visible()
+    expect(tab.get_by_text("you will get €18.00, which is €20.00 less €2.00 in fees")).to_be_visible()
+    inspect(tab, "seller-frozen-orders")
+
+
+def test_the_statement_derives_the_sellers_part_of_a_chargeback(open_tab, url, shop):
+    phone = Phone(open_tab, url, add_link(shop.harness, shop.id, "s-1"))
+    phone.follow("statement.title")
+    reversal = phone.tab.get_by_role("listitem").filter(has_text=CATALOGUES["en"]["deduction.chargeback"])
+    expect(reversal).to_contain_text(re.compile("Reversal .€30.00Fee .€3.00.€27.00"))
+
+
+def test_the_consoles_pages_of_card_cases_are_accessible(open_tab, office, shop):
+    tab = log_in(open_tab(office.url), office.ada)
+    for name, path, text in (
+        ("order-card-refund", "/order?id=A-2&", "The order is frozen because card refund re_1"),
+        ("order-card-dispute", "/order?id=A-4&", "The order is frozen because card dispute dp_1"),
+        ("order-chargeback", "/order?id=A-1&", "the seller's part of the chargeback, 27.00 EUR"),
+        ("seller-with-freezes", "/seller?id=s-1&", "130.00 EUR of the held money is frozen"),
+        ("orders-with-freezes", "/orders?", "Frozen for a card refund"),
+        ("disputes-with-freezes", "/disputes?", "Freeze for card refund re_1"),
+    ):
+        tab.goto(f"{path}shop={shop.id}")
+        expect(tab.locator("main")).to_contain_text(text)
+        inspect(tab, name)
