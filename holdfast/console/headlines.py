@@ -183,7 +183,7 @@ def _taken_back(details: OrderDetails | None) -> Iterator[tuple[int, str]]:
 
 
 def _describe_clawbacks(history: History) -> Iterator[str]:
-    """Yield a sentence for each cause. A seller's part of a reversal is not an amount on top of it."""
+    """Describe each cause apart. A seller's part of a reversal is not an amount on top of it."""
     by_cause: dict[str, list[Row]] = defaultdict(list)
     for clawback in history.states.get("claims", ()):
         if clawback["amount_minor"] and not clawback["returned_at"]:

@@ -76,3 +76,9 @@ def test_the_consoles_pages_of_card_cases_are_accessible(open_tab, office, shop)
         tab.goto(f"{path}shop={shop.id}")
         expect(tab.locator("main")).to_contain_text(text)
         inspect(tab, name)
+    office.harness.execute(
+        "UPDATE disputes SET opened_at = now() - interval '31 days' WHERE case_id = 're_1'"
+    )
+    tab.goto("/todo?kind=disputes")
+    expect(tab.get_by_role("link", name="End the freeze")).to_be_visible()
+    inspect(tab, "overdue-freeze")

@@ -108,7 +108,7 @@ def test_each_currency_and_each_seller_has_its_own_bars(visit, market):
     phone.check("35-chart-large")
 
 
-def test_a_new_seller_gets_a_sentence_instead_of_empty_bars(visit):
+def test_a_new_seller_gets_a_message_instead_of_empty_bars(visit):
     phone = visit("new")
     chart = open_chart(phone)
     phone.sees("chart.none")
