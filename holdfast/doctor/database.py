@@ -31,6 +31,7 @@ from infra.postgres.namespace import schema_of
 from infra.postgres.revisions import current_revision, pending_contraction, schema_problem
 from infra.postgres.rights_check import find_foreign_logins, find_missing_rights, may_everybody_create
 from infra.settings import PUBLIC_SCHEMA, Environment, Settings
+from workers.escrow.interruptions.api_decisions import CHECK_EXPIRY, ApiState
 from workers.escrow.interruptions.api_store import find_api_state
 from workers.escrow.interruptions.store import find_interruptions, find_outage_delay
 from workers.payout.pauses.store import find_data_loss_stops, find_pauses
@@ -333,11 +334,26 @@ def _releases(connection: Connection) -> Diagnosis:
             remedy = "check whether a relay keeps restarting or losing its connections, and run two relays"
             if api is not None:
                 remedy += "; their logs also show whether the check of HOLDFAST_API_CHECK_URL keeps failing"
-    if api is not None and api.outage_started_at is not None:
-        details.insert(0, f"relays cannot reach the API ({api.problem})")
-        api_remedy = "check the API, its proxy and its certificate, and the relays' HOLDFAST_API_CHECK_URL"
+    if api is not None and (fault := _find_api_fault(api, now=read_now(connection))):
+        detail, api_remedy = fault
+        details.insert(0, detail)
         remedy = f"{api_remedy}; {remedy}" if is_paused else api_remedy
     return Diagnosis("releases", True, "; ".join(details) or "not paused or delayed", remedy)
+
+
+def _find_api_fault(api: ApiState, *, now: datetime) -> tuple[str, str] | None:
+    """Return why releases wait for the relays' check of the API, and the remedy."""
+    if now - api.checked_at > CHECK_EXPIRY:
+        return (
+            f"they wait for a check of the API, and the last was at {api.checked_at:%Y-%m-%d %H:%M:%S} UTC",
+            "start a relay of this release, with or without HOLDFAST_API_CHECK_URL",
+        )
+    if api.outage_started_at is not None:
+        return (
+            f"relays cannot reach the API ({api.problem})",
+            "check the API, its proxy and its certificate, and the relays' HOLDFAST_API_CHECK_URL",
+        )
+    return None
 
 
 def _reviews(connection: Connection) -> Diagnosis:

@@ -101,12 +101,11 @@ class ApiWatch:
             if checkpoint is not None and not checkpoint.is_of_this_server:
                 return False
             verdict = record_check(connection, started_at=started_at, problem=problem)
-        if problem is None and verdict.outage_started_at is not None:
-            log.info(
-                "api_outage_ended",
-                since=verdict.outage_started_at.isoformat(),
-                until=verdict.state.checked_at.isoformat(),
-            )
+        for outage in verdict.outages:
+            if outage.started_at != verdict.state.outage_started_at:
+                log.info(
+                    "api_outage_ended", since=outage.started_at.isoformat(), until=outage.ended_at.isoformat()
+                )
         return False
 
     def _log_change(self, problem: str | None) -> None:

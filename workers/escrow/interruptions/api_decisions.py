@@ -6,7 +6,7 @@ until 12:00:00 and fail from then on. A hold that is due at 12:00:03 waits. If a
 the hold is released. Otherwise an outage from 12:00:00 is recorded at 12:00:10, and grows until one succeeds.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Final
 
@@ -41,11 +41,17 @@ class ApiState:
 
 
 @dataclass(frozen=True, slots=True)
+class ApiOutage:
+    started_at: datetime
+    ended_at: datetime
+
+
+@dataclass(frozen=True, slots=True)
 class ApiVerdict:
-    """The next state, and the start of the outage that must be recorded as lasting until now, if any."""
+    """The next state, and the outages that must be recorded or extended with it."""
 
     state: ApiState
-    outage_started_at: datetime | None
+    outages: tuple[ApiOutage, ...] = ()
 
 
 def evaluate_check(last: ApiState | None, check: ApiCheck, *, lost_until: datetime | None) -> ApiVerdict:
@@ -55,19 +61,34 @@ def evaluate_check(last: ApiState | None, check: ApiCheck, *, lost_until: dateti
     `lost_until` is the end of the period that a restore has lost. No new outage starts before it, because the
     replay must release the holds that were released then.
     """
+    if last is not None and lost_until is not None and last.decided_until < lost_until:
+        last = replace(last, decided_until=lost_until)
+    if last is not None and check.started_at - CHECK_EXPIRY <= last.checked_at <= check.ended_at:
+        return _continue(last, check)
+
+    # The check was off, the clock has stepped, or no relay ran, which is an outage of its own.
+    verdict = _continue(ApiState(checked_at=check.started_at, decided_until=check.started_at), check)
+    if last is None or last.problem is None or last.checked_at <= last.decided_until:
+        return verdict
+    # The checks ended in an undecided failure, as when a shutdown stops the API before the relay.
+    undecided = ApiOutage(last.decided_until, last.checked_at)
+    return ApiVerdict(verdict.state, (undecided, *verdict.outages))
+
+
+def _continue(last: ApiState, check: ApiCheck) -> ApiVerdict:
     now = check.ended_at
-    if last is None or not check.started_at - CHECK_EXPIRY <= last.checked_at <= now:
-        # The check was off, the clock has stepped, or no relay ran, which is an outage of its own.
-        last = ApiState(checked_at=check.started_at, decided_until=check.started_at)
+    outage = ApiOutage(last.outage_started_at or last.decided_until, now)
+    is_in_outage = last.outage_started_at is not None
 
     if check.problem is None:
-        decided_until = max(last.decided_until, check.started_at)
-        return ApiVerdict(ApiState(checked_at=now, decided_until=decided_until), last.outage_started_at)
+        state = ApiState(checked_at=now, decided_until=max(last.decided_until, check.started_at))
+        has_failed_too_long = last.problem is not None and check.started_at - last.decided_until > _GRACE
+        return ApiVerdict(state, (outage,) if is_in_outage or has_failed_too_long else ())
 
-    decided_until = max(last.decided_until, lost_until or last.decided_until)
-    if last.outage_started_at is None and now - decided_until < _GRACE:
-        return ApiVerdict(ApiState(checked_at=now, decided_until=decided_until, problem=check.problem), None)
+    if not is_in_outage and now - last.decided_until < _GRACE:
+        return ApiVerdict(replace(last, checked_at=now, problem=check.problem))
 
-    started_at = last.outage_started_at or decided_until
-    state = ApiState(checked_at=now, decided_until=now, outage_started_at=started_at, problem=check.problem)
-    return ApiVerdict(state, started_at)
+    state = ApiState(
+        checked_at=now, decided_until=now, outage_started_at=outage.started_at, problem=check.problem
+    )
+    return ApiVerdict(state, (outage,))

@@ -19,7 +19,10 @@ from workers.escrow.interruptions.api_decisions import (
 from workers.escrow.interruptions.store import record_outage
 
 _IS_ON: Final = api_check.c.decided_until.is_not(None)
-_LOST_UNTIL: Final = "SELECT max(forgotten_until) FROM forgotten WHERE state <> 'ended'"
+# Here and below, a time in the future is from a clock that was ahead.
+_LOST_UNTIL: Final = """
+    SELECT max(forgotten_until) FROM forgotten WHERE state <> 'ended' AND forgotten_until <= clock_timestamp()
+"""
 
 
 def record_check(connection: Connection, *, started_at: datetime, problem: str | None) -> ApiVerdict:
@@ -32,8 +35,8 @@ def record_check(connection: Connection, *, started_at: datetime, problem: str |
         ApiCheck(min(started_at, now), now, problem),
         lost_until=connection.scalar(text(_LOST_UNTIL)),
     )
-    if verdict.outage_started_at is not None:
-        record_outage(connection, verdict.outage_started_at, now)
+    for outage in verdict.outages:
+        record_outage(connection, outage.started_at, outage.ended_at)
     connection.execute(update(api_check).values(asdict(verdict.state)))
     return verdict
 
@@ -51,7 +54,7 @@ def find_decided_until(connection: Connection) -> datetime | None:
     Return the time before which a hold must have come due to be released; None if no relay checks the API.
 
     Read it before the holds, so that they show the outage that was recorded with it. The holds of a period
-    that a restore has lost do not wait for a check. A time in the future is from a clock that was ahead.
+    that a restore has lost do not wait for a check.
     """
     decided_until: datetime | None = connection.scalar(
         text(f"""

@@ -37,6 +37,13 @@ class Story:
             self.go_to(second)
             ApiWatch(self.harness.engine, self).check()
 
+    def lose_data(self, *, until_second):
+        self.harness.execute(
+            "INSERT INTO forgotten (forgotten_id, forgotten_until, server)"
+            " VALUES (gen_random_uuid(), :until, '{}')",
+            until=self.due_at + timedelta(seconds=until_second),
+        )
+
     def state_at(self, second):
         self.go_to(second)
         self.harness.fire_timers("release_hold")
@@ -47,6 +54,7 @@ class Story:
 def story(harness, clock):
     yield Story(harness, clock)
     harness.execute("DELETE FROM api_check")
+    harness.execute("DELETE FROM forgotten")
 
 
 def test_a_hold_is_released_after_the_next_successful_check(story):
@@ -109,12 +117,14 @@ def test_releases_go_on_once_no_relay_has_the_setting(story):
 
 def test_a_hold_of_a_period_lost_in_a_restore_waits_for_no_check(story):
     story.check(-60)
-    story.harness.execute(
-        "INSERT INTO forgotten (forgotten_id, forgotten_until, server)"
-        " VALUES (gen_random_uuid(), :until, '{}')",
-        until=story.due_at + timedelta(seconds=1),
-    )
-    try:
-        assert story.state_at(600) == "released"
-    finally:
-        story.harness.execute("DELETE FROM forgotten")
+    story.lose_data(until_second=1)
+    assert story.state_at(600) == "released"
+
+
+def test_a_loss_dated_by_a_clock_that_was_ahead_changes_no_check(story):
+    story.lose_data(until_second=3_600)
+    story.check(-2)
+    story.check(-1, problem="status 502")
+    assert story.state_at(0) == "held"
+    story.check(1)
+    assert story.state_at(1) == "released"

@@ -66,3 +66,13 @@ def test_doctor_names_the_setting_while_relays_cannot_reach_the_api(set_up, harn
     finally:
         harness.execute("DELETE FROM outages")
         harness.execute("DELETE FROM api_check")
+
+
+def test_doctor_reports_an_api_check_that_no_relay_continues(set_up, harness):
+    harness.execute(
+        "INSERT INTO api_check VALUES (true, now() - interval '1 hour', now() - interval '1 hour')"
+    )
+    try:
+        assert "they wait for a check of the API" in set_up("doctor").out
+    finally:
+        harness.execute("DELETE FROM api_check")

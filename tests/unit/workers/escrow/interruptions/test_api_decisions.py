@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from workers.escrow.interruptions.api_decisions import ApiCheck, evaluate_check
+from workers.escrow.interruptions.api_decisions import ApiCheck, ApiState, evaluate_check
 
 NOON = datetime(2027, 1, 5, 12, tzinfo=UTC)
 
@@ -28,8 +28,7 @@ def evaluate(checks, *, lost_until=None):
     for check in checks:
         verdict = evaluate_check(state, check, lost_until=lost_until)
         state = verdict.state
-        if verdict.outage_started_at is not None:
-            outages[verdict.outage_started_at] = check.ended_at
+        outages |= {outage.started_at: outage.ended_at for outage in verdict.outages}
     return state.decided_until, outages
 
 
@@ -84,3 +83,18 @@ def test_an_outage_in_a_backup_does_not_grow_over_the_time_since():
 def test_an_outage_after_a_quick_failover_starts_after_the_lost_period():
     checks = [success(0), failure(12), failure(18)]
     assert evaluate(checks, lost_until=at(8)) == (at(18), {at(8): at(18)})
+
+
+@pytest.mark.parametrize(
+    ("next_check", "outage_end"),
+    [(success(25), 25), (success(60), 8), (failure(60), 8), (success(6), 8)],
+    ids=["relay restarts", "reboot", "reboot without the API", "clock steps back"],
+)
+def test_a_failure_that_the_checks_leave_undecided_is_an_outage(next_check, outage_end):
+    _, outages = evaluate([success(0), failure(1), failure(8), next_check])
+    assert outages == {at(0): at(outage_end)}
+
+
+def test_an_undecided_failure_in_a_backup_delays_no_replay():
+    restored = ApiState(checked_at=at(8), decided_until=at(0), problem="status 502")
+    assert evaluate_check(restored, success(3_600), lost_until=at(60)).outages == ()
