@@ -90,8 +90,9 @@ def _should_retry(db: Connection, sent: Row, reason: str) -> bool:
     if sent.type == "refund.requested":
         return False
     if reason == "unknown_order":
-        # A restored Holdfast lacks the order until `resend.py` has run.
-        return is_accepted(db, "order.paid", sent.order_id)
+        # A dispute can overtake its order, and a restored Holdfast lacks the order until `resend.py` has run.
+        paid = find_event(db, "order.paid", sent.order_id)
+        return paid is not None and paid.answer in {None, ACCEPTED}
     return reason == "shop_suspended"
 
 
@@ -99,14 +100,15 @@ def publish_due(engine: Engine, publisher: Publisher) -> int:
     """Try to publish some of the events that are due; return how many."""
     now = time.time()
     is_due = outbox.c.send_at <= now
-    # A refund that overtakes its order is rejected for good. Only a notice may come before its order.
+    # A refund that overtakes its order is rejected for good. A notice may come before its order, and a
+    # dispute must not wait: if the answer is stuck, the period ends meanwhile.
     paid = outbox.alias("paid").c
     awaits_order = exists().where(
         paid.order_id == outbox.c.order_id,
         paid.type == "order.paid",
         paid.answer.is_(None),
     )
-    may_go = outbox.c.type.in_(["order.paid", NOTICE]) | ~awaits_order
+    may_go = outbox.c.type.in_(["order.paid", NOTICE, "dispute.opened"]) | ~awaits_order
     oldest = select(outbox.c.key).where(is_due, may_go).order_by(outbox.c.send_at).limit(50)
     lease = outbox.update().where(outbox.c.key.in_(oldest.with_for_update(skip_locked=True)))
     with engine.begin() as db:

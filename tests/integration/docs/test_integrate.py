@@ -80,6 +80,14 @@ def test_delivery_before_a_late_transfer_does_not_shorten_the_period(shop, guide
     assert shop.has("s-2") == 0
 
 
+def test_delivery_of_a_refunded_part_raises_no_error(shop, guide):
+    shop.buy(CART)
+    refund = {"refund_id": "r-1", "order_id": "o-1", "refunds": [{"seller_id": "s-1", "amount": 6_000}]}
+    guide.holdfast.request("refund.requested", refund)
+    guide.report_delivery("o-1", "s-1")
+    assert shop.has("s-1") == 0
+
+
 def test_dispute_leaves_the_other_sellers_part_unfrozen(shop, guide, clock):
     shop.buy(CART)
     guide.open_dispute("x-1", "o-1", "s-1", "It came broken.")

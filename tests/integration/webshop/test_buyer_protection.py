@@ -7,7 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
-from examples.webshop import outbox
+from examples.webshop import consumer, outbox
 from holdfast_client import InvalidData, Unavailable
 from tests.integration.webshop.running_shop import Order, running_shop
 from tests.integration.workers.escrow.lifecycle_support import clock, engine
@@ -153,6 +153,25 @@ def test_refund_waits_in_the_outbox_for_its_orders_answer(shop, monkeypatch):
         outbox.publish_due(shop.engine, shop)
     shop.exchange()
     assert shop.of(order) == (REFUNDED, B_HELD)
+
+
+def test_dispute_is_sent_although_its_orders_answer_is_stuck(shop):
+    order = Order()
+    shop.check_out(order)
+    with patch.object(consumer, "handle"):
+        shop.exchange()
+        shop.complain(order, "A")
+        shop.exchange()
+    assert shop.harness.value("SELECT count(*) FROM disputes WHERE order_id = :id", id=order.id) == 1
+
+
+def test_dispute_that_overtakes_its_order_is_repeated(shop, monkeypatch):
+    monkeypatch.setattr(outbox, "RETRY_SECONDS", 0)
+    order = Order()
+    shop.check_out(order)
+    shop.complain(order, "A")
+    shop.exchange()
+    assert shop.harness.value("SELECT count(*) FROM disputes WHERE order_id = :id", id=order.id) == 1
 
 
 def test_rejected_dispute_raises_an_alert(shop, order, go_to_day, caplog):
