@@ -170,8 +170,9 @@ def test_a_dispute_finds_the_money_after_caddy_was_down_at_the_periods_end(live_
     world.book(15_000, text=[ordered["payment_reference"]])
     for seller in ("C", "D"):
         shop.call_until_accepted("PUT", f"/orders/o-2/deliveries/{seller}", {"confirmed_by": "carrier"})
-    scheduled = world.wait_for_event("hold.scheduled", order_id="o-2", seller_id="C")
-    release_at = datetime.fromisoformat(scheduled["release_at"])
+    release_at = datetime.fromisoformat(
+        machine.sql("SELECT release_at FROM holds WHERE seller_id = 'C'").strip()
+    )
 
     wait_for(release_at - timedelta(seconds=19))
     machine.run("systemctl stop caddy")
