@@ -1,14 +1,18 @@
 """Requests to an endpoint on loopback: signatures, TLS, time-outs and the check of resolved addresses."""
 
 import asyncio
+import gzip
 import json
+import logging
 import socket
 import ssl
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from http.server import HTTPServer
+from ipaddress import ip_address
 from pathlib import Path
 from uuid import uuid4
 
@@ -27,22 +31,113 @@ EVENT = StoredEvent(uuid4(), "acme", "order.held", datetime.now(UTC), '{"order_i
 TRUSTS_NOTHING = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
 
-def post(url, *, tls=TRUSTS_NOTHING, addresses=("127.0.0.1",), is_production=True, **options):
-    """Return the status of one request. No name is really resolved."""
+@dataclass
+class Network:
+    """The addresses that were connected to, and the names that the system's resolver was asked for."""
 
+    addresses: list = field(default_factory=list)
+    names: list = field(default_factory=list)
+    failure: type[OSError] = ConnectionRefusedError
+
+
+@pytest.fixture(autouse=True)
+def network(monkeypatch):
+    """Let sockets reach only 127.0.0.1, and resolve no name. This lies below any HTTP library."""
+    network = Network()
+    real_connect = socket.socket.connect
+    real_getaddrinfo = socket.getaddrinfo
+
+    def connect(sock, address):
+        network.addresses.append(address[0])
+        if address[0] != "127.0.0.1":
+            raise network.failure
+        real_connect(sock, address)
+
+    def getaddrinfo(host, *arguments, **options):
+        name = host.decode() if isinstance(host, bytes) else host
+        try:
+            ip_address(name)
+        except ValueError:
+            network.names.append(name)
+            raise socket.gaierror from None
+        return real_getaddrinfo(host, *arguments, **options)
+
+    monkeypatch.setattr(socket.socket, "connect", connect)
+    monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
+    return network
+
+
+def a_client(url, *, tls=TRUSTS_NOTHING, addresses=("127.0.0.1",), is_production=True, **options):
     async def resolve(_host):
         if not addresses:
             raise socket.gaierror
         return addresses
 
+    return EndpointClient(url, tls, is_production=is_production, resolve=resolve, **options)
+
+
+async def status_of(client):
+    attempt = await client.post(*compose(EVENT, [parse_hmac_secret(SECRET)], datetime.now(UTC)))
+    return attempt.status
+
+
+def post_several(url, count, *, between=lambda: None, **options):
+    """Return the statuses of one client's requests; `between` runs in a thread before each later one."""
+
     async def send():
-        client = EndpointClient(url, tls, is_production=is_production, resolve=resolve, **options)
+        client = a_client(url, **options)
         try:
-            return await client.post(*compose(EVENT, [parse_hmac_secret(SECRET)], datetime.now(UTC)))
+            statuses = [await status_of(client)]
+            for _ in range(count - 1):
+                await asyncio.to_thread(between)
+                statuses.append(await status_of(client))
+            return statuses
         finally:
             await client.close()
 
-    return asyncio.run(send()).status
+    return asyncio.run(send())
+
+
+def post(url, **options):
+    """Return the status of one request."""
+    return post_several(url, 1, **options)[0]
+
+
+@contextmanager
+def raw_endpoint(*scripts):
+    """Serve one connection with each function in turn; yield the URL."""
+
+    def serve(server):
+        for script in scripts:
+            with suppress(OSError), server.accept()[0] as connection:
+                script(connection)
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        threading.Thread(target=serve, args=(server,), daemon=True).start()
+        yield f"http://127.0.0.1:{server.getsockname()[1]}/"
+
+
+def read_request(connection):
+    request = b""
+    while not request.endswith(b"}}"):
+        received = connection.recv(4096)
+        if not received:
+            raise ConnectionResetError
+        request += received
+    return request
+
+
+def answering(response, requests=None):
+    """Return a script that gives every request this response, and adds the request to `requests`."""
+
+    def script(connection):
+        while True:
+            request = read_request(connection)
+            if requests is not None:
+                requests.append(request)
+            connection.sendall(response)
+
+    return script
 
 
 @pytest.fixture
@@ -51,13 +146,39 @@ def receiver():
         yield receiver
 
 
-def test_the_request_goes_to_the_checked_address_under_the_urls_name(receiver, monkeypatch):
-    monkeypatch.setenv("ALL_PROXY", receiver.url)
+def test_the_request_goes_to_the_checked_address_under_the_urls_name(receiver, network):
     assert post(f"http://shop.invalid:{receiver.port}/hooks?a=b") == "HTTP 204"
     [request] = receiver.requests
     assert (request.path, request.headers["host"]) == ("/hooks?a=b", f"shop.invalid:{receiver.port}")
     assert request.headers["webhook-id"] == request.event["id"] == str(EVENT.event_id)
     assert request.event["data"] == {"order_id": "订单-1"}
+    assert network.addresses == ["127.0.0.1"]
+    assert network.names == []
+
+
+def test_the_path_and_query_keep_their_percent_encoding(receiver):
+    post(f"{receiver.url}/a%2Fb%7E?code=c%2F%3D%3D")
+    assert receiver.requests[0].path == "/hooks/a%2Fb%7E?code=c%2F%3D%3D"
+
+
+def test_proxy_variables_are_ignored(receiver, monkeypatch):
+    with closing(Receiver(SECRET)) as proxy:
+        for name in ("all_proxy", "http_proxy"):
+            monkeypatch.setenv(name, f"http://127.0.0.1:{proxy.port}")
+        for name in ("no_proxy", "NO_PROXY"):
+            monkeypatch.delenv(name, raising=False)
+        assert post(receiver.url) == "HTTP 204"
+    assert proxy.requests == []
+
+
+def test_a_cookie_is_neither_sent_back_nor_logged(caplog):
+    caplog.set_level(logging.INFO)
+    requests = []
+    response = b"HTTP/1.1 204 OK\r\nset-cookie: a=b\r\nset-cookie: secret,text=c\r\n\r\n"
+    with raw_endpoint(answering(response, requests)) as url:
+        assert post_several(url, 2) == ["HTTP 204", "HTTP 204"]
+    assert b"cookie" not in requests[1].lower()
+    assert "secret" not in caplog.text
 
 
 def test_a_redirect_is_not_followed(receiver):
@@ -78,19 +199,6 @@ def test_the_certificate_is_verified_for_the_urls_name(tmp_path):
         assert len(receiver.requests) == 1
 
 
-@pytest.fixture
-def asked(monkeypatch):
-    """Replace the transport, so that nothing connects anywhere; return the hosts that it is asked for."""
-    hosts = []
-
-    async def refuse(_transport, request):
-        hosts.append(request.url.host)
-        raise httpx.ConnectError("refused")
-
-    monkeypatch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", refuse)
-    return hosts
-
-
 @pytest.mark.parametrize(
     ("scheme", "addresses", "status"),
     [
@@ -99,30 +207,74 @@ def asked(monkeypatch):
         ("https", [], "host not found"),
     ],
 )
-def test_nothing_is_sent_if_a_name_resolves_to_a_forbidden_address(asked, scheme, addresses, status):
-    assert (post(f"{scheme}://shop.invalid/", addresses=addresses), asked) == (status, [])
+def test_nothing_is_sent_if_a_name_resolves_to_a_forbidden_address(network, scheme, addresses, status):
+    assert post(f"{scheme}://shop.invalid/", addresses=addresses) == status
+    assert network.addresses == []
 
 
-def test_each_address_is_tried_in_turn(asked):
+def test_each_address_is_tried_in_turn(network):
     addresses = ["2001:db8::1", "192.0.2.1"]
-    assert (post("https://shop.invalid/", addresses=addresses), asked) == ("connection failed", addresses)
+    assert post("https://shop.invalid/", addresses=addresses) == "connection failed"
+    assert network.addresses == addresses
 
 
-def test_the_address_that_answered_is_tried_first_by_later_clients(monkeypatch):
-    hosts, known = [], {}
-
-    async def answer_on_one(_transport, request):
-        hosts.append(request.url.host)
-        if request.url.host != "127.0.0.1":
-            raise httpx.ConnectTimeout("silent")
-        return httpx.Response(204, stream=httpx.ByteStream(b""))
-
-    monkeypatch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", answer_on_one)
+def test_the_address_that_answered_is_tried_first_by_later_clients(receiver, network):
+    network.failure = TimeoutError
+    known = {}
+    url = f"http://shop.invalid:{receiver.port}/"
     for _ in range(2):
-        assert (
-            post("https://shop.invalid/", addresses=["::1", "127.0.0.1"], last_addresses=known) == "HTTP 204"
-        )
-    assert hosts == ["::1", "127.0.0.1", "127.0.0.1"]
+        assert post(url, addresses=["::1", "127.0.0.1"], last_addresses=known) == "HTTP 204"
+    assert network.addresses == ["::1", "127.0.0.1", "127.0.0.1"]
+
+
+def test_a_response_is_neither_asked_for_compressed_nor_decompressed(network):
+    # Unpacked, it is too long to be read, which would cost the connection.
+    body = gzip.compress(bytes(1 << 20))
+    head = b"HTTP/1.1 200 OK\r\ncontent-encoding: gzip\r\ncontent-length: %d\r\n\r\n" % len(body)
+    requests = []
+    script = answering(head + body, requests)
+    with raw_endpoint(script, script) as url:
+        assert post_several(url, 2) == ["HTTP 200", "HTTP 200"]
+    assert len(network.addresses) == 1
+    assert b"accept-encoding" not in requests[0].lower()
+
+
+def test_a_long_response_is_not_read_to_its_end(network):
+    script = answering(b"HTTP/1.1 200 OK\r\ncontent-length: 2000000\r\n\r\n" + bytes(2_000_000))
+    with raw_endpoint(script, script) as url:
+        assert post_several(url, 2) == ["HTTP 200", "HTTP 200"]
+    assert len(network.addresses) == 2
+
+
+@pytest.mark.parametrize(("length", "status"), [(20_000, "HTTP 204"), (200_000, "no valid response")])
+def test_a_response_header_may_be_long_but_is_bounded(length, status):
+    with raw_endpoint(answering(b"HTTP/1.1 204 OK\r\nx: " + b"x" * length + b"\r\n\r\n")) as url:
+        assert post(url) == status
+
+
+def test_a_connection_closed_without_an_answer_has_a_fixed_status():
+    with raw_endpoint(read_request) as url:
+        assert post(url) == "no valid response"
+
+
+def test_a_response_on_an_idle_connection_is_not_the_next_answer():
+    is_idle = threading.Event()
+    has_sent = threading.Event()
+
+    def answer_twice(connection):
+        read_request(connection)
+        connection.sendall(b"HTTP/1.1 204 OK\r\n\r\n")
+        is_idle.wait()
+        connection.sendall(b"HTTP/1.1 204 OK\r\n\r\n")
+        has_sent.set()
+        read_request(connection)
+
+    def let_it_answer_again():
+        is_idle.set()
+        has_sent.wait()
+
+    with raw_endpoint(answer_twice, answering(b"HTTP/1.1 500 No\r\ncontent-length: 0\r\n\r\n")) as url:
+        assert post_several(url, 2, between=let_it_answer_again) == ["HTTP 204", "HTTP 500"]
 
 
 @pytest.mark.system
@@ -137,16 +289,13 @@ def test_the_address_that_answered_is_tried_first_by_later_clients(monkeypatch):
 def test_an_endless_response_ends_with_a_fixed_status(beginning, status):
     done = threading.Event()
 
-    def drip(server):
-        with suppress(OSError), server.accept()[0] as connection:
-            connection.sendall(beginning)
-            while not done.wait(0.05):
-                connection.sendall(b"x")
+    def drip(connection):
+        connection.sendall(beginning)
+        while not done.wait(0.05):
+            connection.sendall(b"x")
 
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        threading.Thread(target=drip, args=(server,), daemon=True).start()
+    with raw_endpoint(drip) as url:
         try:
-            url = f"http://127.0.0.1:{server.getsockname()[1]}/"
             assert post(url, timeout_seconds=0.5 if status == "timeout" else 30) == status
         finally:
             done.set()
