@@ -19,7 +19,7 @@ from baselines import MODULES, ORM_BASELINE, running_baseline
 from comparison import compare, resolve_commit
 from console_pages import measure_pages
 from database_work import WorkCounter
-from experiments import EXPERIMENTS, Size
+from experiments import EXPERIMENTS, HTTP_WEBHOOKS, Size
 from headline import measure_rounds
 from installed import KEPT_LOGS, Holdfast, running_holdfast
 from lifecycle import BATCH_SIZES, Credits, System, measure_lifecycles
@@ -27,7 +27,7 @@ from measuring import MeasurementFailed
 from operation import measure_idle, measure_latency, measure_withdrawals
 from over_http import measure_many_callers, measure_one_caller, measure_round_trips, open_api
 from payday import measure_paydays
-from report import Results, describe_commit, render, write_docs
+from report import Results, describe_commit, render, write_docs, write_webhook_docs
 from sqlalchemy import text
 from statement import measure_statement
 from storage import measure_storage
@@ -37,11 +37,11 @@ from holdfast.sandbox.errors import LocalServiceError
 from infra.rabbitmq.pika_internals import server_properties
 
 _OF_ONE_INSTALLATION = ("idle", "latency", "withdrawals", "lifecycle", "http")
-_USUAL = ("headline", *_OF_ONE_INSTALLATION, "orm", "statement")
+_USUAL = ("headline", *_OF_ONE_INSTALLATION, "orm", "statement", HTTP_WEBHOOKS)
 _FULL = (*_USUAL, "suspense", "scaling", "frameworks", "console", "lists", "storage", "webhooks", "payday")
 # Too long even for the full run.
-_PARTS = (*_FULL, *EXPERIMENTS, "age")
-_COMPARED = ("loopback", "network", "counts")
+_PARTS = tuple(dict.fromkeys([*_FULL, *EXPERIMENTS, "age"]))
+_COMPARED = ("loopback", "network", "counts", HTTP_WEBHOOKS)
 _FEWEST_ORDERS = 1_000
 _BEGAN = time.monotonic()
 _SAVED = KEPT_LOGS / "results.md"
@@ -57,9 +57,9 @@ def _parse() -> argparse.Namespace:
         "--against",
         metavar="COMMIT",
         help=f"take turns with this commit in those of {', '.join(EXPERIMENTS)} that are named,"
-        " by default the first three; other parts run only if named",
+        " by default the first four; other parts run only if named",
     )
-    add("--rounds", type=int, default=8, help="rounds of loopback and network (%(default)s)")
+    add("--rounds", type=int, default=8, help="rounds of a repeated experiment (%(default)s)")
     add("--copies", type=int, nargs="+", default=[1, 2, 4], help="workers in each pool (%(default)s)")
     add("--seconds", type=float, default=30, help="length of a lifecycle, or of five rounds (%(default)s)")
     add("--entries", type=int, default=20_000, help="entries of the statement (%(default)s)")
@@ -80,9 +80,10 @@ def _parse() -> argparse.Namespace:
         parser.error("--rounds and --copies must be at least 1")
     if options.against and resolve_commit(options.against) is None:
         parser.error(f"--against: this repository has no commit {options.against}")
-    if options.write_docs and not options.parts >= {"lifecycle", "orm"}:
-        parser.error("--write-docs needs the parts lifecycle and orm")
-    if options.write_docs:
+    options.writes_headline = options.write_docs and options.parts != {HTTP_WEBHOOKS}
+    if options.writes_headline and not options.parts >= {"lifecycle", "orm"}:
+        parser.error(f"--write-docs needs the parts lifecycle and orm, or only {HTTP_WEBHOOKS}")
+    if options.writes_headline:
         options.parts.add("headline")
     if min(options.seconds, options.entries, options.large // 10, options.payouts // 10) < 1:
         parser.error("--seconds and --entries must be at least 1, and --large and --payouts at least 10")
@@ -259,12 +260,12 @@ def main() -> int:
             _measure_age(options.large, results)
     finally:
         print(f"\n{render(results)}")
-    if options.write_docs and results.is_publishable():
+    if options.write_docs:
+        write_webhook_docs(results)
+    if options.writes_headline and results.is_publishable():
         write_docs(results)
-    elif options.write_docs:
-        _progress(
-            "the docs are unchanged, because the headline, the order lifecycle or its baseline is missing"
-        )
+    elif options.writes_headline:
+        _progress("the main results are unchanged: the headline, the lifecycle or its baseline is missing")
     _progress(f"{'incomplete' if results.failed else 'done'}; the results are in {_SAVED}")
     return 1 if results.failed else 0
 

@@ -18,10 +18,13 @@ from operation import LATENCY_ORDERS_PER_SECOND, measure_idle, measure_latency
 from over_http import CALLERS, Api, count_round_trips, measure_many_callers, measure_one_caller, open_api
 from payday import CHEAP_HASHES, offer_schedules, prepared_payday
 from trades import ONE_LARGE_SELLER, accept_cards
+from with_webhooks import MANY_CALLERS, hooked_shop, measure_hooked_orders, measure_lone_webhooks
 
 from clients import PROTECTION_SECONDS
 
 Steps = Iterator[tuple[str, Callable[[], Figures]]]
+
+HTTP_WEBHOOKS = "http-webhooks"
 
 _TWO_ZONES = Network(servers_ms=2)
 _SLOW_BANK = Network(servers_ms=2, bank_ms=200)
@@ -72,6 +75,13 @@ def _between_zones(size: Size) -> Steps:
         count = partial(_round_trips, holdfast, api)
         yield "orders in a row", partial(count, size.orders(per_second=10), 0)
         yield f"orders {_SPARSE_SECONDS} s apart", partial(count, size.orders(per_second=2), _SPARSE_SECONDS)
+
+
+def _with_webhooks(size: Size) -> Steps:
+    with running_holdfast() as holdfast, hooked_shop(holdfast) as shop:
+        for _ in range(size.rounds):
+            yield MANY_CALLERS, partial(measure_hooked_orders, shop, orders=size.orders(per_second=700))
+            yield "a lone order", partial(measure_lone_webhooks, shop, orders=size.orders(per_second=3))
 
 
 def _counted(size: Size) -> Steps:
@@ -188,6 +198,7 @@ EXPERIMENTS = {
     "loopback": Experiment("Short rounds on loopback", _on_loopback),
     "network": Experiment(f"A lone order with {_TWO_ZONES.servers_ms} ms to the servers", _between_zones),
     "counts": Experiment("PostgreSQL's work for an order", _counted),
+    HTTP_WEBHOOKS: Experiment("Orders by HTTP, answers as webhooks", _with_webhooks),
     "steady": Experiment("Each pool's cost for an order", _at_a_steady_rate),
     "copies": Experiment("Copies of each worker", _with_copies),
     "slow-bank": Experiment(f"A payday with a bank that takes {_SLOW_BANK.bank_ms} ms", _with_a_slow_bank),

@@ -186,11 +186,16 @@ def _start(installation: Installation) -> StartUp:
     return StartUp(ready_at - steps[0], ready_at - steps[-1])
 
 
+def add_shop(installation: Installation, shop: str, reference_prefix: str, *terms: str) -> None:
+    """Add a shop with the recommended terms, the shortest protection period, and these further `terms`."""
+    terms += ("--protection-days", str(PROTECTION_SECONDS), "--reference-prefix", reference_prefix)
+    installation.run_command("shop", "add", shop, *_RECOMMENDED_TERMS, *terms)
+
+
 def _register_shop(installation: Installation, *terms: str) -> Ed25519PrivateKey:
     key = Ed25519PrivateKey.generate()
     public = base64.b64encode(key.public_key().public_bytes_raw()).decode()
-    terms += ("--protection-days", str(PROTECTION_SECONDS), "--reference-prefix", REFERENCE_PREFIX)
-    installation.run_command("shop", "add", SHOP, *_RECOMMENDED_TERMS, *terms)
+    add_shop(installation, SHOP, REFERENCE_PREFIX, *terms)
     scopes = ("--scope", "orders", "--scope", "sellers")
     installation.run_command("shop", "key", "add", SHOP, *scopes, "--ed25519", public)
     return key

@@ -57,18 +57,23 @@ class _Connection:
     writer: asyncio.StreamWriter
     key: str
 
-    async def request(self, line: str, headers: str = "", body: bytes = b"") -> dict[str, Any]:
+    async def request(
+        self, line: str, headers: str = "", body: bytes = b"", *, status: int = 200
+    ) -> dict[str, Any]:
         head = f"{line} HTTP/1.1\r\nHost: bench\r\nAuthorization: Bearer {self.key}\r\n{headers}"
         self.writer.write(f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body)
         response = (await self.reader.readuntil(b"\r\n\r\n")).lower()
         content = await self.reader.readexactly(int(response.partition(b"content-length:")[2].split()[0]))
-        if not response.startswith(b"http/1.1 200"):
+        if not response.startswith(b"http/1.1 %d" % status):
             raise MeasurementFailed(f"{line}: {content.decode()}")
         return json.loads(content)
 
-    async def pay(self, order: Order) -> None:
+    async def pay(self, order: Order, *, respond_async: bool = False) -> None:
         headers = f"Idempotency-Key: {order['order_id']}\r\nContent-Type: application/json\r\n"
-        await self.request("POST /v1/order.paid", headers, json.dumps(order).encode())
+        if respond_async:
+            headers += "Prefer: respond-async\r\n"
+        status = 202 if respond_async else 200
+        await self.request("POST /v1/order.paid", headers, json.dumps(order).encode(), status=status)
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,9 +93,9 @@ class Api:
             writer.close()
 
 
-def open_api(holdfast: Holdfast) -> Api:
-    """Give the shop an API key."""
-    key = holdfast.installation.run_command("shop", "api-key", "add", SHOP, "--scope", "orders").strip()
+def open_api(holdfast: Holdfast, shop: str = SHOP) -> Api:
+    """Give a shop an API key."""
+    key = holdfast.installation.run_command("shop", "api-key", "add", shop, "--scope", "orders").strip()
     return Api(holdfast.installation.api_url or "", key)
 
 
@@ -160,7 +165,7 @@ def measure_many_callers(api: Api, system: System, *, seconds: float = 0, orders
     system.catch_up()
     with _polling(api) as feed:
         stopwatch = Stopwatch(system.pids)
-        sent = asyncio.run(_send_orders(api, system, seconds, orders))
+        sent = asyncio.run(send_orders(api, system, seconds=seconds, orders=orders))
         await_releases(feed, sent)
         system.catch_up()
         measured = stopwatch.seconds(), stopwatch.cpu_seconds(), feed.repeated.total()
@@ -190,7 +195,16 @@ async def measure_round_trips(api: Api, system: System) -> RoundTrips:
     return RoundTrips(statistics.median(http) * 1000, statistics.median(amqp) * 1000)
 
 
-async def _send_orders(api: Api, system: System, seconds: float, orders: int) -> list[Order]:
+async def send_orders(
+    api: Api,
+    system: System,
+    *,
+    seconds: float = 0,
+    orders: int = 0,
+    callers: int = CALLERS,
+    make: Callable[[], Order] = make_order,
+    respond_async: bool = False,
+) -> list[Order]:
     """Let each caller send its next order when the last is answered; the credits follow the answers."""
     until, held, credited = time.monotonic() + seconds, [], 0
     begun = itertools.count()
@@ -198,15 +212,15 @@ async def _send_orders(api: Api, system: System, seconds: float, orders: int) ->
     async def call() -> None:
         async with api.connect() as connection:
             while next(begun) < orders or time.monotonic() < until:
-                await connection.pay(order := make_order())
+                await connection.pay(order := make(), respond_async=respond_async)
                 held.append(order)
 
-    callers = asyncio.gather(*(call() for _ in range(CALLERS)))
-    while not callers.done() or credited < len(held):
-        await asyncio.wait([callers], timeout=_CREDITS_SECONDS)
+    calls = asyncio.gather(*(call() for _ in range(callers)))
+    while not calls.done() or credited < len(held):
+        await asyncio.wait([calls], timeout=_CREDITS_SECONDS)
         new, credited = held[credited:], len(held)
         await asyncio.to_thread(credit, system, new)
-    await callers
+    await calls
     return held
 
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from baselines import ORM_BASELINE
 from comparison import Comparison
 from console_pages import PageTime
+from experiments import EXPERIMENTS, HTTP_WEBHOOKS
 from headline import Round, describe_rounds
 from installed import StartUp
 from lifecycle import BATCH_SIZES, Credits, Lifecycles
@@ -25,6 +26,7 @@ from payday import Payday
 from statement import Statement
 from storage import TABLES, Storage
 from webhook_backlog import WebhookBacklog
+from with_webhooks import MANY_CALLERS, RATE
 
 from holdfast.sandbox.installation import CHECKOUT
 
@@ -68,6 +70,10 @@ class Results:
             (one for one in self.lifecycles if (one.system, one.batch_size, one.credits) == wanted), None
         )
 
+    def find_webhook_path(self) -> Comparison | None:
+        title = EXPERIMENTS[HTTP_WEBHOOKS].title
+        return next((comparison for comparison in self.comparisons if comparison.title == title), None)
+
     def is_publishable(self) -> bool:
         needed = [*(("Holdfast", size) for size in BATCH_SIZES), (ORM_BASELINE, 1)]
         return bool(self.rounds) and all(self.find(*one, Credits.INTERLEAVED) for one in needed)
@@ -87,18 +93,21 @@ def describe_commit() -> str:
     return f"commit `{commit}`" + (" with uncommitted changes" if changes else "")
 
 
-def render(results: Results, *, with_warnings: bool = True) -> str:
-    """Return the sections that have results. The warnings concern one run, so the manual leaves them out."""
+def _origin(results: Results) -> str:
     cpu = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text(encoding="utf-8"))
     memory_gib = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
-    origin = (
+    return (
         f"Measured by `{results.command}` at {results.commit} on {datetime.now(UTC):%Y-%m-%d}:"
         f" {cpu[1] if cpu else platform.machine()}, {memory_gib:.0f} GiB,"
         f" {results.versions}Python {platform.python_version()}."
     )
+
+
+def render(results: Results, *, with_warnings: bool = True) -> str:
+    """Return the sections that have results. The warnings concern one run, so the manual leaves them out."""
     sections = [
         headline(results),
-        origin,
+        _origin(results),
         f"Failed, and so missing below: {'; '.join(results.failed)}." if results.failed else "",
         _table(
             "Alternating rounds",
@@ -162,13 +171,36 @@ def headline(results: Results) -> str:
 def write_docs(results: Results) -> None:
     """Replace the marked results in docs/internals/performance.md and README.md."""
     # docs/operate/retention.md states the storage figures.
-    page = render(
-        replace(results, storage=None, pages=_slowest(results.pages), lists=_slowest(results.lists)),
-        with_warnings=False,
+    shown = replace(
+        results,
+        storage=None,
+        pages=_slowest(results.pages),
+        lists=_slowest(results.lists),
+        comparisons=[other for other in results.comparisons if other is not results.find_webhook_path()],
     )
-    for name, content in (("docs/internals/performance.md", page), ("README.md", headline(results))):
-        before, start, rest = (CHECKOUT / name).read_text(encoding="utf-8").partition("<!-- bench -->")
-        _, end, after = rest.partition("<!-- /bench -->")
+    _write_marked("bench", page=render(shown, with_warnings=False), readme=headline(results))
+
+
+def write_webhook_docs(results: Results) -> None:
+    """Replace the results of the HTTP-and-webhook path, if it was measured. They have their own markers."""
+    comparison = results.find_webhook_path()
+    if comparison is None:
+        return
+    rates = comparison.ours[MANY_CALLERS][RATE]
+    summary = (
+        f"With orders by HTTP and every answer as a webhook, it takes"
+        f" **{statistics.median(rates):,.0f} orders a second** on {len(os.sched_getaffinity(0))} cores.\n"
+        f"That is the median of {len(rates)} rounds,"
+        f" which ranged from {min(rates):,.0f} to {max(rates):,.0f}."
+    )
+    page = "\n\n".join([_comparison_table(comparison), _origin(results)])
+    _write_marked(HTTP_WEBHOOKS, page=page, readme=summary)
+
+
+def _write_marked(marker: str, *, page: str, readme: str) -> None:
+    for name, content in (("docs/internals/performance.md", page), ("README.md", readme)):
+        before, start, rest = (CHECKOUT / name).read_text(encoding="utf-8").partition(f"<!-- {marker} -->")
+        _, end, after = rest.partition(f"<!-- /{marker} -->")
         (CHECKOUT / name).write_text(f"{before}{start}\n{content}\n{end}{after}", encoding="utf-8")
 
 
