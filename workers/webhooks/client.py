@@ -6,20 +6,24 @@ import ssl
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final
 
+import aiohttp
 import httpx
+import yarl
+from aiohttp.http import HttpProcessingError
 from msgspec import Raw
 
 from infra.crypto.signatures import sign_v1
 from infra.messaging.outbox import StoredEvent
 from schemas.envelope import SIGNATURE_HEADER, OwnEvent, encode_event
+from workers.webhooks.connections import open_session
 from workers.webhooks.decisions import REQUEST_SECONDS, DeliveryAttempt, address_problem, read_retry_after
 
 Resolver = Callable[[str], Awaitable[Sequence[str]]]
 
-_CONNECT_SECONDS: Final = 5.0
 _ADDRESS_CACHE_SECONDS: Final = 30.0
 # A short response is read and discarded, so that its connection can be used again.
 _DISCARD_BYTES: Final = 64 << 10
@@ -28,6 +32,16 @@ _DISCARD_SECONDS: Final = 0.5
 
 class _NotSent(Exception):
     """No request was sent; the message is the attempt's status."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Target:
+    """A parsed URL, and the session that sends to it."""
+
+    # httpx keeps a URL's percent-encoding, which may be part of a token. yarl would normalize it.
+    url: httpx.URL
+    host: str
+    session: aiohttp.ClientSession
 
 
 async def resolve_host(host: str) -> list[str]:
@@ -50,7 +64,7 @@ class EndpointClient:
     The connections to one URL.
 
     It connects to the addresses that it has checked, never to the name, which could resolve differently a
-    second time. The bare transport follows no redirect, keeps no cookie and uses no proxy.
+    second time. It follows no redirect.
 
     `last_addresses` has each host's address to try first. Share it between clients, so that an address that
     does not answer delays only one request.
@@ -70,8 +84,10 @@ class EndpointClient:
         self._is_production = is_production
         self._resolve = resolve
         self._timeout_seconds = timeout_seconds
-        self._transport = httpx.AsyncHTTPTransport(verify=tls)
-        self._addresses: Sequence[str] = ()
+        self._tls = tls
+        self._target: _Target | None = None
+        # The URL with each allowed address as its host.
+        self._urls: dict[str, yarl.URL] = {}
         self._resolved_at = 0.0
         self._last_addresses = {} if last_addresses is None else last_addresses
 
@@ -82,78 +98,77 @@ class EndpointClient:
                 response = await self._send(headers, body)
         except _NotSent as reason:
             return DeliveryAttempt(str(reason))
-        except (TimeoutError, httpx.TimeoutException):
+        except TimeoutError:
             return DeliveryAttempt("timeout")
-        except (httpx.InvalidURL, UnicodeError):
+        except (httpx.InvalidURL, aiohttp.InvalidURL, UnicodeError):
             return DeliveryAttempt("invalid URL")
-        except (httpx.TransportError, OSError) as error:
+        except (aiohttp.ClientError, OSError) as error:
             return DeliveryAttempt(_describe(error))
         await _discard(response)
-        wait_seconds = read_retry_after(response.headers.get("retry-after", ""), datetime.now(UTC))
-        return DeliveryAttempt.answered(response.status_code, wait_seconds)
+        retry_after = response.headers.get("retry-after")
+        wait_seconds = read_retry_after(retry_after, datetime.now(UTC)) if retry_after else 0
+        return DeliveryAttempt.answered(response.status, wait_seconds)
 
     async def close(self) -> None:
-        await self._transport.aclose()
+        if self._target is not None:
+            await self._target.session.close()
 
-    async def _send(self, headers: Mapping[str, str], body: bytes) -> httpx.Response:
-        url = httpx.URL(self.url)
-        host = url.raw_host.decode()
-        allowed = await self._allowed_addresses(host, is_plain=url.scheme != "https")
-        known = self._last_addresses.get(host)
+    async def _send(self, headers: Mapping[str, str], body: bytes) -> aiohttp.ClientResponse:
+        if self._target is None:
+            url = httpx.URL(self.url)
+            self._target = _Target(url, url.raw_host.decode(), open_session(self._tls, url.netloc.decode()))
+        target = self._target
+        urls = await self._allowed_urls(target)
+        allowed = list(urls)
+        known = self._last_addresses.get(target.host)
         first = allowed.index(known) if known in allowed else 0
         *others, last = [*allowed[first:], *allowed[:first]]
 
-        async def send_to(address: str) -> httpx.Response:
+        async def send_to(address: str) -> aiohttp.ClientResponse:
             # Noted beforehand, so that the next request continues here if this one runs out of time.
-            self._last_addresses[host] = address
-            request = httpx.Request(
-                "POST",
-                url.copy_with(host=address),
-                headers={
-                    "host": url.netloc.decode(),
-                    "content-type": "application/json",
-                    "user-agent": "holdfast",
-                    **headers,
-                },
-                content=body,
-                extensions={"sni_hostname": host, "timeout": {"connect": _CONNECT_SECONDS}},
+            self._last_addresses[target.host] = address
+            return await target.session.post(
+                urls[address], headers=headers, data=body, server_hostname=target.host, allow_redirects=False
             )
-            return await self._transport.handle_async_request(request)
 
         for address in others:
-            with suppress(httpx.ConnectError, httpx.ConnectTimeout):
+            with suppress(aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError):
                 return await send_to(address)
         return await send_to(last)
 
-    async def _allowed_addresses(self, host: str, *, is_plain: bool) -> Sequence[str]:
-        if not self._addresses or time.monotonic() - self._resolved_at > _ADDRESS_CACHE_SECONDS:
+    async def _allowed_urls(self, target: _Target) -> Mapping[str, yarl.URL]:
+        if not self._urls or time.monotonic() - self._resolved_at > _ADDRESS_CACHE_SECONDS:
             try:
-                addresses = await self._resolve(host)
+                addresses = await self._resolve(target.host)
             except OSError:
                 raise _NotSent("host not found") from None
+            loopback_only = self._is_production and target.url.scheme != "https"
             for address in addresses:
-                if problem := address_problem(address, loopback_only=is_plain and self._is_production):
+                if problem := address_problem(address, loopback_only=loopback_only):
                     raise _NotSent(problem)
-            self._addresses = addresses
+            self._urls = {
+                address: yarl.URL(str(target.url.copy_with(host=address)), encoded=True)
+                for address in addresses
+            }
             self._resolved_at = time.monotonic()
-        return self._addresses
+        return self._urls
 
 
-def _describe(error: BaseException) -> str:
-    cause: BaseException | None = error
-    while cause is not None:
-        if isinstance(cause, ssl.SSLCertVerificationError):
-            return "invalid certificate"
-        cause = cause.__cause__ or cause.__context__
-    return "connection failed" if isinstance(error, httpx.ConnectError) else "no valid response"
+def _describe(error: Exception) -> str:
+    if isinstance(error, aiohttp.ClientConnectorCertificateError):
+        return "invalid certificate"
+    return "connection failed" if isinstance(error, aiohttp.ClientConnectorError) else "no valid response"
 
 
-async def _discard(response: httpx.Response) -> None:
-    with suppress(TimeoutError, httpx.TransportError, OSError):
-        try:
+async def _discard(response: aiohttp.ClientResponse) -> None:
+    """Read a short body. aiohttp reuses the connection once the body has ended, and otherwise closes it."""
+    try:
+        if response.content.at_eof():
+            return
+        with suppress(aiohttp.ClientError, HttpProcessingError, OSError):
             async with asyncio.timeout(_DISCARD_SECONDS):
-                async for _ in response.aiter_raw():
-                    if response.num_bytes_downloaded > _DISCARD_BYTES:
+                async for _ in response.content.iter_any():
+                    if response.content.total_bytes > _DISCARD_BYTES:
                         break
-        finally:
-            await response.aclose()
+    finally:
+        response.close()
