@@ -15,6 +15,8 @@ REQUEST_SECONDS: Final = 15.0
 REQUESTS_PER_SHOP: Final = 8
 # Two, so that one request that hangs blocks no other.
 FIRST_REQUESTS: Final = 2
+# After a success, the events that wait for a retry fall due within this time.
+CATCH_UP_SECONDS: Final = 60
 SECRET_OVERLAP: Final = timedelta(hours=24)
 
 _MAX_URL_CHARACTERS: Final = 2_000
@@ -26,8 +28,8 @@ _METADATA: Final = frozenset(
     map(ip_address, ("fd00:ec2::254", "fd20:ce::254", "100.100.100.200", "168.63.129.16", "192.0.0.192"))
 )
 
-# The schedule of the Standard Webhooks specification; its last delay repeats.
-_RETRY_SECONDS: Final = (5, 300, 1_800, 7_200, 18_000, 36_000, 50_400, 72_000, 86_400)
+_MIN_RETRY_SECONDS: Final = 5
+_MAX_RETRY_SECONDS: Final = 86_400
 _JITTER: Final = 0.2
 _MAX_RETRY_AFTER_SECONDS: Final = 3_600
 # The longest response time that more requests at once may lead to; it leaves a margin to the time-out.
@@ -141,13 +143,15 @@ def read_retry_after(header: str, now: datetime) -> int:
     return min(seconds, _MAX_RETRY_AFTER_SECONDS)
 
 
-def retry_seconds(attempts: int, chance: float = 0.0) -> int:
+def retry_seconds(failing_seconds: float, chance: float = 0.0) -> int:
     """
-    Return the delay after an event's failed attempts, counted from 1.
+    Return a retry's delay: a third of the time since the event first failed, from 5 seconds to a day.
 
     `chance`, from 0 to 1, adds up to a fifth, so that events that failed together are not retried together.
     """
-    return round(_RETRY_SECONDS[min(attempts, len(_RETRY_SECONDS)) - 1] * (1 + _JITTER * chance))
+    seconds = max(failing_seconds / 3, _MIN_RETRY_SECONDS)
+    seconds = min(seconds, _MAX_RETRY_SECONDS)
+    return round(seconds * (1 + _JITTER * chance))
 
 
 def adapt_concurrency(limit: int, attempt: DeliveryAttempt, *, position: int, seconds: float) -> int:

@@ -8,21 +8,24 @@ until the check for missed events has passed it.
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Final
+from typing import Any, Final
 from uuid import UUID
 
-from sqlalchemy import Connection, text
+from sqlalchemy import Connection, Result, text
 
 from infra.messaging.outbox import REPLY_ONLY_KEY, StoredEvent
 from infra.postgres.arrays import array_of, text_array, uuid_array
 from infra.postgres.lookups import FENCE
 from ledger.ids import ShopId
-from workers.webhooks.decisions import TEST_EVENT
+from workers.webhooks.decisions import CATCH_UP_SECONDS, TEST_EVENT
 from workers.webhooks.store import State
 
 _PAGE: Final = 5_000
 _BEFORE_ALL: Final = datetime(2000, 1, 1, tzinfo=UTC)
 _EVENT: Final = "event_id, shop_id, type, occurred_at, CAST(data AS text) AS data"
+_DELIVERY: Final = f"""
+    {_EVENT}, attempts, CASE WHEN attempts > 0 THEN greatest(first_failed_at, queued_at) END AS failing_since
+"""
 _INSERT: Final = """
     INSERT INTO webhook_deliveries AS old (shop_id, event_id, type, occurred_at, data, next_attempt_at)
 """
@@ -32,10 +35,11 @@ _IS_WANTED: Final = f"""(cardinality(CAST(:types AS text[])) = 0 OR type = ANY(C
 
 @dataclass(frozen=True, slots=True)
 class Delivery:
-    """An undelivered event, and the number of its failed attempts."""
+    """An undelivered event, the number of its failed attempts, and the time of the first."""
 
     event: StoredEvent
     attempts: int
+    failing_since: datetime | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +81,7 @@ def insert_deliveries(connection: Connection, state: State, event_ids: Collectio
                     FROM own WHERE {_IS_WANTED}
                     ON CONFLICT (shop_id, event_id) DO UPDATE
                     SET ended_at = NULL, attempts = 0, last_status = NULL, queued_at = excluded.queued_at,
-                        next_attempt_at = excluded.next_attempt_at
+                        next_attempt_at = excluded.next_attempt_at, catch_ups_left = DEFAULT
                     WHERE old.ended_at IS NOT NULL
                 )
                 SELECT count(*) FROM own
@@ -147,40 +151,50 @@ def find_due(
     """Return the deliveries that have been due for longest."""
     rows = connection.execute(
         text(f"""
-            SELECT {_EVENT}, attempts FROM webhook_deliveries
+            SELECT {_DELIVERY} FROM webhook_deliveries
             WHERE shop_id = :shop AND ended_at IS NULL AND next_attempt_at <= statement_timestamp()
               AND event_id <> ALL (CAST(:besides AS uuid[]))
             ORDER BY next_attempt_at LIMIT :limit
         """),
         {"shop": shop_id, "besides": uuid_array(list(besides)), "limit": limit},
     )
-    return [Delivery(StoredEvent(*row[:-1]), row.attempts) for row in rows]
+    return _read_deliveries(rows)
 
 
 def find_probe(connection: Connection, shop_id: ShopId) -> list[Delivery]:
     """Return the one delivery that is least likely to be refused for its content, due or not."""
     rows = connection.execute(
         text(f"""
-            SELECT {_EVENT}, attempts FROM webhook_deliveries WHERE shop_id = :shop AND event_id = (
+            SELECT {_DELIVERY} FROM webhook_deliveries WHERE shop_id = :shop AND event_id = (
                 SELECT event_id FROM webhook_deliveries WHERE shop_id = :shop AND ended_at IS NULL
                 ORDER BY type <> :test, attempts, occurred_at DESC LIMIT 1)
         """),
         {"shop": shop_id, "test": TEST_EVENT},
     )
-    return [Delivery(StoredEvent(*row[:-1]), row.attempts) for row in rows]
+    return _read_deliveries(rows)
+
+
+def _read_deliveries(rows: Result[*tuple[Any, ...]]) -> list[Delivery]:
+    return [Delivery(StoredEvent(*event), attempts, since) for *event, attempts, since in rows.all()]
 
 
 def write_outcomes(connection: Connection, shop_id: ShopId, outcomes: Sequence[Outcome]) -> None:
+    # One probe for each row. With stale statistics, a join on the key can read all of the shop's deliveries.
     connection.execute(
-        text("""
+        text(f"""
             UPDATE webhook_deliveries AS d
             SET attempts = attempts + 1, last_status = given.status,
+                first_failed_at = CASE WHEN attempts = 0 AND given.seconds IS NOT NULL THEN clock_timestamp()
+                                       ELSE first_failed_at END,
                 ended_at = CASE WHEN given.seconds IS NULL THEN clock_timestamp() ELSE ended_at END,
                 next_attempt_at = clock_timestamp() + make_interval(secs => coalesce(given.seconds, 0))
             FROM unnest(CAST(:ids AS uuid[]), CAST(:statuses AS text[]), CAST(:seconds AS integer[]))
                 AS given(event_id, status, seconds)
-            WHERE d.shop_id = :shop AND d.event_id = given.event_id
-              AND d.event_id = ANY(CAST(:ids AS uuid[]))
+            CROSS JOIN LATERAL (
+                SELECT ctid FROM webhook_deliveries
+                WHERE shop_id = :shop AND event_id = given.event_id {FENCE}
+            ) AS found
+            WHERE d.ctid = found.ctid
         """),
         {
             "shop": shop_id,
@@ -188,6 +202,20 @@ def write_outcomes(connection: Connection, shop_id: ShopId, outcomes: Sequence[O
             "statuses": text_array([outcome.status for outcome in outcomes]),
             "seconds": array_of([outcome.retry_seconds for outcome in outcomes]),
         },
+    )
+
+
+def catch_up(connection: Connection, shop_id: ShopId) -> None:
+    """Spread later retries over the next minute. An event that is refused for ever runs out of catch-ups."""
+    connection.execute(
+        text(f"""
+            UPDATE webhook_deliveries
+            SET next_attempt_at = statement_timestamp() + random() * interval '{CATCH_UP_SECONDS} seconds',
+                catch_ups_left = catch_ups_left - 1
+            WHERE shop_id = :shop AND ended_at IS NULL AND attempts > 0 AND catch_ups_left > 0
+              AND next_attempt_at > statement_timestamp() + interval '{CATCH_UP_SECONDS} seconds'
+        """),
+        {"shop": shop_id},
     )
 
 

@@ -101,9 +101,9 @@ def check_for_missed(engine: Engine, shop_id: ShopId) -> bool:
 
 
 class Intake:
-    """Consumes the queue of every shop that has an endpoint. `wake` is called when deliveries are new."""
+    """Consumes the queue of every shop that has an endpoint. `wake` gets a shop with new deliveries."""
 
-    def __init__(self, engine: Engine, broker_url: str, wake: Callable[[], None]) -> None:
+    def __init__(self, engine: Engine, broker_url: str, wake: Callable[[ShopId], None]) -> None:
         self._engine = engine
         self._broker_url = broker_url
         self._wake = wake
@@ -138,7 +138,9 @@ class Intake:
 class _Consumer:
     """The subscriptions of one broker connection."""
 
-    def __init__(self, engine: Engine, connection: pika.BlockingConnection, wake: Callable[[], None]) -> None:
+    def __init__(
+        self, engine: Engine, connection: pika.BlockingConnection, wake: Callable[[ShopId], None]
+    ) -> None:
         self._engine = engine
         self._connection = connection
         self._wake = wake
@@ -173,7 +175,7 @@ class _Consumer:
         failpoint("webhook: before record")
         is_recorded = record_events(self._engine, shop_id, {id_ for ids in messages.values() for id_ in ids})
         failpoint("webhook: recorded")
-        self._wake()
+        self._wake(shop_id)
         if not is_recorded:
             self._unsubscribe(shop_id)
         with time_limit(self._connection, _BROKER_SECONDS):

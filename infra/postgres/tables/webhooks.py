@@ -64,9 +64,20 @@ webhook_deliveries = Table(
     Column("last_status", Text, nullable=True),
     # When it was delivered. A test event also ends if it fails.
     moment("ended_at", nullable=True),
+    # When its first attempt failed. Older releases leave it out or stale, and `queued_at` then applies.
+    moment("first_failed_at", nullable=True),
+    # How often another event's success may still bring its retry forward.
+    Column("catch_ups_left", Integer, nullable=False, server_default="5"),
     # A shop's next requests.
     Index(
         "webhook_deliveries_due_idx", "shop_id", "next_attempt_at", postgresql_where=text("ended_at IS NULL")
+    ),
+    # Retries that a success brings forward.
+    Index(
+        "webhook_deliveries_catch_up_idx",
+        "shop_id",
+        "next_attempt_at",
+        postgresql_where=text("ended_at IS NULL AND attempts > 0 AND catch_ups_left > 0"),
     ),
     # Rows to delete.
     Index(

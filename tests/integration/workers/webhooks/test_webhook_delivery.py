@@ -67,9 +67,11 @@ def test_an_event_that_is_refused_for_ever_blocks_no_other_and_is_never_dropped(
     wait_until(lambda: shop.count("attempts = 2"), what="the first retry has failed by itself")
     first, second = (int(one.headers["webhook-timestamp"]) for one in shop.receiver.requests)
     assert second - first >= 5
+    assert shop.count("next_attempt_at < now() + interval '10 seconds'") == 1
     staff.harness.execute(
         "UPDATE webhook_deliveries SET attempts = 500, next_attempt_at = now(),"
-        " queued_at = now() - interval '1 hour' WHERE shop_id = :shop",
+        " queued_at = now() - interval '4 days', first_failed_at = now() - interval '4 days'"
+        " WHERE shop_id = :shop",
         shop=shop.id,
     )
     wait_until(

@@ -2,7 +2,6 @@
 
 import heapq
 from datetime import UTC, datetime
-from itertools import accumulate
 
 import pytest
 
@@ -69,15 +68,25 @@ def test_a_malformed_url_is_refused_without_being_repeated(url):
     assert "hunter2" not in str(refusal.value)
 
 
-def test_retries_follow_the_specification_and_then_come_daily():
-    since_first = list(accumulate(retry_seconds(attempts) for attempts in range(1, 10)))
-    # The specification's "time since start" of its second, fifth and last attempt.
-    assert since_first[::4] == [5, 7 * 3_600 + 35 * 60 + 5, 75 * 3_600 + 35 * 60 + 5]
-    assert retry_seconds(10) == retry_seconds(10_000) == 86_400
+@pytest.mark.parametrize(
+    ("failing_seconds", "seconds"),
+    [(-60, 5), (0, 5), (15, 5), (60, 20), (2_400, 800), (3 * 86_400, 86_400), (300 * 86_400, 86_400)],
+)
+def test_a_retry_waits_a_third_of_the_time_of_failure(failing_seconds, seconds):
+    assert retry_seconds(failing_seconds) == seconds
+
+
+def test_the_first_day_has_34_attempts():
+    failing_seconds = 0
+    attempts = 0
+    while failing_seconds < 86_400:
+        attempts += 1
+        failing_seconds += retry_seconds(failing_seconds)
+    assert attempts == 34
 
 
 def test_jitter_adds_up_to_a_fifth():
-    assert [retry_seconds(2, chance) for chance in (0, 0.5, 1)] == [300, 330, 360]
+    assert [retry_seconds(900, chance) for chance in (0, 0.5, 1)] == [300, 330, 360]
 
 
 @pytest.mark.parametrize(
