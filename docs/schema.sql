@@ -3493,7 +3493,9 @@ CREATE TABLE public.webhook_deliveries (
     attempts integer DEFAULT 0 NOT NULL,
     next_attempt_at timestamp with time zone NOT NULL,
     last_status text,
-    ended_at timestamp with time zone
+    ended_at timestamp with time zone,
+    first_failed_at timestamp with time zone,
+    catch_ups_left integer DEFAULT 5 NOT NULL
 );
 
 CREATE TABLE public.webhook_endpoints (
@@ -4385,6 +4387,8 @@ CREATE INDEX trace_contexts_recorded_at_idx ON public.trace_contexts USING brin 
 CREATE INDEX transfers_open_idx ON public.transfers USING btree (touched_at) WHERE (state = ANY (ARRAY['ready'::text, 'sending'::text, 'unknown'::text, 'submitted'::text]));
 
 CREATE INDEX transfers_unpaid_idx ON public.transfers USING btree (state) WHERE (state = ANY (ARRAY['failed'::text, 'returned'::text]));
+
+CREATE INDEX webhook_deliveries_catch_up_idx ON public.webhook_deliveries USING btree (shop_id, next_attempt_at) WHERE ((ended_at IS NULL) AND (attempts > 0) AND (catch_ups_left > 0));
 
 CREATE INDEX webhook_deliveries_due_idx ON public.webhook_deliveries USING btree (shop_id, next_attempt_at) WHERE (ended_at IS NULL);
 
