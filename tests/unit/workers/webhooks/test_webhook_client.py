@@ -1,7 +1,6 @@
 """Requests to an endpoint on loopback: signatures, TLS, time-outs and the check of resolved addresses."""
 
 import asyncio
-import gzip
 import json
 import logging
 import socket
@@ -199,6 +198,15 @@ def test_the_certificate_is_verified_for_the_urls_name(tmp_path):
         assert len(receiver.requests) == 1
 
 
+def test_a_tls_connection_is_used_again(tmp_path, network):
+    certificate, key = a_certificate(tmp_path).values()
+    serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    serving.load_cert_chain(certificate, key)
+    with closing(Receiver(SECRET, tls=serving)) as receiver:
+        assert post_several(receiver.url, 3, tls=verifying_context(certificate)) == ["HTTP 204"] * 3
+    assert len(network.addresses) == 1
+
+
 @pytest.mark.parametrize(
     ("scheme", "addresses", "status"),
     [
@@ -228,8 +236,8 @@ def test_the_address_that_answered_is_tried_first_by_later_clients(receiver, net
 
 
 def test_a_response_is_neither_asked_for_compressed_nor_decompressed(network):
-    # Unpacked, it is too long to be read, which would cost the connection.
-    body = gzip.compress(bytes(1 << 20))
+    # An attempt to unpack it would fail, and cost the connection.
+    body = b"this is not gzip"
     head = b"HTTP/1.1 200 OK\r\ncontent-encoding: gzip\r\ncontent-length: %d\r\n\r\n" % len(body)
     requests = []
     script = answering(head + body, requests)
