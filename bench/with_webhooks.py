@@ -25,7 +25,7 @@ RATE: Final = "orders/s"
 
 _SHOP: Final = "hooked"
 _PREFIX: Final = "HOOKED"
-_PROCESSES: Final = ("webhooks", "api", "payment", "escrow", "relay")
+_PROCESSES: Final = ("webhooks", "api", "payment", "bank-events", "escrow", "relay")
 _WARM_UP_ORDERS: Final = 200
 # Long enough for the sender to fall idle and close its connections.
 _LONE_PAUSE_SECONDS: Final = 0.2
