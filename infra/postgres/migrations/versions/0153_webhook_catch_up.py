@@ -2,8 +2,8 @@
 
 from alembic import op
 
-revision = "0152"
-down_revision = "0151"
+revision = "0153"
+down_revision = "0152"
 
 
 def upgrade() -> None:
