@@ -1,8 +1,8 @@
 """An aiohttp session for endpoints that are not trusted."""
 
 import asyncio
+import re
 import ssl
-from functools import partial
 from typing import Final
 
 import aiohttp
@@ -14,6 +14,9 @@ _CONNECT_SECONDS: Final = 5.0
 _KEEP_ALIVE_SECONDS: Final = 1.0
 # Of one header. A content security policy can exceed aiohttp's default of 8 KiB.
 _MAX_HEADER_BYTES: Final = 32 << 10
+# Of the status line and all headers.
+_MAX_HEAD_BYTES: Final = 100 << 10
+_END_OF_HEAD: Final = re.compile(rb"\n\r?\n")
 
 
 def open_session(tls: ssl.SSLContext, host: str) -> aiohttp.ClientSession:
@@ -31,11 +34,7 @@ def open_session(tls: ssl.SSLContext, host: str) -> aiohttp.ClientSession:
 
 
 class _Connector(aiohttp.TCPConnector):
-    """
-    Drops a connection on which the endpoint sends more than it was asked for.
-
-    aiohttp would buffer such responses without a limit, and take one for the answer to the next request.
-    """
+    """Puts a `_Guard` between each connection and aiohttp."""
 
     async def connect(
         self,
@@ -50,32 +49,64 @@ class _Connector(aiohttp.TCPConnector):
             if transport is None or handler is None:
                 # It is lost already, which the request will report.
                 return connection
-            is_reused = isinstance(transport.get_protocol(), _Idle)
+            is_reused = isinstance(transport.get_protocol(), _Guard)
             if is_reused and handler.should_close:
                 connection.close()
                 continue
-            transport.set_protocol(handler)
-            connection.add_callback(partial(_watch_idle, transport, handler))
+            guard = _Guard(transport, handler)
+            transport.set_protocol(guard)
+            connection.add_callback(guard.end_request)
             return connection
 
 
-def _watch_idle(transport: asyncio.Transport, handler: asyncio.Protocol) -> None:
-    if not transport.is_closing():
-        transport.set_protocol(_Idle(transport, handler))
+class _Guard(asyncio.Protocol):
+    """
+    Passes one request's response on to aiohttp, and drops the connection if the endpoint sends more later.
 
-
-class _Idle(asyncio.Protocol):
-    """Stands in for aiohttp's protocol between requests."""
+    aiohttp would buffer such responses without a limit, and take one for the answer to the next request.
+    """
 
     def __init__(self, transport: asyncio.Transport, handler: asyncio.Protocol) -> None:
         self._transport = transport
         self._handler = handler
+        # The status line and headers so far; None once they have ended.
+        self._head: bytes | None = b""
+        self._is_idle = False
 
-    def data_received(self, _data: bytes) -> None:
-        self._transport.abort()
+    def end_request(self) -> None:
+        self._is_idle = True
+
+    def data_received(self, data: bytes) -> None:
+        if self._is_idle:
+            self._transport.abort()
+        elif self._head is None:
+            self._handler.data_received(data)
+        else:
+            self._receive_head(self._head, data)
+
+    def _receive_head(self, earlier: bytes, data: bytes) -> None:
+        """Pass the head on by itself. aiohttp would lose its status over a wrong body, such as a 204's."""
+        received = earlier + data
+        end = _END_OF_HEAD.search(received, max(0, len(earlier) - 2), _MAX_HEAD_BYTES)
+        if end is not None:
+            self._head = None
+            self._handler.data_received(received[len(earlier) : end.end()])
+            if body := received[end.end() :]:
+                self._handler.data_received(body)
+        elif len(received) < _MAX_HEAD_BYTES:
+            self._head = received
+            self._handler.data_received(data)
+        else:
+            self._transport.abort()
+
+    def pause_writing(self) -> None:
+        self._handler.pause_writing()
 
     def resume_writing(self) -> None:
         self._handler.resume_writing()
+
+    def eof_received(self) -> bool | None:
+        return self._handler.eof_received()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._handler.connection_lost(exc)

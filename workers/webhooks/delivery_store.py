@@ -206,16 +206,23 @@ def write_outcomes(connection: Connection, shop_id: ShopId, outcomes: Sequence[O
 
 
 def catch_up(connection: Connection, shop_id: ShopId) -> None:
-    """Spread later retries over the next minute. An event that is refused for ever runs out of catch-ups."""
+    """
+    Spread later retries over the next minute. An event that is refused for ever runs out of catch-ups.
+
+    The shop is locked meanwhile, so this takes one page. Each further success takes the next.
+    """
     connection.execute(
         text(f"""
             UPDATE webhook_deliveries
             SET next_attempt_at = statement_timestamp() + random() * interval '{CATCH_UP_SECONDS} seconds',
                 catch_ups_left = catch_ups_left - 1
-            WHERE shop_id = :shop AND ended_at IS NULL AND attempts > 0 AND catch_ups_left > 0
-              AND next_attempt_at > statement_timestamp() + interval '{CATCH_UP_SECONDS} seconds'
+            WHERE ctid = ANY(ARRAY(
+                SELECT ctid FROM webhook_deliveries
+                WHERE shop_id = :shop AND ended_at IS NULL AND attempts > 0 AND catch_ups_left > 0
+                  AND next_attempt_at > statement_timestamp() + interval '{CATCH_UP_SECONDS} seconds'
+                ORDER BY next_attempt_at LIMIT :page))
         """),
-        {"shop": shop_id},
+        {"shop": shop_id, "page": _PAGE},
     )
 
 

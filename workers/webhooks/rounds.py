@@ -112,9 +112,7 @@ def _record(connection: Connection, state: store.State, finished: Sequence[Finis
     probe_at = state.now + timedelta(seconds=max([*waits, breaker.probe_seconds if breaker.is_down else 0]))
     if state.probe_at is not None:
         # A request that was already in flight does not shorten a wait that the endpoint has asked for.
-        is_breakers_wait = state.probe_at <= state.now + timedelta(seconds=before.probe_seconds)
-        if not (has_recovered and is_breakers_wait):
-            probe_at = max(probe_at, state.probe_at)
+        probe_at = max(probe_at, state.probe_at)
     waits_until = probe_at if probe_at > state.now else None
     has_delivered = any(attempt.is_delivered for _, attempt in finished)
     if has_delivered and waits_until is None and not has_recovered:

@@ -1,6 +1,6 @@
 """When a failed webhook is retried, and what brings its retry forward."""
 
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -37,6 +37,10 @@ def retry_now(shop, assignments):
     wait_until(lambda: shop.count("attempts > 100") == 1, what="the retry has failed")
 
 
+def read_probe_time(shop):
+    return shop.harness.value("SELECT probe_at FROM webhook_states WHERE shop_id = :id", id=shop.id)
+
+
 def test_time_in_a_backlog_does_not_lengthen_a_retry(a_shop):
     shop = a_shop().connect()
     fail_once(shop)
@@ -63,16 +67,21 @@ def test_a_success_brings_a_retry_forward_five_times(a_shop):
     assert brought_forward == [1, 1, 1, 1, 1, 0]
 
 
-@pytest.mark.parametrize("failure_score", [0, 50], ids=["breaker closed", "breaker open"])
-def test_a_success_in_flight_does_not_shorten_retry_after(a_shop, failure_score):
+@pytest.mark.parametrize(
+    ("failure_score", "seconds"),
+    [(0, 1_800), (50, 1_800), (56, 59)],
+    ids=["breaker closed", "breaker open", "shorter than the breaker's wait"],
+)
+def test_a_success_in_flight_does_not_shorten_retry_after(a_shop, failure_score, seconds):
     shop = a_shop().connect()
     shop.receiver.answer = shop.receiver.hang
     slow = shop.emit()
     wait_until(lambda: shop.receiver.requests, what="it hangs")
-    shop.receiver.retry_after = "1800"
+    shop.receiver.retry_after = str(seconds)
     shop.receiver.answer = lambda _event: 429
     shop.emit()
     wait_until(lambda: shop.count("attempts > 0") == 1, what="the endpoint has asked for time")
+    paused_until = read_probe_time(shop)
     shop.harness.execute(
         "UPDATE webhook_states SET failure_score = :score WHERE shop_id = :shop",
         score=failure_score,
@@ -83,6 +92,6 @@ def test_a_success_in_flight_does_not_shorten_retry_after(a_shop, failure_score)
     other = a_shop().connect()
     other.wait_for(other.emit())
     assert len(shop.receiver.requests) == 2
-    wait = shop.harness.value("SELECT probe_at - now() FROM webhook_states WHERE shop_id = :id", id=shop.id)
-    assert wait > timedelta(minutes=29)
+    assert paused_until - datetime.now(UTC) > timedelta(seconds=seconds - 60)
+    assert read_probe_time(shop) == paused_until
     assert shop.count("ended_at IS NULL AND catch_ups_left = 5") == 1

@@ -260,6 +260,26 @@ def test_a_response_header_may_be_long_but_is_bounded(length, status):
         assert post(url) == status
 
 
+def test_the_headers_are_bounded_in_total():
+    headers = b"".join(b"x-%d: %s\r\n" % (number, b"a" * 30_000) for number in range(4))
+    with raw_endpoint(answering(b"HTTP/1.1 204 OK\r\n" + headers + b"\r\n")) as url:
+        assert post(url) == "no valid response"
+
+
+@pytest.mark.parametrize(
+    ("response", "status"),
+    [
+        (b"HTTP/1.1 204 OK\r\ncontent-length: 2\r\n\r\nok", "HTTP 204"),
+        (b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok, and a debug message", "HTTP 200"),
+        (b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\nno chunk\r\n", "HTTP 200"),
+    ],
+    ids=["204 with a body", "longer than declared", "broken chunk"],
+)
+def test_a_malformed_body_does_not_change_the_status(response, status):
+    with raw_endpoint(answering(response), answering(response)) as url:
+        assert post_several(url, 2) == [status, status]
+
+
 def test_a_connection_closed_without_an_answer_has_a_fixed_status():
     with raw_endpoint(read_request) as url:
         assert post(url) == "no valid response"
