@@ -20,6 +20,8 @@ from ledger.ids import ShopId
 from workers.webhooks.decisions import CATCH_UP_SECONDS, TEST_EVENT
 from workers.webhooks.store import State
 
+# The table of deliveries is often almost empty. A plan kept from such a time would scan a later backlog.
+PREFER_INDEXES: Final = "SELECT set_config('enable_seqscan', 'off', true)"
 _PAGE: Final = 5_000
 _BEFORE_ALL: Final = datetime(2000, 1, 1, tzinfo=UTC)
 _EVENT: Final = "event_id, shop_id, type, occurred_at, CAST(data AS text) AS data"

@@ -5,7 +5,7 @@ import time
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Final, NamedTuple
+from typing import NamedTuple
 from uuid import UUID
 
 import structlog
@@ -19,9 +19,6 @@ from workers.webhooks.decisions import TEST_EVENT, Breaker, DeliveryAttempt, ret
 from workers.webhooks.delivery_store import Delivery, Outcome
 
 log = structlog.get_logger(__name__)
-
-# The table of deliveries is often almost empty. A plan kept from such a time would scan a later backlog.
-_BY_INDEX: Final = "SELECT set_config('enable_seqscan', 'off', true)"
 
 begin_at_zero(WEBHOOK_REQUESTS, ("delivered", "failed"))
 
@@ -57,7 +54,7 @@ def advance(
 ) -> Round | None:
     """Record finished attempts and fetch up to `limit` deliveries; release the shop once it is idle."""
     round_ = None
-    with begin_with(engine, _BY_INDEX) as (connection, _):
+    with begin_with(engine, delivery_store.PREFER_INDEXES) as (connection, _):
         state = store.lock_shop(connection, shop_id)
         read_at = time.monotonic()
         if state is None:
