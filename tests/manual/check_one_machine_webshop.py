@@ -180,7 +180,8 @@ def test_a_dispute_finds_the_money_after_caddy_was_down_at_the_periods_end(live_
     assert shop.call("PUT", "/orders/o-2/complaints/c-1", complaint) == {"holdfast": "pending"}
     assert datetime.now(UTC) < release_at
     wait_for(release_at + timedelta(seconds=15))
-    assert "relays cannot reach the API" in world.shell.type("sudo -iu ada holdfast doctor")
+    doctor = f"sudo -iu ada env HOLDFAST_PROTECTION_DAY_SECONDS={_DAY_SECONDS} holdfast doctor"
+    assert "relays cannot reach the API" in world.shell.type(doctor)
     machine.run("systemctl start caddy")
 
     def find_answer():
