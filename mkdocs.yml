@@ -35,7 +35,6 @@ markdown_extensions:
 validation:
   nav: {omitted_files: info, not_found: warn, absolute_links: warn}
   links: {not_found: warn, anchors: warn, absolute_links: warn, unrecognized_links: warn}
-not_in_nav: /start/protection-period.md # only forwards older links
 # Every other page of docs/ must be listed here. Each tab is a folder; deployed alerts link to runbook.md, so it stays.
 nav:
   - Start:

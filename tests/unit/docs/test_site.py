@@ -79,8 +79,7 @@ def test_the_site_shows_the_changelog_and_the_upgrade_page_links_to_it(site: Pat
 
 
 def test_every_page_has_a_place_in_the_navigation() -> None:
-    config = yaml.load((CHECKOUT / "mkdocs.yml").read_text(encoding="utf-8"), Loader=_Loader)  # noqa: S506
-    forwarding_page = config["not_in_nav"].removeprefix("/")
-    placed = {*_pages(config["nav"]), forwarding_page}
+    nav = yaml.load((CHECKOUT / "mkdocs.yml").read_text(encoding="utf-8"), Loader=_Loader)["nav"]  # noqa: S506
+    placed = set(_pages(nav))
     written = {str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md")}
     assert written == placed, "give each new page of docs/ a line under `nav` in mkdocs.yml"
