@@ -45,6 +45,14 @@ _FOR_DEBITS: Final = {
     ),
     "transfers": "end_to_end_id, message_id, state, hold_reason, amount_minor, settled_line, is_cancelled",
 }
+# Enough to see, after a data loss, whether the connector has sent the payment of each debit.
+_FOR_RECOVERY: Final = {
+    "journal": "bank_id",
+    "loss_checks": "check_id, forgotten_id, proof",
+    "lines": "statement_line, is_credit, currency, amount_minor, booked_on, end_to_end_id",
+    "payment_files": "message_id, stage, upload_stage, upload_step",
+    "transfers": "end_to_end_id, message_id, state",
+}
 CONNECTOR: Final = (
     "REVOKE ALL ON ALL TABLES IN SCHEMA connector FROM {operator}",
     "GRANT USAGE ON SCHEMA connector TO {bank}, {approvals}, {operator}, {viewer}, {payout}, {relay}",
@@ -59,6 +67,10 @@ CONNECTOR: Final = (
         f"GRANT SELECT ({names}) ON connector.{table} TO {{relay}}, {{viewer}}"
         for table, names in _FOR_DEBITS.items()
     ),
+    *(
+        f"GRANT SELECT ({names}) ON connector.{table} TO {{payout}}, {{viewer}}"
+        for table, names in _FOR_RECOVERY.items()
+    ),
 )
 
 # The paragraph about this schema in docs/reference/database-roles.md.
@@ -66,8 +78,8 @@ ABOUT_CONNECTOR: Final = (
     "The schema `connector` is the bank connector's journal. `holdfast_bank` has all rights on its tables."
     " Operators can read them and record decisions about files. `holdfast_viewer` can read the state of files"
     " and payments, but no payer or payee. `holdfast_payout` can read which accounts the connector can pay,"
-    " and which payments operators have cancelled. `holdfast_relay` and `holdfast_viewer` can read the"
-    " amounts of statement entries and payments. No other role has access."
+    " which payments have left or are cancelled, and the amounts of statement entries. `holdfast_relay` and"
+    " `holdfast_viewer` can read the amounts of statement entries and payments. No other role has access."
     " When operators bank by hand, `holdfast_approvals` inserts their requests, and only `holdfast_bank` can"
     " write an answer, which it encrypts to a key in the requester's memory. It logs each taken file through"
     " the function `note_file_taken`, under the operator who asked."
