@@ -33,6 +33,7 @@ from workers.recovery.replay.store import ask_for_replay, give_up_replay
 from workers.recovery.restore_reconciliation import (
     describe_unresolved_loss,
     fetch_transfers,
+    find_debit_decisions,
     find_decisions,
     find_decisions_without_bank,
     require_no_doubt,
@@ -150,6 +151,11 @@ class ResumeAfterDataLoss(Command):
                 "there is no unresolved data loss; nothing is changed",
             )
         require_no_doubt(context.connection, "payouts cannot resume")
+        if set(find_debit_decisions(context.connection)) - set(self._findings):
+            raise CommandFailed(
+                "payouts cannot resume: a debit without a payment has just arrived; see"
+                " `holdfast recover report`"
+            )
         ended = end_losses(
             context.work.connection, by=context.operator, second=context.approver, why=self.why
         )

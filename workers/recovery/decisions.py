@@ -7,7 +7,7 @@ listed here, one decision per line.
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from enum import StrEnum
 
 from accounting.amounts import money
@@ -25,6 +25,7 @@ class DiscrepancyKind(StrEnum):
     OTHER_END = "transfer_ended_otherwise"
     PAID_THOUGH_REFUSED = "transfer_paid_though_refused"
     CREDIT_WITHOUT_ORDER = "credit_without_order"
+    DEBIT_WITHOUT_PAYMENT = "debit_without_payment"
     IN_DOUBT = "payments_in_doubt"
     OTHER_ACCOUNT = "transfer_to_another_account"
     NOT_COMPARED = "transfer_not_compared"
@@ -80,6 +81,18 @@ class OpenCredit:
     received_at: datetime
 
 
+@dataclass(frozen=True, slots=True)
+class UnknownDebit:
+    """Money that has left the bank, and for which the connector has sent no payment; minor units."""
+
+    bank_id: str
+    statement_line: str
+    amount_minor: int
+    currency: str
+    end_to_end_id: str | None
+    booked_on: date
+
+
 # States in which the bank may not know the transfer: unsent, or uncertain and to be queried and resent.
 _NOT_AT_BANK = frozenset(
     {"checking", "pending", "proposed", "ready", "waiting", "rejected", "sending", "unknown", SETTLED_BY_HAND}
@@ -114,6 +127,13 @@ _BOOK_REJECTED = (
 _FIND_OWNER = (
     "have shops republish lost orders, and repeat any lost action that booked it, such as a carry-over,"
     " deposit or assignment: its money may already be paid out. Return it only once you have ruled out both"
+)
+_ASK_FOR_LIST = (
+    "do not write it off: if the copy of `kept` was rolled back, it may be a payment that Holdfast would"
+    " send again. Have the bank revoke the old machine's access, then ask it for all payment files received"
+    " since the loss began, including future-dated and held ones. Enter that list with `holdfast bank files"
+    " confirm`, and assign the debit to its file with `holdfast suspense match-file`. If you know that it is"
+    " no payment of Holdfast's, such as a charge or a refund paid by hand, book it as what it is"
 )
 _AWAIT_RELEASES = "its withdrawal waits for the seller's releases: keep all workers running, and look again"
 
@@ -230,6 +250,17 @@ def credits_without_orders(credits_: Sequence[OpenCredit]) -> Iterator[Decision]
             f" {credit.bank_id}, received on {credit.received_at.astimezone(UTC):%Y-%m-%d}",
             _FIND_OWNER,
         )
+
+
+def debit_without_payment(debit: UnknownDebit) -> Decision:
+    """Return the decision for a debit that may show the copy of `kept` to be incomplete."""
+    quoted_id = f", id {debit.end_to_end_id}" if debit.end_to_end_id else ""
+    return Decision(
+        DiscrepancyKind.DEBIT_WITHOUT_PAYMENT,
+        debit.statement_line,
+        f"{money(debit.amount_minor, debit.currency)} at {debit.bank_id} on {debit.booked_on}{quoted_id}",
+        _ASK_FOR_LIST,
+    )
 
 
 def payments_in_doubt(since: datetime | None, *, is_listed: bool) -> Decision:

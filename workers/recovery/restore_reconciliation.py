@@ -3,7 +3,7 @@ Reconcile a restored database with the bank, for operators and for the payout wo
 
 Nothing new is submitted while a data loss is unresolved. Payouts resume automatically if all input has been
 replayed, no operator acted in the lost interval, the connector has proved that its record of sent payments is
-complete, and every transfer at the bank is known.
+complete, no debit contradicts that proof, and every transfer at the bank is known.
 """
 
 import threading
@@ -29,11 +29,13 @@ from workers.payout.instructions import BankStatus, ListedTransfer
 from workers.payout.transfers.payee_store import RecalledPayment, find_recalled_payments
 from workers.recovery import store
 from workers.recovery.data_loss_store import Loss, end_losses, find_losses, is_quiet
+from workers.recovery.debit_store import find_unknown_debits
 from workers.recovery.decisions import (
     Decision,
     compare_transfers,
     concerns_payouts,
     credits_without_orders,
+    debit_without_payment,
     dump_of_another_server,
     may_be_old,
     payments_in_doubt,
@@ -184,6 +186,12 @@ def _other_decisions(connection: Connection) -> Iterator[Decision]:
     if is_unverified(connection):
         yield NOT_VERIFIED
     yield from credits_without_orders(store.find_open_credits(connection))
+    yield from find_debit_decisions(connection)
+
+
+def find_debit_decisions(connection: Connection) -> list[Decision]:
+    """Return a decision for each debit that may be a payment which the copy of `kept` lacks."""
+    return [debit_without_payment(debit) for debit in find_unknown_debits(connection)]
 
 
 def describe_unresolved_loss(losses: Sequence[Loss]) -> str | None:
@@ -242,6 +250,9 @@ def resolve_recovered_losses(engine: Engine, bank: ListingBank) -> bool:
         )
         return True
     with engine.begin() as connection:
+        # A statement may have arrived during the comparison.
+        if find_debit_decisions(connection):
+            return True
         ended = end_losses(
             connection,
             by="holdfast",
