@@ -152,6 +152,12 @@ class Site:
 
     # The operators.
 
+    def register_account(self):
+        account = ("sim", iso.OURS, "--why", "the client account")
+        terms = ("--currency=EUR", "--purpose=clients", "--opening", "0", "--as-of", "2026-01-01")
+        self.system.holdfast("bank", "account", "add", *account, *terms)
+        self.system.holdfast("bank", "account", "payouts", *account)
+
     def await_checkpoint(self):
         """Wait until the broker has a checkpoint from after now."""
         query, now = "SELECT count(*) FROM high_water_marks WHERE at > %s", database_time(self.postgres)
@@ -239,3 +245,10 @@ class Site:
         is_ok, found = report(self.system)
         assert is_ok, found
         assert self.system.broken_promises() == []
+
+    def check_day(self):
+        unclosed = "SELECT FROM bank_statements WHERE closed_at IS NULL"
+        self.wait(lambda: not sql(self.system, unclosed), "all closed")
+        day = self.system.holdfast_json("reconcile", "--account", iso.OURS)
+        assert day["closing"] == day["ledger"] == 0
+        assert day["open"] == []

@@ -25,12 +25,7 @@ def site(postgres, broker, tmp_path):
     site = Site(postgres, broker, tmp_path)
     try:
         site.open(statements="every_business_day = false")
-        account = ("sim", iso.OURS, "--why", "the client account")
-        opening = ("--opening", "0", "--as-of", "2026-01-01")
-        site.system.holdfast(
-            "bank", "account", "add", *account, "--currency=EUR", "--purpose=clients", *opening
-        )
-        site.system.holdfast("bank", "account", "payouts", *account)
+        site.register_account()
         yield site
     finally:
         site.system.close()
@@ -101,22 +96,13 @@ def await_end(site, withdrawal, event):
     site.wait(lambda: sql(site.system, query, withdrawal), f"{withdrawal} has ended")
 
 
-def check_day(site):
-    site.wait(
-        lambda: not sql(site.system, "SELECT FROM bank_statements WHERE closed_at IS NULL"), "all closed"
-    )
-    day = site.system.holdfast_json("reconcile", "--account", iso.OURS)
-    assert day["closing"] == day["ledger"] == 0
-    assert day["open"] == []
-
-
 def test_each_seller_is_paid_once_after_three_files_went_wrong(site):
     for go_wrong, (withdrawal, event, _) in CASES.items():
         site.system.holdfast(*go_wrong(site), *BY_TWO)
         await_end(site, withdrawal, event)
     assert site.available() == {"s-a": SALES, "s-b": SALES - 3_000}
     site.check_books(a=0, b=3_000)
-    check_day(site)
+    site.check_day()
 
 
 @pytest.mark.release
@@ -141,4 +127,4 @@ def test_decision_outlasts_a_restore(site, go_wrong, restored_to):
     sql(site.system, "UPDATE transfers SET touched_at = touched_at - interval '1 day' WHERE ended_at IS NULL")
     await_end(site, withdrawal, event)
     site.check_books(**paid)
-    check_day(site)
+    site.check_day()
