@@ -122,6 +122,16 @@ def test_a_failed_write_leaves_no_cluster_file_that_the_next_run_would_keep(scri
     assert stat.S_IMODE(cluster_file.stat().st_mode) == 0o640
 
 
+def test_a_good_backup_key_passes_with_the_age_of_debian_13(script):
+    # Like age 1.2, it refuses an output that is also an input.
+    age = 'age() { [[ $* != *"-o /dev/null /dev/null" ]] && grep -q ^age1 "$2"; }'
+    recipients = script.folder / "backup.recipients"
+    recipients.write_text("age1key\n")
+    assert script.call(f"{age}; require_recipients").returncode == 0
+    recipients.write_text("AGE-SECRET-KEY-1\n")
+    assert "public half" in script.call(f"{age}; require_recipients").stderr
+
+
 def test_a_failed_take_over_leaves_the_owner_as_it_was(script):
     assert script.call("take_over").returncode == 0
     assert script.call(f"{_FULL_DISK}; take_over").returncode != 0
