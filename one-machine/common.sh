@@ -8,7 +8,6 @@ commit_file=$config_dir/commit
 deploy_dir=/opt/holdfast/deploy
 storage=/mnt/backup
 profile=/var/lib/holdfast-bank/profile.toml
-cluster_dir=/var/lib/postgresql/15/main
 # Not in the backup: a restored machine must not inherit the progress of the old one.
 progress_root=/var/lib/holdfast-machine
 progress_dir=$progress_root/$verb
@@ -48,6 +47,7 @@ begin() {
     trap 'exit 130' INT
     trap 'exit 143' TERM
     trap finish EXIT
+    select_system
     venv=$(installed_venv)
     # A machine that was set up by hand may mount its storage elsewhere.
     storage=$(grep -soPm1 '^RequiresMountsFor=\K.*' /etc/systemd/system/holdfast-backup.service || echo "$storage")
@@ -225,10 +225,7 @@ write_heartbeat_url() {
 
 # --- Refusals, which change nothing ---
 
-require_debian_12() {
-    local system
-    system=$(sed -n 's/^\(ID\|VERSION_ID\)=//p' /etc/os-release | tr -d '"' | sort -r | paste -sd ' ')
-    [ "$system" = "debian 12" ] || fail "this system is $system, and $verb needs Debian 12. Use a machine that has it."
+require_systemd() {
     [ -d /run/systemd/system ] || fail "systemd is not running, and $verb needs it. Use a machine that boots it."
 }
 
@@ -267,6 +264,7 @@ require_installation() {
     if [ ! -e $config_dir/set-up.env ] || [ ! -x "$venv/bin/holdfast" ]; then
         fail "Holdfast is not installed on this machine. Run install or restore first."
     fi
+    refuse_upgraded_system
     local other_verb
     for other_verb in install restore; do
         ! is_unfinished $other_verb || fail "$other_verb has not finished on this machine. Run it again first."
@@ -277,14 +275,14 @@ require_installation() {
 require_empty_machine() {
     local found
     found=$(list_existing_data)
-    [ -z "$found" ] || fail "this machine belongs to another installation: it has ${found%%$'\n'*}. Run $verb on an empty Debian 12."
+    [ -z "$found" ] || fail "this machine belongs to another installation: it has ${found%%$'\n'*}. Run $verb on an empty Debian $debian_version."
 }
 
 list_existing_data() {
     local path
     for path in "$config_dir"/set-up.env "$progress_root"/{install,restore}/checks.done /etc/systemd/system/holdfast* /var/lib/holdfast-kept/*/* \
         /etc/rabbitmq/rabbitmq.conf /etc/postgresql/*/*; do
-        [ ! -e "$path" ] || [ "$path" = /etc/postgresql/15/main ] || echo "$path"
+        [ ! -e "$path" ] || [ "$path" = "$cluster_config_dir" ] || echo "$path"
     done
     if has_database_data; then
         echo "data in PostgreSQL"
@@ -296,8 +294,8 @@ list_existing_data() {
 
 # PostgreSQL numbers the databases and tables of users from 16384.
 has_database_data() {
-    [ -d $cluster_dir/base ] || return
-    [ -n "$(find $cluster_dir/{base,pg_tblspc} -printf '%f\n' | awk '/^[0-9]+$/ && $0 + 0 >= 16384')" ]
+    [ -d "$cluster_dir/base" ] || return
+    [ -n "$(find "$cluster_dir"/{base,pg_tblspc} -printf '%f\n' | awk '/^[0-9]+$/ && $0 + 0 >= 16384')" ]
 }
 
 # Someone may have finished by hand what a failed run began, which the recorded progress does not show.

@@ -58,9 +58,11 @@ install_machine() {
     show "Starting Holdfast"
     start_holdfast
     step alerts "Setting up the alerts" start_alerts
+    step updates "Switching on Debian's security updates" enable_security_updates
     mark_done finished
     echo
     echo "Holdfast runs, with a backup and alerts."
+    warn_of_unsynchronized_clock
     print_operators_commands
 }
 
@@ -75,6 +77,7 @@ apply_settings() {
     write_heartbeat_url
     show "Setting up the alerts"
     start_alerts
+    warn_of_unsynchronized_clock
     echo
     print_operators_commands
 }
@@ -113,9 +116,36 @@ require_profile() {
     example_iban=$(grep -om1 'DE[0-9]\{20\}' "$example")
     content=$(sed 's/#.*//' "$profile" | tr -d ' \t\r')
     [[ ${content^^} != *"$example_iban"* ]] || fail "$profile still has the example's IBAN. Put in your account, and run install again."
+    refuse_example_holder "$example" "${content^^}"
+    refuse_example_bic "$example" "${content^^}" "${example_iban:4:8}"
     if grep -q '^copy_command=' <<< "$content" && ! grep -qxF "${copy_command// /}" <<< "$content"; then
         fail "$profile has another copy_command, but a restore needs every payment file on the storage. Remove that line."
     fi
+}
+
+# refuse_example_holder EXAMPLE CONTENT: the profile's content is in upper case, without comments and spaces.
+refuse_example_holder() {
+    local holder key
+    holder=$(grep -oPm1 '^holder = "\K[^"]+' "$1")
+    for key in holder initiating_party; do
+        if grep -qiE "$key=[\"']+${holder// /}[\"']" <<< "$2"; then
+            fail "$profile still has the example's $key, $holder. Put in the name of your account's holder, and run install again."
+        fi
+    done
+}
+
+# refuse_example_bic EXAMPLE CONTENT BANK_CODE: the BIC is a real bank's, so that bank's customers may have it.
+refuse_example_bic() {
+    local bic table tables
+    bic=$(grep -oPm1 '^bic = "\K[^"]+' "$1")
+    # A line for each table, and so for each account.
+    tables=${2//$'\n'/ }
+    tables=${tables//[[\{]/$'\n'}
+    while read -r table; do
+        if [[ $table == *"$bic"* && ! $table =~ DE[0-9]{2}$3 ]]; then
+            fail "$profile still has the example's BIC, $bic, for an account at another bank. Put in your bank's, and run install again."
+        fi
+    done <<< "$tables"
 }
 
 require_unused_storage() {
@@ -145,10 +175,10 @@ complete_profile() {
 
 # The package's cluster has this machine's locale, which the machine of a restore may lack.
 create_cluster() {
-    systemctl stop postgresql@15-main
+    systemctl stop "$cluster_unit"
     # The checks have found no data in it, and only later steps write any.
-    rm -rf /etc/postgresql/15/main "$cluster_dir"
-    pg_createcluster --locale C.UTF-8 15 main >/dev/null
+    rm -rf "$cluster_config_dir" "$cluster_dir"
+    pg_createcluster --locale C.UTF-8 "$postgres_version" main >/dev/null
 }
 
 configure_broker() {
@@ -207,11 +237,14 @@ END
     write_file "$config_dir/backup.recipients" 644 <<< "$recipient"
 }
 
-set_up_holdfast() {
-    local operators operator options=()
-    write_file /etc/caddy/Caddyfile 644 <<END
+print_caddyfile() {
+    cat <<END
 {
 	admin off
+	# Debian's Caddy 2.6.2 predates the fix for HTTP/2 Rapid Reset (CVE-2023-44487).
+	servers {
+		protocols h1
+	}
 }
 escrow.$DOMAIN {
 	reverse_proxy 127.0.0.1:8470
@@ -220,6 +253,11 @@ payouts.$DOMAIN {
 	reverse_proxy 127.0.0.1:8490
 }
 END
+}
+
+set_up_holdfast() {
+    local operators operator options=()
+    print_caddyfile | write_file /etc/caddy/Caddyfile 644
     limited 300 systemctl restart caddy
     read -ra operators <<< "$OPERATORS"
     for operator in "${operators[@]}"; do
@@ -245,9 +283,10 @@ print_operators_commands() {
     local operators
     [ -z "$(sql holdfast -c 'SELECT 1 FROM shops LIMIT 1')" ] || return 0
     read -ra operators <<< "$OPERATORS"
-    echo "Next, ${operators[0]:-an operator} registers the bank. Each command prints the one with which another operator approves it."
+    echo "Next, install each operator's SSH key: docs/operate/one-machine.md#5-register-the-bank-and-the-shop"
+    echo "Then ${operators[0]:-an operator} logs in, and registers the bank. Each command prints the one with which another operator approves it."
     echo
-    "$venv/bin/python" - "$profile" "${operators[0]:-OPERATOR}" <<'END'
+    "$venv/bin/python" - "$profile" <<'END'
 import shlex
 import sys
 from pathlib import Path
@@ -264,9 +303,9 @@ for account in profile.accounts:
     commands.append(["account", "add", *names, "--purpose", "clients"])
     commands.append(["account", "instructions", *names, *payee, "--why", "the collecting account"])
 for command in commands:
-    print("    sudo -iu", sys.argv[2], "holdfast bank", shlex.join(command))
+    print("    holdfast bank", shlex.join(command))
 END
     echo
     echo "For an account with your own money, use --purpose own and no instructions."
-    echo "Then create the shop: docs/operate/one-machine.md#5-register-the-bank-and-the-shop"
+    echo "Then create the shop, as that page says."
 }

@@ -3,8 +3,9 @@
 # shellcheck shell=bash disable=SC2154
 
 install_rehearsal_units() {
-    local unit
-    write_file /usr/local/sbin/holdfast-rehearsal 755 < "$script_dir/rehearsal/holdfast-rehearsal"
+    local program unit
+    program=$(sed "s/=POSTGRES_VERSION$/=$postgres_version/" "$script_dir/rehearsal/holdfast-rehearsal")
+    write_file /usr/local/sbin/holdfast-rehearsal 755 <<< "$program"
     for unit in "$script_dir"/rehearsal/*.{service,timer}; do
         write_file "/etc/systemd/system/${unit##*/}" 644 < "$unit"
     done

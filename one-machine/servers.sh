@@ -1,8 +1,11 @@
 # What `install` and `restore` both do to an empty machine.
 # shellcheck shell=bash disable=SC2154
 
+broker_users_file=/run/holdfast-broker-users.json
+updates_file=/etc/apt/apt.conf.d/52holdfast-updates
+
 require_suitable_machine() {
-    require_debian_12
+    require_systemd
     require_memory
     require_disk "$min_disk_mib"
     require_empty_machine
@@ -11,7 +14,7 @@ require_suitable_machine() {
 install_servers() {
     install_packages postgresql rabbitmq-server caddy pgbackrest age rsync python3-venv git curl sudo openssl locales
     # The packages start their servers, and RabbitMQ's defaults listen on every address.
-    systemctl stop postgresql@15-main rabbitmq-server epmd.socket epmd
+    systemctl stop "$cluster_unit" rabbitmq-server epmd.socket epmd
     # NFS 4 does not need it.
     systemctl mask --quiet --now rpcbind.socket rpcbind
     id holdfast-bank &>/dev/null || useradd --system holdfast-bank
@@ -20,7 +23,7 @@ install_servers() {
 start_servers() {
     systemctl daemon-reload
     systemctl enable --quiet postgresql rabbitmq-server caddy
-    limited 600 systemctl start postgresql postgresql@15-main epmd.socket rabbitmq-server
+    limited 600 systemctl start postgresql "$cluster_unit" epmd.socket rabbitmq-server
     wait_until 300 "PostgreSQL accepts connections" pg_isready
 }
 
@@ -31,9 +34,25 @@ add_broker_administrator() {
         limited 300 rabbitmqctl --quiet delete_user guest
     fi
     if ! grep -qx admin <<< "$users"; then
-        limited 300 rabbitmqctl --quiet add_user admin < "$config_dir/admin.password"
+        import_broker_administrator
     fi
     limited 300 rabbitmqctl --quiet set_user_tags admin administrator
+}
+
+# RabbitMQ 4's `add_user` hangs on a password from standard input, and every account could read an argument.
+import_broker_administrator() {
+    local password
+    password=$(cat "$config_dir/admin.password")
+    write_file "$broker_users_file" 640 rabbitmq <<< "{\"users\": [{\"name\": \"admin\", \"password\": \"$password\", \"tags\": []}]}"
+    limited 300 rabbitmqctl --quiet import_definitions "$broker_users_file" >/dev/null
+    rm "$broker_users_file"
+    wait_until 60 "RabbitMQ has the user admin" has_broker_user admin
+}
+
+has_broker_user() {
+    local users
+    users=$(limited 300 rabbitmqctl list_users --silent | cut -f 1) || return
+    grep -qx "$1" <<< "$users"
 }
 
 # PostgreSQL recognizes an operator by the Linux account.
@@ -121,4 +140,22 @@ start_alerts() {
         echo "$withheld" >&2
         echo "Warning: the heartbeat service has got no request. The machine tries again every five minutes." >&2
     fi
+}
+
+# This is the last step, so that no update holds apt's lock or restarts a server during an earlier one.
+enable_security_updates() {
+    install_packages unattended-upgrades
+    write_file "$updates_file" 644 <<'END'
+// Written by holdfast-machine. Reboot by hand when /run/reboot-required exists.
+APT::Periodic::Update-Package-Lists "1";
+APT::Periodic::Unattended-Upgrade "1";
+Unattended-Upgrade::Automatic-Reboot "false";
+END
+    systemctl enable --quiet --now apt-daily.timer apt-daily-upgrade.timer
+}
+
+warn_of_unsynchronized_clock() {
+    [ "$(limited 60 timedatectl show --property=NTPSynchronized --value)" != yes ] || return 0
+    echo "Warning: this machine's clock is not synchronized, and a wrong time releases money early or late." \
+        "Install systemd-timesyncd unless it has another time service, and check with: timedatectl" >&2
 }

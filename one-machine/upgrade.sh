@@ -94,7 +94,7 @@ print_way_back() {
 # --- Refusals, which change nothing ---
 
 require_running_installation() {
-    require_debian_12
+    require_systemd
     require_installation
     [ -e $units_dir/holdfast-backup.service ] ||
         fail "this machine has no backup, and $verb needs one. Switch it on: see docs/operate/backup.md."

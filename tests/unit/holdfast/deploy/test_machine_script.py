@@ -1,0 +1,205 @@
+"""Functions of `holdfast-machine`, on files of the test's own. `make test-one-machine` runs the script."""
+
+import json
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+pytestmark = pytest.mark.system
+
+CHECKOUT = Path(__file__).parents[4]
+SCRIPTS = CHECKOUT / "one-machine"
+EXAMPLE = (CHECKOUT / "examples/banks/by-hand.toml").read_text()
+EXAMPLE_IBAN = "DE02120300000000202051"
+IBAN_AT_THE_EXAMPLES_BANK = "DE78120300001234567890"
+IBAN_AT_ANOTHER_BANK = "DE02370501980001802057"
+# A test is not root, and must change nothing outside its folder.
+_SANDBOX = """
+os_release=$PWD/os-release
+clusters_config_dir=$PWD/postgresql
+config_dir=$PWD
+storage=$PWD/storage
+profile=$PWD/profile.toml
+broker_users_file=$PWD/users.json
+updates_file=$PWD/updates.conf
+progress_root=$PWD/progress
+progress_dir=$progress_root/$verb
+write_file() { cat > "$1"; }
+systemctl() { echo "systemctl $*"; }
+install_packages() { echo "install $*"; }
+limited() { "${@:2}"; }
+require_storage() { :; }
+"""
+
+
+class Functions:
+    """The functions of each verb, which find their files in `folder`."""
+
+    def __init__(self, folder):
+        self.folder = folder
+        self.use_system("debian", "13")
+
+    def use_system(self, name, version):
+        (self.folder / "os-release").write_text(f'VERSION_ID="{version}"\nID={name}\n')
+
+    def call(self, commands, verb="install"):
+        sources = "".join(f". {SCRIPTS}/{name}.sh\n" for name in ("common", "system", verb))
+        script = f"script_dir={SCRIPTS}; verb={verb}\n{sources}{_SANDBOX}select_system\n{commands}"
+        command = ["bash", "-euo", "pipefail", "-c", script]
+        return subprocess.run(command, cwd=self.folder, capture_output=True, text=True, check=False)
+
+    def check_profile(self, text):
+        (self.folder / "profile.toml").write_text(text)
+        return self.call("require_profile")
+
+    def check_backup(self, *archives):
+        storage = self.folder / "storage"
+        for name in ("secrets/1.tar.age", "database/backup/holdfast/backup.info"):
+            (storage / name).parent.mkdir(parents=True)
+            (storage / name).touch()
+        for archive in archives:
+            (storage / "database/archive/holdfast" / archive).mkdir(parents=True)
+        return self.call("require_backup", verb="restore")
+
+
+@pytest.fixture
+def functions(tmp_path):
+    return Functions(tmp_path)
+
+
+def edit_example(iban, *, bic="COLSDE33XXX"):
+    profile = EXAMPLE.replace(EXAMPLE_IBAN, iban).replace("BYLADEM1001", bic)
+    return profile.replace("Lantern Marketplace", "Acme")
+
+
+@pytest.mark.parametrize(("debian", "postgres"), [("12", "15"), ("13", "17")])
+def test_each_debian_uses_the_cluster_of_its_own_postgresql(functions, debian, postgres):
+    functions.use_system("debian", debian)
+    unit, folder = functions.call("echo $cluster_unit $cluster_dir").stdout.split()
+    assert unit == f"postgresql@{postgres}-main"
+    assert folder == f"/var/lib/postgresql/{postgres}/main"
+
+
+@pytest.mark.parametrize(("name", "version"), [("debian", "11"), ("debian", ""), ("ubuntu", "13")])
+def test_another_system_is_refused(functions, name, version):
+    functions.use_system(name, version)
+    done = functions.call(":")
+    assert done.returncode == 1
+    assert "needs Debian 13" in done.stderr
+
+
+def test_only_one_file_names_the_versions_of_postgresql():
+    files = [path for path in SCRIPTS.rglob("*") if path.is_file()]
+    version = re.compile(r"(postgresql[/@-]|cluster |\]=)1\d\b|\b1\d (main|rehearsal)\b")
+    assert [path.name for path in files if version.search(path.read_text())] == ["system.sh"]
+
+
+def test_the_installed_rehearsal_has_the_systems_postgresql(functions):
+    only_the_program = "write_file() { [[ $1 != */holdfast-rehearsal ]] || cat; }"
+    printed = functions.call(f"{only_the_program}; install_rehearsal_units").stdout
+    assert "\npostgres_version=17\n" in printed
+
+
+def test_a_system_that_was_upgraded_in_place_is_refused(functions):
+    (functions.folder / "postgresql/17/main").mkdir(parents=True)
+    assert functions.call("refuse_upgraded_system").returncode == 0
+    (functions.folder / "postgresql/15/main").mkdir(parents=True)
+    assert "Restore it on an empty Debian 12" in functions.call("refuse_upgraded_system").stderr
+
+
+@pytest.mark.parametrize(
+    ("debian", "archives", "remedy"),
+    [
+        ("13", ["15-1"], "Run restore on an empty Debian 12"),
+        ("12", ["17-1"], "Run restore on an empty Debian 13"),
+        ("12", ["15-9", "17-10"], "Run restore on an empty Debian 13"),
+        ("13", ["19-1"], "Check out the newest release"),
+        ("13", [], "has no archive"),
+    ],
+)
+def test_a_restore_on_the_wrong_system_names_the_right_one(functions, debian, archives, remedy):
+    functions.use_system("debian", debian)
+    done = functions.check_backup(*archives)
+    assert done.returncode == 1
+    assert remedy in done.stderr
+
+
+@pytest.mark.parametrize(("debian", "archive"), [("12", "15-1"), ("13", "17-1")])
+def test_a_restore_on_the_backups_system_is_accepted(functions, debian, archive):
+    functions.use_system("debian", debian)
+    assert functions.check_backup(archive).returncode == 0
+
+
+def test_the_brokers_password_is_neither_an_argument_nor_standard_input(functions):
+    (functions.folder / "admin.password").write_text("0123abcd\n")
+    rabbitmqctl = """rabbitmqctl() {
+        echo "$*" >> arguments
+        [[ $2 != import_definitions ]] || cp "$3" imported.json
+        [[ $1 != list_users || ! -e imported.json ]] || echo admin
+    }"""
+    assert functions.call(f"{rabbitmqctl}; add_broker_administrator").returncode == 0
+    arguments = (functions.folder / "arguments").read_text()
+    assert "add_user" not in arguments
+    assert "0123abcd" not in arguments
+    [user] = json.loads((functions.folder / "imported.json").read_text())["users"]
+    assert user["password"] == "0123abcd"
+    assert not (functions.folder / "users.json").exists()
+
+
+def test_caddy_serves_only_http_1(functions):
+    caddyfile = functions.call("DOMAIN=shop.test; print_caddyfile").stdout
+    assert re.findall(r"protocols (.*)", caddyfile) == ["h1"]
+
+
+def test_security_updates_are_installed_without_a_reboot(functions):
+    printed = functions.call("enable_security_updates").stdout
+    settings = (functions.folder / "updates.conf").read_text()
+    assert "install unattended-upgrades" in printed
+    assert 'APT::Periodic::Unattended-Upgrade "1";' in settings
+    assert 'Unattended-Upgrade::Automatic-Reboot "false";' in settings
+
+
+@pytest.mark.parametrize("verb", ["install", "restore"])
+def test_security_updates_are_switched_on_in_the_last_step(verb):
+    before_the_end = (SCRIPTS / f"{verb}.sh").read_text().partition("mark_done finished")[0]
+    assert before_the_end.split()[-1] == "enable_security_updates"
+
+
+@pytest.mark.parametrize(
+    ("timedatectl", "is_warned"), [("echo yes", False), ("echo no", True), ("false", True)]
+)
+def test_a_clock_that_is_not_synchronized_gets_only_a_warning(functions, timedatectl, is_warned):
+    done = functions.call(f"timedatectl() {{ {timedatectl}; }}; warn_of_unsynchronized_clock")
+    assert done.returncode == 0
+    assert ("not synchronized" in done.stderr) is is_warned
+
+
+@pytest.mark.parametrize("key", ["holder", "initiating_party"])
+@pytest.mark.parametrize("value", ['"Lantern Marketplace GmbH"', "'LANTERN MARKETPLACE GMBH'"])
+def test_a_profile_with_the_examples_holder_is_refused(functions, key, value):
+    profile = edit_example(IBAN_AT_ANOTHER_BANK).replace(f'{key} = "Acme GmbH"', f"{key} = {value}")
+    done = functions.check_profile(profile)
+    assert done.returncode == 1
+    assert f"the example's {key}," in done.stderr
+
+
+def test_the_examples_bic_is_refused_for_an_account_at_another_bank(functions):
+    done = functions.check_profile(edit_example(IBAN_AT_ANOTHER_BANK, bic="BYLADEM1001"))
+    assert done.returncode == 1
+    assert "the example's BIC" in done.stderr
+
+
+def test_one_account_at_the_examples_bank_does_not_excuse_another(functions):
+    second_account = f'[[accounts]]\nid = "{IBAN_AT_ANOTHER_BANK}"\nbic = "BYLADEM1001"\n'
+    profile = edit_example(IBAN_AT_THE_EXAMPLES_BANK, bic="BYLADEM1001") + second_account
+    assert "the example's BIC" in functions.check_profile(profile).stderr
+
+
+@pytest.mark.parametrize(
+    ("iban", "bic"), [(IBAN_AT_THE_EXAMPLES_BANK, "BYLADEM1001"), (IBAN_AT_ANOTHER_BANK, "COLSDE33XXX")]
+)
+def test_an_account_with_its_own_banks_bic_is_accepted(functions, iban, bic):
+    done = functions.check_profile(edit_example(iban, bic=bic))
+    assert done.returncode == 0, done.stderr
