@@ -50,7 +50,9 @@ main() {
     if [ -e "$settings_file" ]; then
         step alerts "Setting up the alerts" restore_alerts
     fi
+    step updates "Switching on Debian's security updates" enable_security_updates
     mark_done finished
+    warn_of_unsynchronized_clock
 }
 
 restore_files() {
@@ -104,6 +106,7 @@ require_backup() {
         fail "$storage has no backup of Holdfast. Mount the old machine's storage there."
     fi
     [ -w "$storage" ] || fail "root cannot write to $storage, which becomes this machine's backup. Mount it writable."
+    require_system_of_backup
 }
 
 ask_about_storage() {
@@ -141,7 +144,7 @@ delete_copy_marker() {
 
 take_over_storage() {
     # A reboot has started the empty cluster.
-    systemctl stop postgresql@15-main
+    systemctl stop "$cluster_unit"
     require_room_for_database
     limited 3600 /usr/local/sbin/holdfast-backup take-over
     remember owner "$(cat /var/lib/holdfast-backup/owner)"
@@ -179,7 +182,7 @@ decrypt_secrets() {
 unpack_secrets() {
     local old_storage
     # A reboot has started them with the packages' settings.
-    systemctl stop postgresql@15-main rabbitmq-server epmd.socket epmd
+    systemctl stop "$cluster_unit" rabbitmq-server epmd.socket epmd
     old_storage=$(tar --extract --to-stdout --file "$secrets_tar" etc/systemd/system/holdfast-backup.service |
         sed -n 's/^RequiresMountsFor=//p')
     if [ "$old_storage" != "$storage" ]; then
@@ -232,7 +235,7 @@ restore_bank_files() {
 # Replays the archive as a standby, which writes nothing. So this can be repeated until the time is recorded.
 restore_database() {
     local restored_to
-    systemctl stop postgresql@15-main
+    systemctl stop "$cluster_unit"
     # Without this file pgBackRest takes the folder of an interrupted restore for a stranger's.
     [ -e "$cluster_dir/PG_VERSION" ] || find "$cluster_dir" -mindepth 1 -delete
     limited $replay_seconds runuser -u postgres -- pgbackrest --stanza=holdfast restore --delta --type=standby
@@ -256,7 +259,7 @@ require_whole_archive() {
     newest_number=$((16#${newest_file:8:8} * 256 + 16#${newest_file:16:8}))
     until [ "$(read_replayed_file_number)" -ge $newest_number ]; do
         if [ $SECONDS -ge $deadline ]; then
-            tail -n 15 /var/log/postgresql/postgresql-15-main.log >&2
+            tail -n 15 "$cluster_log" >&2
             echo "The replay ends at $(sql postgres -c 'SELECT pg_last_xact_replay_timestamp()'), but the archive goes on to $newest_file."
             echo "A log file is missing or unreadable. If you can repair the storage, stop here and run restore again."
             ask answer 'Otherwise type "lose them", which drops all later bookings for good: '
@@ -282,14 +285,14 @@ promote_database() {
 }
 
 # A long recovery outlasts the unit's patience, so `wait_for_database` decides.
-start_database() { limited 600 systemctl start postgresql@15-main || true; }
+start_database() { limited 600 systemctl start "$cluster_unit" || true; }
 
 # wait_for_database WHAT CONDITION: ends early, with the server's log, if the server stops.
 wait_for_database() {
     local deadline=$((SECONDS + replay_seconds))
     until [ "$(sql postgres -c "$2" 2>/dev/null)" = t ]; do
-        if ! pg_ctlcluster 15 main status &>/dev/null || [ $SECONDS -ge $deadline ]; then
-            tail -n 15 /var/log/postgresql/postgresql-15-main.log >&2 || true
+        if ! pg_ctlcluster "$postgres_version" main status &>/dev/null || [ $SECONDS -ge $deadline ]; then
+            tail -n 15 "$cluster_log" >&2 || true
             fail "waited in vain until $1. The end of its log is above."
         fi
         sleep 1
@@ -300,7 +303,7 @@ wait_for_database() {
 create_locales() {
     local pattern='[a-z]{2,3}_[A-Z]{2}(\.[A-Za-z0-9-]+)?(@[a-z]+)?' names name supported
     names=$({
-        grep -rhsE '^\s*lc_' /etc/postgresql/15/main "$cluster_dir/postgresql.auto.conf" | sed 's/#.*//'
+        grep -rhsE '^\s*lc_' "$cluster_config_dir" "$cluster_dir/postgresql.auto.conf" | sed 's/#.*//'
         tr -c '[:print:]' '\n' < "$cluster_dir/global/1262"
     } | grep -oE "$pattern" | sort -u) || true
     for name in $names; do
