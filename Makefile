@@ -212,22 +212,23 @@ test-image: ## manual: build the image with buildah and run a worker from it (ro
 
 test-systemd: ## manual: follow the deploy guide to a payout under systemd, reboot, and pay again (root, debootstrap, systemd-nspawn)
 	@$(set_up) dev
-	tools/test_machine.sh .local/machine
+	tools/test_machine.sh .local/machine 12
 	$(bin)/pytest tests/manual/check_systemd.py
 
 test-one-machine: ## manual: install, alert, rehearse, upgrade and restore one machine, by typing its pages (as test-systemd)
 	@$(set_up) dev
-	tools/test_machine.sh .local/machine
+	tools/test_machine.sh .local/machine 12
+	tools/test_machine.sh .local/machine-13 13
 	$(bin)/pytest -rP --show-capture=stdout tests/manual/check_one_machine*.py
 
 test-compose: ## manual: follow the deploy guide with Docker and the Compose file, on images built locally (also needs docker-compose)
 	@$(set_up) dev
-	tools/test_machine.sh .local/machine
+	tools/test_machine.sh .local/machine 12
 	$(bin)/pytest tests/manual/check_compose.py
 
 test-kubernetes: ## manual: the guide on one Kubernetes node, then scale and restart under load (also needs etcd and Kubernetes' programs)
 	@$(set_up) dev
-	tools/test_machine.sh .local/machine
+	tools/test_machine.sh .local/machine 12
 	$(bin)/pytest tests/manual/check_kubernetes.py
 
 test-staging: ## manual: two installations in one Prometheus, and the deploy guide's rehearsal and password rotation

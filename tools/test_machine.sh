@@ -1,15 +1,24 @@
 #!/usr/bin/env bash
-# Makes the Debian 12 root for `make test-systemd`, `test-one-machine`, `test-compose` and `test-kubernetes`:
-# tools/test_machine.sh FOLDER
+# Makes a Debian root for `make test-systemd`, `test-one-machine`, `test-compose` and `test-kubernetes`:
+# tools/test_machine.sh FOLDER 12|13
 #
-# It has systemd, the packages of docs/operate/one-machine.md, Docker and Prometheus, and the wheels of Holdfast's
-# dependencies in /wheels, because the booted machine has no network. Nothing of Holdfast is installed. Needs root
+# It has systemd, the packages of docs/operate/one-machine.md, and the wheels of Holdfast's dependencies in /wheels,
+# because the booted machine has no network. Debian 12 also has Docker. Nothing of Holdfast is installed. Needs root
 # and debootstrap.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-root=$(realpath -m "${1:?usage: tools/test_machine.sh FOLDER}")
+root=$(realpath -m "${1:?usage: tools/test_machine.sh FOLDER 12|13}")
 
 fail() { printf 'test machine: %s\n' "$*" >&2; exit 1; }
+case ${2:-} in
+    12)
+        suite=bookworm
+        container_packages="docker.io iptables containernetworking-plugins dnsmasq-base"
+        container_units="docker.service docker.socket containerd"
+        ;;
+    13) suite=trixie container_packages="" container_units="" ;;
+    *) fail "name the version of Debian after the folder: 12 or 13" ;;
+esac
 [ "$(id -u)" = 0 ] || fail "needs root"
 command -v debootstrap >/dev/null || fail "needs debootstrap (Debian package debootstrap)"
 command -v systemd-nspawn >/dev/null || fail "needs systemd-nspawn (Debian package systemd-container)"
@@ -24,7 +33,7 @@ if [ ! -e "$root/bootstrapped" ]; then
     mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' | awk '/\/debian\/?$/ && !found++')
     [ -n "$mirror" ] || fail "this machine's apt names no mirror of Debian"
     mkdir -p "$root"
-    debootstrap --variant=minbase --include=ca-certificates bookworm "$root" "$mirror"
+    debootstrap --variant=minbase --include=ca-certificates "$suite" "$root" "$mirror"
     # Reuse this machine's package index configuration.
     for file in /etc/resolv.conf /etc/pip.conf /etc/apt/apt.conf.d/99* /usr/local/share/ca-certificates/*.crt; do
         if [ -f "$file" ]; then install -D -m 644 "$file" "$root$file"; fi
@@ -37,19 +46,19 @@ fi
 
 if ! cmp -s requirements/production.lock "$root/wheels/production.lock" || ! cmp -s tools/test_machine.sh "$root/made-by"; then
     install -m 644 requirements/production.lock "$root/tmp/"
-    inside '
+    inside "
         apt-get update -qq
         apt-get install -y -qq --no-install-recommends systemd systemd-sysv dbus python3-venv python-is-python3 \
-            postgresql rabbitmq-server docker.io iptables prometheus gpg gpg-agent curl iproute2 procps \
-            containernetworking-plugins dnsmasq-base pgbackrest caddy age rsync git sudo nfs-common \
-            prometheus-alertmanager locales openssh-server
+            postgresql rabbitmq-server prometheus gpg gpg-agent curl iproute2 procps pgbackrest caddy age rsync git \
+            sudo nfs-common prometheus-alertmanager locales openssh-server $container_packages
         apt-get clean
-        systemctl disable docker.service docker.socket containerd prometheus prometheus-alertmanager rabbitmq-server \
-            postgresql caddy ssh
+        # The script installs this one as its last step.
+        apt-get install -y -qq --no-install-recommends --download-only unattended-upgrades
+        systemctl disable prometheus prometheus-alertmanager rabbitmq-server postgresql caddy ssh $container_units
         python3 -m venv /tmp/venv
         /tmp/venv/bin/pip download --quiet --require-hashes --no-deps -r /tmp/production.lock --dest /wheels
         /tmp/venv/bin/pip download --quiet hatchling --dest /wheels
         rm -r /tmp/venv
-        mv /tmp/production.lock /wheels/'
+        mv /tmp/production.lock /wheels/"
     cp tools/test_machine.sh "$root/made-by"
 fi

@@ -23,6 +23,7 @@ from tests.manual.root_shell import (
     PASSWORDS,
     SCRIPT,
     check_fetching,
+    check_protocol_and_updates,
     empty_machine,
     find_backup_key,
     make_repository,
@@ -59,8 +60,8 @@ _LIST_FILES = "find /etc /opt /srv /storage /var/lib -name .git -prune -o -print
 _USE_OTHER_LOCALES = """
 printf '%s UTF-8\\n' de_DE.UTF-8 sv_SE.UTF-8 >> /etc/locale.gen
 locale-gen
-echo "lc_time = 'de_DE.UTF-8'" > /etc/postgresql/15/main/conf.d/locale.conf
-systemctl restart postgresql@15-main
+echo "lc_time = 'de_DE.UTF-8'" > /etc/postgresql/17/main/conf.d/locale.conf
+systemctl restart postgresql@17-main
 sudo -iu postgres createdb --template template0 --locale sv_SE.UTF-8 reports
 systemctl start holdfast-backup
 """
@@ -141,7 +142,7 @@ def edited(path, expression):
 
 def check_refusals_of_install(shell):
     refusals = {
-        "needs Debian 12": edited("/etc/os-release", "s/12/13/"),
+        "needs Debian 13": edited("/etc/os-release", "s/13/14/"),
         "needs 4 GiB": edited("/proc/meminfo", "/^MemTotal/c MemTotal: 2000000 kB"),
         "MiB free": "mount -t tmpfs -o size=1G none /var/lib/postgresql",
         "DOMAIN in": edited(_SETTINGS, f"s/{DOMAIN}/example.com/"),
@@ -151,9 +152,11 @@ def check_refusals_of_install(shell):
         "reserved": edited(_SETTINGS, "s/ada ben/ada root/"),
         "is no setting": edited(_SETTINGS, "s/^DOMAIN/DOMIAN/"),
         "example's IBAN": f"mount --bind /opt/holdfast/source/examples/banks/by-hand.toml {_PROFILE}",
+        "example's holder": edited(_PROFILE, "s/Acme Market/Lantern Marketplace/"),
+        "example's BIC": edited(_PROFILE, "s/COLSDE33XXX/BYLADEM1001/"),
         "nothing is mounted": "umount /mnt/backup",
         "storage belongs to another": "mount -t tmpfs none /mnt/backup; touch /mnt/backup/owner",
-        "data in PostgreSQL": "cd /var/lib/postgresql/15/main; mount -t tmpfs none base; mkdir base/16384",
+        "data in PostgreSQL": "cd /var/lib/postgresql/17/main; mount -t tmpfs none base; mkdir base/16384",
     }
     for message, arrange in refusals.items():
         assert_refused(shell, "install", message, arrange=arrange)
@@ -168,7 +171,7 @@ def install_with_interruptions(shell):
     install = shell.left[0]
     profile = shell.machine.run(f"cat {_PROFILE}")
     shell.kill(install, when="test -e /opt/holdfast/venv/bin/pip")
-    by_hand = "cd /var/lib/postgresql/15/main; mount -t tmpfs none base; mkdir base/16384"
+    by_hand = "cd /var/lib/postgresql/17/main; mount -t tmpfs none base; mkdir base/16384"
     assert "would replace its data" in type_arranged(shell, by_hand, install)
     shell.kill(install, when="grep -q 'Creating the PostgreSQL' /run/output")
     # The connection is lost while the key is on the screen.
@@ -183,7 +186,8 @@ def install_with_interruptions(shell):
     printed = shell.type_through("holdfast-machine install")
     for command in shell.left:
         if "holdfast bank" in command:
-            assert re.sub(r"\\\n *", "", shell.fill_in(command)) in printed
+            typed = shell.fill_in(command).removeprefix("as-operator ada ")
+            assert re.sub(r"\\\n *", "", typed) in printed
     shell.type_the_rest()
     assert re.sub(r"copy_command.*\n", "", shell.machine.run(f"cat {_PROFILE}")) == profile
     check_installation(shell)
@@ -195,11 +199,11 @@ def check_installation(shell):
     shell.type(". /etc/profile.d/holdfast.sh")
     machine.run('. /etc/holdfast/settings.env; test "$HOLDFAST_ENVIRONMENT" = production')
     shell.type("(set -a; . /etc/holdfast/settings.env; . /etc/holdfast/set-up.env; holdfast doctor)")
-    assert machine.sql("SHOW lc_collate") == "C.UTF-8\n"
+    assert machine.sql("SELECT datcollate FROM pg_database WHERE datname = 'holdfast'") == "C.UTF-8\n"
     check_listeners_and_alerts(shell)
     check_fetching(shell)
     assert "belongs to another installation" in shell.type(f"{SCRIPT} restore", exit_code=1)
-    processes = "systemctl show -P MainPID holdfast-relay@1 postgresql@15-main; cat /etc/holdfast/backup.*"
+    processes = "systemctl show -P MainPID holdfast-relay@1 postgresql@17-main; cat /etc/holdfast/backup.*"
     before = machine.run(processes)
     assert "only applies" in shell.type(f"{SCRIPT} install")
     assert machine.run(processes) == before
@@ -215,6 +219,7 @@ def check_listeners_and_alerts(shell):
     shell.machine.wait_for("curl -fL http://127.0.0.1:8480/")
     shell.machine.run("journalctl -u heartbeat | grep HoldfastTestAlert")
     assert int(shell.machine.run(_HEARTBEATS)) > 0
+    check_protocol_and_updates(shell)
 
 
 def trade(world):
@@ -242,7 +247,7 @@ def measure_memory(shell):
 
 def customize(shell):
     """Add what a restore must bring back."""
-    shell.machine.run("sudo -iu ada sh -c 'mkdir .ssh; cat > .ssh/authorized_keys'", _SSH_KEY.encode())
+    shell.machine.run("sudo -iu ada sh -c 'cat > .ssh/authorized_keys'", _SSH_KEY.encode())
     shell.machine.run(_USE_OTHER_LOCALES)
 
 
@@ -302,6 +307,8 @@ def restore_with_interruptions(shell, key):
     shell.type_up_to("holdfast-machine restore")
     command = shell.left[0]
     assert_refused(shell, "restore", "nothing is mounted", arrange="umount /mnt/backup")
+    on_debian_12 = f"{edited('/etc/os-release', 's/13/12/')}; mount -t tmpfs none /etc/postgresql"
+    assert_refused(shell, "restore", "on an empty Debian 13", arrange=on_debian_12, given=f"yes\n{key}\n")
     assert_refused(shell, "restore", "must be yes, no or unknown", given=f"\n{key}\n")
     owner = machine.run("cat /mnt/backup/owner")
     wrong_key = find_backup_key(machine.run("age-keygen"))
@@ -311,11 +318,11 @@ def restore_with_interruptions(shell, key):
     assert machine.run("cat /mnt/backup/owner") == owner
 
     shell.kill(command, when="test -e /opt/holdfast/venv/bin/pip", given=f"no\n{key}\n")
-    shell.kill(command, when="test -e /var/lib/postgresql/15/main/backup.manifest", given="no\n")
+    shell.kill(command, when="test -e /var/lib/postgresql/17/main/backup.manifest", given="no\n")
     check_guards_of_a_continued_restore(shell, command)
     shell.kill(command, when="grep -q 'Ending the database' /run/output")
     # PostgreSQL forgets how far it has replayed.
-    machine.run("systemctl restart postgresql@15-main")
+    machine.run("systemctl restart postgresql@17-main")
     shell.kill(command, when="grep -q 'Declaring the loss' /run/output")
     shell.kill(command, when="systemctl -q is-active holdfast-relay@1")
     assert "has had another owner" in type_arranged(shell, take_the_storage_back(), command)

@@ -25,7 +25,7 @@ pytestmark = pytest.mark.timeout(3600)
 RECEIVED = "/srv/receivers"
 HEARTBEAT_PATH = "/beat?machine=1&tags[]=up"
 SMTP_PASSWORD = "it's a $ecret & #1"
-SCRATCH_CLUSTER = "/var/lib/postgresql/15/rehearsal"
+SCRATCH_CLUSTER = "/var/lib/postgresql/17/rehearsal"
 _START_RECEIVERS = rf"""
 mkdir {RECEIVED}
 cd {RECEIVED}
@@ -50,9 +50,9 @@ SMTP_PASSWORD={SMTP_PASSWORD}
 # The database and its log would fit, but not with a fifth to spare.
 _SHRINK_THE_DISK = """
 cd /var/lib/postgresql
-mount --bind --mkdir 15/main /run/main
-mount -t tmpfs -o size=1250M tmpfs 15
-mount --bind --mkdir /run/main 15/main
+mount --bind --mkdir 17/main /run/main
+mount -t tmpfs -o size=1250M tmpfs 17
+mount --bind --mkdir /run/main 17/main
 """
 _LIST_ALERTS = "amtool --alertmanager.url=http://127.0.0.1:9093 alert query"
 _FORGE_A_POSTING = """
@@ -134,8 +134,8 @@ def start_rehearsal(installation):
 
 
 def wait_until_dropped(machine):
-    machine.wait_for(f"test ! -e {SCRATCH_CLUSTER} -a ! -e /etc/postgresql/15/rehearsal")
-    assert machine.attempt("pgrep --full '[1]5/rehearsal'").stdout == b""
+    machine.wait_for(f"test ! -e {SCRATCH_CLUSTER} -a ! -e /etc/postgresql/17/rehearsal")
+    assert machine.attempt("pgrep --full '[1]7/rehearsal'").stdout == b""
 
 
 def test_install_sends_a_test_alert_and_opens_no_port(machine):
@@ -198,7 +198,7 @@ def test_a_rehearsal_needs_the_key_and_a_fifth_of_the_disk(installation, shell, 
     assert "does not open" in shell.type(f"{SCRIPT} rehearse", given=other_key, exit_code=1)
     machine.run(_SHRINK_THE_DISK)
     assert "a fifth of the disk" in rehearse(installation, exit_code=1)
-    assert machine.run("ls /var/lib/postgresql/15; umount --recursive /var/lib/postgresql/15") == "main\n"
+    assert machine.run("ls /var/lib/postgresql/17; umount --recursive /var/lib/postgresql/17") == "main\n"
     wait_for_alert(machine, "HoldfastRehearsalFailed")
 
 

@@ -24,6 +24,7 @@ from tests.manual.root_shell import (
     IBAN,
     PROFILE,
     PUT_IN_THE_ACCOUNT,
+    SSH_KEYS,
     USE_A_CLIENT,
     empty_machine,
     go_live,
@@ -73,11 +74,11 @@ class Site:
         checked = subprocess.run(command, capture_output=True, text=True, check=False)
         assert checked.returncode == 0, checked.stdout + checked.stderr
 
-    def give_ssh_key(self, name):
+    def fetch_ssh_key(self, name):
+        """Its public half was installed by the page."""
         key = self._folder / name
-        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
-        install = f"sudo -iu {name} sh -c 'mkdir .ssh; cat > .ssh/authorized_keys'"
-        self.machine.run(install, key.with_suffix(".pub").read_bytes())
+        key.touch(mode=0o600)
+        key.write_text(self.machine.run(f"cat {SSH_KEYS}/{name}"))
 
     def _ssh(self, name):
         """The machine has no network but its own, so a proxy command connects from inside it."""
@@ -120,8 +121,8 @@ def test_operators_who_bank_by_hand_pay_each_withdrawal_once_although_the_machin
         key = go_live(old)
         shop_key = old.machine.run("cat acme.api-key").encode()
         site = Site(World(old, tmp_path), tmp_path)
-        site.give_ssh_key("ada")
-        site.give_ssh_key("ben")
+        site.fetch_ssh_key("ada")
+        site.fetch_ssh_key("ben")
         site.world.enrol("s-1")
         site.world.enrol("s-2")
 

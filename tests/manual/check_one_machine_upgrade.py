@@ -2,7 +2,7 @@
 A machine that was set up by 0.10.1's page upgrades, rolls back and restores: `make test-one-machine`.
 
 The file's name keeps it out of other runs. The first upgrade is to another version number, and the second to
-another commit of that version.
+another commit of that version. All machines here have Debian 12, as earlier releases required.
 """
 
 import re
@@ -17,6 +17,7 @@ from tests.manual.outside_world import ACCOUNTS, World
 from tests.manual.root_shell import (
     SCRIPT,
     check_fetching,
+    check_protocol_and_updates,
     empty_machine,
     go_live,
     go_live_as_0_10,
@@ -70,7 +71,7 @@ def test_a_machine_of_0_10_upgrades_and_each_of_its_storages_restores(tmp_path):
     storage = tmp_path / "storage"
     make_repository(repository)
     storage.mkdir()
-    with empty_machine(tmp_path / "machine", repository, storage) as shell:
+    with empty_machine(tmp_path / "machine", repository, storage, debian=12) as shell:
         world = World(shell, tmp_path, fee_bps=0)
         key = go_live_as_0_10(shell)
         payment = begin_to_trade(world)
@@ -92,6 +93,7 @@ def test_a_machine_of_0_10_upgrades_and_each_of_its_storages_restores(tmp_path):
         finalize(shell, first)
         finish_trading(world)
 
+    check_refusal_on_debian_13(tmp_path, key)
     check_restore(tmp_path, "before", key, OLD_RELEASE)
     assert check_restore(tmp_path, "during", key, NEW_RELEASE) == first.commit
     sys.stdout.write(f"\ncommands: {len(read_commands('upgrade.md', 'One machine'))} to upgrade\n")
@@ -102,8 +104,9 @@ def test_a_machine_that_the_script_has_installed_upgrades(tmp_path):
     storage = tmp_path / "storage"
     make_repository(repository)
     storage.mkdir()
-    with empty_machine(tmp_path / "machine", repository, storage) as shell:
+    with empty_machine(tmp_path / "machine", repository, storage, debian=12) as shell:
         key = go_live(shell)
+        check_protocol_and_updates(shell)
         assert "already runs" in shell.type(UPGRADE)
         release = publish_new_version(repository)
         # The heartbeat service is down meanwhile.
@@ -286,10 +289,21 @@ def finish_trading(world):
     world.shell.machine.run("systemctl start holdfast-audit")
 
 
+def check_refusal_on_debian_13(folder, key):
+    with empty_machine(folder / "wrong-system", folder / "repository", folder / "before") as shell:
+        list_files = "find /storage /etc/postgresql /var/lib/holdfast* -printf '%p %s %C@\\n' || true"
+        shell.open_page(read_commands("restore.md", "Restore on an empty machine"))
+        shell.type_up_to("holdfast-machine restore")
+        before = shell.machine.run(list_files)
+        printed = shell.type_through("holdfast-machine restore", given=f"yes\n{key}\n", exit_code=1)
+        assert "Run restore on an empty Debian 12" in printed
+        assert shell.machine.run(list_files) == before
+
+
 def check_restore(folder, storage_name, key, release):
     """Restore a copy of the storage on an empty machine; return the commit that it has installed."""
     with empty_machine(
-        folder / f"from-{storage_name}", folder / "repository", folder / storage_name
+        folder / f"from-{storage_name}", folder / "repository", folder / storage_name, debian=12
     ) as shell:
         restore(shell, key, answer="yes")
         assert shell.machine.run("sudo -iu ada holdfast --version") == release

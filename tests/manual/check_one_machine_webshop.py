@@ -16,7 +16,7 @@ import pytest
 
 from tests.integration.webshop.webhooks import Stripe
 from tests.manual.guide_reader import page_request
-from tests.manual.machine import ROOT, issuing
+from tests.manual.machine import ROOTS, issuing
 from tests.manual.outside_world import ACCOUNTS, World
 from tests.manual.root_shell import (
     DOMAIN,
@@ -104,7 +104,7 @@ def serving_https(machine, folder, prefix):
     for name in ("ca.pem", "shop.crt", "shop.key"):
         (folder / name).write_text(machine.run(f"cat {name}"))
     (folder / "Caddyfile").write_text(_CADDYFILE)
-    return running([*prefix, "env", f"HOME={folder}", ROOT / "usr/bin/caddy", "run"])
+    return running([*prefix, "env", f"HOME={folder}", ROOTS[13] / "usr/bin/caddy", "run"])
 
 
 @pytest.fixture(scope="module")

@@ -13,8 +13,9 @@ from pathlib import Path
 from tests.workflow_support.child_processes import wait_until
 
 CHECKOUT = Path(__file__).parents[2]
-# Made by tools/test_machine.sh, and never changed: each test writes to an overlay.
-ROOT = Path(os.environ.get("MACHINE_ROOT", CHECKOUT / ".local" / "machine")).absolute()
+# One for each version of Debian, made by tools/test_machine.sh. Each test writes to an overlay.
+_ROOT = Path(os.environ.get("MACHINE_ROOT", CHECKOUT / ".local" / "machine")).absolute()
+ROOTS = {12: _ROOT, 13: _ROOT.with_name(f"{_ROOT.name}-13")}
 # On the machine's loopback device, for containers on it, which cannot use 127.0.0.1.
 ADDRESS = "192.0.2.1"
 PATIENCE_SECONDS = 600
@@ -80,7 +81,9 @@ def _find_own_cgroup():
 class Machine:
     """The machine, and a root shell on it."""
 
-    def __init__(self, folder, options):
+    def __init__(self, folder, options, *, debian):
+        self._root = ROOTS[debian]
+        assert (self._root / "made-by").exists(), f"run tools/test_machine.sh {self._root} {debian}"
         self.password = secrets.token_hex(12)
         self._folder, self._options = folder, options
         self._nspawn = self.init_pid = None
@@ -99,7 +102,7 @@ class Machine:
             "--private-network",
         ]
         nspawn += ["--register=no", "--keep-unit", "--link-journal=no", "--resolv-conf=off", *self._options]
-        overlay = f"mount -t overlay -o lowerdir={ROOT},upperdir=changes,workdir=work overlay root"
+        overlay = f"mount -t overlay -o lowerdir={self._root},upperdir=changes,workdir=work overlay root"
         self._remove_cgroup()
         self._cgroup.mkdir()
         joining = f"echo $$ > {self._cgroup}/cgroup.procs"
@@ -196,9 +199,8 @@ class Machine:
 
 @contextmanager
 def running_machine(folder, *options):
-    """Boot a new machine, with further options of systemd-nspawn, and start its servers."""
-    assert (ROOT / "wheels" / "production.lock").exists(), f"run tools/test_machine.sh {ROOT}"
-    machine = Machine(folder, options)
+    """Boot a new Debian 12, with further options of systemd-nspawn, and start its servers."""
+    machine = Machine(folder, options, debian=12)
     try:
         machine.boot()
         issue = issuing("servers", "db.example.com", "mq.example.com", ADDRESS)

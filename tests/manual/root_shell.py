@@ -9,15 +9,20 @@ from collections import deque
 from contextlib import contextmanager
 
 from tests.integration.holdfast.deploy.install_page import read_page
-from tests.manual.machine import CHECKOUT, ROOT, Machine
+from tests.manual.machine import CHECKOUT, Machine
 
 SCRIPT = "/opt/holdfast/source/one-machine/holdfast-machine"
-# The script refuses the example's domain and IBAN. Caddy is its own authority for names in .local.
+# The script refuses the example's domain and account. Caddy is its own authority for names in .local.
 DOMAIN = "market.local"
 IBAN = "DE02370501980001802057"
 HEARTBEAT_URL = "http://127.0.0.1:8099/heartbeat?machine=1&status=up"
 PASSWORDS = "adas-own-pass-phrase\n" * 2 + "bens-own-pass-phrase\n" * 2
 _EXAMPLE_IBAN = "DE02120300000000202051"
+_EXAMPLE_HOLDER = "Lantern Marketplace GmbH"
+_EXAMPLE_BIC = "BYLADEM1001"
+_OUR_ACCOUNT = {_EXAMPLE_IBAN: IBAN, _EXAMPLE_HOLDER: "Acme Market GmbH", _EXAMPLE_BIC: "COLSDE33XXX"}
+# Has each operator's key pair, as their own computer would.
+SSH_KEYS = "/root/ssh-keys"
 _COMMIT_OF_0_10 = "949f66c3"
 # The page's commission.
 FEE_BPS = 1000
@@ -29,7 +34,8 @@ _EDIT_SETTINGS = f"""sed -i -e '/^DOMAIN=/c DOMAIN={DOMAIN}' \\
     -e '/^HEARTBEAT_URL=/c HEARTBEAT_URL={HEARTBEAT_URL}' \\
     -e '/^ALERT_WEBHOOK_URL=/c ALERT_WEBHOOK_URL=http://127.0.0.1:8099/alerts' /etc/holdfast/machine.conf"""
 PROFILE = "/var/lib/holdfast-bank/profile.toml"
-PUT_IN_THE_ACCOUNT = f"sed -i 's/{_EXAMPLE_IBAN}/{IBAN}/' {PROFILE}"
+_SUBSTITUTIONS = "; ".join(f"s/{theirs}/{ours}/" for theirs, ours in _OUR_ACCOUNT.items())
+PUT_IN_THE_ACCOUNT = f"sed -i '{_SUBSTITUTIONS}' {PROFILE}"
 # Unless a test chooses otherwise, the bank has a client, which gets each payment at once.
 USE_A_CLIENT = rf"""sed -i -e '/^by_hand = /d; /^write_at = /d' -e '/^\[payments\]/a every_seconds = 2' \
     -e '/^\[statements\]/a every_business_day = false' {PROFILE}"""
@@ -40,7 +46,10 @@ printf 'HOLDFAST_PROTECTION_DAY_SECONDS=5\nHOLDFAST_COOLING_OFF_SECONDS=86400\n'
 """
 # What a reader would put in, and the stand-ins for the network.
 _OURS = {
-    _EXAMPLE_IBAN: IBAN,
+    **_OUR_ACCOUNT,
+    "'ADAS_SSH_KEY'": f'"$(cat {SSH_KEYS}/ada.pub)"',
+    "'BENS_SSH_KEY'": f'"$(cat {SSH_KEYS}/ben.pub)"',
+    "'CLEOS_SSH_KEY'": f'"$(cat {SSH_KEYS}/cleo.pub)"',
     "REPOSITORY_URL": "--quiet /repository",
     "git nfs-common nano": "git nfs-common",
     "storage.example.com:/holdfast /mnt/backup nfs4 _netdev,nofail": "/storage /mnt/backup none bind",
@@ -94,6 +103,16 @@ cat > /usr/local/lib/receiver.py
 printf '[Service]\nExecStart=python3 /usr/local/lib/receiver.py\n[Install]\nWantedBy=multi-user.target\n' \
     > /etc/systemd/system/heartbeat.service
 systemctl enable --now heartbeat ssh
+mkdir {SSH_KEYS}
+for name in ada ben cleo; do ssh-keygen -q -t ed25519 -N '' -f {SSH_KEYS}/$name; done
+"""
+# as-operator NAME COMMAND...: logs in with that operator's key, and runs the command.
+_AS_OPERATOR = f"""#!/bin/bash
+name=$1
+shift
+command=${{*@Q}}
+exec ssh -i {SSH_KEYS}/$name -o BatchMode=yes -o StrictHostKeyChecking=no -o LogLevel=ERROR \\
+    $name@127.0.0.1 "bash -lc ${{command@Q}}"
 """
 # A machine that is not in English has such a cluster.
 _USE_A_GERMAN_LOCALE = """
@@ -105,13 +124,19 @@ pg_createcluster --locale de_DE.UTF-8 --lc-messages C 15 main
 
 
 def read_commands(page, heading=""):
-    """Return the commands of a page, or of one of its main sections, as they are printed."""
+    """Return the commands of a page, or of one of its main sections."""
     return _find_commands(read_page(page, heading))
 
 
 def _find_commands(text):
     blocks = "".join(re.findall(r"```console\n(.*?)```", text, re.DOTALL))
-    return [command.strip() for command in re.split(r"(?m)^\$ ", blocks)[1:]]
+    return [_log_in_if_marked(command.strip()) for command in re.split(r"(?m)^\$ ", blocks)[1:]]
+
+
+def _log_in_if_marked(command):
+    """A command that ends with an operator's name is typed in that operator's own SSH session."""
+    marked = re.fullmatch(r"(.*?) +# (Ada|Ben|Cleo)", command, re.DOTALL)
+    return f"as-operator {marked[2].lower()} {marked[1]}" if marked else command
 
 
 def read_set_up():
@@ -246,14 +271,15 @@ class RootShell:
 
 
 @contextmanager
-def empty_machine(folder, repository, storage):
+def empty_machine(folder, repository, storage, *, debian=13):
     """Boot a machine that shares only the two folders with others."""
-    assert (ROOT / "wheels" / "production.lock").exists(), f"run tools/test_machine.sh {ROOT}"
     folder.mkdir()
-    machine = Machine(folder, [f"--bind-ro={repository}:/repository", f"--bind={storage}:/storage"])
+    options = [f"--bind-ro={repository}:/repository", f"--bind={storage}:/storage"]
+    machine = Machine(folder, options, debian=debian)
     try:
         machine.boot()
         machine.run(_PREPARE, _RECEIVER.encode())
+        machine.run("install /dev/stdin /usr/local/bin/as-operator", _AS_OPERATOR.encode())
         yield RootShell(machine)
     finally:
         machine.power_off()
@@ -285,6 +311,18 @@ def check_fetching(shell):
     requests_before = int(shell.machine.run(count_requests))
     shell.machine.run(f"systemctl is-active {_FETCH}.timer; systemctl start {_FETCH}")
     shell.machine.wait_for(f'test "$({count_requests})" -gt {requests_before}')
+
+
+def check_protocol_and_updates(shell):
+    """Caddy offers only HTTP/1.1, and Debian installs its updates without rebooting."""
+    machine = shell.machine
+    ask_for_http_2 = f"curl -fsS --http2 -o /dev/null -w '%{{http_version}}' https://escrow.{DOMAIN}/v1/keys"
+    assert machine.run(ask_for_http_2) == "1.1"
+    assert machine.run("ss -Hlun 'sport = :443'") == ""
+    settings = machine.run("apt-config dump")
+    assert 'APT::Periodic::Unattended-Upgrade "1";' in settings
+    assert 'Unattended-Upgrade::Automatic-Reboot "false";' in settings
+    machine.run("systemctl is-active apt-daily-upgrade.timer; command -v unattended-upgrade")
 
 
 def go_live_as_0_10(shell):

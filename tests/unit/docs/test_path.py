@@ -76,3 +76,13 @@ def test_the_machine_tests_replace_every_editor_and_outside_host_of_the_page():
         show, _propose, approve = read_booking(words)
         assert show.endswith("suspense list")
         assert approve.endswith("proposal approve N")
+
+
+def test_operators_get_ssh_keys_before_they_register_the_bank_themselves():
+    commands = read_set_up()
+    proposal = commands.index(find_command("bank key add"))
+    for name in ("ada", "ben"):
+        [installation] = [command for command in commands[:proposal] if f"sudo -iu {name} " in command]
+        assert "authorized_keys" in installation
+    assert commands[proposal].startswith("as-operator ada ")
+    assert commands[proposal + 1].startswith("as-operator ben ")
