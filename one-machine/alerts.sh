@@ -53,7 +53,7 @@ send_test_alert() {
     local since=$EPOCHSECONDS
     # Alertmanager would not repeat an alert with the same labels.
     amtool --alertmanager.url=http://$alertmanager_address alert add HoldfastTestAlert severity=none "test=$EPOCHREALTIME" \
-        --annotation="summary=Alerts from $(hostname) reach you. Nothing is wrong." \
+        --annotation="summary=\"Alerts from $(hostname) reach you. Nothing is wrong.\"" \
         --start="$(date -u +%FT%TZ)" --end="$(date -u -d '1 minute' +%FT%TZ)"
     for integration in "${integrations[@]}"; do
         wait_until 45 "the test alert is delivered by $integration. Check that receiver's settings in $settings_file" \

@@ -255,7 +255,7 @@ def rehearse(shell, key):
     timelines = "find /mnt/backup/database -name '*.history'"
     before = shell.machine.run(timelines)
     shell.open_page(REHEARSAL)
-    shell.type_through("rehearse", given=f"{key}\n")
+    assert "level=WARN" not in shell.type_through("rehearse", given=f"{key}\n")
     assert shell.machine.run(timelines) == before
     # Nothing on the storage can be read without the key.
     secret = "sed -n 's/^HOLDFAST_ENCRYPTION_KEY=//p' /etc/holdfast/payout.env"
