@@ -46,7 +46,9 @@ printf 'HOLDFAST_PROTECTION_DAY_SECONDS=5\nHOLDFAST_COOLING_OFF_SECONDS=86400\n'
 """
 # What a reader would put in, and the stand-ins for the network.
 _OURS = {
-    **_OUR_ACCOUNT,
+    _EXAMPLE_IBAN: IBAN,
+    f"--holder '{_EXAMPLE_HOLDER}'": f"--holder '{_OUR_ACCOUNT[_EXAMPLE_HOLDER]}'",
+    f"--bic {_EXAMPLE_BIC}": f"--bic {_OUR_ACCOUNT[_EXAMPLE_BIC]}",
     "'ADAS_SSH_KEY'": f'"$(cat {SSH_KEYS}/ada.pub)"',
     "'BENS_SSH_KEY'": f'"$(cat {SSH_KEYS}/ben.pub)"',
     "'CLEOS_SSH_KEY'": f'"$(cat {SSH_KEYS}/cleo.pub)"',
