@@ -7,6 +7,10 @@
 . "$script_dir/alerts.sh"
 # shellcheck source=one-machine/rehearse.sh
 . "$script_dir/rehearse.sh"
+# shellcheck source=one-machine/storage-watch.sh
+. "$script_dir/storage-watch.sh"
+# shellcheck source=one-machine/base-backup.sh
+. "$script_dir/base-backup.sh"
 
 # Tells the connector that `kept` has every payment file that the bank may have.
 copy_marker=restored-from-copy
@@ -30,6 +34,8 @@ main() {
         require_own_storage
     else
         require_backup
+        # Before the question, whose answer can delete the marker of a machine that still runs.
+        owns_storage || require_quiet_storage
         ask_about_storage
     fi
     is_done secrets || ask_backup_key
@@ -67,6 +73,7 @@ restore_files() {
     step release "Installing the release that made the backup" install_backup_release
     step take-over "Taking over the storage" take_over_storage
     step kept "Restoring the connector's files" restore_bank_files
+    apply_distrust
 }
 
 restore_servers() {
@@ -111,10 +118,8 @@ require_backup() {
 
 ask_about_storage() {
     local last_write answer
-    # An interrupted restore has written `owner`.
-    last_write=$(limited 1800 find "$storage" -type f ! -path "$storage/owner" ! -name '.partial-*' -printf '%T@\n' |
-        sort -n | tail -1)
-    last_write=${last_write%.*}
+    last_write=$(list_storage_files | tail -1)
+    last_write=${last_write%%.*}
     cat <<END
 The storage's owner: $(read_storage_owner)
 Its last write:      $(date -u -d "@$last_write" +%FT%TZ), $((($(date +%s) - last_write) / 60)) minutes ago
@@ -222,11 +227,18 @@ restore_bank_files() {
     limited 86400 rsync --archive --mkpath --fsync --delete "$storage/kept/" "$kept_dir/"
     limited 86400 rsync --archive --mkpath --fsync "$storage/done/" "$done_dir/"
     create_bank_folders
-    [ -e "$kept_dir/$copy_marker" ] || mark_done distrust
+}
+
+# In each run until Holdfast starts: the operator may have learnt of a rollback since, and deleted the storage's marker.
+apply_distrust() {
+    local kept_dir
+    kept_dir=$(list_bank_folders kept)
+    [[ -e $storage/kept/$copy_marker && -e $kept_dir/$copy_marker ]] || mark_done distrust
     if is_done distrust; then
         # A copy that the old machine had begun may have ended after the take-over.
         delete_copy_marker
         rm -f "$kept_dir/$copy_marker"
+        sync "$kept_dir"
     fi
 }
 
@@ -238,7 +250,7 @@ restore_database() {
     systemctl stop "$cluster_unit"
     # Without this file pgBackRest takes the folder of an interrupted restore for a stranger's.
     [ -e "$cluster_dir/PG_VERSION" ] || find "$cluster_dir" -mindepth 1 -delete
-    limited $replay_seconds runuser -u postgres -- pgbackrest --stanza=holdfast restore --delta --type=standby
+    restore_base_backup
     create_locales
     start_database
     wait_for_database "PostgreSQL has replayed the archive" \
@@ -256,8 +268,8 @@ require_whole_archive() {
     local newest_file newest_number answer deadline=$((SECONDS + retry_seconds))
     newest_file=$(limited 600 pgbackrest --stanza=holdfast --output=json info |
         python3 -c 'import json, sys; print(json.load(sys.stdin)[0]["archive"][-1]["max"])')
-    newest_number=$((16#${newest_file:8:8} * 256 + 16#${newest_file:16:8}))
-    until [ "$(read_replayed_file_number)" -ge $newest_number ]; do
+    newest_number=$(log_file_number "$newest_file")
+    until [ "$(read_replayed_file_number)" -ge "$newest_number" ]; do
         if [ $SECONDS -ge $deadline ]; then
             tail -n 15 "$cluster_log" >&2
             echo "The replay ends at $(sql postgres -c 'SELECT pg_last_xact_replay_timestamp()'), but the archive goes on to $newest_file."
@@ -385,6 +397,17 @@ restore_alerts() {
     start_alerts
 }
 
+# The connector has already accepted the marker as proof for the first loss, but accepts it for no later one.
+print_way_back() {
+    cat <<END
+- If you learn that the storage was rolled back, failed over, copied or replaced after all, do not resume payouts.
+  Deleting $copy_marker is no longer enough. Declare the loss again, which puts payments in doubt:
+    set -a; . $config_dir/settings.env; . $config_dir/set-up.env; set +a; PATH=\$PATH:$venv/bin
+    holdfast recover declare --since $(recall restored_to) --why "the storage was rolled back"
+  Then confirm the bank's list with \`holdfast bank files confirm\`: docs/operate/restore-cases.md#take-back-a-wrong-no
+END
+}
+
 # print_bank_work SINCE
 print_bank_work() {
     local shut_out="Have the bank revoke the old machine's access"
@@ -399,6 +422,8 @@ print_bank_work() {
 - Payments are in doubt, and no statement is read. $shut_out, and
   confirm the bank's list of received files: docs/operate/lost-connector.md#end-the-doubt
 END
+    else
+        print_way_back
     fi
     echo "- $statements"
 }
@@ -428,7 +453,7 @@ END
 - Repeat sellers' requests, and import each payout that the report lists:
     set -a; . $config_dir/settings.env; . $config_dir/set-up.env; set +a; PATH=\$PATH:$venv/bin
     holdfast recover report
-- With both operators' agreement, end the loss and resume payouts:
+- Once the statements cover the old machine's last day, and both operators agree, end the loss and resume payouts:
     holdfast recover report && holdfast recover resume --operator ${operators[0]} --second-operator ${operators[1]:-NAME} --why "all transfers are known"
     holdfast audit --full && $as_operator holdfast payouts resume --why "all transfers are known"
 - Repeat lost erasures, and run holdfast doctor.
