@@ -200,6 +200,9 @@ def make_repository(folder):
     # A restore finds a release's commit there.
     changelog = folder / "CHANGELOG.md"
     changelog.write_text(changelog.read_text().replace(_COMMIT_OF_0_10, previous))
+    # Only check_one_machine_restores.py waits for the whole watch of the storage.
+    watch = folder / "one-machine" / "storage-watch.sh"
+    watch.write_text(watch.read_text().replace("watch_seconds=90", "watch_seconds=1"))
     _commit_with_short_days(folder)
 
 
