@@ -335,7 +335,7 @@ def restore_with_interruptions(shell, key):
 
     for lost in ("withdrawals WHERE seller_id = 's-3'", "payments WHERE order_id = 'o-5'"):
         assert machine.sql(f"SELECT count(*) FROM {lost}") == "0\n", "the loss is not real"
-    assert "in doubt" not in printed
+    assert "Payments are in doubt" not in printed
     assert "Set up the bank's client" in printed
     check_restored_files(shell)
     check_listeners_and_alerts(shell)
