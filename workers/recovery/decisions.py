@@ -268,10 +268,11 @@ def payments_in_doubt(since: datetime | None, *, is_listed: bool) -> Decision:
     period = f"since {since.astimezone(UTC):%Y-%m-%d %H:%M} UTC" if since else "so far"
     ask = (
         "nothing proves that the connector's folder `kept` is complete. If the connector has only just"
-        " started, look again. If it has a `copy_command`, restore `kept` from that copy. Otherwise have the"
-        f" bank revoke the old machine's access, then ask it for all payment files received {period},"
-        " including future-dated and held ones, with each payment's end-to-end id, amount and account. A"
-        " statement is not enough. Enter that list with `holdfast bank files confirm`"
+        " started, look again. If it has a `copy_command`, restore `kept` from that copy, unless its storage"
+        " was rolled back. Otherwise have the bank revoke the old machine's access, then ask it for all"
+        f" payment files received {period}, including future-dated and held ones, with each payment's"
+        " end-to-end id, amount and account. A statement is not enough. Enter that list with"
+        " `holdfast bank files confirm`"
     )
     wait = "the connector has not stored the bank's list yet: keep it running, and look again"
     detail = f"the bank may have payment files that left {period}"
