@@ -406,7 +406,16 @@ print_way_back() {
     holdfast recover declare --since $(recall restored_to) --why "the storage was rolled back"
   Then confirm the bank's list with \`holdfast bank files confirm\`: docs/operate/restore-cases.md#take-back-a-wrong-no
 END
+    if ! reports_unknown_debits; then
+        cat <<END
+- The backup's release does not report a debit of a payment that the storage lacks. Before you resume payouts, look in
+  \`holdfast suspense list\`, and take any debit that nobody can explain for such a rollback.
+END
+    fi
 }
+
+# The finding came after 0.11.0.
+reports_unknown_debits() { grep -rqs --include='*.py' debit_without_payment "$venv"/lib/*/site-packages; }
 
 # print_bank_work SINCE
 print_bank_work() {
@@ -462,5 +471,6 @@ END
         echo "- This installation has no alerts. To get them, see \"One machine\" in docs/operate/upgrade.md."
     fi
     echo
-    echo "An operator's command that needs approval prints the command with which another one approves it."
+    echo "Operators type their commands in their own logins, without \`$as_operator\`: nobody may type both sides of an approval."
+    echo "A command that needs approval prints the one with which another operator approves it."
 }

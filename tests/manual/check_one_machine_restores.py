@@ -63,6 +63,8 @@ def let_a_payout_wait(world):
     world.pay_in("book funding")
     world.enrol("s-1")
     world.buy("o-1", "s-1")
+    world.wait_for_event("order.funded", order_id="o-1")
+    world.deliver("o-1", "s-1")
     world.wait_for_event("hold.released", order_id="o-1")
     world.shell.type("sudo -iu ada holdfast payouts pause --why test")
     withdrawal_id = world.withdraw("s-1")

@@ -167,6 +167,14 @@ def test_a_finished_restore_gives_the_way_back_from_a_wrong_no(restore):
     assert "holdfast bank files confirm" in printed
 
 
+@pytest.mark.parametrize("has_finding", [True, False])
+def test_a_release_without_the_debit_finding_gets_a_warning(restore, has_finding):
+    source = "debit_without_payment" if has_finding else "payments_in_doubt"
+    write(restore.folder / "venv/lib/python3/site-packages/decisions.py", source)
+    printed = restore.call("venv=$FOLDER/venv; mark_done finished; main").stdout
+    assert ("does not report a debit" not in printed) == has_finding
+
+
 @pytest.mark.parametrize("is_deleted", [True, False])
 def test_a_continued_restore_keeps_the_marker_only_if_the_storage_does(restore, is_deleted):
     if is_deleted:
