@@ -3994,6 +3994,8 @@ CREATE INDEX extracts_account_idx ON connector.extracts USING btree (account, la
 
 CREATE INDEX extracts_days_idx ON connector.extracts USING gin (days) WITH (fastupdate=off);
 
+CREATE INDEX lines_debits_idx ON connector.lines USING btree (booked_on) WHERE (NOT is_credit);
+
 CREATE INDEX lines_end_to_end_id_idx ON connector.lines USING btree (end_to_end_id) WHERE (end_to_end_id IS NOT NULL);
 
 CREATE INDEX lines_file_idx ON connector.lines USING btree (file);
