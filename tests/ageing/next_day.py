@@ -32,7 +32,8 @@ class NextDay(World):
     async def new_seller(self):
         """Reopen the shop, and enrol a seller."""
         shop = Shop(self, self._closed)
-        shop.orders, shop._numbers = dict(self._closed.orders), itertools.count(_FIRST_NUMBER)
+        shop.orders = dict(self._closed.orders)
+        shop._numbers = itertools.count(_FIRST_NUMBER)
         await self.operators.set_up("shop", "resume", shop.id)
         shop.channel = await shop._connect()
         self.start(shop.channel.listen())

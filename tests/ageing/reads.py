@@ -95,7 +95,8 @@ def choose_records(connection):
 def measure_two_ages(holdfast):
     """Age a simulated installation to 2 runs and to 20. Return the pairs of `Work`, by kind and name."""
     holdfast.stop_workers()
-    environment, sizes = holdfast.owner_environment(), []
+    environment = holdfast.owner_environment()
+    sizes = []
     with connected(environment["HOLDFAST_DATABASE_URL"]) as owner:
         # Its sessions' reads would be counted as ours.
         _run_alone(owner, "ALTER SYSTEM SET autovacuum = off", "SELECT pg_reload_conf()")
@@ -129,7 +130,9 @@ class Reads:
     """`environment` is the owner's. The servers must be running, and no worker."""
 
     def __init__(self, environment, console_login, records):
-        self._url, self._login, self._records = environment["HOLDFAST_DATABASE_URL"], console_login, records
+        self._url = environment["HOLDFAST_DATABASE_URL"]
+        self._login = console_login
+        self._records = records
         self._now = datetime.now(UTC)
         self._settings = parse_settings(environment | {"HOLDFAST_CONSOLE_PORT": "0"})
 
@@ -144,7 +147,8 @@ class Reads:
 
         A small table is rightly scanned. With `by_index`, PostgreSQL plans as it would for large ones.
         """
-        engine, work = create_database_engine(self._settings, application_name="ageing"), {}
+        engine = create_database_engine(self._settings, application_name="ageing")
+        work = {}
         event.listen(Pool, "checkin", _report_rows)
         try:
             with connected(self._url, isolation_level="AUTOCOMMIT") as owner, closing(jobs(engine)) as named:
@@ -152,7 +156,8 @@ class Reads:
                 for method in ("seqscan", "mergejoin", "hashjoin"):
                     owner.execute(text(f"ALTER DATABASE {database} SET enable_{method} = {not by_index}"))
                 for name, job in named:
-                    before, shown = _count(owner), job()
+                    before = _count(owner)
+                    shown = job()
                     work[name] = Work(_count(owner) - before, shown if type(shown) is int else 0)
         finally:
             event.remove(Pool, "checkin", _report_rows)

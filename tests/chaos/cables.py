@@ -41,7 +41,8 @@ class CommitSpotter:
         """Return after how many of these bytes a COMMIT is complete, or None when there is none."""
         before = len(self._buffer)
         self._buffer += data
-        used, found = 0, None
+        used = 0
+        found = None
         while (size := self._size_of_message(used)) is not None:
             message = self._buffer[used : used + size]
             used += size
@@ -65,7 +66,8 @@ class CommitSpotter:
             (code,) = struct.unpack_from("!I", message, 4)
             self._begun = code not in _ENCRYPTION_REQUESTS and code >= _PROTOCOL_3
             return False
-        kind, content = message[:1], message[_TYPED_HEADER_BYTES:]
+        kind = message[:1]
+        content = message[_TYPED_HEADER_BYTES:]
         if kind == b"Q":
             return _is_commit_statement(content.rstrip(b"\0"))
         if kind == b"P":
@@ -210,7 +212,8 @@ class _Link:
         self, cable: Cable, near: socket.socket, far: socket.socket, spotter: CommitSpotter | None
     ) -> None:
         self._cable = cable
-        self._near, self._far = near, far
+        self._near = near
+        self._far = far
         self._spotter = spotter
         self._swallow_answer = False
         far.settimeout(None)

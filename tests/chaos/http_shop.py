@@ -30,7 +30,8 @@ class HttpShopDriver(ShopDriver):
     WEIGHTS = (("order", 60), ("repeat", 15), ("conflict", 10), ("withdrawal", 15))
 
     def __init__(self, world: World, draw: random.Random) -> None:
-        system, shop = world.system, world.system.a_shop()
+        system = world.system
+        shop = world.system.a_shop()
         super().__init__(
             shop, "", draw, default_days=3, is_consistent=world.forgetful.is_set, withheld=world.withheld
         )
@@ -68,7 +69,8 @@ class HttpShopDriver(ShopDriver):
         event = json.loads(message.body)
         sent = self.load_record.said[event["id"]]
         while True:
-            sent_at, status = datetime.now(UTC), HTTPStatus.SERVICE_UNAVAILABLE
+            sent_at = datetime.now(UTC)
+            status = HTTPStatus.SERVICE_UNAVAILABLE
             sent.attempts += 1
             url = f"{self._api_urls[sent.attempts % len(self._api_urls)]}/v1/{event['type']}"
             with contextlib.suppress(httpx.TransportError):

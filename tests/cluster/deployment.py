@@ -192,6 +192,7 @@ class Deployment:
         return {}
 
     def _create_login(self, name: str, role: str) -> str:
-        login, password = f"{name}-login", secrets.token_hex(16)
+        login = f"{name}-login"
+        password = secrets.token_hex(16)
         self.database.leader.ensure_login(login, password, member_of=role_name(role))
         return self.database.url(DATABASE, login, password)

@@ -174,7 +174,8 @@ class PatroniCluster:
 
     def switch_over(self) -> None:
         """Make the synchronous standby the leader, as `patronictl switchover` does."""
-        old, [new] = self.leader, self.with_role("sync_standby")
+        old = self.leader
+        [new] = self.with_role("sync_standby")
         request = {"leader": old.name, "candidate": new.name}
         answer = self._http.post(f"http://{old.api}/switchover", json=request, timeout=60)
         # Patroni reports an unknown status if the switchover takes longer than a few of its loops.

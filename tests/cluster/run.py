@@ -135,7 +135,8 @@ class _Run:
         """Inject a fault between a proposal and its approval, wait for recovery, and audit."""
         if is_routine:
             self._faults.wait_for_timers()
-        began, earlier_outages = time.time(), self._deployment.count_outages()
+        began = time.time()
+        earlier_outages = self._deployment.count_outages()
         shop = fresh("shop")
         _holdfast(self._ada, "shop", "add", shop, "--protection-days", "5", "--why", description)
         proposal = _holdfast(self._ada, "shop", "close", shop, "--why", description)["proposal"]

@@ -77,7 +77,8 @@ class Phone:
 
     def __init__(self, open_tab, url, token, language="en", *, has_x25519=True, **options):
         self.language = language
-        self.requests, self.errors = [], []
+        self.requests = []
+        self.errors = []
         options = {"timezone_id": "Europe/Berlin", "locale": "en-US", **options}
         options["device_scale_factor"] = 2 if SCREENSHOTS else 1
         self.tab = open_tab(url, path=None, viewport=PHONE, has_touch=True, **options)

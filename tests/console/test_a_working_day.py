@@ -49,7 +49,9 @@ class Team:
     """Ada starts every action from the to-do list, and Ben approves what she proposes."""
 
     def __init__(self, office, open_tab):
-        self.office, self.uninspected, self.kinds = office, set(SCREENS), set()
+        self.office = office
+        self.uninspected = set(SCREENS)
+        self.kinds = set()
         # The address behind each to-do item that has been followed once.
         self.lists = {}
         self.ada, self.ben = (log_in(open_tab(office.url), who) for who in (office.ada, office.ben))
@@ -87,7 +89,8 @@ class Team:
 
     def do(self, place, button, typed=None):
         """Follow a button, fill in its form and confirm; have Ben approve if needed; let the workers run."""
-        ada, harness = self.ada, self.office.harness
+        ada = self.ada
+        harness = self.office.harness
         mark = outbox_mark(harness)
         place.get_by_role("link", name=button, exact=True).first.click()
         ada.wait_for_url("**/actions/**")
@@ -191,7 +194,8 @@ def clear_the_difference(team):
 
 
 def clear_the_shortfall(team):
-    harness, task = team.office.harness, "Pay in missing client money"
+    harness = team.office.harness
+    task = "Pay in missing client money"
     with harness.engine.connect() as connection:
         [minor] = find_shortfalls(connection).values()
     a_credit(harness, "L-940", minor, text="For the bank's charges")

@@ -60,7 +60,8 @@ def proxied(office, tmp_path):
     nginx = shutil.which("nginx", path=f"{os.environ['PATH']}:/usr/sbin")
     assert nginx, "nginx is not installed: run `make test-console`"
     with socket.create_server(("127.0.0.1", 0)) as first, socket.create_server(("127.0.0.1", 0)) as second:
-        outer, inner = first.getsockname()[1], second.getsockname()[1]
+        outer = first.getsockname()[1]
+        inner = second.getsockname()[1]
         public = f"https://127.0.0.1:{outer}"
     a_certificate(tmp_path)
     with office.another_console(console_url=public, console_proxies="127.0.0.1") as console:

@@ -71,7 +71,8 @@ def test_a_seller_enrols_withdraws_and_is_then_paid_weekly(open_tab, system, pag
     phone = Phone(open_tab, page.url, token)
     enrol(phone)
     assert token not in phone.tab.url
-    available, held = phone.tab.locator(".hero .amount"), phone.tab.locator(".hero dd").first
+    available = phone.tab.locator(".hero .amount")
+    held = phone.tab.locator(".hero dd").first
     expect(available).to_have_text("€0.00")
     expect(held).to_have_text("€0.00")
     expect(phone.tab.get_by_role("link", name="Unpaid orders")).to_contain_text("€1,250.00")
@@ -136,7 +137,8 @@ def assert_no_secret_left_the_browser(phone, token, system, page):
 
 
 def test_a_seller_enrols_with_a_passkey_adds_an_account_replaces_it_and_is_paid(open_tab, system, page):
-    shop, seller = page.a_shop("--require-passkey"), str(uuid.uuid4())
+    shop = page.a_shop("--require-passkey")
+    seller = str(uuid.uuid4())
     system.buyers_pay(sell(shop, seller, 10_000))
     phone = Phone(open_tab, page.url, page.a_link(shop, seller))
     device = Authenticator(phone)
@@ -345,7 +347,8 @@ def test_a_seller_whose_account_was_closed_sees_why_replaces_it_and_is_paid(
 
 
 def test_what_is_sealed_for_one_seller_does_nothing_with_the_link_of_another(system, page, shop, rich):
-    victim, event_id = rich[0], f"page-{'0' * 32}"
+    victim = rich[0]
+    event_id = f"page-{'0' * 32}"
     data = {"amount": 100, "currency": "EUR", "destination_id": "d-1"}
     _, sealed = shop.seals(
         data | {"seller_id": victim, "withdrawal_id": event_id}, password=PASSWORD, event_id=event_id
@@ -365,7 +368,8 @@ def test_what_is_sealed_for_one_seller_does_nothing_with_the_link_of_another(sys
 
 @pytest.mark.parametrize("has_x25519", [True, False])
 def test_another_jose_library_opens_what_the_browser_seals(open_tab, page, has_x25519):
-    key, content = generate_own_key(KeyUse.SEAL), {"password": SECRET, "amount": 10**15}
+    key = generate_own_key(KeyUse.SEAL)
+    content = {"password": SECRET, "amount": 10**15}
     phone = Phone(open_tab, page.url, "none", has_x25519=has_x25519)
     seal = "async ([content, key]) => (await import('/static/seal.js')).seal(content, key)"
     first, second = (phone.tab.evaluate(seal, [content, key.public_jwk]) for _ in range(2))

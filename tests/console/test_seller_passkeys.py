@@ -157,7 +157,8 @@ def test_a_cancelled_prompt_sends_nothing_and_loses_no_input(visit, shop, langua
 
 @pytest.mark.parametrize("language", CATALOGUES)
 def test_an_enrolled_seller_reviews_the_accounts_before_the_first_passkey(visit, system, page, language):
-    shop, seller = page.a_shop(), fresh("s")
+    shop = page.a_shop()
+    seller = fresh("s")
     enrol_by_queue(shop, seller)
     sell(shop, seller, 10_000)
     phone = visit(shop, seller, language)
@@ -190,7 +191,8 @@ def test_an_enrolled_seller_reviews_the_accounts_before_the_first_passkey(visit,
 
 
 def test_every_guarded_form_signs_also_after_the_term_has_ended(visit, system, page):
-    shop, seller = page.a_shop("--require-passkey", "--scheduled-payouts"), fresh("s")
+    shop = page.a_shop("--require-passkey", "--scheduled-payouts")
+    seller = fresh("s")
     sell(shop, seller, 10_000)
     phone = visit(shop, seller)
     enrol(phone)
@@ -216,7 +218,8 @@ def test_every_guarded_form_signs_also_after_the_term_has_ended(visit, system, p
 
 
 def test_a_shop_without_the_term_shows_no_passkey(visit, page):
-    shop, seller = page.a_shop("--scheduled-payouts"), fresh("s")
+    shop = page.a_shop("--scheduled-payouts")
+    seller = fresh("s")
     sell(shop, seller, 10_000)
     phone = visit(shop, seller)
     assert enrol(phone).passkeys == []
@@ -290,7 +293,8 @@ def test_an_unusual_provider_registers_and_signs(visit, shop, provider):
     ids=["ASCII", "several bytes a character"],
 )
 def test_a_passkeys_name_fits_64_bytes_and_keeps_its_time(visit, page, name, language):
-    shop, seller = page.a_shop("--require-passkey", name=name), str(uuid.uuid4())
+    shop = page.a_shop("--require-passkey", name=name)
+    seller = str(uuid.uuid4())
     phone = visit(shop, seller, language)
     phone.tab.evaluate(NEEDS_SHORT_NAMES)
     enrol(phone)
@@ -338,10 +342,12 @@ def test_a_device_with_another_algorithm_registers_and_signs(visit, shop, algori
 
 
 def test_the_longest_registration_and_signature_fit_one_request(system, page):
-    shop, seller = page.a_shop(), fresh("s")
+    shop = page.a_shop()
+    seller = fresh("s")
     enrol_by_queue(shop, seller)
     set_term(system, shop, "--require-passkey")
-    old, new = Device(page.url), Device(page.url)
+    old = Device(page.url)
+    new = Device(page.url)
     new.credential_id = secrets.token_bytes(1_023)
     with visitor(page.url, page.a_link(shop, seller)) as client:
         for device in (old, new):

@@ -270,7 +270,8 @@ def test_a_statement_is_downloaded(open_tab, url, market):
 
 
 def test_abandoned_orders_are_apart_and_refunded_ones_are_on_the_statement(open_tab, url, market):
-    harness, shop = market.harness, market.shop
+    harness = market.harness
+    shop = market.shop
     market.enrol("busy")
     for number in range(21):
         market.hold("busy", 67_09, f"B-{number}", is_paid=False)
@@ -301,7 +302,8 @@ def test_abandoned_orders_are_apart_and_refunded_ones_are_on_the_statement(open_
 def explained(market):
     """A seller with a refunded, a postponed and a card order on hold, and two deductions."""
     own = Market(market.harness)
-    harness, shop = own.harness, own.shop
+    harness = own.harness
+    shop = own.shop
     harness.execute("UPDATE shops SET refund_days = 14 WHERE shop_id = :shop", shop=shop)
     own.sell(own.enrol("ada"), 200_00, "A-1")
     harness.send_buyer_requests(refund_requested(shop, own.sell("ada", 80_00, "A-2"), {"ada": 20_00}))

@@ -20,7 +20,8 @@ class Shell:
     """Keeps its variables and its folder between commands."""
 
     def __init__(self, folder, variables, leaving):
-        self.variables, self.leaving = variables | {"PWD": str(folder)}, leaving
+        self.variables = variables | {"PWD": str(folder)}
+        self.leaving = leaving
         self.log = folder / "shop.log"
 
     def type(self, command):

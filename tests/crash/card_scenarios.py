@@ -17,8 +17,11 @@ class Cart:
     """A card order of 60.00 from seller A and 40.00 from seller B, at a commission of 2.5 %."""
 
     def __init__(self, site: Site) -> None:
-        self.site, self.a, self.b = site, fresh("a"), fresh("b")
-        self.provider, self.currency = fresh("psp"), next(_CURRENCIES)
+        self.site = site
+        self.a = fresh("a")
+        self.b = fresh("b")
+        self.provider = fresh("psp")
+        self.currency = next(_CURRENCIES)
         card = {"provider": self.provider, "provider_reference": fresh("pi"), "currency": self.currency}
         self.order = order_data(splits={self.a: 6_000, self.b: 4_000}) | card
         self.id = self.order["order_id"]
@@ -36,7 +39,8 @@ class Cart:
 
     def settle(self, kind: str, gross: int, *, fee: int = 0) -> None:
         """Report one line, pay it at the bank, and wait until it is booked."""
-        site, settlement_id = self.site, fresh("po")
+        site = self.site
+        settlement_id = fresh("po")
         reported = line(kind, self.order, gross, fee)
         [part] = parts_of(self.provider, settlement_id, [reported], currency=self.currency)
         site.send_bank_event("provider.settled", part)
@@ -63,7 +67,8 @@ class Cart:
 
 def a_cart_pays_its_fee_and_one_seller_bears_a_loss(site: Site, begin: Begin) -> None:
     """Commission pays the provider's 1.00 and a credit of 0.50 for B; A alone bears the chargeback."""
-    shop, cart = site.shop, Cart(site)
+    shop = site.shop
+    cart = Cart(site)
     site.run("shop", "add", shop.id, "--credit-limit", f"10.00 {cart.currency}")
     begin()
     cart.place()
@@ -82,7 +87,8 @@ def a_cart_pays_its_fee_and_one_seller_bears_a_loss(site: Site, begin: Begin) ->
 
 def notices_freeze_one_seller_until_the_chargeback(site: Site, begin: Begin) -> None:
     """A's dispute of 20.00 is reported before the order, and is lost before its line comes."""
-    shop, cart = site.shop, Cart(site)
+    shop = site.shop
+    cart = Cart(site)
     begin()
     cart.notify("dispute open", 2_000, shares={cart.a: 2_000})
     cart.place()
@@ -98,7 +104,8 @@ def notices_freeze_one_seller_until_the_chargeback(site: Site, begin: Begin) -> 
 
 def a_refund_completes_a_short_capture(site: Site, begin: Begin) -> None:
     """B is out of stock: 40.00 of the capture is reversed, and the shop then declares it for B."""
-    shop, cart = site.shop, Cart(site)
+    shop = site.shop
+    cart = Cart(site)
     begin()
     cart.place()
     cart.settle("payment", 10_000)

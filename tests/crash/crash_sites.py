@@ -109,7 +109,8 @@ class Site:
     def _set_up(self) -> Shop:
         declaring.apply(self.broker_url, self.day_seconds)
         vault = Vault(ENCRYPTION_KEY)
-        shop_id, key = fresh("shop"), Ed25519Key()
+        shop_id = fresh("shop")
+        key = Ed25519Key()
         declaring.declare_shop_queue(self.broker_url, shop_id)
         with self.engine.begin() as connection:
             ensure_day_length(connection, self.day_seconds)

@@ -28,7 +28,8 @@ def a_credit_of_nobody_goes_back(site: Site, begin: Begin) -> None:
 
 def an_order_that_two_credits_pay_is_refunded(site: Site, begin: Begin) -> None:
     """Each credit goes back by itself, and the refund is settled when both are there."""
-    shop, seller = site.shop, fresh("s")
+    shop = site.shop
+    seller = fresh("s")
     order = order_data(splits={seller: 10_000})
     site.start()
     shop.send_event("order.paid", order)
@@ -52,7 +53,8 @@ def an_order_that_two_credits_pay_is_refunded(site: Site, begin: Begin) -> None:
 
 
 def a_second_reference_funds_an_order(site: Site, begin: Begin) -> None:
-    shop, order = site.shop, order_data(splits={fresh("s"): 10_000})
+    shop = site.shop
+    order = order_data(splits={fresh("s"): 10_000})
     begin()
     shop.send_event("order.paid", order)
     shop.wait_for_event("order.held", order_id=order["order_id"])
@@ -69,7 +71,8 @@ def a_second_reference_funds_an_order(site: Site, begin: Begin) -> None:
 
 def a_small_shortage_is_the_shops(site: Site, begin: Begin) -> None:
     """Accepted by itself within the shop's tolerance, and borne once."""
-    shop, seller = site.shop, fresh("s")
+    shop = site.shop
+    seller = fresh("s")
     order = order_data(splits={seller: 10_000})
     site.run("shop", "add", shop.id, "--tolerance", "5", "--currency", "CNY", "--operator", "ada")
     begin()
@@ -112,7 +115,9 @@ def standing_rules_return_a_surplus_and_cancel_an_order(site: Site, begin: Begin
 
 def a_providers_settlement_funds_an_order(site: Site, begin: Begin) -> None:
     """One order arrives before the settlement and one after it; each is funded and charged its fee once."""
-    shop, provider, settlement_id = site.shop, fresh("psp"), fresh("po")
+    shop = site.shop
+    provider = fresh("psp")
+    settlement_id = fresh("po")
     early, late = (
         order_data(splits={fresh("s"): 10_000}) | {"provider": provider, "provider_reference": fresh("pi")}
         for _ in range(2)

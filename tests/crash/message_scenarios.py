@@ -14,7 +14,10 @@ from workers.recovery.replay.store import ask_for_replay
 
 def lost_messages_are_replayed(site: Site, begin: Begin) -> None:
     """No row tells of it and no queue holds it; the stream does, and whoever reads it dies."""
-    shop, seller, other, destination = site.shop, site.a_rich_seller(), fresh("s"), fresh("d")
+    shop = site.shop
+    seller = site.a_rich_seller()
+    other = fresh("s")
+    destination = fresh("d")
     enrolled = shop.enrols(seller, destination_id=destination)
     order = order_data(splits={other: 10_000})
     shop.send_event("order.paid", order)

@@ -13,8 +13,10 @@ from tests.workflow_support.outsider import fresh, order_data
 def an_order_is_held_funded_and_released(site: Site, begin: Begin) -> None:
     """Said twice, said differently, paid before it was announced: held once and released once."""
     begin()
-    shop, seller = site.shop, fresh("s")
-    first, second = order_data(splits={seller: 10_000}), order_data(splits={seller: 10_000})
+    shop = site.shop
+    seller = fresh("s")
+    first = order_data(splits={seller: 10_000})
+    second = order_data(splits={seller: 10_000})
     site.credits(second)
     wait_until(
         lambda: site.value("SELECT count(*) FROM bank_credits") >= 1 and _credit_is_known(site, second),
@@ -88,7 +90,8 @@ def a_timer_was_lost(site: Site, begin: Begin) -> None:
 
 def a_buyer_gets_the_money_back(site: Site, begin: Begin) -> None:
     """A dispute that is decided for the buyer, and a refund that the marketplace asks for."""
-    shop, seller = site.shop, fresh("s")
+    shop = site.shop
+    seller = fresh("s")
     orders = [order_data(splits={seller: 10_000}) for _ in range(2)]
     site.start()
     for order in orders:
@@ -131,8 +134,10 @@ def a_buyer_gets_the_money_back(site: Site, begin: Begin) -> None:
 def the_bank_takes_a_credit_back(site: Site, begin: Begin) -> None:
     """All of one, a part of another: what was released by then is claimed from the seller, once."""
     site.start()
-    shop, seller = site.shop, fresh("s")
-    order, parted = order_data(splits={seller: 10_000}), order_data(splits={seller: 10_000})
+    shop = site.shop
+    seller = fresh("s")
+    order = order_data(splits={seller: 10_000})
+    parted = order_data(splits={seller: 10_000})
     for one in (order, parted):
         shop.send_event("order.paid", one)
         site.credits(one)

@@ -18,7 +18,8 @@ PATIENCE_SECONDS = 20.0
 
 def acknowledge_before_commit() -> None:
     """The broker forgets a message before its work is done; for a process that is only born to die."""
-    attempt, flush = BatchRunner._attempt, Session._flush
+    attempt = BatchRunner._attempt
+    flush = Session._flush
     flushed = threading.Event()
 
     def flush_and_tell(session: Session, *, patient: bool = True) -> None:

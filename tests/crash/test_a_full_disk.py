@@ -22,7 +22,8 @@ from tests.workflow_support.postgres_pair import Member
 
 ORDERS = 400
 _SIZE = "64m"
-_LARGE, _SMALL = 1 << 20, 512
+_LARGE = 1 << 20
+_SMALL = 512
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(600)]
 

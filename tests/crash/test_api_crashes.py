@@ -70,7 +70,8 @@ def check_outcome(system, shop, answers, *, orders):
 @pytest.mark.parametrize("point", POINTS)
 def test_a_request_that_is_repeated_after_a_crash_takes_effect_once(system, api, point):
     shop, _ = an_http_shop(system, api)
-    order, answers = shop.order(), []
+    order = shop.order()
+    answers = []
     for type_, data in (("order.paid", order), ("refund.requested", a_refund(order))):
         key = fresh("e")
         restart(api, point)
@@ -85,10 +86,13 @@ def test_a_request_that_is_repeated_after_a_crash_takes_effect_once(system, api,
 @pytest.mark.release
 def test_kills_under_load_lose_and_double_nothing(system, api):
     shop, _ = an_http_shop(system, api)
-    answers, interrupted, is_over = [], [], []
+    answers = []
+    interrupted = []
+    is_over = []
 
     def insist(type_, data):
-        key, deadline = fresh("e"), time.monotonic() + PATIENCE_SECONDS
+        key = fresh("e")
+        deadline = time.monotonic() + PATIENCE_SECONDS
         while time.monotonic() < deadline:
             with suppress(httpx.TransportError):
                 return shop.ask(type_, data, key).json()

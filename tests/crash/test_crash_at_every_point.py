@@ -143,7 +143,8 @@ def runs(
         def open_one(day_seconds: int) -> Site:
             # Neither a template database nor the broker's own console takes two at once.
             with one_at_a_time:
-                broker_url, database = make_vhost(), databases.create(template=migrated_template)
+                broker_url = make_vhost()
+                database = databases.create(template=migrated_template)
                 leaving.callback(databases.drop, database)
             return leaving.enter_context(
                 open_site(

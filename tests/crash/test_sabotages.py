@@ -195,7 +195,8 @@ def test_a_guess_that_is_counted_only_after_its_check_is_seen_to_be_free(
     """Whoever can make the process die after each check could guess for ever."""
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=1_000)
-    check, guesses = password_handlers._check, []
+    check = password_handlers._check
+    guesses = []
 
     def check_and_die(*given: Any) -> Any:
         guesses.append(check(*given).ok)

@@ -71,7 +71,8 @@ def _alternate(lines: list[dict[str, Any]], first: str, second: str) -> bool:
 def test_messages_wait_during_a_database_outage_and_work_resumes(
     place: Place, servers: tuple[PrivatePostgres, PrivateRabbitMQ]
 ) -> None:
-    site, database = place.site, servers[0]
+    site = place.site
+    database = servers[0]
     child = site.start()
     site.wait_until_ready()
     before = place.orders(ORDERS)
@@ -97,7 +98,8 @@ def test_messages_wait_during_a_database_outage_and_work_resumes(
 def test_confirmed_messages_are_processed_after_a_broker_outage(
     place: Place, servers: tuple[PrivatePostgres, PrivateRabbitMQ]
 ) -> None:
-    site, broker = place.site, servers[1]
+    site = place.site
+    broker = servers[1]
     child = site.start()
     site.wait_until_ready()
     before = place.orders(ORDERS)

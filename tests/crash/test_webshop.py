@@ -49,7 +49,9 @@ def system(broker, database_url, tmp_path):
 
 class Webshop:
     def __init__(self, system, database_url, folder, leaving):
-        self._system, self._database_url, self._folder = system, database_url, folder
+        self._system = system
+        self._database_url = database_url
+        self._folder = folder
         self._ports = choose_ports(folder / "shop-ports.json", ["web-1", "web-2"])
         self._http = leaving.enter_context(httpx.Client(trust_env=False, timeout=60))
         self._processes = {}

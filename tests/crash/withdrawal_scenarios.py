@@ -11,7 +11,9 @@ from tests.workflow_support.schedules import a_run, set_schedule
 def a_seller_withdraws(site: Site, begin: Begin) -> None:
     """Enrolled, mistyped once, paid out by a bank that takes its time: paid exactly once."""
     begin()
-    shop, seller, destination = site.shop, site.a_rich_seller(), fresh("d")
+    shop = site.shop
+    seller = site.a_rich_seller()
+    destination = fresh("d")
     site.bank.behaves("late", destination)
     enrolled = shop.enrols(seller, destination_id=destination)
     shop.wait_for_event("seller.accepted", event_id=enrolled)
@@ -33,7 +35,10 @@ def a_seller_withdraws(site: Site, begin: Begin) -> None:
 
 def a_passkey_is_replaced(site: Site, begin: Begin) -> None:
     """The request invalidates its own signature, so a second check must not reject it."""
-    shop, seller, old, new = site.shop, fresh("seller"), Device(), Device()
+    shop = site.shop
+    seller = fresh("seller")
+    old = Device()
+    new = Device()
     site.start()
     site.run("shop", "update", shop.id, "--require-passkey")
     shop.wait_for_event("seller.accepted", event_id=shop.enrols(seller, registers=old))
@@ -53,7 +58,9 @@ def a_passkey_is_replaced(site: Site, begin: Begin) -> None:
 
 def a_schedule_runs(site: Site, begin: Begin) -> None:
     """Two schedulers send one run: it is paid once, without a password attempt."""
-    shop, seller, destination = site.shop, site.a_rich_seller(), fresh("d")
+    shop = site.shop
+    seller = site.a_rich_seller()
+    destination = fresh("d")
     begin()
     shop.wait_for_event("seller.accepted", event_id=shop.enrols(seller, destination_id=destination))
     set_schedule(shop, seller, destination)
@@ -68,7 +75,8 @@ def a_schedule_runs(site: Site, begin: Begin) -> None:
 
 def a_seller_is_verified(site: Site, begin: Begin) -> None:
     """A verdict that is sent twice is recorded once, together with its name."""
-    shop, seller = site.shop, fresh("seller")
+    shop = site.shop
+    seller = fresh("seller")
     begin()
     verdict = {"seller_id": seller, "status": "verified", "decided_at": now(), "reference": "case-1"}
     event_id, data = shop.seals(verdict, holder_name="Ada Seller")
@@ -84,7 +92,9 @@ def a_withdrawal_has_cooled_off(site: Site, begin: Begin) -> None:
     """To a new destination it waits with its money set aside; when its time has come it is paid, once."""
     # Else it is a day of the site, which is over in a moment.
     site.start(cooling_off_seconds="86400")
-    shop, seller, destination = site.shop, site.a_rich_seller(), fresh("d")
+    shop = site.shop
+    seller = site.a_rich_seller()
+    destination = fresh("d")
     for one in (fresh("d"), destination):
         shop.wait_for_event("seller.accepted", event_id=shop.enrols(seller, destination_id=one))
     site.bank.behaves("late", destination)
@@ -109,7 +119,9 @@ def a_withdrawal_has_cooled_off(site: Site, begin: Begin) -> None:
 def a_payout_comes_back(site: Site, begin: Begin) -> None:
     # Nobody asks for returns until the process that is going to die does.
     site.start(bank_poll_seconds="3600")
-    shop, seller, destination = site.shop, site.a_rich_seller(), fresh("d")
+    shop = site.shop
+    seller = site.a_rich_seller()
+    destination = fresh("d")
     site.bank.behaves("return_after_settling", destination)
     shop.wait_for_event("seller.accepted", event_id=shop.enrols(seller, destination_id=destination))
     withdrawal = shop.withdraws(seller, 4_000, destination_id=destination)

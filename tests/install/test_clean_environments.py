@@ -10,7 +10,8 @@ from tests.install.environments import CHECKOUT, assert_demo_pays_out, build_whe
 @pytest.fixture(scope="module")
 def programs(tmp_path_factory):
     """The `bin` folders of new environments: from the wheel, and from the last commit's git URLs."""
-    folder, url = tmp_path_factory.mktemp("environments"), f"git+{CHECKOUT.as_uri()}"
+    folder = tmp_path_factory.mktemp("environments")
+    url = f"git+{CHECKOUT.as_uri()}"
     sources = {"wheel": build_wheel(folder), "git": url, "client": f"{url}#subdirectory=clients/python"}
     with ThreadPoolExecutor() as pool:
         installed = pool.map(lambda name: install(folder / name, sources[name]), sources)
@@ -23,7 +24,8 @@ def test_worker_starts_from_the_git_url(programs, tmp_path):
 
 
 def test_released_entry_points_start_from_the_wheel(programs, tmp_path):
-    holdfast, python = programs["wheel"] / "holdfast", programs["wheel"] / "python"
+    holdfast = programs["wheel"] / "holdfast"
+    python = programs["wheel"] / "python"
     assert "HOLDFAST_BROKER_URL" in run(python, "-m", "ops.approvals.worker", cwd=tmp_path, exit_code=2)
     keys = {
         run(python, "-m", module, "keygen", "bank.key", cwd=tmp_path)

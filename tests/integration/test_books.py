@@ -7,7 +7,8 @@ ORDERS = 2_000
 
 
 def test_the_check_compares_no_hold_with_every_other(clock, harness):
-    shop, orders = harness.a_shop(fee_bps=100), [order_data() for _ in range(ORDERS)]
+    shop = harness.a_shop(fee_bps=100)
+    orders = [order_data() for _ in range(ORDERS)]
     harness.send_orders(*(order_paid(shop, order) for order in orders))
     harness.send_bank_events(*(bank_credited(credit_data(order)) for order in orders))
     clock.step(4 * 86_400)

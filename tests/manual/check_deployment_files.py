@@ -137,11 +137,9 @@ def kubectl(tmp_path):
     """Start etcd and an API server on loopback, and return a function that runs kubectl against it."""
     folder = tmp_path / "cluster"
     folder.mkdir()
-    ports, token, ca = (
-        choose_ports(folder / "ports.json", ["etcd", "peer", "api"]),
-        secrets.token_hex(16),
-        ThrowawayCa(folder, "ca"),
-    )
+    ports = choose_ports(folder / "ports.json", ["etcd", "peer", "api"])
+    token = secrets.token_hex(16)
+    ca = ThrowawayCa(folder, "ca")
     commands = server_options(folder, ports, token, ca)
     client = f"--kubeconfig=config --server=https://127.0.0.1:{ports['api']} --token={token}"
     client += f" --certificate-authority={ca.file}"

@@ -36,8 +36,10 @@ class Provider(BaseHTTPRequestHandler):
     """OpenID Connect's code flow. It signs in whom the header `X-Person` names; the code is the token."""
 
     def do_GET(self):
-        issuer, url = f"http://127.0.0.1:{self.server.server_port}", urlsplit(self.path)
-        asked, email = dict(parse_qsl(url.query)), self.headers["X-Person"]
+        issuer = f"http://127.0.0.1:{self.server.server_port}"
+        url = urlsplit(self.path)
+        asked = dict(parse_qsl(url.query))
+        email = self.headers["X-Person"]
         if url.path == "/keys":
             self.answer(200, {"keys": [KEY.as_dict(private=False)]})
         elif url.path != "/authorize":
@@ -93,7 +95,8 @@ def issuer():
 @pytest.fixture(scope="module")
 def browser_of(office, issuer, tmp_path_factory):
     """Yield a function that opens the proxy's address as the person whom the provider will sign in."""
-    program, folder = shutil.which("oauth2-proxy"), tmp_path_factory.mktemp("proxy")
+    program = shutil.which("oauth2-proxy")
+    folder = tmp_path_factory.mktemp("proxy")
     assert program, "oauth2-proxy is not on the PATH"
     a_certificate(folder)
     with socket.create_server(("127.0.0.1", 0)) as free:

@@ -112,7 +112,8 @@ def run_the_jobs(machine):
 
 
 def renew_the_certificates(reader):
-    machine, main_pid = reader.machine, "systemctl show -p MainPID holdfast-{}@1".format
+    machine = reader.machine
+    main_pid = "systemctl show -p MainPID holdfast-{}@1".format
     before = {name: machine.run(main_pid(name)) for name in HOSTS}
     is_served = reader.renew_certificate("api", "/etc/holdfast/api")
     # Half a renewal must not take the seller page down.

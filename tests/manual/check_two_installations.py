@@ -89,7 +89,8 @@ def backlog_for_keda(monitor, folder):
 
 
 def test_stopping_one_raises_its_alerts_and_none_of_the_others(servers, tmp_path):
-    jobs, running = {}, {name: ExitStack() for name in _NAMES}
+    jobs = {}
+    running = {name: ExitStack() for name in _NAMES}
     with ExitStack() as leaving:
         for name in _NAMES:
             ports = install(servers, tmp_path / name, name)

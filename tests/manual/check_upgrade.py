@@ -90,7 +90,8 @@ class Release:
     """A release's source and Python. Its own fork server spares each command the seconds of its imports."""
 
     def __init__(self, python, source):
-        self.python, self.source = python, source
+        self.python = python
+        self.source = source
         self.launcher = Launcher(python, source)
 
 
@@ -118,8 +119,14 @@ class Site:
     """An installation with its operators and its bank's folders; `release` is the one in use."""
 
     def __init__(self, servers, folder, old, new):
-        self.servers, self.folder, self.old, self.new, self.release = servers, folder, old, new, old
-        self.workers, self.releases, self._numbers = {}, {}, itertools.count()
+        self.servers = servers
+        self.folder = folder
+        self.old = old
+        self.new = new
+        self.release = old
+        self.workers = {}
+        self.releases = {}
+        self._numbers = itertools.count()
         for name in ("etc", "logs", "units", "loaded"):
             (folder / name).mkdir()
         (folder / "etc/settings.env").write_text(
@@ -231,7 +238,8 @@ class Site:
             self.workers[name] = self.spawn([PROCESSES[name].module], self.variables(name) | variables)
             self.releases[name] = self.release
         for name in names:
-            ready, worker = self.folder / f"{name}.ready", self.workers[name]
+            ready = self.folder / f"{name}.ready"
+            worker = self.workers[name]
             wait_until(ready.exists, what=f"{name} is ready", log=worker.log.read_text, patience=60)
 
     def stop(self, *names):
@@ -337,7 +345,8 @@ def refunds(euros):
 
 def set_up(site):
     """Install by the old release's page, and return the shop."""
-    servers, key = site.servers, outsider.Ed25519Key()
+    servers = site.servers
+    key = outsider.Ed25519Key()
     servers.reset()
     servers.sql("CREATE DATABASE holdfast OWNER admin")
     printed = site.init(
@@ -552,7 +561,8 @@ def test_unfinished_work_of_the_old_release_finishes_after_the_upgrade(site, ver
 
     by_transfer = 500 + (300 - 40) + 80 + (120 - 20) + 60 + 70 + 10 + 40 + 90
     by_card = (100 - 30) + 200 + 50
-    withdrawn, paid_back = [100, 200, 50, 30, 25], [40, 20, 15]
+    withdrawn = [100, 200, 50, 30, 25]
+    paid_back = [40, 20, 15]
     cash = sum(FIRST_DAY.values()) + sum(SECOND_DAY.values()) - sum(withdrawn) - sum(paid_back)
     # In cents, of which a seller gets 90 for each euro.
     site.wait_for(

@@ -52,14 +52,17 @@ class Reader:
     """`bank` is the folder with `in` and `out`; `replacements` adapts the page's commands further."""
 
     def __init__(self, machine, folder, bank, replacements=()):
-        self.machine, self._folder, self._bank = machine, folder, bank
+        self.machine = machine
+        self._folder = folder
+        self._bank = bank
         passwords = _PASSWORDS | {"admin": machine.password}
         self._ours = {f"{name}:PASSWORD": f"{name}:{password}" for name, password in passwords.items()}
         self._ours |= dict(replacements)
         self._bank_key = self._destination = None
         self._statements = 0
         self._activate = ":"
-        self._events, self._next_page = [], ""
+        self._events = []
+        self._next_page = ""
 
     def type(self, command, given=b""):
         for theirs, ours in self._ours.items():

@@ -22,7 +22,8 @@ _PROGRAMS = (
     "kube-proxy",
     "kubectl",
 )
-_PODS, _SERVICES = "198.51.100.0/24", "203.0.113.0/24"
+_PODS = "198.51.100.0/24"
+_SERVICES = "203.0.113.0/24"
 _CONTAINERD = """
 version = 2
 [plugins."io.containerd.grpc.v1.cri"]

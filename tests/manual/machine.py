@@ -85,7 +85,8 @@ class Machine:
         self._root = ROOTS[debian]
         assert (self._root / "made-by").exists(), f"run tools/test_machine.sh {self._root} {debian}"
         self.password = secrets.token_hex(12)
-        self._folder, self._options = folder, options
+        self._folder = folder
+        self._options = options
         self._nspawn = self.init_pid = None
         self._name = f"holdfast-{os.getpid()}-{next(_NUMBERS)}"
         # Otherwise the units of two machines would share control groups, and stop each other's processes.

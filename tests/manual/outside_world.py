@@ -33,10 +33,15 @@ class World:
     """An order is for 12.50 by default. `shell` is that of the machine which the host names point to."""
 
     def __init__(self, shell, folder, *, fee_bps=FEE_BPS):
-        self.shell, self._folder = shell, folder
+        self.shell = shell
+        self._folder = folder
         self.net_minor = PRICE_MINOR - PRICE_MINOR * fee_bps // 10_000
-        self.events, self.received, self.destinations = [], [], {}
-        self._statements, self._balance_minor, self._cursor = [], 0, ""
+        self.events = []
+        self.received = []
+        self.destinations = {}
+        self._statements = []
+        self._balance_minor = 0
+        self._cursor = ""
         self._files = []
 
     def _curl(self, command):
@@ -51,7 +56,9 @@ class World:
         return self._wait(lambda: self._curl(command), command)
 
     def point_to(self, shell):
-        self.shell, self._cursor, self.events = shell, "", []
+        self.shell = shell
+        self._cursor = ""
+        self.events = []
 
     def fork(self):
         """Return a world with the same past, in which something else happens from now on."""
@@ -121,7 +128,8 @@ class World:
 
     def collect(self):
         """Take the files that are in `out`, as the bank's client does; return their payments."""
-        machine, payments = self.shell.machine, []
+        machine = self.shell.machine
+        payments = []
         for name in machine.attempt(f"ls {_FOLDER}/out/*.xml").stdout.decode().split():
             (file := self._folder / "payment.xml").write_text(machine.run(f"cat {name}; rm {name}"))
             received_file = read_payment_file(file)

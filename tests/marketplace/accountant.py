@@ -83,7 +83,8 @@ class Accountant:
             await self._check_seller(seller, reports, fees[seller.id])
 
     async def _check_seller(self, seller, reports, journal_fees):
-        shop, statements = seller.shop, await self._read_statements(seller)
+        shop = seller.shop
+        statements = await self._read_statements(seller)
         figures = {name: _sums(rows, *_FIGURES) for name, rows in statements.items()}
         figures |= {name: _sums(rows, *_FIGURES.values()) for name, rows in reports.items()}
         _same("sales, refunds, clawbacks and commission", seller, **figures)
@@ -103,7 +104,8 @@ class Accountant:
             _check_item(order, item, lines)
 
     async def _read_statements(self, seller):
-        shop, run = seller.shop, self._run | {"currency": "EUR"}
+        shop = seller.shop
+        run = self._run | {"currency": "EUR"}
         pages = await shop.http.read_pages("statement", seller_id=seller.id, **run)
         lists = [page["data"].get(name, ()) for page in pages for name in ("movements", "neutral_movements")]
         whose = {"shop": shop.id, "id": seller.id, "currency": "EUR", "from": run["from"][:10]}

@@ -263,7 +263,8 @@ async def charge_back_a_refunded_item(order, item, amount):
 
 
 async def recall(order):
-    credit, bank = order.credit, order.shop.world.bank
+    credit = order.credit
+    bank = order.shop.world.bank
     bank.debit(order.buyer, credit.amount, credit.text, "recall", credit, reversal=True, return_reason="FOCR")
     order.changes += 2
     order.is_recalled = True

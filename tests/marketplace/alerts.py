@@ -13,7 +13,9 @@ _READ_AT = "timestamp(holdfast_snapshot_age_seconds) - holdfast_snapshot_age_sec
 
 async def expect_silence(world):
     """Gauges may take a minute to clear; rules on counters see all of the run that is in their window."""
-    prometheus, ended_at, found = world.holdfast.prometheus, time.time(), {}
+    prometheus = world.holdfast.prometheus
+    ended_at = time.time()
+    found = {}
 
     async def is_current():
         return await asyncio.to_thread(prometheus.query, f"{_READ_AT} > {ended_at}")

@@ -64,7 +64,9 @@ class Payment:
 
 class Bank:
     def __init__(self, world, folder, rng):
-        self._world, self._folder, self._rng = world, folder, rng
+        self._world = world
+        self._folder = folder
+        self._rng = rng
         self.balance = 0
         self.entries = {}
         self.payments = {}
@@ -132,7 +134,8 @@ class Bank:
 
     @contextmanager
     def refusing_uploads(self):
-        folder, hidden = self._folder / "out", self._folder / "out-of-service"
+        folder = self._folder / "out"
+        hidden = self._folder / "out-of-service"
         self._outages += 1
         if self._outages == 1:
             folder.rename(hidden)
@@ -164,7 +167,8 @@ class Bank:
         self._world.start(wait_and_act())
 
     def _close_statement(self):
-        (entries, written), self._unreported = zip(*self._unreported, strict=True), []
+        (entries, written) = zip(*self._unreported, strict=True)
+        self._unreported = []
         opening = self.balance - sum(entry.amount for entry in entries)
         number = next(self._statements)
         content = iso_files.statement(
@@ -183,7 +187,8 @@ class Bank:
         submitted_at = path.stat().st_mtime
         document = etree.fromstring(path.read_bytes())
         path.unlink()
-        message_id, statuses = document.findtext(".//{*}MsgId"), []
+        message_id = document.findtext(".//{*}MsgId")
+        statuses = []
         for element in document.iterfind(".//{*}CdtTrfTxInf"):
             payment = Payment(
                 element.findtext(".//{*}EndToEndId"),
@@ -200,7 +205,8 @@ class Bank:
 
     def _pay(self, payment):
         """Execute a payment, and return its status."""
-        account, id_ = payment.account, payment.end_to_end_id
+        account = payment.account
+        id_ = payment.end_to_end_id
         if id_ in self.payments:
             self._world.fail(Broken(Promise.EVERYONE, f"payment {id_} came in two files"), account.owner)
         self.payments[id_] = payment

@@ -11,7 +11,8 @@ from tests.marketplace.clock import DAY_SECONDS
 from tests.marketplace.promises import Promise, require
 
 _LATEST_DAYS = 1.5
-_TAKES_MONEY, _TAKES_NOTHING = {"lost", "refunded"}, {"won", "failed", "ended"}
+_TAKES_MONEY = {"lost", "refunded"}
+_TAKES_NOTHING = {"won", "failed", "ended"}
 
 
 @dataclass(frozen=True, eq=False)
@@ -43,10 +44,14 @@ class Case:
 
     def __init__(self, order, amount, item=None, *, reference=None):
         """`reference` is that of another payment of the order's buyer, which Holdfast has no order for."""
-        self.order, self.amount, self.item = order, amount, item
+        self.order = order
+        self.amount = amount
+        self.item = item
         self.id = f"{order.id}-case{len(order.cases)}"
-        self.webhooks, self.notices = [], []
-        self._shop, self.reference = order.shop, reference or order.card_reference
+        self.webhooks = []
+        self.notices = []
+        self._shop = order.shop
+        self.reference = reference or order.card_reference
         self._rng = order.shop.world.rng(self.id)
         self._deducted = 0
         # An order's only seller bears a case whether or not a notice says so.
@@ -91,7 +96,8 @@ class Case:
 
     async def pass_on(self, webhook):
         """Do all that the shop does about a webhook."""
-        shop, order = self._shop, self.order
+        shop = self._shop
+        order = self.order
         data = {
             "provider": shop.provider.name,
             "provider_reference": self.reference,
@@ -110,7 +116,8 @@ class Case:
         self._update_unnamed()
         order.changes += 1
         answer = await shop.send(order, "notice.reported", data)
-        notice.answer, notice.answered_at = answer, time.time()
+        notice.answer = answer
+        notice.answered_at = time.time()
         require(answer.data.get("order_id") in right_ids, Promise.SHOP, f"a notice got `{answer}`", order)
 
     def _is_only_case(self):

@@ -20,7 +20,9 @@ class Http:
     """Requests with an API key, repeated as the shop guide says. Events come from the feed."""
 
     def __init__(self, client, url, key, receive):
-        self._client, self._url, self._receive = client, url, receive
+        self._client = client
+        self._url = url
+        self._receive = receive
         self.arrived_by = {}
         """A time by which the broker had each request."""
         self._headers = {"Authorization": f"Bearer {key}"}
@@ -41,7 +43,8 @@ class Http:
             query = {"cursor": cursor, "limit": 1000, **options}
             response = await self._call("GET", "events", {}, params=query)
             page = response.raise_for_status().json()
-            events, cursor = events + [Event.read(one) for one in page["events"]], page["next"]
+            events = events + [Event.read(one) for one in page["events"]]
+            cursor = page["next"]
             if not page["has_more"]:
                 return events, cursor
 
@@ -74,7 +77,9 @@ class Webhooks:
     """Requests over HTTP; events arrive at an endpoint, which sometimes fails."""
 
     def __init__(self, http, receive):
-        self.request, self.arrived_by, self._receive = http.request, http.arrived_by, receive
+        self.request = http.request
+        self.arrived_by = http.arrived_by
+        self._receive = receive
         self.receiver = Receiver()
 
     async def listen(self):
@@ -96,7 +101,9 @@ class Amqp:
     """Signed messages on the broker. py-amqp blocks, so one thread does all its work."""
 
     def __init__(self, client: outsider.Shop, books, receive):
-        self._client, self._books, self._receive = client, books, receive
+        self._client = client
+        self._books = books
+        self._receive = receive
         self._thread = ThreadPoolExecutor(1)
         self.arrived_by = {}
 

@@ -37,7 +37,8 @@ async def close_shop(shop):
 
 async def _settle(shop):
     """Wait until Holdfast has booked all that the provider and the shop have paid."""
-    read, where = shop.world.operators.read, f"--shop={shop.id}"
+    read = shop.world.operators.read
+    where = f"--shop={shop.id}"
     await until(lambda: shop.provider.is_idle, "the provider's last report")
 
     async def is_booked():
@@ -57,7 +58,8 @@ async def _compare_books(shop):
         differences[:] = [f"the feed of facts has `{one}`" for one in facts if "reply_only" in one.data]
         for row in (await shop.ask("balance.requested"))["balances"]:
             seller = shop.sellers[row["seller_id"]]
-            own, fed = shop.books.balance(seller.id), from_feed.balance(seller.id)
+            own = shop.books.balance(seller.id)
+            fed = from_feed.balance(seller.id)
             theirs = {name: row[name] for name in own}
             at_bank = sum(account.received for account in seller.accounts) + seller.repaid
             if not own == fed == theirs or own["paid_out"] != at_bank or own["in_payout"]:
@@ -124,7 +126,8 @@ async def _settle_debt(seller, owed):
 
 
 async def _pay_absent_seller(seller):
-    shop, operators = seller.shop, seller.shop.world.operators
+    shop = seller.shop
+    operators = seller.shop.world.operators
     who = (shop.id, seller.id)
     if seller.destination is None:
         seller.destination = Destination("found", seller.open_account())
@@ -141,7 +144,8 @@ async def _pay_absent_seller(seller):
 
 async def _pay_shop(shop):
     """The shop pays in what it owes, or gets its platform balance."""
-    operators, remaining = shop.world.operators, {}
+    operators = shop.world.operators
+    remaining = {}
     await operators.set_up("shop", "destination", "add", shop.id, "main", _account_file(shop, shop.account))
 
     async def is_empty():

@@ -4,7 +4,8 @@ from itertools import product
 
 from tests.marketplace.clock import DAY_SECONDS
 
-FIXED_SEED, FIXED_ORDERS = 1, 80
+FIXED_SEED = 1
+FIXED_ORDERS = 80
 
 EXCLUDED_OPTIONS = {
     "shop add": {
@@ -64,8 +65,10 @@ def find_notices(world):
 
 
 def _describe(case, notice, sent_before):
-    webhook, sent = notice.webhook, [one.webhook for one in case.notices]
-    place, waits = case.webhooks.index(webhook), "order_id" not in notice.answer.data
+    webhook = notice.webhook
+    sent = [one.webhook for one in case.notices]
+    place = case.webhooks.index(webhook)
+    waits = "order_id" not in notice.answer.data
     return {
         f"{webhook.kind} {webhook.outcome}": True,
         "late": notice.sent_at > webhook.occurred_at + DAY_SECONDS,

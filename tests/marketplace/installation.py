@@ -87,7 +87,8 @@ class Holdfast:
     bank_id = BANK_ID
 
     def __init__(self, folder, *, is_monitored=False, settings=None):
-        self.folder, self.is_monitored = folder, is_monitored
+        self.folder = folder
+        self.is_monitored = is_monitored
         self._monitoring = ExitStack()
         self.bank_folder = folder / "bank"
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("HOLDFAST_")}
@@ -119,7 +120,8 @@ class Holdfast:
     def connect(self):
         installation = self._installation
         self._logins = {"first": installation.environment(), "second": installation.second_environment()}
-        self.api_url, self.console_url = installation.api_url, installation.console_url
+        self.api_url = installation.api_url
+        self.console_url = installation.console_url
         self.sellers_url = self._logins["first"]["HOLDFAST_SELLERS_URL"]
         login = urlsplit(installation.database_url)
         self.console_login = {"login": login.username, "password": login.password}

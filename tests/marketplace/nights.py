@@ -38,7 +38,8 @@ class Nights:
 
     def statement_closed(self, number, entries):
         """End the day when money has been taken from the account: that is what the morning's work changes."""
-        world, now = self._world, time.time()
+        world = self._world
+        now = time.time()
         is_long = (
             now > (self.midnights[-1].at if self.midnights else world.started_at) + _SHORTEST_DAY_SECONDS
         )
@@ -59,7 +60,8 @@ class Nights:
         )
 
     async def check(self):
-        world, midnights = self._world, [(one.at, one.last_statement) for one in self.midnights]
+        world = self._world
+        midnights = [(one.at, one.last_statement) for one in self.midnights]
         if midnights:
             with world.holdfast.stretched(world.started_at, midnights) as days:
                 await asyncio.gather(*map(self._check, self.midnights, days))
@@ -67,7 +69,8 @@ class Nights:
 
     async def _close_months(self, days):
         """End a month at the middle midnight, at the last, and after the run, as the manual says."""
-        world, since = self._world, ()
+        world = self._world
+        since = ()
         books = Hledger(world.holdfast.folder / "books")
         ends = {days[number]: self.midnights[number].balance for number in (len(days) // 2, -1)}
         for day, at_bank in (*ends.items(), (days[-1] + _DAY, world.bank.balance)):
@@ -76,7 +79,8 @@ class Nights:
                 self._report("journal", *since, f"--to={day + _DAY}", "--adjustments"),
             )
             await asyncio.to_thread(books.import_file, f"journal-{day}.csv", journal)
-            filed, imported = as_in_hledger(trial_balance), await asyncio.to_thread(books.balances)
+            filed = as_in_hledger(trial_balance)
+            imported = await asyncio.to_thread(books.balances)
             odd = {key: (filed.get(key), imported.get(key)) for key, _ in filed.items() ^ imported.items()}
             require(not odd, Promise.ACCOUNTANT, f"on {day}, the filed and imported balances differ: {odd}")
             cash = 100 * sum(amount for (name, _), amount in filed.items() if name.endswith(":bank_cash"))

@@ -21,7 +21,8 @@ async def _pay_and_release(order, item):
 
 @_story
 async def wins_a_dispute_that_outlasts_the_period(order, a, b):
-    case, quiet = Case(order, 30_00, a), order.shop.world.quiet
+    case = Case(order, 30_00, a)
+    quiet = order.shop.world.quiet
     await order.report()
     await case.pass_on(opened := case.webhook("dispute open"))
     await _pay_and_release(order, b)

@@ -46,7 +46,8 @@ class Stop:
 
 class Operators:
     def __init__(self, world):
-        self._world, self._run = world, world.holdfast.run
+        self._world = world
+        self._run = world.holdfast.run
         self.decisions = Counter()
         self.stops = []
         self.repaid_from_suspense = set()
@@ -168,7 +169,8 @@ class Operators:
         """Expect no payment to an account from now on, or from the beginning of an earlier stop."""
         stop = self.rely_on_stop("refusal of the account", account.owner, lambda to: to is account)
         if earlier:
-            stop.since, stop.under_way = earlier.since, earlier.under_way
+            stop.since = earlier.since
+            stop.under_way = earlier.under_way
 
     async def remove_account(self, seller, destination):
         command = ("seller", "destination", "remove", seller.shop.id, seller.id, destination.id)

@@ -36,7 +36,8 @@ class Item:
 
     @classmethod
     def of(cls, seller, *articles):
-        price, fee = sum(one.price for one in articles), sum(one.commission for one in articles)
+        price = sum(one.price for one in articles)
+        fee = sum(one.commission for one in articles)
         return cls(seller, price, fee, articles)
 
     def __post_init__(self):
@@ -75,7 +76,9 @@ class Order(Subject):
         """`parent` is the shop, or the subject whose story includes this order."""
         self.shop = shop = items[0].seller.shop
         super().__init__(id_, parent.story if parent else id_, shop.world.rng(id_))
-        self.items, self.is_card, self.is_pre_order = items, is_card, is_pre_order
+        self.items = items
+        self.is_card = is_card
+        self.is_pre_order = is_pre_order
         self.amount = sum(item.price for item in items)
         self.reference = new_reference(shop, len(shop.orders) + 1)
         self.typed_reference = as_typed(self.reference, shop.world.rng(f"{id_} typing"))
@@ -255,14 +258,16 @@ class Order(Subject):
         )
 
     def buyers_error(self):
-        paid, kept = -self.buyer.received, sum(item.kept for item in self.items)
+        paid = -self.buyer.received
+        kept = sum(item.kept for item in self.items)
         if kept - self.discount - paid in {0, self.possible_gain}:
             return ""
         return f"the buyer has paid {money(paid)}, and should have paid {money(kept - self.discount)}"
 
     def _protected_intervals(self):
         """Return the times in which the buyer could object, the protection period first."""
-        terms, period = self.shop.terms, self.protection_days * DAY_SECONDS
+        terms = self.shop.terms
+        period = self.protection_days * DAY_SECONDS
         expected_at = max(self._promised_at, self._reported_at + terms.delivery_days * DAY_SECONDS)
         start = min(self._delivered_at, expected_at)
         fundings = [funded_at() for funded_at in self.fundings] if terms.period_starts == "funding" else []

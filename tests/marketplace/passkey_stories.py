@@ -18,15 +18,18 @@ class Thief:
     def __init__(self, seller):
         self.seller = seller
         self.as_seller = copy.copy(seller)
-        self.as_seller.uses_page, self.as_seller.device = False, None
+        self.as_seller.uses_page = False
+        self.as_seller.device = None
         # It has the seller's name, but is not among the accounts whose payments count as theirs.
         self.account = seller.shop.world.bank.open_account(seller.name, seller, seller.shop)
 
     async def tries_everything(self, *stolen_devices):
         """Try each guarded change unsigned, with the seller's last signature, and with these devices."""
-        thief, seller = self.as_seller, self.seller
+        thief = self.as_seller
+        seller = self.seller
         copier = SimpleNamespace(sign=lambda _sealed: seller.last_signature)
-        password, own = {"password": thief.password}, {"destination_id": seller.destination.id}
+        password = {"password": thief.password}
+        own = {"destination_id": seller.destination.id}
         changes = (
             ("seller.schedule_set", own | {"currency": "EUR", "interval": "daily"}, password),
             ("seller.destination_removed", own, password),
@@ -69,7 +72,8 @@ async def _open_a_reset(seller):
 
 async def _reset_both_factors(seller):
     await _open_a_reset(seller)
-    seller.password, seller.device = "pass phrase after the reset", None
+    seller.password = "pass phrase after the reset"
+    seller.device = None
     await seller.request("seller.password_changed", {}, {"new_password": seller.password}, registers=True)
 
 

@@ -87,7 +87,8 @@ async def pays_two_orders_at_once(order):
     await order.report()
     await other.report()
     credit = order.transfer(order.amount + other.amount, "one transfer for two orders", other)
-    order.discount, other.discount = -other.amount, other.amount
+    order.discount = -other.amount
+    other.discount = other.amount
     await _funded_by(order, credit)
     await other.ends()
 
@@ -137,7 +138,8 @@ async def pays_after_the_cancellation(order):
             lambda: (credit.is_booked or not credit.purpose) and not order.buyer.fates,
             "the return in a payment file",
         )
-        credit.purpose, credit.is_booked = "bounced return", False
+        credit.purpose = "bounced return"
+        credit.is_booked = False
 
 
 @PAYMENTS.add(10, method="card")
@@ -167,7 +169,8 @@ async def is_charged_only_for_what_is_in_stock(order):
 
 
 async def charge_again_and_refund(order):
-    provider, reference = order.shop.provider, f"{order.card_reference}-again"
+    provider = order.shop.provider
+    reference = f"{order.card_reference}-again"
     provider.report("payment", order.amount, fee=25, reference=reference)
     await days(order.rng.uniform(0, 2))
     provider.report("refund", -order.amount, reference=reference)

@@ -16,7 +16,9 @@ from tests.marketplace.terms import Terms, are_varied
 MIXES = {"rough": {}, "ordinary": {}, "unreferenced": {leaves_out_the_reference: 30}}
 BEHAVIOURS = (*PAYMENTS, *AFTER_SALE, *SELLER_STORIES, *INCIDENTS)
 _UNEVENTFUL = {pays_exactly, keeps_everything, sells}
-_ORDERS_PER_SHOP, _ORDERS_PER_SELLER, _FEWEST_SHOPS = 80, 8, 5
+_ORDERS_PER_SHOP = 80
+_ORDERS_PER_SELLER = 8
+_FEWEST_SHOPS = 5
 # By whether the mix is rough: the share of a delivering shop's orders that are pre-orders.
 _PRE_ORDERS = {True: 0.3, False: 0.03}
 # Dealt in turn. The second shop is changing over to notices.
@@ -60,8 +62,11 @@ class Plan:
     """
 
     def __init__(self, seed, orders, mix="rough"):
-        self._rng, self.is_rough = random.Random(f"{seed} plan"), mix == "rough"
-        self._mix, self._prefixes, self._goods_rng = mix, set(), random.Random(f"{seed} goods")
+        self._rng = random.Random(f"{seed} plan")
+        self.is_rough = mix == "rough"
+        self._mix = mix
+        self._prefixes = set()
+        self._goods_rng = random.Random(f"{seed} goods")
         self.shops = self._draw_shops(max(_FEWEST_SHOPS, orders // _ORDERS_PER_SHOP))
         self._deal_terms(random.Random(f"{seed} rules"))
         self._draw_sellers(max(2 * len(self.shops), orders // _ORDERS_PER_SELLER))
@@ -149,7 +154,8 @@ class Plan:
             )
 
         if given in AFTER_SALE:
-            payment, after_sale = self._draw(shop, PAYMENTS, lambda one: go_together(one, given)), given
+            payment = self._draw(shop, PAYMENTS, lambda one: go_together(one, given))
+            after_sale = given
         else:
             payment = given or self._draw(shop, PAYMENTS, lambda one: one.method in {None, method})
             after_sale = self._draw(shop, AFTER_SALE, lambda one: go_together(payment, one))
@@ -193,7 +199,9 @@ class Plan:
             if shop.id != story:
                 sold = [one for one in shop.orders if story in (one.id, *(item[0] for item in one.items))]
                 named = {item[0] for order in sold for item in order.items} | {story}
-                shop.orders, shop.incidents, shop.own_story = sold, [], None
+                shop.orders = sold
+                shop.incidents = []
+                shop.own_story = None
                 shop.sellers = {
                     id_: own if id_ == story else SELLER_STORIES[0]
                     for id_, own in shop.sellers.items()

@@ -18,7 +18,8 @@ class Broken(Exception):
 
     def __init__(self, promise, message, subject=None):
         super().__init__(message)
-        self.promise, self.subject = promise, subject
+        self.promise = promise
+        self.subject = subject
 
 
 def require(condition, promise, message, subject=None):
@@ -34,7 +35,9 @@ class Subject:
     """An order, seller or shop, with all that has happened to it. `story` is the id that runs it alone."""
 
     def __init__(self, id_, story, rng):
-        self.id, self.story, self.rng = id_, story, rng
+        self.id = id_
+        self.story = story
+        self.rng = rng
         self.history = []
 
     def note(self, text):

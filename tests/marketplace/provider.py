@@ -26,7 +26,8 @@ _STRIPE_CATEGORIES = {
 
 class Provider:
     def __init__(self, world, shop):
-        self._world, self._shop = world, shop
+        self._world = world
+        self._shop = shop
         self.name = f"{shop.id}-cards"
         self.account = world.bank.open_account("Provider", shop, shop)
         self.foreign_lines = set()

@@ -25,7 +25,8 @@ _COMPONENTS = {
 
 class QuietMoments:
     def __init__(self, world, say):
-        self._world, self._say = world, say
+        self._world = world
+        self._say = say
         self.count = 0
         self.buyers_may_act = asyncio.Event()
         self.buyers_may_act.set()
@@ -50,7 +51,8 @@ class QuietMoments:
             checked.set()
 
     async def _check(self):
-        world, since = self._world, time.monotonic()
+        world = self._world
+        since = time.monotonic()
         self.buyers_may_act.clear()
         await asyncio.gather(*(world.play(shop, _check_sellers(shop)) for shop in world.shops.values()))
         await world.play(world.company.owner, _check_safeguarding(world))
@@ -75,18 +77,24 @@ async def _check_sellers(shop):
 
 def _errors_of(seller, balance):
     """Compare the events of a seller's orders, and then Holdfast's balance, with the facts."""
-    books, held, earned, roundings = seller.shop.books, 0, seller.carried_over + seller.extra, 0
+    books = seller.shop.books
+    held = 0
+    earned = seller.carried_over + seller.extra
+    roundings = 0
     for order, own in seller.items:
         # The other sellers' parts show whether a deduction has been booked yet.
         for item in order.items:
-            hold, due = {"order_id": order.id, "seller_id": item.seller.id}, _due_now(order, item)
+            hold = {"order_id": order.id, "seller_id": item.seller.id}
+            due = _due_now(order, item)
             for name, has, right in zip(
                 ("held", "earned"), (books.held(**hold), books.earned(**hold)), due, strict=True
             ):
                 if abs(has - right) > order.roundings:
                     yield f"{item.seller.id} has {money(has)} {name} of {order.id}, not {money(right)}"
             if item is own:
-                held, earned, roundings = held + due[0], earned + due[1], roundings + order.roundings
+                held = held + due[0]
+                earned = earned + due[1]
+                roundings = roundings + order.roundings
     withdrawn = books.balance(seller.id)
     left = earned - withdrawn["in_payout"] - withdrawn["paid_out"]
     for name, right in {"held": held, "available": max(0, left), "owed": max(0, -left)}.items():
@@ -110,7 +118,8 @@ def _due_now(order, item):
 
 async def _check_safeguarding(world):
     """Releases and payouts go on, so each amount counts with its lowest value during the check."""
-    owed, gaps = _client_money(world), []
+    owed = _client_money(world)
+    gaps = []
 
     async def is_covered():
         nonlocal owed

@@ -18,7 +18,8 @@ _DEPOSIT = re.compile(r"needs a deposit of ([\d,.]+) EUR")
 
 class Runbook:
     def __init__(self, world):
-        self._world, self._operators = world, world.operators
+        self._world = world
+        self._operators = world.operators
         self.todo_list = TodoList(world.holdfast.console_url, world.holdfast.console_login)
         self._in_hand = set()
         self._steps = {
@@ -139,10 +140,12 @@ class Runbook:
                     self._take(self._match_entry, entry.tag, entry)
 
     async def _match_entry(self, entry):
-        owner, step = entry.account.owner, _step_for(entry)
+        owner = entry.account.owner
+        step = _step_for(entry)
         if step is None:
             return
-        command, arguments = step[0].split(), step[1:]
+        command = step[0].split()
+        arguments = step[1:]
         bank = self._world.holdfast.bank_id
         if step[0] == "suspense return":
             self._operators.repaid_from_suspense.add(entry.account)
@@ -165,9 +168,11 @@ def _order_of(shop, case):
 
 def _step_for(entry):
     """Return the runbook's command for an entry and its further arguments, or None if it is too early."""
-    owner, related = entry.account.owner, next(iter(entry.related), None)
+    owner = entry.account.owner
+    related = next(iter(entry.related), None)
     shop = entry.account.shop and f"--shop={entry.account.shop.id}"
-    order, is_funded = f"--order={owner.id}", isinstance(owner, Order) and owner.events("order.funded")
+    order = f"--order={owner.id}"
+    is_funded = isinstance(owner, Order) and owner.events("order.funded")
     earlier = isinstance(related, Entry) and related.line
     steps = {
         "first deposit": ("shop deposit", shop),

@@ -34,7 +34,8 @@ class Destination:
 class Seller(Subject):
     def __init__(self, shop, id_, story=None):
         super().__init__(id_, story or id_, shop.world.rng(id_))
-        self.shop, self.name = shop, f"Seller {id_}"
+        self.shop = shop
+        self.name = f"Seller {id_}"
         self.password = "first pass phrase"
         self.device = None
         """The device that has their passkey."""
@@ -88,7 +89,8 @@ class Seller(Subject):
         return token
 
     async def download_statement(self, query):
-        world, headers = self.shop.world, {"Authorization": f"Bearer {await self._follow_link()}"}
+        world = self.shop.world
+        headers = {"Authorization": f"Bearer {await self._follow_link()}"}
         url = f"{world.holdfast.sellers_url}/api/statement.csv"
 
         async def answered():
@@ -99,7 +101,8 @@ class Seller(Subject):
 
     async def _post(self, token, body):
         async def is_answered():
-            url, headers = f"{world.holdfast.sellers_url}/api/requests", {"Authorization": f"Bearer {token}"}
+            url = f"{world.holdfast.sellers_url}/api/requests"
+            headers = {"Authorization": f"Bearer {token}"}
             # A seller sends the same request again after a broken connection, as a shop does.
             with suppress(httpx.TransportError):
                 response = await world.http.post(url, json=body, headers=headers)

@@ -209,8 +209,10 @@ async def enrols_a_strangers_account(seller):
 async def has_money_clawed_back(seller):
     await seller.join()
     await seller.outcome(await seller.sell_and_withdraw())
-    operators, shop = seller.shop.world.operators, seller.shop
-    amount, claim = seller.rng.randint(5_00, 80_00), f"c-{seller.id}"
+    operators = seller.shop.world.operators
+    shop = seller.shop
+    amount = seller.rng.randint(5_00, 80_00)
+    claim = f"c-{seller.id}"
     options = (f"--shop={shop.id}", f"--seller={seller.id}", f"--amount={euros(amount)}", f"--id={claim}")
     await operators.decide(seller, "clawback", "clawback", "add", *options)
     seller.extra -= amount

@@ -21,9 +21,12 @@ _SCOPES = ("--scope=orders", "--scope=sellers", "--scope=compliance")
 class Shop(Subject):
     def __init__(self, world, plan):
         super().__init__(plan.id, plan.id, world.rng(plan.id))
-        self.world, self.terms, self.prefix = world, plan.terms, plan.prefix
+        self.world = world
+        self.terms = plan.terms
+        self.prefix = plan.prefix
         self.books = Books()
-        self.orders, self.sellers = {}, {}
+        self.orders = {}
+        self.sellers = {}
         self.account = world.bank.open_account("Marketplace Ltd", self, self)
         self.provider = Provider(world, self)
         self.pays_deposits = True
@@ -36,7 +39,8 @@ class Shop(Subject):
         self._in_flight = 0
 
     async def open(self):
-        world, set_up = self.world, self.world.operators.set_up
+        world = self.world
+        set_up = self.world.operators.set_up
         self.note(str(self.terms))
         await set_up("shop", "add", self.id, f"--reference-prefix={self.prefix}", *self.terms.shop_options())
         if options := self.terms.seller_options():
@@ -53,7 +57,8 @@ class Shop(Subject):
             world.bank.credit(self.account, self.terms.deposit, "Deposit", "first deposit")
 
     async def _connect(self):
-        holdfast, set_up = self.world.holdfast, self.world.operators.set_up
+        holdfast = self.world.holdfast
+        set_up = self.world.operators.set_up
         if self.terms.channel == "feed":
             await set_up("shop", "webhook", "set", self.id, "--discard")
             return self.http
@@ -87,7 +92,8 @@ class Shop(Subject):
 
     def _receive(self, event):
         if self.books.add(event) and not event.answers_query:
-            order, seller = event.data.get("order_id"), event.data.get("seller_id")
+            order = event.data.get("order_id")
+            seller = event.data.get("seller_id")
             subjects = [one for one in (self.orders.get(order), self.sellers.get(seller)) if one]
             for subject in subjects or [self]:
                 subject.note(f"  -> {event}")

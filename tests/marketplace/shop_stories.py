@@ -19,8 +19,10 @@ from tests.marketplace.terms import Terms
 
 INCIDENTS = Behaviours()
 OWN_SHOPS = {}
-_GOODS, _POSTAGE = Article("goods", 100_00, 10_00), Article("postage", 8_00, 8_00)
-_BOOK, _TOY = Article("book", 50_00, 2_50), Article("toy", 50_00, 10_00)
+_GOODS = Article("goods", 100_00, 10_00)
+_POSTAGE = Article("postage", 8_00, 8_00)
+_BOOK = Article("book", 50_00, 2_50)
+_TOY = Article("toy", 50_00, 10_00)
 
 
 def in_own_shop(**terms):
@@ -104,7 +106,8 @@ async def causes_a_bank_charge(shop):
 @in_own_shop(deposit=50_00)
 async def trades_on_after_a_large_chargeback(shop):
     shop.pays_deposits = False
-    seller, other = await _new_seller(shop), await _new_seller(shop)
+    seller = await _new_seller(shop)
+    other = await _new_seller(shop)
     order = seller.new_order(200_00, is_card=True)
     await order.sell()
     await seller.outcome(await seller.withdraw())
@@ -174,8 +177,10 @@ async def is_paid_after_the_weekend(shop):
 
 @in_own_shop(period_starts="funding")
 async def has_a_credit_assigned_to_the_wrong_order(shop):
-    operators, seller = shop.world.operators, await _new_seller(shop)
-    paid, unpaid = seller.new_order(80_00), seller.new_order(80_00)
+    operators = shop.world.operators
+    seller = await _new_seller(shop)
+    paid = seller.new_order(80_00)
+    unpaid = seller.new_order(80_00)
     await paid.report()
     await unpaid.report()
     credit = paid.transfer(paid.amount, text="My order")
@@ -275,7 +280,8 @@ async def loses_a_dispute_about_a_refunded_item(shop):
     item.deducted_for_now = 60_00
     await shop.world.quiet.passed()
     await after_sale.take_back(order, item, 30_00)
-    item.deducted_for_now, order.discount = 30_00, 30_00
+    item.deducted_for_now = 30_00
+    order.discount = 30_00
     await shop.world.quiet.passed()
     await after_sale.resolve(order, dispute, item.part(60_00))
     item.kept = item.deducted_for_now = 0
@@ -295,7 +301,8 @@ async def has_a_chargeback_beside_held_money(shop):
 
 @in_own_shop()
 async def has_only_an_amount_rejected(shop):
-    operators, seller = shop.world.operators, await _new_seller(shop)
+    operators = shop.world.operators
+    seller = await _new_seller(shop)
     await operators.set_up("seller", "limits", shop.id, seller.id, "--per-withdrawal=50.00 EUR")
     await seller.sell(100_00)
     operators.held_to_limit.add(seller)
@@ -316,7 +323,8 @@ async def has_a_released_transfer_recalled(shop):
 @in_own_shop()
 async def moves_in(shop):
     """Its old system owes two sellers. One sells; the other enrols later and withdraws over the limit."""
-    world, early = shop.world, await _new_seller(shop)
+    world = shop.world
+    early = await _new_seller(shop)
     late = Seller(shop, f"{shop.id}-late", shop.story)
     balances = {early: 1_200_50, late: 80_00}
     rows = (f"{seller.id};{money(amount).replace('.', ',')};EUR" for seller, amount in balances.items())
@@ -460,9 +468,11 @@ async def passes_on_webhooks(shop):
 @in_own_shop(notice_share=1, deposit=100_00)
 async def gets_webhooks_while_suspended(shop):
     """The shop sends nothing again afterwards. One dispute then outlasts the period, and one is lost."""
-    held, released = await _new_cart(shop), await _new_cart(shop)
+    held = await _new_cart(shop)
+    released = await _new_cart(shop)
     await asyncio.gather(held.report(), released.sell())
-    won, lost = Case(held, 60_00, held.items[0]), Case(released, 40_00, released.items[1])
+    won = Case(held, 60_00, held.items[0])
+    lost = Case(released, 40_00, released.items[1])
     async with shop.holding_back_requests(), shop.world.operators.suspending(shop):
         await won.pass_on(won.webhook("dispute open"))
         held.pay()

@@ -28,7 +28,8 @@ _INCOMING_MONEY = (
     *("short payment", "missing reference", "one transfer for two orders", "recall", "unpaid order"),
 )
 _MOST_FOR_INCOMING_MONEY = 5
-_STORIES_SHOWN, _LINES_SHOWN = 5, 120
+_STORIES_SHOWN = 5
+_LINES_SHOWN = 120
 _run_numbers = itertools.count(1)
 
 
@@ -61,7 +62,8 @@ def finished_run(options, say):
         raise LookupError(f"this seed has no order, seller or shop {options.story}")
     folder = RUNS / f"run-{os.getpid()}-{next(_run_numbers)}"
     link_into_memory(folder)
-    holdfast, world = Holdfast(folder.resolve(), is_monitored=not plan.is_rough), None
+    holdfast = Holdfast(folder.resolve(), is_monitored=not plan.is_rough)
+    world = None
     try:
         holdfast.start()
         world = asyncio.run(run_world(holdfast, plan, options, say))

@@ -6,7 +6,9 @@ from datetime import UTC, datetime, timedelta
 from tests.marketplace.clock import days, until
 from tests.marketplace.promises import Promise, money, require
 
-_CHARGE, _MARGIN, _BUFFER = 130_00, 250_00, 100_000_00
+_CHARGE = 130_00
+_MARGIN = 250_00
+_BUFFER = 100_000_00
 _LONGEST_RUN = timedelta(hours=1)
 
 
@@ -19,7 +21,8 @@ class Treasury:
         self._pauses = []
 
     async def open(self):
-        world, now = self._world, datetime.now(UTC)
+        world = self._world
+        now = datetime.now(UTC)
         if world.is_rough:
             await self._fall_short(now.date() - timedelta(days=1))
         self._margin = _MARGIN
@@ -33,7 +36,8 @@ class Treasury:
 
         Holdfast closes that day a minute later, so it pauses payouts amid the trading.
         """
-        world, bank = self._world, self._world.bank
+        world = self._world
+        bank = self._world.bank
         bank.past_day = self.short_day = yesterday
         bank.debit(world.company, _CHARGE, "Annual fee", "bank charge", code="ACMT/MDOP/CHRG")
         bank.past_day = None

@@ -27,7 +27,9 @@ _ORDERS_AT_ONCE = 150
 
 class World:
     def __init__(self, holdfast, seed, say):
-        self.holdfast, self.seed, self._say = holdfast, seed, say
+        self.holdfast = holdfast
+        self.seed = seed
+        self._say = say
         self.started_at = time.time()
         self.failures = []
         self.sent = set()
@@ -45,7 +47,8 @@ class World:
         self.nights = Nights(self)
         self.runbook = Runbook(self)
         self.quiet = QuietMoments(self, say)
-        self._stories, self._background = set(), set()
+        self._stories = set()
+        self._background = set()
         self._room = asyncio.Semaphore(_ORDERS_AT_ONCE)
 
     def rng(self, name):

@@ -26,10 +26,13 @@ class Site:
     """Sellers `s-a` and `s-b` have 1,000.00 each at `moment`, when the connector's folders are backed up."""
 
     def __init__(self, postgres, broker, folder):
-        self.postgres, self.broker, self.folder = postgres, broker, folder
+        self.postgres = postgres
+        self.broker = broker
+        self.folder = folder
         self.system = System(broker_url=broker.url, database_url=postgres.url("holdfast"), folder=folder)
         self.disk, self.copy, self.received = (folder / name for name in ("disk", "copy", "received"))
-        self._balance, self._statements = Decimal(0), 0
+        self._balance = Decimal(0)
+        self._statements = 0
 
     def open(self, *, with_copy=False, statements=""):
         """`statements` has keys for that section of the profile."""
@@ -41,7 +44,8 @@ class Site:
             profile += f"copy_command = {json.dumps(['cp', '{path}', f'{self.copy}/{{name}}'])}\n"
         (self.disk / "bank.toml").write_text(f"{profile}[statements]\n{statements}")
         system.holdfast("migrate")
-        login, password = fresh("hf-bank"), secrets.token_hex(8)
+        login = fresh("hf-bank")
+        password = secrets.token_hex(8)
         sql(system, f"CREATE ROLE \"{login}\" LOGIN PASSWORD '{password}' IN ROLE {role_name('bank')}")
         place = self.postgres.url("holdfast").rpartition("@")[2]
         own = {
@@ -103,13 +107,15 @@ class Site:
         return [read_payment_file(path) for path in sorted(self.received.iterdir())]
 
     def paid(self):
-        sellers, totals = {iban: seller for seller, iban in ACCOUNTS.items()}, Counter()
+        sellers = {iban: seller for seller, iban in ACCOUNTS.items()}
+        totals = Counter()
         for payment in (one for file in self.files() for one in file.payments):
             totals[sellers[payment.payee_account]] += payment.amount_minor
         return totals
 
     def statement(self, *entries):
-        opening, day = self._balance, datetime.now(UTC).date()
+        opening = self._balance
+        day = datetime.now(UTC).date()
         self._balance += sum(Decimal(amount) for amount, _ in entries)
         self._statements = number = self._statements + 1
         lines = [
@@ -160,7 +166,8 @@ class Site:
 
     def await_checkpoint(self):
         """Wait until the broker has a checkpoint from after now."""
-        query, now = "SELECT count(*) FROM high_water_marks WHERE at > %s", database_time(self.postgres)
+        query = "SELECT count(*) FROM high_water_marks WHERE at > %s"
+        now = database_time(self.postgres)
         self.wait(lambda: sql(self.system, query, now)[0][0] > 1, "two more checkpoints")
 
     def restore_database(self, *, stopping=WORKERS):

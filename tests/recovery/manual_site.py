@@ -35,8 +35,12 @@ class Site:
     """The installation's shells and its bank. `values` replace the pages' examples."""
 
     def __init__(self, machine):
-        self.machine, self.servers, self.folder = machine, machine.servers, machine.folder
-        self.values, self._balance, self._statements = {}, Decimal(0), 0
+        self.machine = machine
+        self.servers = machine.servers
+        self.folder = machine.folder
+        self.values = {}
+        self._balance = Decimal(0)
+        self._statements = 0
         self._owner = commands_of("backup.md", "Recover from data loss")[0]
         self._ada = commands_under("Add the bank")[0]
 
@@ -83,7 +87,8 @@ class Site:
 
     def send_statement(self, *entries):
         """Each entry is an amount, negative for a debit, and its details. The statements are all today's."""
-        opening, day = self._balance, datetime.now(UTC).date()
+        opening = self._balance
+        day = datetime.now(UTC).date()
         self._balance += sum(Decimal(amount) for amount, _ in entries)
         self._statements += 1
         number = self._statements
@@ -147,7 +152,8 @@ class Site:
 
 
 def open_for_business(site, bank_key):
-    key, url = outsider.Ed25519Key(), site.servers.broker_url
+    key = outsider.Ed25519Key()
+    url = site.servers.broker_url
     site.prepare(f"holdfast shop create acme --broker-url {url} --ed25519 {key.public}")
     for command in commands_under("Add the bank")[1:3]:
         site.prepare(command.replace('"$BANK_PUBLIC_KEY"', bank_key))

@@ -15,7 +15,9 @@ class Site:
     """A shop whose sellers' accounts each have a holder name of their own, and a restore."""
 
     def __init__(self, system, postgres, *terms):
-        self.system, self.postgres, self.shop = system, postgres, system.a_shop(*terms)
+        self.system = system
+        self.postgres = postgres
+        self.shop = system.a_shop(*terms)
 
     def ask(self, type_, outside, **secret):
         event_id, data = self.shop.seals(outside, **secret)

@@ -13,7 +13,8 @@ from tests.workflow_support.outsider import Shop, fresh, order_data
 from tests.workflow_support.postgres_pair import eventually
 from tests.workflow_support.system import WORKERS, System, sql
 
-ADA, BEN = "s-ada", "s-ben"
+ADA = "s-ada"
+BEN = "s-ben"
 REFUND = 4_000
 
 

@@ -47,7 +47,8 @@ class Load:
 
     def __init__(self, system: System, shop: Shop) -> None:
         self.orders: list[dict[str, Any]] = []
-        self._system, self._shop = system, shop
+        self._system = system
+        self._shop = shop
         self._voice = Shop(system.broker_url, shop.id, shop.key, system._holdfast_keys, prefix=shop.prefix)
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run)

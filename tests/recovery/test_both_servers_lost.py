@@ -137,7 +137,8 @@ def trade_on(site, shop):
 
 
 def lose_both_servers(site, moment):
-    postgres, broker = site.servers.postgres, site.servers.rabbitmq
+    postgres = site.servers.postgres
+    broker = site.servers.rabbitmq
     postgres.archive_all()
     broker.stop()
     shutil.rmtree(broker.folder / "mnesia")

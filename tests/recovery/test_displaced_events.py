@@ -16,7 +16,8 @@ from tests.workflow_support.system import sql
 
 def open_shop(site, device):
     """The order whose id will be taken must not be released before operators have acted."""
-    system, shop = site.system, site.shop
+    system = site.system
+    shop = site.shop
     site.enrol("a", "b", "guarded", "changed", "honest")
     site.enrol("guarded", destination_id="d-2")
     site.run(
@@ -42,7 +43,8 @@ def undo_the_withdrawal(site):
 
 def secure_the_sellers(site):
     """The remedy for the lost removal and the lost password change."""
-    shop_id, sellers = site.shop.id, ("guarded", "changed")
+    shop_id = site.shop.id
+    sellers = ("guarded", "changed")
     site.run(*(("seller", "freeze", shop_id, one, "--reason=review", *WHY) for one in sellers))
     site.run(("seller", "destination", "remove", shop_id, "guarded", "d-2", *WHY))
     site.reject("w-4")
@@ -52,7 +54,8 @@ def secure_the_sellers(site):
 
 def give_the_credit_to_its_order(site, order):
     """The remedy for a displaced order; return the order that replaces it."""
-    shop, again = site.shop, order | {"order_id": fresh("o"), "bank_reference": fresh("REF")}
+    shop = site.shop
+    again = order | {"order_id": fresh("o"), "bank_reference": fresh("REF")}
     [(entry,)] = sql(site.system, "SELECT statement_line FROM bank_credits WHERE amount_minor = 10000")
     shop.send_event("order.paid", again)
     shop.wait_for_event("order.held", order_id=again["order_id"])
@@ -67,13 +70,16 @@ def give_the_credit_to_its_order(site, order):
 @pytest.mark.release
 @pytest.mark.timeout(900)
 def test_nothing_is_paid_until_operators_have_seen_each_displaced_event(system, postgres):
-    site, device = Site(system, postgres), Device()
+    site = Site(system, postgres)
+    device = Device()
     shop = site.shop
     open_shop(site, device)
 
-    lost_payout, repeated = site.withdraw("w-1", "a", 90_000), site.withdraw("w-2", "honest", 500)
+    lost_payout = site.withdraw("w-1", "a", 90_000)
+    repeated = site.withdraw("w-2", "honest", 500)
     settled(shop, "w-1", "w-2")
-    account, secrets = {"seller_id": "guarded", "destination_id": "d-2"}, {"password": PASSWORD}
+    account = {"seller_id": "guarded", "destination_id": "d-2"}
+    secrets = {"password": PASSWORD}
     removal = site.accepted(site.ask("seller.destination_removed", account, signed_by=device, **secrets))
     change = site.change_password("changed")
     order = order_data(splits={"maker": 10_000})
@@ -162,7 +168,8 @@ def test_requests_that_wait_for_the_second_pass_are_compared_too(system, postgre
 def test_disputes_and_refunds_that_overtake_a_lost_release_or_payout(system, postgres):
     """Each seller was paid 100.00, and then a buyer disputes the order or gets 30.00 back."""
     site = Site(system, postgres, "--refund-days", "90")
-    shop, sellers = site.shop, ("disputed", "refunded", "late")
+    shop = site.shop
+    sellers = ("disputed", "refunded", "late")
     site.enrol(*sellers)
     postgres.back_up()
     orders = {"late": an_order(system, shop, {"late": 10_000})}

@@ -29,7 +29,9 @@ def register_on_the_page(shop, page_key, seller):
 @pytest.mark.release
 @pytest.mark.timeout(900)
 def test_the_relay_names_the_seller_and_the_thief_is_not_paid(system, postgres):
-    shop, page_key, relay = system.a_shop(), Ed25519Key(), system.processes["relay"]
+    shop = system.a_shop()
+    page_key = Ed25519Key()
+    relay = system.processes["relay"]
     system.holdfast("shop", "page", "enable", shop.id, "--name=Market", f"--ed25519={page_key.public}")
     enrol(shop, "robbed", "spared")
     system.holdfast("shop", "update", shop.id, "--require-passkey")
@@ -59,7 +61,8 @@ def test_the_relay_names_the_seller_and_the_thief_is_not_paid(system, postgres):
     shop.wait_for_event(
         "seller.accepted", event_id=shop.enrols("robbed", destination_id="d-2", signed_by=device)
     )
-    stolen, honest = shop.withdraws("robbed", 5_000, destination_id="d-2"), shop.withdraws("spared", 1_000)
+    stolen = shop.withdraws("robbed", 5_000, destination_id="d-2")
+    honest = shop.withdraws("spared", 1_000)
     shop.wait_for_event("withdrawal.accepted", withdrawal_id=stolen)
 
     system.holdfast("seller", "freeze", shop.id, "robbed", "--reason=review", *WHY)

@@ -27,7 +27,8 @@ def test_a_dispute_that_got_503_over_the_deadline_still_freezes_the_hold(young_s
         system.start(patience=180)
         with running_api(system, tmp_path) as api:
             http, shop = an_http_shop(system, api, "--funding", "announced", days=3)
-            disputed, kept = http.order(), http.order()
+            disputed = http.order()
+            kept = http.order()
             shop.publish(
                 shop.message(*(shop.event("order.paid", one) for one in (disputed, kept)), batch=True)
             )

@@ -39,7 +39,8 @@ class Orders:
     """Orders that are paid, and each message as it was said, so that it can be said again."""
 
     def __init__(self, system: System, shop: Shop) -> None:
-        self._system, self._shop = system, shop
+        self._system = system
+        self._shop = shop
         self.said: list[Message] = []
 
     def come(self, seller: str, amount: int, count: int = 1) -> list[str]:

@@ -181,7 +181,8 @@ def young_logins(server: PrivatePostgres) -> dict[str, str]:
         for statement in role_statements(read_schema()):
             connection.execute(statement.encode())
         for kind in ("owner", *GRANTS):
-            login, password = f"hf_{kind}", secrets.token_hex(8)
+            login = f"hf_{kind}"
+            password = secrets.token_hex(8)
             connection.execute(f"CREATE ROLE {login} LOGIN PASSWORD '{password}'".encode())
             if kind in GRANTS:
                 connection.execute(f"GRANT {role_name(kind)} TO {login}".encode())

@@ -150,7 +150,8 @@ def test_a_snapshot_of_the_whole_machine_is_declared_as_a_loss(site):
 
 @pytest.mark.release
 def test_a_withdrawal_that_takes_the_id_of_a_lost_payout_is_not_settled_by_it(site):
-    system, shop = site.open().system, site.shop
+    system = site.open().system
+    shop = site.shop
     site.pay("w-1", "s-a", 90_000)
     site.deliver(site.debits(site.files()))
     await_settled(site, "w-1")
@@ -180,7 +181,8 @@ def test_a_withdrawal_that_takes_the_id_of_a_lost_payout_is_not_settled_by_it(si
 @pytest.mark.release
 def test_a_lost_payout_whose_withdrawal_id_nobody_knows_is_charged_to_its_seller(site):
     """The seller withdrew on the seller page, and the shop had not fetched that event yet."""
-    system, shop = site.open(with_copy=True).system, site.shop
+    system = site.open(with_copy=True).system
+    shop = site.shop
     site.pay("w-1", "s-a", 20_000)
     statement = site.debits(site.files())
     site.restore_database(stopping=EVERYTHING)

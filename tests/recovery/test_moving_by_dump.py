@@ -53,7 +53,8 @@ class MovingSite(Site):
 
     def __init__(self, machine, new):
         super().__init__(machine)
-        self.old, self.new = self.servers.postgres, new
+        self.old = self.servers.postgres
+        self.new = new
         passwords = self.folder / "pgpass"
         passwords.write_text(
             "".join(f"*:{port_of(one)}:*:*:{login_of(one.url('')).password}\n" for one in (self.old, new))
@@ -134,7 +135,8 @@ def trade_before(site, shop):
 
 
 def move(site):
-    rights, roles = site.sql(RIGHTS), site.servers.roles()
+    rights = site.sql(RIGHTS)
+    roles = site.servers.roles()
     site.run(commands_under("Prepare the move")[-1])
     site.follow(*commands_under("1. Stop all writers"), *commands_under("Return to the old server"))
     with closing(

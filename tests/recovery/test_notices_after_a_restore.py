@@ -14,7 +14,8 @@ from tests.workflow_support.system_cards import Provider
 @pytest.mark.timeout(900)
 def test_a_lost_notice_freezes_again_and_does_not_replace_the_sellers_of_a_newer_one(system, postgres):
     site = Site(system, postgres, "--period-starts", "delivery", "--delivery-days", "90")
-    shop, provider = site.shop, Provider(system, site.shop)
+    shop = site.shop
+    provider = Provider(system, site.shop)
     disputed = provider.order_data(splits={"a": 6_000, "b": 4_000})
     lost = provider.order_data(splits={"c": 6_000, "d": 4_000})
     postgres.back_up()

@@ -19,7 +19,8 @@ from tests.workflow_support.system import WORKERS, sql
 
 # By what the restore loses: the first passkey, its replacement, or the whole enrolment.
 SELLERS = ("registered", "replaced", "new")
-ADDED, AMOUNT = "destination_added", 1_000
+ADDED = "destination_added"
+AMOUNT = 1_000
 
 
 @dataclass
@@ -48,7 +49,8 @@ class Market:
         self.check_outcomes()
 
     def register_the_devices(self):
-        shop, devices = self.shop, self.devices
+        shop = self.shop
+        devices = self.devices
         self.expect(shop.sets_passkey("registered", devices["registered"]), "passkey_set")
         self.expect(
             shop.sets_passkey("replaced", devices["replaced"], signed_by=self.old_device), "passkey_set"
@@ -72,7 +74,8 @@ class Market:
 
     def send_newer_requests(self):
         """The thief tries everything and withdraws, and each seller adds an account. Return the ids."""
-        shop, sent = self.shop, {}
+        shop = self.shop
+        sent = {}
         for seller in SELLERS:
             # This would be a valid first enrolment of the seller whom the database has lost.
             sent[shop.enrols(seller, destination_id=fresh("thief"), registers=Device())] = REFUSED

@@ -18,9 +18,12 @@ from tests.workflow_support.outsider import order_data
 from tests.workflow_support.postgres_pair import eventually
 from tests.workflow_support.system import WORKERS, sql
 
-OLD, NEW, THIRD = PASSWORD, "an entirely new one", "the thief's own choice"
+OLD = PASSWORD
+NEW = "an entirely new one"
+THIRD = "the thief's own choice"
 MOMENTS = ("outage", "undetected", "replay")
-WRONG, ADDED = "wrong_password", "destination_added"
+WRONG = "wrong_password"
+ADDED = "destination_added"
 
 
 def changes(shop, seller, old, new):
@@ -42,7 +45,8 @@ def send_newer_requests(shop, moment):
 @pytest.mark.release
 @pytest.mark.timeout(1200)
 def test_a_restore_changes_nobodys_password(system, postgres):
-    shop, processes = system.a_shop(), system.processes
+    shop = system.a_shop()
+    processes = system.processes
     enrol(shop, *(f"{who}-{moment}" for who in ("robbed", "eager", "paid") for moment in MOMENTS))
     an_order(system, shop, {f"paid-{moment}": 9_000 for moment in MOMENTS})
     postgres.back_up()

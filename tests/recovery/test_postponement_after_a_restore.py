@@ -16,7 +16,9 @@ from tests.workflow_support.system import sql
 def test_the_buyer_can_still_dispute_at_delivery(system, postgres):
     terms = ("--period-starts", "delivery", "--delivery-days", "60", "--postpone-days", "730")
     site = Site(system, postgres, *terms)
-    shop, pre_order, ordinary = site.shop, order_data(splits={"s-1": 50_000}), order_data(splits={"s-2": 100})
+    shop = site.shop
+    pre_order = order_data(splits={"s-1": 50_000})
+    ordinary = order_data(splits={"s-2": 100})
     postgres.back_up()
     for order in (pre_order, ordinary):
         shop.send_event("order.paid", order)

@@ -32,7 +32,8 @@ def test_a_message_that_a_worker_has_in_hand_is_waited_for(
 ) -> None:
     """With empty queues: one that was prefetched is in no depth. What came after it must not overtake it."""
     shop = system.a_shop()
-    payout, relay = system.processes["payout"], system.processes["relay"]
+    payout = system.processes["payout"]
+    relay = system.processes["relay"]
     since = database_time(postgres)
     kill(payout.pid, signal.SIGSTOP)
     enrolled = shop.enrols("s-1")

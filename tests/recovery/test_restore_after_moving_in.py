@@ -35,7 +35,8 @@ def transfer(system):
 
 @pytest.mark.timeout(600)
 def test_a_lost_carry_over_is_repeated_and_nobody_is_paid_twice(system, postgres, tmp_path):
-    shop, file = system.a_shop(), tmp_path / "balances.csv"
+    shop = system.a_shop()
+    file = tmp_path / "balances.csv"
     file.write_text(f"seller_id,amount,currency\n{ADA},60,CNY\n{BEN},40,CNY\n")
     enrol(shop, BEN)
     postgres.back_up()
@@ -72,7 +73,8 @@ def test_a_lost_carry_over_is_repeated_and_nobody_is_paid_twice(system, postgres
 
 @pytest.mark.timeout(600)
 def test_a_lost_batch_of_withdrawals_is_repeated_and_nobody_is_paid_twice(system, postgres, tmp_path):
-    shop, file = system.a_shop(), tmp_path / "balances.csv"
+    shop = system.a_shop()
+    file = tmp_path / "balances.csv"
     file.write_text(f"seller_id,amount,currency\n{ADA},60,CNY\n{BEN},40,CNY\n")
     system.holdfast("shop", "limits", shop.id, "--per-day", "10.00 CNY")
     system.holdfast("shop", "carry-over", shop.id, "sim", transfer(system), "--file", str(file), *BY_TWO)

@@ -23,10 +23,8 @@ pytestmark = pytest.mark.release
 
 def send_verdict(shop, compliance_key, seller, status):
     own_key, shop.key = shop.key, compliance_key
-    event_id, data = (
-        fresh("e"),
-        {"seller_id": seller, "status": status, "decided_at": now(), "reference": "c"},
-    )
+    event_id = fresh("e")
+    data = {"seller_id": seller, "status": status, "decided_at": now(), "reference": "c"}
     if status == "verified":
         event_id, data = shop.seals(data, holder_name="Ada Seller")
     shop.send_event("seller.verification_changed", data, event_id=event_id)
@@ -45,7 +43,8 @@ def has_checkpoint_after_withdrawal(postgres, count=1):
 
 @pytest.mark.timeout(600)
 def test_a_queued_refund_and_lost_verdicts_decide_withdrawals_as_before(system, postgres):
-    shop, compliance = system.a_shop("--refund-days", "90", "--verification", "required"), Ed25519Key()
+    shop = system.a_shop("--refund-days", "90", "--verification", "required")
+    compliance = Ed25519Key()
     system.holdfast("shop", "key", "add", shop.id, "--scope", "compliance", "--ed25519", compliance.public)
     enrol(shop, ADA, BEN)
     send_verdict(shop, compliance, ADA, "verified")
@@ -86,7 +85,9 @@ def test_a_queued_refund_and_lost_verdicts_decide_withdrawals_as_before(system, 
 @pytest.mark.timeout(600)
 def test_withdrawals_that_raced_a_release_end_as_before(system, postgres):
     """Ada's release came before her withdrawal's decision. Ben's came after, so he asked again."""
-    shop, escrow, payout = system.a_shop(), system.processes["escrow"], system.processes["payout"]
+    shop = system.a_shop()
+    escrow = system.processes["escrow"]
+    payout = system.processes["payout"]
     enrol(shop, ADA, BEN)
     orders = {seller: order_data(splits={seller: 10_000}) for seller in (ADA, BEN)}
     for order in orders.values():
@@ -99,7 +100,8 @@ def test_withdrawals_that_raced_a_release_end_as_before(system, postgres):
         shop.wait_for_event("hold.released", seller_id=seller)
 
     escrow.stop()
-    paid, too_early = shop.withdraws(ADA, 5_000), shop.withdraws(BEN, 5_000)
+    paid = shop.withdraws(ADA, 5_000)
+    too_early = shop.withdraws(BEN, 5_000)
     eventually(lambda: has_checkpoint_after_withdrawal(postgres, count=2), "the withdrawals are booked")
     moment = database_time(postgres)
     payout.stop()

@@ -41,7 +41,8 @@ def test_a_failover_that_loses_data_stops_payouts_until_two_operators_resume(mak
         system.environment["HOLDFAST_BROKER_STREAMS"] = "false"
         system.processes["relay"].use(HOLDFAST_BROKER_STREAMS="false")
         system.start()
-        shop, order = system.a_shop(), order_data(splits={"s-1": 10_000})
+        shop = system.a_shop()
+        order = order_data(splits={"s-1": 10_000})
         shop.enrols("s-1")
         shop.send_event("order.paid", order)
         system.buyers_pay(order)

@@ -67,7 +67,8 @@ def test_a_change_of_the_machines_speed_between_rounds_cancels_out():
 
 @pytest.mark.parametrize("rounds", [2, 3, 8, 12])
 def test_the_interval_holds_the_true_ratio_in_95_of_100_runs(rounds):
-    noise, hits = random.Random(rounds).lognormvariate, 0  # noqa: S311 - repeatable noise
+    noise = random.Random(rounds).lognormvariate  # noqa: S311 - repeatable noise
+    hits = 0
     for _ in range(2000):
         ours, theirs = ([speed * noise(0, 0.2) for _ in range(rounds)] for speed in (125, 100))
         low, high = ratio_of(ours, theirs).interval

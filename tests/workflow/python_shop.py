@@ -18,12 +18,10 @@ class Shop:
     """A registered shop with its files in a folder."""
 
     def __init__(self, system, folder, leaving):
-        self.id, self.folder, self._system, self._leaving = (
-            f"py{secrets.token_hex(3)}",
-            folder,
-            system,
-            leaving,
-        )
+        self.id = f"py{secrets.token_hex(3)}"
+        self.folder = folder
+        self._system = system
+        self._leaving = leaving
         self.holdfast_keys = folder / "holdfast-keys.json"
         self.holdfast_keys.write_text(system.holdfast("keys", "public", "--json"))
         terms = ("--protection-days", "3", "--funding", "announced", "--reference-prefix", self.id)
@@ -55,10 +53,8 @@ class Shop:
 
     def consume_until(self, is_complete):
         """Run a consumer until the list of its events meets a condition; return that list."""
-        consumer, events = (
-            Consumer(self._system.broker_url, shop=self.id, holdfast_keys=self.holdfast_keys),
-            [],
-        )
+        consumer = Consumer(self._system.broker_url, shop=self.id, holdfast_keys=self.holdfast_keys)
+        events = []
 
         def handle(event):
             events.append(event)

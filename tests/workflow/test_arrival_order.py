@@ -82,7 +82,8 @@ def test_disputes_and_refunds_that_arrived_during_downtime_beat_the_release(syst
 @pytest.mark.release
 def test_a_consumer_that_hangs_with_a_dispute_is_not_overtaken(system):
     shop = system.a_shop("--funding", "announced")
-    order, resolved = an_order(), an_order()
+    order = an_order()
+    resolved = an_order()
     dispute = dispute_of(resolved)
     with closing(pika.BlockingConnection(pika.URLParameters(system.broker_url))) as hanging:
         with stopped(system, "escrow"):
@@ -116,7 +117,9 @@ def test_a_consumer_that_hangs_with_a_dispute_is_not_overtaken(system):
 
 def test_a_refund_waits_for_its_order_and_only_then_is_an_order_unknown(system):
     shop = system.a_shop("--funding", "announced")
-    known, late, never = an_order(), an_order(), an_order()
+    known = an_order()
+    late = an_order()
+    never = an_order()
     shop.send_event("order.paid", known)
     shop.wait_for_event("order.held", order_id=known["order_id"])
     with stopped(system, "payment"):
@@ -138,7 +141,8 @@ def test_a_refund_waits_for_its_order_and_only_then_is_an_order_unknown(system):
 @pytest.mark.release
 def test_a_failing_dispute_holds_up_only_its_own_order_and_a_forgery_none(system):
     shop = system.a_shop("--funding", "announced")
-    order, other = an_order(), an_order()
+    order = an_order()
+    other = an_order()
     dispute = dispute_of(order)
     fails = f"CHECK (dispute_id <> '{dispute['dispute_id']}') NOT VALID"
     sql(system, f"ALTER TABLE disputes ADD CONSTRAINT fails {fails}")
@@ -179,7 +183,8 @@ def test_a_dead_letter_holds_up_its_order_until_it_is_discarded(system):
 
 
 def a_shop_with_released_money(system, *terms):
-    shop, order = system.a_shop(*terms), an_order()
+    shop = system.a_shop(*terms)
+    order = an_order()
     shop.send_event("order.paid", order)
     system.buyers_pay(order)
     shop.wait_for_event("hold.released", order_id=order["order_id"])
@@ -230,7 +235,8 @@ def answer_to(shop, event_id):
 
 @pytest.mark.release
 def test_a_resolution_does_not_release_what_an_earlier_refund_asks_for(system):
-    shop, order = system.a_shop("--funding", "announced"), an_order()
+    shop = system.a_shop("--funding", "announced")
+    order = an_order()
     dispute = dispute_of(order)
     with stopped(system, "payment"):
         shop.send_event("order.paid", order)
@@ -313,7 +319,8 @@ def test_a_dispute_that_fails_on_a_locked_inbox_still_blocks_its_order(system):
 
 @pytest.mark.release
 def test_a_failed_dispute_stays_in_its_queue_while_it_cannot_be_recorded(system):
-    shop, tables = system.a_shop("--funding", "announced"), ("inbox", "pending_events")
+    shop = system.a_shop("--funding", "announced")
+    tables = ("inbox", "pending_events")
     escrow = system.processes["escrow"]
     try:
         # A worker with a blocked queue is not ready.

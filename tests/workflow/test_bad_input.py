@@ -217,7 +217,8 @@ def test_an_oversized_body_is_quarantined_as_its_head_and_hash(system: System, s
 
 
 def test_an_oversized_event_is_rejected_and_the_rest_of_its_batch_is_held(shop: Shop) -> None:
-    large, good = order_data(), order_data()
+    large = order_data()
+    good = order_data()
     events = (
         shop.event("order.paid", large) | {"extension": "x" * 65_536},
         shop.event("order.paid", good) | {"datacontenttype": "application/json; charset=utf-8"},

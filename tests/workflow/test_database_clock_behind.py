@@ -58,7 +58,9 @@ def test_what_was_quarantined_while_the_clock_was_an_hour_back_is_brought_back_b
     system: System, clock: tuple[str, SteppedClock]
 ) -> None:
     url, hands = clock
-    first, old, young = system.a_shop(), system.a_shop(), system.a_shop()
+    first = system.a_shop()
+    old = system.a_shop()
+    young = system.a_shop()
     with psycopg.connect(url) as owner:
         owner.execute(
             "UPDATE sender_keys SET not_before = not_before - interval '2 hours' WHERE sender_id = %s",

@@ -85,7 +85,8 @@ def test_a_bad_event_in_a_batch_harms_no_other(system: System) -> None:
 @pytest.mark.release
 def test_each_order_keeps_its_own_protection_period(system: System) -> None:
     shop = system.a_shop("--funding", "announced", days=3)
-    longer, shorter = order_data(protection_days=5), order_data()
+    longer = order_data(protection_days=5)
+    shorter = order_data()
     shop.publish(shop.message(*(shop.event("order.paid", one) for one in (longer, shorter)), batch=True))
     held_longer, released_longer = held_and_released(shop, longer)
     held_shorter, released_shorter = held_and_released(shop, shorter)
@@ -99,7 +100,8 @@ def test_each_order_keeps_its_own_protection_period(system: System) -> None:
 @pytest.mark.release
 def test_unconfirmed_order_is_not_released_until_the_bank_confirms(system: System) -> None:
     shop = system.a_shop()
-    unpaid, paid = order_data(), order_data()
+    unpaid = order_data()
+    paid = order_data()
     shop.send_event("order.paid", unpaid)
     shop.wait_for_event("order.held", order_id=unpaid["order_id"])
     shop.send_event("order.paid", paid)
@@ -138,7 +140,8 @@ def test_same_order_with_different_content_is_refused(system: System) -> None:
 
 
 def test_one_shops_key_speaks_for_no_other_shop(system: System) -> None:
-    shop, other = system.a_shop(), system.a_shop()
+    shop = system.a_shop()
+    other = system.a_shop()
     order = order_data()
     event = other.event("order.paid", order, source=f"/shops/{shop.id}")
     other.publish(other.message(event))
@@ -151,7 +154,8 @@ def test_one_shops_key_speaks_for_no_other_shop(system: System) -> None:
 
 def test_several_signatures_side_by_side_need_one_that_is_valid(system: System) -> None:
     """So that a key can be changed without a gap."""
-    shop, stranger = system.a_shop(), system.a_shop()
+    shop = system.a_shop()
+    stranger = system.a_shop()
     order = order_data()
     message = shop.message(shop.event("order.paid", order))
     foreign = signed(stranger.key, message.headers["webhook-id"], message.body)["webhook-signature"]

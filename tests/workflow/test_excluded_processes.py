@@ -45,7 +45,8 @@ def change(database_url):
 )
 def test_only_an_exclusion_stops_a_process(change, database_url, monkeypatch, problem):
     monkeypatch.setattr(runner, "_EXCLUSION_SECONDS", 0.01)
-    process, looks = runner.Runner("test"), threading.Semaphore(0)
+    process = runner.Runner("test")
+    looks = threading.Semaphore(0)
     change(problem)
     with database_engine(database_url) as engine:
         event.listen(engine, "checkin", lambda *_: looks.release())

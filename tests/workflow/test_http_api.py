@@ -91,7 +91,8 @@ def every_request(client):
 
 def test_a_rejected_credit_is_accepted_under_a_new_idempotency_key(system, api):
     shop, signer = an_http_shop(system, api)
-    order, key = shop.order(), fresh("e")
+    order = shop.order()
+    key = fresh("e")
     answer(shop.ask("order.paid", order), "order.held")
     seller = order["splits"][0]["seller_id"]
     credit = {
@@ -135,7 +136,8 @@ def test_an_order_keeps_its_derived_reference_after_a_change_of_prefix(system, a
 
 
 def test_an_order_is_answered_with_the_event_that_the_queue_and_the_feed_have(shop, signer):
-    order, key = shop.order(), fresh("e")
+    order = shop.order()
+    key = fresh("e")
     response = shop.ask("order.paid", order, key)
     assert answer(response, "order.held")["event_id"] == key
     queued = signer.wait_for_event("order.held", order_id=order["order_id"])
@@ -144,7 +146,8 @@ def test_an_order_is_answered_with_the_event_that_the_queue_and_the_feed_have(sh
 
 
 def test_a_repeat_gets_the_first_answer_and_causes_no_event(system, shop, signer):
-    order, key = shop.order(), fresh("e")
+    order = shop.order()
+    key = fresh("e")
     first = shop.ask("order.paid", order, key)
     rows = "SELECT count(*) FROM outbox WHERE %s = ANY(event_ids)"
     before = sql(system, rows, first.json()["id"])
@@ -159,7 +162,8 @@ def test_a_repeat_gets_the_first_answer_and_causes_no_event(system, shop, signer
 
 
 def test_only_a_stored_answer_is_marked_as_replayed(shop):
-    order, key = shop.order(), fresh("e")
+    order = shop.order()
+    key = fresh("e")
     other = order | {"buyer_id": "b-2"}
     requests = [(order, key), (order, key), (order, fresh("e")), (other, key), (other, key)]
     responses = [shop.post("order.paid", *request) for request in requests]
@@ -172,7 +176,8 @@ def test_only_a_stored_answer_is_marked_as_replayed(shop):
 def test_repeats_that_are_all_published_with_other_times_and_keys_are_duplicates(
     system, shop, signer, tmp_path
 ):
-    order, key = shop.order(), fresh("e")
+    order = shop.order()
+    key = fresh("e")
     with running_api(system, tmp_path, api_wait_seconds=0.3) as hasty:
         clients = [HttpShop(hasty.url, one) for one in (shop.key, add_api_key(system, signer.id)[1])]
         with stalled(system.processes["payment"]):
@@ -196,7 +201,8 @@ def test_concurrent_requests_each_get_their_own_answer(shop):
 
 
 def test_a_reused_key_or_order_id_with_other_content_conflicts(shop):
-    order, key = shop.order(), fresh("e")
+    order = shop.order()
+    key = fresh("e")
     first = shop.ask("order.paid", order, key)
     for reused in (key, fresh("e")):
         responses = [shop.ask("order.paid", order | {"buyer_id": "b-2"}, reused) for _ in range(2)]
@@ -209,7 +215,8 @@ def test_a_reused_key_or_order_id_with_other_content_conflicts(shop):
 
 
 def test_a_delivery_is_answered_for_all_its_holds(shop):
-    order, key = shop.order(splits={"s-1": 100, "s-2": 200, "s-3": 300}), fresh("e")
+    order = shop.order(splits={"s-1": 100, "s-2": 200, "s-3": 300})
+    key = fresh("e")
     shop.ask("order.paid", order)
 
     def sellers(data, key=None):
@@ -283,7 +290,8 @@ def test_queries_write_nothing(system, shop):
 
 
 def test_a_posted_query_is_answered_until_its_answer_expires(system, shop):
-    key, data = fresh("e"), {"request_id": "q-1"}
+    key = fresh("e")
+    data = {"request_id": "q-1"}
     first = shop.ask("balance.requested", data, key)
     assert answer(first, "balance.reported")["event_id"] == key
     assert first.json()["id"] not in {event["id"] for event in shop.feed()[0]}
@@ -333,7 +341,9 @@ def test_a_key_reaches_only_its_scope(system, api, scope):
 @pytest.mark.parametrize("ending", ["revoked", "expired"])
 def test_an_ended_key_gets_no_read_and_no_stored_answer(system, api, shop, signer, ending):
     key_id, key = add_api_key(system, signer.id)
-    client, order, event_id = HttpShop(api.url, key), shop.order(), fresh("e")
+    client = HttpShop(api.url, key)
+    order = shop.order()
+    event_id = fresh("e")
     answer(client.ask("order.paid", order, event_id), "order.held")
     if ending == "revoked":
         system.holdfast("shop", "key", "revoke", signer.id, key_id)
@@ -354,7 +364,8 @@ def test_an_ended_key_gets_no_read_and_no_stored_answer(system, api, shop, signe
 
 
 def test_a_shop_sees_nothing_of_another(system, api, shop):
-    order, key = shop.order(splits={(seller := fresh("s")): 100}), fresh("e")
+    order = shop.order(splits={(seller := fresh("s")): 100})
+    key = fresh("e")
     held = shop.ask("order.paid", order, key)
     other, _ = an_http_shop(system, api)
     assert problem(other.get("order", order_id=order["order_id"]), 422)["reason"] == "unknown_order"
@@ -380,7 +391,8 @@ def test_a_shop_that_generated_its_key_with_openssl_or_a_key_file_is_admitted(sy
 
 def test_invalid_requests_are_explained_and_not_published(system, shop):
     order = shop.order()
-    text, json_type = json.dumps(order), {"Content-Type": "application/json"}
+    text = json.dumps(order)
+    json_type = {"Content-Type": "application/json"}
     cases = [
         (json.dumps(order | {"amount": 10_000.0}), {}, 400, "amount"),
         (json.dumps(order | {"colour": 1}), {}, 400, "colour"),
@@ -455,7 +467,8 @@ def test_a_signed_batch_lists_answers_and_rejections(api, shop, signer):
 def test_a_signed_event_needs_a_fresh_signature_by_a_key_with_the_scope(system, api, shop, signer):
     event = signer.event("order.paid", shop.order())
     answer(post_signed(api, signer.message(event)), "order.held")
-    sellers_key, hmac_shop = Ed25519Key(), system.a_shop(scheme="v1")
+    sellers_key = Ed25519Key()
+    hmac_shop = system.a_shop(scheme="v1")
     system.holdfast("shop", "key", "add", signer.id, "--scope", "sellers", "--ed25519", sellers_key.public)
 
     def resigned(key, *, age=0, webhook_id=event["id"]):
@@ -463,8 +476,10 @@ def test_a_signed_event_needs_a_fresh_signature_by_a_key_with_the_scope(system, 
         message.headers = signed(key, webhook_id, message.body, at=int(time.time()) - age)
         return message
 
-    unsigned, altered = signer.message(event), signer.message(event)
-    unsigned.headers, altered.body = {}, altered.body + b" "
+    unsigned = signer.message(event)
+    altered = signer.message(event)
+    unsigned.headers = {}
+    altered.body = altered.body + b" "
     invalid = signer.event("order.paid", shop.order(amount=-1))
     before = published(system, shop)
     for message, status, named in (
@@ -546,7 +561,8 @@ async def post_raw(api, shop, order):
 @pytest.mark.release
 def test_a_thousand_waiting_requests_take_little_memory_and_leave_room_for_other_shops(system, api, tmp_path):
     _allow_open_files(4_000)
-    (busy, _), (other, _) = an_http_shop(system, api), an_http_shop(system, api)
+    (busy, _) = an_http_shop(system, api)
+    (other, _) = an_http_shop(system, api)
 
     async def flood(patient):
         orders = [busy.order() for _ in range(MAX_REQUESTS_OF_A_SHOP + 1)]

@@ -58,7 +58,8 @@ def test_the_typescript_shop_compiles_strictly_and_goes_from_order_to_payout(sys
     run("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--silent", folder=folder)
     run("npm", "run", "build", folder=folder, SHOP_API_URL=api.url)
 
-    shop, secret = f"ts{secrets.token_hex(4)}", tmp_path / "secret"
+    shop = f"ts{secrets.token_hex(4)}"
+    secret = tmp_path / "secret"
     port = choose_ports(tmp_path / "ports.json", ["shop"])["shop"]
     secret.write_text(a_secret())
     terms = ("--protection-days", "3", "--period-starts", "funding", "--fee-bps", "250")

@@ -63,7 +63,8 @@ def test_deliveries_late_refunds_and_cancellations_work_with_the_least_rights(co
     keys = system.holdfast_json("keys", "public")["keys"]
     shop = Shop(gate.url(user), known.id, known.key, keys, prefix=known.prefix)
     known.close()
-    paid, unpaid = order_data(splits={"s-1": 500}), order_data(splits={"s-1": 200})
+    paid = order_data(splits={"s-1": 500})
+    unpaid = order_data(splits={"s-1": 200})
     paid["splits"][0]["fee"] = 50
     for each in (paid, unpaid):
         shop.send_event("order.paid", each)
@@ -123,7 +124,8 @@ def test_the_whole_path_works_with_the_least_rights(confined: tuple[System, Gate
     keys = system.holdfast_json("keys", "public")["keys"]
     shop = Shop(gate.url(user), known.id, known.key, keys, prefix=known.prefix)
     known.close()
-    order, disputed = order_data(splits={"s-1": 500}), order_data(splits={"s-1": 200})
+    order = order_data(splits={"s-1": 500})
+    disputed = order_data(splits={"s-1": 200})
     for each in (order, disputed):
         shop.send_event("order.paid", each)
         shop.wait_for_event("order.held", order_id=each["order_id"])

@@ -12,7 +12,8 @@ from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import dispute_of, order_data
 from tests.workflow_support.system import DAY_SECONDS, sql
 
-ORDERS, DISPUTED = 60, 20
+ORDERS = 60
+DISPUTED = 20
 
 
 @contextmanager

@@ -29,7 +29,8 @@ def report(system, provider, *lines):
 
 
 def test_a_dispute_freezes_is_lost_while_its_shop_is_suspended_and_ends_with_its_line(system, api):
-    (shop, signer), provider = an_http_shop(system, api, "--fee-bps", "1000"), fresh("psp")
+    (shop, signer) = an_http_shop(system, api, "--fee-bps", "1000")
+    provider = fresh("psp")
     system.holdfast("provider", "add", provider, "--shop", signer.id, "--format", "generic")
     payment = {"provider": provider, "provider_reference": fresh("pi")}
     order = shop.order(splits={"a": 6_000, "b": 4_000}, **payment)

@@ -129,7 +129,8 @@ def test_with_only_curl_and_the_document_a_new_shop_pays_disputes_refunds_and_re
     def send_example(path):
         """Send the document's own example, and repeat it until it is answered."""
         operation = paths[path]["post"]
-        [(media_type, body)], [key] = operation["requestBody"]["content"].items(), operation["parameters"]
+        [(media_type, body)] = operation["requestBody"]["content"].items()
+        [key] = operation["parameters"]
         headers = ("--header", f"{key['name']}: {key['example']}", "--header", f"Content-Type: {media_type}")
         request = (path, *authorized, *headers, "--data", json.dumps(body["example"]))
         wait_until(lambda: "type" in curl(*request), what=f"{path} is answered")

@@ -66,10 +66,12 @@ def cable(system):
 
 
 def test_seller_is_paid_through_a_broker_user_with_a_shops_rights(system, shop, test_servers):
-    gate, user = Gate(test_servers.rabbitmq, system.broker_url), shop_user(shop.id, {"orders", "sellers"})
+    gate = Gate(test_servers.rabbitmq, system.broker_url)
+    user = shop_user(shop.id, {"orders", "sellers"})
     gate.admit(user)
     client = shop.client(gate.url(user))
-    seller, password = {"seller_id": "s-1", "destination_id": "d-1"}, {"password": "correct horse"}
+    seller = {"seller_id": "s-1", "destination_id": "d-1"}
+    password = {"password": "correct horse"}
     enrolled = client.request("seller.enrolled", seller, secrets=password | {"destination": ACCOUNT})
     assert enrolled.type == "seller.accepted"
     assert client.request("order.paid", shop.order()).type == "order.held"
@@ -88,7 +90,8 @@ def test_seller_is_paid_through_a_broker_user_with_a_shops_rights(system, shop, 
 
 
 def test_repeated_event_is_answered_again_but_handled_once(shop):
-    client, order = shop.client(), shop.order()
+    client = shop.client()
+    order = shop.order()
     first = client.request("order.paid", order, event_id="e-1")
     assert client.request("order.paid", order, event_id="e-1") == first
     assert [event.id for event in until(client, "hold.released")].count(first.id) == 1
@@ -104,7 +107,8 @@ def test_reused_id_with_other_content_does_not_get_the_stored_answer(shop):
 
 
 def test_reused_id_does_not_get_an_answer_that_is_still_on_its_way_for_other_content(shop):
-    client, first = shop.client(), shop.order()
+    client = shop.client()
+    first = shop.order()
     client.request("order.paid", first, event_id="e-1")
     same = first | {"paid_at": first["paid_at"].isoformat().replace("+00:00", "Z")}
     assert client.request("order.paid", same, event_id="e-1").type == "order.held"
@@ -123,7 +127,8 @@ def test_store_without_the_optional_method_works(shop):
 
 
 def test_answer_that_another_client_received_is_found_and_an_interrupted_event_is_repeated(shop):
-    sender, other = shop.client(), shop.client()
+    sender = shop.client()
+    other = shop.client()
     event_id = sender.publish("order.paid", shop.order())
     held = until(other, "order.held")[-1]
     assert sender.wait(event_id) == held
@@ -197,7 +202,8 @@ def test_wrong_login_or_shop_is_refused_without_showing_the_password(system, sho
 
 
 def test_threads_share_a_client_that_another_thread_created(shop):
-    client, ids = shop.client(), [f"o-{number}" for number in range(16)]
+    client = shop.client()
+    ids = [f"o-{number}" for number in range(16)]
     with ThreadPoolExecutor(8) as threads:
         answers = threads.map(lambda one: client.request("order.paid", shop.order(one)), ids)
         assert [answer.data["order_id"] for answer in answers] == ids
@@ -243,7 +249,8 @@ def test_program_for_version_0_2_runs_unchanged(shop):
 
 
 def test_ordinary_spellings_are_normalized_before_sealing_and_hashing(shop):
-    client, order = shop.client(), shop.order(1001)
+    client = shop.client()
+    order = shop.order(1001)
     held = client.request("order.paid", order | {"currency": "eur", "provider": None}, event_id="e-1")
     assert client.request("order.paid", order | {"order_id": "1001"}, event_id="e-1") == held
     hidden = {"password": "correct horse", "destination": ACCOUNT}
@@ -254,7 +261,8 @@ def test_ordinary_spellings_are_normalized_before_sealing_and_hashing(shop):
 @pytest.mark.release
 def test_after_a_change_of_prefix_a_repeat_keeps_its_reference_and_a_rejected_order_does_not(system, shop):
     prefix = f"N{shop.id[1:]}"
-    old, new = shop.client(reference_prefix=shop.id), shop.client(reference_prefix=prefix)
+    old = shop.client(reference_prefix=shop.id)
+    new = shop.client(reference_prefix=prefix)
     first, second = (shop.order(name) | {"bank_reference": None} for name in ("o-1", "o-2"))
     held = old.request("order.paid", first, event_id="e-1")
     system.holdfast("shop", "update", shop.id, "--reference-prefix", prefix)
@@ -266,10 +274,8 @@ def test_after_a_change_of_prefix_a_repeat_keeps_its_reference_and_a_rejected_or
 
 
 def test_a_seller_link_opens_the_page_and_its_token_is_stored_nowhere(system, shop):
-    client, places = (
-        shop.client(),
-        {"page_url": "https://pay.example.com/", "return_url": "https://a.example"},
-    )
+    client = shop.client()
+    places = {"page_url": "https://pay.example.com/", "return_url": "https://a.example"}
     with pytest.raises(Rejected, match="page_disabled"):
         client.create_seller_link("s-1", **places)
     public_key = generate_key(shop.folder / "page.key")

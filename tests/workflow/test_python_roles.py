@@ -49,7 +49,8 @@ def shop(system, tmp_path):
 
 
 def test_consumer_gets_every_event_and_answer_however_many_requests_came_first(shop, api):
-    publisher, order_ids = shop.publisher(api_url=api.url), [uuid.uuid4() for _ in range(3)]
+    publisher = shop.publisher(api_url=api.url)
+    order_ids = [uuid.uuid4() for _ in range(3)]
     orders = [shop.order(one) | {"bank_reference": None} for one in order_ids]
     publisher.publish("order.paid", orders[0], event_id=uuid.uuid4())
     answers = [publisher.request("order.paid", order) for order in orders[1:]]
@@ -66,7 +67,8 @@ def test_consumer_gets_every_event_and_answer_however_many_requests_came_first(s
 
 
 def test_request_reports_each_outcome(shop, api):
-    publisher, order = shop.publisher(api_url=api.url), shop.order()
+    publisher = shop.publisher(api_url=api.url)
+    order = shop.order()
     held = publisher.request("order.paid", order, event_id="e-1")
     assert publisher.request("order.paid", order, event_id="e-1") == held
     with pytest.raises(Rejected) as rejection:
@@ -83,7 +85,8 @@ def test_request_reports_each_outcome(shop, api):
 
 @pytest.mark.parametrize(("scope", "reason"), [("orders", "bad_signature"), ("sellers", "wrong_scope")])
 def test_only_request_reports_an_unusable_key_and_a_new_key_gets_the_answer(system, shop, api, scope, reason):
-    file, order = shop.folder / "old.key", shop.order()
+    file = shop.folder / "old.key"
+    order = shop.order()
     key = system.holdfast_json(
         "shop", "key", "add", shop.id, "--scope", scope, "--ed25519", generate_key(file)
     )
@@ -102,7 +105,8 @@ def test_only_request_reports_an_unusable_key_and_a_new_key_gets_the_answer(syst
 def test_publisher_seals_and_makes_links_from_asyncio(system, shop, api):
     page_key = generate_key(shop.folder / "page.key")
     system.holdfast("shop", "page", "enable", shop.id, "--name", "Acme", "--ed25519", page_key)
-    seller, hidden = {"seller_id": 7, "destination_id": 1}, {"password": "x" * 8, "destination": ACCOUNT}
+    seller = {"seller_id": 7, "destination_id": 1}
+    hidden = {"password": "x" * 8, "destination": ACCOUNT}
 
     async def main():
         async with shop.publisher(api_url=api.url, page_url="https://pay.example.com") as publisher:

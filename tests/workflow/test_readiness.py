@@ -59,7 +59,8 @@ class Health:
         self._must_have_answered_at_once()
 
     def _must_have_answered_at_once(self) -> None:
-        seconds, self._seconds = sorted(self._seconds), []
+        seconds = sorted(self._seconds)
+        self._seconds = []
         assert seconds[len(seconds) // 2] < AT_ONCE_SECONDS
         assert seconds[-1] < _LATE_SECONDS
 

@@ -16,7 +16,8 @@ def test_an_order_that_is_tried_a_second_time_after_any_seconds_is_held(system: 
     """After 3, 6 or 9 s it came from another exchange of ours, and was quarantined for its routing key."""
     shop = system.a_shop()
     orders = {seconds: order_data() for seconds in range(1, 10)}
-    bodies, retries = [], []
+    bodies = []
+    retries = []
     for seconds, order in orders.items():
         message = shop.message(shop.event("order.paid", order))
         first = Delivery(

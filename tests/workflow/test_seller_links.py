@@ -68,7 +68,8 @@ def by_page(shop, type_, data, event_id=None):
 
 
 def enrolment(shop, seller, event_id=None):
-    event_id, outside = event_id or fresh("page"), {"seller_id": seller, "destination_id": "d-1"}
+    event_id = event_id or fresh("page")
+    outside = {"seller_id": seller, "destination_id": "d-1"}
     _, data = shop.amqp.seals(outside, event_id=event_id, password=PASSWORD, destination=ACCOUNT)
     return by_page(shop, "seller.enrolled", data, event_id)
 
@@ -87,10 +88,8 @@ def send(shop, message):
 def quarantined(system, shop, *messages):
     """Publish messages, and return the reasons for which they are all quarantined."""
     shop.amqp.publish(*messages)
-    statement, bodies = (
-        "SELECT reason FROM recorded_messages WHERE body = ANY(%s)",
-        [one.body for one in messages],
-    )
+    statement = "SELECT reason FROM recorded_messages WHERE body = ANY(%s)"
+    bodies = [one.body for one in messages]
     wait_until(lambda: len(sql(system, statement, bodies)) == len(messages), what="all are quarantined")
     return {reason for (reason,) in sql(system, statement, bodies)}
 
@@ -169,7 +168,8 @@ def test_a_links_expiry_applies_to_arrival_at_the_broker(system, shop):
     """The request waits in its queue until the link has expired. A later one claims to be as old."""
     seller = fresh("s")
     link_id = link_id_of(token_of(ask(shop.http, seller)))
-    in_time, late = enrolment(shop, seller), enrolment(shop, seller)
+    in_time = enrolment(shop, seller)
+    late = enrolment(shop, seller)
     with stalled(system.processes["payout"]):
         shop.amqp.publish(in_time)
         sql(system, "UPDATE seller_links SET expires_at = clock_timestamp() WHERE link_id = %s", link_id)

@@ -50,15 +50,19 @@ def test_all_events_arrive_under_the_new_key_alone(system, test_servers, tmp_pat
         if program == "holdfast":
             printed = system.holdfast(*arguments)
             return (tmp_path / output).write_text(printed) if output else printed
-        node, options = test_servers.rabbitmq, {"cwd": tmp_path}
+        node = test_servers.rabbitmq
+        options = {"cwd": tmp_path}
         if program == "rabbitmqctl":
             program = find_broker().folder / program
             options = {"cwd": node.folder, "env": node._environment(remembered_ports(node._ports))}
         return subprocess.check_output([program, *arguments], text=True, **options)
 
     with ExitStack() as leaving:
-        shop, events = Shop(system, tmp_path, leaving), []
-        queue, file, publisher = f"events.{shop.id}", tmp_path / f"{shop.id}.holdfast.json", shop.publisher()
+        shop = Shop(system, tmp_path, leaving)
+        events = []
+        queue = f"events.{shop.id}"
+        file = tmp_path / f"{shop.id}.holdfast.json"
+        publisher = shop.publisher()
         old_keys = json.loads(shop.holdfast_keys.read_text())["keys"]
         file.write_text(json.dumps({"shop": shop.id, "broker_url": system.broker_url, "keys": old_keys}))
         depth = QueueDepth(system.broker_url)

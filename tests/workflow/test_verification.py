@@ -21,7 +21,8 @@ def test_a_seller_is_paid_only_between_two_verdicts(system, tmp_path):
         system.holdfast("shop", "add", shop.id, "--verification", "required")
         public = generate_key(tmp_path / "compliance.key")
         system.holdfast("shop", "key", "add", shop.id, "--scope", "compliance", "--ed25519", public)
-        client, password = shop.client(), {"password": "correct horse"}
+        client = shop.client()
+        password = {"password": "correct horse"}
         seller = {"seller_id": "s-1", "destination_id": "d-1"}
         client.request("seller.enrolled", seller, secrets=password | {"destination": ACCOUNT})
         client.request("order.paid", shop.order())

@@ -18,7 +18,8 @@ from tests.workflow_support.system import System, sql
 def test_queued_event_and_command_from_an_old_release_are_processed(system: System, release: Path) -> None:
     old = json.loads((release / "messages.json").read_text())
     shop = system.a_shop("--funding", "announced")
-    payment, escrow = system.processes["payment"], system.processes["escrow"]
+    payment = system.processes["payment"]
+    escrow = system.processes["escrow"]
     assert (payment.stop(), escrow.stop()) == (0, 0)
 
     event: dict[str, Any] = next(e["event"] for e in old["events"] if e["event"]["type"] == "order.paid")

@@ -111,7 +111,8 @@ def auditor_of() -> Iterator[Callable[[str], Auditor]]:
 def _audit_after_each_command(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     if "database_url" not in request.fixturenames or not request.path.is_relative_to(_INTEGRATION):
         return
-    database_url, connect = request.getfixturevalue("database_url"), request.getfixturevalue("auditor_of")
+    database_url = request.getfixturevalue("database_url")
+    connect = request.getfixturevalue("auditor_of")
     main = cli.main
 
     def audited(arguments: Sequence[str]) -> int:

@@ -17,7 +17,9 @@ _WRONG_COOKIE = "partitioned"
 
 def add_vhost(node: PrivateRabbitMQ, name: str) -> None:
     """Create a vhost in which our user may do everything."""
-    vhost, user, everything = _erlang_binary(name), _erlang_binary(USER), '<<".*">>'
+    vhost = _erlang_binary(name)
+    user = _erlang_binary(USER)
+    everything = '<<".*">>'
     node._evaluate(
         f"rabbit_vhost:add({vhost}, {user}), rabbit_auth_backend_internal:set_permissions("
         f"{user}, {vhost}, {everything}, {everything}, {everything}, {user}), ok."

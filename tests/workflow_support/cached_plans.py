@@ -78,7 +78,8 @@ def run_audit_with_cached_plans(connection):
     driver = connection.connection.driver_connection
     # PostgreSQL keeps prepared statements over a rollback, but psycopg would deallocate them.
     driver._prepared.clear = lambda: False
-    driver.prepare_threshold, driver.prepared_max = 0, 1_000
+    driver.prepare_threshold = 0
+    driver.prepared_max = 1_000
     try:
         return run_audit(connection)
     finally:

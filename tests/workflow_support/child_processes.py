@@ -123,7 +123,8 @@ class Launcher:
 
     def start(self, order: Mapping[str, object], log: Path) -> Child:
         name = str(next(self._names))
-        started, ended = self._started[name], self._ended[name] = Future[int](), Future[int]()
+        started = self._started[name] = Future[int]()
+        ended = self._ended[name] = Future[int]()
         line = json.dumps({**order, "name": name}) + "\n"
         with self._lock:
             assert self._program.stdin is not None

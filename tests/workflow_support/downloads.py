@@ -79,7 +79,8 @@ def cut(seed, scenario):
 
 def _history(random, scenario):
     has_debits = scenario in (Scenario.RECURRING_BALANCES, Scenario.RECURRING_STATEMENTS)
-    day, history = DAY - timedelta(days=4), []
+    day = DAY - timedelta(days=4)
+    history = []
     for serial in range(random.randint(4, 10)):
         day = min(DAY, day + timedelta(days=random.random() < 0.15))
         booking = Booking(serial, day, day, *random.choice(_CREDITS + _DEBITS * has_debits))

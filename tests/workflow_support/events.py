@@ -99,7 +99,8 @@ def in_one_message(*events: InboundEvent) -> list[InboundEvent]:
             for event in events
         ]
     ).encode()
-    webhook_id, timestamp = fresh("batch"), int(time.time())
+    webhook_id = fresh("batch")
+    timestamp = int(time.time())
     headers = sign_v1a(key, webhook_id, timestamp, body)
     message = SignedMessage(webhook_id, timestamp, headers[SIGNATURE_HEADER], str(key_id), body)
     return [structs.replace(event, message=message) for event in events]
@@ -281,7 +282,8 @@ class SellersPlatform:
         return self._asks("seller.password_changed", {"seller_id": seller}, {"new_password": new}, **event)
 
     def sets_passkey(self, seller, device, *, password=PASSWORD, **event):
-        outside, secret = {"seller_id": seller}, {"password": password}
+        outside = {"seller_id": seller}
+        secret = {"password": password}
         return self._asks("seller.passkey_set", outside, secret, registers=device, **event)
 
     def withdraws(

@@ -20,7 +20,9 @@ class Client:
     """An example program, run in the folder of its shop."""
 
     def __init__(self, system: System, folder: Path, program: Sequence[str]) -> None:
-        self._system, self._folder, self._program = system, folder, program
+        self._system = system
+        self._folder = folder
+        self._program = program
         self.broker_url = system.broker_url
         (folder / "holdfast-keys.json").write_text(system.holdfast("keys", "public", "--json"))
         self.shop = f"ex{secrets.token_hex(4)}"
@@ -79,7 +81,8 @@ class Client:
         self.asks("pay", shop, "o-2")
         exit_code, answer = self.asks("status", shop, "o-2")
         # Days are short here: a busy machine asks when the hold is due, or released.
-        waits, data = answer["data"].get("why"), answer["data"]
+        waits = answer["data"].get("why")
+        data = answer["data"]
         assert exit_code == 0
         assert (data["state"], waits) in {("held", "period"), ("held", None), ("released", None)}
         left = datetime.fromisoformat(data["holds"][0]["release_at"]) - datetime.fromisoformat(data["as_of"])

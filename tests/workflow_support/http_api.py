@@ -41,7 +41,8 @@ class Api(Process):
 def running_api(system, folder, **settings):
     """Run the API with a login that has only its role."""
     owner = system.environment["HOLDFAST_DATABASE_URL"]
-    login, password = fresh("hf-api"), plant(secrets.token_hex(16))
+    login = fresh("hf-api")
+    password = plant(secrets.token_hex(16))
     verifier = cheap_verifier(password)
     with psycopg.connect(owner, autocommit=True) as connection:
         connection.execute(f"CREATE ROLE \"{login}\" LOGIN PASSWORD '{verifier}' IN ROLE {role_name('api')}")
@@ -72,7 +73,8 @@ class HttpShop:
     """A shop's requests with one API key."""
 
     def __init__(self, url, key, *, prefix=""):
-        self.key, self.prefix = key, prefix
+        self.key = key
+        self.prefix = prefix
         self.http = httpx.Client(
             base_url=url, headers={"Authorization": f"Bearer {key}"}, timeout=60, trust_env=False
         )
@@ -85,7 +87,8 @@ class HttpShop:
 
     def ask(self, type_, data, key=None):
         """Repeat a request while its outcome is open, as the documentation tells shops to."""
-        key, deadline = key or fresh("e"), time.monotonic() + PATIENCE_SECONDS
+        key = key or fresh("e")
+        deadline = time.monotonic() + PATIENCE_SECONDS
         while (response := self.post(type_, data, key)).status_code in {202, 503}:
             assert time.monotonic() < deadline, response.text
         return response
@@ -98,7 +101,8 @@ class HttpShop:
         events = []
         while True:
             page = self.get("events", cursor=cursor, **parameters).raise_for_status().json()
-            events, cursor = events + page["events"], page["next"]
+            events = events + page["events"]
+            cursor = page["next"]
             if not page["has_more"]:
                 return events, cursor
 

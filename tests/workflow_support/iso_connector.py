@@ -218,7 +218,8 @@ class Bank(Connector):
 
     def closed(self):
         """Publish everything; return the opening and closing balance of each statement that closes."""
-        feed, closed = JournalFeed(self.engine), []
+        feed = JournalFeed(self.engine)
+        closed = []
         while events := feed.wait(threading.Event(), 100, 0):
             closed += [(one.data["opening"], one.data["closing"]) for one in events if "closing" in one.data]
             feed.mark_published(events, "")
@@ -247,7 +248,9 @@ def shown(connector, file):
 
 
 def publish(connector):
-    feed, stopped, events = JournalFeed(connector.engine), threading.Event(), []
+    feed = JournalFeed(connector.engine)
+    stopped = threading.Event()
+    events = []
     stopped.set()
     while batch := feed.wait(stopped, 256, 0):
         feed.mark_published(batch, "message")

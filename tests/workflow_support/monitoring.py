@@ -72,7 +72,8 @@ def _target(port):
 def _running(name, folder, config, port, *options):
     program = shutil.which(name)
     assert program is not None, f"{name} is missing: tools/setup.sh installs Debian's package"
-    file, log = folder / f"{name}.test.yml", folder / f"{name}.log"
+    file = folder / f"{name}.test.yml"
+    log = folder / f"{name}.log"
     file.write_text(yaml.safe_dump(config))
     command = [program, f"--config.file={file}", f"--web.listen-address=127.0.0.1:{port}", *options]
     with log.open("w") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:

@@ -31,7 +31,8 @@ _ROWS = {
 
 def add_old_bank_files(engine: Engine, profile: Profile, vault: Vault, count: int) -> None:
     """Add `count` empty payment files and as many statements, to a connector that has run and is stopped."""
-    kept, prefix = profile.folders.kept, f"OLD-{secrets.token_hex(4)}-"
+    kept = profile.folders.kept
+    prefix = f"OLD-{secrets.token_hex(4)}-"
     values = {
         "account": profile.accounts[0].id,
         "folder": (kept / ".id").read_text(),

@@ -26,7 +26,8 @@ def openssh(key_file: Path, public_key: str, *, denied: str = ""):
     user = pwd.getpwnam("daemon") if is_root else pwd.getpwuid(os.geteuid())
     # Not under pytest's folder, which only its owner may enter.
     with tempfile.TemporaryDirectory() as name:
-        folder, host_key = Path(name), asyncssh.generate_private_key("ssh-ed25519")
+        folder = Path(name)
+        host_key = asyncssh.generate_private_key("ssh-ed25519")
         port = choose_ports(folder / "ports.json", ["sftp"])["sftp"]
         settings = {
             "ListenAddress": f"{LOOPBACK}:{port}",

@@ -11,7 +11,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from fido2 import cbor
 
 ORIGIN = "https://payouts.example.com"
-USER_PRESENT, _HAS_CREDENTIAL = 0x01, 0x40
+USER_PRESENT = 0x01
+_HAS_CREDENTIAL = 0x40
 
 
 def join_parts(*parts):
@@ -36,7 +37,8 @@ class Device:
 
     def sign(self, sealed, *, flags=USER_PRESENT, **client):
         """Return a `passkey_signature`."""
-        data, client_data = self._authenticator_data(flags), self._client_data("webauthn.get", sealed, client)
+        data = self._authenticator_data(flags)
+        client_data = self._client_data("webauthn.get", sealed, client)
         return join_parts(data, client_data, self.sign_bytes(data + hashlib.sha256(client_data).digest()))
 
     def cose_key(self):

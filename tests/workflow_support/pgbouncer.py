@@ -25,10 +25,12 @@ def pgbouncer(url: str, folder: Path, **settings: str) -> Iterator[str]:
     program = shutil.which("pgbouncer", path=path)
     assert program is not None, "pgbouncer is missing: tools/setup.sh installs it"
     server: Mapping[str, object] = conninfo_to_dict(url)
-    user, password = str(server["user"]), str(server["password"])
+    user = str(server["user"])
+    password = str(server["password"])
     folder.mkdir(parents=True, exist_ok=True)
     port = choose_ports(folder / "ports.json", ["pooler"])["pooler"]
-    users, configuration = folder / "users.txt", folder / "pgbouncer.ini"
+    users = folder / "users.txt"
+    configuration = folder / "pgbouncer.ini"
     users.write_text(f'"{user}" "{password}"\n')
     given = {
         "listen_addr": LOOPBACK,
@@ -40,7 +42,8 @@ def pgbouncer(url: str, folder: Path, **settings: str) -> Iterator[str]:
     }
     lines = [f"[databases]\n* = host={server['host']} port={server['port']}\n[pgbouncer]\n"]
     configuration.write_text("".join([*lines, *(f"{name} = {value}\n" for name, value in given.items())]))
-    record, log = folder / "pgbouncer.json", folder / "pgbouncer.log"
+    record = folder / "pgbouncer.json"
+    log = folder / "pgbouncer.log"
     as_whom = ["-u", "nobody"] if os.geteuid() == 0 else []
     start_background(
         [program, *as_whom, str(configuration)],

@@ -142,7 +142,8 @@ class PostgresPair:
 
     def url(self, database: str, *, login: str = SUPERUSER, password: str | None = None) -> str:
         """Return a multi-host URL, for libpq and Holdfast, that selects the writable server."""
-        first, second = self.primary.port, self.standby.port
+        first = self.primary.port
+        second = self.standby.port
         return (
             f"postgresql://{login}:{password or self.primary.password}@{LOOPBACK}:{first}/{database}"
             f"?host={LOOPBACK},{LOOPBACK}&port={first},{second}"

@@ -65,7 +65,8 @@ def while_paused(engine: Engine, at: str, first: Callable[[], Any], second: Call
     `at` is the dotted name of a function that the first calls there. Whatever the second reads without
     waiting, it reads as it was before the first.
     """
-    came, go_on = threading.Event(), threading.Event()
+    came = threading.Event()
+    go_on = threading.Event()
     module, _, name = at.rpartition(".")
     function = getattr(import_module(module), name)
 

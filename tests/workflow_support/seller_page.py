@@ -29,7 +29,8 @@ RETURN_URL = "https://acme.example.com/account"
 
 @contextmanager
 def _own_login(owner_url):
-    login, password = fresh("hf-sellers"), plant(secrets.token_hex(16))
+    login = fresh("hf-sellers")
+    password = plant(secrets.token_hex(16))
     verifier = cheap_verifier(password)
     with database_engine(owner_url) as engine, engine.begin() as connection:
         grant_roles(connection)
@@ -76,8 +77,10 @@ class PageProcess(Process):
 
     def __init__(self, system, folder, database_url):
         port = choose_ports(folder / "sellers.json", ["http"])["http"]
-        self.url, self.log_file = f"http://localhost:{port}", folder / "sellers.log"
-        self._system, self._seed = system, _new_seed()
+        self.url = f"http://localhost:{port}"
+        self.log_file = folder / "sellers.log"
+        self._system = system
+        self._seed = _new_seed()
         secret = ("HOLDFAST_ENCRYPTION_KEY", "HOLDFAST_PASSWORD_PEPPERS", "HOLDFAST_BANK_URL")
         variables = {name: value for name, value in system.environment.items() if name not in secret} | {
             "HOLDFAST_DATABASE_URL": database_url,

@@ -94,7 +94,9 @@ class Server:
             if file in written:
                 self.on_close(written.pop(file))
 
-        served.open, served.write, served.close = open_file, write, close
+        served.open = open_file
+        served.write = write
+        served.close = close
         served.read = self._read
         for name in self.forbidden:
             setattr(served, name, refuse)

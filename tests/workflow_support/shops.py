@@ -20,7 +20,9 @@ class HandlerShop:
     """A new shop whose buyers pay by transfer. `on_entries` is added to every bank entry."""
 
     def __init__(self, harness, *, currency="CNY", on_entries=None, **terms):
-        self.harness, self.currency, self.on_entries = harness, currency, on_entries or {}
+        self.harness = harness
+        self.currency = currency
+        self.on_entries = on_entries or {}
         self.id = harness.a_shop(**terms)
 
     @cached_property

@@ -30,7 +30,8 @@ def cache_setup_work() -> None:
     # psycopg would search the text of a long statement for placeholders at each execution.
     psycopg._queries.MAX_CACHED_STATEMENT_LENGTH = sys.maxsize
     # Each reading of the settings would inspect every field's type twice. They are still validated each time.
-    read, results = EnvSettingsSource.__call__, {}
+    read = EnvSettingsSource.__call__
+    results = {}
 
     def read_once(source):
         prefix = source.env_prefix.lower()
@@ -44,7 +45,8 @@ def cache_setup_work() -> None:
 
     EnvSettingsSource.__call__ = read_once
     # Each `migrate` would import every migration again. Tests of other migrations have other folders.
-    load, ours = ScriptDirectory.from_config, []
+    load = ScriptDirectory.from_config
+    ours = []
 
     def load_once(config):
         if config.get_main_option("script_location") != str(_MIGRATIONS):

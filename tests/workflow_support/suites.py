@@ -123,7 +123,8 @@ def pytest_collection_modifyitems(config, items):
     _mark_matrices(items)
     if not config.option.suite:
         return
-    chosen, others = [], []
+    chosen = []
+    others = []
     for item in items:
         suite = suite_of(item.path, {marker.name for marker in item.iter_markers()})
         if (config.option.suite, suite) == ("core", "system") and not _names_the_marker_system(item.path):

@@ -219,7 +219,8 @@ class System:
     def _log_in_as_little_as_each_may(self) -> None:
         """Give each worker and the operator a least-privilege login from now on."""
         for name in (*WORKERS, "operator"):
-            login, password = fresh(f"hf-{name}"), plant(secrets.token_hex(16))
+            login = fresh(f"hf-{name}")
+            password = plant(secrets.token_hex(16))
             verifier = cheap_verifier(password)
             role = role_name(name.replace("-", "_"))
             with psycopg.connect(self._owner_url, autocommit=True) as connection:

@@ -11,7 +11,9 @@ from tests.workflow_support.system import sql
 
 class Provider:
     def __init__(self, system, shop):
-        self._system, self._shop, self.name = system, shop, fresh("psp")
+        self._system = system
+        self._shop = shop
+        self.name = fresh("psp")
         system.holdfast("provider", "add", self.name, "--shop", shop.id, "--format", "generic")
 
     def order_data(self, **changes):
@@ -24,7 +26,8 @@ class Provider:
 
     def settle(self, *lines):
         """Report and pay lines, each given as kind, order and gross amount; wait until they are booked."""
-        settlement_id, reported = fresh("po"), [line(*one) for one in lines]
+        settlement_id = fresh("po")
+        reported = [line(*one) for one in lines]
         [part] = parts_of(self.name, settlement_id, reported)
         self._send("provider.settled", part)
         entry = {"bank_reference": settlement_id, "amount": abs(part["net"]), "currency": part["currency"]}

@@ -62,7 +62,8 @@ def begin_as_worker(engine):
 
 def _calling_process():
     """Return the process of the worker's module that the nearest test code has called."""
-    process, frame = None, inspect.currentframe()
+    process = None
+    frame = inspect.currentframe()
     while frame := frame.f_back:
         module = frame.f_globals["__name__"]
         process = next((name for prefix, name in _PROCESS_OF.items() if module.startswith(prefix)), process)

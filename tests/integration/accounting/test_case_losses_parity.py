@@ -24,7 +24,8 @@ from schemas.notices import OUTCOMES_OF_KIND
 from workers.escrow.notices.decisions import Notice, decide_cases
 
 # Their order differs between collations.
-SELLERS, CASE_IDS = ("B", "a", "c"), ("B", "Z", "a", "c", "d")
+SELLERS = ("B", "a", "c")
+CASE_IDS = ("B", "Z", "a", "c", "d")
 SUMS = ("loss_minor", *Deductions.__struct_fields__)
 BORNE = borne_through_cases_sql(
     "SELECT jsonb_array_elements(given.cases) AS card_case",
@@ -143,7 +144,8 @@ def as_row(notice):
 
 
 def test_the_audit_derives_a_case_as_the_worker_does(engine):
-    chance, orders = random.Random(1), []  # noqa: S311
+    chance = random.Random(1)  # noqa: S311
+    orders = []
     for most in chance.choices((3, 100, 10**14), k=2_000):
         notices = [draw_notice(chance, second, most) for second in range(chance.randint(1, 4))]
         orders.append((notices, {id_: chance.randrange(1, 2 * most) for id_ in SELLERS}))

@@ -30,14 +30,16 @@ from tests.workflow_support.cards import line
 from tests.workflow_support.events import statement_closed, statement_data
 from workers.payment.statement_entries.store import close_statements
 
-DATABASE, CHECKS = "daily_database.json.xz", "daily_checks.json.xz"
+DATABASE = "daily_database.json.xz"
+CHECKS = "daily_checks.json.xz"
 _DAY = timedelta(days=1)
 
 
 class OvernightMarket(Market):
     """Its bank reports each entry a day later, and has a statement for each day with entries."""
 
-    delay, statement_format = _DAY, "%Y-%m-%d"
+    delay = _DAY
+    statement_format = "%Y-%m-%d"
 
 
 def reversals_after_withdrawals(market):
@@ -45,7 +47,8 @@ def reversals_after_withdrawals(market):
     shop = Shop(market, fee_bps=1_000)
     shop.enrol("lena", "milo")
     yield NOVEMBER
-    cart, in_parts = shop.paid(lena=6_001, milo=4_003), shop.paid(lena=20_000)
+    cart = shop.paid(lena=6_001, milo=4_003)
+    in_parts = shop.paid(lena=20_000)
     card = shop.charged(milo=20_000)
     yield LATE_NOVEMBER
     shop.withdraw_money("lena", 17_000)
@@ -61,7 +64,8 @@ def reversals_after_withdrawals(market):
 def releases_before_the_money(market):
     shop = Shop(market, fee_bps=1_000, funding="announced")
     yield NOVEMBER
-    transfer, card = shop.unpaid(nora=8_000), shop.order(splits={"nora": 12_000})
+    transfer = shop.unpaid(nora=8_000)
+    card = shop.order(splits={"nora": 12_000})
     yield DECEMBER
     shop.pay(transfer)
     # The settlement waits until the shop can pay the provider's fee.
@@ -93,7 +97,8 @@ def reversed_settlement(market):
 def daily_statements(market):
     """One day is recorded, so `reconcile` continues from it for the days after."""
     yield FEBRUARY + _DAY
-    balances, engine = Counter(), market.harness.engine
+    balances = Counter()
+    engine = market.harness.engine
     for (account, day), amounts in sorted(market.entries.items()):
         data = statement_data(account, day, balances[account], *amounts, statement_id=day, currency="EUR")
         market.harness.send_bank_events(statement_closed(data))

@@ -27,7 +27,8 @@ from workers.query.sellers.seller_profile import export_statement
 from workers.query.service.answers import Asked, answer
 from workers.query.service.snapshots import Snapshot
 
-DATABASE, REPORTS = "filed_database.json.xz", "filed_reports.json.xz"
+DATABASE = "filed_database.json.xz"
+REPORTS = "filed_reports.json.xz"
 _TABLES = """
     SELECT schemaname, tablename FROM pg_tables
     WHERE schemaname IN ('public', 'connector') AND tablename <> 'alembic_version' ORDER BY 1, 2
@@ -112,7 +113,8 @@ def list_reports(engine, months):
     shops = sorted({shop for shop, _ in sellers})
     starts = [f"{day}T00:00:00Z" for day in months]
     for start, end in pairwise(starts):
-        period, last_day = f"--from {start} --to {end}", datetime.fromisoformat(end) - timedelta(days=1)
+        period = f"--from {start} --to {end}"
+        last_day = datetime.fromisoformat(end) - timedelta(days=1)
         yield f"holdfast report journal {period}"
         yield f"holdfast report journal --adjustments {period}"
         for cut in (f"--as-of {end}", f"--bank-day {last_day:%Y-%m-%d}"):

@@ -34,16 +34,20 @@ from tests.workflow_support.harness import ENCRYPTION_KEY, Harness
 from workers.payout.withdrawals.commands import LostPayout, adopt_payout
 
 START = datetime(2025, 11, 3, 9, tzinfo=UTC)
-NOVEMBER, LATE_NOVEMBER = datetime(2025, 11, 10, 9, tzinfo=UTC), datetime(2025, 11, 20, 9, tzinfo=UTC)
-DECEMBER, LATE_DECEMBER = datetime(2025, 12, 8, 9, tzinfo=UTC), datetime(2025, 12, 18, 9, tzinfo=UTC)
+NOVEMBER = datetime(2025, 11, 10, 9, tzinfo=UTC)
+LATE_NOVEMBER = datetime(2025, 11, 20, 9, tzinfo=UTC)
+DECEMBER = datetime(2025, 12, 8, 9, tzinfo=UTC)
+LATE_DECEMBER = datetime(2025, 12, 18, 9, tzinfo=UTC)
 # It is the new year in Berlin.
 YEAR_END = datetime(2025, 12, 31, 23, 30, tzinfo=UTC)
-JANUARY, LATE_JANUARY = datetime(2026, 1, 12, 9, tzinfo=UTC), datetime(2026, 1, 22, 9, tzinfo=UTC)
+JANUARY = datetime(2026, 1, 12, 9, tzinfo=UTC)
+LATE_JANUARY = datetime(2026, 1, 22, 9, tzinfo=UTC)
 # After the last closed month.
 FEBRUARY = datetime(2026, 2, 9, 9, tzinfo=UTC)
 # The first days of the closed months, and of the month after them.
 MONTHS = (date(2025, 11, 1), date(2025, 12, 1), date(2026, 1, 1), date(2026, 2, 1))
-CLIENTS, OPERATING = "DE02120300000000202051", "DE02500105170137075030"
+CLIENTS = "DE02120300000000202051"
+OPERATING = "DE02500105170137075030"
 
 
 class Bank(ScriptedBank):
@@ -51,7 +55,8 @@ class Bank(ScriptedBank):
 
     def __init__(self):
         super().__init__()
-        self.next_answer, self.to_debit = SETTLED, []
+        self.next_answer = SETTLED
+        self.to_debit = []
 
     def submit(self, instruction):
         answer, self.next_answer = self.next_answer, SETTLED
@@ -112,10 +117,13 @@ class Shop(CardShop):
 class Market:
     """Its bank reports each entry at once, and closes a statement each month."""
 
-    delay, statement_format = timedelta(0), "%Y-%m"
+    delay = timedelta(0)
+    statement_format = "%Y-%m"
 
     def __init__(self, engine, clock):
-        self.bank, self.clock, self.entries = Bank(), clock, {}
+        self.bank = Bank()
+        self.clock = clock
+        self.entries = {}
         self.harness = Harness(engine, bank=self.bank)
         self.go_to(START)
         self.harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
@@ -123,7 +131,8 @@ class Market:
         self.run("bank account add", bank="sim", account=CLIENTS, purpose="clients", **opening)
         self.run("bank account add", bank="sim", account=OPERATING, purpose="own", **opening)
         self.run("bank account payouts", bank="sim", account=CLIENTS)
-        self.transfers, self.cards = Shop(self, fee_bps=1_000), Shop(self, fee_bps=1_000)
+        self.transfers = Shop(self, fee_bps=1_000)
+        self.cards = Shop(self, fee_bps=1_000)
         self.without_commission = Shop(self)
         limits = {"tolerance": "500", "refund_advance": "50000", "credit_limit": "50000"}
         for shop in (self.transfers, self.cards):
@@ -189,16 +198,15 @@ def sales_and_payouts(market):
 def refunds(market):
     shop = market.transfers
     yield DECEMBER
-    partly, wholly, disputed = (
-        shop.paid(bert=10_000),
-        shop.paid(bert=2_000),
-        shop.paid(bert=3_000, cleo=1_000),
-    )
+    partly = shop.paid(bert=10_000)
+    wholly = shop.paid(bert=2_000)
+    disputed = shop.paid(bert=3_000, cleo=1_000)
     shop.refund(partly, bert=4_000)
     refund_id = shop.refund(wholly, bert=2_000)
     market.send_back()
     shop.harness.send_buyer_requests(dispute_opened(shop.id, disputed, dispute_id="d-1"))
-    never, early = shop.unpaid(cleo=5_000), shop.unpaid(cleo=1_500)
+    never = shop.unpaid(cleo=5_000)
+    early = shop.unpaid(cleo=1_500)
     shop.refund(never, cleo=1_000)
     shop.refund(early, cleo=1_500)
     yield JANUARY
@@ -215,13 +223,15 @@ def recalls(market):
     shop = market.transfers
     shop.enrol("dora")
     yield NOVEMBER
-    withdrawn, kept = shop.paid(dora=20_000), shop.paid(cleo=8_000)
+    withdrawn = shop.paid(dora=20_000)
+    kept = shop.paid(cleo=8_000)
     yield LATE_NOVEMBER
     shop.withdraw_money("dora", 15_000)
     yield DECEMBER
     shop.recall(withdrawn)
     shop.recall(kept)
-    reduced, refunded = shop.paid(cleo=10_000), shop.paid(cleo=10_000)
+    reduced = shop.paid(cleo=10_000)
+    refunded = shop.paid(cleo=10_000)
     shop.recall(reduced, 3_000)
     market.bank.next_answer = REJECTED
     shop.refund(refunded, cleo=8_000)
@@ -239,7 +249,8 @@ def recalls(market):
 def short_payments(market):
     shop = market.transfers
     yield DECEMBER
-    tolerated, netted = shop.unpaid(bert=10_000), shop.unpaid(bert=10_000)
+    tolerated = shop.unpaid(bert=10_000)
+    netted = shop.unpaid(bert=10_000)
     shop.pay(tolerated, 9_800)
     shop.refund(tolerated, bert=10_000)
     shop.refund(netted, bert=2_000)
@@ -253,7 +264,8 @@ def short_payments(market):
 def suspense(market):
     shop = market.transfers
     yield LATE_NOVEMBER
-    wrong, meant = shop.unpaid(cleo=2_500), shop.unpaid(cleo=2_500)
+    wrong = shop.unpaid(cleo=2_500)
+    meant = shop.unpaid(cleo=2_500)
     mistyped, unknown, recalled = (shop.entry(amount, fresh("typo")) for amount in (2_500, 4_400, 3_300))
     yield DECEMBER
     shop.run("suspense assign", bank="sim", line=mistyped, order=wrong["order_id"])
@@ -353,7 +365,8 @@ def moving_in(market):
 def card_settlements(market):
     shop = market.cards
     yield NOVEMBER
-    order, late = shop.order(splits={"hana": 20_000}), shop.order_data(splits={"hana": 3_000})
+    order = shop.order(splits={"hana": 20_000})
+    late = shop.order_data(splits={"hana": 3_000})
     shop.settle(line("payment", order, fee=400), line("reserve", gross=-2_000), line("payment", late, fee=60))
     yield LATE_NOVEMBER
     shop.order(**late | {"splits": {"hana": 3_000}})
@@ -372,8 +385,10 @@ def card_refunds(market):
     shop.refund(failing, ivan=5_000)
     shop.settle(line("refund", failing, -5_000), line("refund", dashboard, -3_000))
     shop.refund(dashboard, ivan=3_000)
-    never_paid, by_hand = shop.refund(cancelled, ivan=2_000), shop.refund(manual, ivan=10_000)
-    short, above = shop.order(splits={"hana": 6_000, "ivan": 4_000}), shop.order(splits={"hana": 1_000})
+    never_paid = shop.refund(cancelled, ivan=2_000)
+    by_hand = shop.refund(manual, ivan=10_000)
+    short = shop.order(splits={"hana": 6_000, "ivan": 4_000})
+    above = shop.order(splits={"hana": 1_000})
     shop.refund(short, ivan=4_000)
     shop.settle(line("payment", short, 6_000), line("payment", above, 1_500))
     yield JANUARY
@@ -390,12 +405,14 @@ def card_refunds(market):
 def chargebacks(market):
     shop = market.cards
     yield NOVEMBER
-    cart, returned = shop.charged(hana=6_000, jules=4_000), shop.charged(jules=10_000)
+    cart = shop.charged(hana=6_000, jules=4_000)
+    returned = shop.charged(jules=10_000)
     yield DECEMBER
     shop.assign(cart, "dp_1", {"hana": 6_000})
     shop.assign(returned, "re_1", {"jules": 3_000})
     shop.settle(line("chargeback", cart, -6_000, fee=1_500), line("refund", returned, -3_000))
-    won, twice = shop.charged(jules=10_000), shop.charged(jules=10_000)
+    won = shop.charged(jules=10_000)
+    twice = shop.charged(jules=10_000)
     shop.refund(twice, jules=3_000)
     shop.settle(
         line("chargeback", won, -10_000), line("refund", twice, -3_000), line("chargeback", twice, -10_000)

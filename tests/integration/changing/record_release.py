@@ -91,7 +91,9 @@ def _pass_protection(harness: Harness, order: dict[str, Any], *, but_for: timede
 
 
 def _orders(harness: Harness, shop: str) -> None:
-    first, second, third = order_data(splits={"s-1": 10_000, "s-2": 5_000}), order_data(), order_data()
+    first = order_data(splits={"s-1": 10_000, "s-2": 5_000})
+    second = order_data()
+    third = order_data()
     harness.send_orders(order_paid(shop, first), order_paid(shop, second))
     # A repeat, other content for a known order, a taken bank reference, data that breaks the schema.
     harness.send_orders(
@@ -146,7 +148,8 @@ def _withdrawals(harness: Harness, shop: str, bank: ScriptedBank) -> None:
 
 
 def _passkeys(harness: Harness) -> None:
-    platform, first = harness.platform(harness.a_shop()), Device()
+    platform = harness.platform(harness.a_shop())
+    first = Device()
     harness.execute("UPDATE shops SET require_passkey = true WHERE shop_id = :shop", shop=platform.shop)
     harness.send_seller_requests(platform.enrols("s-1", registers=first))
     harness.send_seller_requests(platform.enrols("s-1", destination_id="d-2"))
@@ -154,7 +157,8 @@ def _passkeys(harness: Harness) -> None:
 
 
 def _notices(harness: Harness) -> None:
-    shop, provider = harness.a_shop(), fresh("psp")
+    shop = harness.a_shop()
+    provider = fresh("psp")
     harness.execute(
         "INSERT INTO providers (provider, shop_id, format) VALUES (:provider, :shop, 'generic')",
         provider=provider,
@@ -170,7 +174,8 @@ def _notices(harness: Harness) -> None:
 
 
 def _postponements(harness: Harness) -> None:
-    shop, order = harness.a_shop(), order_data()
+    shop = harness.a_shop()
+    order = order_data()
     harness.execute(
         "UPDATE shops SET period_starts = 'delivery', postpone_days = 90 WHERE shop_id = :shop", shop=shop
     )
@@ -180,7 +185,9 @@ def _postponements(harness: Harness) -> None:
 
 
 def _recourse(harness: Harness, shop: str) -> None:
-    disputed, refunded, taken_back = order_data(), order_data(), order_data()
+    disputed = order_data()
+    refunded = order_data()
+    taken_back = order_data()
     for order in (disputed, refunded, taken_back):
         harness.send_orders(order_paid(shop, order))
         harness.send_bank_events(bank_credited(credit_data(order)))

@@ -89,7 +89,8 @@ def test_the_closed_months_have_every_kind_of_posting_that_their_release_knew(fi
 
 @pytest.mark.matrix(keep=2)
 def test_closed_periods_have_the_same_values_in_the_same_columns(filed, upgraded):
-    changed, columns = [], set()
+    changed = []
+    columns = set()
     for name, then in filed["reports"].items():
         compare = csv_differences if isinstance(then, list) else differences
         now = filed_reports.read_report(upgraded, name)
@@ -108,7 +109,8 @@ def test_adjusted_journals_add_up_to_the_filed_trial_balances(filed, upgraded):
             )
         return {key: amount for key, amount in balances.items() if amount}
 
-    reports, books = filed["reports"], Counter()
+    reports = filed["reports"]
+    books = Counter()
     journals = [name for name in reports if name.startswith("holdfast report journal --from")]
     assert len(journals) > 1
     for name in journals:
@@ -122,7 +124,8 @@ def test_adjusted_journals_add_up_to_the_filed_trial_balances(filed, upgraded):
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("folder", WITH_DAILY_CHECKS, ids=lambda folder: folder.name)
 def test_safeguarding_and_reconciliation_give_each_day_the_same_figures(folder, databases, monkeypatch):
-    printed, changed = filed_reports.load(folder / daily_checks.CHECKS), []
+    printed = filed_reports.load(folder / daily_checks.CHECKS)
+    changed = []
     assert {one["exit_code"] for one in printed.values()} == {0, 1}
     with upgrading(folder / daily_checks.DATABASE, databases, monkeypatch):
         for command, then in printed.items():

@@ -52,7 +52,8 @@ def _without_new_values(field, schema, released):
     if field not in _OPT_IN_VALUES:
         return schema
     if "anyOf" in schema:
-        [values, null], [released_values, _] = schema["anyOf"], released["anyOf"]
+        [values, null] = schema["anyOf"]
+        [released_values, _] = released["anyOf"]
         return schema | {"anyOf": [_without_new_values(field, values, released_values), null]}
     new = _OPT_IN_VALUES[field] - set(released["enum"])
     return schema | {"enum": [value for value in schema["enum"] if value not in new]}

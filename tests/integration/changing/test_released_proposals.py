@@ -80,12 +80,14 @@ def team(databases, monkeypatch, capsys):
 
 
 def test_a_database_with_pending_proposals_upgrades_and_executes_them(team):
-    owner, text = team.owner(), (RECORDED / "database.json").read_text()
+    owner = team.owner()
+    text = (RECORDED / "database.json").read_text()
     migrate(owner.url, to=json.loads(text)["revision"])
     with psycopg.connect(owner.url) as connection:
         for statement in role_statements("public"):
             connection.execute(statement)
-    ada, ben = team.login("ada"), team.login("ben")
+    ada = team.login("ada")
+    ben = team.login("ben")
     recorded = json.loads(text.replace("ada_login", ada.login).replace("ben_login", ben.login))
     with psycopg.connect(owner.url) as connection:
         for table, rows in recorded["rows"].items():

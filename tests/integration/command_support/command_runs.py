@@ -56,7 +56,8 @@ def books_are_right(holdfast: Holdfast) -> None:
     Two checks are skipped: no relay chains postings here and the harness backdates some of them; and the
     events given to the harness are not signed.
     """
-    settings, misses = load_settings(), _auditors_engine.cache_info().misses
+    settings = load_settings()
+    misses = _auditors_engine.cache_info().misses
     engine = _auditors_engine(settings.database_url)
     if _auditors_engine.cache_info().misses > misses:
         broken = {check["name"] for check in holdfast("audit", "--json").json["checks"] if not check["ok"]}

@@ -40,19 +40,26 @@ class Bank:
     """Delivers files to the connector's process, and books what it publishes."""
 
     def __init__(self, harness, inbound, incoming):
-        self.harness, self.inbound, self.incoming = harness, inbound, incoming
-        self.balance, self.days, self.published = 0, 0, {}
+        self.harness = harness
+        self.inbound = inbound
+        self.incoming = incoming
+        self.balance = 0
+        self.days = 0
+        self.published = {}
         self.start = today() - timedelta(days=30)
 
     def statements(self, until, amount, text, other):
         """Deliver the daily statements up to this day of the month, which has one entry; return its id."""
-        files, last = {}, self.start + timedelta(days=until)
+        files = {}
+        last = self.start + timedelta(days=until)
         debit = {"direction": "DBIT", "code": "PMNT/RDDT/ESDD", "payer": iso.OURS, "payee": other}
         parties = debit if amount < 0 else {"payer": other}
         entry = iso.Entry(major(abs(amount)), text=[text], day=last, servicer_reference=fresh("R"), **parties)
         while self.days <= until:
-            day, opening = self.start + timedelta(days=self.days), self.balance
-            self.days, self.balance = self.days + 1, opening + (amount if day == last else 0)
+            day = self.start + timedelta(days=self.days)
+            opening = self.balance
+            self.days = self.days + 1
+            self.balance = opening + (amount if day == last else 0)
             files[f"{day}.xml"] = iso.statement(
                 [entry] if day == last else [],
                 *(major(opening), major(self.balance)),

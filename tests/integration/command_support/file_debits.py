@@ -7,7 +7,8 @@ from tests.workflow_support.events import bank_debited, debit_data, order_data
 
 def add_submitted_file(harness, amount_minor):
     """Return the ids of a file that the bank has, and of its one pending payment."""
-    file, payment = f"HF{secrets.token_hex(7).upper()}", secrets.token_hex(16)
+    file = f"HF{secrets.token_hex(7).upper()}"
+    payment = secrets.token_hex(16)
     harness.execute(
         "INSERT INTO connector.payment_files (message_id, account, currency, instant, execution_day, stage,"
         " folder, upload_stage, handed_over_at)"

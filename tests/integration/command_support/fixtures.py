@@ -112,7 +112,9 @@ def staff(
 ) -> Iterator[House]:
     """Prove who acts."""
     team = Team(database_url, run)
-    owner, ada, ben = team.owner(), team.login("ada"), team.login("ben")
+    owner = team.owner()
+    ada = team.login("ada")
+    ben = team.login("ben")
     for name in [row["operator"] for row in owner("operator", "list", "--json").json]:
         owner("operator", "remove", name)
     for person in (ada, ben):

@@ -22,7 +22,9 @@ class Order:
     """An order of 100.00 for two sellers, and the credits that came for it, a day after another."""
 
     def __init__(self, holdfast: Holdfast, bank: ScriptedBank, harness: Harness) -> None:
-        self.holdfast, self.bank, self.harness = holdfast, bank, harness
+        self.holdfast = holdfast
+        self.bank = bank
+        self.harness = harness
         self.shop = harness.a_shop(fee_bps=1_000)
         harness.released_order(self.shop, splits={"s-9": 1_000})
         self.data: dict[str, Any] = order_data(splits={"s-1": 7_000, "s-2": 3_000})

@@ -159,7 +159,8 @@ def _a_shop_that_moves_in(harness: Harness) -> None:
 
 
 def _an_overpayment_that_a_rule_accepts(harness: Harness) -> None:
-    shop, order = fresh("shop"), order_data(splits={"s-1": 1_000})
+    shop = fresh("shop")
+    order = order_data(splits={"s-1": 1_000})
     execute(harness, AddShop(shop=shop, accept_overpayments=True))
     harness.send_orders(order_paid(shop, order))
     harness.send_bank_events(bank_credited(credit_data(order, amount=1_050)))
@@ -326,7 +327,8 @@ def _what_a_restore_had_forgotten(engine: Engine, shop: str) -> None:
 
 def _a_settlement_that_waits(harness: Harness) -> None:
     """A card order with a won case and a report whose credit has not arrived, and one refunded in full."""
-    shop, provider = harness.a_shop(), fresh("psp")
+    shop = harness.a_shop()
+    provider = fresh("psp")
     harness.execute("INSERT INTO providers VALUES (:name, :shop, 'generic')", name=provider, shop=shop)
     order = order_data(provider=provider, provider_reference="pi_1")
     harness.send_orders(order_paid(shop, order))

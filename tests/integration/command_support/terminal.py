@@ -50,7 +50,9 @@ class Logins:
     """The operators of one module's database, and the login of its `approvals` process."""
 
     def __init__(self, database_url, engine, leaving: ExitStack):
-        self.owner_url, self.engine, self._leaving = database_url, engine, leaving
+        self.owner_url = database_url
+        self.engine = engine
+        self._leaving = leaving
         self._urls = {}
         self._approvals = None
         self.sessions = leaving.enter_context(closing(KeptSessions()))
@@ -88,7 +90,8 @@ class Logins:
                 executor.take(request)
 
     def _login(self, role):
-        login, password = fresh(role), fresh("password")
+        login = fresh(role)
+        password = fresh("password")
         name = sql.Identifier(login)
         create = sql.SQL("CREATE ROLE {} LOGIN PASSWORD {} IN ROLE {}")
         self._as_owner(create.format(name, cheap_verifier(password), sql.Identifier(role_name(role))))
@@ -162,7 +165,8 @@ class Terminal:
     @contextmanager
     def _as(self, name):
         """Use an operator's login; yield the outcomes of the requests that are submitted meanwhile."""
-        outcomes, wait = [], Operator.wait
+        outcomes = []
+        wait = Operator.wait
 
         def execute_and_wait(operator, number, **options):
             self._logins.execute_requests()

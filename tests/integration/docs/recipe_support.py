@@ -36,7 +36,8 @@ class Shop(CardShop):
     def __init__(self, harness, method, *, page=CHANGE_AN_ORDER, **terms):
         super().__init__(harness, **{"currency": "EUR", "fee_bps": 1_000, "refund_days": 14} | terms)
         self.page = page
-        self.is_card, self._paid_minor = method == "card", 0
+        self.is_card = method == "card"
+        self._paid_minor = 0
         self.gifts = f"{self.id}-gifts"
 
     def blocks(self, title, language):

@@ -57,7 +57,8 @@ def test_postage(shop, row, is_released):
 
 def test_postage_that_the_seller_earns(shop):
     order, refund = shop.blocks("Postage", "json")
-    order["splits"][0]["fee"], refund["refunds"][0]["fee"] = 1_000, 0
+    order["splits"][0]["fee"] = 1_000
+    refund["refunds"][0]["fee"] = 0
     assert _refund_postage(shop, order, refund, is_released=False) == (10_000, 9_000, 1_000)
 
 
@@ -71,7 +72,8 @@ def test_a_tip(shop):
 @METHODS
 def test_a_security_deposit(shop):
     order, opening, resolution = shop.blocks("A deposit", "json")
-    rental, deposit = shop.buy({"amount": 10_000}), shop.buy(order)
+    rental = shop.buy({"amount": 10_000})
+    deposit = shop.buy(order)
     assert shop.send("dispute.opened", opening) is None
     shop.release(rental, deposit)
     assert shop.has("s-1") == 9_000
@@ -191,7 +193,8 @@ def transfers(shop, holdfast, tmp_path):
 
 def with_a_gift_card(shop, transfers, *, is_released=True):
     """Sell the page's goods of 100.00, and return both orders."""
-    [data], [report, _] = shop.blocks("A gift card", "json"), shop.blocks("A gift card", "csv")
+    [data] = shop.blocks("A gift card", "json")
+    [report, _] = shop.blocks("A gift card", "csv")
     orders = shop.buy({"amount": 7_000}), shop.report_order(data)
     if is_released:
         shop.release(*orders)

@@ -12,7 +12,8 @@ from tests.workflow_support.events import dispute_opened, dispute_resolved, fres
 class DisputesAndRefunds(ModelComparison):
     @step(when=lambda self: self.books.orders, pick=PICK, whom=st.sampled_from(["all", "first", "last"]))
     def a_dispute_is_opened(self, pick: int, whom: str) -> None:
-        order, dispute_id = self._order(pick), fresh("d")
+        order = self._order(pick)
+        dispute_id = fresh("d")
         sellers = list(order.holds)
         named = {"all": sellers, "first": sellers[:1], "last": sellers[-1:]}[whom]
         extra = {} if whom == "all" else {"seller_ids": named}
@@ -47,7 +48,8 @@ class DisputesAndRefunds(ModelComparison):
         amounts=st.lists(st.none() | st.just(-1) | AMOUNTS, min_size=2, max_size=2),
     )
     def a_refund_is_requested(self, pick: int, amounts: list[int | None]) -> None:
-        order, refund_id = self._order(pick), fresh("r")
+        order = self._order(pick)
+        refund_id = fresh("r")
         refunds = _asked(order, list(order.holds), amounts)
         if not refunds:
             return

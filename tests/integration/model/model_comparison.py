@@ -27,7 +27,8 @@ from workers.payout.instructions import BankStatus
 
 BEGINNING = datetime(2030, 1, 1, 12, tzinfo=UTC)
 PERIOD_SECONDS = 3 * DAY_SECONDS
-HOUR, MINUTE = 3_600, 60
+HOUR = 3_600
+MINUTE = 60
 # Small, so that halves, ones and empty holds come up often.
 AMOUNTS = st.integers(1, 400)
 PICK = st.integers(0, 10**6)

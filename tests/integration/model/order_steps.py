@@ -143,7 +143,8 @@ class OrdersAndCredits(TimePasses):
     def one_credit_pays_two_orders(self, amounts: tuple[int, int]) -> None:
         for seller, amount in zip(self.books.sellers, amounts, strict=True):
             self._announce(order_data(splits={seller: amount}))
-        orders, credit = self.books.orders[-2:], self._stray_credit(sum(amounts))
+        orders = self.books.orders[-2:]
+        credit = self._stray_credit(sum(amounts))
         self._decide(SplitCredit, credit, order=[order.data["order_id"] for order in orders])
         self.books.split(credit, orders)
 
@@ -155,7 +156,8 @@ class OrdersAndCredits(TimePasses):
 
     @step(when=lambda self: self.books.owed.total(), often=3, amount=AMOUNTS)
     def a_seller_repays_a_debt(self, amount: int) -> None:
-        [(seller, _)], credit = self.books.owed.most_common(1), self._stray_credit(amount)
+        [(seller, _)] = self.books.owed.most_common(1)
+        credit = self._stray_credit(amount)
         self._decide(RepayDebt, credit, seller=seller)
         self.books.repay(seller, credit)
 

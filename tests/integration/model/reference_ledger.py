@@ -150,7 +150,8 @@ class ReferenceLedger:
             self.spare_credits[reference] += 1
             return []
         else:
-            order.credits, order.charged_back = [data["amount"]], False
+            order.credits = [data["amount"]]
+            order.charged_back = False
             self._restore(order)
         return self._go_on(order)
 
@@ -168,7 +169,8 @@ class ReferenceLedger:
 
     def split(self, credit: dict[str, Any], orders: list[Order]) -> None:
         for order in orders:
-            order.credits, order.shared_credit = [order.data["amount"]], credit
+            order.credits = [order.data["amount"]]
+            order.shared_credit = credit
 
     def reverse_split(self, credit: dict[str, Any]) -> None:
         for order in self.orders:
@@ -193,7 +195,8 @@ class ReferenceLedger:
         open_ = {seller: hold for seller, hold in sorted(order.holds.items()) if hold.is_open}
         for seller, share in _shares(part, {seller: hold.left for seller, hold in open_.items()}).items():
             hold = open_[seller]
-            hold.refunded, hold.taken = hold.refunded + share, hold.taken + share
+            hold.refunded = hold.refunded + share
+            hold.taken = hold.taken + share
             hold.state = hold.state if hold.left else "refunded"
             part -= share
         released = {seller: hold for seller, hold in sorted(order.holds.items()) if hold.state == "released"}
@@ -258,7 +261,8 @@ class ReferenceLedger:
             for seller, hold in order.holds.items():
                 due = hold.release_at <= self.now - overdue_by
                 if may and due and hold.state == "held" and (sellers is None or seller in sellers):
-                    hold.state, hold.released_at = "released", self.now
+                    hold.state = "released"
+                    hold.released_at = self.now
                     # Python's round() of a fraction is half to even.
                     hold.fee = round(hold.left * hold.rate)
                     self._earn(seller, hold.left - hold.fee)
@@ -299,7 +303,8 @@ class ReferenceLedger:
 
     def _payable_fees(self) -> int:
         """The shop's fees, less its sellers' debts and the money that left without a credit."""
-        accounts, lost = self.accounts(), 0
+        accounts = self.accounts()
+        lost = 0
         for order in self.orders:
             lost += order.missing - order.ended_failed - sum(hold.taken for hold in order.holds.values())
             if not order.funded:
@@ -310,7 +315,8 @@ class ReferenceLedger:
                     if one.order is order and one.state not in {"settled", "cancelled"}
                 ]
                 lost -= sum(sum(one.parts.values()) for one in unpaid)
-        fees, recovered = accounts.get(("", "fees"), 0), accounts.get(("", "recovered"), 0)
+        fees = accounts.get(("", "fees"), 0)
+        recovered = accounts.get(("", "recovered"), 0)
         return max(0, min(fees, fees + recovered - self.owed.total() - lost))
 
     def give_back(self, order: Order, refunds: dict[str, int], end_to_end_id: str) -> AtBank:
@@ -318,7 +324,8 @@ class ReferenceLedger:
             hold = order.holds[seller]
             if hold.state == "released":
                 fee = hold.fee_in(amount)
-                hold.given, hold.fee_given = hold.given + amount - fee, hold.fee_given + fee
+                hold.given = hold.given + amount - fee
+                hold.fee_given = hold.fee_given + fee
                 self.available[seller] -= amount - fee
                 continue
             hold.refunded += amount
@@ -402,13 +409,15 @@ class ReferenceLedger:
             self._earn(seller, amount)
 
     def _lose_all(self, order: Order) -> None:
-        order.credits, order.charged_back = [], True
+        order.credits = []
+        order.charged_back = True
         for seller, hold in order.holds.items():
             if hold.state == "released":
                 self._take(seller, hold, hold.unclaimed, hold.fee_left)
 
     def _take(self, seller: str, hold: Hold, share: int, fee: int) -> None:
-        hold.claimed, hold.fee_back = hold.claimed + share - fee, hold.fee_back + fee
+        hold.claimed = hold.claimed + share - fee
+        hold.fee_back = hold.fee_back + fee
         taken = min(share - fee, self.available[seller])
         self.available[seller] -= taken
         self.owed[seller] += share - fee - taken

@@ -69,8 +69,11 @@ class Cards(RuleBasedStateMachine):
     def begin(self, funding):
         forget_everything(self.engine)
         self.harness = Harness(self.engine)
-        self.shop, self.books, self.deposits = CardShop(self.harness, funding=funding), ProviderBooks(), 0
-        self.is_confirmed, self.was_debited = funding == "confirmed", False
+        self.shop = CardShop(self.harness, funding=funding)
+        self.books = ProviderBooks()
+        self.deposits = 0
+        self.is_confirmed = funding == "confirmed"
+        self.was_debited = False
 
     @rule(data=st.data())
     def something_happens(self, data):
@@ -129,7 +132,8 @@ class Cards(RuleBasedStateMachine):
     def the_shop_wins_a_dispute(self, pick, fee):
         payment = self._charged_back()[pick % len(self._charged_back())]
         self._line("chargeback_reversal", payment.order, payment.order["amount"] - payment.credited, fee)
-        payment.credited, payment.has_won_dispute = payment.order["amount"], True
+        payment.credited = payment.order["amount"]
+        payment.has_won_dispute = True
 
     @step(
         amount=st.integers(-30, 30).filter(bool),
@@ -199,7 +203,8 @@ class Cards(RuleBasedStateMachine):
             self._complete(payout)
         self.the_shop_pays_in(10_000)
         self.shop.scan()
-        books, balances = self.books, self.shop.balances()
+        books = self.books
+        balances = self.shop.balances()
         assert self.shop.credited(*(one.order for one in books.payments)) == [
             one.credited for one in books.payments
         ]

@@ -15,7 +15,8 @@ class WithdrawalsAtTheBank(ModelComparison):
     @step(often=2, pick=PICK, amount=AMOUNTS | st.just(0), knows=st.booleans())
     def a_seller_withdraws(self, pick: int, amount: int, *, knows: bool) -> None:
         """A number of units, or (0) all there is; somebody who does not know the password gets nothing."""
-        seller, withdrawal_id = self.books.sellers[pick % 2], fresh("w")
+        seller = self.books.sellers[pick % 2]
+        withdrawal_id = fresh("w")
         amount = amount or self.books.available[seller] or 1
         password = PASSWORD if knows else WRONG_PASSWORD
         event = self.platform.withdraws(seller, amount, withdrawal_id=withdrawal_id, password=password)
@@ -48,7 +49,8 @@ class WithdrawalsAtTheBank(ModelComparison):
     @step(when=lambda self: any(self.books.available.values()), pick=PICK, silent=st.booleans())
     def a_frozen_seller_withdraws(self, pick: int, *, silent: bool) -> None:
         """The money is set aside, and leaves when the freeze ends."""
-        seller, withdrawal_id = self.books.sellers[pick % 2], fresh("w")
+        seller = self.books.sellers[pick % 2]
+        withdrawal_id = fresh("w")
         amount = self.books.available[seller]
         if not amount or self.books.wrong_passwords[seller] >= LOCKED_AFTER:
             return

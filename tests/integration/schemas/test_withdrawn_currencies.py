@@ -48,7 +48,8 @@ def test_money_booked_before_the_withdrawal_runs_its_course(set_up, make_harness
 
 
 def test_a_new_order_is_refused_and_may_be_corrected(harness):
-    shop, order = harness.a_shop(), order_data(currency="BGN")
+    shop = harness.a_shop()
+    order = order_data(currency="BGN")
     [refused] = harness.send_orders(order_paid(shop, order))
     assert (refused.type, refused.data["reason"]) == ("order.rejected", "invalid_data")
     assert refused.data["detail"].startswith("currency: BGN")

@@ -58,13 +58,16 @@ class Webshop:
     """This stands in for the example's publisher, and hands its consumer the engine's events."""
 
     def __init__(self, harness):
-        self.harness, self.holdfast = harness, CardShop(harness, currency="EUR", fee_bps=1_000)
+        self.harness = harness
+        self.holdfast = CardShop(harness, currency="EUR", fee_bps=1_000)
         self.engine = create_engine(
             "sqlite://", poolclass=StaticPool, connect_args={"check_same_thread": False}
         )
         database.metadata.create_all(self.engine)
-        self.http, self._query_tools = InProcess(create_app(self.engine, self)), query_tools(harness)
-        self._published, self._consumed = [], 0
+        self.http = InProcess(create_app(self.engine, self))
+        self._query_tools = query_tools(harness)
+        self._published = []
+        self._consumed = 0
 
     def payment_reference(self, order_id):
         return order_id
@@ -87,13 +90,15 @@ class Webshop:
     def exchange(self):
         """Deliver each side's events, the latest first, until neither has any."""
         while True:
-            emitted, self._consumed = self.harness.emitted[self._consumed :], len(self.harness.emitted)
+            emitted = self.harness.emitted[self._consumed :]
+            self._consumed = len(self.harness.emitted)
             for one in reversed(emitted):
                 envelope = {"id": str(one.event_id), "type": one.type, "data": one.data}
                 consumer.handle(self.engine, Event(envelope | {"time": datetime.now(UTC).isoformat()}))
             while outbox.publish_due(self.engine, self):
                 pass
-            published, self._published = self._published[::-1], []
+            published = self._published[::-1]
+            self._published = []
             if not published:
                 return
             orders = [one for one in published if one.envelope.type == "order.paid"]

@@ -17,16 +17,23 @@ from examples.webshop import database
 from tests.integration.webshop.running_shop import Order, running_shop
 from tests.integration.webshop.webhooks import Adyen, Stripe
 
-A, B = {"A": 6_000}, {"B": 4_000}
+A = {"A": 6_000}
+B = {"B": 4_000}
 CREATED = Stripe("charge.dispute.created", "needs_response")
-LOST, WON = Stripe("charge.dispute.closed", "lost"), Stripe("charge.dispute.closed", "won")
-INQUIRY, CLOSED = Stripe(CREATED.type, "warning_needs_response"), Stripe(WON.type, "warning_closed")
+LOST = Stripe("charge.dispute.closed", "lost")
+WON = Stripe("charge.dispute.closed", "won")
+INQUIRY = Stripe(CREATED.type, "warning_needs_response")
+CLOSED = Stripe(WON.type, "warning_closed")
 PREVENTED = Stripe("charge.dispute.updated", "prevented")
-REFUNDED, FAILED = Stripe("refund.created", "succeeded"), Stripe("refund.failed", "failed")
-NOTIFIED, CHARGED_BACK = Adyen("NOTIFICATION_OF_CHARGEBACK", "Undefended"), Adyen("CHARGEBACK", "Undefended")
+REFUNDED = Stripe("refund.created", "succeeded")
+FAILED = Stripe("refund.failed", "failed")
+NOTIFIED = Adyen("NOTIFICATION_OF_CHARGEBACK", "Undefended")
+CHARGED_BACK = Adyen("CHARGEBACK", "Undefended")
 REVERSED = Adyen("CHARGEBACK_REVERSED", "Pending")
-TAKEN, RETURNED = ("chargeback", -6_000), ("chargeback_reversal", 6_000)
-REFUND, REFUND_RETURNED = ("refund", -6_000), ("refund_reversal", 6_000)
+TAKEN = ("chargeback", -6_000)
+RETURNED = ("chargeback_reversal", 6_000)
+REFUND = ("refund", -6_000)
+REFUND_RETURNED = ("refund_reversal", 6_000)
 
 
 @dataclass(frozen=True)
@@ -135,7 +142,8 @@ def test_only_the_seller_of_the_item_bears_what_its_buyer_gets_back(shop, story)
         assert_b_has_lost_nothing(shop, runs)
     shop.release(*(run for run in runs if not run.is_released))
 
-    balances, due = shop.balances(), [(0, story.a_keeps), (0, 3_600)]
+    balances = shop.balances()
+    due = [(0, story.a_keeps), (0, 3_600)]
     ends = [(run, [balances[run.seller(name)] for name in "AB"]) for run in runs]
     assert [(run, end) for run, end in ends if end != due] == []
     # The shop has its commission and has borne nothing, and no money waits anywhere.
@@ -237,7 +245,8 @@ def test_two_cases_on_one_payment_end_alike_in_every_order(shop, story):
     shop.release(*runs)
 
     a, b, own = story.keep
-    balances, ships = shop.balances(), "A" * bool(a) + "B" * bool(b)
+    balances = shop.balances()
+    ships = "A" * bool(a) + "B" * bool(b)
     ends = {run.delivery: (*(balances[run.seller(name)] for name in "AB"), shop.ships(run)) for run in runs}
     assert {steps: end for steps, end in ends.items() if end != ((0, a), (0, b), ships)} == {}
     money = shop.holdfast.balances()
@@ -290,7 +299,8 @@ def test_a_complaint_does_not_decide_who_bears_a_later_card_dispute(shop):
 
 
 def test_a_refund_counts_although_the_providers_name_is_mistyped(shop):
-    early, late = Order(), Order()
+    early = Order()
+    late = Order()
     shop.sell(late)
     with patch.dict(os.environ, STRIPE_PROVIDER="mistyped"):
         for order in (early, late):

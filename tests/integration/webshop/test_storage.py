@@ -43,7 +43,8 @@ def test_a_malformed_id_or_a_password_is_never_stored(engine):
 
 class Broker:
     def __init__(self, errors):
-        self.errors, self.published = errors, []
+        self.errors = errors
+        self.published = []
 
     def publish(self, _type, data, **_):
         if error := self.errors.get(data["order_id"]):
@@ -128,7 +129,8 @@ def test_a_cancellation_during_its_orders_answer_is_not_lost(engine):
     commit(engine, place_order, CART, "REF")
     held = {"order_id": "o-1", "event_id": commit(engine, outbox.find_event, "order.paid", "o-1").event_id}
     answer = Event({"id": "e-1", "type": "order.held", "time": TIME, "data": held | {"holds": []}})
-    handle, cancel = partial(consumer.handle, engine, answer), partial(commit, engine, cards.cancel, "pi")
+    handle = partial(consumer.handle, engine, answer)
+    cancel = partial(commit, engine, cards.cancel, "pi")
     while_paused(engine, "examples.webshop.shipping.list_parcels", handle, cancel)
     assert commit(engine, outbox.find_event, "order.cancelled", "o-1")
 

@@ -16,7 +16,8 @@ from workers.query.listing.lists import ListFilter
 from workers.query.records.refunds import REFUNDS
 from workers.relay.store import find_stuck_refunds
 
-OPEN, FINISHED = 20, 1_000
+OPEN = 20
+FINISHED = 1_000
 ADD_HISTORY = f"""
     INSERT INTO refunds
     SELECT copy.* FROM refunds AS r, generate_series(1, {FINISHED // OPEN}) AS n,
@@ -35,7 +36,8 @@ ENTRIES_AND_PAGES = """
 def one_open_refund_in_each_shop(engine):
     with closing(Harness(engine)) as harness:
         for _ in range(OPEN):
-            shop, order = harness.a_shop(), order_data()
+            shop = harness.a_shop()
+            order = order_data()
             harness.send_orders(order_paid(shop, order))
             harness.send_buyer_requests(refund_requested(shop, order, {"s-1": 100}))
         # As many pages as a larger table's index has.

@@ -29,7 +29,8 @@ def test_no_update_of_an_order_can_be_planned_as_a_join_with_the_whole_table(har
                 plans[update[1], statement] = "\n".join(row[0] for row in cursor.fetchall())
                 cursor.execute("SET LOCAL enable_nestloop = on")
 
-    shop, order = harness.a_shop(), order_data()
+    shop = harness.a_shop()
+    order = order_data()
     event.listen(harness.engine, "before_cursor_execute", explain)
     harness.released_order(shop)
     harness.send_orders(order_paid(shop, order))

@@ -28,7 +28,8 @@ from tests.workflow_support.harness import Harness
 from workers.payment.statement_entries import overdue_store
 from workers.relay import store
 
-BATCH, BACKLOG = 10, 1_500
+BATCH = 10
+BACKLOG = 1_500
 ROWS_READ = """
     SELECT relname, pg_stat_get_xact_tuples_returned(oid) FROM pg_class
     WHERE relnamespace = to_regnamespace(current_schema()) AND pg_stat_get_xact_tuples_returned(oid) > 0
@@ -38,7 +39,8 @@ ROWS_READ = """
 @contextmanager
 def rows_read(engine) -> Iterator[Counter]:
     """Count the rows and index entries that committed transactions read, by table or index."""
-    counted, at_begin = Counter(), {}
+    counted = Counter()
+    at_begin = {}
 
     def read(connection):
         return Counter(dict(connection.connection.driver_connection.execute(ROWS_READ).fetchall()))
@@ -95,7 +97,8 @@ def work_by_stage(harness, shop, size) -> dict[str, Counter]:
 
 def keep_first_plans(connection, _record):
     """Have each statement keep its first plan, as a worker's does from about the tenth execution."""
-    connection.prepare_threshold, connection.prepared_max = 0, None
+    connection.prepare_threshold = 0
+    connection.prepared_max = None
     connection.execute("SET plan_cache_mode = force_generic_plan")
     connection.commit()
 
@@ -142,7 +145,8 @@ def test_ten_times_the_batch_is_ten_times_the_work(work):
 
 @pytest.mark.usefixtures("work")
 def test_the_overdue_scan_reads_suspense_in_windows_and_reaches_all_of_it(engine, harness):
-    shop, order = harness.a_shop(), order_data()
+    shop = harness.a_shop()
+    order = order_data()
     for _ in range(4):
         harness.send_bank_events(*(bank_credited(credit_data(order_data())) for _ in range(50)))
     harness.send_orders(order_paid(shop, order))
@@ -169,7 +173,8 @@ def test_the_overdue_scan_reads_suspense_in_windows_and_reaches_all_of_it(engine
 
 def test_the_overdue_scan_reads_due_holds_in_windows(engine, harness):
     shop = harness.a_shop()
-    unfunded, funded = [order_data() for _ in range(3)], order_data()
+    unfunded = [order_data() for _ in range(3)]
+    funded = order_data()
     for order in (*unfunded, funded):
         harness.send_orders(order_paid(shop, order))
     harness.send_bank_events(bank_credited(credit_data(funded)))

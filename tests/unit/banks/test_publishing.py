@@ -38,7 +38,8 @@ def test_long_texts_make_more_messages_and_none_that_is_refused() -> None:
         BankEvent(f"credited-{number}", "bank.credited", "2026-12-18T12:00:00Z", {**texts, **quoted})
         for number in range(MAX_BATCH_EVENTS)
     ]
-    broker, source = Broker(), EventSource()
+    broker = Broker()
+    source = EventSource()
     publisher = EventPublisher(source, broker, Ed25519PrivateKey.generate(), "/banks/haus")  # type: ignore[arg-type]
     assert publisher._publish(events)
     read = [parse_message(message.body, message.content_type) for message in broker.messages]

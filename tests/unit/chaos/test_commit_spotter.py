@@ -30,7 +30,8 @@ PARSED = (
 @pytest.mark.parametrize("chunk", [1, 3, 7, 1_000])
 def test_a_commit_is_found_at_its_last_byte(commit: bytes, chunk: int) -> None:
     sent = OPENING + INSERT + commit + INSERT
-    spotter, found = CommitSpotter(), []
+    spotter = CommitSpotter()
+    found = []
     for start in range(0, len(sent), chunk):
         end = spotter.feed(sent[start : start + chunk])
         if end is not None:

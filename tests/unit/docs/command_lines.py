@@ -62,7 +62,8 @@ def problem_of(line: str, *, whole: bool = True) -> str | None:
             name = rest.pop(0)
             if name not in command.commands:
                 return f"{path} has no command {name}"
-            command, path = command.commands[name], f"{path} {name}"
+            command = command.commands[name]
+            path = f"{path} {name}"
         if not rest:
             continue  # a mention by name
         try:

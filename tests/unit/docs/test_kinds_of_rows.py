@@ -68,7 +68,8 @@ def _names(module: str) -> dict[str, ast.stmt | str]:
 def _reached(process: str) -> list[ast.stmt]:
     """The definitions that a process can reach in its own package and in stores; operators run the rest."""
     start, package = _CODE[process]
-    left, found = [f"{start}.{name}" for name in _names(start)], {}
+    left = [f"{start}.{name}" for name in _names(start)]
+    found = {}
     while left:
         dotted = left.pop()
         module, _, name = dotted.rpartition(".")

@@ -34,7 +34,8 @@ def test_page_lists_every_account_with_its_owner_and_side() -> None:
 def test_page_lists_every_kind_of_posting_once_with_its_two_accounts() -> None:
     listed = []
     for first, second, forward, backward in rows_between("## Posting kinds", "\n## "):
-        debit, credit = first.strip("`"), second.strip("`")
+        debit = first.strip("`")
+        credit = second.strip("`")
         listed += [(kind, debit, credit) for kind in re.findall(r"`(\w+)`:", forward)]
         listed += [(kind, credit, debit) for kind in re.findall(r"`(\w+)`:", backward)]
     assert sorted(listed) == sorted((kind, debit, credit) for kind, (debit, credit) in ACCOUNTS_OF.items())

@@ -15,7 +15,8 @@ _GUIDES = CHECKOUT / "docs/shops"
 def test_the_handlers_test_passes(tmp_path, monkeypatch):
     (tmp_path / "samples").symlink_to(CHECKOUT / "docs/examples")
     monkeypatch.chdir(tmp_path)
-    [block], names = python_blocks(_GUIDES / "test.md"), {}
+    [block] = python_blocks(_GUIDES / "test.md")
+    names = {}
     exec(block, names)  # noqa: S102
     names["test_a_repeated_release_counts_once"]()
 

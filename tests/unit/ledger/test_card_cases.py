@@ -36,7 +36,10 @@ def kept(cases, *, refunds=0, chargebacks=0, declared=None, surplus=0):
 
 def test_each_seller_bears_their_standing_cases_once_all_lines_are_booked():
     for seed in range(2_000):
-        chance, cases, lines, lost = random.Random(seed), [], Counter(), Counter()  # noqa: S311
+        chance = random.Random(seed)  # noqa: S311
+        cases = []
+        lines = Counter()
+        lost = Counter()
         declared = {id_: chance.choice((0, 0, 5_00)) for id_ in SPLITS}
         surplus = chance.choice((0, 3_50))
         for minor in filter(None, (*declared.values(), surplus)):
@@ -65,7 +68,8 @@ def test_each_seller_bears_their_standing_cases_once_all_lines_are_booked():
         assert found == expected, seed
 
 
-OPEN_A, WON_A = a_case(1, "dispute open", 60_00, A=60_00), a_case(1, "dispute won", 60_00, A=60_00)
+OPEN_A = a_case(1, "dispute open", 60_00, A=60_00)
+WON_A = a_case(1, "dispute won", 60_00, A=60_00)
 REFUND_B = a_case(2, "refund refunded", 40_00, B=40_00)
 
 

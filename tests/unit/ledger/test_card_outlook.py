@@ -33,9 +33,12 @@ def kept(cases, *, paid=100, refunds=0, chargebacks=0, won=0, failed=0, **of_sho
     return tuple(decide_kept(totals, outlook).values())
 
 
-WON, LOST_B = case("dispute won", 60, A=60), case("dispute lost", 40, B=40)
-REFUND_A, REFUND_B = case("refund refunded", 60, A=60), case("refund refunded", 40, B=40)
-OWN, FOREIGN = case("refund refunded", 20), case("refund refunded", 100, is_estimate=True)
+WON = case("dispute won", 60, A=60)
+LOST_B = case("dispute lost", 40, B=40)
+REFUND_A = case("refund refunded", 60, A=60)
+REFUND_B = case("refund refunded", 40, B=40)
+OWN = case("refund refunded", 20)
+FOREIGN = case("refund refunded", 100, is_estimate=True)
 # The cases, each state of the books in which the answer must be the same, and the answer.
 STORIES = {
     "a part is refunded": ([case("refund refunded", 20, A=20)], [{"paid": 0}, {}, {"refunds": 20}], (40, 40)),

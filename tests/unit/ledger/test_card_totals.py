@@ -37,7 +37,8 @@ def test_a_seller_whom_no_share_names_bears_only_what_exceeds_all_shares():
     for declared, deducted, standing, withdrawn in itertools.product(range(7), range(20), range(9), range(4)):
         rooms = {"a": 6 - declared, "b": 4}
         totals = Totals(10, 10, declared, deducted, shares=(Share("a", rooms["a"], standing, withdrawn),))
-        position, loss = decide_position(totals), max(0, deducted - declared)
+        position = decide_position(totals)
+        loss = max(0, deducted - declared)
         borne = divide_chargeback(totals, position, rooms)
         assert borne["a"] + borne["b"] + position.excess_minor == loss
         assert min(loss, standing + withdrawn, rooms["a"]) <= borne["a"] <= rooms["a"]

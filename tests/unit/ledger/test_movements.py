@@ -6,7 +6,8 @@ from ledger.accounts import AccountKind
 from ledger.movements import MovementKind, effect_of, find_movements
 from ledger.postings import ACCOUNTS_OF, PostingKind
 
-K, M = PostingKind, MovementKind
+K = PostingKind
+M = MovementKind
 _OWN = {AccountKind.AVAILABLE, AccountKind.RECEIVABLE}
 
 

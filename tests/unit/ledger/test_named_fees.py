@@ -13,21 +13,26 @@ from hypothesis import strategies as st
 from ledger.commission import Commission, fee_of_portion
 from workers.escrow.clawbacks.decisions import ReleasedShare
 
-POSTAGE, TWO_RATES = Commission(108_00, 0, 18_00), Commission(100_00, 0, 12_50)
+POSTAGE = Commission(108_00, 0, 18_00)
+TWO_RATES = Commission(100_00, 0, 12_50)
 
 
 class Part:
     """One seller's part of an order."""
 
     def __init__(self, commission):
-        self.commission, self.held, self.share, self.taken = commission, commission.amount_minor, None, {}
+        self.commission = commission
+        self.held = commission.amount_minor
+        self.share = None
+        self.taken = {}
 
     def release(self):
         fee = self.commission.on(self.held)
         self.share = ReleasedShare(self.held - fee, fee, self.commission)
 
     def take(self, name, amount, named_fee=None):
-        self.commission, fee = self.commission.with_refund(amount, named_fee), None
+        self.commission = self.commission.with_refund(amount, named_fee)
+        fee = None
         if self.share:
             share = self.share.with_refund(amount, named_fee)
             fee = share.fee_in(amount)
@@ -88,15 +93,15 @@ def histories(draw):
     prices = draw(st.lists(st.integers(1, 30) | st.integers(1, 10**12), min_size=1, max_size=5))
     items = [(price, draw(st.sampled_from([0, price]) | st.integers(0, price))) for price in prices]
     named = draw(st.sets(st.sampled_from(range(len(items))), min_size=1))
-    takes, room = (
-        {at: items[at] for at in named},
-        sum(prices[at] for at in range(len(items)) if at not in named),
-    )
+    takes = {at: items[at] for at in named}
+    room = sum(prices[at] for at in range(len(items)) if at not in named)
     for name in "xyz":
         if amount := draw(st.integers(0, room)):
-            takes[name], room = (amount, None), room - amount
+            takes[name] = (amount, None)
+            room = room - amount
     undone = draw(st.sets(st.sampled_from(list(takes))))
-    steps, seen = [], set()
+    steps = []
+    seen = set()
     for name in draw(st.permutations([*takes, *sorted(undone, key=str), "release"])):
         is_first = name not in seen
         steps.append(
@@ -119,7 +124,8 @@ def histories(draw):
 def test_seller_and_shop_end_with_the_same_money_in_any_order(history):
     items, refunded, others, steps = history
     kept = [item for at, item in enumerate(items) if at not in refunded]
-    price, fee = sum(price for price, _ in kept), sum(fee for _, fee in kept)
+    price = sum(price for price, _ in kept)
+    fee = sum(fee for _, fee in kept)
     seller, shop = play(Commission(sum(one for one, _ in items), 0, sum(one for _, one in items)), steps)
     assert seller + shop == price - others
     assert abs(shop - Fraction(fee * (price - others), price or 1)) <= 1

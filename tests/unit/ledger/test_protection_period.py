@@ -13,5 +13,6 @@ def test_an_orders_own_period_replaces_the_shops(asked, days):
 
 
 def test_three_days_from_friday_evening_end_on_monday_evening():
-    friday, monday = datetime(2026, 11, 20, 18, tzinfo=UTC), datetime(2026, 11, 23, 18, tzinfo=UTC)
+    friday = datetime(2026, 11, 20, 18, tzinfo=UTC)
+    monday = datetime(2026, 11, 23, 18, tzinfo=UTC)
     assert ends_at(friday, 3, day_seconds=86_400) == monday

@@ -105,7 +105,8 @@ def _answers_in_the_contract(type_):
 
 def find_missing_places(model):
     """Return what is left to do for an event type."""
-    type_, handling = model.TYPE, model.HANDLING
+    type_ = model.TYPE
+    handling = model.HANDLING
     answers = {*handling.answers, model.REJECTED} - {None}
     is_in_contract = model.SCOPE is not None and handling.replay is not None
     done = {

@@ -133,7 +133,8 @@ def test_any_other_password_is_refused_without_being_shown(password: object) -> 
 
 
 def test_one_password_has_one_spelling() -> None:
-    composed, decomposed = "caf\u00e9 caf\u00e9", "cafe\u0301 cafe\u0301"
+    composed = "caf\u00e9 caf\u00e9"
+    decomposed = "cafe\u0301 cafe\u0301"
     assert PASSWORD.validate_python(composed) == PASSWORD.validate_python(decomposed)
 
 

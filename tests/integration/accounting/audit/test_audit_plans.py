@@ -42,7 +42,8 @@ def nodes_of(node):
 
 def fenced(statement):
     """Keep each EXISTS from being hashed, which the planner does only while its rows fit in memory."""
-    parts, is_exists = [], []
+    parts = []
+    is_exists = []
     for part in re.split(r"(--.*|'[^']*'|EXISTS \(|[()])", statement):
         if part in {"(", "EXISTS ("}:
             is_exists.append(part != "(")

@@ -18,9 +18,14 @@ from tests.workflow_support.events import dispute_opened, dispute_resolved, orde
 from tests.workflow_support.harness import Harness, database_engine
 from workers.shops.commands import SuspendShop
 
-A, B = {"a": 6_000}, {"b": 4_000}
-SIGNED, CASES, FREEZES = "notices_were_signed", "cases_follow_their_notices", "freezes_follow_their_cases"
-ROWS, LOSSES, EFFECTS = "events_have_their_rows", "card_losses_count_once", "effects_come_from_events"
+A = {"a": 6_000}
+B = {"b": 4_000}
+SIGNED = "notices_were_signed"
+CASES = "cases_follow_their_notices"
+FREEZES = "freezes_follow_their_cases"
+ROWS = "events_have_their_rows"
+LOSSES = "card_losses_count_once"
+EFFECTS = "effects_come_from_events"
 
 
 def cart(shop, order_id, *notices):
@@ -119,7 +124,8 @@ def _end(case_id):
     return f"{_ENDED} WHERE case_id = '{case_id}' AND state = 'open'"
 
 
-_OF_A, _BOOKED = '{"shares": [["a", 4000]]}', ("booked_card_case",)
+_OF_A = '{"shares": [["a", 4000]]}'
+_BOOKED = ("booked_card_case",)
 _ERASED = "UPDATE losses SET card_case = NULL, booked_card_case = NULL"
 _ENDED = "UPDATE disputes SET state = 'resolved', resolved_at = now(), resolution_hash = ''"
 _REOPENED = "UPDATE disputes SET state = 'open', resolved_at = NULL, resolution_hash = NULL"

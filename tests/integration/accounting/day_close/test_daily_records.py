@@ -183,14 +183,16 @@ def test_a_day_goes_on_from_the_last_one_as_if_all_were_read(
     bank = ScriptedBank(submit=[SETTLED] * 3)
     harness = make_harness(bank)
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
-    before, account = fresh("ACC"), fresh("ACC")
+    before = fresh("ACC")
+    account = fresh("ACC")
     early = credit_data(order_data(splits={"s-1": 11}), account=before, booked_at=f"{today()}T01:00:00Z")
     harness.send_bank_events(bank_credited(early))
     for one in (before, account):
         terms = ("--currency", "CNY", "--purpose", "clients")
         assert set_up("bank", "account", "add", "sim", one, *terms).exit_code == 0
     assert set_up("bank", "account", "payouts", "sim", account).exit_code == 0
-    platform, balances = harness.platform(harness.a_shop()), dict.fromkeys((before, account), 0)
+    platform = harness.platform(harness.a_shop())
+    balances = dict.fromkeys((before, account), 0)
     balances[before] = 11
     paid: list[tuple[str, int]] = []
 

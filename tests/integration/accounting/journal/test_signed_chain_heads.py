@@ -127,7 +127,8 @@ def test_heads_beyond_one_page_are_exported_listed_and_verified(harness, holdfas
 @pytest.mark.usefixtures("_new_chain_afterwards")
 def test_a_round_reads_little_of_a_long_export_and_later_rounds_find_old_damage(harness, tmp_path) -> None:
     sign_many_links(harness, 1)
-    relay, file = a_relay(harness, tmp_path), tmp_path / EXPORT_FILE
+    relay = a_relay(harness, tmp_path)
+    file = tmp_path / EXPORT_FILE
     sign_and_export_head(relay)
     line = file.read_bytes()
     file.write_bytes(line * 1_000 + b"\xff damaged\n" + line * 30_000 + b"\n")

@@ -10,7 +10,8 @@ from tests.integration.command_support.command_runs import Holdfast
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid, refund_requested
 from tests.workflow_support.harness import Harness
 
-START, END = "2000-01-01T00:00:00Z", "2100-01-01T00:00:00Z"
+START = "2000-01-01T00:00:00Z"
+END = "2100-01-01T00:00:00Z"
 
 
 def _some_history(harness: Harness) -> tuple[str, str]:

@@ -198,7 +198,8 @@ def test_two_support_operators_cannot_approve_moving_money(house: House, harness
     house.ada("shop", "limits", shop, "--currency", "CNY", "--per-withdrawal", "100", "--why", "x")
     harness.seller_withdraws(platform.withdraws(seller, 5_000, withdrawal_id="w-1"))
     approve = ("withdrawal", "approve", shop, "w-1", "--why", "x")
-    sue, tom = house.team.login("sue"), house.team.login("tom")
+    sue = house.team.login("sue")
+    tom = house.team.login("tom")
     for one in (sue, tom):
         hired = house.ada(
             "operator", "add", one.name, "--login", one.login, "--role", "support", "--json"

@@ -61,7 +61,9 @@ def test_outgoing_and_incoming_money_is_on_the_account_the_bank_names(
     """Payouts and refunds count on the day of the line that proves them; until then they are in transit."""
     bank = ScriptedBank(submit=[SETTLED, SETTLED])
     harness = make_harness(bank)
-    platform, order, statement = harness.platform(harness.a_shop()), order_data(), fresh("st")
+    platform = harness.platform(harness.a_shop())
+    order = order_data()
+    statement = fresh("st")
     emitted = {"account": account, "statement_id": statement, "booked_at": f"{today()}T12:00:00Z"}
     harness.send_orders(order_paid(platform.shop, order))
     harness.send_bank_events(bank_credited(credit_data(order, **emitted)))
@@ -140,7 +142,8 @@ def test_a_business_day_without_a_statement_is_a_no(set_up: Holdfast, harness: H
 
 
 def test_a_gap_is_accepted_by_the_statements_numbers_or_the_connectors_calendar(set_up, harness):
-    bank, account = "quiet", fresh("ACC")
+    bank = "quiet"
+    account = fresh("ACC")
     harness.execute("INSERT INTO banks (bank_id) VALUES (:bank)", bank=bank)
     terms = ("--currency", "GBP", "--purpose", "clients")
     assert set_up.approved("bank", "account", "add", bank, account, *terms).exit_code == 0
@@ -172,7 +175,8 @@ def test_cash_from_before_an_account_was_registered_is_in_transit_to_it(
     set_up: Holdfast, harness: Harness
 ) -> None:
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
-    account, statement = fresh("ACC"), fresh("st")
+    account = fresh("ACC")
+    statement = fresh("st")
     line = credit_data(
         order_data(), account=account, statement_id=statement, booked_at=f"{today()}T12:00:00Z"
     )

@@ -33,10 +33,12 @@ from workers.query.sellers.seller_export import SECTIONS
 from workers.recovery import restore_reconciliation
 from workers.recovery.high_water_store import ListedAction
 
-SELLER, REFERENCE = "s-erased", "ACME-424242"
+SELLER = "s-erased"
+REFERENCE = "ACME-424242"
 PAID = {"type": "iban", "iban": "DE75512108001245126199", "holder_name": "Zebedee Quillfeather"}
 UNPAID = {"type": "iban", "iban": "DE12500105170648489890", "holder_name": "Xanthippe Inkpot"}
-BUYER, BUYERS_IBAN = "Ottoline Vexworth", "DE91100000000123456789"
+BUYER = "Ottoline Vexworth"
+BUYERS_IBAN = "DE91100000000123456789"
 VERIFIED = "Zebedee Ignatius Quillfeather"
 PLANTED = {
     "verified name": VERIFIED,
@@ -90,8 +92,14 @@ class Installation:
     """Holdfast's handlers, a connector and the command line on one database, with all that they print."""
 
     def __init__(self, harness, database_url, archive, folder, *, run, capsys):
-        self.harness, self.url, self.archive, self.folder = harness, database_url, archive, folder
-        self.run, self._capsys, self.log, self.secrets = run, capsys, "", dict(PLANTED)
+        self.harness = harness
+        self.url = database_url
+        self.archive = archive
+        self.folder = folder
+        self.run = run
+        self._capsys = capsys
+        self.log = ""
+        self.secrets = dict(PLANTED)
         (folder / "bank.toml").write_text(PROFILE)
         self.bank = Bank(harness.engine, read_profile(folder / "bank.toml"))
         self.bank.configure()
@@ -306,7 +314,8 @@ def test_the_recovery_report_lists_lost_erasures_until_they_are_repeated(
     monkeypatch.setenv("HOLDFAST_BANK_URL", "http://127.0.0.1:9")
     monkeypatch.setattr(restore_reconciliation, "HttpBank", lambda *_given, **_named: ListingBank())
     platform = harness.platform(shop := harness.a_shop())
-    listed, marked = harness.a_seller(platform), harness.a_seller(platform)
+    listed = harness.a_seller(platform)
+    marked = harness.a_seller(platform)
     # A restore has undone both erasures: retention had listed one, and the broker's marks have the other.
     (archive / ".erasures.json").write_text(json.dumps({f"{shop}/{listed}": datetime.now(UTC).isoformat()}))
     catch_up(harness)

@@ -74,7 +74,8 @@ class Shop(HandlerShop):
         self.sent = []
 
     def deliver(self, event):
-        harness, type_ = self.harness, event.envelope.type
+        harness = self.harness
+        type_ = event.envelope.type
         if type_ == "order.paid":
             return harness.send_orders(event)
         if type_.startswith(("bank.", "provider.")):
@@ -85,10 +86,8 @@ class Shop(HandlerShop):
             return harness.seller_withdraws(event)
         if "request_id" not in event.envelope.data:
             return harness.send_buyer_requests(event)
-        before, snapshots = (
-            len(harness.emitted),
-            Snapshots(harness.engine, harness.engine, max_age_seconds=30),
-        )
+        before = len(harness.emitted)
+        snapshots = Snapshots(harness.engine, harness.engine, max_age_seconds=30)
         snapshots.look()
         answer_questions(QueryTools(harness.engine, harness.transactions, snapshots, 10_000), [event])
         return harness.emitted[before:]
@@ -111,7 +110,8 @@ def _live_through_every_type(shop, clock):
     orders = SimpleNamespace(
         **{name: shop.order() for name in ("released", "resolved", "frozen", "reversed")}
     )
-    orders.unpaid, cancelled = shop.order(funded=False), shop.order(funded=False)
+    orders.unpaid = shop.order(funded=False)
+    cancelled = shop.order(funded=False)
     # Refused now, and acceptable later: only its inbox row keeps a repeat from being booked.
     shop.order(funded=False, provider="later", provider_reference="pi_1")
     shop.send(
@@ -166,7 +166,8 @@ def _live_through_every_type(shop, clock):
 
 
 def _postpone_an_order(shop):
-    other, order = fresh("shop"), order_data()
+    other = fresh("shop")
+    order = order_data()
     shop.harness.execute(
         "INSERT INTO shops (shop_id, protection_days, funding, fee_bps, period_starts, postpone_days)"
         " VALUES (:shop, 3, 'confirmed', 0, 'delivery', 730)",
@@ -179,7 +180,9 @@ def _postpone_an_order(shop):
 
 def _register_passkeys(shop):
     shop.harness.execute("UPDATE shops SET require_passkey = true WHERE shop_id = :shop", shop=shop.id)
-    platform, first, second = shop.platform, Device(), Device()
+    platform = shop.platform
+    first = Device()
+    second = Device()
     enrolment = platform.enrols("s-2", registers=first)
     replacement = platform.sets_passkey("s-2", second, signed_by=first)
     # Refused now, and validly signed once the passkey is replaced.
@@ -270,7 +273,8 @@ def test_a_changed_a_missing_and_an_extra_file_are_named(old, holdfast, tmp_path
     }
 
 
-_CHAINED, _PERIODS = "chained_records_are_unchanged", "archived_periods_are_unchanged"
+_CHAINED = "chained_records_are_unchanged"
+_PERIODS = "archived_periods_are_unchanged"
 _IS_OLD = "received_at < now() - interval '400 days'"
 _BACKDATED = "UPDATE inbox SET received_at = received_at - interval '450 days' WHERE type = "
 
@@ -362,7 +366,8 @@ def test_no_event_of_any_type_has_a_second_effect(old, holdfast):
 
 
 def test_what_was_open_can_still_be_finished(old, holdfast):
-    shop, orders = old.shop, old.orders
+    shop = old.shop
+    orders = old.orders
     emitted = shop.deliver(refund_requested(shop.id, orders.frozen, {"s-1": 300}))
     emitted += shop.deliver(dispute_resolved(shop.id, "d-open", {"s-1": 400}))
     emitted += shop.deliver(bank_credited(credit_data(orders.unpaid)))

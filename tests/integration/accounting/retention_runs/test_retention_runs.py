@@ -146,7 +146,8 @@ def test_a_failing_audit_or_a_second_run_changes_nothing(harness, run, folder):
 
 
 def test_events_stay_while_a_shop_or_the_outbox_needs_them(harness, run):
-    behind, recent = harness.a_shop(), harness.a_shop()
+    behind = harness.a_shop()
+    recent = harness.a_shop()
     harness.released_order(behind)
     harness.released_order(recent)
     run.age(keep_outbox=f"shop_id = '{recent}' OR shop_id = '{behind}'")
@@ -160,7 +161,8 @@ def test_events_stay_while_a_shop_or_the_outbox_needs_them(harness, run):
 
 
 def test_events_stay_while_a_webhook_endpoint_needs_them(harness, run):
-    failing, unread = harness.a_shop(), harness.a_shop()
+    failing = harness.a_shop()
+    unread = harness.a_shop()
     for shop in (failing, unread):
         harness.released_order(shop)
         with harness.engine.begin() as connection:
@@ -182,8 +184,11 @@ def test_events_stay_while_a_webhook_endpoint_needs_them(harness, run):
 
 
 def test_a_kept_batch_may_repeat_a_deleted_id_but_its_own_rows_must_match(harness, run):
-    shop, order = harness.a_shop(), order_data()
-    first, credit, new = order_paid(shop, order), bank_credited(credit_data(order)), order_paid(shop)
+    shop = harness.a_shop()
+    order = order_data()
+    first = order_paid(shop, order)
+    credit = bank_credited(credit_data(order))
+    new = order_paid(shop)
     harness.send_orders(first)
     harness.send_bank_events(credit)
     run.age()

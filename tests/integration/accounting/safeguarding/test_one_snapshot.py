@@ -14,7 +14,8 @@ from tests.workflow_support.shops import HandlerShop
 
 def test_unpaid_orders_that_arrive_during_the_check_hide_no_client_money(engine):
     with closing(Harness(engine)) as harness, engine.connect() as connection:
-        shop, unpaid = HandlerShop(harness), []
+        shop = HandlerShop(harness)
+        unpaid = []
         shop.entry(10_000, shop.order(10_000)["bank_reference"])
         event.listen(connection, "after_cursor_execute", lambda *_: unpaid.append(shop.order(700)))
         assert read_requirement(connection, shop.currency, today()).minor == 10_000

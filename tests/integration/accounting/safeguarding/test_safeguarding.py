@@ -84,7 +84,8 @@ def test_money_in_every_state_adds_up_to_what_is_there(
 
 
 def _falls_short_and_is_made_good(holdfast: Holdfast, harness: Harness, account: str) -> None:
-    on_its_word, order = harness.a_shop(funding="announced"), order_data(splits={"s-1": 1_000})
+    on_its_word = harness.a_shop(funding="announced")
+    order = order_data(splits={"s-1": 1_000})
     harness.send_orders(order_paid(on_its_word, order))
     harness.pass_protection(on_its_word, str(order["order_id"]))
     harness.fire_timers("release_hold")
@@ -107,7 +108,8 @@ def _falls_short_and_is_made_good(holdfast: Holdfast, harness: Harness, account:
 
 def test_a_day_has_what_the_bank_booked_on_it(set_up: Holdfast, harness: Harness) -> None:
     """Lines are told the morning after, and what came since the last statement counts as it was told."""
-    account, shop = an_account(set_up, harness, "EUR"), harness.a_shop()
+    account = an_account(set_up, harness, "EUR")
+    shop = harness.a_shop()
     emitted = {"account": account, "statement_id": fresh("st"), "booked_at": f"{yesterday()}T12:00:00Z"}
     order = order_data(splits={"s-1": 5_000}, currency="EUR")
     harness.send_bank_events(bank_credited(credit_data(order, **emitted)))
@@ -127,7 +129,8 @@ def test_a_day_has_what_the_bank_booked_on_it(set_up: Holdfast, harness: Harness
 
 def test_a_credit_that_was_matched_wrongly_is_covered_once(set_up: Holdfast, harness: Harness) -> None:
     """Its first order waits again; then it is another's, and the bank takes back a part of it."""
-    account, shop = an_account(set_up, harness, "USD"), harness.a_shop()
+    account = an_account(set_up, harness, "USD")
+    shop = harness.a_shop()
     wrong, right = (order_data(splits={"s-1": 500}, currency="USD") for _ in range(2))
     line = credit_data(wrong, account=account, statement_id=fresh("st"), booked_at=f"{today()}T00:00:00Z")
     harness.send_orders(order_paid(shop, wrong), order_paid(shop, right))

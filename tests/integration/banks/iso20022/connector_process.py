@@ -37,7 +37,8 @@ def environment(
     """The connector's own: its login may do nothing outside of its schema."""
     with engine.begin() as connection:
         grant_roles(connection)
-    login, password = f"hf-bank-{secrets.token_hex(4)}", secrets.token_hex(8)
+    login = f"hf-bank-{secrets.token_hex(4)}"
+    password = secrets.token_hex(8)
     with psycopg.connect(database_url, autocommit=True) as connection:
         role = f"CREATE ROLE \"{login}\" LOGIN PASSWORD '{password}' IN ROLE {role_name('bank')}"
         connection.execute(role.encode())
@@ -61,7 +62,10 @@ class Running:
     """A connector's process, as its operator and the payout worker see it."""
 
     def __init__(self, environment, folder, bank, inbound):
-        self.environment, self.folder, self.bank, self._inbound = environment, folder, bank, inbound
+        self.environment = environment
+        self.folder = folder
+        self.bank = bank
+        self._inbound = inbound
         self._public_key = make_signing_key(folder / "bank.key")
         self.log = folder / "bank.log"
         self.log.touch()

@@ -35,10 +35,12 @@ ROWS = {
 
 
 def test_each_way_to_return_money_costs_the_seller_once(environment, harness, broker_url, tmp_path):
-    shop, balances = CardShop(harness, currency="EUR"), [0]
+    shop = CardShop(harness, currency="EUR")
+    balances = [0]
     harness.execute("UPDATE providers SET format = 'stripe' WHERE provider = :name", name=shop.provider)
     orders = {seller: shop.order(splits={seller: 10_000}) for seller in ROWS}
-    public_key, inbound = make_signing_key(tmp_path / "bank.key"), Inbound(broker_url)
+    public_key = make_signing_key(tmp_path / "bank.key")
+    inbound = Inbound(broker_url)
 
     def deliver(day):
         """Give the connector a day's report and statement, and book what it publishes."""
@@ -49,14 +51,16 @@ def test_each_way_to_return_money_costs_the_seller_once(environment, harness, br
         ]
         write_whole(tmp_path / "in" / f"{shop.provider}_{day}.csv", "\n".join([HEADER, *report, ""]))
         harness.send_bank_events(provider_settled(take(inbound, public_key)))
-        net, on = sum(gross for *_, gross in rows), iso.DAY + timedelta(days=day)
+        net = sum(gross for *_, gross in rows)
+        on = iso.DAY + timedelta(days=day)
         balances.append(balances[-1] + net)
         debit = {"direction": "DBIT", "code": "PMNT/RDDT/ESDD"} if net < 0 else {}
         entry = iso.Entry(f"{abs(net)}.00", text=[f"STRIPE po_{day}"], day=on, **debit)
         opening, closing = (f"{one}.00" for one in balances[-2:])
         statement = iso.statement([entry], opening, closing, day=on, sequence=day + 1, message_id=f"M-{day}")
         write_whole(tmp_path / "in" / f"day-{day}.xml", statement.decode())
-        booked, _closed = take(inbound, public_key), take(inbound, public_key)
+        booked = take(inbound, public_key)
+        _closed = take(inbound, public_key)
         harness.send_bank_events((bank_debited if debit else bank_credited)(booked))
         harness.fire_timers("match_credits")
 

@@ -94,7 +94,8 @@ def fetched(side: SftpSide, incoming: Path, count: int) -> list[str]:
 
 
 def test_files_come_from_the_banks_server_and_go_to_no_other(server: Server, tmp_path: Path) -> None:
-    side, there = SftpSide(server.terms(server.key)), server.folder / "in"
+    side = SftpSide(server.terms(server.key))
+    there = server.folder / "in"
     (there / "statement.xml").write_bytes(b"entries")
     assert fetched(side, tmp_path / "incoming", 1) == ["statement.xml"]
     assert (tmp_path / "incoming/statement.xml").read_bytes() == b"entries"
@@ -108,7 +109,8 @@ def test_files_come_from_the_banks_server_and_go_to_no_other(server: Server, tmp
 
 
 def test_incomplete_files_are_skipped_and_retained_files_fetched_once(server: Server, tmp_path: Path) -> None:
-    side, there = SftpSide(server.terms(server.key)), server.folder / "in"
+    side = SftpSide(server.terms(server.key))
+    there = server.folder / "in"
     for name in ("a.xml", "b.xml", "c.xml.part", "d.xml.filepart"):
         (there / name).write_bytes(b"entries")
     server.forbidden = {"remove"}
@@ -124,7 +126,8 @@ def test_incomplete_files_are_skipped_and_retained_files_fetched_once(server: Se
 
 
 def test_a_file_that_the_server_deletes_on_download_is_kept(server, tmp_path):
-    side, incoming = SftpSide(server.terms(server.key)), tmp_path / "incoming"
+    side = SftpSide(server.terms(server.key))
+    incoming = tmp_path / "incoming"
     server.on_open = Path.unlink
     large = os.urandom(2_500_000)
     (server.folder / "in/statement.xml").write_bytes(large)
@@ -135,7 +138,9 @@ def test_a_file_that_the_server_deletes_on_download_is_kept(server, tmp_path):
 
 @pytest.mark.parametrize(("size", "at_most"), [(2_000, None), (1_200_000, None), (50_000, 7_000)])
 def test_a_file_is_read_in_order_and_once_beyond_its_end(server, tmp_path, size, at_most):
-    server.on_open, server.is_streaming, server.read_at_most = Path.unlink, True, at_most
+    server.on_open = Path.unlink
+    server.is_streaming = True
+    server.read_at_most = at_most
     (server.folder / "in/a.xml").write_bytes(content := os.urandom(size))
     assert fetched(SftpSide(server.terms(server.key)), tmp_path / "incoming", 1) == ["a.xml"]
     assert (tmp_path / "incoming/a.xml").read_bytes() == content

@@ -68,7 +68,8 @@ def test_payouts_out_and_credits_in_by_the_real_client_and_broker(
         bank.close()
 
         emitted = [take(inbound, public_key) for _ in entries]
-        debited, credited = BankDebited.model_validate(emitted[0]), BankCredited.model_validate(emitted[1])
+        debited = BankDebited.model_validate(emitted[0])
+        credited = BankCredited.model_validate(emitted[1])
         assert (debited.kind, debited.end_to_end_id, debited.amount) == ("transfer", "w-1", 1000)
         assert (credited.kind, credited.bank_reference, credited.amount) == ("payment", "ACME-1", 1250)
         assert credited.booked_at.date() == iso.DAY

@@ -30,7 +30,8 @@ ROWS_READ = """
 @contextmanager
 def work_of(connector):
     """Count the journal's rows and index entries that are read, and the files that are listed or read."""
-    work, listdir = Counter(), os.listdir
+    work = Counter()
+    listdir = os.listdir
 
     def rows(connection):
         return dict(connection.connection.driver_connection.execute(ROWS_READ).fetchall())

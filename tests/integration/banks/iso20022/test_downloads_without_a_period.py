@@ -97,7 +97,8 @@ def test_a_new_download_is_compared_with_those_that_release_0_7_read(bank, old, 
 def test_a_running_connector_books_them_once_from_a_server_that_hands_each_out_once(
     running, connector, server
 ):
-    server.on_open, server.is_streaming = Path.unlink, True
+    server.on_open = Path.unlink
+    server.is_streaming = True
     for number, period in enumerate([(1, 10), (1, 18)]):
         (server.folder / f"in/{number}.xml").write_bytes(download(*period))
     running.configure("sftp", server.terms(server.key))

@@ -45,7 +45,8 @@ def test_a_returns_reason_keeps_only_its_code(bank):
 
 
 def test_retention_removes_the_text_that_earlier_releases_stored(connector):
-    old, new = written(connector, "w-1"), written(connector, "w-2")
+    old = written(connector, "w-1")
+    new = written(connector, "w-2")
     connector.receive("1.xml", iso.status_report(old, "RJCT", reason="AC04"))
     connector.receive("2.xml", iso.status_report("OTHER", "RJCT", reason="FF01"))
     for table in ("payment_files", "received_files"):

@@ -121,7 +121,8 @@ def test_a_decision_that_shows_after_its_process_has_died_is_paid_by_the_next(co
 
 def test_one_connector_works_on_a_database_and_for_one_bank(connector: Connector) -> None:
     connector.execute("DELETE FROM connector.journal")
-    first, other = ConnectorLock(connector.engine, "haus"), ConnectorLock(connector.engine, "other")
+    first = ConnectorLock(connector.engine, "haus")
+    other = ConnectorLock(connector.engine, "other")
     first.hold()
     first.hold()
     with pytest.raises(LockTaken, match="another connector is using this database"):

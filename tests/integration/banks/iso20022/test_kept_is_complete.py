@@ -22,8 +22,11 @@ from tests.workflow_support.commands import execute
 from tests.workflow_support.iso_connector import die, written
 from workers.shops.bank_files.commands import ConfirmBankList, DiscardBankFile
 
-A, B = "a" * 32, "b" * 32
-DETECTED, ASSUMED, DECLARED = ("'{}'", "'{}'"), ("NULL", "'{}'"), ("NULL", """'{"is_declared": true}'""")
+A = "a" * 32
+B = "b" * 32
+DETECTED = ("'{}'", "'{}'")
+ASSUMED = ("NULL", "'{}'")
+DECLARED = ("NULL", """'{"is_declared": true}'""")
 
 
 @pytest.fixture
@@ -35,8 +38,11 @@ def site(connector, harness, tmp_path):
 
 class Site:
     def __init__(self, connector, harness, folder):
-        self.connector, self.harness, self.folder = connector, harness, folder
-        self.kept, self.copy = connector.profile.folders.kept, folder / "copy"
+        self.connector = connector
+        self.harness = harness
+        self.folder = folder
+        self.kept = connector.profile.folders.kept
+        self.copy = folder / "copy"
         assert self.start()
 
     def start(self, **folders):
@@ -238,7 +244,8 @@ def test_a_list_needs_the_payments_of_unknown_files_and_warns_of_omitted_ones(si
 )
 @pytest.mark.parametrize("loss", [ASSUMED, DECLARED], ids=["assumed", "declared"])
 def test_the_copy_has_every_payment_that_may_have_left(site, place, loss):
-    connector, older = site.connector, "c" * 32
+    connector = site.connector
+    older = "c" * 32
     written(connector, older)
     site.start_copying()
     connector.pay(A)
@@ -285,7 +292,8 @@ def test_an_older_folder_never_overwrites_the_copy(site):
 
 @pytest.mark.parametrize("fails_for", ["true", 'grep -q CstmrCdtTrfInitn "$1"', 'grep -q \'"started\' "$1"'])
 def test_a_failing_copy_delays_the_upload(site, fails_for):
-    connector, broken = site.connector, site.folder / "broken"
+    connector = site.connector
+    broken = site.folder / "broken"
     broken.touch()
     site.start_copying(f'if [ -e "{broken}" ] && {fails_for}; then echo no space >&2; exit 3; fi')
     connector.pay(A)
@@ -309,7 +317,8 @@ def test_a_copy_that_hangs_is_ended(site, monkeypatch):
 
 
 def test_the_copy_equals_the_folder_and_a_restart_copies_no_history(site, monkeypatch):
-    connector, log = site.connector, site.folder / "copied"
+    connector = site.connector
+    log = site.folder / "copied"
     monkeypatch.setenv("HOLDFAST_ENCRYPTION_KEY", "secret")
     site.start_copying(f'echo "$2$HOLDFAST_ENCRYPTION_KEY" >> {log}')
     first = written(connector, A)
@@ -410,7 +419,8 @@ def test_a_partly_restored_copy_is_no_proof(site):
 
 @pytest.mark.parametrize("old_copy", ["deleted", "left"])
 def test_a_command_that_was_removed_for_a_while_copies_everything_again(site, old_copy):
-    connector, broken = site.connector, site.folder / "broken"
+    connector = site.connector
+    broken = site.folder / "broken"
     script = f'if [ -e "{broken}" ] && grep -q CstmrCdtTrfInitn "$1"; then exit 3; fi'
     site.start_copying(script)
     written(connector, A)
@@ -433,7 +443,8 @@ def test_a_command_that_was_removed_for_a_while_copies_everything_again(site, ol
 
 @pytest.mark.parametrize("repeated_first", [False, True])
 def test_a_second_list_adds_a_payment_that_the_first_omitted(site, repeated_first):
-    connector, backup = site.connector, site.back_up()
+    connector = site.connector
+    backup = site.back_up()
     file = written(connector, A, B)
     site.lose()
     site.restore(backup)

@@ -76,7 +76,8 @@ def test_it_outlasts_a_database_error_while_publishing(running, connector):
 @pytest.mark.release
 @pytest.mark.parametrize("event", ["SIGTERM", "lost lock"])
 def test_an_upload_is_finished_and_no_other_is_started(running, connector, server, event):
-    opened, may_go_on = threading.Event(), threading.Event()
+    opened = threading.Event()
+    may_go_on = threading.Event()
     server.on_open = lambda _path: opened.set() or may_go_on.wait(START_SECONDS)
     running.configure("sftp", server.terms(server.key).model_copy(update={"submit": "direct"}))
     # Two files wait in the archive, so that one login would upload both.

@@ -79,7 +79,8 @@ def test_two_named_orders_get_nothing_even_if_one_is_paid(shop, pay, references,
 def test_another_amount_another_shops_account_or_a_quoted_order_prevents_it(shop, harness):
     account = fresh("account")
     harness.a_shop(account=account)
-    order, quoted = shop.order(bank_reference=new_reference()), shop.order()
+    order = shop.order(bank_reference=new_reference())
+    quoted = shop.order()
     others = {"other_references": [order["bank_reference"]]}
     shop.entry(9_999, "thanks", **others)
     shop.entry(10_000, "thanks", collection_account=account, **others)
@@ -89,7 +90,8 @@ def test_another_amount_another_shops_account_or_a_quoted_order_prevents_it(shop
 
 
 def test_an_order_that_follows_its_credit_cannot_be_cancelled_and_is_funded(harness, pay):
-    shop, reference = HandlerShop(harness, currency="EUR", prefix="LATE"), new_reference("LATE")
+    shop = HandlerShop(harness, currency="EUR", prefix="LATE")
+    reference = new_reference("LATE")
     pay(tx(text="VIREMENT", e2e=reference))
     order = shop.order(bank_reference=reference)
     cancelled = an_event(f"/shops/{shop.id}", "order.cancelled", {"order_id": order["order_id"]})
@@ -100,7 +102,8 @@ def test_an_order_that_follows_its_credit_cannot_be_cancelled_and_is_funded(harn
 
 
 def test_a_queued_order_is_awaited_because_it_may_be_named_too(shop, harness, pay):
-    first, second = new_reference(), new_reference()
+    first = new_reference()
+    second = new_reference()
     orders = [shop.order(bank_reference=first)]
     with harness.backlog("payment.intake"):
         pay(tx(text=f"{first} or {second}"))

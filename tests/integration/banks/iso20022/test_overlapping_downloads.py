@@ -10,7 +10,8 @@ from tests.workflow_support.downloads import Scenario, cut
 from tests.workflow_support.iso_files import DAY
 from tests.workflow_support.statement_files import entry, mt940, statement, tx
 
-A, B = "ACME-100001", "ACME-100002"
+A = "ACME-100001"
+B = "ACME-100002"
 SWEEP = (":61:2612181218D25,00NTRFNONREF", ":86:Sweep")
 
 
@@ -111,7 +112,8 @@ def test_a_waiting_page_gains_its_entry_when_the_page_before_arrives(bank):
 
 def test_growing_intraday_reports_book_their_booked_entries_once(bank):
     bank.configure('book_by = "camt.052"')
-    first, pending = entry("25.00", tx("25.00", A)), entry("40.00", tx("40.00", B), more="<Sts>PDNG</Sts>")
+    first = entry("25.00", tx("25.00", A))
+    pending = entry("40.00", tx("40.00", B), more="<Sts>PDNG</Sts>")
     files = [
         statement("0", "25", first, pending),
         statement("0", "90", first, pending.replace("PDNG", "BOOK"), first),

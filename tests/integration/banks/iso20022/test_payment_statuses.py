@@ -24,7 +24,8 @@ def dated(report, time):
 @pytest.mark.parametrize("wrapper", [b"<conxml><Msg>%s</Msg><Msg>%s</Msg></conxml>", b"%s\n%s"])
 @pytest.mark.parametrize("order", [1, -1])
 def test_each_report_in_a_container_applies_to_its_own_file(connector, wrapper, order):
-    first, second = written(connector, "w-1"), written(connector, "w-2")
+    first = written(connector, "w-1")
+    second = written(connector, "w-2")
     reports = (iso.status_report(first, part="RJCT", reason="AM04"), iso.status_report(second, part="ACCP"))
     connector.receive("status.xml", wrapper % reports[::order])
     assert [connector.state("w-1"), connector.state("w-2")] == [("rejected", "AM04"), ("pending", None)]

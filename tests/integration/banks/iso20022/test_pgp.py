@@ -37,7 +37,8 @@ STATEMENT = iso.statement([iso.Entry("10.00", text=["ACME-1"])], "0.00", "10.00"
 
 class OpenPgp:
     def __init__(self, process, folder):
-        self.process, self.folder = process, folder
+        self.process = process
+        self.folder = folder
         self.keys = {
             "ours": self.ask("key", name="ours"),
             "locked": self.ask("key", name="locked", passphrase=PASSPHRASE),
@@ -62,7 +63,8 @@ class OpenPgp:
         return answer["result"]
 
     def write(self, content, to=("ours",), by=("bank",), form="binary", **options):
-        to, by = [self.keys[name]["public"] for name in to], [self.keys[name]["private"] for name in by]
+        to = [self.keys[name]["public"] for name in to]
+        by = [self.keys[name]["private"] for name in by]
         return b64decode(
             self.ask("write", content=b64encode(content).decode(), to=to, by=by, format=form, **options)
         )
@@ -151,7 +153,8 @@ def test_the_bank_reads_a_signed_payment_file_and_the_archive_has_plaintext(
     connector.forget_everything()
     connector.restart()
     connector.write()
-    [file], [sent] = connector.kept.names(), connector.profile.folders.out.iterdir()
+    [file] = connector.kept.names()
+    [sent] = connector.profile.folders.out.iterdir()
     assert sent.name == f"{file}.xml.pgp"
     assert pgp.read(sent, ours, form) == (f"{file}.xml", connector.kept.path(file).read_bytes())
     connector.receive("answer.pgp", pgp.write(iso.status_report(file, "RJCT"), to=[ours], form=form))

@@ -8,7 +8,8 @@ from banks.iso20022.formats.pain001 import read_payment_file
 from tests.workflow_support import iso_files as iso
 from tests.workflow_support.statement_files import entry, mt940, statement, tag, tx
 
-ONE, TWO = "0cc175b9c0f1b6a831c399e269772661", "92eb5ffee6ae2fec3ad71c777531578f"
+ONE = "0cc175b9c0f1b6a831c399e269772661"
+TWO = "92eb5ffee6ae2fec3ad71c777531578f"
 OLD_FILE = "HF-20261218-4a8a08f09d37b737"
 
 

@@ -54,7 +54,8 @@ def left(bank):
 
 def test_an_approver_sees_a_payers_masked_account(bank, harness):
     bank.send(statement("0", "5", entry("5.00", tx("5.00", "rent", payer="AT611904300234573201"))))
-    [data], bank_id = bank.emitted(), bank.profile.bank.id
+    [data] = bank.emitted()
+    bank_id = bank.profile.bank.id
     harness.send_bank_events(bank_credited(data, bank=bank_id))
     options = {"bank": bank_id, "line": data["statement_line"]}
     with harness.engine.connect() as connection:
@@ -146,7 +147,9 @@ class Payments:
     """Credits of 100.00 EUR, each from a file of its own, that reach Holdfast through the connector."""
 
     def __init__(self, bank, make_harness):
-        self.bank, self.make_harness, self.lines = bank, make_harness, {}
+        self.bank = bank
+        self.make_harness = make_harness
+        self.lines = {}
         self.harness = make_harness(ScriptedBank())
 
     def order(self, amount=10_000, *, refund_days=0, shop=None):
@@ -199,7 +202,8 @@ class Payments:
     def spared(self, *, days_later):
         """Apply retention at a later time; return the credits that keep their payer and their text."""
         now = datetime.now(UTC) + timedelta(days=days_later)
-        before, bank_id = now - timedelta(days=30), self.bank.profile.bank.id
+        before = now - timedelta(days=30)
+        bank_id = self.bank.profile.bank.id
         blank_bank_texts(self.bank.engine, before=before, now=now)
         with self.bank.engine.begin() as connection:
             retention_store.erase_payers(connection, bank_id, after=0, before=before, now=now)

@@ -28,7 +28,9 @@ from tests.workflow_support.statement_files import (
     tx,
 )
 
-A, B, C = "ACME-100001", "ACME-100002", "ACME-100003"
+A = "ACME-100001"
+B = "ACME-100002"
+C = "ACME-100003"
 DOLLARS = f'[[accounts]]\nid = "{OURS}"\ncurrency = "USD"\nholder = "The House"\n'
 
 
@@ -191,7 +193,8 @@ def test_whole_statements_on_the_pages_of_one_message_close(bank):
 
 def test_pages_close_a_day_that_is_booked_from_notifications(bank):
     bank.configure('book_by = "camt.054"')
-    first, second = entry("10.00", reference="R-1"), entry("20.00", reference="R-2")
+    first = entry("10.00", reference="R-1")
+    second = entry("20.00", reference="R-2")
     bank.send(camt054(first, second), camt053(block("0", "10", first, kinds=("OPBD", "ITBD")), page=1))
     bank.send(camt053(block("10", "30", second, kinds=("ITBD", "CLBD")), page=2, is_last=True))
     assert bank.closed() == [(0, 3000)]

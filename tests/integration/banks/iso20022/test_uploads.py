@@ -100,7 +100,9 @@ def test_after_a_crash_the_bank_has_a_payment_once_or_operators_are_told(connect
     is_suited = submit == "direct" or kind in ("folder", KINDS[0])
     reached = set()
     for number, (place, is_restored) in enumerate((p, r) for p in [*PLACES, None] for r in (False, True)):
-        payment, case, before = f"w-{number}", (place, is_restored), {*to_do(connector)}
+        payment = f"w-{number}"
+        case = (place, is_restored)
+        before = {*to_do(connector)}
         connector.pay(payment)
         if die(connector, place):
             reached.add(place)
@@ -157,7 +159,8 @@ def test_an_incomplete_upload_is_repeated_only_under_a_temporary_name(connector,
     server.full_at = 1
     with pytest.raises(OSError, match="disk full"):
         connector.write()
-    server.full_at, clock.skipped = None, 600
+    server.full_at = None
+    clock.skipped = 600
     connector.write()
     assert (bank.copies("w-0"), bank.copies("w-99"), len(to_do(connector))) == (
         (1, 1, 0) if submit == "rename" else (1, 0, 1)
@@ -253,7 +256,8 @@ def test_the_banks_answer_ends_an_unknown_outcome_and_beats_operators(connector,
 
 @pytest.mark.parametrize("resolution", Resolution)
 def test_a_resolution_takes_effect_once_whatever_is_restored(connector, resolution):
-    bank, file = Receiver(connector), unknown_file(connector)
+    bank = Receiver(connector)
+    file = unknown_file(connector)
     resolve(connector, file, resolution)
     [step] = connector.query("SELECT upload_step FROM connector.payment_files")
 

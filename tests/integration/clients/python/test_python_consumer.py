@@ -38,7 +38,8 @@ class ShopQueue:
     """The queue `events.acme`, and the shop's file."""
 
     def __init__(self, url, file: Path):
-        self.url, self.file = url, file
+        self.url = url
+        self.file = file
         self.write_file()
         with self.channel() as channel:
             queue, _ = shop_queue("acme")
@@ -102,7 +103,9 @@ class Handler:
     """Counts its calls, and fails for the ids in `failing`."""
 
     def __init__(self, *failing):
-        self.failing, self.calls, self.handled = set(failing), Counter(), []
+        self.failing = set(failing)
+        self.calls = Counter()
+        self.handled = []
 
     def __call__(self, event):
         self.calls[event.id] += 1
@@ -131,7 +134,8 @@ def cable(queue):
 
 @pytest.fixture
 def shop_login(queue, test_servers):
-    gate, user = Gate(test_servers.rabbitmq, queue.url), shop_user("acme", {"orders"})
+    gate = Gate(test_servers.rabbitmq, queue.url)
+    user = shop_user("acme", {"orders"})
     gate.admit(user)
     queue.write_file(gate.url(user))
     yield
@@ -139,7 +143,9 @@ def shop_login(queue, test_servers):
 
 
 def test_two_consumers_share_the_events_and_a_publisher_takes_none(queue, shop_login):
-    first, second, ids = Handler(), Handler(), [f"e-{number:02}" for number in range(20)]
+    first = Handler()
+    second = Handler()
+    ids = [f"e-{number:02}" for number in range(20)]
     with queue.consuming(first), queue.consuming(second), Publisher.from_file(queue.file) as publisher:
         queue.wait_for_consumers(2)
         for id_ in ids:
@@ -162,7 +168,8 @@ def test_publisher_leaves_a_backlog_alone(queue):
 
 def test_unknown_types_and_fields_arrive(queue):
     queue.put("e-1", type_="parcel.lost")
-    seen, consumer = [], Consumer.from_file(queue.file)
+    seen = []
+    consumer = Consumer.from_file(queue.file)
     consumer.run(lambda event: (seen.append(event), consumer.stop()))
     assert [(event.type, event.data["new_field"]) for event in seen] == [("parcel.lost", 1)]
 
@@ -195,7 +202,8 @@ def test_message_with_a_failing_event_is_left_for_the_next_consumer(queue):
 
 def test_failing_message_is_requeued_and_reaches_a_healthy_consumer(queue, monkeypatch):
     monkeypatch.setattr("holdfast_client.subscription._REQUEUE_SECONDS", 0.5)
-    broken, healthy = Handler("bad"), Handler()
+    broken = Handler("bad")
+    healthy = Handler()
     queue.put(["a", "bad"])
     with queue.consuming(broken):
         broken.wait_for("a")
@@ -402,7 +410,8 @@ def test_process_whose_loop_stops_in_a_handler_exits_and_loses_nothing(queue):
 
 
 def test_asyncio_handler_runs_on_the_loop_is_retried_and_finishes_its_message_when_cancelled(queue):
-    handler, threads = Handler("bad"), set()
+    handler = Handler("bad")
+    threads = set()
 
     async def main():
         async def handle(event):

@@ -89,7 +89,10 @@ class World:
     """A new shop, and what a case adds to it; `bank` is the bank that the recovery commands query."""
 
     def __init__(self, staff, name, bank=None):
-        self.staff, self.name, self.bank, self.harness = staff, name, bank, staff.harness
+        self.staff = staff
+        self.name = name
+        self.bank = bank
+        self.harness = staff.harness
         self.shop = self.harness.a_shop(fee_bps=1_000)
         self.platform = self.harness.platform(self.shop)
 
@@ -437,7 +440,8 @@ def a_lost_payout(world):
 @case("recover adopt refund")
 def a_lost_refund(world):
     sent = key_id("refund", world.shop, "refund", "r-1").hex
-    world.bank.words[sent], world.bank.amounts[sent] = BankStatus.SETTLED, (4_000, "CNY")
+    world.bank.words[sent] = BankStatus.SETTLED
+    world.bank.amounts[sent] = (4_000, "CNY")
     order = world.paid_order()["order_id"]
     return "--shop", world.shop, "--refund", "r-1", "--order", order, "--part", "s-1=40.00 CNY"
 
@@ -473,7 +477,8 @@ def an_unpaid_order(world):
 @case("order end-postponement")
 def a_postponed_order(world):
     execute(world.harness, AddShop(shop=world.shop, period_starts="delivery", postpone_days=90))
-    order, deliver_by = world.paid_order(), datetime.now(UTC) + timedelta(days=60)
+    order = world.paid_order()
+    deliver_by = datetime.now(UTC) + timedelta(days=60)
     world.harness.send_buyer_requests(order_postponed(world.shop, order, deliver_by))
     return world.shop, "--since", "2026-01-01T00:00:00Z"
 

@@ -32,10 +32,15 @@ class Staff:
     """ada and ben have every role, and sam only `support`."""
 
     def __init__(self, office, folder=None):
-        self.office, self.harness, self.folder = office, office.harness, folder
-        self.ada, self.ben, self.sam = office.ada, office.ben, office.sam
+        self.office = office
+        self.harness = office.harness
+        self.folder = folder
+        self.ada = office.ada
+        self.ben = office.ben
+        self.sam = office.sam
         self._spare = office.a_login("eve")
-        self._browsers, self._engines = {}, {}
+        self._browsers = {}
+        self._engines = {}
         self._sessions = office.leaving.enter_context(closing(KeptSessions()))
 
     def run(self, who, *arguments, stdin="", stream=StringIO, audited=False):
@@ -80,7 +85,8 @@ class Staff:
 
     def hire(self):
         """Register a new operator with every role, on the login of the last one, who is removed."""
-        name, spare = fresh("eve"), self._spare
+        name = fresh("eve")
+        spare = self._spare
         self.harness.execute(
             "UPDATE operators SET removed_at = now() WHERE login = :login AND removed_at IS NULL",
             login=spare.login,

@@ -59,7 +59,8 @@ def test_pending_approvals_carry_over_once_and_rejected_ones_do_not(staff):
 
 
 def test_an_approval_from_before_logins_becomes_a_proposal_if_its_author_is_an_operator(staff):
-    harness, shops = staff.harness, {}
+    harness = staff.harness
+    shops = {}
     harness.execute("UPDATE deployment SET proven_since = NULL")
     owner = type(staff.ada)("", "", "", staff.office.database_url)
     for name in NAMES:
@@ -93,7 +94,8 @@ def test_an_approval_from_before_logins_becomes_a_proposal_if_its_author_is_an_o
 @pytest.mark.parametrize(("checker", "is_reported"), [("ben", False), ("ada", True)])
 def test_the_audit_checks_a_second_call_as_0_3_logged_it(staff, checker, is_reported):
     """Its action refers to the checker's own request, which has no approver."""
-    world, login = World(staff, "withdrawal approve"), getattr(staff, checker).login
+    world = World(staff, "withdrawal approve")
+    login = getattr(staff, checker).login
     staff.propose(staff.ada, *world.case().maker, *WHY)
     action = staff.harness.value(
         """

@@ -101,7 +101,10 @@ def test_every_two_operator_command_has_a_row():
     ],
 )
 def test_only_a_standing_proposal_and_a_second_operator_execute_it(staff, name, proposal, monkeypatch):
-    harness, ada, ben, bank = staff.harness, staff.ada, staff.ben, ListingBank()
+    harness = staff.harness
+    ada = staff.ada
+    ben = staff.ben
+    bank = ListingBank()
     monkeypatch.setattr(restore_reconciliation, "HttpBank", lambda *_given, **_named: bank)
 
     def a_case():
@@ -158,7 +161,8 @@ def assert_reviewable(staff, name, number):
 
 def assert_audited(staff, numbers, action):
     """Both operators are on record, and the audit would notice if the approver were not."""
-    harness, logged = staff.harness, []
+    harness = staff.harness
+    logged = []
     for number in numbers:
         [done] = harness.execute("SELECT * FROM proposals WHERE proposal_id = :id", id=number)
         assert (done.state, done.proposed_login, done.decided_login) == (

@@ -11,7 +11,8 @@ OF_SELLER = "s-1 --holdback 2000 --holdback-bps 600"
 
 class Limits:
     def __init__(self, staff):
-        self.staff, self.shop = staff, World(staff, "seller limits").shop
+        self.staff = staff
+        self.shop = World(staff, "seller limits").shop
 
     def words(self, options):
         return "seller", "limits", self.shop, "--currency", "CNY", *options.split(), "--why", "risk"

@@ -8,7 +8,9 @@ from tests.workflow_support.events import DESTINATION
 
 def test_a_reviewer_sees_both_names_while_they_differ(staff, monkeypatch):
     world = World(staff, "")
-    shop, seller, harness = world.shop, world.seller(), world.harness
+    shop = world.shop
+    seller = world.seller()
+    harness = world.harness
     monkeypatch.delenv(KEY)
     require(harness, world.platform)
     harness.send_seller_requests(world.platform.verdict(seller, name="Eve Stranger"))

@@ -45,7 +45,9 @@ def _operators_shell(staff, monkeypatch, tmp_path):
 
 class NewShop:
     def __init__(self, staff):
-        self.staff, self.id, self.prefix = staff, fresh("shop"), a_code()
+        self.staff = staff
+        self.id = fresh("shop")
+        self.prefix = a_code()
         self.command = ("shop", "onboard", self.id, "--reference-prefix", self.prefix)
         self.command += ("--ed25519", a_public_key())
         self.file = Path(f"{self.id}.holdfast.json")
@@ -148,7 +150,8 @@ def test_an_amqp_shop_gets_a_signing_key_and_a_broker_user(staff, shop):
 
 
 def test_a_shop_that_exists_gets_no_key_even_from_an_earlier_proposal(staff, shop):
-    first, second = shop.propose(), shop.propose("--ed25519", a_public_key())
+    first = shop.propose()
+    second = shop.propose("--ed25519", a_public_key())
     assert shop.approve(first).exit_code == 0
     written = shop.file.read_bytes()
     for ran in (shop.approve(second), staff.run(staff.ada, *shop.command, *AMQP)):

@@ -49,7 +49,8 @@ def is_recent(written):
 def test_a_batch_that_shrank_shows_what_was_approved_and_all_that_were_left_out(staff):
     world, sellers = a_rush(staff, stays=6_000, goes=7_000, early=4_000)
     freeze(world, sellers["early"])
-    number, ben = propose_batch(world), staff.browser(staff.ben)
+    number = propose_batch(world)
+    ben = staff.browser(staff.ben)
     freeze(world, sellers["goes"])
 
     page = in_view(ben.approve(number, staff.ben.password))
@@ -70,9 +71,11 @@ def test_a_batch_that_shrank_shows_what_was_approved_and_all_that_were_left_out(
 
 def test_a_batch_that_approves_nothing_is_not_reported_as_done(staff):
     world, sellers = a_rush(staff, only=6_000)
-    number, ben = propose_batch(world), staff.browser(staff.ben)
+    number = propose_batch(world)
+    ben = staff.browser(staff.ben)
     freeze(world, sellers["only"])
-    approved, proposed_again = ben.approve(number, staff.ben.password), run_batch_form(world)
+    approved = ben.approve(number, staff.ben.password)
+    proposed_again = run_batch_form(world)
     for page in (approved, proposed_again):
         shown = in_view(page)
         assert ("Nothing was changed" in shown, is_green(page), "Done" in shown) == (True, False, False)
@@ -127,7 +130,8 @@ def test_a_batchs_download_has_every_withdrawal_with_its_enrolment_and_masked_ac
 
 
 def test_a_carry_overs_download_has_every_seller_as_enrolled_by_now(staff):
-    world, ben = World(staff, "shop carry-over"), staff.browser(staff.ben)
+    world = World(staff, "shop carry-over")
+    ben = staff.browser(staff.ben)
     sellers = ["@SUM(A1)", *(f"old-{number:02}" for number in range(19))]
     listed = "seller_id,amount,currency\n" + "".join(f"{seller},5.00,CNY\n" for seller in sellers)
     number, _ = staff.propose(staff.ada, *world.case().maker, *WHY, stdin=listed)
@@ -156,8 +160,11 @@ def test_only_a_proposal_with_a_list_has_a_download(staff):
 
 
 def test_all_actions_of_a_shop_and_of_a_seller_include_those_logged_under_other_subjects(staff):
-    world, other, ben = World(staff, "shop carry-over"), World(staff, ""), staff.browser(staff.ben)
-    carry_over, seller = world.case(), world.seller()
+    world = World(staff, "shop carry-over")
+    other = World(staff, "")
+    ben = staff.browser(staff.ben)
+    carry_over = world.case()
+    seller = world.seller()
     _, approval = staff.propose(staff.ada, *carry_over.maker, *WHY, stdin=carry_over.stdin)
     assert staff.run_printed(staff.ben, approval).exit_code == 0
     staff.run(staff.ada, "provider", "add", fresh("psp"), "--shop", world.shop, "--format", "generic", *WHY)

@@ -118,7 +118,8 @@ def test_an_approver_is_asked_again_when_the_password_changes(staff):
 
 def test_an_approver_sees_the_debt_that_a_clawback_causes(staff):
     world, maker, number, _ = proposed(staff, "claim add")
-    seller, ben = maker[maker.index("--seller") + 1], staff.browser(staff.ben)
+    seller = maker[maker.index("--seller") + 1]
+    ben = staff.browser(staff.ben)
     shown = ben.get(f"/proposal?id={number}")
     assert "Available now 90.00 CNY" in text_of(shown)
     assert "Debt afterwards 10.00 CNY" in text_of(shown)
@@ -164,7 +165,8 @@ def test_a_bare_integer_is_confirmed_on_a_terminal(staff, name, asked):
 
 
 def test_a_printed_command_quotes_a_sellers_id(staff):
-    world, seller = World(staff, ""), "-s '1'; $x"
+    world = World(staff, "")
+    seller = "-s '1'; $x"
     staff.harness.send_seller_requests(world.platform.enrols(seller))
     staff.harness.released_order(world.shop, splits={seller: 1_000})
     assert (

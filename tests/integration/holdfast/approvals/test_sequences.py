@@ -24,7 +24,8 @@ STEPS = st.lists(
 
 def subject(world):
     """Return the commands that propose, confirm and object, and SQL that counts the payments."""
-    shop, maker = world.shop, world.case().maker
+    shop = world.shop
+    maker = world.case().maker
     paid = "SELECT count(*) FROM transfers JOIN payouts USING (payout_id) WHERE shop_id = :shop"
     match world.name:
         case "withdrawal approve":
@@ -48,12 +49,15 @@ def subject(world):
 @example(steps=[("propose", "eve", 0), ("remove", "ada", 0), ("confirm", "ben", 0)])
 @example(steps=[("propose", "ada", 0), ("object", "ada", 0), ("approve", "ben", 1), ("confirm", "ben", 0)])
 def test_it_pays_only_on_two_standing_approvals(staff, name, steps):  # noqa: C901 - one branch for each act
-    harness, world = staff.harness, World(staff, name)
+    harness = staff.harness
+    world = World(staff, name)
     people = {"ada": staff.ada, "ben": staff.ben, "sam": staff.sam, "eve": staff.hire()}
     *commands, count_paid = subject(world)
     commands = dict(zip(("propose", "confirm", "object"), commands, strict=True))
     # The oracle: who has said yes in which proposal, and has not lost it since.
-    standing, numbers, objected = {}, [], False
+    standing = {}
+    numbers = []
+    objected = False
     for act, who, back in steps:
         number = numbers[-1 - back % len(numbers)] if numbers else 10**9
         if act in commands:
@@ -94,7 +98,8 @@ def test_it_pays_only_on_two_standing_approvals(staff, name, steps):  # noqa: C9
 
 @pytest.mark.parametrize("lapse", ["reject", "expire"])
 def test_a_withdrawal_stays_stopped_when_its_proposed_rejection_lapses(staff, lapse):
-    harness, world = staff.harness, World(staff, "")
+    harness = staff.harness
+    world = World(staff, "")
     seller = world.seller()
     harness.send_seller_requests(world.platform.changes_password(seller, old=PASSWORD, new="stolen by now"))
     harness.seller_withdraws(

@@ -34,7 +34,8 @@ def test_ending_the_passkey_requirement_needs_two_even_outside_production(staff,
 
 
 def test_the_approver_sees_how_many_sellers_stop_and_ending_it_always_needs_two(staff, world):
-    harness, option = staff.harness, ("shop", "add", world.shop, "--verification")
+    harness = staff.harness
+    option = ("shop", "add", world.shop, "--verification")
     harness.send_seller_requests(world.platform.verdict(world.seller()))
     seller = world.seller()
     harness.execute("UPDATE deployment SET production = true")
@@ -61,9 +62,11 @@ def test_an_approval_does_not_override_a_negative_verdict_since_the_proposal(sta
 
 
 def test_the_console_shows_the_state_and_changes_it(staff, world):
-    seller, ada = world.seller(), staff.browser(staff.ada)
+    seller = world.seller()
+    ada = staff.browser(staff.ada)
     staff.harness.execute("UPDATE shops SET verification_since = now() WHERE shop_id = :s", s=world.shop)
-    page, whom = f"/seller?shop={world.shop}&id={seller}", f"shop={world.shop}&seller={seller}"
+    page = f"/seller?shop={world.shop}&id={seller}"
+    whom = f"shop={world.shop}&seller={seller}"
     assert "The seller is not verified." in ada.read(page)
     form = {"reference": "case-7", "valid_until": "2999-01-01", "why": "x"}
     proposal = ada.run(f"/actions/seller-verify?{whom}", staff.ada.password, **form)

@@ -92,7 +92,8 @@ def test_a_carry_over_shows_its_file_and_who_is_enrolled_or_was_paid_by_now(staf
 
 def test_both_operators_are_warned_of_damaged_ids_even_in_a_proposal_of_0_8(staff):
     world = World(staff, "shop carry-over")
-    maker, listed = world.case().maker, "seller_id,amount,currency\n123,70,CNY\n01-Mar,30,CNY\n"
+    maker = world.case().maker
+    listed = "seller_id,amount,currency\n123,70,CNY\n01-Mar,30,CNY\n"
     checked = staff.run(staff.ada, "shop", "check-carry-over", world.shop, "--file", "-", stdin=listed)
     assert (checked.exit_code, "line 3: 01-Mar looks like a date" in checked.out) == (1, True)
     made = staff.run(staff.ada, *maker, *WHY, stdin=listed)
@@ -122,10 +123,12 @@ def test_a_raised_fee_is_not_called_a_new_shop():
 
 @pytest.mark.parametrize("name", ["shop destination add", "seller destination add"])
 def test_an_approver_compares_the_whole_account(staff, name, monkeypatch):
-    number, ben = proposed(staff, name), staff.browser(staff.ben)
+    number = proposed(staff, name)
+    ben = staff.browser(staff.ben)
     monkeypatch.delenv("HOLDFAST_ENCRYPTION_KEY")
     # The masked number is the same.
-    other, typed = f"{IBAN[:8]}9{IBAN[9:]}", f"{IBAN[:4].lower()} {IBAN[4:]}"
+    other = f"{IBAN[:8]}9{IBAN[9:]}"
+    typed = f"{IBAN[:4].lower()} {IBAN[4:]}"
     unchecked = ben.read(f"/proposal?id={number}")
     assert ("Account DE89…3000" in unchecked, IBAN in unchecked) == (True, False)
     for account, status, exit_code in ((other, 409, 1), (typed, 200, 0)):
@@ -154,7 +157,8 @@ def test_no_other_file_of_a_proposal_is_disclosed(staff):
 
 
 def test_a_shops_fees_are_paid_out_from_its_page(staff):
-    world, ada = World(staff, ""), staff.browser(staff.ada)
+    world = World(staff, "")
+    ada = staff.browser(staff.ada)
     world.shop_account()
     link = html.unescape(
         re.search(r'href="([^"]*)">Pay out CNY fees', ada.get(f"/shop?id={world.shop}").text)[1]

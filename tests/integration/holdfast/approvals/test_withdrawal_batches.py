@@ -28,13 +28,15 @@ def test_the_list_shrinks_and_never_grows(staff):
 def test_the_console_proposes_it_and_the_approver_sees_what_to_check(staff):
     world, sellers = a_rush(staff, small=2_000, large=6_000, out=4_000)
     freeze(world, sellers["out"])
-    ada, ben = staff.browser(staff.ada), staff.browser(staff.ben)
+    ada = staff.browser(staff.ada)
+    ben = staff.browser(staff.ben)
     form = f"/actions/withdrawal-approve-batch?shop={world.shop}"
     assert form in ada.get(f"/shop?id={world.shop}").text
     token = value_of(ada.submit(form, currency="CNY", why="moving in"), "token")
     number = ada.submit("/confirm", token=token, password=staff.ada.password).url.params["id"]
 
-    page, printed = ben.read(f"/proposal?id={number}"), staff.run(staff.ben, "proposal", "show", number).out
+    page = ben.read(f"/proposal?id={number}")
+    printed = staff.run(staff.ben, "proposal", "show", number).out
     assert all(fact in page for fact in ("Withdrawals 2", "Amount 80.00 CNY"))
     assert all(fact in printed for fact in ("withdrawals=2", "amount=80.00 CNY"))
     for shown in (" ".join(one.replace(":", "").split()) for one in (page, printed)):

@@ -167,7 +167,8 @@ def test_a_script_on_a_terminal_is_not_asked_with_json(shop):
 
 
 def test_declining_a_proposed_request_by_its_event_rejects_the_proposal(shop, staff):
-    event, refused = shop.send(shop.platform.requests_reset("ann")), shop.platform.requests_reset("ann")
+    event = shop.send(shop.platform.requests_reset("ann"))
+    refused = shop.platform.requests_reset("ann")
     shop.harness.send_seller_requests(refused)
     reset = ("seller", "reset-password", shop.shop, "ann", *WHY)
     number, _ = staff.propose(staff.ada, *reset, "--event", event, "--identity-check", "call")
@@ -196,7 +197,8 @@ def test_a_batch_names_every_reset_even_after_an_approval_that_came_too_early(sh
     shop.enrol("bob")
     for seller in ("ann", "bob"):
         reset_without_a_check(shop, seller)
-    number, ben = shop.propose_batch(), staff.browser(staff.ben)
+    number = shop.propose_batch()
+    ben = staff.browser(staff.ben)
     assert shop.run("ada", "shop", "suspend", shop.shop, *WHY).exit_code == 0
     assert "stays open" in shop.run("ben", "proposal", "approve", number).err
     assert shop.run("ada", "shop", "resume", shop.shop, *WHY).exit_code == 0

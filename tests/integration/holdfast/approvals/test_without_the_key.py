@@ -59,7 +59,9 @@ def test_any_operator_gets_signed_evidence(staff, tmp_path):
 
 def test_only_the_requester_of_an_approved_export_can_read_it(staff, monkeypatch):
     world = World(staff, "")
-    shop, seller, other = world.shop, world.seller(), world.seller()
+    shop = world.shop
+    seller = world.seller()
+    other = world.seller()
 
     def is_refused(who, whom=seller):
         ran = staff.run(who, "seller", "export", shop, whom)
@@ -89,7 +91,8 @@ def test_only_the_requester_of_an_approved_export_can_read_it(staff, monkeypatch
 
 
 def test_operators_and_the_export_show_since_when_there_is_a_passkey(staff):
-    world, harness = World(staff, ""), staff.harness
+    world = World(staff, "")
+    harness = staff.harness
     seller = (world.shop, world.seller())
     assert "passkey" not in staff.run(staff.sam, "seller", "show", *seller).out
     execute(harness, UpdateShop(shop=world.shop, require_passkey=True))

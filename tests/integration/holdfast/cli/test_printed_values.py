@@ -17,7 +17,8 @@ def line_with(text, printed):
 
 
 def test_trace_shows_what_was_released_and_outbox_rows_only_if_asked(set_up, harness):
-    shop, order = harness.a_shop(fee_bps=250), order_data(splits={"s-1": 10_000})
+    shop = harness.a_shop(fee_bps=250)
+    order = order_data(splits={"s-1": 10_000})
     harness.send_orders(order_paid(shop, order))
     harness.send_bank_events(bank_credited(credit_data(order)))
     harness.send_buyer_requests(refund_requested(shop, order, {"s-1": 2_000}))

@@ -50,7 +50,8 @@ def test_a_proposed_payout_to_a_closed_shops_seller_is_rejected(set_up, harness,
 def test_a_shop_payout_without_a_bank_status_is_resolved(set_up, make_harness, monkeypatch):
     monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")
     harness = make_harness(ScriptedBank(submit=[NO_ANSWER], find=[NO_ANSWER]))
-    shop, why = harness.a_shop(fee_bps=1_000), ("--why", "a test")
+    shop = harness.a_shop(fee_bps=1_000)
+    why = ("--why", "a test")
     harness.released_order(shop, splits={"s-1": 100_000})
     set_up("shop", "destination", "add", shop, "main", "--file", "-", *why, stdin=json.dumps(DESTINATION))
     fees = ("--from", "fees", "--amount", "4000", "--currency", "CNY", "--to", "main")

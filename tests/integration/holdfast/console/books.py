@@ -107,7 +107,8 @@ def _orders_and_statement(harness, day):
         an_order(f"o-{1000 + n}", {SELLERS[n % len(SELLERS)]: amounts.randrange(4_000, 90_000, 5)})
         for n in range(_PAST_ORDERS)
     ]
-    mistyped, unpaid = an_order("o-2000", {"s-2": 18_450}), an_order("o-2001", {"s-4": 18_450})
+    mistyped = an_order("o-2000", {"s-2": 18_450})
+    unpaid = an_order("o-2001", {"s-4": 18_450})
     harness.send_orders(
         *(order_paid(SHOP, one, event_id=f"e-{one['order_id']}") for one in (*orders, mistyped, unpaid))
     )

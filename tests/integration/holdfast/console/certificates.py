@@ -9,11 +9,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 
 def a_certificate(folder):
-    key, name, now = (
-        ec.generate_private_key(ec.SECP256R1()),
-        x509.Name.from_rfc4514_string("CN=console"),
-        datetime.now(UTC),
-    )
+    key = ec.generate_private_key(ec.SECP256R1())
+    name = x509.Name.from_rfc4514_string("CN=console")
+    now = datetime.now(UTC)
     certificate = (
         x509.CertificateBuilder(
             name, name, key.public_key(), 1, now - timedelta(days=1), now + timedelta(days=1)

@@ -101,7 +101,8 @@ class Office:
     def a_login(self, name, *, roles=None, options="IN ROLE {operator}") -> Login:
         """Create a database login; with `roles`, also register it as an operator."""
         options = options.format(**group_roles())
-        login, password = f"{name}_{secrets.token_hex(4)}", canaries.plant(f"p@ss /&{secrets.token_hex(8)}")
+        login = f"{name}_{secrets.token_hex(4)}"
+        password = canaries.plant(f"p@ss /&{secrets.token_hex(8)}")
         self.administer(f"CREATE ROLE {{}} LOGIN PASSWORD '{cheap_verifier(password)}' {options}", login)
         self.leaving.callback(self.administer, "DROP ROLE {}", login)
         if roles:
@@ -158,9 +159,11 @@ def open_office(database_url, broker_url="amqp://unused@unused.invalid/") -> Ite
         leaving.enter_context(pytest.MonkeyPatch.context()).setattr(readings, "_LONG_WAIT_SECONDS", 50.0)
         office = Office(database_url, leaving)
         engine = leaving.enter_context(database_engine(database_url))
-        office.books, office.harness = fill(engine), Harness(engine)
+        office.books = fill(engine)
+        office.harness = Harness(engine)
         leaving.callback(office.harness.close)
-        office.ada, office.ben = office.a_login("ada"), office.a_login("ben")
+        office.ada = office.a_login("ada")
+        office.ben = office.a_login("ben")
         register_operators(database_url, [(one.name, one.url) for one in (office.ada, office.ben)])
         office.sam = office.a_login("sam", roles=["support"])
         stopping = threading.Event()

@@ -295,7 +295,8 @@ def test_behind_a_proxy_only_the_proxy_is_served_and_names_the_client(office):
 
 
 def test_a_login_works_only_for_the_person_whom_the_proxy_names(office):
-    ada, ben = office.ada, office.ben
+    ada = office.ada
+    ben = office.ben
     settings = {
         "console_url": "https://console.example.com",
         "console_proxies": "127.0.0.1",

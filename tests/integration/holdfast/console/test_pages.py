@@ -290,7 +290,8 @@ def test_a_body_is_shown_only_on_request_to_finance_or_admin_masked_and_bounded(
 
 
 def test_text_from_outside_stays_text(office, ada):
-    harness, escaped = office.harness, quote(HOSTILE, safe="")
+    harness = office.harness
+    escaped = quote(HOSTILE, safe="")
     order = an_order(HOSTILE, {HOSTILE: 4_242}, buyer_id=HOSTILE, bank_reference="ODD-1")
     harness.send_orders(order_paid(SHOP, order))
     harness.send_buyer_requests(dispute_opened(SHOP, order, dispute_id=HOSTILE, reason=HOSTILE))
@@ -341,7 +342,8 @@ def test_providers_settlements_are_listed_once_there_are_any(office, ada):
     assert "Provider settlements" not in ada.read("/bank")
     harness = office.harness
     shop = CardShop(harness, currency="EUR")
-    provider, lines = shop.provider, [line("other", gross=12_345)]
+    provider = shop.provider
+    lines = [line("other", gross=12_345)]
     [paid] = parts_of(provider, "po-4711", lines, currency="EUR")
     [unknown] = parts_of("nobody", HOSTILE, [line("fee", gross=-200)], currency="EUR")
     harness.send_bank_events(provider_settled(paid), provider_settled(unknown))
@@ -380,7 +382,8 @@ def test_money_released_before_its_credit_is_still_owed(office):
 
 def test_chargebacks_that_sellers_have_borne_are_not_awaited(office):
     shop = CardShop(office.harness, currency="PLN", fee_bps=1_000)
-    held, released = shop.order(10_000), shop.order(32_000)
+    held = shop.order(10_000)
+    released = shop.order(32_000)
     shop.order(700)
     shop.settle(line("payment", held), line("payment", released))
     shop.release(released)
@@ -393,7 +396,9 @@ def test_chargebacks_that_sellers_have_borne_are_not_awaited(office):
 
 
 def test_the_bank_page_has_the_items_in_transit_that_make_a_row_add_up(office, ada):
-    harness, day, account = office.harness, office.books.day, "CH-TRANSIT"
+    harness = office.harness
+    day = office.books.day
+    account = "CH-TRANSIT"
     shop = HandlerShop(
         harness,
         currency="CHF",

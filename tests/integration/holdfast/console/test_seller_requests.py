@@ -66,7 +66,8 @@ def test_each_request_is_shown_with_its_answer(sam, shop):
 
 
 def test_each_registration_of_a_passkey_is_shown(office, sam):
-    shop, phone = HandlerShop(office.harness), Device()
+    shop = HandlerShop(office.harness)
+    phone = Device()
     shop.enrol("s-2")
     execute(shop.harness, UpdateShop(shop=shop.id, require_passkey=True))
     first = {"event_id": "e-1", "sealed": {"new_passkey": phone.register("e-1")}}

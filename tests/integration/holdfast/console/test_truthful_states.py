@@ -74,7 +74,8 @@ def read(browser, what, shop, id_):
 
 
 def an_order(harness, *, paid=True):
-    shop, order = harness.a_shop(), order_data(splits={"s-1": 123_450}, currency="EUR")
+    shop = harness.a_shop()
+    order = order_data(splits={"s-1": 123_450}, currency="EUR")
     harness.send_orders(order_paid(shop, order))
     if paid:
         harness.send_bank_events(bank_credited(credit_data(order)))

@@ -29,7 +29,8 @@ class Machine:
     """A shell on the machine that Holdfast is installed on, with this test's values for the page's."""
 
     def __init__(self, servers, folder, endpoint):
-        self.servers, self.folder = servers, folder
+        self.servers = servers
+        self.folder = folder
         self.sellers_port = choose_ports(folder / "page.json", ["sellers"])["sellers"]
         # Without root, curl is not in a system folder.
         self.variables = {"PATH": f"{BIN}:{os.environ['PATH']}", "CURL_CA_BUNDLE": str(servers.ca.file)}

@@ -48,7 +48,8 @@ class PlainServers:
             management.ssl.certfile = {self.certificate}
             management.ssl.keyfile = {self.key}
         """.replace("    ", "")
-        key, rules = folder / "postgres.key", folder / "pg_hba.conf"
+        key = folder / "postgres.key"
+        rules = folder / "pg_hba.conf"
         shutil.copy(self.key, key)
         rules.write_text("hostssl all all 127.0.0.1/32 scram-sha-256\n")
         settings = {"ssl": "on", "ssl_cert_file": self.certificate, "ssl_key_file": key, "hba_file": rules}

@@ -99,7 +99,8 @@ def test_the_install_page_leads_to_an_order_and_a_paid_withdrawal(
         assert not_checked(report) == {"bank", "broker", "encryption"}
         assert "holdfast_audit_login" not in json.dumps(report)
         check_as_an_operator(machine)
-        key, out = outsider.Ed25519Key(), tmp_path / "bolt.json"
+        key = outsider.Ed25519Key()
+        out = tmp_path / "bolt.json"
         onboard = f"holdfast shop onboard bolt --protection-days 5 --reference-prefix BOLT --out {out}"
         proposed = run_as("ada", f"{onboard} --ed25519 {key.public} --broker-url {servers.broker_url}")
         run_as("ben", f"holdfast proposal approve {proposed['proposal']}")
@@ -479,7 +480,8 @@ class TestInterruptedInstallation:
             operators={"ada": None, "ben": make_verifier(PASSWORDS["ben"])},
             name="staging",
         )
-        done, before = set(), state_of(servers, folder)
+        done = set()
+        before = state_of(servers, folder)
         while steps := [
             step for step in Installation(request).plan(pytest.fail) if step.description not in done
         ]:
@@ -717,7 +719,8 @@ class TestTwoInstallationsInOneDatabase:
             for worker in workers:
                 worker.wait_until_ready()
             for schema, folder in folders.items():
-                key, scopes = outsider.Ed25519Key(), ("--scope", "orders", "--scope", "sellers")
+                key = outsider.Ed25519Key()
+                scopes = ("--scope", "orders", "--scope", "sellers")
                 for command in (
                     ("shop", "add", "acme", "--protection-days", 5, "--reference-prefix", "ACME"),
                     ("shop", "key", "add", "acme", *scopes, "--ed25519", key.public),

@@ -21,7 +21,8 @@ from workers.query.monitoring.gauges import read_gauges
 
 PAGE = Path(__file__).parents[4] / "docs/operate/monitoring.md"
 SEGMENT = 16 << 20
-FAILS, WAITING = "holdfast_wal_archiving_fails", "holdfast_wal_unarchived_bytes"
+FAILS = "holdfast_wal_archiving_fails"
+WAITING = "holdfast_wal_unarchived_bytes"
 
 
 class Server(Member):
@@ -153,7 +154,8 @@ def test_the_history_file_of_a_long_backup_is_no_backlog(server):
 def test_a_refused_wal_function_costs_only_the_backlog(server):
     server.run("REVOKE EXECUTE ON FUNCTION pg_current_wal_lsn FROM PUBLIC")
     try:
-        gauges, found = server.gauges(), server.examine()
+        gauges = server.gauges()
+        found = server.examine()
     finally:
         server.run("GRANT EXECUTE ON FUNCTION pg_current_wal_lsn TO PUBLIC")
     assert (gauges[FAILS], gauges.get(WAITING), found["archiving"].level) == (0, None, "ok")
@@ -192,7 +194,8 @@ def test_a_backup_is_missing_then_recent_then_overdue_then_no_longer_expected(se
 def test_a_mistyped_limit_is_an_error_and_keeps_the_alert_on(server):
     server.record_backup("database")
     server.configure(holdfast__database_backup_hours="26h")
-    found, gauges = server.examine()["backups"], server.gauges()
+    found = server.examine()["backups"]
+    gauges = server.gauges()
     assert (found.ok, found.detail) == (False, "`holdfast.database_backup_hours` is not a number of hours")
     assert gauges["holdfast_backup_age_seconds database"] > gauges["holdfast_backup_max_age_seconds database"]
 

@@ -53,7 +53,10 @@ def warning():
 
 
 def test_a_shop_is_named_before_its_first_order_in_pounds(operate, open_shop):
-    new, short, euros, unfit = open_shop("NEW"), open_shop("Q"), open_shop("EU", "EUR"), open_shop("A-")
+    new = open_shop("NEW")
+    short = open_shop("Q")
+    euros = open_shop("EU", "EUR")
+    unfit = open_shop("A-")
     euros.order(bank_reference=derive_reference("EU", euros.id, "o-1"))
     assert warning() == ""
     operate("bank", "account", "add", "sim", ACCOUNT, "--currency", "GBP", "--purpose", "clients")

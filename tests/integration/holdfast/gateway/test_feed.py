@@ -22,7 +22,10 @@ class Poller:
     """A shop that polls, and writes the events that it should get."""
 
     def __init__(self, engine):
-        self.engine, self.shop, self.cursor, self.received = engine, fresh("shop"), "", []
+        self.engine = engine
+        self.shop = fresh("shop")
+        self.cursor = ""
+        self.received = []
 
     def write(self, connection, *, minutes=0, xact="DEFAULT", event_id=None, size=0):
         event_id = event_id or uuid4()
@@ -88,7 +91,8 @@ def test_no_order_of_commits_skips_or_repeats_an_event(engine, poller, commits):
 
 def test_an_empty_feed_has_a_cursor_and_events_older_than_transaction_ids_come_first(poller):
     assert (poller.poll(), bool(poller.cursor)) == ([], True)
-    new, old = poller.commit(), sorted(poller.commit(xact="NULL") for _ in range(5))
+    new = poller.commit()
+    old = sorted(poller.commit(xact="NULL") for _ in range(5))
     poller.receive([new, *old])
     assert poller.received == [*old, new]
     cursor = poller.cursor
@@ -98,7 +102,8 @@ def test_an_empty_feed_has_a_cursor_and_events_older_than_transaction_ids_come_f
 @pytest.mark.parametrize("is_replayed", [False, True])
 def test_after_a_restore_events_with_reused_transaction_ids_are_served(poller, is_replayed):
     old = [poller.commit(minutes=-500, xact="'10'"), poller.commit(minutes=-400, xact="'11'")]
-    kept, lost = poller.commit(xact="'20'"), poller.commit(minutes=5, xact="'90'")
+    kept = poller.commit(xact="'20'")
+    lost = poller.commit(minutes=5, xact="'90'")
     poller.receive([*old, kept, lost])
     poller.change("DELETE FROM events WHERE event_id = :id", id=lost)
     new = [poller.commit(minutes=9, xact="'21'"), poller.commit(minutes=9, xact="'95'")]

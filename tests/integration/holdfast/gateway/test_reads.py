@@ -132,7 +132,8 @@ def test_each_order_is_listed_under_the_state_that_it_has(harness, shop):
 
 def test_the_net_commission_is_what_the_shop_has_kept(harness, shop):
     execute(harness, AddShop(shop=shop.id, fee_bps=1_000, refund_days=14))
-    held, sold = shop.order(6_000), shop.sell(a=6_000)
+    held = shop.order(6_000)
+    sold = shop.sell(a=6_000)
 
     def fees(order):
         details = shop.details(order)
@@ -168,7 +169,8 @@ def test_an_order_has_what_its_provider_refunded_and_what_was_charged_back(harne
 
 def test_a_recalled_transfer_is_charged_back_and_a_declared_refund_is_not(harness, shop):
     execute(harness, AddShop(shop=shop.id, fee_bps=1_000, refund_days=14))
-    recalled, refunded = shop.sell(a=6_000), shop.sell(b=6_000)
+    recalled = shop.sell(a=6_000)
+    refunded = shop.sell(b=6_000)
     shop.refunds(refunded, {"b": 3_000}, "r-1")
     harness.send_bank_events(events.bank_debited(events.debit_data(recalled)))
     both = map(shop.details, (recalled, refunded))
@@ -195,7 +197,8 @@ def test_withdrawals_refunds_and_disputes_are_listed_by_state_and_seller(harness
     harness.send_buyer_requests(events.dispute_resolved(shop.id, "d-1"))
     shop.disputes(order, "d-2", seller_ids=["s-2"])
     for name, whose in (("withdrawals", None), ("refunds", "s-1"), ("disputes", "s-1")):
-        first, second = f"{name[0]}-1", f"{name[0]}-2"
+        first = f"{name[0]}-1"
+        second = f"{name[0]}-2"
         assert shop.ids(name, limit=1) == [second, first]
         states = [one["state"] for one in shop.get(name)["items"]]
         assert [shop.ids(name, state=state) for state in states] == [[second], [first]]

@@ -87,7 +87,8 @@ def test_each_waits_for_its_servers_logs_each_cause_and_drains(
         for child in children.values():
             child.send_signal(signal.SIGTERM)
         for child in children.values():
-            code, log = child.wait(PATIENCE_SECONDS), child.log.read_text()
+            code = child.wait(PATIENCE_SECONDS)
+            log = child.log.read_text()
             events = ("worker_stopping", "worker_stopped", "worker_drain_incomplete")
             assert (code, *map(log.count, events)) == (0, 1, 1, 0), log
             assert log.count("database_awaited") <= 1, log

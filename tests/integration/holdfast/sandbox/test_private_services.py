@@ -42,7 +42,8 @@ def test_blank_database_has_no_tables(blank_database_url: str) -> None:
 
 
 def test_vhosts_do_not_see_each_others_queues(make_vhost: Callable[[], str]) -> None:
-    first, second = make_vhost(), make_vhost()
+    first = make_vhost()
+    second = make_vhost()
     queue = f"mine-{secrets.token_hex(4)}"
     one = pika.BlockingConnection(pika.URLParameters(first))
     other = pika.BlockingConnection(pika.URLParameters(second))
@@ -121,7 +122,9 @@ def test_broker_stops_on_a_full_disk_and_recovers_with_free_space(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     services = services_in(tmp_path, database=False)
-    broker, disk, done = services.rabbitmq, Mock(free=0), threading.Event()
+    broker = services.rabbitmq
+    disk = Mock(free=0)
+    done = threading.Event()
     assert broker is not None
     runs: dict[str, bool] = {}
 

@@ -91,7 +91,8 @@ def test_a_held_order_shows_its_price_its_refund_and_the_rest(harness, page_of):
 
 def test_the_seller_gets_what_the_page_announced(harness, page_of):
     shop = HandlerShop(harness, currency="EUR", fee_bps=1_000)
-    postage, refunded = paid(shop, 108_00, fee=18_00), paid(shop, 100_00)
+    postage = paid(shop, 108_00, fee=18_00)
+    refunded = paid(shop, 100_00)
     refund(shop, postage, (8_00, 8_00))
     refund(shop, refunded, 40_00)
     # The commission on each is 0.02, and would be 0.08 on their sum.
@@ -252,7 +253,8 @@ def test_a_refund_of_postage_and_a_reversed_repayment_have_their_kinds(harness, 
 @pytest.mark.parametrize("postings_a_part", [0, 2, 1_000])
 def test_the_totals_equal_the_sellers_report_in_any_parts(harness, page_of, monkeypatch, postings_a_part):
     monkeypatch.setattr(sales, "_POSTINGS_A_PART", postings_a_part)
-    market, zone = Market(harness), ZoneInfo("Asia/Shanghai")
+    market = Market(harness)
+    zone = ZoneInfo("Asia/Shanghai")
     harness.execute("UPDATE shops SET refund_days = 14 WHERE shop_id = :shop", shop=market.shop)
     start = datetime.now(zone).replace(day=1, hour=0, minute=0, second=0, microsecond=0)
     end = start + timedelta(62)
@@ -266,7 +268,9 @@ def test_the_totals_equal_the_sellers_report_in_any_parts(harness, page_of, monk
     execute(harness, AddClawback(**named, amount="12.00 EUR"))
     execute(harness, CreditSeller(**named, credit="c-1", amount="3.00 EUR"))
 
-    read, totals, parts = page_of(market.shop), Counter(), 0
+    read = page_of(market.shop)
+    totals = Counter()
+    parts = 0
     part = {"next": start.isoformat()}
     while part["next"]:
         part = read("statement-totals", **{"from": part["next"], "to": end.isoformat()})

@@ -75,7 +75,8 @@ def test_every_response_has_the_security_headers_and_the_document_has_no_form(ad
 
 
 def test_only_the_token_of_a_live_link_opens_anything(market, url):
-    live, expired = market.link("ada"), market.link("ada")
+    live = market.link("ada")
+    expired = market.link("ada")
     market.harness.execute(
         "UPDATE seller_links SET created_at = created_at - interval '31 minutes',"
         " expires_at = expires_at - interval '31 minutes' WHERE link_id = :id",

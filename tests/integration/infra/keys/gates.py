@@ -66,7 +66,8 @@ def order_from(
     shop: str, key: Ed25519PrivateKey | bytes, *, signed_seconds_ago: int = 0, attempt: int = 0
 ) -> Delivery:
     """Return an order as it comes out of the intake queue."""
-    event_id, now = secrets.token_hex(8), datetime.now(UTC).isoformat()
+    event_id = secrets.token_hex(8)
+    now = datetime.now(UTC).isoformat()
     order = {
         "order_id": f"o-{event_id}",
         "buyer_id": "b-1",

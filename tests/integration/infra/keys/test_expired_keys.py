@@ -29,7 +29,8 @@ def processed_until(engine, hours_ago):
 @pytest.fixture
 def signed_hours_ago(engine, ingress, shop):
     """Return a function that signs an order with a key that expired two hours ago."""
-    gate, key = Gate(ingress, engine), Ed25519PrivateKey.generate()
+    gate = Gate(ingress, engine)
+    key = Ed25519PrivateKey.generate()
     gate.add_key(shop, key)
     sql(
         engine,
@@ -64,7 +65,8 @@ def test_a_revoked_key_verifies_nothing(engine, ingress, shop, signed_hours_ago)
 
 def test_a_retried_message_keeps_its_arrival_and_lends_it_to_no_other(engine, ingress, signed_hours_ago):
     processed_until(engine, 3)
-    failed, other = signed_hours_ago(3), signed_hours_ago(3)
+    failed = signed_hours_ago(3)
+    other = signed_hours_ago(3)
     keep_pending(engine, ingress, [failed])
     processed_until(engine, 0)
     assert len(ingress.authenticate(failed)) == 1

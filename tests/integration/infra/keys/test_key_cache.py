@@ -121,7 +121,8 @@ def test_keys_fetched_after_a_message_arrived_are_not_fetched_again(
 def test_a_flood_of_bad_signatures_asks_at_most_fifty_times_a_second(
     keys: KeyStore, clock: SteppedClock, queries: Queries, shop: str
 ) -> None:
-    asked, began = queries.count, clock.seconds
+    asked = queries.count
+    began = clock.seconds
     for _ in range(1_000):
         clock.seconds += 0.0001
         keys.senders_since([("shop", shop)], clock.seconds)

@@ -32,7 +32,8 @@ def set_times(engine: Engine, key_id: UUID, **intervals: str) -> None:
 def test_a_registered_shop_is_known_with_its_keys(
     keys: KeyStore, shop: str, add: Callable[..., UUID]
 ) -> None:
-    ed25519, hmac = add(scopes=("sellers", "orders")), add(Scheme.HMAC_SHA256, SECRET)
+    ed25519 = add(scopes=("sellers", "orders"))
+    hmac = add(Scheme.HMAC_SHA256, SECRET)
     record = keys.sender("shop", shop)
     assert record is not None
     assert record.active
@@ -71,7 +72,8 @@ def test_a_banks_key_is_the_banks_alone(engine: Engine, keys: KeyStore, shop: st
             material=PUBLIC,
             scopes=(),
         )
-    bank, same_named_shop = keys.sender("bank", shop), keys.sender("shop", shop)
+    bank = keys.sender("bank", shop)
+    same_named_shop = keys.sender("shop", shop)
     assert bank is not None
     assert [key.key_id for key in bank.keys] == [str(key_id)]
     assert same_named_shop is not None
@@ -137,10 +139,8 @@ def test_keys_per_sender_are_limited_and_an_ended_key_frees_a_slot(
 def test_hmac_secret_is_stored_encrypted_and_bound_to_its_row(
     engine: Engine, keys: KeyStore, shop: str, add: Callable[..., UUID]
 ) -> None:
-    first, second = (
-        add(Scheme.HMAC_SHA256, SECRET),
-        add(Scheme.HMAC_SHA256, b"another-secret-0123456789abcdef"),
-    )
+    first = add(Scheme.HMAC_SHA256, SECRET)
+    second = add(Scheme.HMAC_SHA256, b"another-secret-0123456789abcdef")
     with engine.begin() as connection:
         rows = connection.execute(text("SELECT key_id, secret_encrypted FROM sender_keys")).all()
         stored = {row.key_id: bytes(row.secret_encrypted) for row in rows if row.secret_encrypted}
@@ -154,7 +154,8 @@ def test_hmac_secret_is_stored_encrypted_and_bound_to_its_row(
 
 
 def test_key_list_contains_no_secret(engine: Engine, shop: str, add: Callable[..., UUID]) -> None:
-    key_id, revoked = add(Scheme.HMAC_SHA256, SECRET), add()
+    key_id = add(Scheme.HMAC_SHA256, SECRET)
+    revoked = add()
     with engine.begin() as connection:
         revoke(connection, "shop", shop, revoked)
         listed = {row["key_id"]: row for row in list_sender_keys(connection, "shop", shop)}

@@ -37,7 +37,8 @@ def signed_anew(order: Delivery, *, webhook_id: str = "", timestamp: object = No
 
 
 def test_events_keep_their_order_whichever_scheme_signed_them(gate: Gate, shop: str) -> None:
-    other, key = gate.a_shop(), Ed25519PrivateKey.generate()
+    other = gate.a_shop()
+    key = Ed25519PrivateKey.generate()
     gate.add_key(other, key)
     honest = [
         order_from(other, key),
@@ -76,7 +77,8 @@ def test_a_spoiled_order_is_refused_and_its_neighbours_are_not(gate: Gate, shop:
 
 
 def test_a_secret_counts_for_its_own_shop_and_scope_alone(gate: Gate, shop: str) -> None:
-    other, of_sellers = gate.a_shop(), secrets.token_bytes(32)
+    other = gate.a_shop()
+    of_sellers = secrets.token_bytes(32)
     gate.add_key(other, of_sellers, "sellers")
     forged = [order_from(other, SECRET), order_from(other, of_sellers), order_from("nobody", SECRET)]
     assert [event.sender_id for event in gate.ingress.admit([*forged, order_from(shop, SECRET)])] == [shop]
@@ -90,7 +92,8 @@ def test_invented_senders_cost_one_query_a_batch(gate: Gate, shop: str) -> None:
 
 
 def test_a_public_key_is_no_secret(gate: Gate) -> None:
-    shop, key = gate.a_shop(), Ed25519PrivateKey.generate()
+    shop = gate.a_shop()
+    key = Ed25519PrivateKey.generate()
     gate.add_key(shop, key)
     assert gate.admits(order_from(shop, key.public_key().public_bytes_raw())) == 0
 

@@ -19,7 +19,8 @@ def _waits() -> tuple[float, float]:
 
 
 def test_a_message_is_measured_when_it_is_first_taken_and_authentic(gate: Gate) -> None:
-    shop, key = gate.a_shop(), Ed25519PrivateKey.generate()
+    shop = gate.a_shop()
+    key = Ed25519PrivateKey.generate()
     gate.add_key(shop, key)
     count, total = _waits()
     admitted = gate.admits(

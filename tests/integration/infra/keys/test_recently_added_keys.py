@@ -9,7 +9,8 @@ from tests.integration.infra.keys.gates import Gate, order_from
 
 @pytest.mark.parametrize("known_before", ["no key", "another key", "the key without the scope"])
 def test_a_key_is_good_from_the_moment_that_it_is_added(gate: Gate, known_before: str) -> None:
-    shop, key = gate.a_shop(), Ed25519PrivateKey.generate()
+    shop = gate.a_shop()
+    key = Ed25519PrivateKey.generate()
     if known_before == "another key":
         gate.add_key(shop, Ed25519PrivateKey.generate())
     elif known_before == "the key without the scope":
@@ -31,14 +32,16 @@ def test_batch_of_forgeries_costs_one_query_and_no_repeated_signature_check(
         return real(**asked)  # type: ignore[arg-type]
 
     monkeypatch.setattr(ingress_module, "verify", counted)
-    key, stranger = Ed25519PrivateKey.generate(), Ed25519PrivateKey.generate()
+    key = Ed25519PrivateKey.generate()
+    stranger = Ed25519PrivateKey.generate()
     shops = [gate.a_shop() for _ in range(5)]
     for shop in shops:
         gate.add_key(shop, key)
     honest = [order_from(shop, key) for shop in shops]
     assert gate.admits(*honest) == len(honest)
     forged = [order_from(shop, stranger) for shop in shops for _ in range(20)]
-    asked, tried = gate.queries, 0
+    asked = gate.queries
+    tried = 0
     assert gate.admits(*honest, *forged) == len(honest)
     assert gate.queries - asked == 1
     assert tried == len(honest) + len(forged)

@@ -37,7 +37,8 @@ def test_re_emitted_event_is_published_unchanged(
     harness: Harness, transactions: Transactions, published: list[StoredEvent]
 ) -> None:
     """Its time is part of it, and a later step's clock is another."""
-    shop, event_id = harness.a_shop(), new_id()
+    shop = harness.a_shop()
+    event_id = new_id()
     transactions.run("tell", lambda work: work.emit_text(event_id, shop, "order.held", '{"n": 1}'))
     transactions.run("tell", lambda work: work.emit_text(event_id, shop, "order.held", '{"n": 2}'))
     first, again = published
@@ -47,7 +48,8 @@ def test_re_emitted_event_is_published_unchanged(
 def test_event_emitted_twice_in_one_transaction_is_published_once(
     harness: Harness, transactions: Transactions, published: list[StoredEvent]
 ) -> None:
-    shop, event_id = harness.a_shop(), new_id()
+    shop = harness.a_shop()
+    event_id = new_id()
 
     def tell_twice(work: UnitOfWork) -> None:
         work.emit_text(event_id, shop, "order.held", "{}")
@@ -61,7 +63,8 @@ def test_a_conflict_that_comes_twice_is_refused_with_the_same_event(
     harness: Harness, transactions: Transactions, published: list[StoredEvent]
 ) -> None:
     """The contract: the first answer is published again under its first id, so that a shop may compare."""
-    shop, order = harness.a_shop(), order_data()
+    shop = harness.a_shop()
+    order = order_data()
     event = order_paid(shop, order)
     other = order_paid(shop, order | {"buyer_id": "b-2"}, event_id=event.envelope.id)
     receive_orders(transactions, [event])

@@ -27,7 +27,8 @@ def shop(engine: Engine) -> str:
     """A shop whose order, and whose seller's enrolment, were signed."""
     harness = Harness(engine)
     shop = harness.a_shop()
-    first, again = order_paid(shop, order_data(order_id="o-1")), order_data(order_id="o-2")
+    first = order_paid(shop, order_data(order_id="o-1"))
+    again = order_data(order_id="o-2")
     harness.send_orders(first, order_paid(shop, again))
     harness.send_orders(first)
     harness.send_bank_events(bank_credited(credit_data(again)))
@@ -163,7 +164,8 @@ def test_an_ended_sealing_key_is_destroyed_when_nothing_waits_for_it(engine: Eng
 
 def test_a_batch_of_refunds_may_be_partly_booked_but_lose_no_booked_event(engine):
     harness = Harness(engine)
-    shop, order = harness.a_shop(), order_data()
+    shop = harness.a_shop()
+    order = order_data()
     harness.send_orders(order_paid(shop, order))
     first, _waiting = in_one_message(*(refund_requested(shop, order, {"s-1": 100}) for _ in range(2)))
     harness.send_buyer_requests(first)

@@ -41,7 +41,8 @@ def report(connection, probe, *, subscribed_seconds_ago=1000, consumer=None):
 
 
 def test_every_counted_consumer_must_report(connection):
-    probe, consumer = observed(connection, 100, consumers=2), uuid4()
+    probe = observed(connection, 100, consumers=2)
+    consumer = uuid4()
     assert report(connection, probe, consumer=consumer) == NEVER
     assert report(connection, probe, consumer=consumer) == NEVER
     assert report(connection, probe) == probe.observed_from
@@ -54,7 +55,8 @@ def test_a_consumer_that_subscribed_later_does_not_stand_in(connection):
 
 
 def test_the_slowest_consumer_decides(connection):
-    earlier, later = observed(connection, 200, consumers=2), observed(connection, 100, consumers=2)
+    earlier = observed(connection, 200, consumers=2)
+    later = observed(connection, 100, consumers=2)
     assert report(connection, later) == NEVER
     assert report(connection, earlier) == earlier.observed_from
 
@@ -83,14 +85,18 @@ def lease(connection, *, acquired_seconds_ago=1000, expired_seconds_ago=-100):
 
 
 def test_a_crashed_nodes_consumer_is_awaited_only_until_its_lease_expires(connection):
-    alive, _crashed = lease(connection), lease(connection, expired_seconds_ago=50)
-    before, after = observed(connection, 60, consumers=2), observed(connection, 40, consumers=2)
+    alive = lease(connection)
+    _crashed = lease(connection, expired_seconds_ago=50)
+    before = observed(connection, 60, consumers=2)
+    after = observed(connection, 40, consumers=2)
     assert report(connection, before, consumer=alive) == NEVER
     assert report(connection, after, consumer=alive) == after.observed_from
 
 
 def test_a_hung_consumer_that_renews_its_lease_is_awaited(connection):
-    alive, hung, probe = lease(connection), lease(connection), observed(connection, 10, consumers=3)
+    alive = lease(connection)
+    hung = lease(connection)
+    probe = observed(connection, 10, consumers=3)
     assert report(connection, probe, consumer=alive) == NEVER
     assert report(connection, probe, consumer=hung) == probe.observed_from
 
@@ -135,7 +141,8 @@ def test_no_standby_gets_some_of_the_leases(connection):
 
 
 def test_behind_a_backlog_every_holder_of_a_lease_must_report_even_one_that_came_later(connection):
-    first, probe = lease(connection), observed(connection, 10, consumers=UNCOUNTED)
+    first = lease(connection)
+    probe = observed(connection, 10, consumers=UNCOUNTED)
     later = lease(connection, acquired_seconds_ago=5)
     assert report(connection, probe, consumer=first) == NEVER
     assert report(connection, probe, consumer=later, subscribed_seconds_ago=5) == probe.observed_from

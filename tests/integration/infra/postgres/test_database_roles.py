@@ -398,7 +398,8 @@ def test_new_write_rights_are_granted_by_column_while_the_previous_release_may_r
 ) -> None:
     """In production its workers refuse a right on a whole table that their own list lacks."""
     name = databases.create(template=migrated_template)
-    url, role = databases.url(name), role_name("payout")
+    url = databases.url(name)
+    role = role_name("payout")
     _grant(url)
     engine = create_engine("postgresql+psycopg://" + url.split("://", 1)[1])
     with engine.begin() as connection:

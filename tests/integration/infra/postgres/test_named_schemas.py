@@ -129,7 +129,8 @@ def test_a_lock_excludes_only_the_same_installation(sessions):
 def test_a_neighbours_processes_are_not_ours(shared_url, sessions):
     """The owner's session of a release before 0.8 may be either's, and so counts for both."""
     own, _, neighbour = sessions
-    login, password = f"a_{secrets.token_hex(4)}", secrets.token_hex(8)
+    login = f"a_{secrets.token_hex(4)}"
+    password = secrets.token_hex(8)
     with psycopg.connect(shared_url, application_name="holdfast-relay", autocommit=True) as owner:
         owner.execute(f"CREATE ROLE {login} LOGIN PASSWORD '{password}' IN ROLE holdfast_{NAMED}_escrow")
         try:

@@ -72,7 +72,8 @@ def test_after_a_known_key_every_step_asks_first_for_a_while(
 def test_what_the_first_try_wrote_is_rolled_back(harness: Harness) -> None:
     """The new order of a batch with a known one is booked once, by the second try."""
     shop = harness.a_shop()
-    known, new = order_paid(shop), order_paid(shop)
+    known = order_paid(shop)
+    new = order_paid(shop)
     [held] = harness.send_orders(known)
     emitted = harness.send_orders(new, known)
     assert {event.type for event in emitted} == {"order.held"}

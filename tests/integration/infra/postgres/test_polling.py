@@ -47,7 +47,8 @@ def test_a_dead_session_is_replaced_for_polls_and_for_transactions(engine: Engin
 
 def test_the_query_that_is_sent_with_begin_is_part_of_the_transaction(database_url: str) -> None:
     query = "SELECT CAST(pg_current_xact_id() AS text), set_config('enable_seqscan', 'off', true)"
-    status, setting = text("SELECT pg_xact_status(CAST(:id AS xid8))"), text("SHOW enable_seqscan")
+    status = text("SELECT pg_xact_status(CAST(:id AS xid8))")
+    setting = text("SHOW enable_seqscan")
     with database_engine(database_url) as engine:
         keep_prepared_statements(engine)
         # Often enough for psycopg to prepare it, which a message of two statements does not allow.

@@ -66,7 +66,8 @@ def test_a_frozen_server_takes_connections_and_answers_nothing(pair: PostgresPai
 
 
 def test_after_each_kind_of_failover_writes_go_to_the_promoted_server(pair: PostgresPair) -> None:
-    first, second = pair.primary, pair.standby
+    first = pair.primary
+    second = pair.standby
     pair.make_synchronous()
     count = kept(pair.primary)
     pair.switch_over()

@@ -41,7 +41,8 @@ def granted_url(database_url: str) -> str:
 @pytest.mark.parametrize("process", GRANTS)
 def test_nothing_that_a_caller_brings_runs_as_the_owner(granted_url: str, process: str) -> None:
     """A temporary table is found before all others, and its triggers run as whoever writes to it."""
-    login, role = f"hf_test_{process}_{secrets.token_hex(4)}", role_name(process)
+    login = f"hf_test_{process}_{secrets.token_hex(4)}"
+    role = role_name(process)
     with closing(psycopg.connect(granted_url)) as session:
         # Never committed: the login goes with it.
         session.execute(

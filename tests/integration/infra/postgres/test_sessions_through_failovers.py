@@ -160,7 +160,8 @@ def test_a_process_without_work_notices_a_read_only_server(
     pair: PostgresPair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("workers.runtime.database_watch._ASK_SECONDS", 0.1)
-    availability, stopping = Availability(), threading.Event()
+    availability = Availability()
+    stopping = threading.Event()
     with an_engine(pair) as engine:
         watch = DatabaseWatch(engine, availability, stopping)
         thread = threading.Thread(target=watch.run)

@@ -68,7 +68,8 @@ def test_a_missing_dead_letter_queue_stops_its_own_queue_only_and_the_message_ge
     url: str,
 ) -> None:
     """One deleted queue used to stop the whole process."""
-    stuck, lively = failing_with(Poison), Recorder()
+    stuck = failing_with(Poison)
+    lively = Recorder()
     with amqp(url) as channel:
         channel.queue_delete("payment.match.XQ")
     place = (
@@ -149,7 +150,8 @@ def bounded(test_servers: Any, url: str) -> Callable[[str], Any]:
 
 
 def test_a_full_dead_letter_queue_stops_its_own_queue_only(url: str, bounded: Callable[[str], Any]) -> None:
-    stuck, lively = failing_with(Poison), Recorder()
+    stuck = failing_with(Poison)
+    lively = Recorder()
     place = (
         WorkerHarness(url)
         .on("payment.match", stuck, actor_name="do")
@@ -179,7 +181,8 @@ def test_a_full_dead_letter_queue_stops_its_own_queue_only(url: str, bounded: Ca
 
 def test_a_missing_retry_exchange_stops_its_own_queue_only(url: str) -> None:
     """The first retry waits 1 to 2 seconds: it enters the ladder at its lowest rung."""
-    stuck, lively = failing_with(TryLater), Recorder()
+    stuck = failing_with(TryLater)
+    lively = Recorder()
     with amqp(url) as channel:
         channel.exchange_delete("holdfast.delay.rung.0")
     place = (

@@ -54,7 +54,8 @@ def _in_hand(consumer: QueueConsumer) -> int:
 
 
 def test_while_everybody_is_busy_a_batch_grows_and_a_full_one_is_handed_out(url: str) -> None:
-    entered, leave = threading.Event(), threading.Event()
+    entered = threading.Event()
+    leave = threading.Event()
     sizes: list[int] = []
 
     def hang(deliveries: Sequence[Delivery]) -> None:
@@ -91,7 +92,9 @@ def test_while_a_batch_is_at_work_the_next_one_grows_though_somebody_is_free(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("infra.rabbitmq.consumer.GROW_SECONDS", 60.0)
-    entered, leave, sizes = threading.Event(), threading.Event(), list[int]()
+    entered = threading.Event()
+    leave = threading.Event()
+    sizes = list[int]()
     send_commands(url, b"first")
     place = WorkerHarness(url, threads=2, batch_bound=40, prefetch_batches=4)
     with place.on("escrow.hold", Recorder(_hanging_first(sizes, entered, leave)), actor_name="hold_funds"):
@@ -110,7 +113,8 @@ def test_next_batch_has_time_to_grow_when_one_of_two_long_batches_ends(
 ) -> None:
     """In a backlog each acknowledgement lets more in; the first few of them are no batch of their own."""
     monkeypatch.setattr("infra.rabbitmq.consumer.GROW_SECONDS", 60.0)
-    leave, sizes = {b"first": threading.Event(), b"second": threading.Event()}, list[int]()
+    leave = {b"first": threading.Event(), b"second": threading.Event()}
+    sizes = list[int]()
 
     def hang(deliveries: Sequence[Delivery]) -> None:
         sizes.append(len(deliveries))
@@ -139,7 +143,9 @@ def test_messages_of_another_kind_do_not_wait_for_a_batch_to_grow(
 ) -> None:
     """One of each kind waits behind a batch that is at work; neither makes the other's batch larger."""
     monkeypatch.setattr("infra.rabbitmq.consumer.GROW_SECONDS", 60.0)
-    entered, leave, sizes = threading.Event(), threading.Event(), list[int]()
+    entered = threading.Event()
+    leave = threading.Event()
+    sizes = list[int]()
     other = Recorder()
     place = WorkerHarness(url, threads=2).on("escrow.release", other, actor_name="settle_claims")
     send(url, "holdfast.deliver", "escrow.release", b"first", type="release_hold")
@@ -154,7 +160,9 @@ def test_messages_of_another_kind_do_not_wait_for_a_batch_to_grow(
 
 
 def test_a_batch_that_takes_long_does_not_keep_the_others_waiting(url: str) -> None:
-    entered, leave, sizes = threading.Event(), threading.Event(), list[int]()
+    entered = threading.Event()
+    leave = threading.Event()
+    sizes = list[int]()
     send_commands(url, b"first")
     place = WorkerHarness(url, threads=2, batch_bound=40, prefetch_batches=4)
     with place.on("escrow.hold", Recorder(_hanging_first(sizes, entered, leave)), actor_name="hold_funds"):
@@ -194,7 +202,8 @@ def test_low_priority_queue_has_nothing_buffered_ahead_of_another_queue(url: str
 
 
 def test_a_storm_stays_in_its_queue_for_other_processes(url: str) -> None:
-    entered, leave = threading.Event(), threading.Event()
+    entered = threading.Event()
+    leave = threading.Event()
     send_commands(url, *[b"due"] * (SHORT_PREFETCH + 10))
     place = WorkerHarness(url, threads=1, batch_bound=2048)
     with place.on(
@@ -242,7 +251,8 @@ def test_a_queue_gathers_only_after_its_first_batches_and_never_a_backlog(url: s
 def test_bytes_of_large_messages_in_progress_are_limited(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Everybody is busy, much is to come: the broker keeps what is beyond the bound; all is done later."""
     monkeypatch.setattr("infra.rabbitmq.consumer.BUFFERED_BYTES", 4 * MIB)
-    read, slow_reads = Session.pump, list[int]()
+    read = Session.pump
+    slow_reads = list[int]()
 
     def note(session: Session, seconds: float, *, slowly: bool = False) -> None:
         read(session, seconds, slowly=slowly)
@@ -250,7 +260,9 @@ def test_bytes_of_large_messages_in_progress_are_limited(url: str, monkeypatch: 
             slow_reads.append(consumer._buffered_bytes)
 
     monkeypatch.setattr(Session, "pump", note)
-    entered, leave, sizes = threading.Event(), threading.Event(), list[int]()
+    entered = threading.Event()
+    leave = threading.Event()
+    sizes = list[int]()
     bodies = [bytes([number]) * MIB for number in range(24)]
     recorder = Recorder(_hanging_first(sizes, entered, leave))
     place = WorkerHarness(url, threads=1, batch_bound=32, prefetch_batches=2)

@@ -98,7 +98,8 @@ def test_a_command_that_nobody_knows_is_a_dead_letter_and_stops_nobody(url: str)
 
 
 def test_the_commands_of_one_queue_each_get_their_own_batches(url: str) -> None:
-    submits, checks = Recorder(), Recorder()
+    submits = Recorder()
+    checks = Recorder()
     for number in NUMBERS[:40]:
         name = "submit_transfer" if int(number) % 2 else "check_transfer"
         send(url, "holdfast.deliver", "payout.bank", number, type=name)

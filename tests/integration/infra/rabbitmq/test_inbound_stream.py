@@ -219,7 +219,8 @@ def coverage(url: str, kept: KeptInbound) -> list[float | None]:
 
 @pytest.mark.release
 def test_a_young_stream_has_its_age_and_no_shortfall(url: str) -> None:
-    kept, before = KeptInbound(600, 16 << 20), time.time()
+    kept = KeptInbound(600, 16 << 20)
+    before = time.time()
     declaring.apply(url, 1, kept)
     assert coverage(url, kept)[1] == 0, "an empty stream is measured too"
     publish(url, "order.paid", b"{}")

@@ -20,8 +20,10 @@ from tests.integration.infra.rabbitmq.rabbitmq_support import Cable, amqp, depth
 GOOD = command_message("escrow.hold", "hold_funds", b"{}")
 EXCHANGE = "holdfast.test"
 ASTRAY = Outgoing(EXCHANGE, "k", b"{}")
-CONFIRMED, MISSING = PublishOutcome.CONFIRMED, PublishOutcome.MISSING
-FORBIDDEN, UNKNOWN = PublishOutcome.FORBIDDEN, PublishOutcome.UNKNOWN
+CONFIRMED = PublishOutcome.CONFIRMED
+MISSING = PublishOutcome.MISSING
+FORBIDDEN = PublishOutcome.FORBIDDEN
+UNKNOWN = PublishOutcome.UNKNOWN
 
 
 @pytest.fixture
@@ -226,7 +228,8 @@ def silence(test_servers: Any, url: str) -> Iterator[Callable[[], None]]:
 def test_a_queue_that_never_confirms_takes_no_other_queues_channel_or_window(
     url: str, silence: Callable[[], None]
 ) -> None:
-    stuck, lively = Outgoing("", "silent", b"1"), Outgoing("", "escrow.hold", b"2")
+    stuck = Outgoing("", "silent", b"1")
+    lively = Outgoing("", "escrow.hold", b"2")
     publisher = Publisher(url, window=4)
     assert publisher.publish([stuck, lively]) == [CONFIRMED, CONFIRMED]
     silence()

@@ -204,7 +204,8 @@ def test_an_acknowledgement_after_a_reconnect_takes_no_new_message_with_it(url: 
     The first message is being worked on when the connection breaks. It comes again, on the new channel,
     under tag 1 as before; the late acknowledgement of the first must not settle the second.
     """
-    entered, leave = threading.Event(), threading.Event()
+    entered = threading.Event()
+    leave = threading.Event()
     seen: list[Delivery] = []
 
     def hang(deliveries: Sequence[Delivery]) -> None:
@@ -316,7 +317,8 @@ def test_innocent_messages_are_not_prefetched_beside_one_that_kills_its_workers(
     for _ in range(session_module.SUSPECT_DELIVERY_COUNT):
         _die_while_holding(url, 40)
         wait_until(lambda: depth(url, "escrow.hold") == 40)
-    entered, leave = threading.Event(), threading.Event()
+    entered = threading.Event()
+    leave = threading.Event()
 
     def hang(_deliveries: Sequence[Delivery]) -> None:
         entered.set()

@@ -26,7 +26,8 @@ def test_each_message_gets_its_own_answer_in_order(url: str) -> None:
     publisher = Publisher(url)
     outcomes = publisher.publish([GOOD, LOST, GOOD, LOST, LOST, GOOD])
     publisher.close()
-    confirmed, unroutable = PublishOutcome.CONFIRMED, PublishOutcome.UNROUTABLE
+    confirmed = PublishOutcome.CONFIRMED
+    unroutable = PublishOutcome.UNROUTABLE
     assert outcomes == [confirmed, unroutable, confirmed, unroutable, unroutable, confirmed]
     assert depth(url, "escrow.hold") == 3
 

@@ -17,10 +17,8 @@ from tests.integration.infra.rabbitmq.rabbitmq_support import (
 
 
 def test_a_refused_queue_is_one_error_with_user_and_queue_until_the_permission_is_back(url, test_servers):
-    user, vhost = (
-        replace(worker_user("escrow"), name=f"escrow-{secrets.token_hex(4)}"),
-        url.rpartition("/")[2],
-    )
+    user = replace(worker_user("escrow"), name=f"escrow-{secrets.token_hex(4)}")
+    vhost = url.rpartition("/")[2]
     passwords = {user.name: secrets.token_hex(12)}
     test_servers.rabbitmq.load(user_definitions([replace(user, read=NOTHING)], vhost, passwords))
     own_url = test_servers.rabbitmq.url_of(user.name, passwords[user.name], vhost)
@@ -35,7 +33,9 @@ def test_a_refused_queue_is_one_error_with_user_and_queue_until_the_permission_i
 
 
 def test_a_limited_queue_keeps_its_backlog_for_a_second_process(url):
-    is_busy, may_finish, second = threading.Event(), threading.Event(), Recorder()
+    is_busy = threading.Event()
+    may_finish = threading.Event()
+    second = Recorder()
 
     def slow(_deliveries):
         is_busy.set()

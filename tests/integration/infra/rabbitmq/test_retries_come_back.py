@@ -88,9 +88,12 @@ def _without_headers_of_the_broker(delivery: Delivery) -> Delivery:
 def _first_delivery(queue: str, number: int) -> Delivery:
     """What comes to a queue for the first time, told from all others by its body."""
     types = topology.WORK_QUEUES.get(queue)
-    exchange, routing_key, headers = topology.DELIVER_EXCHANGE, queue, {}
+    exchange = topology.DELIVER_EXCHANGE
+    routing_key = queue
+    headers = {}
     if types:
-        exchange, routing_key = topology.INBOUND_EXCHANGE, types[number % len(types)]
+        exchange = topology.INBOUND_EXCHANGE
+        routing_key = types[number % len(types)]
         headers = {"webhook-id": f"e-{number}", "webhook-signature": "v1a,AAAA"}
     elif queue in topology.RECORDED_QUEUES and queue != topology.ORPHANS_QUEUE:
         exchange = topology.UNROUTED_EXCHANGE if queue == topology.QUARANTINE_QUEUE else DEAD_LETTER_EXCHANGE

@@ -16,7 +16,8 @@ def test_applied_twice_it_is_what_verify_wants(fresh_url: str) -> None:
 
 @pytest.mark.parametrize("failures", [1, 1000])
 def test_a_queue_that_elects_no_leader_is_declared_again_but_not_for_ever(fresh_url, monkeypatch, failures):
-    queue_declare, left = BlockingChannel.queue_declare, iter(range(1, failures + 1))
+    queue_declare = BlockingChannel.queue_declare
+    left = iter(range(1, failures + 1))
 
     def time_out_first(*arguments, **options):
         if next(left, None):

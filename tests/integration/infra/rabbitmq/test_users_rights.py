@@ -25,7 +25,9 @@ from tests.integration.infra.rabbitmq.rabbitmq_support import broker_version, de
 from tests.workflow_support.broker_gate import Gate, tries, writes
 
 DAY_SECONDS = 1
-SHOP, OTHER_SHOP, BANK = "acme", "other", "first"
+SHOP = "acme"
+OTHER_SHOP = "other"
+BANK = "first"
 WORKERS = tuple(access.WORKER_QUEUES)
 
 

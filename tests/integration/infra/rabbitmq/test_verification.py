@@ -343,7 +343,8 @@ def test_wrong_management_url_gives_one_error_without_the_password(
     verified_url: str, management_url: str, change: dict[str, Any], complaint: str
 ) -> None:
     parts = urlsplit(management_url)
-    user, password = parts.username, change.get("password", parts.password)
+    user = parts.username
+    password = change.get("password", parts.password)
     url = (
         f"http://{user}:{password}@{parts.hostname}:{change.get('port', parts.port)}{change.get('path', '')}"
     )

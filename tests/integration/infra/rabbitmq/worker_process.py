@@ -12,7 +12,9 @@ from infra.rabbitmq.broker import HoldfastBroker
 from infra.rabbitmq.messages import Delivery, Failure
 from infra.rabbitmq.publisher import Publisher
 
-url, seconds, wrong = sys.argv[1], float(sys.argv[2]), sys.argv[3] if len(sys.argv) > 3 else ""
+url = sys.argv[1]
+seconds = float(sys.argv[2])
+wrong = sys.argv[3] if len(sys.argv) > 3 else ""
 
 
 def say(line: str) -> None:

@@ -170,12 +170,15 @@ def test_a_withdrawal_sent_under_several_keys_is_one_fact_in_the_feed(harness, s
     assert balances(harness, shop, seller) == {"available": 300, "paid_out": 600}
 
     def feed(**query):
-        types, cursor, has_more = [], "", True
+        types = []
+        cursor = ""
+        has_more = True
         while has_more:
             with harness.engine.begin() as connection:
                 page = read_page(connection, shop, FeedQuery(cursor=cursor, limit=1, **query))
             types += [one.type for one in page.events if one.type.startswith("withdrawal.")]
-            cursor, has_more = page.next, page.has_more
+            cursor = page.next
+            has_more = page.has_more
         return sorted(types)
 
     everything = ["withdrawal.accepted"] * 3 + ["withdrawal.rejected"] * 2

@@ -145,7 +145,8 @@ def test_a_partial_chargeback_returns_its_share_of_a_splits_fee(harness, clock):
 
 def test_nothing_new_is_accepted_while_older_workers_may_run(harness):
     shop = a_shop(harness)
-    unpaid, order = held_order(harness, shop, funded=False), order_data()
+    unpaid = held_order(harness, shop, funded=False)
+    order = order_data()
     order["splits"][0]["fee"] = 1
     with unfinalized(harness.engine, "0067"):
         assert refusal(harness.send_orders(order_paid(shop, order))) == ("order.rejected", "invalid_data")
@@ -218,7 +219,8 @@ def test_disputes_and_refunds_work_before_delivery(harness, clock):
 
 
 def test_a_delivery_counts_for_a_hold_that_a_chargeback_has_emptied(harness, clock):
-    shop, order = a_shop(harness, period_starts="delivery"), order_data()
+    shop = a_shop(harness, period_starts="delivery")
+    order = order_data()
     credit = credit_data(order)
     harness.send_orders(order_paid(shop, order))
     harness.send_bank_events(bank_credited(credit))
@@ -232,7 +234,8 @@ def test_a_delivery_counts_for_a_hold_that_a_chargeback_has_emptied(harness, clo
 
 def test_a_delivery_is_rejected_with_its_reason(harness):
     shop = a_shop(harness, period_starts="delivery")
-    order, refunded = held_order(harness, shop), held_order(harness, shop)
+    order = held_order(harness, shop)
+    refunded = held_order(harness, shop)
     refund(harness, shop, refunded, 10_000)
     for event, reason in (
         (order_delivered(shop, order_data()), "unknown_order"),
@@ -272,8 +275,10 @@ def test_the_database_starts_the_period_itself_and_only_once(harness, clock):
     ("build", "answer"), [(order_delivered, "hold.scheduled"), (order_cancelled, "order.closed")]
 )
 def test_an_update_that_overtakes_its_order_waits_for_it(harness, build, answer):
-    shop, order = a_shop(harness, period_starts="delivery"), order_data()
-    event, harness.processed_until = build(shop, order), now(harness) - timedelta(seconds=1)
+    shop = a_shop(harness, period_starts="delivery")
+    order = order_data()
+    event = build(shop, order)
+    harness.processed_until = now(harness) - timedelta(seconds=1)
     assert len(receive_escrow_events(harness.transactions, [event])) == 1
     harness.send_orders(order_paid(shop, order))
     harness.processed_until = now(harness)
@@ -387,7 +392,8 @@ def test_one_operator_may_only_lower_the_refund_days(harness):
 
 def test_late_refunds_in_one_batch_do_not_spend_a_balance_twice(harness, clock):
     shop = a_shop(harness, refund_days=14)
-    first, second = held_order(harness, shop), released(harness, clock, shop)
+    first = held_order(harness, shop)
+    second = released(harness, clock, shop)
     execute(harness, AddClawback(shop=shop, seller=SELLER, amount=10_000, currency="CNY", why="fraud"))
     # The first two share a round; the others follow in rounds of their own.
     asked = [(first, 6_000), (second, 6_000), (first, 4_000), (second, 1)]
@@ -403,7 +409,8 @@ def test_late_refunds_in_one_batch_do_not_spend_a_balance_twice(harness, clock):
 
 def test_a_late_refund_needs_a_credit_and_payable_fees(harness, clock):
     shop = a_shop(harness, fee_bps=250, refund_days=14, funding="announced")
-    unfunded, order = held_order(harness, shop, funded=False), released(harness, clock, shop)
+    unfunded = held_order(harness, shop, funded=False)
+    order = released(harness, clock, shop)
     assert refusal(refund(harness, shop, unfunded, 4_000)) == ("refund.rejected", "not_refundable")
     # The shop's fees are covering the release without a credit.
     assert refusal(refund(harness, shop, order, 4_000)) == ("refund.rejected", "insufficient_funds")
@@ -426,7 +433,8 @@ def test_one_refund_takes_held_and_released_money_or_nothing(harness, clock):
 
 def test_refunds_clawbacks_and_chargebacks_share_what_the_seller_received(harness, clock):
     shop = a_shop(harness, fee_bps=1_000, refund_days=14)
-    _, order = held_order(harness, shop), released(harness, clock, shop)
+    _ = held_order(harness, shop)
+    order = released(harness, clock, shop)
     clawback = {"shop": shop, "seller": SELLER, "currency": "CNY", "order": order["order_id"], "why": "fraud"}
     refund(harness, shop, order, 2_000)
     with pytest.raises(CommandFailed, match="cannot claw back"):
@@ -444,7 +452,8 @@ def test_refunds_clawbacks_and_chargebacks_share_what_the_seller_received(harnes
 
 def test_a_chargeback_that_races_a_late_refund_takes_only_the_rest_and_stops_it(harness, clock):
     shop = a_shop(harness, refund_days=14)
-    order, refund_id = released(harness, clock, shop), fresh("r")
+    order = released(harness, clock, shop)
+    refund_id = fresh("r")
     event = refund_requested(shop, order, {SELLER: 4_000}, refund_id=refund_id)
     # Keep the refund's command back until the chargeback is booked.
     held_back = type(harness)(harness.engine)
@@ -486,8 +495,10 @@ def test_a_withdrawal_that_races_a_late_refund_finds_the_money_gone(harness, clo
 
 def test_a_cancellation_ends_holds_refunds_and_disputes(harness, clock):
     shop = a_shop(harness, funding="announced")
-    day, before = now(harness).date(), client_money(harness, now(harness).date())
-    order, refund_id = held_order(harness, shop, funded=False, splits={SELLER: 100, "b": 200}), fresh("r")
+    day = now(harness).date()
+    before = client_money(harness, now(harness).date())
+    order = held_order(harness, shop, funded=False, splits={SELLER: 100, "b": 200})
+    refund_id = fresh("r")
     dispute_id = disputed(harness, shop, order, seller_ids=["b"])
     harness.send_buyer_requests(refund_requested(shop, order, {SELLER: 30, "b": 200}, refund_id=refund_id))
     clock.step(DAY)
@@ -562,7 +573,8 @@ def test_an_order_whose_money_has_moved_cannot_be_cancelled(harness, clock):
 def test_a_cancellation_waits_for_earlier_credits_and_a_release_waits_for_it(harness, clock):
     shop = a_shop(harness, funding="announced")
     order = held_order(harness, shop, funded=False)
-    event, harness.processed_until = order_cancelled(shop, order), now(harness) - timedelta(seconds=1)
+    event = order_cancelled(shop, order)
+    harness.processed_until = now(harness) - timedelta(seconds=1)
     assert len(receive_escrow_events(harness.transactions, [event])) == 1
     credited_again(harness, order)
     harness.processed_until = now(harness) + timedelta(days=3)

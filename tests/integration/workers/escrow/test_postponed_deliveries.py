@@ -191,7 +191,8 @@ def test_a_postponement_is_rejected_with_its_reason(harness, clock, shop):
         refund_requested(shop, refunded, {SELLER: 10_000}),
         order_cancelled(shop, cancelled),
     )
-    from_payment, without_term = a_shop(harness, postpone_days=90), a_shop(harness, period_starts="delivery")
+    from_payment = a_shop(harness, postpone_days=90)
+    without_term = a_shop(harness, period_starts="delivery")
     soon = in_days(harness, 40)
     for event, reason in (
         (order_postponed(shop, order_data(), soon), "unknown_order"),
@@ -220,7 +221,8 @@ def test_the_term_waits_for_the_upgrade_and_then_applies_to_held_money(harness):
 def test_a_late_delivery_waits_for_a_postponement_that_arrived_before_it(harness, clock, shop):
     order = held_order(harness, shop)
     clock.step(32 * DAY)
-    postponement, delivery = order_postponed(shop, order, in_days(harness, 5)), order_delivered(shop, order)
+    postponement = order_postponed(shop, order, in_days(harness, 5))
+    delivery = order_delivered(shop, order)
     harness.processed_until = in_days(harness, -1)
     assert harness.send_buyer_requests(delivery) == []
     harness.processed_until = None
@@ -229,9 +231,11 @@ def test_a_late_delivery_waits_for_a_postponement_that_arrived_before_it(harness
 
 
 def test_a_late_delivery_waits_for_a_failed_postponement_but_for_no_other_event(harness, clock, shop):
-    order, other = held_order(harness, shop), held_order(harness, shop)
+    order = held_order(harness, shop)
+    other = held_order(harness, shop)
     clock.step(32 * DAY)
-    postponement, delivery = order_postponed(shop, order, in_days(harness, 5)), order_delivered(shop, order)
+    postponement = order_postponed(shop, order, in_days(harness, 5))
+    delivery = order_delivered(shop, order)
     refund = refund_requested(shop, other, {SELLER: 100})
     fails(harness, refund)
     fails(harness, postponement)
@@ -281,9 +285,11 @@ def test_a_rejection_after_a_restore_is_no_duplicate_of_the_lost_acceptance(harn
 
 
 def test_a_postponed_hold_is_not_released_while_its_delivery_has_failed(harness, clock, shop):
-    order, ordinary = held_order(harness, shop), held_order(harness, shop, splits={"ordinary": 100})
+    order = held_order(harness, shop)
+    ordinary = held_order(harness, shop, splits={"ordinary": 100})
     postponed(harness, shop, order, 40)
-    delivery, without_effect = order_delivered(shop, order), order_delivered(shop, ordinary)
+    delivery = order_delivered(shop, order)
+    without_effect = order_delivered(shop, ordinary)
     clock.step(29 * DAY)
     change_terms(harness, shop, postpone_days=0)
     fails(harness, without_effect)
@@ -300,7 +306,8 @@ def test_a_postponed_hold_is_not_released_while_its_delivery_has_failed(harness,
 
 def test_a_release_does_not_overtake_a_delivery_that_awaited_its_postponement(harness, clock, shop):
     order = held_order(harness, shop)
-    postponement, delivery = order_postponed(shop, order, in_days(harness, 31)), order_delivered(shop, order)
+    postponement = order_postponed(shop, order, in_days(harness, 31))
+    delivery = order_delivered(shop, order)
     clock.step(35 * DAY)
     harness.processed_until = in_days(harness, -5)
     assert harness.send_buyer_requests(delivery) == []
@@ -312,7 +319,8 @@ def test_a_release_does_not_overtake_a_delivery_that_awaited_its_postponement(ha
 
 @pytest.mark.parametrize(("ended_on", "released_on"), [(5, 33), (50, 53)])
 def test_the_buyer_keeps_a_full_period_when_operators_end_it(harness, clock, shop, ended_on, released_on):
-    order, other = held_order(harness, shop), held_order(harness, shop)
+    order = held_order(harness, shop)
+    other = held_order(harness, shop)
     event = order_postponed(shop, order, in_days(harness, 120))
     harness.send_buyer_requests(event)
     postponed(harness, shop, other, 120)
@@ -373,7 +381,8 @@ def test_the_audit_notices_a_deadline_that_no_event_reported(harness, shop):
 
 
 def test_the_audit_accepts_no_ending_but_the_holds_own(harness, clock, shop):
-    order, other = held_order(harness, shop), held_order(harness, shop)
+    order = held_order(harness, shop)
+    other = held_order(harness, shop)
     for one in (order, other):
         postponed(harness, shop, one, 100)
     clock.step(50 * DAY)

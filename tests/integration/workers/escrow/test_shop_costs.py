@@ -112,7 +112,8 @@ def test_a_refund_is_advanced_within_the_limit_and_the_platform_balance(shop, li
 def test_only_what_is_still_owed_for_advances_counts_against_the_limit(shop):
     shop.allow(refund_advance=9_000)
     shop.deposit(100_000)
-    first, lost = sold_and_paid_out(shop), sold_and_paid_out(shop)
+    first = sold_and_paid_out(shop)
+    lost = sold_and_paid_out(shop)
     other = sold_and_paid_out(shop, "b")
     assert shop.ask(shop.refund(first, a=10_000), shop.refund(other, b=10)) == [None, "insufficient_funds"]
     shop.sell(a=1_000)
@@ -240,7 +241,8 @@ def test_replayed_credits_count_on_their_own_days_and_new_ones_wait(shop):
 
 
 def test_a_replay_first_releases_the_holds_whose_commission_a_credit_may_need(shop):
-    harness, order = shop.harness, shop.order(splits={"b": 10_000})
+    harness = shop.harness
+    order = shop.order(splits={"b": 10_000})
     shop.settle(line("payment", order))
     harness.pass_protection(shop.id, order["order_id"])
     harness.execute(
@@ -272,7 +274,8 @@ def test_a_credit_needs_an_active_shop_and_a_seller_who_can_be_paid(shop):
 
 def test_a_credit_waits_for_an_earlier_chargeback(shop):
     shop.allow(credit_limit=10_000)
-    order, request = sold_and_paid_out(shop), shop.credit("b", 1_000)
+    order = sold_and_paid_out(shop)
+    request = shop.credit("b", 1_000)
     with shop.harness.backlog("payment.bank"):
         assert shop.harness.send_buyer_requests(request) == []
     shop.harness.send_bank_events(bank_debited(debit_data(order)))

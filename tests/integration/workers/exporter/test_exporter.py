@@ -57,7 +57,8 @@ def test_a_withdrawable_balance_that_its_postings_do_not_explain_shows(
 
 
 def test_a_hold_that_waits_for_its_exposure_limit_is_not_overdue(engine: Engine, harness: Harness) -> None:
-    shop, order = harness.a_shop(funding="announced"), order_data()
+    shop = harness.a_shop(funding="announced")
+    order = order_data()
     harness.execute(
         "INSERT INTO exposure_bounds (shop_id, currency, bound_minor) VALUES (:s, 'CNY', 0)", s=shop
     )

@@ -39,7 +39,8 @@ def test_what_is_sealed_to_an_old_key_is_opened_until_that_expires(
     seller = harness.a_seller(before, available=10_000)
     rotated = set_up("keys", "rotate", "--use", "enc", "--reason", "yearly", "--by", "ada", "--json")
     assert rotated.exit_code == 0, rotated.err
-    old, new = rotated.json["enc"]["old"][0], rotated.json["enc"]["kid"]
+    old = rotated.json["enc"]["old"][0]
+    new = rotated.json["enc"]["kid"]
     assert [key["kid"] for key in _public(harness, "enc")] == [new, old], "the newest is offered first"
     _new_workers(harness)
     after = SellersPlatform(before.shop, _public(harness, "enc")[0])

@@ -8,7 +8,8 @@ from tests.integration.command_support.command_runs import a_public_key
 
 
 def test_a_shop_is_registered_at_once_with_its_key_and_webhook(set_up, tmp_path):
-    out, url = tmp_path / "birch.json", "https://shop.invalid/webhooks"
+    out = tmp_path / "birch.json"
+    url = "https://shop.invalid/webhooks"
     options = ("--reference-prefix", "BIRCH", "--ed25519", a_public_key(), "--webhook-url", url)
     assert set_up("topology", "apply").exit_code == 0
     ran = set_up("shop", "onboard", "birch", *options, "--out", str(out))
@@ -30,7 +31,8 @@ def local(set_up, tmp_path, monkeypatch):
 
 
 def test_a_local_shop_needs_no_option_and_keeps_its_queue(local, tmp_path):
-    ran, file = local("shop", "create", "cedar-of-lebanon"), tmp_path / "cedar-of-lebanon.holdfast.json"
+    ran = local("shop", "create", "cedar-of-lebanon")
+    file = tmp_path / "cedar-of-lebanon.holdfast.json"
     assert (ran.exit_code, "warning" in ran.err) == (0, False), ran.err
     for words in ("7 days after the buyer's transfer", "several that add up", "14 days", "--return-limit"):
         assert words in ran.out
@@ -59,7 +61,8 @@ def test_options_override_the_recommended_terms_and_an_update_keeps_them(local, 
 
 
 def test_a_new_shop_can_require_passkeys(local, harness):
-    ran, other = local("shop", "create", "rowan", "--require-passkey"), harness.a_shop()
+    ran = local("shop", "create", "rowan", "--require-passkey")
+    other = harness.a_shop()
     assert ("only with a passkey" in ran.out, "warning" in ran.err) == (True, False), ran.err
     listed = {one["shop"]: one for one in local("shop", "list", "--json").json}
     assert listed["rowan"]["require_passkey"] is True

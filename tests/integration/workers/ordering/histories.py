@@ -85,8 +85,12 @@ class History:
             "require_passkey": self.passkey_random.random() < 0.5,
         }
         self.platform = SellersPlatform(self.shop, public_jwk)
-        self.orders, self.passwords, self.bursts = [], {}, []
-        self.schedules, self.devices, self.old_devices = {}, {}, {}
+        self.orders = []
+        self.passwords = {}
+        self.bursts = []
+        self.schedules = {}
+        self.devices = {}
+        self.old_devices = {}
         # The card orders whose dispute is open. Their sellers are not among `SELLERS`.
         self.open_cases = []
         # By event id: what the event is, for reports.
@@ -210,7 +214,8 @@ class History:
 
     def settle(self, one_line):
         """Add a provider's report, and the bank entry that pays it."""
-        settlement_id, net = fresh("po") + "x", one_line["net"]
+        settlement_id = fresh("po") + "x"
+        net = one_line["net"]
         [part] = parts_of(self.shop, settlement_id, [one_line])
         self.add(provider_settled(part))
         entry = {"bank_reference": f"PAYOUT {settlement_id}", "amount": abs(net), "currency": "CNY"}

@@ -52,8 +52,10 @@ class PromptQueues:
     """Handles each message at once, with all that follows from it. Nothing ever waits for a watermark."""
 
     def __init__(self, engine, clock):
-        self.harness, self.clock = Harness(engine), clock
-        self.waiting, self.delayed = [], []
+        self.harness = Harness(engine)
+        self.clock = clock
+        self.waiting = []
+        self.delayed = []
         self.set_time(BEGINNING)
 
     def set_time(self, moment):
@@ -107,7 +109,8 @@ class PromptQueues:
         return [(queue, 0) for queue in WORK_QUEUES]
 
     def handle_events(self, queue, messages):
-        transactions, opener = self.harness.transactions, self.harness.keys.opener
+        transactions = self.harness.transactions
+        opener = self.harness.keys.opener
         handle = {
             "payment.intake": partial(receive_orders, transactions),
             "payment.bank": partial(receive_bank_events, transactions),
@@ -138,7 +141,8 @@ class PromptQueues:
             self.enqueue(row.queue, row)
         for row in harness.delayed:
             self.delayed.append((self.now + timedelta(milliseconds=row.delay_ms), row.queue, row))
-        harness.commands, harness.delayed = [], []
+        harness.commands = []
+        harness.delayed = []
 
 
 class SlowQueues(PromptQueues):
@@ -147,7 +151,8 @@ class SlowQueues(PromptQueues):
     def __init__(self, engine, clock, seed):
         super().__init__(engine, clock)
         self.random = random.Random(seed)  # noqa: S311 - repeatable
-        self.stalled_until, self.moments = {}, []
+        self.stalled_until = {}
+        self.moments = []
         self.harness.transactions = Transactions(
             engine,
             after_commit=self.harness._collect,

@@ -45,7 +45,8 @@ def test_a_notice_in_a_backlog_freezes_a_hold_that_is_due(harness, shop):
 
 @pytest.mark.parametrize("precedes_its_order", [False, True])
 def test_a_failed_notice_blocks_the_release_of_its_own_order_only(harness, shop, precedes_its_order):
-    order, other = shop.order_data(splits=CART), shop.order(splits={"c": 100})
+    order = shop.order_data(splits=CART)
+    other = shop.order(splits={"c": 100})
     notice = open_dispute(shop, order)
     if precedes_its_order:
         fail(harness, notice)

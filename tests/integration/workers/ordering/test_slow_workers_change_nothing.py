@@ -117,7 +117,8 @@ def run_promptly(queues, histories):
     """Let the histories grow, each burst from the state that the earlier ones have left."""
     begin(queues, histories)
     for burst in range(BURSTS):
-        holds, available = defaultdict(dict), defaultdict(dict)
+        holds = defaultdict(dict)
+        available = defaultdict(dict)
         for row in queues.harness.execute("SELECT *, amount_minor - refunded_minor AS remaining FROM holds"):
             holds[row.order_id][row.seller_id] = row
         for row in queues.harness.execute("SELECT * FROM entries WHERE account = 'available'"):
@@ -228,7 +229,10 @@ def describe(history, differences):
 @pytest.mark.timeout(0 if IS_MANUAL else 600)
 @pytest.mark.parametrize("stalled", STALLED_GROUPS)
 def test_stalled_and_failing_consumers_change_no_outcome_and_no_balance(engine, clock, public_jwk, stalled):
-    sent, answers, changed, stories = Counter(), Counter(), Counter(), []
+    sent = Counter()
+    answers = Counter()
+    changed = Counter()
+    stories = []
     for group in range(GROUPS):
         histories, expected, differences = compare(engine, clock, public_jwk, group, stalls=group < stalled)
         sent.update(event.envelope.type for one in histories for burst in one.bursts for event in burst)

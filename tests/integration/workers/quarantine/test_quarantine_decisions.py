@@ -26,7 +26,8 @@ def actions(engine: Engine, why: str) -> list[tuple[str, str, str]]:
 
 
 def test_a_message_is_listed_and_shown_as_it_came(set_up: Holdfast, engine: Engine) -> None:
-    text_message, raw_message = a_message(), a_message(body=b"\xff\x00")
+    text_message = a_message()
+    raw_message = a_message(body=b"\xff\x00")
     record(engine, text_message, text_message, raw_message)
     [listed] = set_up("quarantine", "list", "--reason", text_message.reason, "--json").json
     assert (listed["kind"], listed["times_seen"], listed["state"]) == ("quarantine", 2, "open")
@@ -41,7 +42,8 @@ def test_a_message_is_listed_and_shown_as_it_came(set_up: Holdfast, engine: Engi
 def test_a_replayed_message_arrives_where_it_came_from_and_is_closed(
     set_up: Holdfast, engine: Engine, broker_url: str
 ) -> None:
-    message, why = a_message(), fresh("why")
+    message = a_message()
+    why = fresh("why")
     record(engine, message)
     [row] = rows(engine, message.reason)
     take_all(broker_url, "payment.intake")
@@ -85,7 +87,8 @@ def test_a_dead_letter_goes_back_to_its_work_queue(set_up: Holdfast, engine: Eng
 def test_a_reason_is_replayed_in_bulk_beyond_one_page(
     set_up: Holdfast, engine: Engine, broker_url: str
 ) -> None:
-    reason, why = fresh("reason"), fresh("why")
+    reason = fresh("reason")
+    why = fresh("why")
     record(engine, *(a_message(reason=reason) for _ in range(150)))
     take_all(broker_url, "payment.intake")
     dry = set_up("quarantine", "replay", "--reason", reason, "--why", why, "--dry-run", "--json")
@@ -102,7 +105,8 @@ def test_a_reason_is_replayed_in_bulk_beyond_one_page(
 
 
 def test_a_discarded_message_stays_on_record_and_closed(set_up: Holdfast, engine: Engine) -> None:
-    message, why = a_message(), fresh("why")
+    message = a_message()
+    why = fresh("why")
     record(engine, message)
     [row] = rows(engine, message.reason)
     discard = ("quarantine", "discard", str(row.record_id), "--why", why)
@@ -134,7 +138,8 @@ def test_message_that_the_broker_refuses_stays_open(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A vhost without our exchanges: nothing is lost, and the operator is told."""
-    message, why = a_message(), fresh("why")
+    message = a_message()
+    why = fresh("why")
     record(engine, message)
     monkeypatch.setenv("HOLDFAST_BROKER_URL", make_vhost())
     monkeypatch.setenv("HOLDFAST_PUBLISH_TIMEOUT_SECONDS", "2")

@@ -8,7 +8,8 @@ from tests.workflow_support.events import an_event, order_paid
 from workers.query.monitoring.gauges import read_gauges
 from workers.query.operators.tasks import Overdue, TaskKind, find_cases
 
-CART, A = {"a": 6_000, "b": 4_000}, {"a": 6_000}
+CART = {"a": 6_000, "b": 4_000}
+A = {"a": 6_000}
 
 
 @pytest.fixture
@@ -122,7 +123,8 @@ def test_trace_follows_a_case_from_before_its_order_to_its_line(set_up, shop):
 
     shop.settle(line("refund", order, -6_000))
     ended = trace("re_1", "--json").json
-    freeze, steps = ended["disputes"][0]["dispute_id"], [one["what"] for one in ended["timeline"]]
+    freeze = ended["disputes"][0]["dispute_id"]
+    steps = [one["what"] for one in ended["timeline"]]
     assert {f"frozen for card case re_1, as {freeze}", f"freeze {freeze} ended"} <= set(steps)
     assert [steps.count(f"emitted {one}") for one in ("notice.accepted", "dispute.accepted")] == [2, 2]
     assert [one["outcome"] for one in ended["cases"]] == ["refunded", "failed"]

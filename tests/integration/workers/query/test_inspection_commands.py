@@ -93,7 +93,8 @@ def test_trace_shows_the_order_lifecycle_in_order(set_up: Holdfast, harness: Har
 
 def test_trace_shows_recourse_and_mismatched_credits(set_up: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop()
-    order, dispute = order_data(splits={"s-1": 700}), fresh("d")
+    order = order_data(splits={"s-1": 700})
+    dispute = fresh("d")
     harness.send_orders(order_paid(shop, order))
     harness.send_bank_events(bank_credited(credit_data(order, amount=699)), bank_credited(credit_data(order)))
     harness.send_buyer_requests(dispute_opened(shop, order, dispute_id=dispute))
@@ -173,7 +174,9 @@ def test_a_banks_line_leads_to_its_order_and_a_transfer_to_its_withdrawal(
     bank = ScriptedBank(submit=[SETTLED, SETTLED])
     harness = make_harness(bank)
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
-    platform, order, day = harness.platform(harness.a_shop()), order_data(), str(datetime.now(UTC).date())
+    platform = harness.platform(harness.a_shop())
+    order = order_data()
+    day = str(datetime.now(UTC).date())
     emitted = {"account": fresh("ACC"), "statement_id": fresh("st"), "booked_at": f"{day}T00:00:00Z"}
     line = credit_data(order, **emitted)
     harness.send_orders(order_paid(platform.shop, order))

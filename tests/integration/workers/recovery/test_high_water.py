@@ -51,7 +51,8 @@ def is_stopped(engine: Engine) -> bool:
 
 def test_a_database_that_has_all_that_it_had_goes_on(copies: Copies) -> None:
     with copies.engine(copies.names[0]) as engine:
-        first, second = copies.relay(engine), copies.relay(engine)
+        first = copies.relay(engine)
+        second = copies.relay(engine)
         assert not is_stopped(engine), "before the first mark there is nothing to compare"
         for relay in (first, second, first, first, second, copies.relay(engine)):
             work(engine)
@@ -112,10 +113,8 @@ def test_a_copy_of_an_earlier_moment_is_found_with_its_stretch_of_time(
     ("pending", "expected"), [((), "2026-01-02"), (["2026-01-01"], "2026-01-01"), ([None], None)]
 )
 def test_a_loss_knows_until_when_the_restored_database_had_processed_every_event(copies, pending, expected):
-    first, progress = (
-        copies.names[0],
-        "INSERT INTO queue_progress (queue, processed_until) VALUES (:queue, :at)",
-    )
+    first = copies.names[0]
+    progress = "INSERT INTO queue_progress (queue, processed_until) VALUES (:queue, :at)"
     with copies.engine(first) as engine:
         with engine.begin() as connection:
             for day, queue in enumerate(RETAINED_QUEUES, start=2):
@@ -164,7 +163,8 @@ def test_two_databases_that_both_take_writes_find_each_other_out(copies: Copies)
         copies.relay(engine).compare_and_mark()
     second = copies.copy(first)
     with copies.engine(first) as here, copies.engine(second) as there:
-        relay_here, relay_there = copies.relay(here), copies.relay(there)
+        relay_here = copies.relay(here)
+        relay_there = copies.relay(there)
         for _ in range(3):
             relay_here.compare_and_mark()
             relay_there.compare_and_mark()

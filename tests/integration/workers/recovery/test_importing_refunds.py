@@ -17,7 +17,8 @@ def a_lost_refund(
     harness: Harness, bank: ListingBank, *, released: bool = False
 ) -> tuple[str, str, list[str]]:
     """A refund of 4,000 that the bank has made, of an order of 10,000 here; return how it is named."""
-    shop, refund = harness.a_shop(), fresh("r")
+    shop = harness.a_shop()
+    refund = fresh("r")
     order = order_data(splits={"s-1": 10_000})
     if released:
         order = harness.released_order(shop, splits={"s-1": 10_000})

@@ -85,7 +85,8 @@ def test_a_gap_between_checkpoints_is_an_outage(fresh_engine, late_by_seconds, h
 
 
 def test_without_checkpoints_one_outage_grows_and_other_work_continues(fresh_engine):
-    engine, marks = fresh_engine, Marks()
+    engine = fresh_engine
+    marks = Marks()
     relay = HighWater(engine, marks, interval=INTERVAL)
     relay.compare_and_mark()
     last = let_pass(engine, 2)

@@ -48,7 +48,8 @@ def test_transfer_known_to_both_sides_is_not_reported_in_any_state(
     assert reported(set_up, bank) == {}, "the list of returns tells it"
     harness.collect_returns()
     bank.mood = "reject"
-    refused, by_hand = a_refund(harness, shop), a_refund(harness, shop)
+    refused = a_refund(harness, shop)
+    by_hand = a_refund(harness, shop)
     bank.mood = "settle"
     returned = a_refund(harness, shop)
     *_, came_back = bank.words

@@ -34,7 +34,8 @@ def find_finding(holdfast, subject):
 
 
 def paid_by(bank, end_to_end_id, amount):
-    bank.words[end_to_end_id], bank.amounts[end_to_end_id] = BankStatus.SETTLED, (amount, "CNY")
+    bank.words[end_to_end_id] = BankStatus.SETTLED
+    bank.amounts[end_to_end_id] = (amount, "CNY")
     return end_to_end_id
 
 
@@ -53,7 +54,8 @@ def test_a_credit_is_listed_until_it_is_booked(set_up, make_harness, bank, booki
 
 def test_a_paid_refund_that_was_rejected_on_its_repeat_is_booked(set_up, make_harness, bank):
     harness = make_harness(bank)
-    shop, refund = harness.a_shop(), fresh("r")
+    shop = harness.a_shop()
+    refund = fresh("r")
     order = harness.released_order(shop, splits={"s-1": 10_000})
     id_ = paid_by(bank, key_id("refund", shop, "refund", refund).hex, 4_000)
     debit = debit_data(order_data(), amount=4_000, end_to_end_id=id_, kind="transfer")
@@ -71,13 +73,15 @@ def test_a_paid_refund_that_was_rejected_on_its_repeat_is_booked(set_up, make_ha
 
 
 def lose_a_payout(harness, bank, shop):
-    seller, withdrawal = harness.a_seller(harness.platform(shop), available=10_000), fresh("w")
+    seller = harness.a_seller(harness.platform(shop), available=10_000)
+    withdrawal = fresh("w")
     options = ("--shop", shop, "--withdrawal", withdrawal, "--seller", seller, "--destination", "d-1")
     return forgotten_payout(bank, shop, withdrawal, 4_000), ("recover", "import", "payout", *options)
 
 
 def lose_a_refund(harness, bank, shop):
-    order, refund = order_data(splits={"s-1": 10_000}), fresh("r")
+    order = order_data(splits={"s-1": 10_000})
+    refund = fresh("r")
     harness.send_orders(order_paid(shop, order))
     harness.send_bank_events(bank_credited(credit_data(order)))
     options = ("--shop", shop, "--refund", refund, "--order", order["order_id"], "--part", "s-1=4000")

@@ -155,7 +155,8 @@ def test_a_command_does_not_wait_for_a_full_queue_however_many_events_are_older(
 
 
 def test_shops_take_turns_and_a_full_queue_is_probed_with_one_message(relay: Relay) -> None:
-    full, reads = relay.a_shop(full=True), relay.a_shop(full=False)
+    full = relay.a_shop(full=True)
+    reads = relay.a_shop(full=False)
     relay.is_told(full, BACKLOG)
     relay.is_told(reads, 10, minutes_ago=1)
     assert publish_events(relay.process) == 10

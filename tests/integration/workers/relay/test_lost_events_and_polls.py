@@ -27,7 +27,8 @@ __all__ = ["ingress"]
 def order(harness, ingress):
     """A signed order as a worker receives it."""
     harness.execute("TRUNCATE pending_events, pending_messages")
-    shop, key = harness.a_shop(), Ed25519PrivateKey.generate()
+    shop = harness.a_shop()
+    key = Ed25519PrivateKey.generate()
     Gate(ingress, harness.engine).add_key(shop, key)
     return order_from(shop, key)
 

@@ -212,7 +212,8 @@ def test_one_relay_probes_a_queue_until_its_watermark_stops(make_vhost, database
         closing(Session(url, QUEUE, 100, reports.append, new_lease(engine, QUEUE, 140))) as session,
     ):
         process = SimpleNamespace(settings=settings, engine=engine, publisher=publisher)
-        first, second = probing.Prober(process), probing.Prober(process)
+        first = probing.Prober(process)
+        second = probing.Prober(process)
         wait_until(lambda: session.pump(0.05) or (first.probe({QUEUE: NEVER}) and reports))
         watermarks = {QUEUE: reports[-1].probe.observed_from}
 

@@ -68,7 +68,9 @@ def test_stuck_work_is_found_counted_and_resumed_through_the_same_code(
     harness: Harness, lose: Callable[[Harness, str], None], what: str, queue: str, event: str
 ) -> None:
     lose(harness, harness.a_shop())
-    harness.commands, harness.delayed, harness.emitted = [], [], []
+    harness.commands = []
+    harness.delayed = []
+    harness.emitted = []
     assert what not in found(harness, grace_seconds=60), "it is not late enough yet"
     assert what not in found(harness, full=(queue,)), (
         "a queue that drains gets nothing more: it may be in there"
@@ -87,7 +89,9 @@ def test_a_failing_job_stops_neither_earlier_nor_later_ones(harness: Harness) ->
     a_payout_nobody_sends(harness, harness.a_shop())
     harness.commands = []
     a_due_hold_without_timer(harness, harness.a_shop())
-    harness.commands, harness.delayed, harness.emitted = [], [], []
+    harness.commands = []
+    harness.delayed = []
+    harness.emitted = []
     harness.execute("ALTER TABLE password_attempts RENAME counted_at TO renamed")
     try:
         with capture_logs() as logs, pytest.raises(ProgrammingError, match="counted_at"):

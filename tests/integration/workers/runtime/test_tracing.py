@@ -184,7 +184,8 @@ def test_one_trace_leads_from_the_shops_message_to_the_payout(traced: TracedSyst
     assert any(name.startswith("database INSERT payments") for name in names)
     assert is_one_tree(spans, traceparent.split("-")[2])
     by_name = {span.name: span for span in spans}
-    began, alarm = by_name["receive order.paid"], by_name["receive release_hold"]
+    began = by_name["receive order.paid"]
+    alarm = by_name["receive release_hold"]
     assert (alarm.start_time or 0) - (began.start_time or 0) >= 3 * DAY_SECONDS * 1e9
     [link] = alarm.links
     # The sweep may have armed it once more.
@@ -230,7 +231,8 @@ def test_orders_of_one_batch_keep_their_own_traces(traced: TracedSystem) -> None
 def test_an_answer_belongs_to_the_message_that_it_answers(traced: TracedSystem) -> None:
     shop = traced.system.a_shop()
     order = order_data()
-    (first_trace, first), (second_trace, second) = a_traceparent(), a_traceparent()
+    (first_trace, first) = a_traceparent()
+    (second_trace, second) = a_traceparent()
     shop.send_event("order.paid", order, traceparent=first)
     assert trace_id_of(shop.wait_for_event("order.held").traceparent) == first_trace
     # Other content for the same order, in another trace of the shop.

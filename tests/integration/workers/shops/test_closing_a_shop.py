@@ -22,7 +22,8 @@ def test_remaining_money_of_a_closed_shop_reaches_its_owners(
     set_up: Holdfast, harness: Harness, platform: SellersPlatform, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shop = platform.shop
-    seller, gone = harness.a_seller(platform, available=1_000), harness.a_seller(platform, available=2_000)
+    seller = harness.a_seller(platform, available=1_000)
+    gone = harness.a_seller(platform, available=2_000)
     disputed, refunded = (order_data(splits={seller: 500}) for _ in range(2))
     for order in (disputed, refunded):
         harness.send_orders(order_paid(shop, order))
@@ -67,7 +68,8 @@ def test_remaining_money_of_a_closed_shop_reaches_its_owners(
 @pytest.mark.parametrize(("withdrawn", "owes"), [(0, {}), (7_000, {"CNY": 6_900})])
 def test_charged_back_money_does_not_remain_as_the_shops(set_up, harness, withdrawn, owes):
     platform = harness.platform(harness.a_shop(fee_bps=1_000))
-    shop, seller = platform.shop, harness.a_seller(platform)
+    shop = platform.shop
+    seller = harness.a_seller(platform)
     harness.released_order(shop, splits={"other": 1_000})
     order = harness.released_order(shop, splits={seller: 10_000})
     if withdrawn:

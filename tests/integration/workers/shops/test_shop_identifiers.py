@@ -104,7 +104,8 @@ def test_invalid_prefix_is_a_usage_error(ready: Holdfast, prefix: str) -> None:
 def test_a_prefix_that_another_shops_open_order_begins_with_is_refused(
     ready: Holdfast, harness: Harness
 ) -> None:
-    prefix, other = a_prefix(), harness.a_shop()
+    prefix = a_prefix()
+    other = harness.a_shop()
     order = order_data(bank_reference=f"rf18 {prefix.lower()} 1")
     harness.send_orders(order_paid(other, order))
     shop = harness.a_shop()
@@ -120,7 +121,8 @@ def test_a_prefix_that_another_shops_open_order_begins_with_is_refused(
 
 def test_a_shop_that_is_there_goes_on_while_its_grace_lasts(ready: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop()
-    before, without = order_data(), order_data()
+    before = order_data()
+    without = order_data()
     harness.send_orders(order_paid(shop, before))
     assert ready("shop", "collection", "add", shop, "--reference-prefix", a_prefix()).exit_code == 0
     harness.send_orders(order_paid(shop, without))
@@ -139,7 +141,8 @@ def test_an_account_was_one_shops_and_is_never_anothers(ready: Holdfast) -> None
 
 
 def test_payouts_of_a_currency_leave_from_one_account(ready: Holdfast) -> None:
-    one, other = fresh("ONE"), fresh("OTHER")
+    one = fresh("ONE")
+    other = fresh("OTHER")
     terms = ("--currency", "KWD", "--purpose", "clients")
     added = ready.approved(
         "bank", "account", "add", "sim", one, *terms, "--opening", "100", "--as-of", "2026-11-01", "--json"
@@ -200,7 +203,8 @@ def test_a_credit_that_is_a_shops_is_assigned_to_no_other(ready: Holdfast, harne
 
 
 def test_suspense_hints_at_the_order_whose_reference_was_meant(ready: Holdfast, harness: Harness) -> None:
-    prefix, bank = a_prefix(), fresh("bank")
+    prefix = a_prefix()
+    bank = fresh("bank")
     shop = add(ready, "--reference-prefix", prefix)
     order, other = (order_data(bank_reference=f"{prefix}{end}") for end in ("30010001", "99990009"))
     harness.send_orders(order_paid(shop, order), order_paid(shop, other))

@@ -49,7 +49,8 @@ def start_webhooks(staff, tmp_path_factory):
 
         def start():
             name = fresh("webhooks")
-            ready, log = folder / f"{name}.ready", folder / f"{name}.log"
+            ready = folder / f"{name}.ready"
+            log = folder / f"{name}.log"
             variables = {key: value for key, value in os.environ.items() if key.startswith("HOLDFAST_")}
             variables |= {"HOLDFAST_DATABASE_URL": login.url, "HOLDFAST_READY_FILE": str(ready)}
             child = start_process([PROCESSES["webhooks"].module], variables, log)
@@ -75,7 +76,9 @@ class HookedShop:
     """A shop with a queue, and a receiver for its endpoint."""
 
     def __init__(self, staff, broker_url):
-        self.staff, self.harness, self.broker_url = staff, staff.harness, broker_url
+        self.staff = staff
+        self.harness = staff.harness
+        self.broker_url = broker_url
         self.id = self.harness.a_shop()
         self.queue = f"events.{self.id}"
         self.receiver = Receiver()

@@ -66,7 +66,8 @@ def test_in_production_two_operators_set_an_https_endpoint_and_no_record_has_the
     shop = a_shop()
     assert "must be https://" in shop.run("set", "--url", "http://shop.invalid/").err
     proposed = shop.run("set", "--url", URL).json
-    secret, number = proposed["secret"], proposed["proposal"]
+    secret = proposed["secret"]
+    number = proposed["proposal"]
     canaries.plant(secret.removeprefix("whsec_"))
     assert (shop.run("show").exit_code, list(canaries.search_database(database_url))) == (1, [])
     seen = staff.run(staff.ben, "proposal", "show", number).out
@@ -81,7 +82,8 @@ def test_in_production_two_operators_set_an_https_endpoint_and_no_record_has_the
 
 
 def test_a_new_encryption_key_covers_the_secrets(a_shop, staff):
-    shop, key = a_shop().connect(), base64.b64encode(secrets.token_bytes(32)).decode()
+    shop = a_shop().connect()
+    key = base64.b64encode(secrets.token_bytes(32)).decode()
     both = Vault(key, [ENCRYPTION_KEY])
     with database_engine(staff.sam.url) as engine, engine.connect() as connection:
         assert count_under_other_keys(connection, both)["webhook secrets"] == 1

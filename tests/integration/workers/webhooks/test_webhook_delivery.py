@@ -32,8 +32,10 @@ def test_a_backlog_and_new_events_arrive_once_and_a_replay_sends_them_again(a_sh
 
 
 def test_the_broker_cannot_get_a_forged_or_foreign_event_signed(a_shop):
-    shop, other = a_shop().connect(), a_shop()
-    [own], [foreign] = shop.store(), other.store()
+    shop = a_shop().connect()
+    other = a_shop()
+    [own] = shop.store()
+    [foreign] = other.store()
     shop.publish("no event")
     forged = {"type": "hold.released", "data": {"amount": 1}}
     shop.publish([{"id": id_, **forged} for id_ in (str(uuid4()), foreign, own)])
@@ -51,7 +53,8 @@ def test_only_the_chosen_types_are_sent(a_shop):
 
 
 def test_replies_are_left_out_only_for_a_shop_that_chooses_so(a_shop):
-    choosy, other = a_shop().connect("--facts-only"), a_shop().connect()
+    choosy = a_shop().connect("--facts-only")
+    other = a_shop().connect()
     assert [shop.must("show")["facts_only"] for shop in (choosy, other)] == [True, False]
     choosy.emit(reply_only=True)
     choosy.wait_for(wanted := choosy.emit(detail='"reply_only": is only text here'))
@@ -127,7 +130,8 @@ def test_a_probe_finds_by_itself_that_the_endpoint_is_back(a_shop):
 
 def test_an_endpoint_that_asks_for_time_gets_no_event_until_then(a_shop):
     shop = a_shop().connect()
-    shop.receiver.answer, shop.receiver.retry_after = lambda _event: 429, "1800"
+    shop.receiver.answer = lambda _event: 429
+    shop.receiver.retry_after = "1800"
     ids = shop.emit()
     wait_until(
         lambda: shop.count("next_attempt_at > now() + interval '29 minutes'"), what="its retry is late"
@@ -260,7 +264,8 @@ def test_an_undelivered_answer_outlives_its_stored_event(a_shop, staff):
 
 
 def test_a_missing_queue_stops_no_other_shop_and_is_consumed_once_it_is_back(a_shop, process):
-    gone, other = a_shop().connect(), a_shop().connect()
+    gone = a_shop().connect()
+    other = a_shop().connect()
     gone.wait_for(gone.emit())
     with gone.broker() as connection:
         connection.channel().queue_delete(gone.queue)

@@ -36,7 +36,10 @@ class SpelledObject:
 
 
 def spelled_objects(statement):
-    found, unclosed, calls, type_ = [], [], [], None
+    found = []
+    unclosed = []
+    calls = []
+    type_ = None
     for token in _TOKEN.finditer(statement):
         if token["type"]:
             type_ = token["type"]

@@ -87,7 +87,8 @@ def test_orders_add_up():
 
 
 def clawback(gross=200, *, order="o-1", seller="anna", hour=7, **facts):
-    share, at = gross * 9 // 10, datetime(2026, 1, 6, hour, tzinfo=UTC)
+    share = gross * 9 // 10
+    at = datetime(2026, 1, 6, hour, tzinfo=UTC)
     facts = {"taken": share, "withdrawable": 1_000, "deducted": 0} | facts
     return Clawback("acme", seller, order, (order, seller), at, share, gross, **minor(facts))
 

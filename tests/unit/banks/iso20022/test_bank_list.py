@@ -6,7 +6,11 @@ from banks.iso20022.formats.messages import Unreadable
 from banks.iso20022.payments.bank_list import ListedFile, ListedPayment, read_bank_list
 
 HEADER = "file,end_to_end_id,amount,currency,account\n"
-FILE, OTHER, A, B, IBAN = "HFNR6JLFHCQEWMJW", "HF7TQ2XKD4MZ9BWA", "a" * 32, "b" * 32, "DE89370400440532013000"
+FILE = "HFNR6JLFHCQEWMJW"
+OTHER = "HF7TQ2XKD4MZ9BWA"
+A = "a" * 32
+B = "b" * 32
+IBAN = "DE89370400440532013000"
 
 
 def test_a_list_is_read_as_a_spreadsheet_saves_it():

@@ -24,7 +24,8 @@ from tests.workflow_support.statement_files import (
     tx,
 )
 
-A, B = "ACME-100001", "ACME-100002"
+A = "ACME-100001"
+B = "ACME-100002"
 DEBIT = tag("CdtDbtInd", "DBIT")
 
 

@@ -51,7 +51,8 @@ def test_every_entry_is_booked_where_the_files_leave_no_doubt(scenario):
 
 
 def extract(name, opening, entries, number=1, day=22):
-    closing, on = opening + sum(amount for _, amount in entries), date(2026, 12, day)
+    closing = opening + sum(amount for _, amount in entries)
+    on = date(2026, 12, day)
     return Extract(name, 0, str(number), number, 1, True, True, on, on, opening, closing, entries)
 
 
@@ -60,7 +61,9 @@ def outcome(*extracts):
     return sum(map(len, count.to_book.values())), bool(count.doubts)
 
 
-CREDIT, SWEEP, OTHER = ("credit", 25), ("sweep", -25), ("other", 40)
+CREDIT = ("credit", 25)
+SWEEP = ("sweep", -25)
+OTHER = ("other", 40)
 
 
 @pytest.mark.parametrize(

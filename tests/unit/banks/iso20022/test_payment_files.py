@@ -132,8 +132,10 @@ HOME = PostalAddress(
 )
 ABROAD = PostalAddress(town="İzmir", region="Ege", country="TR")
 WITH_ADDRESS = TERMS.model_copy(update={"address": HOME, "instant": True})
-SWISS, TURKISH = Payee("A", "CH9300762011623852957"), Payee("A", "TR330006100519786457841326")
-GERMAN, AMERICAN = Payee("A", BUYERS), Payee("A", "12345", "021000021", "US", ABROAD)
+SWISS = Payee("A", "CH9300762011623852957")
+TURKISH = Payee("A", "TR330006100519786457841326")
+GERMAN = Payee("A", BUYERS)
+AMERICAN = Payee("A", "12345", "021000021", "US", ABROAD)
 
 
 @pytest.mark.parametrize(

@@ -142,7 +142,8 @@ def test_every_reference_in_groups_of_four_is_found_among_words(separator):
 
 @pytest.mark.release
 def test_of_10_000_references_among_words_each_is_read_and_none_as_another(tmp_path):
-    random, finder = Random(1), ReferenceFinder([])  # noqa: S311 - test data
+    random = Random(1)  # noqa: S311 - test data
+    finder = ReferenceFinder([])
     bodies = [f"ACME{n:05d}" + "".join(random.choices("0123ABCXYZ", k=n % 13)) for n in range(10_000)]
     orders = dict.fromkeys(map(rf, bodies))
     path = tmp_path / "statement.xml"

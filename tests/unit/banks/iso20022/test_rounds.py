@@ -15,7 +15,8 @@ from infra.crypto.encryption import DecryptionFailed
 @pytest.mark.parametrize("failure", [OSError("disk full"), DecryptionFailed("the old key is missing")])
 def test_a_round_that_fails_is_done_again(failure: Exception) -> None:
     """A payee's old key may be missing, and statements are read all the same."""
-    stopping, rounds = threading.Event(), []
+    stopping = threading.Event()
+    rounds = []
 
     def fail() -> None:
         rounds.append(failure)

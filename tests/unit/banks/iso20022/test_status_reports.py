@@ -16,7 +16,9 @@ from banks.iso20022.formats.answers import (
 )
 from tests.workflow_support.iso_files import status_report
 
-ACCEPTED, REJECTED, HELD = PaymentOutcome.ACCEPTED, PaymentOutcome.REJECTED, PaymentOutcome.HELD
+ACCEPTED = PaymentOutcome.ACCEPTED
+REJECTED = PaymentOutcome.REJECTED
+HELD = PaymentOutcome.HELD
 NOON = datetime(2026, 12, 22, 12, tzinfo=UTC)
 
 

@@ -32,7 +32,8 @@ po_1,txn_4,eur,-0.07,0.00,-0.07,fee,,,
 
 class Provider(BaseHTTPRequestHandler):
     def do_GET(self):
-        url, server = urlsplit(self.path), self.server
+        url = urlsplit(self.path)
+        server = self.server
         query = dict(parse_qsl(url.query))
         failures = server.failures.get(query.get("starting_after") or url.path.rpartition("_")[2], [])
         if self.headers["Authorization"] != f"Bearer {KEY}" and self.headers["X-API-Key"] != KEY:
@@ -71,8 +72,12 @@ def provider(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(fetching, "_RETRY_SECONDS", (0, 0))
     monkeypatch.setenv("no_proxy", "127.0.0.1")
     server = ThreadingHTTPServer(("127.0.0.1", 0), Provider)
-    server.payouts, server.transactions, server.reports, server.failures = [], {}, {}, {}
-    server.message, server.written = "later", []
+    server.payouts = []
+    server.transactions = {}
+    server.reports = {}
+    server.failures = {}
+    server.message = "later"
+    server.written = []
     server.incoming = tmp_path / "in"
     server.incoming.mkdir()
 

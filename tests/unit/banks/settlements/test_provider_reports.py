@@ -164,7 +164,8 @@ def test_a_batch_number_with_decimals_is_the_same_batch(read):
 
 def test_equal_rows_without_an_id_are_separate_lines(read):
     header, *rows = ADYEN.splitlines()
-    refund, fee = rows[2].replace("M3", ""), rows[4]
+    refund = rows[2].replace("M3", "")
+    fee = rows[4]
     kinds = [line[0] for line in lines_of(read(f"{header}\n{refund}\n{refund}\n{fee}\n{fee}"))]
     assert kinds == ["fee", "fee", "refund", "refund"]
 

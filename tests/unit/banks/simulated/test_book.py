@@ -68,7 +68,8 @@ def a_debit(reference: str = "RF-1", amount: int = 500) -> DebitRequest:
 
 
 def run_clock_until(book: Book, condition: Callable[[], bool]) -> None:
-    stopping, reached = threading.Event(), threading.Event()
+    stopping = threading.Event()
+    reached = threading.Event()
     clock = threading.Thread(target=book.run_clock, args=(stopping,))
     clock.start()
     try:
@@ -296,7 +297,8 @@ def test_statements_of_an_account_follow_each_other_also_through_a_restart(bank:
         bank.book.mark_published(events, "m-1")
     assert [event.data for event in emitted["bank.statement_closed"].values()] == [first, second]
     lines = [*emitted["bank.credited"].values(), *emitted["bank.debited"].values()]
-    one, other = first["statement_id"], second["statement_id"]
+    one = first["statement_id"]
+    other = second["statement_id"]
     assert [event.data.get("statement_id") for event in lines] == [one, None, other, other]
     [of_nothing] = bank.book.close_statements(StatementRequest(account="other", currency="JPY"))
     assert (of_nothing["currency"], of_nothing["closing"]) == ("JPY", 0)

@@ -10,7 +10,8 @@ from schemas.inbound import validate_data
 from schemas.notices import NoticeReported
 from tests.integration.webshop.webhooks import SECRET, Adyen, Stripe, ThinStripe
 
-DISPUTE, REFUND = Stripe("charge.dispute.updated", "lost"), Stripe("refund.updated", "succeeded")
+DISPUTE = Stripe("charge.dispute.updated", "lost")
+REFUND = Stripe("refund.updated", "succeeded")
 MEANINGS = {
     "refund refunded": [
         *(REFUND, Stripe("refund.created", "pending"), Stripe("charge.refund.updated", "succeeded")),

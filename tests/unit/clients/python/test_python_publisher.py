@@ -113,7 +113,8 @@ def test_request_ends_at_its_deadline_and_names_its_event(responses, expected, a
 
 
 def test_request_respects_retry_after_and_logs_the_outage(api, connect, caplog):
-    api.responses, api.retry_after = [(503, {"detail": "the database is down"})], "3600"
+    api.responses = [(503, {"detail": "the database is down"})]
+    api.retry_after = "3600"
     with pytest.raises(Unavailable, match="the database is down"):
         connect().request(*CANCEL)
     assert len(api.requests) == 1
@@ -205,7 +206,8 @@ def test_request_without_an_address_or_with_an_hmac_secret_sends_nothing(api, co
 
 
 def test_uuids_are_ids_and_a_query_keeps_its_own_request_id_or_gets_its_events(api, connect):
-    publisher, id_ = connect(reference_prefix="ACME"), uuid.uuid4()
+    publisher = connect(reference_prefix="ACME")
+    id_ = uuid.uuid4()
     publisher.request("order.status_requested", {"order_id": id_}, event_id=id_)
     publisher.request("balance.requested", {"request_id": "mine"})
     publisher.request("order.paid", {"order_id": id_, "splits": [{"seller_id": id_}]})
@@ -243,7 +245,8 @@ def test_slow_answers_block_neither_the_event_loop_nor_publishing(api, connect, 
 
 @pytest.mark.system
 def test_call_that_waits_behind_another_ends_at_its_own_deadline_and_is_never_sent(connect, monkeypatch):
-    sent, confirm = [], threading.Event()
+    sent = []
+    confirm = threading.Event()
     monkeypatch.setattr(
         "holdfast_client.broker.Broker.run",
         lambda *_, **__: (sent.append(time.monotonic()), confirm.wait(60)),

@@ -28,7 +28,8 @@ def help_of(words, capsys):
 
 @pytest.mark.parametrize("name", [name for name in COMMANDS if released_name(name) != name])
 def test_an_alias_is_the_same_command(name):
-    new, old = find(name), find(released_name(name))
+    new = find(name)
+    old = find(released_name(name))
     assert (type(old), old.callback.__wrapped__) == (type(new), new.callback.__wrapped__)
     assert current_name(released_name(name)) == name
 
@@ -65,7 +66,8 @@ def test_both_spellings_of_a_flag_set_the_stored_parameter(flag, paid):
 
 def test_help_cuts_no_name_at_80_columns_and_groups_long_lists(capsys, monkeypatch):
     monkeypatch.setattr("typer.rich_utils.MAX_WIDTH", 80)
-    cut, ungrouped = [], []
+    cut = []
+    ungrouped = []
     for name, command in (COMMANDS | {"shop add": find("shop add")}).items():
         command.get_help(command.context_class(command, info_name=f"holdfast {name}"))
         panels = re.findall(r"╭.*?╯", capsys.readouterr().out, re.DOTALL)

@@ -12,7 +12,8 @@ pytestmark = pytest.mark.system
 CHECKOUT = Path(__file__).parents[4]
 COMMAND = [sys.executable, "-c", "import sys; from holdfast.cli.app import main; sys.exit(main())"]
 # Short and long: below and above what Python buffers.
-SHORT, LONG = ["--help"], ["contract", "asyncapi"]
+SHORT = ["--help"]
+LONG = ["contract", "asyncapi"]
 
 
 def run_command(arguments: list[str], stdout: int) -> tuple[int, str]:

@@ -31,7 +31,8 @@ def printed_lines():
 
 
 def test_every_printed_command_line_parses():
-    lines, problems = set(printed_lines()), {}
+    lines = set(printed_lines())
+    problems = {}
     assert len(lines) > 50
     for path, line in lines:
         found = [problem_of(line.replace(_VALUE, sample).replace(" ROLE", " finance")) for sample in _SAMPLES]

@@ -89,7 +89,9 @@ def test_the_script_is_valid_and_explains_itself(tmp_path, profile):
 @pytest.mark.system
 def test_a_payment_file_is_copied_only_to_a_mounted_storage_that_this_machine_owns(tmp_path):
     write(tmp_path, "--backup-to", "/mnt/backup")
-    storage, state, file = tmp_path / "storage", tmp_path / "state", tmp_path / "file"
+    storage = tmp_path / "storage"
+    state = tmp_path / "state"
+    file = tmp_path / "file"
     for folder in (storage / "kept", storage / "partial", state):
         folder.mkdir(parents=True)
     script = (tmp_path / "deploy/backup/holdfast-backup").read_text()

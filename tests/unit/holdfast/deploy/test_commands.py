@@ -98,7 +98,8 @@ def test_a_process_inherits_the_administrators_hosts_and_none_of_the_credentials
 
 
 def test_verifiers_are_salted_and_only_of_long_ascii_passwords():
-    first, second = make_verifier("a" * 16), make_verifier("a" * 16)
+    first = make_verifier("a" * 16)
+    second = make_verifier("a" * 16)
     assert (is_verifier(first), first == second, is_verifier(first[:-2])) == (True, False, False)
     for password in ("a" * 15, "ä" * 16):
         with pytest.raises(BadUsage, match="16 or more"):

@@ -63,7 +63,8 @@ def test_a_web_server_gets_its_key_as_a_credential(tmp_path):
 
 @pytest.mark.parametrize("process", ["sellers", "api", "payout"])
 def test_every_deployment_gives_the_pages_address_to(process, tmp_path):
-    variable, url = "HOLDFAST_SELLERS_URL", "https://payouts.example.com"
+    variable = "HOLDFAST_SELLERS_URL"
+    url = "https://payouts.example.com"
     files = SecretFiles(tmp_path)
     add_public_addresses(files, {"sellers": url}, None, is_host=False)
     [name] = files.added
@@ -163,7 +164,8 @@ def test_libpq_may_look_into_a_units_home():
 
 @pytest.mark.parametrize("job", JOBS, ids=lambda job: job.name)
 def test_a_job_is_scheduled_everywhere_with_one_login_that_is_not_the_owners(job):
-    command, login = " ".join(("holdfast", *job.arguments)), job.login.name
+    command = " ".join(("holdfast", *job.arguments))
+    login = job.login.name
     assert job.login.role in {"operator", "viewer"}
     unit = Unit(WRITTEN[f"systemd/holdfast-{job.name}.service"])
     assert command in unit.one("Service", "ExecStart")

@@ -42,7 +42,8 @@ def test_every_target_gets_the_label_and_only_its_own_queues():
             labels = {one["target_label"]: one["replacement"] for one in job["relabel_configs"]}
             assert labels == {"job": job["job_name"].removesuffix(".2027"), "installation": "2027"}
         assert job["params"]["vhost"] == ["next"]
-    [monitor], [nodes, queues] = of_kind("PodMonitor"), of_kind("ScrapeConfig")
+    [monitor] = of_kind("PodMonitor")
+    [nodes, queues] = of_kind("ScrapeConfig")
     [endpoint] = monitor["podMetricsEndpoints"]
     assert {"targetLabel": "installation", "replacement": "2027"} in endpoint["relabelings"]
     assert {one["staticConfigs"][0]["labels"]["installation"] for one in (nodes, queues)} == {"2027"}

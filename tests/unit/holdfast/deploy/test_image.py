@@ -38,7 +38,8 @@ def test_the_images_lock_pins_what_everybody_else_tests_with() -> None:
         text = (CHECKOUT / name).read_text()
         return dict(re.findall(r"^([a-z0-9_.-]+)(?:\[[a-z,]+\])?==(\S+)", text, re.MULTILINE))
 
-    image, tested = pins("requirements/production.lock"), pins("requirements/dev.lock")
+    image = pins("requirements/production.lock")
+    tested = pins("requirements/dev.lock")
     assert image.keys() >= {"dramatiq", "pika", "psycopg", "sqlalchemy", "opentelemetry-sdk"}
     assert not image.keys() & {"pytest", "sepaxml", "ruff"}
     assert {name: pin for name, pin in image.items() if tested.get(name) != pin} == {}

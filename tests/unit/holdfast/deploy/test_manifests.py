@@ -95,7 +95,8 @@ def argo(manifest: Manifest, key: str, default: str = "") -> str:
 
 def test_sync_waves_follow_the_upgrade_page() -> None:
     pods = workloads()
-    approvals, relay = pods.pop("approvals"), pods.pop("relay")
+    approvals = pods.pop("approvals")
+    relay = pods.pop("relay")
     optional = [pods.pop(name) for name in ("bank", "webhooks", "console", "api", "sellers")]
     [migration] = [one for one in of_kind("Job") if one.name == "holdfast-set-up"]
     steps = [
@@ -159,7 +160,8 @@ def test_secrets_come_by_reference_only(manifest: Manifest, container: dict[str,
 
 @pytest.mark.parametrize(("manifest", "container"), containers())
 def test_containers_are_confined(manifest: Manifest, container: dict[str, Any]) -> None:
-    pod, confined = pod_of(manifest), container["securityContext"]
+    pod = pod_of(manifest)
+    confined = container["securityContext"]
     assert pod["securityContext"]["runAsNonRoot"] is True
     assert pod["automountServiceAccountToken"] is False
     assert confined == {

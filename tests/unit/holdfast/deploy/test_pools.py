@@ -107,12 +107,15 @@ def test_named_volumes_are_writable_by_the_images_user() -> None:
 
 def test_the_hash_chain_is_exported_to_a_disk_that_lasts() -> None:
     variable = "HOLDFAST_CHAIN_EXPORT_FOLDER"
-    unit, service, relay = units()["relay"], compose()["services"]["relay"], workloads()["relay"]
+    unit = units()["relay"]
+    service = compose()["services"]["relay"]
+    relay = workloads()["relay"]
     assert f"{variable}=/var/lib/{unit.one('Service', 'StateDirectory')}" in unit.all(
         "Service", "Environment"
     )
     assert f"chain:{service['environment'][variable]}" in service["volumes"]
-    [container], [claim] = pod_of(relay)["containers"], relay.document["spec"]["volumeClaimTemplates"]
+    [container] = pod_of(relay)["containers"]
+    [claim] = relay.document["spec"]["volumeClaimTemplates"]
     mount = {"name": claim["metadata"]["name"], "mountPath": environment_of(container)[variable]}
     assert mount in container["volumeMounts"]
     assert pod_of(relay)["securityContext"]["fsGroup"] == 10001

@@ -63,7 +63,8 @@ def test_the_warning_comes_ten_days_ahead(examine, tmp_path, authority_days, ser
 
 
 def test_an_old_authority_counts_until_the_last_host_has_left_it(examine, tmp_path):
-    old, new = ThrowawayCa(tmp_path, "old"), ThrowawayCa(tmp_path, "new", days=90)
+    old = ThrowawayCa(tmp_path, "old")
+    new = ThrowawayCa(tmp_path, "new", days=90)
     (both := tmp_path / "both.pem").write_text(old.file.read_text() + new.file.read_text())
     [found] = examine(trusting(both), new.issue(HOST), old.issue(HOST, days=90))
     assert found.detail.startswith("the authority CN=old expires")
@@ -78,7 +79,8 @@ def test_a_client_certificate_is_checked(examine, tmp_path):
 
 
 def test_a_host_that_is_down_or_refused_is_a_warning(examine, tmp_path):
-    ca, other = ThrowawayCa(tmp_path, "ca", days=90), ThrowawayCa(tmp_path, "other", days=90)
+    ca = ThrowawayCa(tmp_path, "ca", days=90)
+    other = ThrowawayCa(tmp_path, "other", days=90)
     refused, down = examine(trusting(ca.file), other.issue(HOST), None)
     assert (refused.level, down.level) == ("warning", "warning")
     assert "is refused: unable to get local issuer" in refused.detail

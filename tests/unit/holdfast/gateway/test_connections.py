@@ -26,7 +26,8 @@ class Strict(BoundedProtocol):
 
 class Server:
     def __init__(self):
-        self.handling, self.may_answer = threading.Event(), threading.Event()
+        self.handling = threading.Event()
+        self.may_answer = threading.Event()
         self.connect = None
 
     async def __call__(self, scope, receive, send):
@@ -89,7 +90,9 @@ def test_a_client_that_trickles_its_headers_is_disconnected(server):
 
 @pytest.mark.system
 def test_a_slow_answer_and_an_idle_connection_outlast_the_limit_but_a_slow_reader_does_not(server):
-    reader, waiting, idle = server.connect(), server.connect(), server.connect()
+    reader = server.connect()
+    waiting = server.connect()
+    idle = server.connect()
     reader.sendall(GET.replace(b"/ ", b"/large "))
     waiting.sendall(GET.replace(b"/ ", b"/slow "))
     assert is_served(idle)

@@ -44,8 +44,10 @@ def request(client):
 
 
 def test_a_renewed_certificate_is_served_once_its_key_is_there_too(tmp_path):
-    old, new = ThrowawayCa(tmp_path, "old"), ThrowawayCa(tmp_path, "new")
-    (certificate, key), (new_certificate, new_key) = old.issue("127.0.0.1"), new.issue("127.0.0.1")
+    old = ThrowawayCa(tmp_path, "old")
+    new = ThrowawayCa(tmp_path, "new")
+    (certificate, key) = old.issue("127.0.0.1")
+    (new_certificate, new_key) = new.issue("127.0.0.1")
     with serving(certificate, key) as connect:
         earlier = connect(old)
         new_certificate.replace(certificate)
@@ -72,7 +74,8 @@ def test_an_unusable_file_is_named(tmp_path):
 
 
 def test_the_permitted_connections_fit_the_shipped_memory_limit(tmp_path):
-    ca, count = ThrowawayCa(tmp_path, "ca"), 50
+    ca = ThrowawayCa(tmp_path, "ca")
+    count = 50
     with serving(*ca.issue("127.0.0.1")) as connect:
         connect(ca)
         tracemalloc.start()

@@ -82,7 +82,8 @@ def descriptors_of(pid):
 def test_processes_share_imports_and_only_their_own_settings(plan, supervise):
     running = supervise(plan)
     pid = pid_of(running.wait_ready("first.1", "second.1"), "second.1")
-    first, second = report_of(plan, "first"), report_of(plan, "second")
+    first = report_of(plan, "first")
+    second = report_of(plan, "second")
     assert first["imported_by"] == second["imported_by"]
     assert not Path(f"/proc/{first['imported_by']}").exists()
     assert "secret-of" not in str(second["imported_with"])

@@ -169,7 +169,8 @@ mkdir -p "$3/usr/lib/erlang/bin" && cp "$ERL" "$3/usr/lib/erlang/bin/erl" && bas
 
 @pytest.mark.system
 def test_without_root_packages_are_unpacked_and_erlang_finds_itself_there(tmp_path: Path) -> None:
-    tools, root = tmp_path / "tools", tmp_path / "cache" / "debian"
+    tools = tmp_path / "tools"
+    root = tmp_path / "cache" / "debian"
     tools.mkdir()
     (tmp_path / "erl").write_text(_ERL)
     for name, text in (("apt-get", _FAKE_APT), ("dpkg", _FAKE_DPKG)):
@@ -201,7 +202,8 @@ def test_a_server_that_was_unpacked_is_started_with_the_libraries_that_came_with
 def test_a_users_package_that_hides_ours_is_named_in_one_line(tmp_path, file):
     (tmp_path / file).parent.mkdir(exist_ok=True)
     (tmp_path / file).touch()
-    command, environment = [sys.executable, "-m", "holdfast", "status"], {"PYTHONPATH": str(tmp_path)}
+    command = [sys.executable, "-m", "holdfast", "status"]
+    environment = {"PYTHONPATH": str(tmp_path)}
     ran = subprocess.run(command, env=environment, check=False, capture_output=True, text=True)
     assert (ran.returncode, ran.stderr.count("\n")) == (2, 1)
     assert f"{tmp_path / file} hides Holdfast's package" in ran.stderr

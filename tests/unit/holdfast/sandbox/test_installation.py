@@ -117,7 +117,8 @@ def test_payouts_never_go_to_a_program_that_took_the_banks_port(tmp_path, is_sup
 
 def test_a_chosen_port_is_given_to_no_other_service_before_its_own_listens(tmp_path, monkeypatch):
     first = choose_ports(tmp_path / "broker.json", ["amqp"])["amqp"]
-    draws, draw = [first - ports._FIRST_PORT], ports.secrets.randbelow
+    draws = [first - ports._FIRST_PORT]
+    draw = ports.secrets.randbelow
     monkeypatch.setattr(ports.secrets, "randbelow", lambda limit: draws.pop() if draws else draw(limit))
     assert choose_ports(tmp_path / "database.json", ["server"])["server"] != first
     assert draws == []

@@ -15,7 +15,8 @@ SEED = bytes.fromhex("fbefbeffffff") + bytes(range(26))
 @pytest.mark.filterwarnings("error::FutureWarning")
 @pytest.mark.parametrize("encode", [base64.b64encode, base64.urlsafe_b64encode])
 def test_both_alphabets_give_the_same_key(encode, tmp_path):
-    text, file = f"hf_my-shop_{encode(SEED).decode()}", tmp_path / "api.key"
+    text = f"hf_my-shop_{encode(SEED).decode()}"
+    file = tmp_path / "api.key"
     file.write_text(text)
     key = parse_bearer_key(text)
     assert (key.shop_id, key.private.private_bytes_raw()) == ("my-shop", SEED)

@@ -23,7 +23,8 @@ from infra.crypto.peppers import BadPeppers, Peppers, parse_peppers
 PASSWORD = "correct horse"
 RIGHT = PasswordCheck(ok=True, needs_rehash=False)
 WRONG = PasswordCheck(ok=False, needs_rehash=False)
-OLD_PEPPER, NEW_PEPPER = b"o" * 32, b"n" * 32
+OLD_PEPPER = b"o" * 32
+NEW_PEPPER = b"n" * 32
 
 
 def cheap(**others: Any) -> Passwords:
@@ -46,7 +47,8 @@ def test_the_same_password_is_never_stored_the_same() -> None:
 
 def test_a_password_is_compared_after_nfc() -> None:
     passwords = cheap()
-    composed, decomposed = "Ångström-é", unicodedata.normalize("NFD", "Ångström-é")
+    composed = "Ångström-é"
+    decomposed = unicodedata.normalize("NFD", "Ångström-é")
     assert composed != decomposed
     assert passwords.verify(passwords.hash(decomposed), composed) == RIGHT
     assert passwords.verify(passwords.hash(composed), decomposed) == RIGHT
@@ -127,7 +129,8 @@ def test_with_a_pepper_the_stolen_database_alone_confirms_no_guess() -> None:
 
 
 def test_a_new_pepper_is_taken_on_at_the_next_right_password() -> None:
-    unpeppered, old = cheap(), cheap(peppers=Peppers("1", {"1": OLD_PEPPER}))
+    unpeppered = cheap()
+    old = cheap(peppers=Peppers("1", {"1": OLD_PEPPER}))
     both = cheap(peppers=Peppers("2", {"1": OLD_PEPPER, "2": NEW_PEPPER}))
     for stored in (unpeppered.hash(PASSWORD), old.hash(PASSWORD)):
         assert both.verify(stored, PASSWORD) == PasswordCheck(ok=True, needs_rehash=True)
@@ -179,7 +182,9 @@ def test_a_stored_hash_that_is_none_of_ours_is_no_wrong_password(stored: str) ->
 def test_only_so_many_checks_run_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     passwords = cheap(concurrency=2)
     stored = passwords.hash(PASSWORD)
-    inside, most, guard = 0, 0, threading.Lock()
+    inside = 0
+    most = 0
+    guard = threading.Lock()
     two_inside = threading.Barrier(2, timeout=20)
 
     def slow(self: PasswordHasher, hash_: str, secret: str | bytes) -> bool:
@@ -202,7 +207,8 @@ def test_only_so_many_checks_run_at_once(monkeypatch: pytest.MonkeyPatch) -> Non
 def test_a_check_that_gets_no_turn_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
     passwords = cheap(concurrency=1, wait_seconds=0.01)
     stored = passwords.hash(PASSWORD)
-    started, let_go = threading.Event(), threading.Event()
+    started = threading.Event()
+    let_go = threading.Event()
 
     def stuck(self: PasswordHasher, hash_: str, secret: str | bytes) -> bool:
         started.set()
@@ -221,7 +227,8 @@ def test_a_check_that_gets_no_turn_says_so(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 def test_highest_version_is_the_current_pepper_in_any_order() -> None:
-    old, new = base64.b64encode(OLD_PEPPER).decode(), base64.b64encode(NEW_PEPPER).decode()
+    old = base64.b64encode(OLD_PEPPER).decode()
+    new = base64.b64encode(NEW_PEPPER).decode()
     for text in (f"9:{old},10:{new}", f"10:{new}, 9:{old}"):
         assert parse_peppers(text) == Peppers("10", {"9": OLD_PEPPER, "10": NEW_PEPPER})
 

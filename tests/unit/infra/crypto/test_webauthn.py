@@ -30,7 +30,8 @@ def registered(device, page=PAGE):
 
 
 def an_rsa_device():
-    device, key = Device(), rsa.generate_private_key(65537, 2048)
+    device = Device()
+    key = rsa.generate_private_key(65537, 2048)
     device.cose_key = lambda: {
         1: 3,
         3: -257,
@@ -42,7 +43,8 @@ def an_rsa_device():
 
 
 def an_ed25519_device():
-    device, key = Device(), ed25519.Ed25519PrivateKey.generate()
+    device = Device()
+    key = ed25519.Ed25519PrivateKey.generate()
     device.cose_key = lambda: {1: 1, 3: -8, -1: 6, -2: key.public_key().public_bytes_raw()}
     device.sign_bytes = key.sign
     return device

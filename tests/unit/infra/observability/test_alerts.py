@@ -69,7 +69,8 @@ def all_scenarios() -> list[Any]:
 
 def scenarios(alert: str) -> tuple[list[Any], list[Any]]:
     """Return the scenarios in which an alert is expected, and those in which it is not."""
-    firing, quiet = [], []
+    firing = []
+    quiet = []
     for scenario in all_scenarios():
         for expected in scenario["alert_rule_test"]:
             if expected["alertname"] == alert:

@@ -27,10 +27,12 @@ HOSTILE = [
 def _logging_as_before(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setattr(logs.atexit, "register", lambda _function: None)
     root = logging.getLogger()
-    handlers, level = root.handlers[:], root.level
+    handlers = root.handlers[:]
+    level = root.level
     yield
     structlog.reset_defaults()
-    root.handlers, root.level = handlers, level
+    root.handlers = handlers
+    root.level = level
 
 
 def _raise(message: str) -> None:

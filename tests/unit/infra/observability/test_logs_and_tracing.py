@@ -52,10 +52,12 @@ def written(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch)
     """Return what was logged since the last call; logging is left as it was."""
     monkeypatch.setattr(logs.atexit, "register", lambda _function: None)
     root = logging.getLogger()
-    handlers, level = root.handlers[:], root.level
+    handlers = root.handlers[:]
+    level = root.level
     yield lambda: [json.loads(line) for line in capsys.readouterr().err.splitlines()]
     structlog.reset_defaults()
-    root.handlers, root.level = handlers, level
+    root.handlers = handlers
+    root.level = level
 
 
 def test_every_thread_names_its_process_and_the_ids_of_its_batch(written: Lines) -> None:
@@ -85,7 +87,8 @@ def test_every_thread_names_its_process_and_the_ids_of_its_batch(written: Lines)
 def test_an_obscure_event_keeps_its_name_and_begins_with_a_title(
     written: Lines, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    name, title = "bank_says_otherwise_than_people", "The bank contradicted a manual resolution"
+    name = "bank_says_otherwise_than_people"
+    title = "The bank contradicted a manual resolution"
     configure_logs(format_="json", process="payout")
     structlog.get_logger().error(name, end_to_end_id="e-1")
     structlog.get_logger().info("worker_ready")

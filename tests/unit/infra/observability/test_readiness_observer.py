@@ -17,7 +17,9 @@ class Clock:
 
 @pytest.mark.system
 def test_hanging_check_is_reported_after_a_while_and_blocks_nobody() -> None:
-    clock, hanging, released = Clock(), threading.Event(), threading.Event()
+    clock = Clock()
+    hanging = threading.Event()
+    released = threading.Event()
 
     def look() -> str | None:
         hanging.set()

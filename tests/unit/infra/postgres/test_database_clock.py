@@ -38,7 +38,8 @@ class Clocks:
         self.monotonic += seconds
 
     def look(self, *, answer_takes: float = 0) -> None:
-        began, emitted = self.known.begin_look(), self.database
+        began = self.known.begin_look()
+        emitted = self.database
         self.pass_(answer_takes)
         self.known.end_look(emitted, began)
 

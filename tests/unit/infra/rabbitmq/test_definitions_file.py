@@ -49,7 +49,8 @@ def test_between_them_shops_and_banks_may_write_every_event_and_neither_the_othe
     def may(user: access.BrokerUser) -> set[str]:
         return {name for name in INBOUND if re.search(user.routing_keys["holdfast.inbound"], name)}
 
-    orders, sellers = access.shop_user("a", {"orders"}), access.shop_user("a", {"sellers"})
+    orders = access.shop_user("a", {"orders"})
+    sellers = access.shop_user("a", {"sellers"})
     kinds = [may(orders), may(sellers), may(access.bank_user("b"))]
     verdicts = may(access.shop_user("a", {"compliance"}))
     assert set(INBOUND) - set.union(*kinds) == verdicts == {"seller.verification_changed"}

@@ -52,7 +52,8 @@ def _travel(exchange: str, routing_key: str) -> tuple[str, int, list[str]]:
 
 def _travel_far(exchange: str, routing_key: str) -> tuple[str, str, int, list[str]]:
     """The same, behind the exchange that `basic.deliver` names: the last to which it was published."""
-    waited_ms, lanes = 0, []
+    waited_ms = 0
+    lanes = []
     while True:
         (queue_name,) = _queues_reached(exchange, routing_key)
         arguments = QUEUES[queue_name].arguments

@@ -22,10 +22,13 @@ def test_exactly_what_is_finished_is_acknowledged_in_whatever_order_it_finishes(
     order: list[int], data: st.DataObject
 ) -> None:
     everything = len(order)
-    channel, tracker, finished = Channel(everything), TagTracker(), set[int]()
+    channel = Channel(everything)
+    tracker = TagTracker()
+    finished = set[int]()
     while order:
         size = data.draw(st.integers(1, len(order)))
-        batch, order = order[:size], order[size:]
+        batch = order[:size]
+        order = order[size:]
         finished |= set(batch)
         tracker.finish(batch)
         patient = bool(order) and data.draw(st.booleans())

@@ -19,7 +19,8 @@ def _no_pause(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def was_open_at_each_act(outcomes: list[Exception | None]) -> list[bool]:
     """Let one loop act as these say; return whether the process was open each time, and at the end."""
-    availability, stopping = Availability(), threading.Event()
+    availability = Availability()
+    stopping = threading.Event()
     seen: list[bool] = []
 
     def act() -> bool:
@@ -59,7 +60,8 @@ def test_a_backlog_of_the_chain_delays_neither_a_head_nor_the_end(
     process = Mock()
     process.settings.chain_head_seconds = head_seconds
     process.broker.stopping.is_set.return_value = is_stopping
-    extend, sign = Mock(side_effect=[True, True, False]), Mock()
+    extend = Mock(side_effect=[True, True, False])
+    sign = Mock()
     monkeypatch.setattr(loops, "extend_chain", extend)
     monkeypatch.setattr(loops, "sign_and_export_head", sign)
     assert loops.chain(process), "there is more"
@@ -67,7 +69,8 @@ def test_a_backlog_of_the_chain_delays_neither_a_head_nor_the_end(
 
 
 def stalled_in_each_round(name: str, outcomes: list[Exception | None]) -> list[float | None]:
-    stopping, seen = threading.Event(), []
+    stopping = threading.Event()
+    seen = []
 
     def act() -> bool:
         seen.append(REGISTRY.get_sample_value("holdfast_relay_loop_stalled", {"loop": name}))

@@ -85,7 +85,8 @@ def test_every_command_reaches_its_actor_on_its_released_queue(broker):
 
 @pytest.mark.parametrize("pool", POOLS)
 def test_a_pools_docstring_lists_its_queues_and_actors(pool, monkeypatch):
-    declared, declare = [], WorkerProcess.declare
+    declared = []
+    declare = WorkerProcess.declare
 
     def record(process, actor, *args, **kwargs):
         declared.append((actor.queue, actor.fn.__name__))

@@ -102,7 +102,10 @@ def test_retry_after_is_seconds_or_a_date(header, seconds):
 
 def send_backlog(*, workers, seconds, limit=FIRST_REQUESTS):
     """Send 100 events to a receiver that also finishes abandoned requests; return time-outs and the limit."""
-    free_at, flying, now, timeouts = [0.0] * workers, [], 0.0, 0
+    free_at = [0.0] * workers
+    flying = []
+    now = 0.0
+    timeouts = 0
     for _ in range(100):
         while len(flying) >= limit:
             now, took, position = heapq.heappop(flying)
@@ -141,7 +144,8 @@ def test_only_2xx_succeeds():
     ],
 )
 def test_an_endpoint_is_down_after_a_run_of_failed_new_events_until_one_succeeds(attempt, events):
-    breaker, delays = Breaker(), []
+    breaker = Breaker()
+    delays = []
     for _ in range(events):
         assert not breaker.is_down
         assert breaker.after(attempt, is_first=False) == breaker, "a retry does not count"

@@ -53,7 +53,8 @@ class MovingShop(HandlerShop):
         return {row.data["seller_id"]: row for row in self.harness.execute(query, shop=self.id, type=type_)}
 
     def statement(self, seller):
-        start, end = datetime(2000, 1, 1, tzinfo=UTC), datetime(2200, 1, 1, tzinfo=UTC)
+        start = datetime(2000, 1, 1, tzinfo=UTC)
+        end = datetime(2200, 1, 1, tzinfo=UTC)
         period = {"start": start, "end": end, "after": (start, UUID(int=0)), "limit": 10}
         with self.harness.engine.connect() as connection:
             found = read_movements(connection, self.id, seller, self.currency, **period)
@@ -69,7 +70,8 @@ def shop(set_up, make_harness):
 
 
 def test_sellers_get_their_balances_once_and_the_shop_nothing(set_up, shop, tmp_path):
-    entry, file = shop.entry(130_050, "MOVE IN"), tmp_path / "balances.csv"
+    entry = shop.entry(130_050, "MOVE IN")
+    file = tmp_path / "balances.csv"
     file.write_text(shop.list_of(ann="1.200,50", bob="100"))
     command = ("shop", "carry-over", shop.id, "sim", entry, "--file", str(file))
     assert set_up(*command, *BY_TWO[:4]).exit_code == 2
@@ -141,7 +143,8 @@ def test_a_wrong_amount_is_corrected_with_a_clawback_and_a_credit(shop):
 
 def test_a_credit_that_does_not_fit_or_may_be_somebody_elses_is_refused(shop):
     other = HandlerShop(shop.harness, prefix="THEIRS")
-    unpaid, paid = shop.order(bank_reference="INV-4711"), shop.order()
+    unpaid = shop.order(bank_reference="INV-4711")
+    paid = shop.order()
     shop.order(bank_reference="2026")
     shop.entry(10_000, paid["bank_reference"])
     shop.harness.execute(
@@ -215,7 +218,8 @@ def test_a_list_is_checked_before_the_transfer(set_up, shop, tmp_path):
         "  carried over before: 1",
         "balances of 0, skipped: 1",
     ]
-    erased, bad = check("gone"), check(ann="-1", bob="x")
+    erased = check("gone")
+    bad = check(ann="-1", bob="x")
     assert (erased.exit_code, "erased sellers (gone in line 2)" in erased.err) == (1, True)
     assert (bad.exit_code, len(bad.err.splitlines()), bad.out) == (2, 2, "")
 
@@ -299,7 +303,8 @@ def test_two_at_once_book_it_once(shop):
 @pytest.mark.parametrize(("currency", "days"), [("SEK", -2), ("DKK", 0), ("PLN", 1)])
 def test_the_money_is_safeguarded_on_every_day_and_its_reversal_is_a_shortfall(set_up, shop, currency, days):
     """The bank's day is before, on or after the day of the carry-over."""
-    shop.currency, day = currency, today() + timedelta(days)
+    shop.currency = currency
+    day = today() + timedelta(days)
     account = an_account(set_up, shop.harness, currency)
 
     def bank_day(day, opening, amount, **more):

@@ -23,7 +23,8 @@ def harness(make_harness):
 
 
 def test_five_thousand_sellers_move_in_and_one_is_paid(set_up, harness, bank, tmp_path):
-    shop, file = HandlerShop(harness, currency="EUR"), tmp_path / "balances.csv"
+    shop = HandlerShop(harness, currency="EUR")
+    file = tmp_path / "balances.csv"
     owed = {f"s-{number}": 37 * number for number in range(1, 5_001)}
     rows = "".join(f"{seller};{major(minor).replace('.', ',')};EUR\r\n" for seller, minor in owed.items())
     file.write_bytes(f"seller_id;amount;currency\r\n{rows}".encode("utf-8-sig"))

@@ -156,7 +156,8 @@ def test_a_fee_that_took_all_is_returned_alone_each_time(harness: Harness, amoun
 
 
 def _of_shop_and_seller(harness: Harness, shop: str, *accounts: str) -> tuple[int, ...]:
-    whole, seller = balance(harness.engine, shop), balance(harness.engine, shop, SELLER)
+    whole = balance(harness.engine, shop)
+    seller = balance(harness.engine, shop, SELLER)
     return tuple(whole.get(account, 0) + seller.get(account, 0) for account in accounts)
 
 
@@ -167,7 +168,8 @@ def test_new_credit_reverses_the_clawback(harness: Harness) -> None:
     before = balance(harness.engine, shop, SELLER)["available"]
     charged_back(harness, order)
     assert types(credited_again(harness, order)) == ["order.funded", "seller.debit_reversed"]
-    whole, seller = balance(harness.engine, shop), balance(harness.engine, shop, SELLER)
+    whole = balance(harness.engine, shop)
+    seller = balance(harness.engine, shop, SELLER)
     assert seller["available"] == before == 9_750
     assert whole.get("recovered", 0) + seller.get("recovered", 0) == 0
     assert whole.get("fees", 0) + seller["fees"] == 250

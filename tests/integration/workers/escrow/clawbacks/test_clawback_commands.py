@@ -68,7 +68,8 @@ def test_clawback_without_name_or_order_is_booked_once_a_day(set_up: Holdfast, h
 
 @pytest.mark.parametrize("is_released", [True, False])
 def test_clawbacks_of_an_order_are_at_most_the_sellers_net_share(set_up, harness, is_released):
-    shop, order = harness.a_shop(fee_bps=1_000), order_data(splits={"s-1": 1_200, "s-2": 5_000})
+    shop = harness.a_shop(fee_bps=1_000)
+    order = order_data(splits={"s-1": 1_200, "s-2": 5_000})
     harness.send_orders(order_paid(shop, order))
     harness.send_bank_events(bank_credited(credit_data(order)))
     harness.send_buyer_requests(refund_requested(shop, order, {"s-1": 200}))
@@ -121,7 +122,8 @@ def test_only_currencies_of_the_seller_are_clawed_back(set_up: Holdfast, harness
 
 
 def test_a_seller_who_never_enrolled_but_has_money_owes_it_too(set_up: Holdfast, harness: Harness) -> None:
-    shop, seller = harness.a_shop(), fresh("seller")
+    shop = harness.a_shop()
+    seller = fresh("seller")
     harness.released_order(shop, splits={seller: 5_000})
     assert claw_back(set_up, shop, seller, 2_000, "--id", "c-1").exit_code == 0
     assert balances(set_up, shop, seller)["available"] == 3_000

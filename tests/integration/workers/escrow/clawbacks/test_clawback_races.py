@@ -74,7 +74,8 @@ def test_money_racing_a_first_clawback_pays_it(
     bank = ScriptedBank(submit=[SETTLED if "returned" in coming else PENDING], find=[REJECTED])
     harness = make_harness(bank)
     platform = harness.platform(harness.a_shop())
-    shop, seller = platform.shop, harness.a_seller(platform)
+    shop = platform.shop
+    seller = harness.a_seller(platform)
     spent = harness.released_order(shop, splits={seller: AMOUNT})
     harness.seller_withdraws(platform.withdraws(seller, AMOUNT))
     match coming:

@@ -190,7 +190,8 @@ def test_money_of_a_payout_that_comes_back_pays_debts_first(
     bank = ScriptedBank(submit=[PENDING if how == "refused" else SETTLED], find=[REJECTED])
     harness = make_harness(bank)
     platform = harness.platform(harness.a_shop())
-    shop, seller = platform.shop, harness.a_seller(platform, available=10_000)
+    shop = platform.shop
+    seller = harness.a_seller(platform, available=10_000)
     if how == "rejected in review":
         harness.execute(
             "INSERT INTO withdrawal_limits (shop_id, scope, seller_id, currency, per_withdrawal_minor)"

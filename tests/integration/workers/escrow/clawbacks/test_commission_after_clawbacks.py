@@ -21,8 +21,11 @@ from workers.escrow.clawbacks.decisions import ReleasedShare
 from workers.escrow.credits.commands import CreditSeller
 
 GOODS = (100_00, 10_00)
-RELEASE, CLAWBACK, UNDO = ("release",), ("clawback", 40_00), ("undo",)
-CHARGEBACK, REVERSAL = ("chargeback", 30_00), ("chargeback_reversal", 30_00)
+RELEASE = ("release",)
+CLAWBACK = ("clawback", 40_00)
+UNDO = ("undo",)
+CHARGEBACK = ("chargeback", 30_00)
+REVERSAL = ("chargeback_reversal", 30_00)
 # What happens to an order besides its release; then what the seller and the shop end with.
 STORIES = [
     ([CLAWBACK, ("request", 30_00)], 23_00, 7_00),

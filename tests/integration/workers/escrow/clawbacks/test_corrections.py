@@ -33,12 +33,16 @@ class Shop(CardShop):
     """A shop without commission. Ann has moved in with 300.00, and Bob with 40.00."""
 
     def __init__(self, holdfast, harness, currency, folder):
-        self.holdfast, self.entries, self.day, self.opening = holdfast, [], today(), 0
+        self.holdfast = holdfast
+        self.entries = []
+        self.day = today()
+        self.opening = 0
         self.account = an_account(holdfast, harness, currency)
         on_entries = {"account": self.account, "statement_id": fresh("st")}
         super().__init__(harness, currency=currency, on_entries=on_entries, fee_bps=0)
         self.enrol("ann", "bob")
-        balances, account = folder / "balances.csv", folder / "account.json"
+        balances = folder / "balances.csv"
+        account = folder / "account.json"
         balances.write_text(f"seller_id,amount,currency\nann,300,{currency}\nbob,40,{currency}\n")
         account.write_text(json.dumps(DESTINATION))
         self.run("shop", "carry-over", self.id, "sim", self.entry(340_00), "--file", str(balances), *BY_TWO)
@@ -79,7 +83,9 @@ class Shop(CardShop):
         day = str(self.day)
         closed = statement_data(self.account, day, self.opening, *self.entries, currency=self.currency)
         self.harness.send_bank_events(statement_closed(closed | self.on_entries))
-        self.opening, self.entries, self.day = self.opening + sum(self.entries), [], self.day + timedelta(1)
+        self.opening = self.opening + sum(self.entries)
+        self.entries = []
+        self.day = self.day + timedelta(1)
         self.on_entries["statement_id"] = fresh("st")
         assert reconciled(self.holdfast, self.account, "--day", day)
         return safeguarded(self.holdfast, self.currency, "--day", day)["difference"]
@@ -131,7 +137,8 @@ def test_a_refusal_names_the_account_that_is_short(open_shop):
 )
 def test_a_seller_who_is_paid_by_hand_is_paid_once(open_shop, currency, paid_from):
     shop = open_shop(currency)
-    harness, totals = shop.harness, {"ann": ("0.00", "300.00", "0.00"), "bob": ("0.00", "0.00", "0.00")}
+    harness = shop.harness
+    totals = {"ann": ("0.00", "300.00", "0.00"), "bob": ("0.00", "0.00", "0.00")}
     withdrawal, _ = shop.withdraw_all()
 
     shop.run("seller", "freeze", shop.id, "ann", "--reason", "review", *BY_ADA)

@@ -171,7 +171,8 @@ def test_the_same_debit_again_changes_nothing(harness: Harness) -> None:
 
 def test_a_known_debit_line_with_other_content_is_kept_for_the_operator(harness: Harness) -> None:
     shop = harness.a_shop()
-    order, other = held_order(harness, shop), held_order(harness, shop)
+    order = held_order(harness, shop)
+    other = held_order(harness, shop)
     line = fresh("line")
     charged_back(harness, order, statement_line=line)
     charged_back(harness, other, statement_line=line)

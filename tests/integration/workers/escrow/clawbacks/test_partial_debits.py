@@ -197,7 +197,8 @@ def test_no_seller_pays_for_what_a_retried_refund_would_have_sent_twice(
     """
     bank = ScriptedBank(submit=[PENDING, SETTLED], find=[REJECTED])
     harness: Harness = make_harness(bank)
-    shop, refund_id = harness.a_shop(), fresh("r")
+    shop = harness.a_shop()
+    refund_id = fresh("r")
     order, line = paid_order(harness, shop, splits={"a": refunded, "b": 10_000 - refunded})
     harness.send_buyer_requests(refund_requested(shop, order, {"a": refunded}, refund_id=refund_id))
     released_now(harness, shop, order)

@@ -31,7 +31,8 @@ class Shop(CardShop):
     """The only shop of a client account. It is yesterday until `morning` is called."""
 
     def __init__(self, harness, clock, **terms):
-        currency, self._clock = next(_CURRENCIES), clock
+        currency = next(_CURRENCIES)
+        self._clock = clock
         harness.execute(
             "INSERT INTO bank_accounts (bank_id, account_key, account, currency, purpose, is_iban, pays_out,"
             " opening_minor, opening_day) VALUES ('sim', :c, :c, :c, 'clients', false, true, 0, :day)",

@@ -31,7 +31,8 @@ def sell(shop, *carts):
     """Return a paid order for each cart. Its one seller has the order's id."""
     orders = []
     for items in carts:
-        order_id, (amount, fee) = fresh("o"), map(sum, zip(*items, strict=True))
+        order_id = fresh("o")
+        (amount, fee) = map(sum, zip(*items, strict=True))
         order = shop.order_data(order_id=order_id, splits={order_id: amount})
         order["splits"][0]["fee"] = fee
         orders.append(order)

@@ -106,7 +106,8 @@ def test_a_dispute_of_money_that_is_no_longer_held_is_not_refundable(harness: Ha
 def test_a_repeated_dispute_gets_its_first_answer_under_its_first_id(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
-    dispute_id, event_id = fresh("d"), fresh("e")
+    dispute_id = fresh("d")
+    event_id = fresh("e")
     first = harness.send_buyer_requests(dispute_opened(shop, order, dispute_id=dispute_id, event_id=event_id))
     same_event = harness.send_buyer_requests(
         dispute_opened(shop, order, dispute_id=dispute_id, event_id=event_id)
@@ -129,7 +130,8 @@ def test_a_refused_dispute_stays_refused(harness: Harness) -> None:
 
 def test_a_known_dispute_id_with_other_content_is_a_conflict(harness: Harness) -> None:
     shop = harness.a_shop()
-    order, other = held_order(harness, shop), held_order(harness, shop)
+    order = held_order(harness, shop)
+    other = held_order(harness, shop)
     dispute_id = disputed(harness, shop, order)
     [emitted] = harness.send_buyer_requests(
         dispute_opened(shop, other, dispute_id=dispute_id, event_id="again")
@@ -197,7 +199,8 @@ def test_a_credit_leaves_a_frozen_hold_frozen(harness: Harness) -> None:
 def test_a_hold_with_two_disputes_stays_frozen_until_both_have_ended(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
-    first, second = disputed(harness, shop, order), disputed(harness, shop, order)
+    first = disputed(harness, shop, order)
+    second = disputed(harness, shop, order)
     due(harness, shop, order)
     assert types(resolved(harness, shop, first)) == ["dispute.accepted"]
     assert state_of(harness, order) == "frozen"

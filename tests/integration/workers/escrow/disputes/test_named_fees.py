@@ -38,9 +38,15 @@ from workers.query.sellers.seller_profile import read_statement_page
 from workers.shops.commands import CloseShop
 
 # Items, as (price, commission).
-GOODS, POSTAGE, CHEAP, DEAR = (100_00, 10_00), (8_00, 8_00), (50_00, 2_50), (50_00, 10_00)
-PARCEL, PAIR = (GOODS, POSTAGE), (CHEAP, DEAR)
-BACK, WON, RELEASE = ("chargeback", 20_00), ("chargeback_reversal", 20_00), ("release",)
+GOODS = (100_00, 10_00)
+POSTAGE = (8_00, 8_00)
+CHEAP = (50_00, 2_50)
+DEAR = (50_00, 10_00)
+PARCEL = (GOODS, POSTAGE)
+PAIR = (CHEAP, DEAR)
+BACK = ("chargeback", 20_00)
+WON = ("chargeback_reversal", 20_00)
+RELEASE = ("release",)
 # An order's items and what happens to it; then what the seller and the shop end with.
 STORIES = {
     "goods": (PARCEL, [("request", GOODS)], 0, 8_00),
@@ -82,8 +88,10 @@ def statement(shop, seller_id):
 @pytest.mark.parametrize("most", [4, pytest.param(120, marks=pytest.mark.release)])
 @pytest.mark.parametrize("by_card", [False, True])
 def test_seller_and_shop_end_with_the_same_money_in_any_order(harness, by_card, most):
-    deposit, chance = 1_000_000 if by_card else 0, random.Random(1)  # noqa: S311
-    shop, runs = new_shop(harness, by_card=by_card, deposit=deposit), []
+    deposit = 1_000_000 if by_card else 0
+    chance = random.Random(1)  # noqa: S311
+    shop = new_shop(harness, by_card=by_card, deposit=deposit)
+    runs = []
     for story, (_, facts, *_) in STORIES.items():
         found = sequences(facts, by_card=by_card)
         runs += [(story, one) for one in chance.sample(found, min(most, len(found)))]
@@ -175,7 +183,8 @@ def test_a_refund_without_a_fee_cannot_spend_the_commission_that_its_chargeback_
     """A pays 20 % and B nothing. The refund costs the shop 6.00 more, and the remaining chargeback 0.67."""
     shop = new_shop(harness, by_card=True)
     order = shop.order_data(splits={"a": 100_00, "b": 100_00})
-    order["splits"][0]["fee"], order["splits"][1]["fee"] = 20_00, 0
+    order["splits"][0]["fee"] = 20_00
+    order["splits"][1]["fee"] = 0
     harness.send_orders(order_paid(shop.id, order))
     move(shop, [("payment", order, 200_00)])
     shop.release(order)
@@ -199,7 +208,8 @@ def test_a_seller_who_has_withdrawn_need_not_pay_for_the_postage(harness):
     shop.pay_out(seller, 90_00)
     harness.send_buyer_requests(refund(shop, order, POSTAGE))
     harness.send_buyer_requests(refund(shop, order, (50_00, 5_00)))
-    [debit], [rejection] = emitted(shop, "seller.debited"), emitted(shop, "refund.rejected")
+    [debit] = emitted(shop, "seller.debited")
+    [rejection] = emitted(shop, "refund.rejected")
     assert (debit["amount"], debit["fee_returned"], rejection["reason"]) == (0, 8_00, "insufficient_funds")
     assert (shop.has(seller), payable(shop)) == (0, 10_00)
     assert_all_agree(shop)

@@ -79,7 +79,8 @@ def refunds(harness, shop, order, amount=2_000):
 
 def outcome(harness, shop, order):
     """Return the order's state and `why`, what is held or owed to the buyer, and the shop's loss."""
-    key, own = (shop, order["order_id"]), balance(harness.engine, shop, SELLER)
+    key = (shop, order["order_id"])
+    own = balance(harness.engine, shop, SELLER)
     with harness.engine.connect() as connection:
         status = find_order_statuses(connection, [key])[key]
         loss = -find_platform_balance(connection, shop, "CNY").left_minor

@@ -149,7 +149,8 @@ def test_a_refund_of_an_order_that_is_not_held_yet_is_tried_again(harness: Harne
 def test_a_repeated_refund_gets_its_first_answer_and_moves_nothing(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
-    refund_id, event_id = fresh("r"), fresh("e")
+    refund_id = fresh("r")
+    event_id = fresh("e")
     first = harness.send_buyer_requests(
         refund_requested(shop, order, {SELLER: 4_000}, refund_id=refund_id, event_id=event_id)
     )

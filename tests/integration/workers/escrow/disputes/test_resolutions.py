@@ -223,7 +223,8 @@ def test_a_suspended_shop_resolves_nothing_until_it_is_active_again(harness: Har
 def test_two_disputes_share_what_is_held(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
-    first, second = disputed(harness, shop, order), disputed(harness, shop, order)
+    first = disputed(harness, shop, order)
+    second = disputed(harness, shop, order)
     resolved(harness, shop, first, {SELLER: 7_000})
     [emitted] = resolved(harness, shop, second, {SELLER: 3_001})
     assert emitted.data["reason"] == "not_refundable"

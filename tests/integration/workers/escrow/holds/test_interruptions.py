@@ -29,7 +29,9 @@ class Day:
     """A shop and a day of the test's own; times are hours of that day."""
 
     def __init__(self, harness, clock):
-        self.harness, self.clock, self.shop = harness, clock, harness.a_shop()
+        self.harness = harness
+        self.clock = clock
+        self.shop = harness.a_shop()
         self._midnight = datetime.now(UTC).replace(microsecond=0) + timedelta(days=30 * next(_MONTHS) + 10)
 
     def at(self, hour):
@@ -158,7 +160,9 @@ def test_the_wait_is_reported_as_part_of_the_period_and_is_no_lag(day, harness):
 
 
 def test_a_pause_stops_one_shops_releases_until_as_long_after_its_end(day, harness):
-    others, order, later = day.order_due(11, harness.a_shop()), day.order_due(11), day.order_due(15)
+    others = day.order_due(11, harness.a_shop())
+    order = day.order_due(11)
+    later = day.order_due(15)
     unpaid = day.order_due(9, funded=False)
     day.go_to(10)
     execute(harness, PauseReleases(shop=day.shop, why="its site is down"))
@@ -204,7 +208,8 @@ def test_a_shop_stays_paused_when_the_pause_of_all_ends(day, harness):
 
 
 def test_a_pause_after_a_restore_spares_the_holds_that_may_have_been_paid_out(day, harness):
-    paid_out, order = day.order_due(9), day.order_due(11)
+    paid_out = day.order_due(9)
+    order = day.order_due(11)
     harness.execute(
         "INSERT INTO forgotten (forgotten_id, forgotten_until, server) VALUES (gen_random_uuid(), :at, '{}')",
         at=day.at(10),
@@ -215,7 +220,9 @@ def test_a_pause_after_a_restore_spares_the_holds_that_may_have_been_paid_out(da
 
 
 def test_holds_that_a_lost_resumption_released_are_released_again_and_later_ones_wait(day, harness):
-    overdue, paid_out, later = day.order_due(7), day.order_due(9), day.order_due(15)
+    overdue = day.order_due(7)
+    paid_out = day.order_due(9)
+    later = day.order_due(15)
     day.go_to(8)
     execute(harness, PauseReleases(shop=day.shop, why="the shop is down"))
     day.go_to(10)

@@ -23,17 +23,21 @@ from workers.relay.reconciler import sweep
 
 __all__ = ["clock", "engine"]
 
-HOUR, DAY = 3_600, 86_400
+HOUR = 3_600
+DAY = 86_400
 
 
 class Story:
     """One unfunded order of 100.00 with three days of protection. Times are seconds since it was held."""
 
     def __init__(self, harness, clock, **terms):
-        self.harness, self.clock = harness, clock
+        self.harness = harness
+        self.clock = clock
         self.shop = a_shop(harness, **({"period_starts": "funding"} | terms))
-        self.began, self.seconds = now(harness), 0
-        self.waiting, self.timers = [], 0
+        self.began = now(harness)
+        self.seconds = 0
+        self.waiting = []
+        self.timers = 0
         self.order = held_order(harness, self.shop, funded=False)
 
     def go_to(self, seconds):

@@ -79,7 +79,8 @@ def test_the_same_order_in_another_event_gets_the_first_answer_and_one_of_its_ow
 def test_duplicate_sent_before_the_answer_exists_is_answered_too(harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data()
-    first, another = order_paid(shop, order), order_paid(shop, order)
+    first = order_paid(shop, order)
+    another = order_paid(shop, order)
     [held] = harness.send_orders(first, another)
     harness.emitted.clear()
     sweep(harness.transactions, grace_seconds=15, queue_depth=lambda _queue: 0)
@@ -109,7 +110,8 @@ def test_other_content_under_a_known_event_id_is_refused_and_changes_nothing(har
 
 
 def test_a_corrected_order_under_a_used_event_id_is_asked_for_a_new_id(harness: Harness) -> None:
-    shop, order = harness.a_shop(prefix="FIXED"), order_data(bank_reference="FIXED1")
+    shop = harness.a_shop(prefix="FIXED")
+    order = order_data(bank_reference="FIXED1")
     [rejected] = harness.send_orders(order_paid(shop, order | {"bank_reference": "WRONG1"}, event_id="e-1"))
     assert refusal(rejected) == ("invalid_data", "e-1")
     [conflict] = harness.send_orders(order_paid(shop, order, event_id="e-1"))
@@ -146,7 +148,8 @@ def test_other_content_under_a_known_order_id_is_refused_and_changes_nothing(har
     ids=lambda change: next(iter(change)),
 )
 def test_a_conflict_names_the_first_field_that_differs(harness, change):
-    shop, first = harness.a_shop(), order_data()
+    shop = harness.a_shop()
+    first = order_data()
     harness.send_orders(order_paid(shop, first))
     [emitted] = harness.send_orders(order_paid(shop, first | change))
     assert emitted.data["detail"].endswith(f"already received with different {next(iter(change))}")
@@ -241,7 +244,8 @@ def test_the_reference_of_an_order_of_the_first_release_is_refused(
     harness: Harness, spell: Callable[[str], str]
 ) -> None:
     """Such an order has no `reference_key`, so no unique index knows its reference."""
-    shop, other_shop = harness.a_shop(), harness.a_shop()
+    shop = harness.a_shop()
+    other_shop = harness.a_shop()
     old = order_data()
     [held] = harness.send_orders(order_paid(shop, old))
     harness.value("UPDATE payments SET reference_key = NULL WHERE shop_id = :shop RETURNING 1", shop=shop)

@@ -36,7 +36,8 @@ def paid(shop, **splits):
 
 def request(shop, order, parts):
     """Request a refund, from `s-1` if `parts` is an amount; return its id."""
-    refund_id, parts = fresh("r"), {"s-1": parts} if isinstance(parts, int) else parts
+    refund_id = fresh("r")
+    parts = {"s-1": parts} if isinstance(parts, int) else parts
     shop.harness.send_buyer_requests(refund_requested(shop.id, order, parts, refund_id=refund_id))
     return refund_id
 

@@ -30,7 +30,8 @@ def test_a_month_reconciles_with_at_most_one_approval_per_settlement(set_up, har
     deposit = bank.statements(0, 30_000, "deposit", iso.BUYERS)
     assert set_up("shop", "deposit", "sim", deposit, "--shop", shop.id, *BY_TWO).exit_code == 0
     earlier = {"provider_reference": "pi_before"}
-    sold, shops_own = [], []
+    sold = []
+    shops_own = []
 
     def sales(count):
         orders = [shop.order(10_000) for _ in range(count)]
@@ -52,7 +53,8 @@ def test_a_month_reconciles_with_at_most_one_approval_per_settlement(set_up, har
         assert ran.exit_code == 0, ran.out
         assert (ran.json["closing"], ran.json["difference"], ran.json["in_transit"]) == (bank.balance, 0, [])
 
-    at_once, later = cancelled_order(shop), cancelled_order(shop)
+    at_once = cancelled_order(shop)
+    later = cancelled_order(shop)
     payout(
         "po_1",
         7,

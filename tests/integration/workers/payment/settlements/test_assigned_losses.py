@@ -33,8 +33,10 @@ from workers.escrow.card_orders.commands import AssignLoss, CancelRefund, Withdr
 from workers.query.operators.tasks import Overdue, TaskKind, find_cases
 from workers.query.trace.order_history import trace_order
 
-PAID, A_BACK = ("payment", 10_000), ("chargeback", 6_000)
-A, B = ("assign", "x", {"a": 6_000}), ("assign", "y", {"b": 4_000})
+PAID = ("payment", 10_000)
+A_BACK = ("chargeback", 6_000)
+A = ("assign", "x", {"a": 6_000})
+B = ("assign", "y", {"b": 4_000})
 # The facts of a cart of A 60.00 and B 40.00; then what A and B keep before commission, and the shop's cost.
 STORIES = {
     "charged back": ([PAID, A_BACK, A], 0, 4_000, 0),
@@ -66,7 +68,9 @@ STORIES = {
 def play(shop, runs):
     """Give every order its next fact at once; each has sellers of its own."""
     for step in range(max(len(facts) for _, _, facts in runs)):
-        lines, events, due = [], [], []
+        lines = []
+        events = []
+        due = []
         for _, order, facts in runs:
             kind, *values = facts[step] if step < len(facts) else ("nothing",)
             if kind in SIGNS:
@@ -104,7 +108,9 @@ def orders_of(facts, chance):
 
 @pytest.mark.timeout(600)
 def test_sellers_end_with_the_same_money_in_any_order_of_events(new_shop):
-    shop, deposit, chance = new_shop(fee_bps=1_000, refund_days=30), 10_000_000, random.Random(1)  # noqa: S311
+    shop = new_shop(fee_bps=1_000, refund_days=30)
+    deposit = 10_000_000
+    chance = random.Random(1)  # noqa: S311
     shop.deposit(deposit)
     runs = []
     for story, (facts, *_) in STORIES.items():
@@ -117,7 +123,8 @@ def test_sellers_end_with_the_same_money_in_any_order_of_events(new_shop):
     play(shop, runs)
 
     assert [one.data for one in shop.harness.emitted if one.shop == shop.id and "rejected" in one.type] == []
-    found, fees = sellers_of(shop), deposit
+    found = sellers_of(shop)
+    fees = deposit
     for story, order, sequence in runs:
         _, a, b, cost = STORIES[story]
         for seller_id, kept in named(order, {"a": a, "b": b}).items():
@@ -137,7 +144,8 @@ def shop(new_shop):
 
 def cart(shop, *, withdrawn=()):
     """Return a released cart, of which the sellers in `withdrawn` have asked for all their money."""
-    order, platform = paid(shop, s_1=6_000, s_2=4_000), shop.harness.platform(shop.id)
+    order = paid(shop, s_1=6_000, s_2=4_000)
+    platform = shop.harness.platform(shop.id)
     shop.release(order)
     for seller_id in withdrawn:
         shop.harness.send_seller_requests(platform.enrols(seller_id))
@@ -230,7 +238,8 @@ def test_a_refund_never_charges_the_shop_more_than_it_covers(shop):
 
 
 def test_repeats_change_nothing_and_a_rejection_does_not_use_up_the_id(shop):
-    order, transfer = cart(shop), order_data(splits={"s-9": 100}, currency=shop.currency)
+    order = cart(shop)
+    transfer = order_data(splits={"s-9": 100}, currency=shop.currency)
     shop.harness.send_orders(order_paid(shop.id, transfer))
     shop.settle(line("chargeback", order, -2_000))
     for of_order, shares, reason in (
@@ -250,7 +259,8 @@ def test_repeats_change_nothing_and_a_rejection_does_not_use_up_the_id(shop):
 
 
 def test_nothing_new_is_booked_while_older_workers_may_run(shop):
-    order, short = cart(shop), shop.order()
+    order = cart(shop)
+    short = shop.order()
     with unfinalized(shop.harness.engine, "0090"):
         assert answers(shop.assign(order, "dp_1", {"s-1": 1})) == [("loss.rejected", "invalid_data")]
         request(shop, short, 4_000)
@@ -280,7 +290,8 @@ def test_operators_assign_and_withdraw_for_the_shop(shop):
 
 
 def test_a_dispute_that_is_won_after_its_resolution_is_a_task_until_its_refund_is_cancelled(shop):
-    order, dispute_id = paid(shop), fresh("d")
+    order = paid(shop)
+    dispute_id = fresh("d")
 
     def cases():
         with shop.harness.engine.connect() as connection:

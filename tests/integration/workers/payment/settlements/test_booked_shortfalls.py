@@ -58,10 +58,12 @@ def test_a_chargeback_that_is_clawed_back_leaves_other_holds_covered(harness, cu
 
 
 def test_the_amount_to_pay_in_is_exactly_what_ends_the_shortfall(harness):
-    shop, other = a_shop(harness, "GBP"), a_shop(harness, "GBP")
+    shop = a_shop(harness, "GBP")
+    other = a_shop(harness, "GBP")
     other.deposit(100_000)
     shop.deposit(5_000)
-    sale, _unpaid = shop.order(20_000), shop.order(70_000)
+    sale = shop.order(20_000)
+    _unpaid = shop.order(70_000)
     shop.settle(line("payment", sale))
     shop.release(sale)
     withdraw(shop, 18_000)
@@ -90,7 +92,8 @@ def test_a_release_without_a_credit_is_missing_as_far_as_it_exceeds_the_opening_
 
 def test_a_partial_chargeback_that_came_off_a_hold_is_not_missing(harness):
     shop = a_shop(harness, "SEK")
-    sale, held = shop.order(20_000), shop.order(10_000)
+    sale = shop.order(20_000)
+    held = shop.order(10_000)
     shop.settle(line("payment", sale), line("payment", held))
     shop.release(sale)
     withdraw(shop, 18_000)

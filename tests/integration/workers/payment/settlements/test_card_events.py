@@ -10,9 +10,13 @@ from tests.integration.workers.payment.settlements.card_support import SIGNS, sc
 from tests.workflow_support.cards import audit_findings, line, loss_assigned, loss_withdrawn
 from tests.workflow_support.events import dispute_opened, dispute_resolved, fresh, order_paid
 
-OPEN, END, RELEASE = ("open",), ("resolve", 0), ("release",)
-ASSIGN, WITHDRAW = ("assign", "x", 6_000), ("withdraw", "x")
-TAKEN, RETURNED = ("chargeback", 6_000), ("chargeback_reversal", 6_000)
+OPEN = ("open",)
+END = ("resolve", 0)
+RELEASE = ("release",)
+ASSIGN = ("assign", "x", 6_000)
+WITHDRAW = ("withdraw", "x")
+TAKEN = ("chargeback", 6_000)
+RETURNED = ("chargeback_reversal", 6_000)
 REDUCED = [TAKEN, RETURNED, ("chargeback", 2_000)]
 # The shop's events, the report's lines, and what A ends with.
 STORIES = {
@@ -26,7 +30,8 @@ STORIES = {
 
 
 def event_of(shop, order, kind, *values):
-    id_, seller = order["order_id"], f"{order['order_id']}-a"
+    id_ = order["order_id"]
+    seller = f"{order['order_id']}-a"
     if kind == "open":
         return dispute_opened(shop.id, order, dispute_id=id_, seller_ids=[seller])
     if kind == "resolve":
@@ -38,7 +43,8 @@ def event_of(shop, order, kind, *values):
 
 @pytest.mark.release
 def test_only_the_items_seller_bears_a_case_whenever_its_lines_come(new_shop):
-    shop, runs = new_shop(fee_bps=1_000), []
+    shop = new_shop(fee_bps=1_000)
+    runs = []
     for story, (events, lines, _) in STORIES.items():
         for at in range(len(events) + 1):
             id_ = fresh("o")

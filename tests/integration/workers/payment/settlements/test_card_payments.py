@@ -71,7 +71,8 @@ def test_neither_another_shops_fees_nor_a_sellers_money_covers_a_fee(new_shop):
     rich = new_shop()
     rich.deposit(50_000)
     shop = new_shop(currency=rich.currency)
-    first, second = shop.order(), shop.order()
+    first = shop.order()
+    second = shop.order()
     shop.settle(line("payment", first))
     shop.release(first)
     shop.settle(line("payment", second, fee=1))
@@ -80,7 +81,8 @@ def test_neither_another_shops_fees_nor_a_sellers_money_covers_a_fee(new_shop):
 
 @pytest.mark.parametrize("steps", list(itertools.permutations(["orders", "report", "credit"])), ids="-".join)
 def test_orders_report_and_credit_arrive_in_any_order(shop, steps):
-    orders, settlement_id = [shop.order_data() for _ in range(3)], fresh("po")
+    orders = [shop.order_data() for _ in range(3)]
+    settlement_id = fresh("po")
     parts = parts_of(
         shop.provider,
         settlement_id,
@@ -125,7 +127,8 @@ def test_a_settlement_needs_all_its_lines_their_sum_and_evidence_of_its_credit(s
 
 
 def test_a_corrected_report_replaces_the_first_until_one_has_counted(shop):
-    first, second = shop.order(), shop.order()
+    first = shop.order()
+    second = shop.order()
     shop.report(line("payment", first), settlement_id="po_1")
     shop.report(line("payment", first), line("payment", second), settlement_id="po_1")
     shop.entry(20_000, "po_1")
@@ -140,7 +143,9 @@ def test_a_corrected_report_replaces_the_first_until_one_has_counted(shop):
 def test_the_payer_account_identifies_a_credit_unless_two_settlements_fit(new_shop):
     shop = new_shop(payer=PAYER)
     other = new_shop(payer=PAYER, currency=shop.currency)
-    alone, mine, theirs = shop.order(500), shop.order(), other.order()
+    alone = shop.order(500)
+    mine = shop.order()
+    theirs = other.order()
     shop.report(line("payment", alone))
     shop.entry(500, counter_account=PAYER.lower())
     settlement_id = shop.report(line("payment", mine))
@@ -163,7 +168,9 @@ def test_the_payer_account_identifies_a_credit_unless_two_settlements_fit(new_sh
 
 
 def test_a_line_that_fits_no_order_goes_to_suspense_alone(shop, new_shop):
-    good, short, misnamed = shop.order(), shop.order(), shop.order()
+    good = shop.order()
+    short = shop.order()
+    misnamed = shop.order()
     foreign = new_shop(currency=shop.currency).order()
     paid = line("payment", good, fee=100)
     odd = [line("payment", short, 9_999), line("payment", foreign), line("other", gross=70)]
@@ -202,7 +209,8 @@ def test_a_card_order_needs_its_shops_provider_and_a_reference_of_its_own(shop, 
 
 
 def test_an_order_can_be_cancelled_only_before_its_provider_has_paid(shop):
-    unpaid, waiting = shop.order(), shop.order()
+    unpaid = shop.order()
+    waiting = shop.order()
     shop.settle(line("payment", waiting, fee=1_001))
     for order in (unpaid, waiting):
         cancelled = an_event(f"/shops/{shop.id}", "order.cancelled", {"order_id": order["order_id"]})
@@ -213,7 +221,8 @@ def test_an_order_can_be_cancelled_only_before_its_provider_has_paid(shop):
 
 
 def test_a_card_refund_is_settled_by_its_line_and_never_sent_to_the_bank(shop):
-    order, later = shop.order(splits={"s-1": 6_000, "s-2": 4_000}), shop.order()
+    order = shop.order(splits={"s-1": 6_000, "s-2": 4_000})
+    later = shop.order()
     shop.settle(line("payment", order, fee=200))
     shop.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 1_500, "s-2": 500}))
     sweep(shop.harness.transactions, grace_seconds=0, queue_depth=lambda _: 0)
@@ -232,7 +241,8 @@ def refund_by_hand(shop, order, amount):
 
 
 def test_a_refund_that_the_shop_paid_itself_goes_to_the_shop_and_costs_the_seller_once(shop):
-    order, other = shop.order(), shop.order()
+    order = shop.order()
+    other = shop.order()
     shop.settle(line("payment", order))
     shop.command(settle := refund_by_hand(shop, order, 3_000))
     assert (shop.balances(), shop.surplus()) == (
@@ -256,7 +266,8 @@ def test_a_refund_that_the_shop_paid_itself_goes_to_the_shop_and_costs_the_selle
 
 @pytest.mark.parametrize("days", [13, 15])
 def test_a_manually_settled_refund_is_not_payable_while_the_provider_may_deduct_it(shop, days):
-    order, other = shop.order(), shop.order()
+    order = shop.order()
+    other = shop.order()
     shop.settle(line("payment", order))
     shop.command(refund_by_hand(shop, order, 3_000))
     shop.harness.execute(
@@ -282,7 +293,8 @@ def test_a_deduction_in_manual_review_is_not_payable_and_counts_once(shop):
 
 
 def test_a_larger_refund_in_the_dashboard_still_reverses_an_order_that_the_shop_refunded_itself(shop):
-    order, other = shop.order(), shop.order()
+    order = shop.order()
+    other = shop.order()
     shop.settle(line("payment", order))
     shop.command(refund_by_hand(shop, order, 3_000))
     shop.settle(line("refund", order, -7_000), line("payment", other))
@@ -312,7 +324,8 @@ def test_a_refund_from_the_providers_dashboard_is_a_partial_reversal(shop):
 
 
 def test_a_refund_line_does_not_overtake_the_shops_earlier_request(shop):
-    order, harness = shop.order(), shop.harness
+    order = shop.order()
+    harness = shop.harness
     shop.settle(line("payment", order))
     with harness.backlog(ESCROW_DISPUTE):
         shop.settle(line("refund", order, -3_000))
@@ -340,7 +353,8 @@ def test_late_refunds_and_their_lines_do_not_wait_for_each_other(shop, count):
 
 
 def test_a_chargeback_in_the_same_report_prevents_the_release_of_a_due_order(shop):
-    order, other = shop.order(), shop.order()
+    order = shop.order()
+    other = shop.order()
     shop.release(order)
     shop.settle(line("chargeback", order, -10_000), line("payment", order, fee=200), line("payment", other))
     assert (shop.credited(order, other), shop.why(order), shop.surplus()) == ([0, 10_000], None, 0)
@@ -348,7 +362,8 @@ def test_a_chargeback_in_the_same_report_prevents_the_release_of_a_due_order(sho
 
 
 def test_a_chargeback_does_not_wait_for_its_fee_and_is_undone_by_its_reversal(shop):
-    order, others = shop.order(), [shop.order(), shop.order()]
+    order = shop.order()
+    others = [shop.order(), shop.order()]
     shop.settle(line("payment", order))
     shop.release(order)
     shop.settle(line("chargeback", order, -10_000, fee=1_500), *(line("payment", one) for one in others))
@@ -384,7 +399,8 @@ def test_a_released_reserve_is_booked_although_its_fee_is_missing_from_clearing(
 
 
 def test_a_reported_chargeback_blocks_the_release_until_it_is_booked(shop):
-    unpaid, too_much = shop.order(), shop.order()
+    unpaid = shop.order()
+    too_much = shop.order()
     shop.settle(line("payment", unpaid), line("payment", too_much), line("refund", too_much, -3_000))
     shop.settle(line("chargeback", too_much, -10_000))
     shop.report(line("chargeback", unpaid, -500))
@@ -404,7 +420,9 @@ def test_a_providers_credit_never_funds_an_order_paid_by_transfer(new_shop):
 
 
 def test_a_negative_settlement_is_carried_through_several_others(shop):
-    lost, small, large = shop.order(), shop.order(6_000), shop.order(20_000)
+    lost = shop.order()
+    small = shop.order(6_000)
+    large = shop.order(20_000)
     shop.settle(line("payment", lost))
     shop.report(line("chargeback", lost, -10_000))
     shop.report(line("payment", small))
@@ -413,7 +431,8 @@ def test_a_negative_settlement_is_carried_through_several_others(shop):
 
 
 def test_operators_count_settlements_that_offset_each_other(shop):
-    lost, paid = shop.order(), shop.order()
+    lost = shop.order()
+    paid = shop.order()
     shop.settle(line("payment", lost))
     negative = shop.report(line("chargeback", lost, -10_000))
     positive = shop.report(line("payment", paid))
@@ -460,7 +479,8 @@ def test_a_reserve_is_no_cash_and_binds_the_shops_own_money(shop):
 
 
 def test_a_negative_settlement_is_carried_forward(shop):
-    first, second = shop.order(), shop.order()
+    first = shop.order()
+    second = shop.order()
     shop.settle(line("payment", first))
     shop.report(line("chargeback", first, -4_000))
     shop.entry(6_000, shop.report(line("payment", second)))
@@ -481,7 +501,9 @@ def test_a_debited_fee_that_the_shop_does_not_cover_is_a_shortfall(shop):
 
 
 def test_reversing_the_credit_unfunds_all_its_orders_until_it_is_paid_again(shop):
-    held, released, disputed = shop.order(), shop.order(), shop.order()
+    held = shop.order()
+    released = shop.order()
+    disputed = shop.order()
     lines = [line("payment", one, fee=100) for one in (held, released, disputed)]
     lines += [line("other", gross=50), line("reserve", gross=-150), line("fee", gross=-100)]
     settlement_id = shop.report(*lines)
@@ -520,7 +542,8 @@ def test_safeguarding_is_right_if_the_banks_day_differs_from_the_day_of_booking(
         with shop.harness.engine.connect() as connection:
             return read_requirement(connection, shop.currency, day).minor
 
-    early, late = shop.order(), shop.order(500)
+    early = shop.order()
+    late = shop.order(500)
     shop.entry(9_800, shop.report(line("payment", early, fee=200)), booked_at=f"{yesterday()}T12:00:00Z")
     tomorrow = today() + timedelta(days=1)
     shop.entry(490, shop.report(line("payment", late, fee=10)), booked_at=f"{tomorrow}T00:30:00Z")
@@ -532,7 +555,8 @@ def test_the_work_per_line_does_not_grow_with_the_report(shop):
     def statements(count):
         orders = [shop.order_data(100) for _ in range(count)]
         shop.harness.send_orders(*(order_paid(shop.id, order) for order in orders))
-        settlement_id, seen = shop.report(*(line("payment", order, fee=1) for order in orders)), []
+        settlement_id = shop.report(*(line("payment", order, fee=1) for order in orders))
+        seen = []
 
         def note(*call):
             seen.append(call[2])
@@ -549,7 +573,8 @@ def test_the_work_per_line_does_not_grow_with_the_report(shop):
 def test_the_bank_events_role_may_book_every_kind_of_line(harness, database_url, new_shop):
     shop = new_shop()
     shop.deposit(1_000)
-    refunded, lost = shop.order(), shop.order()
+    refunded = shop.order()
+    lost = shop.order()
     harness.send_buyer_requests(refund_requested(shop.id, refunded, {"s-1": 100}))
     with harness.engine.begin() as connection:
         grant_roles(connection)
@@ -647,11 +672,13 @@ def test_a_late_order_uses_exactly_the_payable_balance_whatever_else_is_unfunded
 
 def test_a_late_order_loads_only_its_own_lines(new_shop, monkeypatch):
     shop = new_shop()
-    orders, uncovered = [shop.order_data() for _ in range(50)], [shop.order() for _ in range(5)]
+    orders = [shop.order_data() for _ in range(50)]
+    uncovered = [shop.order() for _ in range(5)]
     shop.settle(
         *(line("payment", one) for one in orders), *(line("payment", one, fee=1) for one in uncovered)
     )
-    loaded, find = [], settlement_store.find_open_lines
+    loaded = []
+    find = settlement_store.find_open_lines
 
     def count(*arguments, **named):
         lines = find(*arguments, **named)

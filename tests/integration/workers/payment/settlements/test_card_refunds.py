@@ -47,7 +47,8 @@ def cancel(shop, refund_id):
 
 @pytest.mark.parametrize(("chargeback", "left"), [(10_000, {}), (4_000, {"held": 6_000})])
 def test_a_chargeback_that_is_booked_before_the_hold_reduces_it_at_once(shop, chargeback, left):
-    harness, order = shop.harness, shop.order_data()
+    harness = shop.harness
+    order = shop.order_data()
     receive_orders(harness.transactions, [order_paid(shop.id, order)])
     delayed, harness.commands = harness.commands, []
     shop.settle(line("payment", order))
@@ -73,7 +74,8 @@ def test_a_request_that_funds_a_fully_deducted_order_again_notifies_the_shop_onc
 
 def test_refunds_settle_oldest_first_in_parts_and_reopen_newest_first(shop):
     order = paid(shop)
-    first, second = request(shop, order, 3_000), request(shop, order, 2_000)
+    first = request(shop, order, 3_000)
+    second = request(shop, order, 2_000)
     shop.settle(line("refund", order, -4_000))
     assert refunds(shop) == [("settled", 0), ("ready", 1_000)]
     shop.settle(line("refund", order, -1_000))
@@ -105,7 +107,8 @@ def test_a_later_request_moves_a_chargeback_to_the_seller_that_it_names(shop):
 
 
 def test_two_resolutions_of_one_order_in_one_batch_take_over_its_chargeback(shop):
-    order, ids = paid(shop, s_1=6_000, s_2=4_000), {"s-1": fresh("d"), "s-2": fresh("d")}
+    order = paid(shop, s_1=6_000, s_2=4_000)
+    ids = {"s-1": fresh("d"), "s-2": fresh("d")}
     for seller, id_ in ids.items():
         send(
             shop,
@@ -174,7 +177,8 @@ def test_a_request_and_its_line_at_the_same_time_count_once(shop, database_url):
 
 
 def test_an_order_whose_whole_amount_went_back_ends_until_its_dispute_is_won(shop):
-    order, dispute_id = paid(shop, s_1=6_000, s_2=4_000), fresh("d")
+    order = paid(shop, s_1=6_000, s_2=4_000)
+    dispute_id = fresh("d")
     shop.settle(line("chargeback", order, -10_000))
     found = status(shop, order)
     assert (found.state, found.why, of(shop), shop.surplus()) == ("refunded", None, {}, 0)
@@ -187,7 +191,8 @@ def test_an_order_whose_whole_amount_went_back_ends_until_its_dispute_is_won(sho
 
 
 def test_deductions_beyond_the_order_wait_for_the_platform_balance(shop):
-    order, other = paid(shop), shop.order(20_000)
+    order = paid(shop)
+    other = shop.order(20_000)
     request(shop, order, 3_000)
     shop.settle(line("refund", order, -3_000))
     shop.settle(line("chargeback", order, -10_000), line("payment", other))
@@ -268,7 +273,8 @@ def test_a_refund_of_an_unpaid_order_can_be_cancelled_before_the_order_is(shop):
 
 
 def test_a_refund_that_is_reported_or_goes_by_bank_transfer_cannot_be_cancelled(shop):
-    order, by_transfer = paid(shop), order_data(splits={"s-1": 100}, currency=shop.currency)
+    order = paid(shop)
+    by_transfer = order_data(splits={"s-1": 100}, currency=shop.currency)
     shop.harness.send_orders(order_paid(shop.id, by_transfer))
     reported = request(shop, order, 3_000)
     shop.report(line("refund", order, -1_000))
@@ -314,7 +320,8 @@ _PAIRED = {
 def test_an_order_that_pairing_charged_twice_is_listed_and_corrected_by_operators(shop, case):
     steps, had, twice, right = _PAIRED[case]
     with unfinalized(shop.harness.engine, "0077"):
-        order, correct_one = paid(shop), paid(shop, s_2=10_000)
+        order = paid(shop)
+        correct_one = paid(shop, s_2=10_000)
         shop.settle(line("chargeback", correct_one, -1_000))
         for kind, minor in steps:
             if kind == "request":
@@ -361,7 +368,9 @@ def test_a_shop_that_has_compensated_its_seller_gets_the_overcharge(new_shop, ac
 
 def test_what_pairing_left_waiting_continues_after_finalize(shop):
     with unfinalized(shop.harness.engine, "0077"):
-        lost, captured, failed = paid(shop), shop.order(splits={"s-2": 10_000}), paid(shop, s_3=10_000)
+        lost = paid(shop)
+        captured = shop.order(splits={"s-2": 10_000})
+        failed = paid(shop, s_3=10_000)
         shop.settle(
             line("chargeback", lost, -10_000), *(line("payment", captured, n) for n in (6_000, 4_001))
         )

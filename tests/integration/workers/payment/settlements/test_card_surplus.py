@@ -110,7 +110,8 @@ def test_the_surplus_goes_and_returns_with_the_providers_payout(shop):
 
 
 def test_a_repeated_report_notifies_once(shop):
-    order, settlement_id = shop.order(4_000), fresh("po")
+    order = shop.order(4_000)
+    settlement_id = fresh("po")
     [part] = parts_of(shop.provider, settlement_id, [line("payment", order, 4_350)], currency=shop.currency)
     shop.entry(4_350, f"PAYOUT {settlement_id}")
     for _ in range(2):

@@ -14,7 +14,8 @@ from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import CardShop, audit_findings, line
 from tests.workflow_support.events import an_event, fresh, order_paid, refund_requested
 
-ONE, THREE = {"a": 10_000}, {"a": 5_000, "b": 3_333, "c": 1_667}
+ONE = {"a": 10_000}
+THREE = {"a": 5_000, "b": 3_333, "c": 1_667}
 RELEASE = ("release", None)
 PAID = ("payment", 10_000)
 
@@ -44,7 +45,9 @@ STORIES = {
 
 def expected(splits, facts):
     """Return what each seller keeps before commission, the reserve, the surplus and the shop's cost."""
-    amount, sums, declared = sum(splits.values()), Counter(), Counter()
+    amount = sum(splits.values())
+    sums = Counter()
+    declared = Counter()
     for kind, value in facts:
         if kind in SIGNS:
             sums[kind] += value
@@ -52,7 +55,8 @@ def expected(splits, facts):
             declared.update(value)
     surplus = sums["payment"] - sums["capture_reversal"] - amount
     deducted = sums["refund"] + sums["chargeback"] - sums["refund_reversal"] - sums["chargeback_reversal"]
-    back, asked = max(0, deducted - surplus), declared.total()
+    back = max(0, deducted - surplus)
+    asked = declared.total()
     kept = amount - min(amount, max(asked, back))
     sellers = {
         name: Fraction((minor - declared[name]) * kept, amount - asked or 1) for name, minor in splits.items()
@@ -99,7 +103,8 @@ def runs_of(splits, chance, *, per_story):
 
 def play(shop, runs):
     """Give every order its next fact at once, until all have met theirs; return the settlements' credits."""
-    harness, source = shop.harness, f"/shops/{shop.id}"
+    harness = shop.harness
+    source = f"/shops/{shop.id}"
     for run in runs:
         run.order = shop.order_data(splits=run.named(run.splits))
     harness.send_orders(*(order_paid(shop.id, run.order) for run in runs))
@@ -108,7 +113,9 @@ def play(shop, runs):
     harness.send_buyer_requests(*(an_event(source, "dispute.opened", data) for data in opened))
     credits_ = []
     for step in range(max(len(run.facts) for run in runs)):
-        lines, events, due = [], [], []
+        lines = []
+        events = []
+        due = []
         for run, (kind, value) in ((run, run.facts[step]) for run in runs if step < len(run.facts)):
             if kind in SIGNS:
                 lines.append(line(kind, run.order, SIGNS[kind] * value))
@@ -122,7 +129,8 @@ def play(shop, runs):
             else:
                 due.append(run.order)
         if lines:
-            net, settlement_id = sum(one["net"] for one in lines), shop.report(*lines)
+            net = sum(one["net"] for one in lines)
+            settlement_id = shop.report(*lines)
             entry = shop.entry(net, settlement_id) if net else None
             credits_ += [(net, settlement_id, entry)] if net > 0 else []
         if events:
@@ -141,13 +149,16 @@ def play(shop, runs):
     ids=["one seller", "three sellers", "with commission"],
 )
 def test_sellers_bear_the_larger_of_declared_and_deducted(harness, currency, splits, fee_bps, per_story):
-    shop, deposit = CardShop(harness, currency=currency, fee_bps=fee_bps, refund_days=30), 10_000_000
+    shop = CardShop(harness, currency=currency, fee_bps=fee_bps, refund_days=30)
+    deposit = 10_000_000
     shop.deposit(deposit)
     runs = list(runs_of(splits, random.Random(currency), per_story=per_story))  # noqa: S311
     play(shop, runs)
 
     assert [one.data for one in harness.emitted if one.shop == shop.id and "rejected" in one.type] == []
-    found, outcomes, totals = sellers_of(shop), defaultdict(set), Counter()
+    found = sellers_of(shop)
+    outcomes = defaultdict(set)
+    totals = Counter()
     for run in runs:
         sellers, reserved, surplus, cost = expected(splits, run.facts)
         accounts = [found[seller_id] for seller_id in run.named(splits)]

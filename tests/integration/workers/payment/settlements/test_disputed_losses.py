@@ -39,10 +39,14 @@ class Fact(NamedTuple):
     minor: int = 0
 
 
-OPEN, WON, RELEASE = Fact("open"), Fact("won"), Fact("release")
+OPEN = Fact("open")
+WON = Fact("won")
+RELEASE = Fact("release")
 BACK, REVERSED, LOST = (Fact(kind, "a", 6_000) for kind in ("chargeback", "chargeback_reversal", "lost"))
-REQUEST, REFUND = Fact("request", "a", 3_000), Fact("refund", "a", 3_000)
-B_BACK, B_OPEN = Fact("chargeback", "b", 4_000), Fact("open", "b")
+REQUEST = Fact("request", "a", 3_000)
+REFUND = Fact("refund", "a", 3_000)
+B_BACK = Fact("chargeback", "b", 4_000)
+B_OPEN = Fact("open", "b")
 # Each list of a story happens in that order, and the lists interleave in every way.
 STORIES = {
     "lost": [[OPEN, LOST], [OPEN, RELEASE], [BACK]],
@@ -66,7 +70,8 @@ def sequences(chains):
 
 def should_keep(facts):
     """Return the price of what the buyer has kept, by seller; None while a deduction's seller is unknown."""
-    deducted, declared = Counter(), Counter()
+    deducted = Counter()
+    declared = Counter()
     for kind, seller, minor in facts:
         deducted[seller] -= SIGNS.get(kind, 0) * minor
         declared[seller] += minor if kind in {"request", "lost"} else 0
@@ -101,7 +106,8 @@ def event_of(shop, order, fact):
 
 @pytest.mark.timeout(600)
 def test_each_seller_has_the_right_money_after_every_step_in_every_order_of_events(harness):
-    shop, runs = CardShop(harness, currency="EUR", fee_bps=1_000), []
+    shop = CardShop(harness, currency="EUR", fee_bps=1_000)
+    runs = []
     shop.deposit(10_000_000)
     for facts in itertools.chain(*map(sequences, STORIES.values())):
         id_ = fresh("o")
@@ -138,7 +144,8 @@ class Cart:
     """A paid cart in a new shop without a deposit."""
 
     def __init__(self, harness, splits=SPLITS):
-        self.harness, self.shop = harness, CardShop(harness, fee_bps=1_000)
+        self.harness = harness
+        self.shop = CardShop(harness, fee_bps=1_000)
         self.order = self.shop.order(splits=splits)
         self.shop.settle(line("payment", self.order))
 

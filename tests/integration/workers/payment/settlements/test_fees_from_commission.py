@@ -44,7 +44,8 @@ def due_holds(shop, order):
 
 def lose_a_withdrawn_sale(shop):
     """After a deposit of 50.00, a sale of 200.00 is paid out; return its chargeback line."""
-    harness, platform = shop.harness, shop.harness.platform(shop.id)
+    harness = shop.harness
+    platform = shop.harness.platform(shop.id)
     shop.deposit(5_000)
     harness.send_seller_requests(platform.enrols("gone"))
     sale = shop.order(splits={"gone": 20_000})
@@ -84,7 +85,8 @@ def test_forty_orders_pay_their_own_fees_after_a_loss(shop, is_netted, is_due_fi
 @pytest.mark.parametrize(("fee", "seller_gets"), [(500, 4_500), (501, None)])
 def test_only_an_orders_own_commission_counts(shop, fee, seller_gets):
     shop.settle(lose_a_withdrawn_sale(shop))
-    order, cheap = shop.order(splits={"a": 5_000}), shop.order(splits={"b": 5_000})
+    order = shop.order(splits={"a": 5_000})
+    cheap = shop.order(splits={"b": 5_000})
     shop.settle(line("payment", order, fee=fee), line("payment", cheap, fee=1))
     shop.release(order, cheap)
     scan(shop.harness)
@@ -105,7 +107,9 @@ def test_an_order_is_not_paid_with_money_that_the_provider_kept_or_that_is_anoth
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("steps", list(itertools.permutations(["paid", "due", "resolved"])), ids="-".join)
 def test_a_cart_is_funded_once_its_released_holds_together_cover_the_fee(shop, steps):
-    harness, order, dispute = shop.harness, shop.order(splits={"a": 6_000, "b": 4_000}), fresh("d")
+    harness = shop.harness
+    order = shop.order(splits={"a": 6_000, "b": 4_000})
+    dispute = fresh("d")
     harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id=dispute, seller_ids=["b"]))
     acts = {
         "paid": lambda: shop.settle(line("payment", order, fee=700), line("refund", order, -1_000)),
@@ -130,7 +134,8 @@ def test_a_frozen_hold_stays_while_the_other_pays_the_fee(shop):
 
 @pytest.mark.parametrize(("kept", "seller_gets"), [([], 4_500), ([-3_000], None)], ids=["paid", "short"])
 def test_a_replay_awaits_the_release_until_it_is_made_or_blocked(shop, kept, seller_gets):
-    harness, order = shop.harness, shop.order(5_000)
+    harness = shop.harness
+    order = shop.order(5_000)
     shop.settle(line("payment", order, fee=100), *(line("other", gross=gross) for gross in kept))
     holds = due_holds(shop, order)
 
@@ -149,7 +154,8 @@ def test_a_replay_awaits_the_release_until_it_is_made_or_blocked(shop, kept, sel
 
 
 def test_paused_releases_fund_nothing(shop):
-    harness, order = shop.harness, shop.order(5_000)
+    harness = shop.harness
+    order = shop.order(5_000)
     shop.settle(line("payment", order, fee=100))
     shop.command(PauseReleases(shop=shop.id, why="x"))
     shop.release(order)
@@ -168,7 +174,8 @@ def test_an_unbooked_chargeback_blocks_the_release(shop):
 
 @pytest.mark.parametrize("is_disputed", [True, False])
 def test_the_release_waits_for_disputes_that_arrived_before_the_providers_payment(shop, is_disputed):
-    harness, order = shop.harness, shop.order(splits={"a": 3_000, "b": 2_000})
+    harness = shop.harness
+    order = shop.order(splits={"a": 3_000, "b": 2_000})
     shop.release(order)
     harness.processed_until = harness.value("SELECT clock_timestamp()")
     shop.settle(line("payment", order, fee=400))
@@ -183,7 +190,8 @@ def test_the_release_waits_for_disputes_that_arrived_before_the_providers_paymen
 
 @pytest.mark.parametrize("rival", ["release", "settlement", "refund"])
 def test_two_at_once_fund_and_charge_once(shop, rival):
-    harness, order = shop.harness, shop.order(5_000)
+    harness = shop.harness
+    order = shop.order(5_000)
     shop.settle(line("payment", order, fee=100))
     release = partial(harness.release, *due_holds(shop, order))
     key = harness.value("SELECT settlement_key FROM settlements WHERE provider = :p", p=shop.provider)
@@ -223,7 +231,8 @@ def test_a_deduction_beyond_its_order_is_part_of_the_deposit(shop):
 
 
 def test_the_workers_have_the_rights(shop, database_url):
-    harness, order = shop.harness, shop.order(5_000)
+    harness = shop.harness
+    order = shop.order(5_000)
     harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 1_000}))
     overpaid = shop.order(5_000)
     paid = [line("payment", order, fee=100), line("payment", overpaid, 5_300, fee=100)]

@@ -41,7 +41,8 @@ def earlier_refund(amount, fee=0):
 
 
 def test_the_platform_balance_covers_a_deduction_in_review(shop):
-    orders, stray = [shop.order(200) for _ in range(5)], earlier_refund(700, fee=50)
+    orders = [shop.order(200) for _ in range(5)]
+    stray = earlier_refund(700, fee=50)
     resolve = settle(shop, stray, *(line("payment", order, fee=10) for order in orders))
     assert (shop.credited(*orders), payable(shop), shop.surplus()) == ([200] * 5, 200, 0)
     assert [one.why for one in open_lines(shop)] == ["review"]
@@ -50,7 +51,9 @@ def test_the_platform_balance_covers_a_deduction_in_review(shop):
 
 
 def test_the_cover_ends_when_the_deduction_finds_its_order(shop):
-    first, second, stray = shop.order(), shop.order(), earlier_refund(700)
+    first = shop.order()
+    second = shop.order()
+    stray = earlier_refund(700)
     shop.settle(line("payment", first))
     settle(shop, stray, line("payment", second))(stray, order=first["order_id"])
     assert (shop.credited(first, second), payable(shop), shop.surplus()) == ([9_300, 10_000], 1_000, 0)
@@ -88,7 +91,8 @@ def test_a_late_order_is_funded_while_a_deduction_is_covered(shop):
     ],
 )
 def test_the_shop_and_operators_are_told_why_a_card_order_waits(shop, payment, others, why):
-    order, harness = shop.order(), shop.harness
+    order = shop.order()
+    harness = shop.harness
     settle(shop, line(**{"kind": "payment", "order": order} | payment), *others)
     answer = send_query(
         harness, query_tools(harness), shop.id, "order.status_requested", order_id=order["order_id"]
@@ -102,7 +106,9 @@ def test_the_shop_and_operators_are_told_why_a_card_order_waits(shop, payment, o
 
 
 def test_one_command_gives_the_shop_all_lines_that_name_no_order(shop):
-    paid, short, elsewhere = shop.order(), shop.order(), earlier_refund(1)
+    paid = shop.order()
+    short = shop.order()
+    elsewhere = earlier_refund(1)
     settle(shop, elsewhere, line("payment", shop.order()))
     strays = [earlier_refund(500, fee=15) for _ in range(6)]
     strays += [line("payment", gross=2_500, fee=50, reference="sold-before"), line("other", gross=-40)]
@@ -143,7 +149,8 @@ def test_options_that_contradict_each_other_are_refused(options):
     ],
 )
 def test_a_line_that_does_not_fit_its_order_is_refused_and_unchanged(shop, kind, gross, is_paid, reason):
-    order, stray = shop.order(), line(kind, gross=gross, reference="typo")
+    order = shop.order()
+    stray = line(kind, gross=gross, reference="typo")
     resolve = settle(shop, stray, *([line("payment", order)] if is_paid else []))
     before = open_lines(shop), shop.balances()
     with pytest.raises(CommandFailed, match=reason):
@@ -153,7 +160,8 @@ def test_a_line_that_does_not_fit_its_order_is_refused_and_unchanged(shop, kind,
 
 
 def test_part_payments_with_wrong_references_are_assigned_one_by_one(shop):
-    order, parts = shop.order(), [line("payment", gross=gross, reference="typo") for gross in (6_000, 4_000)]
+    order = shop.order()
+    parts = [line("payment", gross=gross, reference="typo") for gross in (6_000, 4_000)]
     resolve = settle(shop, *parts)
     resolve(parts[0], order=order["order_id"], partial=True)
     assert (shop.credited(order), shop.why(order)) == ([0], "other_amount")
@@ -187,7 +195,8 @@ def test_a_converted_payment_funds_an_order_sent_again_in_the_payouts_currency(s
 
 
 def test_a_failed_payout_that_returns_in_the_next_report_funds_its_orders(shop):
-    first, second = shop.order(), shop.order()
+    first = shop.order()
+    second = shop.order()
     failed = shop.report(line("payment", first, fee=200))
     pay = MatchSettlement(name=shop.provider, settlement=failed, from_shop=True, why="the payout failed")
     resolve = settle(shop, line("other", gross=9_800), line("payment", second))
@@ -211,7 +220,8 @@ def test_a_failed_payout_that_returns_in_the_next_report_funds_its_orders(shop):
 def test_an_instant_payout_covers_the_line_that_deducts_it(new_shop):
     payer = "GB33BUKB20201555555555"
     shop = new_shop(payer=payer)
-    order, credit = shop.order(), shop.entry(6_000, counter_account=payer)
+    order = shop.order()
+    credit = shop.entry(6_000, counter_account=payer)
     deposit = {"bank": "sim", "line": credit, "shop": shop.id}
     resolve = settle(shop, line("payment", order), line("other", gross=-6_000))
     assert shop.why(order) == "provider_deduction"
@@ -234,7 +244,8 @@ def test_a_credit_that_may_pay_a_settlement_is_never_a_deposit(new_shop):
 
 def test_the_audit_accepts_a_new_kind_only_from_operators(shop):
     order = shop.order()
-    decided, forged = line("other", order), line("other", gross=5)
+    decided = line("other", order)
+    forged = line("other", gross=5)
     settle(shop, decided, forged)(decided, order=order["order_id"], kind="payment")
     with shop.harness.engine.connect() as connection:
         register_signers(connection)

@@ -29,7 +29,8 @@ from tests.workflow_support.harness import unfinalized
 from workers.escrow.card_orders.commands import AssignLoss, CancelRefund, WithdrawLoss
 from workers.escrow.intake import receive_escrow_events
 
-A, B = {"a": 6_000}, {"b": 4_000}
+A = {"a": 6_000}
+B = {"b": 4_000}
 
 
 @pytest.fixture

@@ -10,8 +10,12 @@ from tests.workflow_support.books import find_violations
 from tests.workflow_support.cards import audit_findings, line, loss_assigned, notice_reported
 from tests.workflow_support.events import fresh, order_paid, refund_requested
 
-ONE, SMALL, CART = {"a": 10_000}, {"a": 4_000}, {"a": 6_000, "b": 4_000}
-A, B, PAID = {"a": 6_000}, {"b": 4_000}, ("payment", 10_000)
+ONE = {"a": 10_000}
+SMALL = {"a": 4_000}
+CART = {"a": 6_000, "b": 4_000}
+A = {"a": 6_000}
+B = {"b": 4_000}
+PAID = ("payment", 10_000)
 
 
 def case(case_id, *notices):
@@ -162,14 +166,16 @@ STORIES = {
 
 def draw_story(chance):
     """Return a story of the cart with random cases, and its end by plain arithmetic."""
-    facts, left = [PAID], dict(CART)
+    facts = [PAID]
+    left = dict(CART)
     kinds = chance.sample(
         ("own", "assigned", "less", *2 * ("refund", "lost", "won", "failed")), chance.randint(2, 4)
     )
     for id_, kind in zip("wxyz", kinds, strict=False):
         seller = chance.choice("ab")
         minor = chance.choice((1_000, 2_000) if kind == "own" else (1_000, 2_000, CART[seller]))
-        shares, half = {seller: minor}, minor // 2
+        shares = {seller: minor}
+        half = minor // 2
         facts += {
             "own": [("request", shares), *refund(id_, minor)],
             # With or without its notices.
@@ -219,7 +225,10 @@ def event_of(shop, order, kind, values):
 def play(shop, runs):
     """Give every order its next fact at once; each has sellers of its own."""
     for step in range(max(len(history) for _, _, history in runs)):
-        lines, orders, events, due = [], [], [], []
+        lines = []
+        orders = []
+        events = []
+        due = []
         for _, order, history in runs:
             kind, *values = history[step] if step < len(history) else ("nothing",)
             if kind in SIGNS:
@@ -241,17 +250,21 @@ def play(shop, runs):
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("histories", [2, pytest.param(20, marks=pytest.mark.release)])
 def test_sellers_end_with_the_same_money_in_any_order_of_notices(new_shop, histories):
-    shop, deposit = new_shop(fee_bps=1_000, refund_days=30), 100_000_000
+    shop = new_shop(fee_bps=1_000, refund_days=30)
+    deposit = 100_000_000
     shop.deposit(deposit)
-    runs, chance = [], random.Random(histories)  # noqa: S311
+    runs = []
+    chance = random.Random(histories)  # noqa: S311
     for story in [*[*STORIES.values()] * histories, *(draw_story(chance) for _ in range(5 * histories))]:
-        id_, (splits, facts, *_) = {"order_id": fresh("o")}, story
+        id_ = {"order_id": fresh("o")}
+        (splits, facts, *_) = story
         order = shop.order_data(sum(splits.values()), splits=named(id_, splits), **id_)
         runs.append((story, order, draw_history(facts, chance)))
     play(shop, runs)
 
     assert [one.data for one in shop.harness.emitted if one.shop == shop.id and "rejected" in one.type] == []
-    found, fees = sellers_of(shop), deposit
+    found = sellers_of(shop)
+    fees = deposit
     for story, order, history in runs:
         *_, kept, cost = story
         for seller_id, minor in named(order, kept).items():

@@ -31,7 +31,8 @@ def listed(shop, field):
 
 def test_a_credit_is_suggested_until_its_text_is_registered(new_shop):
     shop = new_shop()
-    order, credit = reported(shop), shop.entry(5_000, text="ACH Stripe,  Transfer ST-X7")
+    order = reported(shop)
+    credit = shop.entry(5_000, text="ACH Stripe,  Transfer ST-X7")
     assert (shop.credited(order), listed(shop, "candidates")) == ([0], [[credit]])
     register(shop, "STRIPE TRANSFER")
     assert (shop.credited(order), listed(shop, "candidates"), shop.surplus()) == ([5_000], [[]], 0)
@@ -46,7 +47,9 @@ def test_a_credit_is_suggested_until_its_text_is_registered(new_shop):
 )
 def test_a_text_is_not_enough_in_doubt(new_shop, doubt):
     shop = new_shop()
-    text, order, other = register(shop), reported(shop), new_shop(currency=shop.currency)
+    text = register(shop)
+    order = reported(shop)
+    other = new_shop(currency=shop.currency)
     by_transfer = order_data(currency=shop.currency, splits={"s-1": 5_000 if doubt == "expected" else 7})
     shop.harness.send_orders(order_paid(shop.id, by_transfer))
     if doubt == "shared":
@@ -76,7 +79,8 @@ def test_a_shared_text_counts_on_the_shops_own_account(new_shop):
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("steps", sorted({"".join(one) for one in permutations("rrcc")}))
 def test_equal_payouts_match_whenever_reports_and_credits_are_equally_many(new_shop, steps):
-    shop, orders = new_shop(), []
+    shop = new_shop()
+    orders = []
     text = register(shop)
     for step in steps:
         assert sum(shop.credited(*orders)) < 10_000
@@ -103,7 +107,8 @@ def test_equal_payouts_wait_while_another_shops_fits(new_shop):
 @pytest.mark.parametrize("steps", ["frc", "rfc", "rcf", "crf"])
 def test_a_failed_payout_takes_no_credit_and_is_paid_from_its_repeat(new_shop, steps):
     shop = new_shop()
-    text, order = register(shop), shop.order(5_000)
+    text = register(shop)
+    order = shop.order(5_000)
     for step in steps:
         if step == "c":
             shop.entry(5_000, text)
@@ -123,7 +128,8 @@ def test_a_failed_payout_takes_no_credit_and_is_paid_from_its_repeat(new_shop, s
 
 def repeat_after_its_credit(shop, *more, **changes):
     """The credit of 98.00 pays the failed settlement; return the order and the command for the repeat."""
-    text, order = register(shop), shop.order()
+    text = register(shop)
+    order = shop.order()
     shop.report(line("payment", order, fee=200))
     shop.entry(9_800, text)
     shop.report(line("other", gross=9_800, line_id="back") | changes, *more, settlement_id="r")

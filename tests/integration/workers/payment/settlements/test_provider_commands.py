@@ -11,10 +11,12 @@ def test_a_new_shop_goes_from_its_report_to_funded_orders(set_up, harness):
     account = an_account(set_up, harness, "CHF")
     on_entries = {"account": account, "statement_id": fresh("st")}
     shop = CardShop(harness, currency="CHF", on_entries=on_entries)
-    paid, misnamed = shop.order(), shop.order()
+    paid = shop.order()
+    misnamed = shop.order()
     lines = [line("payment", paid, fee=200), line("payment", misnamed, fee=200, reference="typo")]
     settlement = shop.report(*lines)
-    credit, deposit = shop.entry(19_600, "no id"), shop.entry(400, "deposit")
+    credit = shop.entry(19_600, "no id")
+    deposit = shop.entry(400, "deposit")
     closed = statement_data(account, str(today()), 0, 19_600, 400, currency="CHF") | on_entries
     harness.send_bank_events(statement_closed(closed))
 
@@ -55,7 +57,9 @@ def test_a_new_shop_goes_from_its_report_to_funded_orders(set_up, harness):
 
 
 def test_a_provider_belongs_to_one_shop(set_up, harness):
-    shop, other, name = harness.a_shop(), harness.a_shop(), fresh("psp")
+    shop = harness.a_shop()
+    other = harness.a_shop()
+    name = fresh("psp")
     add = ("provider", "add", name, "--format", "stripe", "--shop")
     assert "mistyped" in set_up(*add, shop, "--payer-account", "DE03120300000000202051").err
     assert set_up(*add, shop, "--payer-account", "de02 1203 0000 0000 2020 51").exit_code == 0
@@ -88,10 +92,8 @@ def test_a_card_refund_that_no_report_shows_is_overdue_until_two_operators_settl
 def test_settlements_that_offset_each_other_are_matched_without_an_entry(set_up, harness):
     shop = CardShop(harness)
     shop.deposit(100)
-    negative, positive = (
-        shop.report(line("fee", gross=-100)),
-        shop.report(line("payment", order := shop.order(100))),
-    )
+    negative = shop.report(line("fee", gross=-100))
+    positive = shop.report(line("payment", order := shop.order(100)))
     ran = set_up("provider", "match", shop.provider, positive, *BY_TWO)
     assert (ran.exit_code, negative in ran.out, "offset each other" in ran.out) == (0, True, True)
     harness.relay()

@@ -68,7 +68,8 @@ def test_a_released_short_order_that_waits_for_its_fee_is_not_counted_twice(new_
 def test_a_second_charge_under_its_own_reference_and_its_refund_cancel_out(new_shop, sequence):
     shop = new_shop()
     shop.deposit(200)
-    second, orders = shop.order_data(), [shop.order(20_000) for _ in sequence]
+    second = shop.order_data()
+    orders = [shop.order(20_000) for _ in sequence]
     lines = {"payment": [line("payment", second, fee=200)], "refund": [line("refund", second, -10_000)]}
     lines["both"] = lines["payment"] + lines["refund"]
     for kind, order in zip(sequence, orders, strict=True):
@@ -88,7 +89,8 @@ def test_lines_that_cancelled_out_count_for_an_order_that_arrives_later(shop):
 
 
 def test_a_refund_cancels_out_only_while_its_charge_is_at_the_bank(shop):
-    second, settlement_id = shop.order_data(700), "po_twice"
+    second = shop.order_data(700)
+    settlement_id = "po_twice"
     shop.report(line("payment", second), settlement_id=settlement_id)
     entry = shop.entry(700, settlement_id)
     shop.settle(line("refund", second, -700))
@@ -101,7 +103,8 @@ def test_a_refund_cancels_out_only_while_its_charge_is_at_the_bank(shop):
 @pytest.mark.parametrize(("paid", "sent"), [(6_000, 0), (7_000, 1_000), (5_999, None)])
 @pytest.mark.parametrize("sequence", ["order refund credit", "order credit refund", "credit order refund"])
 def test_a_short_transfer_is_accepted_once_refunds_cover_it(make_harness, new_shop, sequence, paid, sent):
-    shop, bank = new_shop(fee_bps=1_000), ScriptedBank()
+    shop = new_shop(fee_bps=1_000)
+    bank = ScriptedBank()
     harness = shop.harness = make_harness(bank)
     order = order_data(splits={"s-1": 6_000, "s-2": 4_000}, currency=shop.currency)
     steps = {

@@ -39,7 +39,8 @@ def test_the_days_statement_pauses_payouts_if_the_shop_cannot_cover_the_debt(  #
         platform = harness.platform(shop.id)
         harness.send_seller_requests(platform.enrols("s-1"))
         shop.deposit(5_000)
-        sale, orders = shop.order(20_000), [shop.order(5_000) for _ in range(others)]
+        sale = shop.order(20_000)
+        orders = [shop.order(5_000) for _ in range(others)]
         shop.settle(line("payment", sale))
         shop.release(sale)
         harness.book_withdrawals(platform.withdraws("s-1", withdrawn, currency=currency))

@@ -35,7 +35,8 @@ def a_prefix() -> str:
 def test_an_order_that_quotes_another_shops_reference_takes_no_money(harness: Harness) -> None:
     """B announces what A's buyer is about to pay; A's own order comes last."""
     prefix = a_prefix()
-    a, b = harness.a_shop(prefix=prefix), harness.a_shop()
+    a = harness.a_shop(prefix=prefix)
+    b = harness.a_shop()
     order = order_data(bank_reference=f"{prefix}1999", splits={"s-1": 1_999})
     [refused] = harness.send_orders(order_paid(b, order | {"order_id": fresh("stolen")}))
     assert (refused.type, refused.data["reason"]) == ("order.rejected", "invalid_data")
@@ -60,9 +61,12 @@ def test_a_credit_in_suspense_waits_for_its_own_shop(harness: Harness) -> None:
 
 
 def test_collection_account_takes_precedence_over_a_reference(harness: Harness) -> None:
-    prefix, account = a_prefix(), fresh("VIBAN")
-    a, b = harness.a_shop(prefix=prefix), harness.a_shop(account=account)
-    of_a, of_b = order_data(bank_reference=f"{prefix}1"), order_data()
+    prefix = a_prefix()
+    account = fresh("VIBAN")
+    a = harness.a_shop(prefix=prefix)
+    b = harness.a_shop(account=account)
+    of_a = order_data(bank_reference=f"{prefix}1")
+    of_b = order_data()
     harness.send_orders(order_paid(a, of_a), order_paid(b, of_b))
     said = harness.send_bank_events(
         bank_credited(credit_data(of_a, collection_account=account)),
@@ -83,7 +87,8 @@ def test_the_account_of_the_statement_counts_where_the_payer_named_none(harness:
 
 
 def test_an_account_counts_only_from_its_own_bank(harness: Harness) -> None:
-    account, prefix = fresh("ACC"), a_prefix()
+    account = fresh("ACC")
+    prefix = a_prefix()
     shop = harness.a_shop(account=account, prefix=prefix)
     order = order_data(bank_reference=f"{prefix}1")
     harness.send_orders(order_paid(shop, order))
@@ -174,7 +179,8 @@ def test_unattributed_credit_does_not_go_to_a_shop_that_has_an_account(harness: 
 
 def test_a_prefix_that_has_ended_is_still_nobody_elses(harness: Harness) -> None:
     prefix = a_prefix()
-    a, b = harness.a_shop(prefix=prefix), harness.a_shop()
+    a = harness.a_shop(prefix=prefix)
+    b = harness.a_shop()
     harness.execute("UPDATE reference_prefixes SET ended_at = clock_timestamp() WHERE prefix = :p", p=prefix)
     [refused] = harness.send_orders(order_paid(b, order_data(bank_reference=f"{prefix}1")))
     assert refused.type == "order.rejected"
@@ -186,7 +192,8 @@ def test_a_prefix_that_has_ended_is_still_nobody_elses(harness: Harness) -> None
 
 def test_overdue_scan_attributes_a_credit_whose_shop_became_known_later(harness: Harness) -> None:
     """Two shops of the release before wait for one reference; one gets a prefix, so the credit is its."""
-    a, b = harness.a_shop(), harness.a_shop()
+    a = harness.a_shop()
+    b = harness.a_shop()
     prefix = a_prefix()
     order = order_data(bank_reference=f"{prefix}1")
     harness.send_orders(*[order_paid(shop, order) for shop in (a, b)])

@@ -138,7 +138,8 @@ def test_other_content_under_a_known_statement_line_is_recorded_for_the_operator
 
 
 def test_the_same_line_of_two_banks_is_two_credits(harness: Harness) -> None:
-    line, reference = fresh("line"), fresh("REF")
+    line = fresh("line")
+    reference = fresh("REF")
     credit = credit_data(order_data(bank_reference=reference), statement_line=line)
     harness.send_bank_events(bank_credited(credit, bank="one"), bank_credited(credit, bank="two"))
     assert in_suspense(harness, reference) == 2

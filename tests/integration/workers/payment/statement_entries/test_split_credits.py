@@ -44,7 +44,8 @@ class Books(HandlerShop):
 
     def __init__(self, holdfast, harness, bank):
         super().__init__(harness)
-        self.holdfast, self.bank = holdfast, bank
+        self.holdfast = holdfast
+        self.bank = bank
 
     def credit(self, amount, **changes):
         entry = {"bank_reference": fresh("T"), "amount": amount, "currency": self.currency}
@@ -98,7 +99,9 @@ def books(set_up, make_harness):
 
 
 def test_one_credit_funds_two_orders_once(books):
-    first, second, credit = books.order(3_000), books.order(2_000), books.credit(5_000)
+    first = books.order(3_000)
+    second = books.order(2_000)
+    credit = books.credit(5_000)
     named = ("sim", credit["statement_line"], "--shop", books.id)
     command = ("suspense", "split", *named, "--order", first["order_id"], "--order", second["order_id"])
     assert books.holdfast(*command, *BY_TWO[:4]).exit_code == 2
@@ -114,7 +117,9 @@ def test_one_credit_funds_two_orders_once(books):
 
 
 def test_a_split_that_does_not_fit_changes_nothing(books):
-    first, second, paid = books.order(3_000), books.order(2_000), books.order(500)
+    first = books.order(3_000)
+    second = books.order(2_000)
+    paid = books.order(500)
     books.credit(500, bank_reference=paid["bank_reference"])
     credit = books.credit(4_999)
     with pytest.raises(CommandFailed, match=r"the orders need 50\.00 CNY"):
@@ -134,7 +139,9 @@ def test_a_split_that_does_not_fit_changes_nothing(books):
 
 @pytest.mark.parametrize("names_it", [True, False], ids=["by entry", "by reference"])
 def test_a_reversal_undoes_every_part(books, names_it):
-    released, held, credit = books.order(3_000), books.order(splits={"s-2": 2_000}), books.credit(5_500)
+    released = books.order(3_000)
+    held = books.order(splits={"s-2": 2_000})
+    credit = books.credit(5_500)
     assert books.split(credit, released, held)["rest"] == 500
     books.harness.pass_protection(books.id, released["order_id"])
     books.harness.fire_timers()
@@ -146,7 +153,9 @@ def test_a_reversal_undoes_every_part(books, names_it):
 
 
 def test_partial_reversals_take_the_rest_first_and_then_from_each_order(books):
-    first, second, credit = books.order(3_000), books.order(2_000), books.credit(5_500)
+    first = books.order(3_000)
+    second = books.order(2_000)
+    credit = books.credit(5_500)
     books.split(credit, first, second)
     debits = [debit_data(credit, amount=750, takes_back=credit["statement_line"]) for _ in range(2)]
     books.harness.send_bank_events(*map(bank_debited, debits))
@@ -159,7 +168,9 @@ def test_partial_reversals_take_the_rest_first_and_then_from_each_order(books):
 
 
 def test_a_debit_of_one_parts_amount_blocks_all_orders_until_operators_decide(books):
-    first, second, credit = books.order(3_000), books.order(2_000), books.credit(5_000)
+    first = books.order(3_000)
+    second = books.order(2_000)
+    credit = books.credit(5_000)
     books.split(credit, first, second)
     debit = books.debit(credit, amount=2_000)
     books.harness.pass_protection(books.id, first["order_id"])
@@ -171,7 +182,9 @@ def test_a_debit_of_one_parts_amount_blocks_all_orders_until_operators_decide(bo
 
 
 def test_a_refund_names_the_whole_credit_and_is_limited_to_its_order(books):
-    first, second, credit = books.order(3_000), books.order(2_000), books.credit(5_000)
+    first = books.order(3_000)
+    second = books.order(2_000)
+    credit = books.credit(5_000)
     books.split(credit, first, second)
     for amount in (2_001, 2_000):
         books.harness.send_buyer_requests(refund_requested(books.id, second, {"s-1": amount}))
@@ -181,7 +194,9 @@ def test_a_refund_names_the_whole_credit_and_is_limited_to_its_order(books):
 
 
 def test_one_part_can_be_undone(books):
-    first, second, credit = books.order(3_000), books.order(2_000), books.credit(5_000)
+    first = books.order(3_000)
+    second = books.order(2_000)
+    credit = books.credit(5_000)
     books.run(UndoMatch, books.split(credit, first, second)["parts"][1])
     assert books.credited(first, second) == [3_000, 0]
     books.debit(credit)
@@ -189,7 +204,8 @@ def test_one_part_can_be_undone(books):
 
 
 def test_an_undone_part_is_not_matched_by_its_reference(books):
-    first, second = books.order(3_000), books.order(3_000)
+    first = books.order(3_000)
+    second = books.order(3_000)
     credit = books.credit(6_000, bank_reference=first["bank_reference"])
     for part in books.split(credit, first, second)["parts"]:
         books.run(UndoMatch, part)
@@ -208,8 +224,11 @@ def test_a_debit_that_fits_an_order_and_a_repayment_reverses_neither(books):
 
 def test_a_reversal_that_waits_for_a_split_undoes_its_parts(books):
     harness = books.harness
-    first, second, credit = books.order(3_000), books.order(2_000), books.credit(5_000)
-    line, orders = credit["statement_line"], [first["order_id"], second["order_id"]]
+    first = books.order(3_000)
+    second = books.order(2_000)
+    credit = books.credit(5_000)
+    line = credit["statement_line"]
+    orders = [first["order_id"], second["order_id"]]
     debit = bank_debited(debit_data(credit, takes_back=line))
     waiting = """
         SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'
@@ -259,14 +278,16 @@ def test_a_reversed_repayment_is_owed_again(books, amount):
 def crash(books, folder, place, *words):
     """Run a `suspense` command in a process that dies at this failpoint; publish what it left behind."""
     environment = {name: value for name, value in os.environ.items() if name.startswith("HOLDFAST_")}
-    command, log = ["holdfast", "suspense", *words, "--shop", books.id, *BY_TWO], folder / place
+    command = ["holdfast", "suspense", *words, "--shop", books.id, *BY_TWO]
+    log = folder / place
     child = start_process(command, environment, log, die_at=[f"suspense {words[0]}: {place}"])
     assert child.wait() == CRASH_EXIT_CODE, log.read_text()
     books.harness.relay()
 
 
 def test_a_split_that_crashes_funds_all_orders_or_none(books, tmp_path):
-    orders, credit = [books.order(3_000), books.order(2_000)], books.credit(5_500)
+    orders = [books.order(3_000), books.order(2_000)]
+    credit = books.credit(5_500)
     words = ("split", "sim", credit["statement_line"], *(f"--order={one['order_id']}" for one in orders))
     crash(books, tmp_path, "before commit", *words)
     assert books.credited(*orders) == [0, 0]

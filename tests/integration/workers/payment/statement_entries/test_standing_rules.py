@@ -79,8 +79,11 @@ class Shop:
     """A shop whose orders cost 10,000, with its buyers and its bank."""
 
     def __init__(self, harness, clock, **terms):
-        self.harness, self.clock = harness, clock
-        self.id, self.currency, self.account = fresh("shop"), next(_CURRENCIES), fresh("ACC")
+        self.harness = harness
+        self.clock = clock
+        self.id = fresh("shop")
+        self.currency = next(_CURRENCIES)
+        self.account = fresh("ACC")
         execute(harness, AddShop(shop=self.id, currency=self.currency, **terms))
 
     @property
@@ -203,7 +206,8 @@ def test_parts_fund_an_order_together_with_its_refund(shop):
 
 def test_every_rule_is_off_by_default_and_then_covers_what_is_waiting(harness, clock):
     shop = Shop(harness, clock)
-    overpaid, unpaid = shop.order(), shop.order()
+    overpaid = shop.order()
+    unpaid = shop.order()
     shop.credit(overpaid, 10_500)
     shop.wait(30)
     shop.statement()
@@ -250,7 +254,8 @@ def test_only_a_buyers_credit_for_a_funded_or_cancelled_order_is_returned(shop):
 
 
 def test_a_return_waits_for_a_debit_that_may_reverse_it_and_for_a_pause(shop):
-    debited, other = shop.order(), shop.order()
+    debited = shop.order()
+    other = shop.order()
     shop.credit(debited, 10_500)
     shop.credit(other, 10_600)
     shop.harness.send_bank_events(bank_debited(debit_data(debited, amount=300)))
@@ -306,7 +311,9 @@ def test_a_returns_id_does_not_depend_on_refunds_before_it(shop):
 
 
 def test_no_duplicate_is_returned_if_a_replay_has_booked_or_matched_one(shop):
-    before, matched, booked = shop.order(), shop.new_order(), shop.order()
+    before = shop.order()
+    matched = shop.new_order()
+    booked = shop.order()
     for order, amount in ((before, 10_300), (matched, 10_000), (matched, 10_000), (booked, 10_000)):
         shop.credit(order, amount)
     shop.wait(1)
@@ -383,7 +390,8 @@ def test_another_shop_cannot_stop_a_rule_with_a_common_word(shop, harness):
     execute(harness, AddShop(shop=other))
     for reference in ("INVOICE", "2035", "OTHER-123"):
         harness.send_orders(order_paid(other, shop.new_order(bank_reference=reference)))
-    plain, shared = shop.order(), shop.order()
+    plain = shop.order()
+    shared = shop.order()
     shop.credit(plain, 10_500, text="Invoice of May 2035")
     shop.credit(shared, 20_000, text="and OTHER-123")
     assert (shop.state(plain), shop.state(shared)) == ("funded", "unpaid")
@@ -398,7 +406,8 @@ def test_a_payment_under_an_abandoned_orders_reference_is_left_to_operators(shop
 
 
 def test_a_rule_waits_for_the_orders_that_are_queued(shop):
-    old, overpaid = shop.order(5_000), shop.order()
+    old = shop.order(5_000)
+    overpaid = shop.order()
     with shop.harness.backlog(PAYMENT_INTAKE):
         shop.credit(old, 8_000)
         shop.credit(overpaid, 10_500)
@@ -452,7 +461,8 @@ def test_the_buyers_other_order_counts_if_it_fits_the_money_better(harness, cloc
 
 def test_parts_within_the_tolerance_fund_an_order_once_fees_cover_it(harness, clock):
     shop = Shop(harness, clock, **ALL_RULES, **TOLERANT)
-    uncovered, too_short = shop.order(), shop.order()
+    uncovered = shop.order()
+    too_short = shop.order()
     for order, amount in ((uncovered, 6_000), (uncovered, 3_950), (too_short, 6_000), (too_short, 3_799)):
         shop.credit(order, amount)
     shop.wait()
@@ -481,7 +491,8 @@ def test_doubtful_transfers_read_by_a_running_connector_are_left_to_operators(
         for at, price in enumerate(prices)
     ]
     unpaid = shop.order()
-    day, currency = shop.now.date(), shop.currency
+    day = shop.now.date()
+    currency = shop.currency
     entries = [
         iso.Entry(decimal_text(amount, currency), currency=currency, day=day, **quoted)
         for amount, quoted in (
@@ -512,7 +523,8 @@ def test_doubtful_transfers_read_by_a_running_connector_are_left_to_operators(
 
 
 def test_a_second_payment_that_fits_the_buyers_next_order_is_left_to_operators(shop):
-    first, second = shop.order(buyer_id="b-1"), shop.order(buyer_id="b-1")
+    first = shop.order(buyer_id="b-1")
+    second = shop.order(buyer_id="b-1")
     shop.credit(first)
     shop.credit(first)
     shop.wait(6)
@@ -522,7 +534,8 @@ def test_a_second_payment_that_fits_the_buyers_next_order_is_left_to_operators(s
 
 
 def test_an_order_expires_only_after_complete_statements_to_its_deadline(shop):
-    order, timely = shop.order(), shop.order()
+    order = shop.order()
+    timely = shop.order()
     unnamed = shop.order(7_000)
     shop.credit(unnamed, 7_000, bank_reference="My order")
     payment_id = shop.harness.value("SELECT payment_id FROM payments WHERE order_id = :order_id", **order)
@@ -586,7 +599,8 @@ def test_buyers_are_not_asked_to_pay_after_the_deadline(harness, clock):
 
 def test_an_order_that_has_had_money_or_a_release_never_expires(harness, clock):
     shop = Shop(harness, clock, **ALL_RULES)
-    part, recalled = shop.order(), shop.order()
+    part = shop.order()
+    recalled = shop.order()
     shop.credit(part, 6_000)
     shop.credit(recalled)
     harness.send_bank_events(bank_debited(debit_data(recalled)))

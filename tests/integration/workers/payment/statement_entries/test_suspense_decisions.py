@@ -21,7 +21,8 @@ BY_TWO = ("--why", "the bank's letter", "--operator", "ada", "--second-operator"
 
 def paid_order(harness: Harness, shop: str) -> tuple[dict[str, Any], str]:
     """An order that is due, and the statement line that paid it."""
-    order, line = order_data(), fresh("line")
+    order = order_data()
+    line = fresh("line")
     harness.send_orders(order_paid(shop, order))
     harness.send_bank_events(bank_credited(credit_data(order, statement_line=line)))
     return order, line
@@ -95,7 +96,9 @@ def test_a_transfer_of_our_own_waits_until_both_accounts_are_registered(
 ) -> None:
     """What came before is booked when the second one is: no line of it is left to decide about."""
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
-    one, other, terms = fresh("ACC"), fresh("ACC"), ("--currency", "CNY", "--purpose", "own")
+    one = fresh("ACC")
+    other = fresh("ACC")
+    terms = ("--currency", "CNY", "--purpose", "own")
     assert set_up("bank", "account", "add", "sim", one, *terms).exit_code == 0
     line = {"bank_reference": "", "amount": 70, "currency": "CNY", "booked_at": "2026-11-23T08:00:00Z"}
     line |= {"kind": "own_transfer"}

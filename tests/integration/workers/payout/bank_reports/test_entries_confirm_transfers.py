@@ -69,7 +69,8 @@ def test_payout_is_booked_once_whichever_source_reports_it_first(
     harness = make_harness(bank)
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=10_000)
-    before, house = cash_on(harness, account), balance(harness.engine, HOUSE).get("suspense", 0)
+    before = cash_on(harness, account)
+    house = balance(harness.engine, HOUSE).get("suspense", 0)
     harness.seller_withdraws(platform.withdraws(seller, 5_000))
     [instruction] = bank.submitted
     assert instruction.from_account == account
@@ -135,7 +136,8 @@ def test_a_payout_that_named_no_account_leaves_the_one_that_its_line_is_on(
     harness.execute("UPDATE bank_accounts SET pays_out = false")
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=10_000)
-    before, unnamed = cash_on(harness, account), cash_on(harness, None)
+    before = cash_on(harness, account)
+    unnamed = cash_on(harness, None)
     withdrawal = platform.withdraws(seller, 5_000)
     emitted = harness.seller_withdraws(withdrawal)
     assert cash_on(harness, None) == unnamed - 5_000
@@ -150,7 +152,8 @@ def test_a_refund_leaves_the_account_of_its_credit(
 ) -> None:
     bank = ScriptedBank(submit=[PENDING], find=[SETTLED])
     harness = make_harness(bank)
-    shop, collecting = harness.a_shop(), fresh("ACC")
+    shop = harness.a_shop()
+    collecting = fresh("ACC")
     _register(harness, collecting)
     order = order_data()
     harness.send_orders(order_paid(shop, order))
@@ -172,7 +175,9 @@ def test_lines_find_each_attempt_at_a_refund_also_when_a_part_came_back(
     """Statements come days after the bank's answers, when the refund has long gone out again."""
     bank = ScriptedBank(submit=[SETTLED])
     harness = make_harness(bank)
-    shop, order, refund_id = harness.a_shop(), order_data(), fresh("r")
+    shop = harness.a_shop()
+    order = order_data()
+    refund_id = fresh("r")
     harness.send_orders(order_paid(shop, order))
     harness.send_bank_events(bank_credited(credit_data(order, account=account)))
     harness.send_buyer_requests(refund_requested(shop, order, {"s-1": 4_000}, refund_id=refund_id))
@@ -199,7 +204,8 @@ def test_own_transfers_and_late_account_details_move_cash_between_accounts(
 ) -> None:
     other = fresh("ACC")
     _register(harness, other)
-    suspense, unnamed = balance(harness.engine, HOUSE).get("suspense", 0), cash_on(harness, None)
+    suspense = balance(harness.engine, HOUSE).get("suspense", 0)
+    unnamed = cash_on(harness, None)
     first = cash_on(harness, account)
     out = line("own_transfer", account, "", 700, counter_account=other, reason="sweep")
     harness.send_bank_events(bank_debited(out))

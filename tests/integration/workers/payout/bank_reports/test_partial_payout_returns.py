@@ -16,7 +16,8 @@ class Payout:
     """50.00 that left for a seller, who had 100.00, and of which 47.50 came back."""
 
     def __init__(self, holdfast: Holdfast, bank: ScriptedBank, harness: Harness) -> None:
-        self.holdfast, self.harness = holdfast, harness
+        self.holdfast = holdfast
+        self.harness = harness
         platform = harness.platform(harness.a_shop(fee_bps=1_000))
         self.shop = platform.shop
         self.seller = harness.a_seller(platform, available=11_111)
@@ -85,7 +86,8 @@ def test_payout_is_listed_where_the_bank_sends_no_entries(payout: Payout) -> Non
 
 
 def test_a_further_part_that_comes_back_is_the_sellers(payout: Payout) -> None:
-    too_much, rest = payout.comes_back(251), payout.comes_back(250)
+    too_much = payout.comes_back(251)
+    rest = payout.comes_back(250)
     assert payout.book(too_much).exit_code == 1
     assert payout.book(rest).json["amount"] == 250
     assert payout.available == 10_000

@@ -17,7 +17,8 @@ class Payout:
     """50.00 that left for a seller, who had 100.00."""
 
     def __init__(self, holdfast, harness):
-        self.holdfast, self.harness = holdfast, harness
+        self.holdfast = holdfast
+        self.harness = harness
         self.platform = harness.platform(harness.a_shop(fee_bps=1_000))
         self.seller = harness.a_seller(self.platform, available=11_111)
         harness.seller_withdraws(self.platform.withdraws(self.seller, 5_000, withdrawal_id="w-1"))

@@ -85,7 +85,8 @@ def retain(harness, *, days_later):
 
 
 def test_unpaid_accounts_go_at_once_and_paid_ones_after_their_retention(harness, platform):
-    seller, other = a_paid_seller(harness, platform), a_paid_seller(harness, platform)
+    seller = a_paid_seller(harness, platform)
+    other = a_paid_seller(harness, platform)
     harness.emitted.clear()
     erased = erase(harness, platform, seller)
     assert (erased["overwritten"], erased["retained"]) == (["d-2"], ["d-1"])
@@ -254,7 +255,8 @@ def test_a_freeze_after_the_erasure_suspends_retention(harness, platform):
 
 
 def test_a_name_goes_even_if_it_came_after_the_erasure_but_stays_for_who_comes_back(harness, platform):
-    seller, other = fresh("s"), fresh("s")
+    seller = fresh("s")
+    other = fresh("s")
 
     def names():
         query = "SELECT DISTINCT seller_id FROM verified_names WHERE shop_id = :shop"
@@ -286,7 +288,8 @@ def test_the_file_of_an_expired_proposal_is_deleted(harness):
 
 def test_erasure_ends_links_and_schedules(harness, platform):
     allow_schedules(harness, platform.shop)
-    seller, other = harness.a_seller(platform), harness.a_seller(platform)
+    seller = harness.a_seller(platform)
+    other = harness.a_seller(platform)
     tokens = [add_link(harness, platform.shop, one) for one in (seller, other)]
     harness.send_seller_requests(platform.sets_schedule(seller), platform.sets_schedule(other))
     harness.emitted.clear()
@@ -301,7 +304,8 @@ def test_erasure_ends_links_and_schedules(harness, platform):
 
 
 def test_the_roles_of_approvals_and_the_connector_suffice(harness, platform, monkeypatch):
-    enrolled, only_verified = a_paid_seller(harness, platform), fresh("s")
+    enrolled = a_paid_seller(harness, platform)
+    only_verified = fresh("s")
     allow_schedules(harness, platform.shop)
     harness.send_seller_requests(platform.verdict(only_verified), platform.sets_schedule(enrolled))
     with harness.engine.begin() as connection:

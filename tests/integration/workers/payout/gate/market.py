@@ -35,9 +35,14 @@ from workers.payout.transfers.platform_payout_commands import ApproveShopPayout,
 from workers.shops.terms.commands import AddShop
 
 # Each transfer is known by its amount, in the bank's files as here.
-WITHDRAWAL, OTHER_WITHDRAWAL, SHOP_PAYOUT, REFUND, CREDIT_RETURN = 5_000, 4_000, 300, 2_000, 700
+WITHDRAWAL = 5_000
+OTHER_WITHDRAWAL = 4_000
+SHOP_PAYOUT = 300
+REFUND = 2_000
+CREDIT_RETURN = 700
 # A refund of an order that two credits paid is split when it is submitted.
-SPLIT_REFUND, REFUND_PARTS = 1_500, {600, 900}
+SPLIT_REFUND = 1_500
+REFUND_PARTS = {600, 900}
 OF_SHOP = {WITHDRAWAL, OTHER_WITHDRAWAL, SHOP_PAYOUT, REFUND, *REFUND_PARTS}
 EVERYTHING = OF_SHOP | {CREDIT_RETURN}
 _SUBMISSIONS = {"submit_transfer", "submit_refund", "send_credit_back"}
@@ -52,7 +57,8 @@ class Market:
     """Workers and a connector on one database. Submissions are kept back until `submit`."""
 
     def __init__(self, harness, connector):
-        self.harness, self.connector = harness, connector
+        self.harness = harness
+        self.connector = connector
         self.connect()
         self.shop = harness.a_shop(fee_bps=1_000)
         self.platform = harness.platform(self.shop)
@@ -101,7 +107,8 @@ class Market:
         return verdict(shop=self.shop, withdrawal=f"w-{amount}", why="x", **options)
 
     def with_every_kind(self):
-        harness, (other, _) = self.harness, self.a_seller(10_000)
+        harness = self.harness
+        (other, _) = self.a_seller(10_000)
         self.refunded, in_parts = (
             order_data(splits={self.seller: one}, currency="EUR") for one in (REFUND, SPLIT_REFUND)
         )

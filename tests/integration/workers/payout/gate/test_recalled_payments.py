@@ -36,7 +36,8 @@ def lose_payment(market, end_to_end_id, amount, destination):
 
 
 def meet(market, order, destination):
-    harness, id_ = market.harness, end_to_end_id_of(payout_id_of(market.shop, f"w-{WITHDRAWAL}"))
+    harness = market.harness
+    id_ = end_to_end_id_of(payout_id_of(market.shop, f"w-{WITHDRAWAL}"))
     statement = lose_payment(market, id_, WITHDRAWAL, destination)
     market.withdraw()
     debit = debit_data(order_data(), amount=WITHDRAWAL, currency="EUR", end_to_end_id=id_, kind="transfer")

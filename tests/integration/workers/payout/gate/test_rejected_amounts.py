@@ -6,7 +6,10 @@ from tests.workflow_support.schedules import a_run, allow_schedules
 from workers.payout.sellers.commands import FreezeSeller, UnfreezeSeller
 from workers.payout.withdrawals.commands import ApproveWithdrawal, RejectWithdrawal
 
-PAID, SMALL, APPROVED, TOO_MUCH = 5_00, 7_00, 20_00, 40_00
+PAID = 5_00
+SMALL = 7_00
+APPROVED = 20_00
+TOO_MUCH = 40_00
 
 
 @pytest.fixture(autouse=True)

@@ -63,7 +63,8 @@ def test_a_credit_that_the_bank_has_reversed_is_not_also_returned_by_the_connect
     "name", [name for name, stop in STOPS.items() if stop.reports or "rejection" in name]
 )
 def test_a_stop_that_races_the_start_of_the_upload_is_told_that_it_came_too_late(market, name):
-    stop, results = STOPS[name], []
+    stop = STOPS[name]
+    results = []
     market.with_every_kind().submit()
     market.before = market.open_transfers().values()
 

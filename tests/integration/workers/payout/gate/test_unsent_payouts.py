@@ -154,7 +154,8 @@ def test_nothing_is_cancelled_at_the_connector_before_the_upgrade_is_finalized(m
 
 def backup(market):
     """Copy the journal; return the function that restores it."""
-    connector, tables = market.connector, ("payment_files", "transfers")
+    connector = market.connector
+    tables = ("payment_files", "transfers")
     copies = [
         connector.query(f"SELECT CAST(json_agg(t) AS text) FROM connector.{one} AS t")[0] for one in tables
     ]

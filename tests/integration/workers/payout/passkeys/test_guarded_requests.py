@@ -33,7 +33,8 @@ def test_a_refusal_is_no_guess_and_says_nothing_about_the_password(shop):
     shop.protect()
     for _ in range(4):
         assert shop.send(shop.adds(password=WRONG_PASSWORD, signed_by=shop.phone)) == "wrong_password"
-    right, wrong = shop.adds(), shop.adds(password=WRONG_PASSWORD)
+    right = shop.adds()
+    wrong = shop.adds(password=WRONG_PASSWORD)
     for request in (wrong, right):
         assert shop.send(request) == REQUIRED
         assert (shop.stored("failed_attempts"), shop.stored("locked_until")) == (4, None)
@@ -75,7 +76,8 @@ def test_without_the_term_nobody_registers_but_a_stored_passkey_stays_and_can_be
 
 def test_a_repeated_registration_brings_back_no_old_passkey_and_confirms_no_other(shop):
     shop.set_term()
-    laptop, first = Device(), shop.platform.sets_passkey("ada", shop.phone)
+    laptop = Device()
+    first = shop.platform.sets_passkey("ada", shop.phone)
     shop.send(first)
     shop.send(shop.platform.sets_passkey("ada", laptop, signed_by=shop.phone))
     same, other = (

@@ -50,7 +50,8 @@ def test_each_change_with_sql_is_reported_and_none_by_the_seller(shop):
 
 
 def test_a_passkey_moves_to_a_new_encryption_key(shop):
-    engine, new_key = shop.protect().harness.engine, base64.b64encode(bytes(32)).decode()
+    engine = shop.protect().harness.engine
+    new_key = base64.b64encode(bytes(32)).decode()
     try:
         list(reencrypt(engine, Vault(new_key, [ENCRYPTION_KEY])))
         assert findings(shop, Vault(new_key)) == []

@@ -103,7 +103,8 @@ def test_a_shop_behind_anothers_flood_is_among_the_next_few(
     """It is asked last, after more than one round can do, and decided before the flood gives way once."""
     monkeypatch.setattr(password_handlers, "_PATIENCE_SECONDS", -1.0)
     other = harness.platform(harness.a_shop())
-    paid, guessed = harness.a_seller(other, available=10_000), harness.a_seller(platform, available=10_000)
+    paid = harness.a_seller(other, available=10_000)
+    guessed = harness.a_seller(platform, available=10_000)
     names = [
         guessed if flood.endswith("seller") else fresh("nobody") for _ in range(3 * password_handlers._ROUND)
     ]

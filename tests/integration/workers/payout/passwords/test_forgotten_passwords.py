@@ -191,7 +191,8 @@ def test_withdrawals_reserved_with_the_old_password_are_reviewed_and_others_refu
     set_up: Holdfast, harness: Harness, platform: SellersPlatform, *, seller: str, asked: str, reset: Reset
 ) -> None:
     set_up("seller", "limits", platform.shop, seller, "--currency", "CNY", "--per-withdrawal", "100")
-    waiting, booked = fresh("w"), fresh("w")
+    waiting = fresh("w")
+    booked = fresh("w")
     harness.seller_withdraws(platform.withdraws(seller, 500, withdrawal_id=waiting))
     harness.book_withdrawals(platform.withdraws(seller, 1, withdrawal_id=booked))
     reset("ada", "--event", asked)

@@ -154,7 +154,8 @@ def test_guesses_in_one_batch_each_count(harness: Harness, platform: SellersPlat
 
 
 def test_one_sellers_guesses_lock_no_other_seller(harness: Harness, platform: SellersPlatform) -> None:
-    guessed, other = harness.a_seller(platform, available=100), harness.a_seller(platform, available=100)
+    guessed = harness.a_seller(platform, available=100)
+    other = harness.a_seller(platform, available=100)
     guess(harness, platform, guessed, 6)
     assert withdrawal_answers(harness.seller_withdraws(platform.withdraws(other, 100))) == ACCEPTED
 

@@ -47,7 +47,9 @@ from workers.payout.instructions import BankStatus
 from workers.recovery.replay.store import find_arrivals
 from workers.recovery.undecided_withdrawals import review_undecided
 
-OLD, NEW, THIRD = PASSWORD, "an entirely new one", "the thief's own choice"
+OLD = PASSWORD
+NEW = "an entirely new one"
+THIRD = "the thief's own choice"
 REPLAY_PAGE = Path(__file__).parents[5] / "docs/operate/replay.md"
 OTHER_ACCOUNT = DESTINATION | {"holder_name": "Somebody Else"}
 
@@ -146,7 +148,8 @@ def test_a_newer_request_does_not_overtake_a_lost_one(harness, platform, lost_ki
         return seller, LOST[lost_kind](platform, seller), NEWER[newer_kind](platform, seller, password)
 
     for password in (OLD, NEW) if lost_kind in {"enrolment", "change"} else (OLD,):
-        (undisturbed, *first), (restored, *again) = history(password), history(password)
+        (undisturbed, *first) = history(password)
+        (restored, *again) = history(password)
         send(harness, *first)
         expected = answers(harness, *first)
         assert None not in expected
@@ -285,7 +288,8 @@ def test_a_withdrawal_does_not_overtake_a_change_if_both_were_undecided_at_the_r
     harness, platform
 ):
     seller = harness.a_seller(platform, available=10_000)
-    change, theft = platform.changes_password(seller, old=OLD, new=NEW), platform.withdraws(seller, 5_000)
+    change = platform.changes_password(seller, old=OLD, new=NEW)
+    theft = platform.withdraws(seller, 5_000)
     harness.book_seller_requests(change)
     harness.book_withdrawals(theft)
     with replaying(harness):
@@ -349,7 +353,8 @@ def test_a_replayed_request_that_was_deferred_still_reaches_its_held_copy(harnes
 
 @pytest.mark.parametrize(("minutes", "valid"), [(14, OLD), (16, NEW)])
 def test_a_replayed_lockout_ends_when_it_first_did(harness, platform, minutes, valid):
-    seller, began = harness.a_seller(platform), datetime.now(UTC) - timedelta(hours=1)
+    seller = harness.a_seller(platform)
+    began = datetime.now(UTC) - timedelta(hours=1)
     guesses = [platform.changes_password(seller, old=THIRD, new=NEW) for _ in range(5)]
     change = platform.changes_password(seller, old=OLD, new=NEW)
     with replaying(harness):
@@ -360,7 +365,8 @@ def test_a_replayed_lockout_ends_when_it_first_did(harness, platform, minutes, v
 
 def test_an_enrolment_waits_while_a_data_loss_is_in_doubt(harness, platform):
     seller = fresh("s")
-    lost, newer = platform.enrols(seller, password=NEW), platform.enrols(seller, password=THIRD)
+    lost = platform.enrols(seller, password=NEW)
+    newer = platform.enrols(seller, password=THIRD)
     with in_doubt(harness), harness.backlog(PAYOUT_SELLER):
         send(harness, newer)
         assert answers(harness, newer) == [None]
@@ -371,7 +377,8 @@ def test_an_enrolment_waits_while_a_data_loss_is_in_doubt(harness, platform):
 
 
 def test_a_held_change_stops_a_withdrawal_whose_cooling_off_ends_in_the_replay(harness, platform):
-    (seller, _), (other, _) = a_cooling_withdrawal(harness, platform), a_cooling_withdrawal(harness, platform)
+    (seller, _) = a_cooling_withdrawal(harness, platform)
+    (other, _) = a_cooling_withdrawal(harness, platform)
     with replaying(harness):
         send(harness, platform.changes_password(seller, old=NEW, new=THIRD))
         let_time_pass(harness, seller), let_time_pass(harness, other)

@@ -15,7 +15,8 @@ from workers.query.operators.tasks import Overdue, TaskKind, find_cases
 
 NEW = "an entirely new one"
 CHECK = "video call, ticket 7"
-PENDING, TOO_MANY = ("seller.reset_pending", None), ("seller.rejected", "too_many")
+PENDING = ("seller.reset_pending", None)
+TOO_MANY = ("seller.rejected", "too_many")
 THIEF = {"type": "iban", "iban": "GB82WEST12345698765432", "holder_name": "Ada Seller"}
 
 

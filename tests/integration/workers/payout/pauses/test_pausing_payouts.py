@@ -40,7 +40,8 @@ def test_while_paused_nothing_new_is_handed_to_the_bank_and_then_it_goes_on(
 ) -> None:
     bank: Any = harness.bank
     other = harness.platform(harness.a_shop())
-    seller, free = harness.a_seller(platform, available=10_000), harness.a_seller(other, available=10_000)
+    seller = harness.a_seller(platform, available=10_000)
+    free = harness.a_seller(other, available=10_000)
     assert (
         set_up(
             "payouts", "pause", "--shop", platform.shop, "--reason", "an odd payout", "--by", "ada"

@@ -306,7 +306,8 @@ def test_only_a_refund_that_has_failed_can_be_remedied(
 def test_doctor_names_what_waits_for_a_decision(set_up: Holdfast, make_harness: HarnessFactory) -> None:
     harness = make_harness(ScriptedBank(submit=[REJECTED]))
     _failed_refund(harness)
-    shop, order = harness.a_shop(), order_data(splits={"s-1": 10_000})
+    shop = harness.a_shop()
+    order = order_data(splits={"s-1": 10_000})
     harness.send_orders(order_paid(shop, order))
     harness.send_bank_events(bank_credited(credit_data(order, bank_reference=fresh("MISSPELT"))))
     found = {check["name"]: check for check in set_up("doctor", "--json").json["checks"]}

@@ -80,7 +80,8 @@ def test_a_refund_names_the_credit_that_was_assigned_and_not_one_that_never_came
     bank = ScriptedBank(submit=[SETTLED])
     harness = make_harness(bank)
     shop = harness.a_shop()
-    order, other = held_order(harness, shop, funded=False), held_order(harness, shop)
+    order = held_order(harness, shop, funded=False)
+    other = held_order(harness, shop)
     misquoted = credit_data(order, bank_reference=other["bank_reference"], account="A1")
     harness.send_bank_events(bank_credited(misquoted))
     with harness.transactions.begin() as work:

@@ -169,7 +169,8 @@ def test_a_schedule_pays_no_other_seller_and_on_no_other_day(harness, platform, 
 
 def test_another_request_cannot_use_up_the_id_of_a_run(harness, platform, seller):
     run = a_run(platform.shop, seller, 10_000)
-    other, id_ = harness.a_seller(platform, available=500), run.data.withdrawal_id
+    other = harness.a_seller(platform, available=500)
+    id_ = run.data.withdrawal_id
     squatters = (
         platform.withdraws(other, 500, withdrawal_id=id_, event_id=id_),
         a_run(platform.shop, other, 500, withdrawal_id=id_),

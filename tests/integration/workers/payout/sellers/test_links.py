@@ -97,7 +97,8 @@ def test_a_link_opens_one_sellers_page_for_30_minutes(harness, shop):
 
 
 def test_a_repeated_request_does_not_prolong_a_link_or_move_it_to_another_seller(harness, shop):
-    token, other_shop = secrets.token_urlsafe(32), harness.a_shop()
+    token = secrets.token_urlsafe(32)
+    other_shop = harness.a_shop()
     enable_page(harness, other_shop)
     request = link_requested(shop, "s-1", token)
     [first] = harness.send_seller_requests(request)
@@ -138,7 +139,8 @@ def test_the_link_of_another_seller_or_shop_admits_nothing(harness, platform, sh
 
 
 def test_requests_without_a_link_count_no_password_and_use_up_no_withdrawal_id(harness, platform, shop):
-    seller, withdrawal_id = harness.a_seller(platform, available=5_000), fresh("page")
+    seller = harness.a_seller(platform, available=5_000)
+    withdrawal_id = fresh("page")
     guesses = [withdrawal(platform, seller, 1, password=WRONG_PASSWORD) for _ in range(5)]
     right = withdrawal(platform, seller, 1_000, withdrawal_id=withdrawal_id)
     assert answers(harness.seller_withdraws(*guesses, right)) == [("withdrawal.rejected", "no_link")] * 6
@@ -199,7 +201,8 @@ def test_a_request_waits_for_a_link_that_is_still_queued(harness, platform, shop
 
 
 def test_a_request_waits_for_a_link_that_is_being_retried(harness, platform, shop):
-    link, request = link_requested(shop, "s-1"), enrolment(platform, "s-1")
+    link = link_requested(shop, "s-1")
+    request = enrolment(platform, "s-1")
     with harness.engine.begin() as connection:
         record_failure(connection, [link])
     assert len(deferrals_of(harness, request)) == 1
@@ -215,7 +218,8 @@ def test_a_request_waits_for_a_link_that_is_being_retried(harness, platform, sho
 def test_a_replayed_link_admits_its_replayed_requests_but_does_not_open_the_page_again(
     harness, platform, shop
 ):
-    token, two_hours_ago = secrets.token_urlsafe(32), now(harness) - timedelta(hours=2)
+    token = secrets.token_urlsafe(32)
+    two_hours_ago = now(harness) - timedelta(hours=2)
     begin_replay(harness, two_hours_ago)
     link = link_requested(shop, "s-1", token)
     old = replace(link.message, timestamp=int(two_hours_ago.timestamp()))
@@ -259,7 +263,8 @@ def test_a_replay_admits_requests_only_for_links_that_were_not_drained_at_the_re
 def test_a_request_that_waits_for_a_lost_link_does_not_block_the_replay(
     harness, platform, shop, is_replay_open
 ):
-    seller, restored_to = harness.a_seller(platform, available=5_000), now(harness)
+    seller = harness.a_seller(platform, available=5_000)
+    restored_to = now(harness)
     change = by_agent(
         platform.changes_password(seller, old=PASSWORD, new="a new password", event_id=fresh("page"))
     )

@@ -71,7 +71,8 @@ def test_guesses_lock_nobody_and_soon_reveal_nothing(harness, platform):
     for number in range(MAX_MISMATCHES):
         assert guess(PASSWORD)["change"] == "enrolled"
         assert guess(f"the guess {number}")["reason"] == CONFLICT
-    right, wrong = guess(PASSWORD), guess(WRONG_PASSWORD)
+    right = guess(PASSWORD)
+    wrong = guess(WRONG_PASSWORD)
     assert (right["reason"], right["detail"]) == (CONFLICT, wrong["detail"])
     assert (failures(harness, platform), ask(harness, first)) == (0, "enrolled")
 

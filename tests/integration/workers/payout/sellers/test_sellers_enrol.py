@@ -73,7 +73,8 @@ def test_neither_password_nor_account_is_stored_in_plaintext(harness: Harness) -
 
 
 def test_the_same_seller_id_of_two_shops_is_two_sellers(harness: Harness) -> None:
-    one, two = harness.a_shop(), harness.a_shop()
+    one = harness.a_shop()
+    two = harness.a_shop()
     harness.send_seller_requests(harness.platform(one).enrols("s-1", password="password of one"))
     harness.send_seller_requests(harness.platform(two).enrols("s-1", password="password of two"))
     assert may_withdraw(harness, one, "s-1", "password of one")
@@ -243,6 +244,7 @@ def test_nobody_changes_the_password_of_a_seller_who_never_enrolled(harness: Har
 
 def test_passwords_are_compared_after_nfc(harness: Harness) -> None:
     shop = harness.a_shop()
-    composed, decomposed = "caf\u00e9 au lait", "cafe\u0301 au lait"
+    composed = "caf\u00e9 au lait"
+    decomposed = "cafe\u0301 au lait"
     harness.send_seller_requests(harness.platform(shop).enrols("s-1", password=decomposed))
     assert may_withdraw(harness, shop, "s-1", composed)

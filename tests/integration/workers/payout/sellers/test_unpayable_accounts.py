@@ -31,7 +31,8 @@ BRAZILIAN = {
 WITH_BIC = BRAZILIAN | {"bank_code": "ITAUBRSP"}
 SWISS = {"type": "iban", "iban": "CH9300762011623852957", "holder_name": "Ana Lima"}
 QR_IBAN = SWISS | {"iban": "CH44 3199 9123 0008 8901 2"}
-HOUR, DAY = timedelta(hours=1), timedelta(days=1)
+HOUR = timedelta(hours=1)
+DAY = timedelta(days=1)
 
 
 class Bank(Connector):
@@ -174,7 +175,8 @@ def test_a_replay_after_a_long_outage_repeats_each_result(bank, shop, is_connect
     if is_connector_back:
         bank.restart()
         bank.run()
-    before, after = 3 * DAY + HOUR, 3 * DAY - HOUR
+    before = 3 * DAY + HOUR
+    after = 3 * DAY - HOUR
     assert enrol(shop, BRAZILIAN, replayed_from=before) is None
     assert enrol(shop, BRAZILIAN, seller="s-1", password="a mistyped one", replayed_from=after) is not None
     assert enrol(shop, WITH_BIC, seller="s-1", replayed_from=after) is None

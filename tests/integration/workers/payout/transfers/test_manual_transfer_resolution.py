@@ -38,7 +38,8 @@ from workers.payout.refunds.commands import (
 from workers.payout.withdrawals.commands import ResolveWithdrawal
 
 HarnessFactory = Callable[[ScriptedBank], Harness]
-MADE, NOT_MADE = EndVerdict.MADE, EndVerdict.NOT_MADE
+MADE = EndVerdict.MADE
+NOT_MADE = EndVerdict.NOT_MADE
 
 
 def resolve(harness, kind, verdict, *, unknown_for=timedelta(), **named):
@@ -334,7 +335,9 @@ def test_late_return_of_a_credit_that_now_funds_an_order_is_reported(
 
 
 def a_refund_by_two_credits(harness: Harness) -> tuple[str, str]:
-    shop, order, refund_id = harness.a_shop(), order_data(), fresh("r")
+    shop = harness.a_shop()
+    order = order_data()
+    refund_id = fresh("r")
     harness.send_orders(order_paid(shop, order))
     lines = [credit_data(order, amount=minor, bank_reference=fresh("part")) for minor in (6_000, 4_000)]
     harness.send_bank_events(*(bank_credited(line) for line in lines))

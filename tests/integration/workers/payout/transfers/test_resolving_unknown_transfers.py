@@ -68,7 +68,8 @@ def test_a_refund_is_ended_by_two(
     set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")
-    shop, refund_id = harness.a_shop(), fresh("r")
+    shop = harness.a_shop()
+    refund_id = fresh("r")
     harness.send_buyer_requests(
         refund_requested(shop, held_order(harness, shop), {SELLER: 4_000}, refund_id=refund_id)
     )

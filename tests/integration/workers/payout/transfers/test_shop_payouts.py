@@ -300,7 +300,8 @@ def test_fees_on_money_that_no_bank_has_confirmed_do_not_leave(till: Till) -> No
 
 def test_a_part_that_the_bank_took_off_a_hold_is_no_loss_of_the_shop(till: Till) -> None:
     """The seller gets that much less: nobody's money stands in for it."""
-    order, line = order_data(splits={"s-3": 30_000}), fresh("line")
+    order = order_data(splits={"s-3": 30_000})
+    line = fresh("line")
     till.harness.send_orders(order_paid(till.shop, order))
     till.harness.send_bank_events(bank_credited(credit_data(order, statement_line=line)))
     for amount in (20_000, 10_000):

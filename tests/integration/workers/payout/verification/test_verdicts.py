@@ -46,7 +46,8 @@ def expected_state(facts):
 def test_the_same_verdicts_give_the_same_state_in_every_order_and_batching(harness, platform):
     require(harness, platform)
     chance = random.Random(1)  # noqa: S311 - repeatable
-    expected, arrivals = {}, []
+    expected = {}
+    arrivals = []
     for size in [1, 2, 3] * 12 + [4] * 4:
         facts = [
             Fact(
@@ -119,7 +120,8 @@ def test_a_backlog_does_not_make_a_future_date_acceptable(harness, platform):
 def test_only_a_positive_verdict_needs_a_name_and_an_active_shop(harness):
     platform = harness.platform(harness.a_shop(state="suspended"))
     data = {"seller_id": "s-1", "decided_at": ago(1), "reference": "r"}
-    source, type_ = f"/shops/{platform.shop}", "seller.verification_changed"
+    source = f"/shops/{platform.shop}"
+    type_ = "seller.verification_changed"
     answers = [
         harness.send_seller_requests(event)[0].data.get("reason")
         for event in (

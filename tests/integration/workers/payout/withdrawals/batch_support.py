@@ -16,7 +16,9 @@ class Shop:
     """Its daily limit is 10.00, and each seller has 100.00."""
 
     def __init__(self, harness, platform):
-        self.harness, self.platform, self.id = harness, platform, platform.shop
+        self.harness = harness
+        self.platform = platform
+        self.id = platform.shop
         self.sellers = []
         set_limits(harness, self.id, scope="shop", per_day=1_000)
 

@@ -134,7 +134,8 @@ def test_a_refusal_covers_the_number_in_another_form_and_outlasts_the_batch(shop
 
 
 def test_one_operator_cannot_clear_a_proposed_rejection_for_the_batch(shop):
-    name, other = shop.withdraw(seller := shop.seller()), shop.withdraw(seller, 2_000)
+    name = shop.withdraw(seller := shop.seller())
+    other = shop.withdraw(seller, 2_000)
     shop.review(RejectWithdrawal, name, "cy")
     shop.review(ApproveWithdrawal, name, "ada")
     assert (shop.left_out(), shop.paid()) == ({name: ["review_begun"], other: ["review_begun"]}, [])
@@ -143,7 +144,8 @@ def test_one_operator_cannot_clear_a_proposed_rejection_for_the_batch(shop):
 @pytest.mark.parametrize("limit", [{"per_day": 5_000}, {"per_hour": 1}])
 def test_neither_midnight_nor_a_second_batch_gets_past_a_sellers_limit(shop, limit):
     set_limits(shop.harness, shop.id, seller := shop.seller(), **limit)
-    _, second = shop.withdraw(seller, 3_000), shop.withdraw(seller, 2_500)
+    _ = shop.withdraw(seller, 3_000)
+    second = shop.withdraw(seller, 2_500)
     to_yesterday_noon = (
         "+ (date_trunc('day', now(), 'UTC') - interval '12 hours' - now()) WHERE seller_id = :s"
     )

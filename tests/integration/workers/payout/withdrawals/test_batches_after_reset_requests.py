@@ -143,7 +143,8 @@ def test_no_refusal_is_stored_beside_older_workers(shop):
 
 
 def test_an_approved_reset_decides_a_refused_request_unless_it_is_cancelled(shop):
-    honest, robbed = shop.seller(), shop.seller()
+    honest = shop.seller()
+    robbed = shop.seller()
     for seller in (honest, robbed):
         event = ask(shop, seller)
         ask_in_vain(shop, seller)
@@ -183,7 +184,8 @@ def test_declining_the_thiefs_request_does_not_decide_the_owners_approved_one(sh
 
 
 def test_a_request_that_has_ended_is_declined_by_its_event(shop):
-    remembers, waits = shop.seller(), shop.seller()
+    remembers = shop.seller()
+    waits = shop.seller()
     events = {remembers: ask(shop, remembers), waits: ask(shop, waits, days_ago=8)}
     change_password(shop, remembers)
     shop.withdraw(remembers, 2_000, password=NEW_PASSWORD)

@@ -289,12 +289,14 @@ def test_a_debit_that_failed_before_its_order_was_booked_blocks_the_order(harnes
 
 @pytest.mark.parametrize("queue", [PAYMENT_INTAKE, PAYMENT_BANK])
 def test_a_debit_waits_for_the_order_and_the_credit_that_it_reverses(harness, queue):
-    shop, order = harness.a_shop(funding="announced"), order_data()
+    shop = harness.a_shop(funding="announced")
+    order = order_data()
     steps = {
         PAYMENT_INTAKE: lambda: harness.send_orders(order_paid(shop, order)),
         PAYMENT_BANK: lambda: harness.send_bank_events(bank_credited(credit_data(order))),
     }
-    slow, debit = steps.pop(queue), bank_debited(debit_data(order))
+    slow = steps.pop(queue)
+    debit = bank_debited(debit_data(order))
     [prompt] = steps.values()
     with harness.backlog(queue):
         prompt()
@@ -335,7 +337,8 @@ def test_a_withdrawal_waits_for_the_failed_bank_entry_of_a_report_with_a_chargeb
     shop.settle(line("payment", order))
     shop.release(order)
     others = [line("payment", shop.order(splits={"s-2": other_sales}))] if other_sales else []
-    settlement_id, net = shop.report(line("chargeback", order, -4_000), *others), other_sales - 4_000
+    settlement_id = shop.report(line("chargeback", order, -4_000), *others)
+    net = other_sales - 4_000
     data = {"bank_reference": settlement_id, "amount": abs(net), "currency": shop.currency}
     entry = bank_credited(credit_data(data)) if net > 0 else bank_debited(debit_data(data))
     fail(harness, entry)

@@ -70,20 +70,24 @@ def close(harness, shop):
 @given(of_shop=TERMS, own=TERMS, steps=STEPS)
 def test_a_seller_can_withdraw_exactly_the_balance_less_the_holdback(harness, of_shop, own, steps):
     platform = harness.platform(harness.a_shop())
-    shop, seller = platform.shop, harness.a_seller(platform)
+    shop = platform.shop
+    seller = harness.a_seller(platform)
     set_terms(harness, shop, of_shop)
     set_terms(harness, shop, own, seller)
     minimum, fixed, share = (
         next((value for terms in (own, of_shop) if (value := getattr(terms, name)) is not None), 0)
         for name in ("minimum_minor", "holdback_minor", "share")
     )
-    orders, released, balance = [], 0, 0
+    orders = []
+    released = 0
+    balance = 0
     for step, amount in [("release", 1_000), *steps]:
         free = balance - max(fixed, math.ceil(released * Fraction(share and share.bps, 10_000)))
         assert plan(harness, shop, seller) == [free if free >= max(minimum, 1) else None]
         if step == "release":
             orders.append(harness.released_order(shop, splits={seller: amount}))
-            released, balance = released + amount, balance + amount
+            released = released + amount
+            balance = balance + amount
         elif step == "chargeback" and orders:
             order = orders.pop(amount % len(orders))
             harness.send_bank_events(bank_debited(debit_data(order)))
@@ -113,7 +117,8 @@ def test_a_release_counts_after_the_fee_and_for_exactly_its_days(harness):
         )
     )
     [day_seconds] = harness.execute("SELECT max(protection_day_seconds) FROM deployment")[0]
-    days, tick = timedelta(seconds=30 * (day_seconds or 86_400)), timedelta(microseconds=1)
+    days = timedelta(seconds=30 * (day_seconds or 86_400))
+    tick = timedelta(microseconds=1)
     key = SellerCurrency(shop, "s-1", "CNY")
     with harness.engine.connect() as connection:
         holdbacks = [

@@ -32,7 +32,8 @@ def add(set_up, platform, tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("seller_is", ["not enrolled", "without accounts", "erased"])
 def test_the_seller_is_paid_to_the_account_that_the_notice_shows(set_up, harness, platform, add, seller_is):
-    shop, seller = platform.shop, "s-1" if seller_is == "not enrolled" else harness.a_seller(platform)
+    shop = platform.shop
+    seller = "s-1" if seller_is == "not enrolled" else harness.a_seller(platform)
     if seller_is == "erased":
         assert set_up("seller", "erase", shop, seller, *WHY, *BOB).exit_code == 0
     harness.released_order(shop, splits={seller: 5_000})
@@ -59,7 +60,8 @@ def test_the_seller_is_paid_to_the_account_that_the_notice_shows(set_up, harness
 
 
 def test_the_account_is_in_the_verified_name_and_takes_no_other_payout(set_up, harness, platform, add):
-    shop, seller = platform.shop, harness.a_seller(platform, available=5_000)
+    shop = platform.shop
+    seller = harness.a_seller(platform, available=5_000)
     allow_schedules(harness, shop)
     harness.send_seller_requests(platform.verdict(seller, name="Ada Seller"))
     set_up("shop", "close", shop, *BOB)

@@ -32,7 +32,8 @@ def test_concurrent_timers_credits_and_withdrawals_move_each_cent_once(
     (alarm,) = (row for row in harness.delayed if row.command == "release_hold")
     harness.delayed.clear()
     # The bank says it to every worker; it is one credit all the same.
-    credit, event_id = credit_data(order), fresh("e")
+    credit = credit_data(order)
+    event_id = fresh("e")
     withdrawals = [platform.withdraws(seller, AMOUNT) for _ in range(THREADS)]
     acts = [
         *[lambda: harness.handle(alarm)] * THREADS,

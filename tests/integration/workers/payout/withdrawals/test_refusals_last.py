@@ -39,7 +39,8 @@ class Seller:
     """A seller with 100.00, whose withdrawals above 10.00 need review."""
 
     def __init__(self, harness, platform):
-        self.harness, self.platform = harness, platform
+        self.harness = harness
+        self.platform = platform
         self.id = harness.a_seller(platform, available=10_000)
         set_limits(harness, platform.shop, self.id, per_withdrawal=1_000)
         allow_schedules(harness, platform.shop)

@@ -104,7 +104,8 @@ def test_two_operators_reject_and_the_money_is_restored(
 
 
 def test_operators_list_and_reject_an_accepted_withdrawal_that_is_unsent(set_up, harness, platform):
-    seller, withdrawal = harness.a_seller(platform, available=10_000), fresh("w")
+    seller = harness.a_seller(platform, available=10_000)
+    withdrawal = fresh("w")
     set_up("payouts", "pause", "--shop", platform.shop, "--why", "x", "--by", "ada")
     harness.seller_withdraws(platform.withdraws(seller, 4_000, withdrawal_id=withdrawal))
     frozen = set_up("seller", "freeze", platform.shop, seller, "--reason=legal", "--why=x", "--by=ada")

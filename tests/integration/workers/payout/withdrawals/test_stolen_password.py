@@ -75,7 +75,8 @@ def outcomes(emitted):
 
 
 def test_password_change_sends_pending_withdrawals_to_review(harness, platform, holdfast):
-    seller, bystander = rob(harness, platform), rob(harness, platform)
+    seller = rob(harness, platform)
+    bystander = rob(harness, platform)
     emitted = harness.send_seller_requests(platform.changes_password(seller, old="x" * 8, new=NEW_PASSWORD))
     assert withdrawal_answers(emitted) == [], "a wrong password changes nothing"
     emitted = harness.send_seller_requests(platform.changes_password(seller, old=PASSWORD, new=NEW_PASSWORD))
@@ -244,7 +245,8 @@ def test_removal_racing_the_end_of_the_cooling_off_either_pays_or_gives_back(har
 
 
 def test_an_enrolment_does_not_overtake_an_earlier_password_change(harness, platform):
-    seller, new = harness.a_seller(platform), "a new and long password"
+    seller = harness.a_seller(platform)
+    new = "a new and long password"
     with harness.backlog(PAYOUT_SELLER):
         change = platform.changes_password(seller, old=PASSWORD, new=new)
         assert harness.send_seller_requests(change) == []

@@ -23,7 +23,8 @@ from workers.recovery.replay import store as replay_store
 from workers.recovery.restore_reconciliation import find_decisions
 from workers.recovery.undecided_withdrawals import review_undecided
 
-ACCEPTED, REJECTED = ["accepted"], ["insufficient_funds"]
+ACCEPTED = ["accepted"]
+REJECTED = ["insufficient_funds"]
 KINDS = ("waiting", "counted", "run")
 
 
@@ -43,8 +44,12 @@ class Failover:
     """One seller on the standby, and the steps of the recovery."""
 
     def __init__(self, harness, platform, payout_engine):
-        self.harness, self.platform, self.shop, self.engine = harness, platform, platform.shop, payout_engine
-        self.bank, self.held = UnreliableBank(), []
+        self.harness = harness
+        self.platform = platform
+        self.shop = platform.shop
+        self.engine = payout_engine
+        self.bank = UnreliableBank()
+        self.held = []
         harness.execute("UPDATE shops SET refund_days = 30 WHERE shop_id = :shop", shop=self.shop)
         self.seller = harness.a_seller(platform)
 
@@ -59,7 +64,8 @@ class Failover:
         )
 
     def has_undecided(self, kind, amount, *, is_paid):
-        harness, request = self.harness, self.platform.withdraws(self.seller, amount)
+        harness = self.harness
+        request = self.platform.withdraws(self.seller, amount)
         if kind == "run":
             allow_schedules(harness, self.shop)
             harness.send_seller_requests(self.platform.sets_schedule(self.seller))

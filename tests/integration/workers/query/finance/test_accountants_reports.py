@@ -99,7 +99,9 @@ def test_sellers_totals_include_card_orders_and_refunds_after_release(set_up, ha
     shop = CardShop(harness, fee_bps=1_000)
     execute(harness, AddShop(shop=shop.id, refund_days=14))
     shop.deposit(1_000)
-    returned, disputed, refunded = shop.order(10_000), shop.order(5_000), shop.order(700)
+    returned = shop.order(10_000)
+    disputed = shop.order(5_000)
+    refunded = shop.order(700)
     shop.order(900)
     shop.settle(*(line("payment", one, fee=20) for one in (returned, disputed, refunded)))
     shop.release(returned, disputed)
@@ -110,7 +112,8 @@ def test_sellers_totals_include_card_orders_and_refunds_after_release(set_up, ha
         line("refund", refunded, -700),
         line("chargeback", disputed, -1_000, fee=15),
     )
-    totals, year = Counter(), datetime.now(UTC).year
+    totals = Counter()
+    year = datetime.now(UTC).year
     for one in (year - 1, year):
         for row in set_up("report", "sellers", "--shop", shop.id, "--year", str(one), "--json").json:
             totals.update(
@@ -187,6 +190,7 @@ def test_the_journal_adds_up_to_the_trial_balance(set_up, harness, shop):
     ]
 
     cut = debit["booked_at"]
-    before, after = report(set_up, "journal", "--to", cut), report(set_up, "journal", "--from", cut)
+    before = report(set_up, "journal", "--to", cut)
+    after = report(set_up, "journal", "--from", cut)
     assert (before + after, debit in after) == (journal, True)
     assert balances(report(set_up, "trial-balance", "--as-of", cut)) == balances(before)

@@ -118,13 +118,15 @@ def test_later_matches_leave_a_final_period_alone(set_up, harness, at):
     wrong, late, one, other = (shop.order(amount) for amount in (1_000, 2_000, 3_000, 4_000))
     at(FIRST, 6)
     matched = month.entry(LAST, 1_000, wrong["bank_reference"])
-    unmatched, both = month.entry(LAST, 2_000, "typo"), month.entry(LAST, 7_000, "two orders")
+    unmatched = month.entry(LAST, 2_000, "typo")
+    both = month.entry(LAST, 7_000, "two orders")
     month.statement(LAST, 0, 1_000, 2_000, 7_000)
     expected = {"bank_cash": 100, "suspense": -90, "incoming": 90, "held": -100}
     assert month.trial_balance() == ("provisional", expected)
     at(FIRST, 8)
     assert month.trial_balance() == ("final", expected)
-    filed, named = month.filed(), {"bank": "sim", "why": "asked"}
+    filed = month.filed()
+    named = {"bank": "sim", "why": "asked"}
     shop.command(UndoMatch(**named, line=matched))
     shop.command(AssignCredit(**named, line=unmatched, shop=shop.id, order=late["order_id"]))
     shop.command(SplitCredit(**named, line=both, shop=shop.id, order=(one["order_id"], other["order_id"])))
@@ -138,7 +140,8 @@ def test_transfers_count_when_the_bank_debits_them(set_up, make_harness, at):
     month = Month(set_up, make_harness(bank), "USD")
     shop = month.shop
     shop.enrol("s-1")
-    sold, refunded = shop.order(10_000), shop.order(800)
+    sold = shop.order(10_000)
+    refunded = shop.order(800)
     for order in (sold, refunded):
         month.entry(LAST, order["amount"], order["bank_reference"])
     shop.release(sold)
@@ -190,7 +193,9 @@ def commission(holdfast, shop):
 
 def test_chargebacks_are_shown_net_and_a_later_win_changes_nothing(set_up, harness, at):
     shop = CardShop(harness, fee_bps=1_000)
-    held, released, kept = shop.order(10_000), shop.order(10_000), shop.order(50_000)
+    held = shop.order(10_000)
+    released = shop.order(10_000)
+    kept = shop.order(50_000)
     shop.settle(*(line("payment", one) for one in (held, released, kept)))
     shop.release(released, kept)
     shop.settle(line("chargeback", held, -3_000), line("chargeback", released, -10_000))
@@ -290,10 +295,13 @@ def follow_the_manual(holdfast, books, shop, day, offset):
 def test_books_that_are_imported_as_the_manual_says_equal_the_filed_balances(set_up, harness, at, tmp_path):
     month = Month(set_up, harness, "SEK")
     trade_over_two_midnights(month, at)
-    days, adjusted = (LAST, FIRST, SECOND), {"adjustment_chargebacks", "adjustment_bank_day"}
+    days = (LAST, FIRST, SECOND)
+    adjusted = {"adjustment_chargebacks", "adjustment_bank_day"}
     zones = {"UTC": "", "New York": "T00:00:00-05:00", "Athens": "T00:00:00+02:00"}
     for zone, offset in zones.items():
-        books, filed, journal = Hledger(tmp_path / zone), {}, []
+        books = Hledger(tmp_path / zone)
+        filed = {}
+        journal = []
         for day in days:
             trial_balance, written = follow_the_manual(set_up, books, month.shop, day, offset)
             filed[day] = as_in_hledger(trial_balance)
@@ -324,7 +332,8 @@ def test_books_that_are_imported_as_the_manual_says_equal_the_filed_balances(set
 
 def test_adjustments_can_begin_in_a_later_period_and_say_when_they_are_provisional(set_up, harness, at):
     month = Month(set_up, harness, "DKK")
-    first, second = month.shop.order(1_000), month.shop.order(2_000)
+    first = month.shop.order(1_000)
+    second = month.shop.order(2_000)
     at(FIRST, 6)
     month.entry(LAST, 1_000, first["bank_reference"])
     month.statement(LAST, 0, 1_000)

@@ -99,7 +99,10 @@ def test_withdrawals_are_listed_by_state_and_seller(set_up, make_harness):
 
 
 def test_orders_are_found_by_buyer_reference_or_amount(set_up, harness):
-    shop, other, buyer, reference = harness.a_shop(), harness.a_shop(), fresh("b"), fresh("Ref ")
+    shop = harness.a_shop()
+    other = harness.a_shop()
+    buyer = fresh("b")
+    reference = fresh("Ref ")
     first = order_data(buyer_id=buyer, bank_reference=reference, splits={"s": 4_711})
     second = order_data(buyer_id=buyer, splits={"s": 4_711}, currency="EUR")
     harness.send_orders(order_paid(shop, first))

@@ -38,7 +38,8 @@ class Periods:
     """Consecutive periods of one shop, read with the API's rights."""
 
     def __init__(self, shop):
-        self.shop, self._filed = shop, {}
+        self.shop = shop
+        self._filed = {}
         self._snapshots = Snapshots(shop.harness.engine, shop.harness.engine, max_age_seconds=30)
         self.start = self.now()
 
@@ -49,7 +50,8 @@ class Periods:
         """End a period and return a seller's figures that are not 0. Earlier periods must be as they were."""
         assert {period: self._read(*period) for period in self._filed} == self._filed
         period = (self.start, self.now())
-        self._filed[period], self.start = self._read(*period), period[1]
+        self._filed[period] = self._read(*period)
+        self.start = period[1]
         assert_books_agree(self.shop.harness.engine, self.shop.id)
         return self._filed[period].get(seller, {})
 
@@ -74,7 +76,8 @@ class Periods:
     def _read(self, start, end):
         found = {}
         for total in self.totals(start, end):
-            figures, sums = total.model_dump(exclude={"seller_id", "currency"}), Counter()
+            figures = total.model_dump(exclude={"seller_id", "currency"})
+            sums = Counter()
             for movement, _ in self._statement(total.seller_id, start, end):
                 sums.update(movement.breakdown(), amount=movement.amount_minor)
             assert [sums[name] for name in IN_STATEMENT.values()] == [figures[name] for name in IN_STATEMENT]
@@ -113,7 +116,8 @@ def paid(cards):
 
 
 def test_refunds_before_and_after_the_release_lower_the_commission(cards):
-    periods, order = Periods(cards), paid(cards)
+    periods = Periods(cards)
+    order = paid(cards)
     refund(cards, order, 40_00)
     assert periods.close() == {}
     cards.release(order)
@@ -129,7 +133,8 @@ def test_refunds_before_and_after_the_release_lower_the_commission(cards):
 def test_a_won_chargeback_or_cancelled_refund_is_reversed_in_its_own_period(
     cards, column, is_released, amount
 ):
-    periods, order = Periods(cards), paid(cards)
+    periods = Periods(cards)
+    order = paid(cards)
     if is_released:
         cards.release(order)
     if column == "refunds":
@@ -149,7 +154,8 @@ def test_a_won_chargeback_or_cancelled_refund_is_reversed_in_its_own_period(
 
 
 def test_an_item_is_no_sale_until_it_is_captured(cards):
-    periods, order = Periods(cards), cards.order(splits={"a": 60_00, "s-1": 100_00})
+    periods = Periods(cards)
+    order = cards.order(splits={"a": 60_00, "s-1": 100_00})
     refund(cards, order, 10_00, "a")
     refund(cards, order, 100_00)
     cards.settle(line("payment", order, 60_00), line("refund", order, -10_00))
@@ -186,7 +192,8 @@ def provider_refunds(shop, seller):
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("story", RETURNS)
 def test_a_return_is_a_refund_and_a_chargeback_a_clawback_in_every_order_of_events(cards, story):
-    periods, sellers = Periods(cards), []
+    periods = Periods(cards)
+    sellers = []
     for steps in permutations([*story.split(), "release"]):
         if any(f"{kind}_reversal" in steps[:at] for at, kind in enumerate(steps)):
             continue
@@ -213,12 +220,14 @@ def test_a_return_is_a_refund_and_a_chargeback_a_clawback_in_every_order_of_even
         )
         for one in periods.totals(periods.start, periods.now())
     }
-    undeclared, net = 0 if "request" in story else refunds, (100_00 - refunds - clawbacks) * 9 // 10
+    undeclared = 0 if "request" in story else refunds
+    net = (100_00 - refunds - clawbacks) * 9 // 10
     assert found == dict.fromkeys(sellers, (100_00, refunds, clawbacks, net, undeclared))
 
 
 def test_a_refund_that_is_moved_to_its_seller_leaves_the_other_without_one(cards):
-    periods, order = Periods(cards), cards.order(splits={"a": 100_00, "s-1": 100_00})
+    periods = Periods(cards)
+    order = cards.order(splits={"a": 100_00, "s-1": 100_00})
     cards.settle(line("payment", order))
     cards.release(order)
     cards.settle(line("refund", order, -30_00))
@@ -229,7 +238,8 @@ def test_a_refund_that_is_moved_to_its_seller_leaves_the_other_without_one(cards
 
 
 def test_a_deduction_keeps_its_column_when_the_order_becomes_mixed(cards):
-    periods, order = Periods(cards), paid(cards)
+    periods = Periods(cards)
+    order = paid(cards)
     cards.release(order)
     cards.settle(line("refund", order, -30_00))
     assert periods.close() == SALE | {"refunds": 30_00, "fees": 7_00, "net": 63_00}
@@ -242,7 +252,8 @@ def test_a_deduction_keeps_its_column_when_the_order_becomes_mixed(cards):
 
 @pytest.mark.parametrize("is_released", [False, True])
 def test_a_return_from_before_finalizing_stays_a_clawback_and_is_reversed_as_one(harness, cards, is_released):
-    periods, order = Periods(cards), paid(cards)
+    periods = Periods(cards)
+    order = paid(cards)
     if is_released:
         cards.release(order)
     with unfinalized(harness.engine, "0125"):
@@ -281,7 +292,8 @@ def in_review(cards, one):
     "steps", ["capture report release", "report capture release", "capture release report"]
 )
 def test_a_capture_that_operators_resolve_later_counts_when_it_is_applied(cards, steps, reported_as):
-    periods, order = Periods(cards), cards.order(100_00)
+    periods = Periods(cards)
+    order = cards.order(100_00)
     refund(cards, order, 40_00)
     late = line("other" if reported_as == "other kind" else "payment", order, 40_00)
     if reported_as != "other kind":
@@ -304,8 +316,11 @@ def test_a_capture_that_operators_resolve_later_counts_when_it_is_applied(cards,
 
 
 def test_a_line_that_is_resolved_twice_keeps_each_periods_order(harness, cards):
-    periods, first, second = Periods(cards), cards.order(100_00), cards.order(40_00)
-    resolve, filed = in_review(cards, line("payment", None, 40_00)), {}
+    periods = Periods(cards)
+    first = cards.order(100_00)
+    second = cards.order(40_00)
+    resolve = in_review(cards, line("payment", None, 40_00))
+    filed = {}
     for order, options in ((first, {"partial": True}), (second, {}), (None, {})):
         filed[end] = journal(cards, periods.start, end := periods.now())
         if order:
@@ -319,7 +334,9 @@ def test_a_line_that_is_resolved_twice_keeps_each_periods_order(harness, cards):
 
 
 def test_a_capture_that_operators_take_from_an_order_stays_in_its_closed_period(cards):
-    periods, order, other = Periods(cards), cards.order(100_00), cards.order(60_00)
+    periods = Periods(cards)
+    order = cards.order(100_00)
+    other = cards.order(60_00)
     refund(cards, order, 40_00)
     capture = line("payment", order, 60_00)
     cards.settle(capture)
@@ -331,7 +348,8 @@ def test_a_capture_that_operators_take_from_an_order_stays_in_its_closed_period(
 
 
 def test_a_card_order_that_is_refunded_before_its_settlement_is_a_sale(cards):
-    periods, order = Periods(cards), cards.order(100_00)
+    periods = Periods(cards)
+    order = cards.order(100_00)
     refund(cards, order, 100_00)
     assert periods.close() == {}
     cards.settle(line("payment", order, fee=1_00), line("refund", order, -100_00))
@@ -339,7 +357,8 @@ def test_a_card_order_that_is_refunded_before_its_settlement_is_a_sale(cards):
 
 
 def test_what_a_buyer_deducts_from_the_transfer_is_no_sale(transfers):
-    periods, order = Periods(transfers), transfers.order(120_00)
+    periods = Periods(transfers)
+    order = transfers.order(120_00)
     refund(transfers, order, 20_00)
     transfers.entry(100_00, order["bank_reference"])
     transfers.release(order)
@@ -348,7 +367,8 @@ def test_what_a_buyer_deducts_from_the_transfer_is_no_sale(transfers):
 
 @pytest.mark.parametrize("parts", [[100_00], [60_00, 40_00]])
 def test_a_refunded_order_counts_once_it_is_paid_and_stays_after_a_recall(transfers, parts):
-    periods, order = Periods(transfers), transfers.order(100_00)
+    periods = Periods(transfers)
+    order = transfers.order(100_00)
     refund(transfers, order, 100_00)
     assert periods.close() == {}
     entries = [transfers.entry(part, order["bank_reference"] if len(parts) == 1 else "?") for part in parts]
@@ -364,7 +384,9 @@ def test_a_refunded_order_counts_once_it_is_paid_and_stays_after_a_recall(transf
 
 
 def test_an_undone_match_changes_no_earlier_period(transfers):
-    periods, before, after = Periods(transfers), transfers.order(100_00), transfers.order(50_00)
+    periods = Periods(transfers)
+    before = transfers.order(100_00)
+    after = transfers.order(50_00)
     entries = [transfers.entry(order["amount"], order["bank_reference"]) for order in (before, after)]
     transfers.command(PausePayouts(shop=transfers.id, why="x"))
     refund(transfers, before, 100_00)
@@ -396,7 +418,8 @@ def test_a_balance_that_is_carried_over_is_no_sale_or_credit_and_stays_in_its_pe
 
 def test_a_fee_that_takes_the_whole_price_is_returned_and_restored(harness):
     shop = CardShop(harness, fee_bps=10_000)
-    periods, order = Periods(shop), paid(shop)
+    periods = Periods(shop)
+    order = paid(shop)
     shop.settle(line("chargeback", order, -30_00))
     shop.release(order)
     shop.settle(line("chargeback", order, -20_00))
@@ -438,7 +461,8 @@ def test_a_seller_who_never_had_a_balance_has_a_statement(harness, cards):
 
 def test_a_wrong_period_or_cursor_is_refused(transfers):
     periods = Periods(transfers)
-    start, end = periods.start, periods.now()
+    start = periods.start
+    end = periods.now()
     for arguments in ((end, start), (start, end, "x"), (start, end, write_cursor(end, ("\0", "")))):
         with pytest.raises(Problem):
             periods.totals(*arguments)

@@ -83,7 +83,9 @@ def instructions(harness, shop, order):
 
 def scan(svg):
     """Draw the horizontal strokes of an SVG's path, and read the picture."""
-    size, x, y = 4 * int(re.search(r'viewBox="0 0 (\d+)', svg)[1]), 0, 0
+    size = 4 * int(re.search(r'viewBox="0 0 (\d+)', svg)[1])
+    x = 0
+    y = 0
     pixels = bytearray(b"\xff" * size * size)
     path = re.search(r'stroke="#000" d="([^"]+)"', svg)[1]
     for command, first, second in re.findall(r"([Mmh])(-?\d+)(?: (-?\d+))?", path):
@@ -92,7 +94,8 @@ def scan(svg):
                 pixels[row * size + 4 * x : row * size + 4 * (x + int(first))] = bytes(4 * int(first))
             x += int(first)
         else:
-            x, y = x + int(first), y + int(second)
+            x = x + int(first)
+            y = y + int(second)
     [code] = zxingcpp.read_barcodes(memoryview(pixels).cast("B", (size, size)))
     assert code.ec_level == "M"
     return code.bytes.decode()
@@ -158,8 +161,10 @@ def test_refunds_and_credits_lower_the_amount_that_is_due(harness):
 
 def test_a_cancelled_refunded_or_card_order_has_none(harness):
     choose(harness)
-    shop, cards = harness.a_shop(), CardShop(harness, currency="EUR")
-    cancelled, refunded = place(harness, shop), place(harness, shop)
+    shop = harness.a_shop()
+    cards = CardShop(harness, currency="EUR")
+    cancelled = place(harness, shop)
+    refunded = place(harness, shop)
     harness.send_buyer_requests(
         order_cancelled(shop, cancelled), refund_requested(shop, refunded, {"s-1": 10_000})
     )
@@ -169,7 +174,8 @@ def test_a_cancelled_refunded_or_card_order_has_none(harness):
 
 def test_a_shop_without_a_prefix_is_paid_only_into_its_collection_account(harness):
     choose(harness)
-    shop, other = harness.a_shop(account="12345678"), harness.a_shop()
+    shop = harness.a_shop(account="12345678")
+    other = harness.a_shop()
     order = place(harness, shop)
     assert instructions(harness, shop, order) is None
     choose(harness, "12345678", bank="sim", bic=None, bank_code="20-00-00")

@@ -35,7 +35,8 @@ def _now(harness: Harness) -> str:
 def test_seller_gets_the_balance_and_its_history(harness: Harness) -> None:
     """Released, withdrawn, charged back and owed: the statement adds up to the balance."""
     shop = harness.a_shop(fee_bps=100)
-    platform, tools = harness.platform(shop), query_tools(harness)
+    platform = harness.platform(shop)
+    tools = query_tools(harness)
     before = _now(harness)
     seller = harness.a_seller(platform)
     order = harness.released_order(shop, splits={seller: 10_000})
@@ -94,7 +95,8 @@ def test_seller_gets_the_balance_and_its_history(harness: Harness) -> None:
 
 
 def test_a_balance_has_its_holdback_and_next_release_whether_frozen_or_not(harness):
-    shop, tools = harness.a_shop(fee_bps=100), query_tools(harness)
+    shop = harness.a_shop(fee_bps=100)
+    tools = query_tools(harness)
     seller = harness.a_seller(harness.platform(shop), available=10_000)
 
     def balance(**question):
@@ -125,7 +127,8 @@ def test_a_balance_has_its_holdback_and_next_release_whether_frozen_or_not(harne
 
 
 def test_a_query_about_something_unknown_or_invalid_is_rejected(harness):
-    shop, tools = harness.a_shop(), query_tools(harness)
+    shop = harness.a_shop()
+    tools = query_tools(harness)
 
     def ask(type_, **question):
         return send_query(harness, tools, shop, type_, **question).data
@@ -143,7 +146,8 @@ def test_a_query_about_something_unknown_or_invalid_is_rejected(harness):
 
 def test_questions_that_come_together_share_their_statements_and_not_their_answers(harness: Harness) -> None:
     """Two shops have a seller and an order of one name."""
-    amounts, tools = {harness.a_shop(): 100, harness.a_shop(): 200}, query_tools(harness)
+    amounts = {harness.a_shop(): 100, harness.a_shop(): 200}
+    tools = query_tools(harness)
     for shop, amount in amounts.items():
         harness.send_orders(order_paid(shop, order_data(splits={"s-1": amount}) | {"order_id": "o-1"}))
     about = {"balance.requested": {"seller_id": "s-1"}, "order.status_requested": {"order_id": "o-1"}}
@@ -171,7 +175,8 @@ def _in_days(harness: Harness, days: int) -> str:
 
 
 def test_pages_are_all_as_of_the_first_and_hold_everybody_once(harness: Harness) -> None:
-    shop, tools = harness.a_shop(funding="announced"), query_tools(harness)
+    shop = harness.a_shop(funding="announced")
+    tools = query_tools(harness)
     orders = [
         order_data(splits={f"s-{number:03}": 1_000 for number in range(first, first + 64)})
         for first in range(0, 320, 64)
@@ -214,7 +219,8 @@ def test_pages_are_all_as_of_the_first_and_hold_everybody_once(harness: Harness)
 
 
 def test_events_come_again_in_their_order_and_then_their_number(harness: Harness) -> None:
-    shop, tools = harness.a_shop(), query_tools(harness)
+    shop = harness.a_shop()
+    tools = query_tools(harness)
     since = _now(harness)
     order = harness.released_order(shop)
     first = [emitted for emitted in harness.emitted if emitted.shop == shop]
@@ -236,7 +242,8 @@ def test_one_query_scans_a_limited_number_of_events_however_few_match(
     harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(store, "_LOOKED_AT", 2)
-    shop, tools = harness.a_shop(), query_tools(harness)
+    shop = harness.a_shop()
+    tools = query_tools(harness)
     question = {"since": _now(harness), "types": ["hold.released"]}
     harness.released_order(shop)
     first = send_query(harness, tools, shop, "events.requested", **question)
@@ -249,7 +256,8 @@ def test_repeated_query_gets_the_same_answer_for_a_week_and_a_new_query_a_new_on
     harness: Harness,
 ) -> None:
     """Suspended or not; and a shop that asks too much hears so."""
-    shop, tools = harness.a_shop(state="suspended"), query_tools(harness, per_minute=3)
+    shop = harness.a_shop(state="suspended")
+    tools = query_tools(harness, per_minute=3)
     question = {"request_id": "q-1", "order_id": "none", "event_id": fresh("e")}
     emitted = send_query(harness, tools, shop, "order.status_requested", **question)
     again = send_query(harness, tools, shop, "order.status_requested", **question)

@@ -7,7 +7,8 @@ from tests.workflow_support.cards import CardShop, line
 from tests.workflow_support.events import an_event, dispute_opened, order_paid, refund_requested
 from tests.workflow_support.shops import HandlerShop
 
-CART, A = {"a": 6_000, "b": 4_000}, {"a": 6_000}
+CART = {"a": 6_000, "b": 4_000}
+A = {"a": 6_000}
 
 
 @pytest.fixture
@@ -128,7 +129,8 @@ def test_a_chargeback_counts_without_a_notice_also_after_the_release(shop, kept)
 def test_a_transfer_order_ships_once_it_is_paid_and_while_it_is_not_disputed(harness, kept):
     shop = HandlerShop(harness, fee_bps=1_000)
     harness.execute("UPDATE shops SET refund_days = 30 WHERE shop_id = :id", id=shop.id)
-    order, disputed = shop.order(splits=CART), shop.order(splits=CART)
+    order = shop.order(splits=CART)
+    disputed = shop.order(splits=CART)
     assert kept(shop, order) == [0, 0]
     for one in (order, disputed):
         shop.entry(10_000, one["bank_reference"])

@@ -49,7 +49,8 @@ class Stream:
     """Its creation is the restore point."""
 
     def __init__(self, harness):
-        self.harness, self.events = harness, []
+        self.harness = harness
+        self.events = []
         self.since = harness.value("SELECT clock_timestamp()")
 
     def lose(self, *events):

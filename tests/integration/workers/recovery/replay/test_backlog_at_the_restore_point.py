@@ -76,7 +76,8 @@ def test_a_hold_that_was_due_before_the_backlog_is_released_meanwhile(harness):
 
 
 def test_a_hold_that_was_funded_during_the_backlog_waits_until_the_replay_reaches_that_time(harness):
-    shop, order = harness.a_shop(), order_data(splits={"s-1": 10_000})
+    shop = harness.a_shop()
+    order = order_data(splits={"s-1": 10_000})
     harness.send_orders(order_paid(shop, order))
     harness.pass_protection(shop, order["order_id"])
     began = now(harness)

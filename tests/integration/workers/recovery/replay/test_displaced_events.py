@@ -40,8 +40,10 @@ class Market:
     """A shop whose sellers `a` and `b` have 900.00 each, and two orders of theirs that are held."""
 
     def __init__(self, harness):
-        self.harness, self.cards = harness, CardShop(harness)
-        self.shop, self.platform = self.cards.id, harness.platform(self.cards.id)
+        self.harness = harness
+        self.cards = CardShop(harness)
+        self.shop = self.cards.id
+        self.platform = harness.platform(self.cards.id)
         self.a, self.b = (harness.a_seller(self.platform, available=90_000) for _ in range(2))
 
     def held(self, **card):
@@ -80,7 +82,8 @@ def run(market, lost, newer, *, is_detected=True, forged=()):
 @pytest.mark.matrix(keep=5)
 @pytest.mark.parametrize("type_", REPLAYED)
 def test_an_event_of_any_type_whose_id_is_taken_is_reported(harness, type_):
-    model, event_id = INBOUND[type_], fresh("e")
+    model = INBOUND[type_]
+    event_id = fresh("e")
     source = f"/shops/{harness.a_shop()}" if model.SCOPE else "/banks/sim"
     lost = an_event(source, type_, VALID_DATA[type_], event_id=event_id)
     junk = an_event(source, type_, {model.SUBJECT: "junk", "junk": 1}, event_id=event_id)
@@ -237,7 +240,9 @@ def test_a_refund_that_differs_only_in_its_fee_is_named_with_it(market):
 
 
 def test_a_refund_that_only_the_restored_version_gate_rejects_is_reported(market):
-    harness, order, part = market.harness, market.held(), {market.a: (100, 8)}
+    harness = market.harness
+    order = market.held()
+    part = {market.a: (100, 8)}
     deliver(harness, sent.dispute_opened(market.shop, order, dispute_id="d-1"))
     lost = [sent.refund_requested(market.shop, order, part), sent.dispute_resolved(market.shop, "d-1", part)]
     too_much = sent.refund_requested(market.shop, order, {market.b: 5_001})
@@ -283,7 +288,8 @@ def test_junk_that_differs_only_inside_sealed_is_reported(market, request_):
 
 
 def test_junk_with_the_content_of_a_lost_withdrawal_under_another_event_id_is_reported(market):
-    lost, junk = SEALED["withdrawal"](market), SEALED["withdrawal"](market, sealed={"amount": 1})
+    lost = SEALED["withdrawal"](market)
+    junk = SEALED["withdrawal"](market, sealed={"amount": 1})
     assert named(run(market, [lost], [junk])) == [(lost.envelope.id, junk.envelope.id, "withdrawal_id")]
 
 
@@ -330,7 +336,8 @@ def test_an_id_taken_by_an_event_that_the_stream_lacks_is_reported(market):
 
 
 def test_a_cancellation_that_has_used_up_a_lost_schedules_id_is_reported(market):
-    lost, newer = schedules(market)[0], market.platform.cancels_schedule(market.a)
+    lost = schedules(market)[0]
+    newer = market.platform.cancels_schedule(market.a)
     assert named(run(market, [lost], [newer])) == [(lost.envelope.id, newer.envelope.id, "seller_id")]
 
 
@@ -351,7 +358,8 @@ def test_a_locked_sellers_request_that_is_sealed_again_is_no_finding(market):
 
 
 def test_a_copy_of_the_lost_request_in_the_junks_batch_hides_nothing(market):
-    stream, lost = Stream(market.harness), SEALED["change"](market, event_id="e-1")
+    stream = Stream(market.harness)
+    lost = SEALED["change"](market, event_id="e-1")
     batch = sent.in_one_message(SEALED["change"](market, event_id="e-1", sealed={"seller_id": "x"}), lost)
     stream.lose(lost, batch[0])
     market.harness.send_seller_requests(*batch)
@@ -414,7 +422,8 @@ def test_a_replay_begins_before_a_password_change_that_is_still_undecided(market
 def test_at_any_bank_a_lost_payment_does_not_settle_the_transfer_that_took_its_id(make_harness, status):
     bank = ScriptedBank(submit=[TransferAnswer(BankStatus.REFUSED)], find=[TransferAnswer(status)])
     market = Market(harness := make_harness(bank))
-    id_, stream = end_to_end_id_of(payout_id_of(market.shop, "w-1")), Stream(harness)
+    id_ = end_to_end_id_of(payout_id_of(market.shop, "w-1"))
+    stream = Stream(harness)
     stream.lose(market.platform.withdraws(market.a, 90_000, withdrawal_id="w-1"))
     with replaying(harness):
         stream.receive(market.platform.withdraws(market.b, 90_000, withdrawal_id="w-1"))
@@ -435,7 +444,8 @@ def test_at_any_bank_a_lost_payment_does_not_settle_the_transfer_that_took_its_i
 
 
 def test_a_lost_refunds_debit_does_not_settle_a_newer_refund_before_the_replay_is_verified(market):
-    harness, order = market.harness, market.held()
+    harness = market.harness
+    order = market.held()
     harness.send_bank_events(sent.bank_credited(sent.credit_data(order)))
     id_ = refund_key_of(market.shop, "refund", "r-1").hex
     with in_doubt(harness):
@@ -467,7 +477,8 @@ def is_stopped(harness):
 
 
 def test_a_finding_stops_payouts_after_an_undetected_loss_until_operators_have_reviewed_it(market):
-    harness, stream = market.harness, Stream(market.harness)
+    harness = market.harness
+    stream = Stream(market.harness)
     lost, newer = RIVALS["order.paid", "order_id"](market)
     stream.lose(lost)
     stream.receive(newer)
@@ -485,7 +496,8 @@ def test_a_finding_stops_payouts_after_an_undetected_loss_until_operators_have_r
 
 @pytest.mark.parametrize("is_honest", [False, True])
 def test_a_withheld_withdrawal_can_be_displaced_after_the_replay_has_ended(market, is_honest):
-    harness, stream = market.harness, Stream(market.harness)
+    harness = market.harness
+    stream = Stream(market.harness)
     lost, newer = RIVALS["withdrawal.requested", "withdrawal_id"](market)
     with replaying(harness):
         harness.execute("""

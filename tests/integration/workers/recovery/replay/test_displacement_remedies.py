@@ -48,7 +48,8 @@ def test_a_paid_withdrawal_that_lost_only_its_event_id_is_imported(set_up, harne
 
 
 def test_an_orders_money_that_was_released_to_the_wrong_seller_is_moved(set_up, harness):
-    shop, order = harness.a_shop(), order_data(splits={"a": 10_000})
+    shop = harness.a_shop()
+    order = order_data(splits={"a": 10_000})
     harness.send_seller_requests(harness.platform(shop).enrols("a"))
     newer = order_paid(shop, order | {"splits": [{"seller_id": "b", "amount": 10_000}]})
     displace(harness, [order_paid(shop, order), bank_credited(credit_data(order))], newer)
@@ -61,7 +62,8 @@ def test_an_orders_money_that_was_released_to_the_wrong_seller_is_moved(set_up, 
 
 
 def test_a_dispute_that_is_sent_again_under_new_ids_freezes_its_order(set_up, harness):
-    shop, orders = harness.a_shop(), [order_data(splits={seller: 10_000}) for seller in "ab"]
+    shop = harness.a_shop()
+    orders = [order_data(splits={seller: 10_000}) for seller in "ab"]
     for order in orders:
         harness.send_orders(order_paid(shop, order))
         harness.send_bank_events(bank_credited(credit_data(order)))
@@ -75,7 +77,8 @@ def test_a_dispute_that_is_sent_again_under_new_ids_freezes_its_order(set_up, ha
 
 
 def test_an_entry_that_is_sent_again_under_an_id_of_its_own_funds_its_order(set_up, harness):
-    shop, orders = harness.a_shop(), [order_data(splits={seller: 10_000}) for seller in "ab"]
+    shop = harness.a_shop()
+    orders = [order_data(splits={seller: 10_000}) for seller in "ab"]
     harness.send_orders(*(order_paid(shop, order) for order in orders))
     line = fresh("line")
     lost, newer = (bank_credited(credit_data(order, statement_line=line)) for order in orders)

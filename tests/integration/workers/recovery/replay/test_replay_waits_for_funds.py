@@ -41,7 +41,8 @@ def test_it_waits_only_if_upcoming_releases_cover_the_whole_amount(harness: Harn
 
 @pytest.mark.parametrize("matched_after", [1, 2])
 def test_it_waits_for_a_credit_that_is_matched_between_two_of_its_statements(harness, matched_after):
-    shop, order = harness.a_shop(), order_data(splits={"s-1": 10_000})
+    shop = harness.a_shop()
+    order = order_data(splits={"s-1": 10_000})
     # The order and its credit commit without seeing each other.
     met_at_a_lock(
         harness.engine,
@@ -49,7 +50,8 @@ def test_it_waits_for_a_credit_that_is_matched_between_two_of_its_statements(har
         lambda: harness.send_orders(order_paid(shop, order)),
         lambda: harness.send_bank_events(bank_credited(credit_data(order))),
     )
-    statements, emitted = count(1), []
+    statements = count(1)
+    emitted = []
 
     def match(*_):
         if next(statements) == matched_after:
@@ -79,7 +81,9 @@ def test_a_hold_that_waits_for_the_exposure_limit_is_not_waited_for(harness: Har
 
 def test_a_withdrawal_is_not_covered_by_a_release_that_came_after_it(harness):
     """It was rejected then, and a later refund or chargeback may have used the money."""
-    shop, order, second = harness.a_shop(), order_data(splits={"s-1": 10_000}), timedelta(seconds=1)
+    shop = harness.a_shop()
+    order = order_data(splits={"s-1": 10_000})
+    second = timedelta(seconds=1)
     harness.send_orders(order_paid(shop, order))
     harness.send_bank_events(bank_credited(credit_data(order)))
     harness.pass_protection(shop, order["order_id"])

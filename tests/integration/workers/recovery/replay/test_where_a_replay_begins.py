@@ -224,7 +224,8 @@ def test_every_queues_watermark_is_renewed_although_no_work_waits(site, monkeypa
         now = read_now(connection)
         for queue in RETAINED_QUEUES:
             store_report(connection, ProbeReport(queue, UUID(int=1), monotonic() - 60, Probe(now, now, 1)))
-    work, found = deferred_work.DeferredWork(site.process), []
+    work = deferred_work.DeferredWork(site.process)
+    found = []
     for seconds in (300, 0):
         monkeypatch.setattr(deferred_work, "_REFRESH_SECONDS", seconds)
         work.run_once()
@@ -261,7 +262,8 @@ def test_a_replay_is_incomplete_if_the_stream_has_deleted_its_first_message_mean
 
 
 def test_messages_recorded_as_unreadable_or_forged_are_not_replayed_forever(site: Site) -> None:
-    forged, forgotten = site.publish(), site.publish()
+    forged = site.publish()
+    forgotten = site.publish()
     site.record(site.bodies[0])
     assert site.replayed(1) == [forgotten]
     assert forged != forgotten
@@ -359,7 +361,8 @@ def test_only_a_finalized_installation_waits_for_a_held_withdrawal(site, harness
     monkeypatch.setattr(runner, "_OLD_WORKERS_SECONDS", 0.0)
     a_held_withdrawal(site, harness, available=100)
     ask(site)
-    stopping, looks = threading.Event(), []
+    stopping = threading.Event()
+    looks = []
 
     @event.listens_for(site.engine, "before_cursor_execute")
     def stop_after_three_looks(_connection, _cursor, _statement, parameters, *_):

@@ -82,7 +82,8 @@ def test_two_operators_resolve_only_a_file_that_is_unknown_or_long_unanswered(se
         assert (done.exit_code, stored) in ((0, outcome), (1, None))
         return done.err if done.exit_code else "resolved"
 
-    unknown, submitted = "upload_stage = 'unknown'", "upload_stage = 'submitted', handed_over_at = now()"
+    unknown = "upload_stage = 'unknown'"
+    submitted = "upload_stage = 'submitted', handed_over_at = now()"
     assert resolve(unknown, "resend") == resolve(unknown, "received") == "resolved"
     assert resolve(f"{submitted} - interval '25 hours'", "cancel") == "resolved"
     assert "already recorded" in resolve(f"{submitted} - interval '25 hours'", "received")

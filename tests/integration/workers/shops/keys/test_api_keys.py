@@ -46,7 +46,8 @@ def test_a_generated_key_is_printed_alone_and_only_its_public_half_is_stored(set
 
 def test_a_leaked_key_is_found_by_its_fingerprint(set_up, shop, tmp_path):
     _, leaked = (set_up(*ADD, shop, "--scope", "orders").out for _ in range(2))
-    file, listing = tmp_path / "leaked", ("shop", "key", "list", shop)
+    file = tmp_path / "leaked"
+    listing = ("shop", "key", "list", shop)
     file.write_text(leaked)
     fingerprint = hashlib.sha256(parse_bearer_key(leaked.strip()).public).hexdigest()[:16]
     assert [one["fingerprint"] for one in set_up(*listing, "--matching", str(file), "--json").json] == [
@@ -65,7 +66,8 @@ def test_no_key_is_printed_if_it_was_not_registered(set_up):
 
 
 def test_the_client_generates_a_key_whose_public_half_an_operator_registers(set_up, harness, shop, tmp_path):
-    public, file = keygen(tmp_path, "--bearer", shop).stdout.strip(), tmp_path / f"{shop}.api-key"
+    public = keygen(tmp_path, "--bearer", shop).stdout.strip()
+    file = tmp_path / f"{shop}.api-key"
     key = parse_bearer_key(file.read_text().strip())
     assert (key.shop_id, key.public, file.stat().st_mode & 0o777) == (shop, base64.b64decode(public), 0o600)
     assert keygen(tmp_path, "--bearer", shop).stdout.strip() == public

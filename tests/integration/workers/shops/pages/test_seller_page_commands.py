@@ -7,7 +7,8 @@ from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.links import add_link
 from workers.payout.links.store import find_live_link
 
-ENABLE, DISABLE = ("shop", "page", "enable"), ("shop", "page", "disable")
+ENABLE = ("shop", "page", "enable")
+DISABLE = ("shop", "page", "disable")
 
 
 @pytest.fixture

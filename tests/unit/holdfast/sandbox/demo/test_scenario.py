@@ -113,7 +113,8 @@ class TestScenario:
 
 
 def test_runs_on_one_database_share_no_shop_and_no_bank_reference() -> None:
-    first, second = build_scenario("-a")[0], build_scenario("-b")[0]
+    first = build_scenario("-a")[0]
+    second = build_scenario("-b")[0]
     assert first.shop_id != second.shop_id
     assert {o.bank_reference for o in first.orders}.isdisjoint(o.bank_reference for o in second.orders)
 

@@ -59,12 +59,14 @@ def test_a_dispute_freezes_open_holds_only(state: HoldState) -> None:
 
 
 def test_a_dispute_of_some_sellers_leaves_the_others_alone() -> None:
-    first, second = a_hold(seller="a"), a_hold(seller="b")
+    first = a_hold(seller="a")
+    second = a_hold(seller="b")
     assert decide_dispute([first, second], ["b"]) == Freeze((second,))
 
 
 def test_a_dispute_takes_the_open_holds_among_closed_ones() -> None:
-    closed, open_ = a_hold(HoldState.RELEASED, seller="a"), a_hold(seller="b")
+    closed = a_hold(HoldState.RELEASED, seller="a")
+    open_ = a_hold(seller="b")
     assert decide_dispute([closed, open_], None) == Freeze((open_,))
     assert decide_dispute([closed, open_], ["a", "b"]) == Freeze((open_,))
     assert isinstance(decide_dispute([closed, open_], ["a"]), Refused)
@@ -130,7 +132,8 @@ def test_a_hold_that_a_refund_empties_is_refunded(state: HoldState) -> None:
 
 
 def test_a_hold_thaws_with_its_last_dispute() -> None:
-    first, second = uuid4(), uuid4()
+    first = uuid4()
+    second = uuid4()
     hold = freeze(freeze(a_hold(), first), second)
     assert (hold.state, hold.disputes) == (HoldState.FROZEN, {first, second})
     hold = unfreeze(hold, first)

@@ -87,7 +87,8 @@ def test_a_hold_that_is_due_by_the_databases_clock_alone_waits() -> None:
 
 def test_a_hold_that_is_due_by_another_clock_alone_waits_for_its_moment() -> None:
     hold = a_hold(release_at=NOON)
-    early, late = NOON - timedelta(microseconds=1), NOON + timedelta(hours=1)
+    early = NOON - timedelta(microseconds=1)
+    late = NOON + timedelta(hours=1)
     assert decide_release(hold, now=early, confirmed_until=late) == Wait(HOLD_ID, until=NOON)
 
 
@@ -118,7 +119,8 @@ def test_what_a_release_needs_of_the_bank(
 
 def test_during_replay_a_hold_waits_until_its_own_time_is_reached() -> None:
     """A dispute that the database forgot came before the release, and has to come before it again."""
-    now, again = NOON + timedelta(minutes=10), NOON + timedelta(minutes=11)
+    now = NOON + timedelta(minutes=10)
+    again = NOON + timedelta(minutes=11)
 
     def decided(reached: datetime | None) -> object:
         return decide_release(a_hold(), now=now, confirmed_until=now, due_until=reached, again_at=again)

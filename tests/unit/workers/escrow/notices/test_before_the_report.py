@@ -24,10 +24,16 @@ class Story:
     """Each event takes 10.00 or 20.00 of one seller, and has one line."""
 
     def __init__(self, chance):
-        self.cases, self.lines, self.ends_with, self.replaced = [], [], dict(CART), {}
-        self.requested, self.resolved, self.assigned = Counter(), Counter(), Counter()
+        self.cases = []
+        self.lines = []
+        self.ends_with = dict(CART)
+        self.replaced = {}
+        self.requested = Counter()
+        self.resolved = Counter()
+        self.assigned = Counter()
         for id_, kind in zip("wxyz", chance.sample(KINDS, chance.randint(2, 4)), strict=False):
-            seller, minor = chance.choice("AB"), chance.choice((10_00, 20_00))
+            seller = chance.choice("AB")
+            minor = chance.choice((10_00, 20_00))
             if minor <= self.ends_with[seller]:
                 self.ends_with[seller] -= minor
                 self._add(id_, kind, seller, minor, chance)

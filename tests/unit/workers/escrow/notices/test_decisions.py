@@ -19,7 +19,8 @@ from workers.escrow.notices.decisions import (
     refuse_notice,
 )
 
-CART, NOON = {"A": 60_00, "B": 40_00}, datetime(2026, 1, 5, 12, tzinfo=UTC)
+CART = {"A": 60_00, "B": 40_00}
+NOON = datetime(2026, 1, 5, 12, tzinfo=UTC)
 
 
 def notice(state, minute=0, amount=40_00, *, case="x", currency="EUR", **shares):
@@ -92,7 +93,8 @@ def totals(*, paid=100_00, declared=0, refunds=0, chargebacks=0, reimbursed=0):
     return Totals(100_00, paid, declared, refunds + chargebacks, reimbursed, charged_back_minor=chargebacks)
 
 
-OWN, LATER = notice("refund refunded", case="own"), notice("refund refunded", 1, 10_00, case="later", A=10_00)
+OWN = notice("refund refunded", case="own")
+LATER = notice("refund refunded", 1, 10_00, case="later", A=10_00)
 WON = notice("dispute won", 0, 60_00, case="won")
 
 

@@ -123,12 +123,14 @@ def test_the_text_counts_only_if_nobody_else_may_be_meant(other_shops_text, acco
 
 @pytest.mark.parametrize(("payer_account", "matches"), [(None, True), (ACCOUNT, False)])
 def test_on_the_shops_account_the_text_counts_unless_the_payer_is_wrong(payer_account, matches):
-    waiting, credit = settlement(payer_account=payer_account), entry(TEXT, payer="ELSEWHERE")
+    waiting = settlement(payer_account=payer_account)
+    credit = entry(TEXT, payer="ELSEWHERE")
     assert bool(paid_by([waiting], [credit], account_of="acme")) is matches
 
 
 def test_another_shops_equal_payout_blocks_the_text_until_it_registers_a_different_one():
-    waiting, credit = [settlement(), settlement("po_2", **OTHER_SHOP)], entry(TEXT)
+    waiting = [settlement(), settlement("po_2", **OTHER_SHOP)]
+    credit = entry(TEXT)
     adyen = replace(STRIPE, **OTHER_SHOP, statement_text="ADYEN")
     assert paid_by(waiting, [credit], [STRIPE]) == {}
     assert paid_by(waiting, [credit], [STRIPE, adyen]) == {"po_1": credit}
@@ -136,7 +138,8 @@ def test_another_shops_equal_payout_blocks_the_text_until_it_registers_a_differe
 
 def test_two_shops_that_are_paid_from_one_account_need_an_id():
     waiting = [settlement(), settlement("po_2", **OTHER_SHOP)]
-    plain, named = entry(payer=ACCOUNT), entry("po_2", payer=ACCOUNT)
+    plain = entry(payer=ACCOUNT)
+    named = entry("po_2", payer=ACCOUNT)
     assert paid_by(waiting, [plain]) == {}
     assert paid_by(waiting, [named]) == {"po_2": named}
     assert paid_by(waiting, [named, plain]) == {"po_1": plain, "po_2": named}
@@ -144,20 +147,23 @@ def test_two_shops_that_are_paid_from_one_account_need_an_id():
 
 def test_equal_payouts_are_matched_by_age_once_there_are_as_many_credits():
     waiting = [settlement("po_1", 50_00), settlement("po_2", 50_00)]
-    later, earlier = entry(TEXT, 50_00, booked_at=NOW + DAY), entry(TEXT, 50_00)
+    later = entry(TEXT, 50_00, booked_at=NOW + DAY)
+    earlier = entry(TEXT, 50_00)
     assert paid_by(waiting, [earlier]) == {}
     assert paid_by(waiting[:1], [later, earlier]) == {}
     assert paid_by(waiting, [later, earlier]) == {"po_1": earlier, "po_2": later}
 
 
 def test_equal_payouts_both_wait_if_one_credit_may_be_a_buyers():
-    waiting, entries = [settlement(), settlement("po_2")], [entry(payer=ACCOUNT), entry(TEXT)]
+    waiting = [settlement(), settlement("po_2")]
+    entries = [entry(payer=ACCOUNT), entry(TEXT)]
     assert paid_by(waiting, entries, expected_by=["acme"]) == {}
 
 
 def test_a_failed_payout_matches_only_a_credit_that_quotes_its_id():
     waiting = [settlement(is_returned=True), settlement("po_2")]
-    plain, named = entry(payer=ACCOUNT), entry("po_1")
+    plain = entry(payer=ACCOUNT)
+    named = entry("po_1")
     assert paid_by(waiting, [plain]) == {"po_2": plain}
     assert paid_by(waiting, [named]) == {"po_1": named}
 
@@ -242,20 +248,23 @@ def test_orders_are_funded_as_far_as_the_deposit_covers_their_fees(
 
 
 def test_a_small_order_does_not_overtake_an_earlier_large_one():
-    large, small = card_order(), card_order(amount=10_00)
+    large = card_order()
+    small = card_order(amount=10_00)
     lines = [payment(100_00, fee=1_00, order=large), payment(10_00, fee=1_00, order=small)]
     plan, _ = next_step(lines, large, small, deposit=1_00)
     assert changed(plan) == [large]
 
 
 def test_a_chargeback_is_booked_first_and_does_not_wait_for_its_fee():
-    new, old = card_order(), paid_order()
+    new = card_order()
+    old = paid_order()
     plan, _ = next_step([payment(100_00, order=new), chargeback(40_00, fee=15_00, order=old)], new, old)
     assert (changed(plan), plan.fees) == ([old], [])
 
 
 def test_a_deduction_beyond_its_order_waits_for_the_shop_and_then_frees_other_orders():
-    new, old = card_order(), paid_order(refund(30_00), declared=30_00)
+    new = card_order()
+    old = paid_order(refund(30_00), declared=30_00)
     lines = [payment(100_00, order=new), chargeback(100_00, order=old)]
     assert not next_step(lines, new, old, deposit=29_99)[0]
     plan, cover = next_step(lines, new, old, deposit=30_00)
@@ -302,7 +311,8 @@ def test_a_cost_above_the_deposit_waits(cost):
 
 @pytest.mark.parametrize(("deposit", "is_funded"), [(10_00, True), (7_00, True), (6_99, False)])
 def test_the_deposit_covers_a_refund_in_review(deposit, is_funded):
-    order, unknown = card_order(), refund(7_00)
+    order = card_order()
+    unknown = refund(7_00)
     plan, _ = next_step([payment(100_00, order=order), unknown], order, deposit=deposit)
     assert (plan.to_review, plan.to_suspense, bool(plan.orders)) == ([unknown], [], is_funded)
 
@@ -310,7 +320,8 @@ def test_the_deposit_covers_a_refund_in_review(deposit, is_funded):
 def test_a_positive_line_that_matches_no_order_goes_to_suspense_and_stops_only_itself():
     order = card_order()
     unknown = [payment(20_00), payment(30_00, order=card_order()), line(LineKind.OTHER, 5_00, order=order)]
-    first, second = payment(100_00, order=order), payment(100_00, order=order)
+    first = payment(100_00, order=order)
+    second = payment(100_00, order=order)
     plan, cover = next_step([*unknown, first, second], order)
     assert plan.to_review == plan.to_suspense == [*unknown, second]
     assert plan.reasons == {second.line_key: "the order is paid without this payment"}
@@ -333,7 +344,8 @@ def test_a_line_leaves_review_before_it_funds_its_late_order():
 
 
 def test_a_refunded_charge_without_an_order_cancels_out_in_a_step_of_its_own():
-    order, pair = card_order(), [payment(20_00, reference="pi_1"), refund(20_00, reference="pi_1")]
+    order = card_order()
+    pair = [payment(20_00, reference="pi_1"), refund(20_00, reference="pi_1")]
     assert next_step([*pair, payment(100_00, order=order)], order)[0] == Plan(cancelling=pair)
 
 
@@ -372,7 +384,9 @@ def test_a_step_takes_a_full_batch_or_a_third_of_the_orders(
 
 
 def test_the_excess_leaves_out_fees_and_what_another_order_will_return():
-    new, old, won = card_order(), paid_order(refund(30_00)), paid_order(chargeback(120_00))
+    new = card_order()
+    old = paid_order(refund(30_00))
+    won = paid_order(chargeback(120_00))
     lines = [
         payment(100_00, fee=2_00, order=new),
         chargeback(105_00, fee=15_00, order=new),
@@ -390,7 +404,8 @@ def test_the_excess_leaves_out_fees_and_what_another_order_will_return():
     [(1_00, 0, True, 4_00), (1_00, -20_00, True, -16_00), (5_00, 0, True, 0), (5_01, 0, False, 0)],
 )
 def test_a_due_order_pays_its_fee_from_its_commission_of_five(fee, shop_before, is_funded, shop_after):
-    not_due, due = card_order(amount=50_00), card_order(amount=50_00)
+    not_due = card_order(amount=50_00)
+    due = card_order(amount=50_00)
     lines = [payment(50_00, fee=fee, order=one) for one in (not_due, due)]
     cover = cover_for(lines, shop_before)
     changes = decide_by_commission(lines, by_id([not_due, due]), cover, {due.payment_id: 5_00})

@@ -32,7 +32,8 @@ class Balances(NamedTuple):
 
 def balances(order):
     """Read a funded order's balances, before commission."""
-    totals, position = order.totals, order.position
+    totals = order.totals
+    position = order.position
     return Balances(
         sellers=position.credited_minor - totals.declared_minor - totals.reimbursed_minor,
         reserved=totals.declared_minor - position.settled_minor,

@@ -37,7 +37,8 @@ def paydays(interval, day):
     ],
 )
 def test_the_nearest_due_dates_are_those_of_the_calendar(interval, day):
-    recurrence, expected = Recurrence(interval, day), paydays(interval, day)
+    recurrence = Recurrence(interval, day)
+    expected = paydays(interval, day)
     for on in DAYS[40:-40]:
         assert recurrence.last_until(on) == max(one for one in expected if one <= on)
         assert recurrence.first_from(on) == min(one for one in expected if one >= on)

@@ -29,13 +29,17 @@ from workers.payout.transfers.decisions import (
     posting_kind_for,
 )
 
-_S, _W, _P = TransferState, BankStatus, PostingKind
+_S = TransferState
+_W = BankStatus
+_P = PostingKind
 
 
-_SUBMITTED, _SETTLED = "payout.submitted", "payout.settled"
+_SUBMITTED = "payout.submitted"
+_SETTLED = "payout.settled"
 
 
-_FAILED, _RETURNED = "payout.failed", "payout.returned"
+_FAILED = "payout.failed"
+_RETURNED = "payout.returned"
 
 
 # What the bank's status makes of a transfer; what is not here changes nothing.
@@ -102,7 +106,8 @@ def test_any_sequence_of_bank_statuses_leaves_the_money_in_one_place() -> None:
 
 
 def _ends_in_one_place(statuses: tuple[BankStatus, ...]) -> None:
-    state, accounts = TransferState.SENDING, {"in_payout": 1, "available": 0, "bank_cash": 0}
+    state = TransferState.SENDING
+    accounts = {"in_payout": 1, "available": 0, "bank_cash": 0}
     for status in statuses:
         change = decide_transfer(state, TransferAnswer(status))
         if change is None:
@@ -211,7 +216,8 @@ def test_a_return_of_the_whole_amount_matches():
 
 
 def test_a_superseded_attempt_matches_only_the_return_that_is_already_booked():
-    entry, superseded = ReportedEntry(475, "EUR", "sim/A", came_back=True), replace(SENT, is_over=True)
+    entry = ReportedEntry(475, "EUR", "sim/A", came_back=True)
+    superseded = replace(SENT, is_over=True)
     assert not matches_instruction(entry, superseded, is_only_bank=True)
     assert matches_instruction(entry, replace(superseded, returned_minor=475), is_only_bank=True)
 

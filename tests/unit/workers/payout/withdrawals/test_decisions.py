@@ -117,7 +117,8 @@ def test_manual_review_never_continues_automatically() -> None:
 
 
 def test_only_a_change_after_the_first_enrolment_cools_off_and_the_last_one_counts() -> None:
-    day, hour = timedelta(days=1), timedelta(hours=1)
+    day = timedelta(days=1)
+    hour = timedelta(hours=1)
 
     def until(password: timedelta, destination: timedelta, *, waited: bool = False) -> datetime | None:
         return cooling_off_until(
@@ -283,7 +284,8 @@ def test_a_capped_amount_is_the_largest_that_needs_no_review():
     for *values, used, count, amount in product(
         (None, 0, 3), (None, 0, 2, 5), (None, 1), (0, 1, 4, 6), (0, 1), range(7)
     ):
-        limits, usage = Limits(*values), Usage(used, count)
+        limits = Limits(*values)
+        usage = Usage(used, count)
         allowed = [part for part in range(amount + 1) if find_exceeded(limits, usage, part) is None]
         assert cap_to_limits(limits, usage, amount) == max(allowed, default=0), (limits, usage, amount)
 
@@ -325,7 +327,8 @@ def test_a_scheduled_run_is_cut_only_if_it_exceeds_a_whole_day(run, left_today, 
     ],
 )
 def test_a_scheduled_run_keeps_both_the_sellers_and_the_shops_limits(limits, usage, used_by_shop, paid):
-    seller, shop = (limits, usage), (DAILY, Usage(day_minor=used_by_shop))
+    seller = (limits, usage)
+    shop = (DAILY, Usage(day_minor=used_by_shop))
     assert plan_amount(800_00, [seller, shop]) == plan_amount(800_00, [shop, seller]) == paid
 
 

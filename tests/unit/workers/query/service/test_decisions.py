@@ -36,7 +36,8 @@ class _Item(BaseModel):
 
 
 def test_a_page_ends_before_its_bounds_and_divides_no_group() -> None:
-    small, large = [_Item(text="x")], [_Item(text="x" * 20_000)]
+    small = [_Item(text="x")]
+    large = [_Item(text="x" * 20_000)]
     assert count_fitting([small] * MAX_ITEMS) == MAX_ITEMS
     assert count_fitting([small] * (MAX_ITEMS + 1)) == MAX_ITEMS
     assert count_fitting([small * 2] * MAX_ITEMS) == MAX_ITEMS // 2

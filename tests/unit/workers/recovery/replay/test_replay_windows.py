@@ -87,7 +87,9 @@ def test_a_seller_is_enrolled_before_they_withdraw() -> None:
 
 
 def test_withdrawals_of_one_seller_come_one_after_another() -> None:
-    first, second, other = withdrawal("s-1"), withdrawal("s-1", 2), withdrawal("s-2")
+    first = withdrawal("s-1")
+    second = withdrawal("s-1", 2)
+    other = withdrawal("s-2")
     assert windows([first, second, other]) == [[first, other], [second]]
 
 

@@ -40,7 +40,8 @@ def test_rejected_requests_do_not_hide_the_one_that_took_the_key():
 
 
 def test_each_rejected_request_is_compared_with_a_bounded_number_of_others(monkeypatch):
-    flood, compared = [refund(offset, Outcome.REJECTED, booked_second=offset) for offset in range(1_000)], []
+    flood = [refund(offset, Outcome.REJECTED, booked_second=offset) for offset in range(1_000)]
+    compared = []
     has_won = decisions._has_won
     monkeypatch.setattr(decisions, "_has_won", lambda *pair: compared.append(pair) or has_won(*pair))
     assert list(Rivals(flood, lambda _: True).find_displaced(flood)) == []

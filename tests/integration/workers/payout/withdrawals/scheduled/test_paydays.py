@@ -25,7 +25,9 @@ class Market:
     """A shop and its scheduler. Days count from a Monday."""
 
     def __init__(self, harness, clock):
-        self.harness, self.clock, self.planner = harness, clock, Planner()
+        self.harness = harness
+        self.clock = clock
+        self.planner = Planner()
         self.on(-10)
         self.platform = harness.platform(harness.a_shop())
         self.shop = self.platform.shop
@@ -206,7 +208,8 @@ def test_with_restarts_and_two_schedulers_each_monday_pays_what_arithmetic_says(
     market.terms(minimum=1_000, holdback=500)
     seller = market.seller()
     market.on(-1).schedule(seller)
-    available, outcomes = 0, set()
+    available = 0
+    outcomes = set()
     for day in range(43):
         market.on(day)
         if chance.random() < 0.25:
