@@ -71,7 +71,8 @@ def proxied(office, tmp_path):
             try:
                 deadline = time.monotonic() + 30
                 while not (listens(outer) and listens(inner)):
-                    assert (process.poll(), time.monotonic() < deadline) == (None, True)
+                    assert process.poll() is None
+                    assert time.monotonic() < deadline
                     time.sleep(0.05)
                 yield public
             finally:
@@ -101,7 +102,8 @@ def test_a_form_from_another_port_of_the_same_host_is_refused(office, proxied, t
     with client_at("127.0.0.2", proxied, tmp_path) as browser:
         browser.headers["Origin"] = "https://127.0.0.1"
         response = browser.log_in(office.ada.login, office.ada.password)
-    assert (response.status_code, f"Open the console at {proxied}" in response.text) == (403, True)
+    assert response.status_code == 403
+    assert f"Open the console at {proxied}" in response.text
 
 
 def test_the_login_limit_counts_each_client_whatever_its_port_and_its_own_header(office, proxied, tmp_path):

@@ -362,7 +362,8 @@ def test_what_is_sealed_for_one_seller_does_nothing_with_the_link_of_another(sys
         with visitor(page.url, token) as other:
             while (response := other.post("/api/requests", json=request)).status_code == 202:
                 pass
-        assert (response.json()["accepted"], response.json()["reason"]) == (False, "invalid_data")
+        assert response.json()["accepted"] is False
+        assert response.json()["reason"] == "invalid_data"
     assert [one for one in withdrawals_of(system, victim) if one not in before] == [(100, "rejected")]
 
 

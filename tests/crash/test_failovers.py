@@ -142,7 +142,8 @@ def test_a_right_that_is_missing_on_one_table_for_a_while_costs_no_order(place: 
     wait_until(lambda: bool(site.logged("messages_postponed")), what="it waits", log=site.read_log)
     assert place.held(before) == 0
     found = diagnose(place)["rights"]
-    assert (found["ok"], found["detail"]) == (False, f"{role_name('escrow')}: INSERT on holds: missing")
+    assert found["ok"] is False
+    assert found["detail"] == f"{role_name('escrow')}: INSERT on holds: missing"
     site.change(f"GRANT INSERT ON holds TO {role_name('escrow')}")
     end(place, child, before)
     lacks = "42501 InsufficientPrivilege: this login lacks a required privilege"

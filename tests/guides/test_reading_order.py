@@ -102,7 +102,8 @@ def test_a_reader_gets_to_a_payout_a_card_order_and_through_the_guide(tmp_path, 
     (_, to_the_payout), (_, script), (_, by_card) = _BLOCK.findall(sections("README.md")["Try it"])
     up, *to_the_payout = _COMMAND.findall(to_the_payout)
     by_card = _COMMAND.findall(by_card)
-    assert (len(to_the_payout), len(by_card)) == (3, 2)
+    assert len(to_the_payout) == 3
+    assert len(by_card) == 2
     assert (CHECKOUT / "examples" / "first_payout.py").read_text().endswith(script)
     quick_start = sections("docs/start/quick-start.md")
     port = choose_ports(tmp_path / "ports.json", ["webhooks"])["webhooks"]
@@ -130,7 +131,8 @@ def test_a_reader_gets_to_a_payout_a_card_order_and_through_the_guide(tmp_path, 
         *_, events = map(reader.type, to_the_payout)
         assert events.split()[-1] == "payout.settled"
         held, paid = map(reader.type, by_card)
-        assert (json.loads(held)["type"], "by card" in paid) == ("order.held", True)
+        assert json.loads(held)["type"] == "order.held"
+        assert "by card" in paid
         reader.follow(inspection)
         printed = reader.follow(first_page + next_pages + read_guide(_OTHER_PAGES, port))
         assert [name for name in situations if f"\n{name}: " not in printed] == []

@@ -146,7 +146,8 @@ def test_the_console_is_not_reached_without_the_provider(browser_of):
 def test_a_colleagues_password_is_not_enough(office, browser_of, headers):
     with browser_of("ada@example.com", **headers) as ada:
         refused = ada.log_in(office.ben.login, office.ben.password)
-    assert (refused.status_code, "belongs to somebody else" in refused.text) == (403, True)
+    assert refused.status_code == 403
+    assert "belongs to somebody else" in refused.text
 
 
 def test_a_person_without_a_login_is_told_so(browser_of):

@@ -271,7 +271,8 @@ def lose_the_storage_for_a_while(shell):
     for arguments in ("database", "files", "is-owner", "kept /etc/hosts a.xml", "take-over"):
         command = f"HEARTBEAT_URL='{HEARTBEAT_URL}' holdfast-backup {arguments}"
         assert "nothing is mounted" in shell.type(command, exit_code=1)
-    assert (machine.run("ls -A /mnt/backup"), int(machine.run(_HEARTBEATS))) == ("", beats)
+    assert machine.run("ls -A /mnt/backup") == ""
+    assert int(machine.run(_HEARTBEATS)) == beats
     machine.run("systemctl start holdfast-backup-files; mountpoint /mnt/backup")
     assert int(machine.run(_HEARTBEATS)) > beats
 

@@ -494,7 +494,8 @@ def finalize(site, *, excludes_old):
     if excludes_old:
         site.release = site.old
         refused = site.spawn([PROCESSES["query"].module], site.variables("query"))
-        assert (refused.wait(60), "run the newer release" in refused.log.read_text()) == (2, True)
+        assert refused.wait(60) == 2
+        assert "run the newer release" in refused.log.read_text()
         site.release = site.new
 
 

@@ -150,7 +150,8 @@ def test_a_replay_after_a_possible_broker_restart_names_the_gap_and_leaves_payou
     waiting = shop.withdraws("s", 1_000)
     shop.wait_for_event("withdrawal.accepted", withdrawal_id=waiting)
     exit_code, output = run("resume", "--why", "alone", "--operator", "ada")
-    assert (exit_code, "republish" in output) == (2, True)
+    assert exit_code == 2
+    assert "republish" in output
     assert ids_at_bank(system) == []
     assert run("resume", "--why", "republished", "--operator", "ada", "--second-operator", "ben")[0] == 0
     shop.wait_for_event("payout.settled", withdrawal_id=waiting)

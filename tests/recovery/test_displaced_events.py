@@ -196,7 +196,8 @@ def test_disputes_and_refunds_that_overtake_a_lost_release_or_payout(system, pos
     payout = system.processes["payout"]
     eventually(lambda: "payouts_wait_for_decisions" in payout.log, "payouts stay stopped", patience=300)
     is_ok, decisions = report(system)
-    assert (is_ok, sum(map(len, decisions.values()))) == (False, 3)
+    assert is_ok is False
+    assert sum(map(len, decisions.values())) == 3
     assert decisions.keys() <= {"transfer_unknown_to_us", "transfer_paid_though_refused"}
     assert site.paid() == [10_000] * 3
 

@@ -157,7 +157,8 @@ def move(site):
     assert re.search("is closed .*if it has moved", site.as_owner("holdfast audit", exit_code=1))
     site.servers.postgres = site.new
     try:
-        assert (site.sql(RIGHTS), site.servers.roles()) == (rights, roles)
+        assert site.sql(RIGHTS) == rights
+        assert site.servers.roles() == roles
     finally:
         site.servers.postgres = site.old
     site.sql = lambda statement: query(site.new, statement)

@@ -80,5 +80,6 @@ def test_a_newer_postponement_that_overtakes_a_lost_release_and_payout_is_ended(
         ("recover", "import", "payout", "--shop", shop.id, *payment, *BY_TWO), ("recover", "resume", *WHY)
     )
     settled(shop, "w-1")
-    assert (site.paid(), site.money("s-1")) == ([10_000], [0])
+    assert site.paid() == [10_000]
+    assert site.money("s-1") == [0]
     assert system.broken_promises() == []

@@ -48,7 +48,8 @@ def test_a_failover_that_loses_data_stops_payouts_until_two_operators_resume(mak
         system.buyers_pay(order)
 
         checks = doctor(system)
-        assert (checks["topology"]["ok"], checks["memory"]["ok"]) == (True, True)
+        assert checks["topology"]["ok"] is True
+        assert checks["memory"]["ok"] is True
         assert checks["streams"]["detail"].startswith("off")
         system.holdfast("topology", "verify")
         assert '"stream"' not in system.holdfast("topology", "definitions")

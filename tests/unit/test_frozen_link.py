@@ -22,6 +22,7 @@ def test_closing_ends_both_sides_of_a_connection_and_refuses_new_ones():
                 sender.sendall(b"x")
                 assert receiver.recv(1) == b"x"
             link.close()
-            assert (server.recv(1), client.recv(1)) == (b"", b"")
+            assert server.recv(1) == b""
+            assert client.recv(1) == b""
         with pytest.raises(ConnectionRefusedError):
             socket.create_connection(address)

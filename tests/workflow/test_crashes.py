@@ -29,7 +29,8 @@ def publish_in_batches(shop: Shop, orders: list[dict[str, Any]], size: int = 10)
 def all_released_once_and_in_time(shop: Shop, count: int) -> None:
     held = shop.wait_for_events(lambda event: event.type == "order.held", count, patience=60)
     released = shop.wait_for_events(lambda event: event.type == "hold.released", count, patience=60)
-    assert (len(held), len(released)) == (count, count), "each under one id, however often it came"
+    assert len(held) == count, "each under one id, however often it came"
+    assert len(released) == count, "each under one id, however often it came"
     due = {event.data["order_id"]: datetime.fromisoformat(event.data["release_at"]) for event in held}
     for event in released:
         assert datetime.fromisoformat(event.data["released_at"]) >= due[event.data["order_id"]]

@@ -85,7 +85,8 @@ def test_each_kind_of_process_exits_2(change, database_url, broker_url, tmp_path
             wait_until((tmp_path / name).exists, what=f"{name} is ready", log=process.log.read_text)
         change(FINALIZED)
         for name, process in running.items():
-            assert (process.wait(60), "run the newer release" in process.log.read_text()) == (2, True), name
+            assert process.wait(60) == 2, name
+            assert "run the newer release" in process.log.read_text(), name
     finally:
         for process in running.values():
             process.kill()

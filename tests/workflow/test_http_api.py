@@ -207,7 +207,8 @@ def test_a_reused_key_or_order_id_with_other_content_conflicts(shop):
     for reused in (key, fresh("e")):
         responses = [shop.ask("order.paid", order | {"buyer_id": "b-2"}, reused) for _ in range(2)]
         refusal = problem(responses[0], 422)
-        assert (refusal["reason"], "buyer_id" in refusal["detail"]) == ("conflicting_duplicate", True)
+        assert refusal["reason"] == "conflicting_duplicate"
+        assert "buyer_id" in refusal["detail"]
         assert (refusal["event"]["type"], responses[1].content) == ("order.rejected", responses[0].content)
     other_type = shop.ask("order.cancelled", {"order_id": order["order_id"]}, key)
     assert problem(other_type, 422)["reason"] == "conflicting_duplicate"
@@ -324,7 +325,8 @@ def test_a_key_that_is_not_a_registered_api_key_opens_nothing(system, api, shop,
     for key in wrong:
         for _, response in every_request(HttpShop(api.url, key)):
             problem(response, 401)
-            assert (response.headers["www-authenticate"], seed in response.text) == ("Bearer", False)
+            assert response.headers["www-authenticate"] == "Bearer"
+            assert seed not in response.text
     problem(httpx.get(f"{api.url}/v1/events", trust_env=False), 401)
     assert published(system, shop) == before
 
@@ -383,7 +385,8 @@ def test_a_shop_that_generated_its_key_with_openssl_or_a_key_file_is_admitted(sy
     client = HttpShop(api.url, f"hf_{signer.id}_{base64.b64encode(private.private_bytes_raw()).decode()}")
     problem(client.get("events"), 401)
     added = system.holdfast_json("shop", "api-key", "add", signer.id, *options)
-    assert (client.get("events").status_code, "api_key" in added) == (200, False)
+    assert client.get("events").status_code == 200
+    assert "api_key" not in added
 
 
 # --- invalid requests ---
@@ -524,7 +527,8 @@ def test_without_a_confirm_the_request_is_refused_and_reads_continue(system, sho
     with running_api(system, tmp_path, **settings) as cut_off:
         client = HttpShop(cut_off.url, shop.key)
         refused = client.post("order.paid", shop.order())
-        assert ("confirm" in problem(refused, 503)["detail"], refused.headers["retry-after"]) == (True, "2")
+        assert "confirm" in problem(refused, 503)["detail"]
+        assert refused.headers["retry-after"] == "2"
         assert client.get("balance").status_code == 200
         assert "broker" in httpx.get(f"{cut_off.metrics_url}/readyz", trust_env=False).text
 
@@ -569,10 +573,8 @@ def test_a_thousand_waiting_requests_take_little_memory_and_leave_room_for_other
         with stalled(system.processes["payment"]):
             requests = [asyncio.create_task(post_raw(patient, busy, order)) for order in orders]
             [refused], waiting = await asyncio.wait(requests, return_when=asyncio.FIRST_COMPLETED)
-            assert (refused.result(), HttpShop(patient.url, other.key).get("events").status_code) == (
-                429,
-                200,
-            )
+            assert refused.result() == 429
+            assert HttpShop(patient.url, other.key).get("events").status_code == 200
             peak = resident_mib(patient)
         return peak, set(await asyncio.gather(*waiting))
 
@@ -611,4 +613,5 @@ def test_only_its_proxy_may_connect(system, tmp_path):
 def test_it_refuses_to_take_keys_over_an_unencrypted_network(system, tmp_path):
     exposed = Api(system.environment, tmp_path, api_address="192.0.2.1")
     exposed.start()
-    assert (exposed.ends_by_itself(), "HOLDFAST_API_TLS_CERTIFICATE" in exposed.log) == (2, True)
+    assert exposed.ends_by_itself() == 2
+    assert "HOLDFAST_API_TLS_CERTIFICATE" in exposed.log

@@ -65,4 +65,5 @@ def test_a_dispute_freezes_is_lost_while_its_shop_is_suspended_and_ends_with_its
     wait_until(lambda: parts() == [("refunded", 0), ("released", 4_000)], what="only B is paid")
     balances = [system.balances(signer, seller) for seller in "ab"]
     assert [(one["held"], one["available"]) for one in balances] == [(0, 0), (0, 3_600)]
-    assert (status()["charged_back"], system.broken_promises()) == (6_000, [])
+    assert status()["charged_back"] == 6_000
+    assert system.broken_promises() == []

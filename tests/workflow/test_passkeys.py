@@ -120,5 +120,6 @@ def test_malformed_signatures_and_registrations_are_answered(shops):
         broken = SimpleNamespace(sign=lambda _, junk=junk: junk, register=lambda _, junk=junk: junk)
         assert rejection(Device(), broken)["reason"] in {"invalid_data", REFUSED}, junk
         answer = rejection(broken, device)
-        assert (answer["reason"], "new_passkey" in answer["detail"]) == ("invalid_data", True), answer
+        assert answer["reason"] == "invalid_data", answer
+        assert "new_passkey" in answer["detail"], answer
     add_account(shop, seller, device)

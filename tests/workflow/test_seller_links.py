@@ -57,7 +57,8 @@ def token_of(response):
     """Return a link's token, which must from now on appear in no table, log or metric."""
     assert response.status_code == 200, response.text
     url, _, token = response.json()["url"].partition("#")
-    assert (url, len(token)) == (f"{PAGE_URL}/", 43)
+    assert url == f"{PAGE_URL}/"
+    assert len(token) == 43
     return plant(token)
 
 

@@ -20,7 +20,8 @@ def test_queued_event_and_command_from_an_old_release_are_processed(system: Syst
     shop = system.a_shop("--funding", "announced")
     payment = system.processes["payment"]
     escrow = system.processes["escrow"]
-    assert (payment.stop(), escrow.stop()) == (0, 0)
+    assert payment.stop() == 0
+    assert escrow.stop() == 0
 
     event: dict[str, Any] = next(e["event"] for e in old["events"] if e["event"]["type"] == "order.paid")
     reference = shop.prefix + fresh("REF")

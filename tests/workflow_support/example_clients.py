@@ -105,5 +105,6 @@ class Client:
             if said == "noshop":
                 self.run("keygen", "noshop.key")
             exit_code, line = self.run(*arguments)
-            assert (exit_code, line.strip().count("\n")) == (1, 0), line
+            assert exit_code == 1, line
+            assert line.strip().count("\n") == 0, line
             assert said in line

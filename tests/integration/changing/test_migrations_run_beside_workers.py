@@ -256,7 +256,8 @@ def test_older_code_starts_on_a_schema_that_only_expanded_and_refuses_one_that_c
         connection.rollback()
         as_new_code()
         migrate(blank, contract=True)
-        assert (current_revision(connection), schema_problem(connection)) == ("9002", None)
+        assert current_revision(connection) == "9002"
+        assert schema_problem(connection) is None
         monkeypatch.undo()
         assert "run the newer release" in (schema_problem(connection) or "")
     engine.dispose()
@@ -284,7 +285,8 @@ def test_migrate_defers_a_contraction_and_runs_the_expand_migrations_after_it(
     for _ in range(2):
         migrate(blank)
         with engine.connect() as connection:
-            assert (current_revision(connection), schema_problem(connection)) == ("9001", None)
+            assert current_revision(connection) == "9001"
+            assert schema_problem(connection) is None
             assert revisions.pending_contraction(connection) == "0058"
             assert _has_index(connection, "payments_bank_reference_key")
             assert connection.scalar(text("SELECT oldest_code FROM deployment")) == oldest_code

@@ -83,7 +83,9 @@ def test_buyers_are_refunded_and_the_seller_gets_the_rest_only_after_the_freeze(
 
     shop.release(*orders)
     run_schedules(shop)
-    assert (shop.has("s-1"), shop.has("s-2"), paid_out(shop)) == (1_800, 3_600, 0)
+    assert shop.has("s-1") == 1_800
+    assert shop.has("s-2") == 3_600
+    assert paid_out(shop) == 0
 
     shop.give_back(cart, "dispute.resolved", resolution)
     shop.release(cart)
@@ -93,4 +95,5 @@ def test_buyers_are_refunded_and_the_seller_gets_the_rest_only_after_the_freeze(
     run_schedules(shop)
     assert paid_out(shop) == 0
     shop.pay_out("s-1", 3_600)
-    assert (shop.has("s-1"), paid_out(shop)) == (0, 3_600)
+    assert shop.has("s-1") == 0
+    assert paid_out(shop) == 3_600

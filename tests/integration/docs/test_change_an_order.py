@@ -114,7 +114,8 @@ def test_another_seller_for_a_funded_order(shop):
     assert shop.send("order.cancelled", {"order_id": first["order_id"]})
     shop.refund(first, 8_000)
     shop.release(first, shop.buy(OF_ANOTHER_SELLER))
-    assert (shop.outcome("s-2"), shop.has("s-1")) == ((8_000, 7_200, 800), 0)
+    assert shop.outcome("s-2") == (8_000, 7_200, 800)
+    assert shop.has("s-1") == 0
 
 
 @pytest.mark.parametrize("method", ["transfer"])
@@ -122,7 +123,8 @@ def test_another_seller_before_the_transfer(shop):
     first = shop.report_order({"amount": 8_000})
     assert shop.send("order.cancelled", {"order_id": first["order_id"]}) is None
     shop.release(first, shop.buy(OF_ANOTHER_SELLER))
-    assert (shop.outcome("s-2"), shop.has("s-1")) == ((8_000, 7_200, 800), 0)
+    assert shop.outcome("s-2") == (8_000, 7_200, 800)
+    assert shop.has("s-1") == 0
 
 
 def test_another_seller_before_the_providers_payout_with_a_new_payment(shop):
@@ -132,7 +134,8 @@ def test_another_seller_before_the_providers_payout_with_a_new_payment(shop):
     assert shop.send("refund.requested", refund) is None
     shop.settle(line("payment", first), line("refund", first, -8_000))
     shop.release(first, shop.buy(OF_ANOTHER_SELLER))
-    assert (shop.outcome("s-2"), shop.has("s-1")) == ((8_000, 7_200, 800), 0)
+    assert shop.outcome("s-2") == (8_000, 7_200, 800)
+    assert shop.has("s-1") == 0
 
 
 def test_another_seller_keeps_the_card_payment_only_through_two_operators(shop, holdfast):
@@ -149,10 +152,8 @@ def test_another_seller_keeps_the_card_payment_only_through_two_operators(shop, 
     assert shop.has("s-2") == 0
     assert shop.run(holdfast, "Another seller", "--second-operator", "ben").exit_code == 0
     shop.release(second)
-    assert (shop.balances(), shop.has("s-2")) == (
-        {"bank_cash": -8_000, "available": 7_200, "fees": 800},
-        7_200,
-    )
+    assert shop.balances() == {"bank_cash": -8_000, "available": 7_200, "fees": 800}
+    assert shop.has("s-2") == 7_200
 
     shop.report(line("chargeback", first, -500, line_id="txn_8"), settlement_id="po_2")
     shop.entry(-500, "PAYOUT po_2")
@@ -218,11 +219,13 @@ def next_use(shop, amount):
 def test_a_full_return_with_a_gift_card_leaves_the_seller_nothing(shop, transfers, is_released):
     for order in with_a_gift_card(shop, transfers, is_released=is_released):
         shop.refund(order, order["amount"])
-    assert (shop.has("s-1"), shop.balances()["refundable"]) == (0, 3_000)
+    assert shop.has("s-1") == 0
+    assert shop.balances()["refundable"] == 3_000
     alone = next_use(shop, 5_000)
     transfers(shop.blocks("A gift card", "csv")[1], 2_000)
     shop.release(alone)
-    assert (shop.outcome("s-2"), shop.has("s-1")) == ((0, 4_500, 500), 0)
+    assert shop.outcome("s-2") == (0, 4_500, 500)
+    assert shop.has("s-1") == 0
 
 
 def totals(shop, holdfast):
@@ -253,7 +256,8 @@ def test_a_period_of_gift_cards_whose_sum_is_0_needs_no_transfer(shop, transfers
     alone = next_use(shop, 3_000)
     transfers(shop.blocks("A gift card", "csv")[1].replace("50.00", "30.00"), 0)
     shop.release(alone)
-    assert (shop.outcome("s-2"), shop.has("s-1")) == ((7_000, 2_700, 1_000), 6_300)
+    assert shop.outcome("s-2") == (7_000, 2_700, 1_000)
+    assert shop.has("s-1") == 6_300
 
 
 def test_operators_settle_the_last_refund_of_a_gift_card(shop, transfers):

@@ -48,6 +48,7 @@ def test_the_other_sellers_of_a_cart_are_paid_as_usual(shop, clock):
     splits = [{"seller_id": "s-1", "amount": 50_000}, {"seller_id": "s-2", "amount": 2_000}]
     shop.buy({"order_id": "o-2", "amount": 52_000, "splits": splits})
     assert shop.send("order.postponed", postponement | {"seller_ids": ["s-1"]}) is None
-    assert (withdrawable_after(shop, clock, 33), shop.has("s-2")) == (0, 1_800)
+    assert withdrawable_after(shop, clock, 33) == 0
+    assert shop.has("s-2") == 1_800
     # Nobody reports a delivery, so the period starts at `deliver_by`.
     assert [withdrawable_after(shop, clock, days) for days in (61, 1)] == [0, 45_000]

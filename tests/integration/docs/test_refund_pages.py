@@ -104,4 +104,6 @@ def test_the_seller_bears_a_card_refund_once_whatever_the_answer(
         assert shop.send("notice.reported", notice | {"shares": parts}) is None
     shop.settle(line("refund", order, -3_000))
     shop.release(order)
-    assert (shop.has("s-1"), shop.has("s-2"), shop.balances()["fees"]) == (6_300, 3_600, 1_100)
+    assert shop.has("s-1") == 6_300
+    assert shop.has("s-2") == 3_600
+    assert shop.balances()["fees"] == 1_100

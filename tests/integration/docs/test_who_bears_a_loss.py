@@ -142,7 +142,8 @@ def test_which_sellers_bear_it(harness, row):
     cart.play(ROWS[row[0]])
     balances = cart.shop.balances()
     assert -balances["bank_cash"] == DEPOSIT + 10_000 - deducted
-    assert (cart.held(), DEPOSIT - balances["fees"]) == ([a_keeps, b_keeps], shop_bears)
+    assert cart.held() == [a_keeps, b_keeps]
+    assert DEPOSIT - balances["fees"] == shop_bears
 
 
 CHARGED_BACK_RESOLUTION = [COMPLAINT, ("resolve", {"a": 2_000}), chargeback(2_000)]

@@ -216,7 +216,9 @@ class Cards(RuleBasedStateMachine):
             0,
             0,
         ]
-        assert (self.shop.surplus(), self._findings(), find_violations(self.engine)) == (0, {}, {})
+        assert self.shop.surplus() == 0
+        assert self._findings() == {}
+        assert find_violations(self.engine) == {}
         assert_books_agree(self.engine)
         self.harness.close()
 

@@ -295,7 +295,8 @@ def test_a_complaint_does_not_decide_who_bears_a_later_card_dispute(shop):
     shop.put(order, f"cases/{order.id}-1", B)
     shop.exchange()
     shop.release(order)
-    assert (shop.of(order), shop.ships(order)) == (((0, 5_400), (0, 0)), "A")
+    assert shop.of(order) == ((0, 5_400), (0, 0))
+    assert shop.ships(order) == "A"
 
 
 def test_a_refund_counts_although_the_providers_name_is_mistyped(shop):
@@ -374,7 +375,8 @@ def test_staff_can_correct_a_division_among_the_same_sellers(shop):
         shop.exchange()
     shop.report([order], "chargeback", -5_000)
     shop.release(order)
-    assert (shop.of(order), shop.ships(order)) == (((0, 4_500), (0, 0)), "A")
+    assert shop.of(order) == ((0, 4_500), (0, 0))
+    assert shop.ships(order) == "A"
 
 
 def test_a_reversal_before_the_capture_cancels_the_order(shop):
@@ -403,11 +405,13 @@ def test_a_refund_names_its_seller_and_its_webhook_costs_nobody_more(shop):
     shop.put(order, "refunds/r-1", B)
     shop.deliver(order, replace(REFUNDED, amount=4_000))
     shop.exchange()
-    assert (shop.put(order, "refunds/r-1", B), shop.ships(order)) == ("accepted", "A")
+    assert shop.put(order, "refunds/r-1", B) == "accepted"
+    assert shop.ships(order) == "A"
     shop.report([order], "payment", 10_000)
     shop.report([order], "refund", -4_000)
     shop.release(order)
-    assert (shop.of(order), shop.ships(order)) == (((0, 5_400), (0, 0)), "A")
+    assert shop.of(order) == ((0, 5_400), (0, 0))
+    assert shop.ships(order) == "A"
 
 
 def test_a_complaint_keeps_the_money_from_its_seller_until_staff_resolve_it(shop):
@@ -417,7 +421,8 @@ def test_a_complaint_keeps_the_money_from_its_seller_until_staff_resolve_it(shop
     shop.complain(order, "A")
     shop.exchange()
     shop.release(order)
-    assert (shop.of(order), shop.ships(order)) == (((6_000, 0), (0, 3_600)), "B")
+    assert shop.of(order) == ((6_000, 0), (0, 3_600))
+    assert shop.ships(order) == "B"
     shop.put(order, "complaints/A/resolution", {"A": 6_001})
     shop.exchange()
     assert shop.put(order, "complaints/A/resolution", {"A": 6_001}) == "not_refundable"
@@ -431,13 +436,15 @@ def test_a_complaint_keeps_the_money_from_its_seller_until_staff_resolve_it(shop
         db.execute(database.outbox.update().filter_by(answer=None).values(send_at=0))
     shop.exchange()
     shop.release(order)
-    assert (shop.of(order), shop.ships(order)) == (((0, 3_600), (0, 3_600)), "AB")
+    assert shop.of(order) == ((0, 3_600), (0, 3_600))
+    assert shop.ships(order) == "AB"
 
 
 def test_a_transfer_ships_only_while_it_is_funded_and_is_listed_once(shop):
     shop.check_out(order := Order(), by_card=False)
     shop.exchange()
-    assert (shop.ships(order), shop.rows(database.shipments)) == ("", [])
+    assert shop.ships(order) == ""
+    assert shop.rows(database.shipments) == []
     shop.holdfast.entry(10_000, order.id)
     shop.exchange()
     with shop.engine.begin() as db:

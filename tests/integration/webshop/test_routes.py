@@ -48,7 +48,8 @@ def test_a_repeated_checkout_orders_once_and_a_changed_one_is_refused(http):
     assert http.get("/orders/o-1").json() == {"order_id": "o-1", "holdfast": "pending", "ships": None}
     assert http.post("/orders", json=CART | {"splits": {"A": 1}}).status_code == 409
     bad = http.post("/orders", json=CART | {"splits": {"A": 60.0}})
-    assert (bad.status_code, "splits.A" in bad.text) == (400, True)
+    assert bad.status_code == 400
+    assert "splits.A" in bad.text
 
 
 def test_a_bad_request_about_an_order_is_refused_and_sends_nothing(http):
@@ -72,7 +73,8 @@ def test_a_bad_request_about_an_order_is_refused_and_sends_nothing(http):
         ("o-1/cases/dp_1", {"A": 1}, 409, "no webhook"),
     ]:
         response = http.put(f"/orders/{path}", json=body)
-        assert (response.status_code, text in response.text) == (status, True), response.text
+        assert response.status_code == status, response.text
+        assert text in response.text, response.text
     assert [one.type for one in rows(http, database.outbox)] == ["order.paid", "refund.requested"]
 
 

@@ -44,7 +44,8 @@ def test_each_wait_names_commands_that_exist():
     for of, name, end in rows():
         commands = [span.split() for span in re.findall(r"`([^`]+)`", end) if " " in span]
         is_final = name in FINAL.get(of, ())
-        assert (end.startswith("final"), bool(commands)) == (is_final, not is_final), (of, name)
+        assert end.startswith("final") == is_final, (of, name)
+        assert bool(commands) == (not is_final), (of, name)
         for words in commands:
             command = holdfast
             for word in words:

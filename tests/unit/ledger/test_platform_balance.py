@@ -26,10 +26,8 @@ from workers.payout.transfers.decisions import (
 def test_a_shop_gets_no_more_than_leaves_everybody_else_covered(
     own: PlatformBalance, fees: int, recovered: int
 ) -> None:
-    assert (own.payable_minor(TransferSource.FEES), own.payable_minor(TransferSource.RECOVERED)) == (
-        fees,
-        recovered,
-    )
+    assert own.payable_minor(TransferSource.FEES) == fees
+    assert own.payable_minor(TransferSource.RECOVERED) == recovered
 
 
 def balance(**amounts):
@@ -82,10 +80,8 @@ def test_the_deficit_is_what_has_left_the_bank_beyond_the_platform_balance(amoun
 )
 def test_losses_reduce_what_a_shop_owns_but_debts_and_reserves_do_not(amounts, fees, recovered):
     shop = balance(recovered=50_00, **amounts)
-    assert (shop.own_minor(TransferSource.FEES), shop.own_minor(TransferSource.RECOVERED)) == (
-        fees,
-        recovered,
-    )
+    assert shop.own_minor(TransferSource.FEES) == fees
+    assert shop.own_minor(TransferSource.RECOVERED) == recovered
 
 
 @pytest.mark.parametrize("fees", [-3, 0, 4, 9])

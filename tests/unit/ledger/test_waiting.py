@@ -99,4 +99,5 @@ def test_an_order_has_come_as_far_as_its_holds(holds: list[HoldState], state: Or
     ],
 )
 def test_withdrawal_shows_which_stage_it_is_in(facts: WithdrawalFacts, state: str, why: str | None) -> None:
-    assert (judge_withdrawal(facts), why_withdrawal_waits(facts)) == (state, why)
+    assert judge_withdrawal(facts) == state
+    assert why_withdrawal_waits(facts) == why

@@ -21,7 +21,8 @@ def report(*packages: object) -> str:
 
 def test_packages_without_known_weaknesses_pass() -> None:
     lines, exit_code = format_verdict(LOCK, parse_report(report(CLEAN, CLEAN)), required=True)
-    assert (len(lines), exit_code) == (1, 0)
+    assert len(lines) == 1
+    assert exit_code == 0
     assert "no known vulnerability in the 2 packages" in lines[0]
 
 

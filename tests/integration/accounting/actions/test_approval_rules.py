@@ -114,11 +114,13 @@ def test_the_owner_is_not_advised_as_an_operator_and_is_warned_of(house, harness
     harness.execute("DELETE FROM operators WHERE login = :login", login=house.owner.login)
     assert operators().level == "ok"
     proposed = house.ada("operator", "add", "root", "--login", house.owner.login, "--role", "admin", "--json")
-    assert (proposed.exit_code, "can bypass dual control" in proposed.err) == (0, True)
+    assert proposed.exit_code == 0
+    assert "can bypass dual control" in proposed.err
     number = str(proposed.json["proposal"])
     assert "can bypass dual control" in house.ben("proposal", "show", number).out
     assert house.ben("proposal", "approve", number).exit_code == 0
-    assert (operators().level, "owner's login" in operators().detail) == ("warning", True)
+    assert operators().level == "warning"
+    assert "owner's login" in operators().detail
 
 
 def freezes_of(harness, shop):

@@ -146,7 +146,9 @@ def test_missing_money_pauses_payouts_once_a_day_until_operators_resume(
     relay_looks(harness, PausePayoutsOn.NEVER)
     [short] = recorded(set_up, "safeguarding", "--day", str(yesterday()))
     assert (short["requirement"], short["resource"], short["difference"]) == (700, 660, -40)
-    assert (short["verdict"], short["paused_payouts"], pauses(set_up)) == ("shortfall", False, [])
+    assert short["verdict"] == "shortfall"
+    assert short["paused_payouts"] is False
+    assert pauses(set_up) == []
     left = a_day_passes(harness, account, today(), left, 100, currency="DKK")
     relay_looks(harness)
     [paused] = pauses(set_up)
@@ -157,7 +159,9 @@ def test_missing_money_pauses_payouts_once_a_day_until_operators_resume(
     left = a_day_passes(harness, account, today(), left, -1, currency="DKK")
     relay_looks(harness)
     newest, *_ = recorded(set_up, "safeguarding", "--day", str(today()))
-    assert (newest["difference"], newest["paused_payouts"], pauses(set_up)) == (-41, False, [])
+    assert newest["difference"] == -41
+    assert newest["paused_payouts"] is False
+    assert pauses(set_up) == []
     a_day_passes(harness, account, today() + timedelta(days=1), left, currency="DKK")
     relay_looks(harness)
     assert len(pauses(set_up)) == 1
@@ -172,7 +176,9 @@ def test_money_on_an_account_that_nobody_registered_is_not_missing(
     a_day_passes(harness, an_account(set_up, harness, "CHF"), today(), 0, 100, currency="CHF")
     relay_looks(harness)
     [found] = recorded(set_up, "safeguarding", "--day", str(today()))[:1]
-    assert (found["difference"], found["verdict"], pauses(set_up)) == (-500, "no_account", [])
+    assert found["difference"] == -500
+    assert found["verdict"] == "no_account"
+    assert pauses(set_up) == []
 
 
 def test_a_day_goes_on_from_the_last_one_as_if_all_were_read(
@@ -264,7 +270,8 @@ def test_evidence_is_checked_with_public_keys_alone(
     assert f"{table.name} was changed" in set_up(*check).out
     text_.write_text(text_.read_text().replace("day ", "day  "))
     refused = set_up(*check, "--json")
-    assert (refused.exit_code, refused.json["ok"]) == (1, False)
+    assert refused.exit_code == 1
+    assert refused.json["ok"] is False
     assert set_up("safeguarding", "--verify", str(keys), "--keys", str(keys)).exit_code == 2
 
 
@@ -288,7 +295,8 @@ def test_only_written_evidence_of_the_last_day_resets_its_age(set_up, harness, t
 
 def test_day_without_a_record_has_no_evidence(set_up: Holdfast, tmp_path: Path) -> None:
     ran = set_up("safeguarding", "--evidence", str(tmp_path), "--day", "2020-01-01")
-    assert (ran.exit_code, list(tmp_path.iterdir())) == (1, [])
+    assert ran.exit_code == 1
+    assert list(tmp_path.iterdir()) == []
 
 
 def a_record(

@@ -57,7 +57,8 @@ def test_dual_control_action_is_proposed_by_one_login_and_executed_by_another(
     assert shown["effect"][0]["details"]["amount"] == 200_000
 
     alone = house.ada("proposal", "approve", number)
-    assert (alone.exit_code, "your own" in alone.err) == (1, True)
+    assert alone.exit_code == 1
+    assert "your own" in alone.err
     approved = house.ben("proposal", "approve", number)
     assert (approved.exit_code, approved.err) == (0, "")
     assert approved.out.startswith("clawed back 2000.00 CNY from seller")
@@ -121,7 +122,9 @@ def test_limit_cannot_be_raised_by_a_race_or_from_a_stale_value(staff: House) ->
             ben.commit()
             with pytest.raises(psycopg.Error, match="lowered it at this moment"):
                 second.result(30)
-    assert (bound("EUR"), bound("*"), bound("USD")) == (10, 0, 0)
+    assert bound("EUR") == 10
+    assert bound("*") == 0
+    assert bound("USD") == 0
 
 
 def test_a_guard_is_not_passed_by_saying_the_same_in_another_shape(house: House) -> None:
@@ -171,7 +174,8 @@ def test_separate_commands_by_two_operators_also_form_a_proposal(house: House, h
     assert "has already decided" in house.ada("withdrawal", "approve", shop, "w-1", "--why", "x").out
     [proposal] = waiting(house.ben, "withdrawal approve")
     approved = house.ben("proposal", "approve", str(proposal["proposal"]), "--why", "x")
-    assert (approved.exit_code, "it goes to the bank" in approved.out) == (0, True), approved
+    assert approved.exit_code == 0, approved
+    assert "it goes to the bank" in approved.out, approved
     house.ada("withdrawal", "reject", shop, "w-2", "--why", "x")
     assert "available again" in house.ben("withdrawal", "reject", shop, "w-2", "--why", "x").out
     assert waiting(house.ben, "withdrawal reject") == []
@@ -207,7 +211,8 @@ def test_two_support_operators_cannot_approve_moving_money(house: House, harness
         assert house.ben("proposal", "approve", str(hired["proposal"])).exit_code == 0
     assert "it needs a second operator" in sue(*approve).out
     refused = tom(*approve)
-    assert (refused.exit_code, "needs the role finance" in refused.err) == (1, True), refused
+    assert refused.exit_code == 1, refused
+    assert "needs the role finance" in refused.err, refused
     assert harness.value("SELECT state FROM withdrawals WHERE seller_id = :s", s=seller) == "pending"
     assert "it goes to the bank" in house.ada(*approve).out
 
@@ -239,7 +244,8 @@ def test_a_name_is_whose_login_it_is(house: House) -> None:
         stranger("shop", "resume", "acme", "--why", "x"),
         stranger("payouts", "pause", "--why", "x"),
     ):
-        assert (refused.exit_code, stranger.login in refused.err) == (1, True)
+        assert refused.exit_code == 1
+        assert stranger.login in refused.err
 
 
 def test_a_stop_works_without_anybody_who_carries_out(house: House) -> None:

@@ -77,7 +77,8 @@ def test_batches_of_credits_and_payouts_reconcile(set_up, make_harness, engine, 
         ]
         assert deliver("35", "10", "-25.00", payouts) == (1_000, 1_000, [], [])
     emitted = [one.type for one in harness.emitted]
-    assert (emitted.count("payout.settled"), emitted.count("order.unfunded")) == (2, 0)
+    assert emitted.count("payout.settled") == 2
+    assert emitted.count("order.unfunded") == 0
 
 
 def test_each_currency_of_one_iban_reconciles(set_up, harness, engine, tmp_path):

@@ -83,7 +83,9 @@ def test_outgoing_and_incoming_money_is_on_the_account_the_bank_names(
         {"what": "refund_settled", "amount": 3_000, "id": ids[1]},
     ]
     assert sorted(item["amount"] for item in found["open"]) == [-40, 70]
-    assert (found["difference"], found["continuous"], found["ok"]) == (0, True, True)
+    assert found["difference"] == 0
+    assert found["continuous"] is True
+    assert found["ok"] is True
     # A second statement of the same day has both debits.
     emitted |= {"statement_id": fresh("st"), "bank_reference": "", "currency": "CNY", "reason": "ours"}
     for end_to_end_id, amount in zip(ids, (5_000, 3_000), strict=True):
@@ -95,7 +97,8 @@ def test_outgoing_and_incoming_money_is_on_the_account_the_bank_names(
     harness.send_bank_events(statement_closed(later))
     found = reconciled(set_up, account)
     assert (found["opening"], found["closing"], found["ledger"]) == (500, 2_530, 2_530)
-    assert (found["in_transit"], found["ok"]) == ([], True)
+    assert found["in_transit"] == []
+    assert found["ok"] is True
     assert "ok" in set_up("reconcile", "--account", account).out
     books_are_right(set_up)
 
@@ -106,7 +109,8 @@ def test_unexplained_difference_fails_reconciliation(
     statement = statement_data(account, str(today()), 500, 100)
     harness.send_bank_events(statement_closed(statement))
     lacking = reconciled(set_up, account, exit_code=1)
-    assert (lacking["difference"], lacking["ok"]) == (100, False), "its line has not come"
+    assert lacking["difference"] == 100, "its line has not come"
+    assert lacking["ok"] is False, "its line has not come"
     assert "entries are missing" in set_up("reconcile", "--account", account).out
     emitted = {
         "account": account,
@@ -118,7 +122,8 @@ def test_unexplained_difference_fails_reconciliation(
     # The next one begins with other money than this one has ended with.
     harness.send_bank_events(statement_closed(statement_data(account, str(today()), 607)))
     broken = reconciled(set_up, account, exit_code=1)
-    assert (broken["difference"], broken["continuous"]) == (7, False)
+    assert broken["difference"] == 7
+    assert broken["continuous"] is False
 
 
 def test_a_business_day_without_a_statement_is_a_no(set_up: Holdfast, harness: Harness) -> None:
@@ -133,10 +138,13 @@ def test_a_business_day_without_a_statement_is_a_no(set_up: Holdfast, harness: H
     assert reconciled(set_up, account, "--day", "2026-11-24")["ok"]
     assert reconciled(set_up, account, "--day", "2026-11-22") == []
     monday = reconciled(set_up, account, "--day", "2026-11-23", exit_code=1)
-    assert (monday["day"], monday["closing"], monday["ok"]) == ("2026-11-23", None, False)
+    assert monday["day"] == "2026-11-23"
+    assert monday["closing"] is None
+    assert monday["ok"] is False
     *missing, last = reconciled(set_up, account, exit_code=1)
     assert missing[0]["day"] == "2026-11-23"
-    assert (last["day"], last["ok"]) == ("2026-11-24", True)
+    assert last["day"] == "2026-11-24"
+    assert last["ok"] is True
     assert set_up("reconcile", "--account", "nobody's").exit_code == 1
     assert set_up("reconcile", "--day", "yesterday").exit_code == 2
 
@@ -187,7 +195,8 @@ def test_cash_from_before_an_account_was_registered_is_in_transit_to_it(
         statement_closed(statement_data(account, str(today()), 0, 10_000, statement_id=statement))
     )
     found = reconciled(set_up, account)
-    assert (found["ledger"], found["ok"]) == (0, True)
+    assert found["ledger"] == 0
+    assert found["ok"] is True
     assert found["in_transit"] == [{"what": "credit", "amount": 10_000, "id": line["statement_line"]}]
 
 
@@ -226,7 +235,9 @@ def test_an_order_goes_from_credit_to_payout_at_a_bank_that_nobody_here_wrote(
         found = a_day_ends()
         opening = found["opening"]
         assert (found["closing"], found["ledger"]) == (opening + 2_500, opening + 2_500)
-        assert (found["in_transit"], found["difference"], found["ok"]) == ([], 0, True)
+        assert found["in_transit"] == []
+        assert found["difference"] == 0
+        assert found["ok"] is True
         harness.pass_protection(platform.shop, order["order_id"])
         harness.fire_timers()
         harness.seller_withdraws(platform.withdraws(seller, 2_500, currency="EUR"))

@@ -270,7 +270,8 @@ def test_nothing_planted_is_left_and_the_history_still_verifies(
     for name, content in files.items():
         at.deliver(name, content)
     at.bank.apply_retention()
-    assert (at.search(), harness.value("SELECT count(*) FROM postings")) == ({}, postings)
+    assert at.search() == {}
+    assert harness.value("SELECT count(*) FROM postings") == postings
     sign_chain(harness)
     at.holdfast("audit", "--full", "--archive", str(archive))
     at.holdfast("audit")
@@ -296,7 +297,8 @@ def test_an_export_has_no_secret_and_reveals_no_silent_freeze(installation, harn
     assert [one["amount_minor"] for one in (*ran.json["holds"], *ran.json["withdrawals"])] == [10_000, 4_000]
     assert "withdrawal.pending" in {one["type"] for one in ran.json["events"]}
     internal = installation.holdfast("seller", "export", shop, seller, "--internal")
-    assert (internal.json["freezes"][0]["is_silent"], "a court order" in internal.out) == (True, True)
+    assert internal.json["freezes"][0]["is_silent"] is True
+    assert "a court order" in internal.out
     assert "has no seller" in installation.holdfast("seller", "export", shop, "nobody", exit_code=1).err
     monkeypatch.setenv("HOLDFAST_ENCRYPTION_KEY", "B" * 43 + "=")
     assert "cannot decrypt" in installation.holdfast("seller", "export", shop, seller, exit_code=1).err

@@ -121,10 +121,13 @@ def test_interrupted_runs_and_bad_files_lose_nothing(harness, run, folder):
     event.listen(harness.engine, "before_cursor_execute", count_scan)
     rewritten = run(kinds=[Kind.EVENTS, Kind.MESSAGES, Kind.INBOX])
     event.remove(harness.engine, "before_cursor_execute", count_scan)
-    assert (rewritten.removed, len(rewritten.problems), len(scans)) == ({}, 1 + len(messages), 1)
+    assert rewritten.removed == {}
+    assert len(rewritten.problems) == 1 + len(messages)
+    assert len(scans) == 1
     assert damaged.read_bytes() == content
     assert run().removed == archived
-    assert (_released(harness, shop), _file_findings(harness, folder)) == (0, ())
+    assert _released(harness, shop) == 0
+    assert _file_findings(harness, folder) == ()
 
 
 def test_a_failing_audit_or_a_second_run_changes_nothing(harness, run, folder):
@@ -157,7 +160,8 @@ def test_events_stay_while_a_shop_or_the_outbox_needs_them(harness, run):
     assert run([Kind.EVENTS]).waiting[Kind.EVENTS] >= 2
     harness.execute("DELETE FROM outbox WHERE shop_id IS NOT NULL")
     run([Kind.EVENTS])
-    assert (_released(harness, behind), _released(harness, recent)) == (1, 0)
+    assert _released(harness, behind) == 1
+    assert _released(harness, recent) == 0
 
 
 def test_events_stay_while_a_webhook_endpoint_needs_them(harness, run):
@@ -176,11 +180,13 @@ def test_events_stay_while_a_webhook_endpoint_needs_them(harness, run):
     run([Kind.EVENTS])
     sign_chain(harness)
     run([Kind.EVENTS])
-    assert (_released(harness, failing), _released(harness, unread)) == (1, 1)
+    assert _released(harness, failing) == 1
+    assert _released(harness, unread) == 1
     # Its queue is found empty, so its events were delivered.
     check_for_missed(harness.engine, unread)
     run([Kind.EVENTS])
-    assert (_released(harness, failing), _released(harness, unread)) == (1, 0)
+    assert _released(harness, failing) == 1
+    assert _released(harness, unread) == 0
 
 
 def test_a_kept_batch_may_repeat_a_deleted_id_but_its_own_rows_must_match(harness, run):
@@ -218,4 +224,5 @@ def test_an_event_refused_for_reusing_an_id_stays_refused(harness, run):
     assert [one.data["reason"] for one in refused] == ["conflicting_duplicate"]
     sign_chain(harness)
     assert run().waiting == {}
-    assert (harness.send_orders(reusing), harness.send_orders(first)) == (refused, held)
+    assert harness.send_orders(reusing) == refused
+    assert harness.send_orders(first) == held

@@ -98,11 +98,13 @@ def _falls_short_and_is_made_good(holdfast: Holdfast, harness: Harness, account:
     harness.send_bank_events(statement_closed(closed))
     short = safeguarded(holdfast, "CNY")
     assert (short["requirement"], short["resource"]) == (14_470 + 1_000 + 1_030, 15_470)
-    assert (short["difference"], short["ok"]) == (-1_030, False)
+    assert short["difference"] == -1_030
+    assert short["ok"] is False
     assert "less than the money owed to clients" in holdfast("safeguarding").out
     assert holdfast("book", "funding", "sim", line["statement_line"], *BY_TWO).exit_code == 0
     found = safeguarded(holdfast, "CNY")
-    assert (found["difference"], found["ok"]) == (0, True)
+    assert found["difference"] == 0
+    assert found["ok"] is True
     assert found["booked"] == [{"what": "own_money_in", "amount": 1_030, "id": line["statement_line"]}]
 
 
@@ -121,10 +123,14 @@ def test_a_day_has_what_the_bank_booked_on_it(set_up: Holdfast, harness: Harness
     harness.send_bank_events(bank_credited(credit_data(unknown, **of_today)))
     found = safeguarded(set_up, "EUR")
     assert (found["day"], found["by"]["received"], found["by"]["held"]) == (str(yesterday()), 5_000, 0)
-    assert (found["requirement"], found["resource"], found["ok"]) == (5_000, 5_000, True)
+    assert found["requirement"] == 5_000
+    assert found["resource"] == 5_000
+    assert found["ok"] is True
     found = safeguarded(set_up, "EUR", "--day", str(today()))
     assert (found["by"]["suspense"], found["by"]["held"]) == (700, 5_000)
-    assert (found["requirement"], found["resource"], found["ok"]) == (5_700, 5_700, True)
+    assert found["requirement"] == 5_700
+    assert found["resource"] == 5_700
+    assert found["ok"] is True
 
 
 def test_a_credit_that_was_matched_wrongly_is_covered_once(set_up: Holdfast, harness: Harness) -> None:
@@ -162,7 +168,9 @@ def test_cash_that_names_no_account_is_a_no(set_up: Holdfast, harness: Harness) 
     harness.send_orders(order_paid(harness.a_shop(), order))
     harness.send_bank_events(bank_credited(credit_data(order)))
     found = safeguarded(set_up, "GBP")
-    assert (found["requirement"], found["difference"], found["ok"]) == (500, 0, False)
+    assert found["requirement"] == 500
+    assert found["difference"] == 0
+    assert found["ok"] is False
     assert "not assigned to an account" in set_up("safeguarding").out
     assign = ("bank", "account", "assign", "sim", account, "--amount", "500", "--id", "opening")
     assert set_up(*assign, *BY_TWO).exit_code == 0

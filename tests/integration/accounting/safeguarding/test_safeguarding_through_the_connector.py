@@ -86,16 +86,20 @@ def test_the_daily_proof_neither_invents_nor_hides_missing_money(clock, set_up, 
 def an_opening_balance_is_named_beside_the_surplus(holdfast, harness, bank, console):
     add = ("bank", "account", "add", "haus", iso.OURS, "--currency", "EUR", "--purpose", "clients")
     added = holdfast(*add, "--opening", "5000.00 EUR", "--as-of", str(day(-5)), *BY_TWO)
-    assert (added.exit_code, NOTE in added.err) == (0, True)
+    assert added.exit_code == 0
+    assert NOTE in added.err
     assert NOTE in console.read(f"/proposal?id={harness.value('SELECT max(proposal_id) FROM proposals')}")
     assert NOTE in " ".join(holdfast(*add[:3], "--help").out.split())
     bank.balance = 500_000
     statement(bank, -4, -17_000, "Direct debit", code="ACMT/MDOP/CHRG")
     relay_looks(harness)
     found = safeguarded(holdfast, "EUR")
-    assert (found["ok"], found["difference"], found["opening"]) == (True, 483_000, 500_000)
+    assert found["ok"] is True
+    assert found["difference"] == 483_000
+    assert found["opening"] == 500_000
     for text in (holdfast("safeguarding").out, *map(console.read, ("/bank", f"/bank/day?day={day(-4)}"))):
-        assert ("opening balance of 5000.00 EUR" in text.replace("5,", "5"), NOTE in text) == (True, True)
+        assert "opening balance of 5000.00 EUR" in text.replace("5,", "5")
+        assert NOTE in text
     assert "opening balance of 5,000.00 EUR" in console.read("/")
     # Without a buffer, every shortfall below shows.
     rest = statement(bank, -3, -483_000, "Our money", code="PMNT/ICDT/ESCT")
@@ -114,7 +118,8 @@ def a_recall_that_the_seller_bears_is_no_shortfall(clock, holdfast, harness, ban
     relay_looks(harness)
     recorded = holdfast("safeguarding", "--records", "--day", str(day(-1)), "--json").json
     assert [(one["verdict"], one["requirement"], one["resource"]) for one in recorded] == [("ok", 0, 0)]
-    assert (shop.has("s-1"), holdfast("payouts", "status", "--json").json) == (0, [])
+    assert shop.has("s-1") == 0
+    assert holdfast("payouts", "status", "--json").json == []
 
 
 def a_won_chargeback_of_an_erased_seller_is_a_to_do(holdfast, harness, bank, console):

@@ -90,4 +90,5 @@ def test_each_way_to_return_money_costs_the_seller_once(environment, harness, br
         s: left for s, (_, left) in ROWS.items()
     }
     assert {"held", "refundable", "clearing", "suspense"}.isdisjoint(shop.balances())
-    assert (shop.balances()["bank_cash"], find_violations(harness.engine)) == (-100 * balances[-1], {})
+    assert shop.balances()["bank_cash"] == -100 * balances[-1]
+    assert find_violations(harness.engine) == {}

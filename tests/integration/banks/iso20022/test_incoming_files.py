@@ -45,7 +45,8 @@ def files(connector, state):
 )
 def test_a_file_is_read_or_refused_under_any_name(connector, name, stored):
     connector.receive(os.fsdecode(name), statement(1))
-    assert (amounts(connector), files(connector, "read")) == ([100], [stored])
+    assert amounts(connector) == [100]
+    assert files(connector, "read") == [stored]
     assert connector.reader.recall() == 0
     connector.receive(os.fsdecode(name), b"Date;Name;Amount\n")
     [refused] = files(connector, "refused")
@@ -61,7 +62,8 @@ def test_an_archive_that_arrives_during_a_pass_is_unpacked(connector, monkeypatc
     monkeypatch.setattr(failpoints, "_at_each", drop)
     connector.receive("1.zip", zipped(statement(1)))
     connector.reader.read_new()
-    assert (amounts(connector), files(connector, "refused")) == ([100, 200], [])
+    assert amounts(connector) == [100, 200]
+    assert files(connector, "refused") == []
 
 
 def test_gzip_latin_1_and_two_documents_are_read(connector):
@@ -75,7 +77,8 @@ def test_each_message_of_a_mixed_file_is_read_as_its_own_kind(connector):
     [message_id] = connector.kept.names()
     notification = iso.notification([iso.Entry("7.00", text=["ACME-7"])])
     connector.receive("day.xml", statement(1) + notification + iso.status_report(message_id, "RJCT"))
-    assert (amounts(connector), connector.state("w-1")) == ([100], ("rejected", "AC04"))
+    assert amounts(connector) == [100]
+    assert connector.state("w-1") == ("rejected", "AC04")
     assert files(connector, "read") == ["day.1.xml", "day.2.xml", "day.3.xml", "day.xml"]
 
 
@@ -95,7 +98,8 @@ def test_a_file_past_the_size_limit_is_refused_unread(connector):
     with (connector.profile.folders.incoming / "huge.xml").open("wb") as sparse:
         sparse.truncate(MAX_FILE_BYTES * 16)
     connector.receive("1.xml", statement(1))
-    assert (amounts(connector), files(connector, "refused")) == ([100], ["huge.xml"])
+    assert amounts(connector) == [100]
+    assert files(connector, "refused") == ["huge.xml"]
     (connector.profile.folders.refused / "huge.xml").unlink()
 
 

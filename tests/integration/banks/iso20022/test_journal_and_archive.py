@@ -180,7 +180,8 @@ def test_bank_status_applies_on_every_level_and_only_a_booking_settles(connector
     )
     next_day = iso.DAY + timedelta(days=3)
     connector.receive("d.xml", iso.statement([back], "80.00", "89.50", day=next_day, sequence=2))
-    assert (connector.state("w-1"), connector.state("w-3")) == (("returned", 950), ("settled", None))
+    assert connector.state("w-1") == ("returned", 950)
+    assert connector.state("w-3") == ("settled", None)
     [returned] = connector.book.returns_after(0, 10)
     assert (returned["end_to_end_id"], returned["reason"], returned["returned_amount"]) == (
         "w-1",

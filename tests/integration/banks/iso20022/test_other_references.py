@@ -52,7 +52,8 @@ def test_each_field_and_reading_funds_its_order_once(shop, pay):
         tx(text="thanks", more=tag("Refs/PmtInfId", "acme-100777")),
     ]
     pay(*details, *details)
-    assert (shop.credited(*orders), shop.balances()["bank_cash"]) == ([10_000] * 6, -60_000)
+    assert shop.credited(*orders) == [10_000] * 6
+    assert shop.balances()["bank_cash"] == -60_000
     assert audit_findings(shop.harness.engine) == {}
     [signed] = [check for check in CHECKS if check.name == "rows_say_what_was_signed"]
     with shop.harness.engine.connect() as connection:

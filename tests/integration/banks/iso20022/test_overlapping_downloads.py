@@ -70,25 +70,29 @@ def test_other_page_breaks_book_nothing_twice_and_leave_the_day_continuous(bank,
         mt940("125", "165", *credit(40, B), number="1/2", ends="MF"),
     ]
     bank.send(*(files[at] for at in order))
-    assert (sorted(bank.booked()), bank.breaks()) == ([(2500, A), (4000, B)], [])
+    assert sorted(bank.booked()) == [(2500, A), (4000, B)]
+    assert bank.breaks() == []
     assert sum(closing - opening for opening, closing in bank.closed()) == 6500
 
 
 def test_an_equal_credit_after_a_sweep_is_a_second_credit(bank):
     bank.send(mt940("100", "100", *credit(25, A), *SWEEP), mt940("100", "125", *credit(25, A), number="8"))
-    assert (bank.booked().count((2500, A)), bank.closed()) == (2, [(10000, 10000), (10000, 12500)])
+    assert bank.booked().count((2500, A)) == 2
+    assert bank.closed() == [(10000, 10000), (10000, 12500)]
 
 
 @pytest.mark.parametrize("proof", ["the statement between", "the whole day"])
 def test_an_equal_credit_after_a_gap_waits_for_proof(bank, proof):
     bank.send(mt940("0", "25", *credit(25, A), number="1"))
     assert "may be repeats" in bank.send(mt940("65", "95", *credit(25, A), *credit(5, B), number="3"))
-    assert (bank.booked(), bank.breaks()) == ([(2500, A), (500, B)], ["gap"])
+    assert bank.booked() == [(2500, A), (500, B)]
+    assert bank.breaks() == ["gap"]
     if proof == "the whole day":
         bank.send(mt940("0", "95", *credit(25, A), *credit(40, B), *credit(25, A), *credit(5, B)))
     else:
         assert "1 lines booked from 1.dat" in bank.send(mt940("25", "65", *credit(40, B), number="2"))
-    assert (sorted(bank.booked()), bank.breaks()) == ([(500, B), (2500, A), (2500, A), (4000, B)], [])
+    assert sorted(bank.booked()) == [(500, B), (2500, A), (2500, A), (4000, B)]
+    assert bank.breaks() == []
     assert sum(closing - opening for opening, closing in bank.closed()) == 9500
     lines = bank.emitted()
     bank.forget_everything()
@@ -107,7 +111,8 @@ def test_a_waiting_entry_whose_file_is_gone_is_named(bank):
 def test_a_waiting_page_gains_its_entry_when_the_page_before_arrives(bank):
     bank.send(page(0, 25, 1, "FM", *credit(25, A)), page(65, 95, 3, "MF", *credit(25, A), *credit(5, B)))
     assert "warning" not in bank.send(page(25, 65, 2, "MM", *credit(40, B)))
-    assert (bank.closed(), bank.breaks()) == ([(0, 2500), (2500, 6500), (6500, 9500)], [])
+    assert bank.closed() == [(0, 2500), (2500, 6500), (6500, 9500)]
+    assert bank.breaks() == []
 
 
 def test_growing_intraday_reports_book_their_booked_entries_once(bank):
@@ -122,7 +127,8 @@ def test_growing_intraday_reports_book_their_booked_entries_once(bank):
     for content in files:
         report = content.replace(b"BkToCstmrStmt", b"BkToCstmrAcctRpt").replace(b"Stmt>", b"Rpt>")
         bank.send(report.replace(b"CLBD", b"ITBD"), content)
-    assert (bank.booked(), bank.closed()) == ([(2500, A), (4000, B), (2500, A)], [(0, 2500), (2500, 9000)])
+    assert bank.booked() == [(2500, A), (4000, B), (2500, A)]
+    assert bank.closed() == [(0, 2500), (2500, 9000)]
     assert not [*bank.profile.folders.refused.iterdir()]
 
 

@@ -74,7 +74,8 @@ def test_a_later_report_ends_a_hold(connector, code, time, state, held):
     file = written(connector, "w-1")
     connector.receive("1.xml", dated(iso.status_report(file, "RVNM"), "12:00:00"))
     connector.receive("2.xml", dated(iso.status_report(file, code), time))
-    assert (connector.state("w-1")[0], gauge(connector, "payments_held")) == (state, held)
+    assert connector.state("w-1")[0] == state
+    assert gauge(connector, "payments_held") == held
 
 
 def test_a_report_without_a_status_leaves_the_file_unanswered(connector):
@@ -92,4 +93,5 @@ def test_a_rejection_that_names_no_file_is_shown_and_fails_nothing(connector, na
     connector.receive("2.xml", report.replace(b"</Rsn>", b"</Rsn><AddtlInf>Schema error</AddtlInf>"))
     assert shown(connector, "2.xml")["sentence"].endswith("(RJCT FF01, see the text in the bank's report)")
     assert gauge(connector, "rejections_unmatched") == 1
-    assert (connector.state("w-1"), shown(connector, file)["state"]) == (("pending", None), "written")
+    assert connector.state("w-1") == ("pending", None)
+    assert shown(connector, file)["state"] == "written"

@@ -172,11 +172,13 @@ def test_the_banks_files_are_verified_once_and_recovered_without_keys(connector,
     connector.receive("3.tmp.pgp", pgp.write(days[2], to=[]))
     connector.receive("4.zip.gpg", pgp.write(zipped(a=days[3])))
     connector.receive("5.zip", zipped(a=pgp.write(days[4])))
-    assert (amounts(connector), refusals(connector)) == ([100, 200, 300, 400, 500], {})
+    assert amounts(connector) == [100, 200, 300, 400, 500]
+    assert refusals(connector) == {}
     assert (connector.profile.folders.done / "1.xml").read_bytes() == days[0]
     configure(ours="stranger", bank="other")
     restore(connector)
-    assert (sorted(amounts(connector)), refusals(connector)) == ([100, 200, 300, 400, 500], {})
+    assert sorted(amounts(connector)) == [100, 200, 300, 400, 500]
+    assert refusals(connector) == {}
 
 
 def test_nothing_is_booked_without_the_banks_signature(connector, pgp, configure):
@@ -218,7 +220,8 @@ def test_a_refused_file_is_booked_once_the_profile_has_its_key(connector, pgp, c
     assert "not in pgp.bank_signers" in refusals(connector)["1.xml.pgp"]
     configure(bank="other", signers=["other", "bank"])
     retry(connector)
-    assert (amounts(connector), refusals(connector)) == ([1000], {})
+    assert amounts(connector) == [1000]
+    assert refusals(connector) == {}
 
 
 def test_a_verified_file_that_was_refused_for_its_content_is_retried_as_it_is(connector, pgp, configure):
@@ -227,7 +230,8 @@ def test_a_verified_file_that_was_refused_for_its_content_is_retried_as_it_is(co
     assert "not in the profile" in refusals(connector)["1.xml"]
     connector.restart(any_account=True)
     retry(connector)
-    assert (amounts(connector), refusals(connector)) == ([1000], {})
+    assert amounts(connector) == [1000]
+    assert refusals(connector) == {}
 
 
 def test_providers_reports_need_no_signature(connector, pgp, configure):
@@ -245,7 +249,8 @@ def test_a_bank_that_does_not_sign_may_send_any_file(connector, pgp, configure):
     connector.receive("1.xml", STATEMENT)
     for by in ([], ["stranger"]):
         connector.receive("1.xml.pgp", pgp.write(STATEMENT, by=by))
-    assert (amounts(connector), refusals(connector)) == ([1000], {})
+    assert amounts(connector) == [1000]
+    assert refusals(connector) == {}
 
 
 def test_a_file_waits_while_the_banks_key_has_expired(connector, pgp, configure):
@@ -295,7 +300,8 @@ def test_armor_may_have_a_byte_order_mark(connector, pgp, configure, tmp_path):
     (tmp_path / "bank.asc").write_bytes(BOM_UTF8 + pgp.keys["bank"]["public"].encode())
     configure(bank_key_file=tmp_path / "bank.asc")
     connector.receive("1.asc", BOM_UTF8 + pgp.write(STATEMENT, form="armored").replace(b"\n", b"\r\n"))
-    assert (amounts(connector), refusals(connector)) == ([1000], {})
+    assert amounts(connector) == [1000]
+    assert refusals(connector) == {}
 
 
 def test_a_message_that_is_not_decrypted_gets_its_cause(pgp, tmp_path, monkeypatch):

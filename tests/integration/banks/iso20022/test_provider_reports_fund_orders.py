@@ -20,7 +20,9 @@ def test_a_report_and_its_credit_fund_the_orders(connector, harness):
     harness.send_bank_events(*(provider_settled(event.data) for event in publish(connector)))
     assert shop.credited(*orders) == [0, 0]
     shop.entry(14_749, "PAYOUT po-77")
-    assert (shop.credited(*orders), shop.balances()["fees"], shop.surplus()) == ([10_000, 5_050], 199, 0)
+    assert shop.credited(*orders) == [10_000, 5_050]
+    assert shop.balances()["fees"] == 199
+    assert shop.surplus() == 0
 
 
 def test_a_credit_without_the_settlements_id_is_recognised_by_the_providers_account(connector, harness):

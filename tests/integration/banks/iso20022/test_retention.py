@@ -129,7 +129,8 @@ def test_a_blanked_payment_file_still_prevents_paying_twice(bank):
     for id_, amount in (("w-1", 1000), ("w-2", 2000), ("w-3", 3000)):
         assert bank.pay(id_, amount)["amount"] == amount
     bank.write()
-    assert (bank.paid(), bank.kept.names()) == (["w-1", "w-2", "w-3"], {message_id})
+    assert bank.paid() == ["w-1", "w-2", "w-3"]
+    assert bank.kept.names() == {message_id}
 
 
 def test_a_damaged_payment_file_is_left_as_it_is(bank):

@@ -80,7 +80,8 @@ def test_a_refund_abroad_has_the_address_from_the_payers_credit(connector, repor
     answer = connector.pay("r-1", type="return_of_credit", bank_reference="o-1", statement_line=line)
     connector.write()
     if written is None:
-        assert (answer["reason"], connector.out()) == ("BE04", [])
+        assert answer["reason"] == "BE04"
+        assert connector.out() == []
     else:
         assert f"<Nm>Ayse</Nm><PstlAdr>{written}</PstlAdr>" in connector.out()[0].read_text()
 

@@ -45,7 +45,9 @@ def test_two_statements_with_one_entry_reference_are_two_credits(bank, second, s
     entries = [entry("25.00", tx("25.00", A), more=NTRY_REF), entry("25.00", second, more=NTRY_REF)]
     files = [statement("0", "25", entries[0]), statement("25", "50", entries[1], id_=second_id)]
     bank.send(*files[::step])
-    assert (len(bank.booked()), sorted(bank.closed()), bank.breaks()) == (2, [(0, 2500), (2500, 5000)], [])
+    assert len(bank.booked()) == 2
+    assert sorted(bank.closed()) == [(0, 2500), (2500, 5000)]
+    assert bank.breaks() == []
     for again in (files[0] + b"\n", files[1] + b"\n", statement("0", "50", *entries, id_="whole day")):
         assert bank.send(again).startswith("0 lines booked")
 
@@ -91,7 +93,8 @@ def test_notifications_with_one_entry_reference_are_told_apart_by_content(bank):
 def test_a_bank_id_with_more_detail_is_the_same_entry(bank, less, more, step):
     first, second = (less, more)[::step]
     bank.send(statement("0", "5", first), statement("0", "5", second), statement("0", "5", second, id_="S-2"))
-    assert (len(bank.booked()), bank.closed()) == (1, [(0, 500)])
+    assert len(bank.booked()) == 1
+    assert bank.closed() == [(0, 500)]
     assert not [*bank.profile.folders.refused.iterdir()]
 
 
@@ -143,7 +146,8 @@ def test_the_last_page_closes_a_statement_that_release_0_2_began(bank, released)
     bank.closed()
     last = block("147.25", "150.25", entry("3.00"), id_="paged", kinds=("OPBD/INTM", "CLBD"))
     bank.send(camt053(last, page=2, is_last=True))
-    assert (bank.closed(), len(bank.emitted())) == ([(14725, 15025)], len(released) + 1)
+    assert bank.closed() == [(14725, 15025)]
+    assert len(bank.emitted()) == len(released) + 1
 
 
 def test_after_a_restore_files_of_release_0_2_give_the_same_lines(bank, released):
@@ -181,7 +185,8 @@ def test_a_statement_closes_with_its_last_missing_page(bank, pages, order):
         page = block(opening, closing, entry("10.00", tx("10.00", A)), kinds=kinds)
         assert "warning" not in bank.send(camt053(page, page=number + 1, is_last=number == 2))
     assert bank.booked() == [(1000, A)] * 3
-    assert (bank.closed(), bank.breaks()) == ([(0, 1000), (1000, 2000), (2000, 3000)], [])
+    assert bank.closed() == [(0, 1000), (1000, 2000), (2000, 3000)]
+    assert bank.breaks() == []
 
 
 def test_whole_statements_on_the_pages_of_one_message_close(bank):
@@ -247,7 +252,8 @@ def test_a_batch_has_the_same_parts_whichever_file_comes_first(bank, batch, noti
         bank.send(*files, *(content + b"\n" for content in files))
         results.append(standing(bank))
         assert sorted(results[-1].values()) == [(500, C), (1000, A), (2000, B)]
-        assert (bank.closed()[-1][1], bank.breaks()) == (3500, [])
+        assert bank.closed()[-1][1] == 3500
+        assert bank.breaks() == []
         assert bank.query(
             "SELECT sum(CASE WHEN is_credit THEN 1 ELSE -1 END * amount_minor) FROM connector.lines"
         ) == [3500]
@@ -340,7 +346,8 @@ def test_one_iban_has_an_account_for_each_currency(bank):
         (OURS, "EUR"),
         (f"{OURS}/USD", "USD"),
     ]
-    assert (bank.closed(), bank.breaks()) == ([(0, 1000), (0, 700)], [])
+    assert bank.closed() == [(0, 1000), (0, 700)]
+    assert bank.breaks() == []
     assert {bank.profile.account(name, "USD").currency for name in (OURS, f"{OURS}/USD")} == {"USD"}
     bank.profile = bank.profile.model_copy(update={"accounts": bank.profile.accounts[::-1]})
     bank.kept.close()
@@ -389,7 +396,8 @@ def test_a_day_in_two_formats_is_booked_once(bank, book_by):
     for order in permutations(files):
         bank.forget_everything()
         bank.send(*order)
-        assert (bank.booked(), bank.closed()) == ([(1000, A)], [(0, 1000)])
+        assert bank.booked() == [(1000, A)]
+        assert bank.closed() == [(0, 1000)]
         assert bank.query("SELECT format FROM connector.statements") == [book_by]
 
 
@@ -399,7 +407,8 @@ def test_a_change_of_format_does_not_book_a_day_again(bank):
     assert "is not booked again" in bank.send(mt940("0", "10", *MT940_CREDIT))
     assert "ask the bank for a statement of the other days" in bank.send(mt940("0", "20", *MT940_CREDIT * 2))
     bank.send(mt940("10", "20", *MT940_CREDIT, number="8"))
-    assert (bank.closed(), bank.breaks()) == ([(0, 1000), (1000, 2000)], [])
+    assert bank.closed() == [(0, 1000), (1000, 2000)]
+    assert bank.breaks() == []
 
 
 def test_mt940_has_pages_repeats_and_gaps_like_camt(bank):
@@ -409,6 +418,8 @@ def test_mt940_has_pages_repeats_and_gaps_like_camt(bank):
     bank.send(first)
     assert bank.closed() == []
     bank.send(first + second, second)
-    assert (bank.booked(), bank.closed(), bank.breaks()) == ([(1000, A)] * 3, [(0, 1000), (1000, 3000)], [])
+    assert bank.booked() == [(1000, A)] * 3
+    assert bank.closed() == [(0, 1000), (1000, 3000)]
+    assert bank.breaks() == []
     bank.send(mt940("35", "45", *MT940_CREDIT, account=BUYERS, number="9/1"))
     assert bank.breaks() == ["gap"]

@@ -179,7 +179,8 @@ def test_a_file_that_could_not_be_opened_is_sent_later(connector, server, clock)
     assert server.logins == 1
     clock.skipped = 10
     connector.write()
-    assert (bank.copies("w-1"), to_do(connector)) == (1, [])
+    assert bank.copies("w-1") == 1
+    assert to_do(connector) == []
 
 
 def test_a_missing_folder_is_not_taken_for_a_vanished_file(connector, server, clock):
@@ -192,7 +193,8 @@ def test_a_missing_folder_is_not_taken_for_a_vanished_file(connector, server, cl
     (server.folder / "away").rename(bank.out)
     clock.skipped = 10
     connector.write()
-    assert (bank.copies("w-1"), to_do(connector)) == (1, [])
+    assert bank.copies("w-1") == 1
+    assert to_do(connector) == []
 
 
 def test_a_refused_login_commits_no_file_and_is_repeated_soon_and_then_rarely(connector, server, clock):
@@ -249,7 +251,8 @@ def test_the_banks_answer_ends_an_unknown_outcome_and_beats_operators(connector,
     debit = iso.statement([iso.Entry("10.00", "DBIT", "w-1", code="PMNT/ICDT/ESCT")], "10.00", "0.00")
     connector.receive("1.xml", debit if answer == "debit" else iso.status_report(file, "ACCP"))
     connector.write()
-    assert (to_do(connector), connector.paid()) == ([], [])
+    assert to_do(connector) == []
+    assert connector.paid() == []
     assert connector.state("w-1") == ("settled" if answer == "debit" else "pending", None)
     assert connector.kept.find_upload(file).stage == "submitted"
 
@@ -290,7 +293,8 @@ def test_an_old_backup_of_the_archive_repeats_no_upload(connector, tmp_path):
     bank.collect()
     connector.restart()
     connector.write()
-    assert (bank.copies("w-1"), len(to_do(connector))) == (1, 1)
+    assert bank.copies("w-1") == 1
+    assert len(to_do(connector)) == 1
 
 
 @pytest.mark.parametrize("stage", ["decided", "kept", None], ids=["decided", "kept", "restored"])
@@ -312,7 +316,8 @@ def test_a_file_without_a_record_is_renamed_but_never_uploaded(connector, stage,
     if not is_there:
         resolve(connector, file, Resolution.RESEND)
         connector.write()
-        assert (bank.ids(), to_do(connector)) == ([], [file])
+        assert bank.ids() == []
+        assert to_do(connector) == [file]
 
 
 def test_a_file_that_an_earlier_release_took_for_submitted_is_still_sent(connector):
@@ -364,7 +369,8 @@ def test_no_file_is_written_or_uploaded_during_a_data_loss(connector, monkeypatc
         connector.pay("w-2")
         connector.write()
         assert connector.query("SELECT shop_id FROM stopped_payouts") == ["*"]
-        assert (list(connector.profile.folders.out.iterdir()), len(connector.kept.names())) == ([], 1)
+        assert list(connector.profile.folders.out.iterdir()) == []
+        assert len(connector.kept.names()) == 1
     finally:
         connector.execute(f"DELETE FROM {table}")
     connector.write()

@@ -255,7 +255,8 @@ def test_slow_handler_keeps_its_connection_and_its_message(queue, monkeypatch, c
     queue.put("slow")
     with queue.consuming(slowly):
         handler.wait_for("slow")
-    assert (handler.handled, queue.left()) == (["slow"], [])
+    assert handler.handled == ["slow"]
+    assert queue.left() == []
     assert "unavailable" not in caplog.text
 
 
@@ -385,7 +386,8 @@ def test_sigterm_finishes_the_current_message_and_no_other(queue, mode):
     queue.put(["a", "b"], "c")
     command = [sys.executable, "-c", _TERMINATED, queue.file, mode]
     ran = subprocess.run(command, capture_output=True, text=True, check=False, timeout=PATIENCE_SECONDS)
-    assert (ran.stdout.split(), ran.returncode) == (["a", "b", "returned"], -signal.SIGTERM), ran.stderr
+    assert ran.stdout.split() == ["a", "b", "returned"], ran.stderr
+    assert ran.returncode == -signal.SIGTERM, ran.stderr
     assert queue.left() == ["c"]
 
 
@@ -442,7 +444,8 @@ def test_client_warns_once_when_the_queue_has_a_consumer(queue, shop_login, capl
             list(client.events(idle_seconds=0))
     [warning] = [one for one in recwarn if one.category is RuntimeWarning]
     assert "events.acme has a consumer" in str(warning.message)
-    assert (warning.filename, caplog.text.count("has a consumer")) == (__file__, 1)
+    assert warning.filename == __file__
+    assert caplog.text.count("has a consumer") == 1
 
 
 def test_client_warns_when_it_takes_a_funding_into_a_store_that_no_loop_reads(queue, caplog):

@@ -38,5 +38,7 @@ def test_the_key_of_an_operator_without_the_role_works_once_it_is_approved(staff
 def test_in_production_no_key_is_generated(staff, add):
     before = staff.harness.value("SELECT count(*) FROM proposals")
     ran = add(staff.ada, production=True)
-    assert (ran.exit_code, ran.out, "keygen --bearer" in ran.err) == (2, "", True)
+    assert ran.exit_code == 2
+    assert ran.out == ""
+    assert "keygen --bearer" in ran.err
     assert staff.harness.value("SELECT count(*) FROM proposals") == before

@@ -40,7 +40,8 @@ def limits(staff):
     for options in (OF_SHOP, OF_SELLER):
         ran = limits.run(options)
         assert ran.exit_code == 0, ran.err
-    assert (limits.of(), limits.of("s-1")) == ([50, 1_000, 500, 30], [50, 2_000, 600, 30])
+    assert limits.of() == [50, 1_000, 500, 30]
+    assert limits.of("s-1") == [50, 2_000, 600, 30]
     return limits
 
 
@@ -84,7 +85,8 @@ def test_invalid_terms_and_terms_before_the_upgrade_is_finalized_are_refused(sta
         "--holdback -1": "holdback",
     }.items():
         ran = limits.run(options)
-        assert (ran.exit_code, problem in ran.err) == (2, True), ran.err
+        assert ran.exit_code == 2, ran.err
+        assert problem in ran.err, ran.err
     with unfinalized(staff.harness.engine, "0084"):
         assert "migrate --finalize" in limits.run("--holdback 100").err
     assert limits.of() == [None] * 4

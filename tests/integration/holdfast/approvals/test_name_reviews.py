@@ -18,9 +18,12 @@ def test_a_reviewer_sees_both_names_while_they_differ(staff, monkeypatch):
     names = ("seller", "names", shop, seller)
 
     refused = staff.run(staff.sam, *names)
-    assert (refused.exit_code, refused.out, "needs the role finance" in refused.err) == (1, "", True)
+    assert refused.exit_code == 1
+    assert refused.out == ""
+    assert "needs the role finance" in refused.err
     shown = staff.run(staff.ada, *names).out
-    assert ("Eve Stranger" in shown, DESTINATION["holder_name"] in shown) == (True, True)
+    assert "Eve Stranger" in shown
+    assert DESTINATION["holder_name"] in shown
     assert logged(staff, "names_compared") == [("ada", f"{shop}/{seller}")]
     assert not is_stored(staff, "Stranger")
     assert not is_stored(staff, DESTINATION["holder_name"])
@@ -28,4 +31,6 @@ def test_a_reviewer_sees_both_names_while_they_differ(staff, monkeypatch):
     for operator in (staff.ada, staff.ben):
         staff.run(operator, "withdrawal", "approve", shop, "w", "--why", "the same person")
     over = staff.run(staff.ada, *names)
-    assert (over.exit_code, over.out, "needs a name review" in over.err) == (1, "", True)
+    assert over.exit_code == 1
+    assert over.out == ""
+    assert "needs a name review" in over.err

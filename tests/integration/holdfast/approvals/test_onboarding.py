@@ -107,13 +107,16 @@ def test_a_second_run_never_drops_the_secret_of_a_pending_proposal(staff, shop):
     Path("secret").write_text("whsec_" + base64.b64encode(bytes(range(32))).decode())
     for options in ((), (*WEBHOOK, "--webhook-secret-file", "secret")):
         ran = staff.run(staff.ada, *shop.command, *options)
-        assert (ran.exit_code, "would drop" in ran.err, shop.content) == (2, True, written), ran.err
+        assert ran.exit_code == 2, ran.err
+        assert "would drop" in ran.err, ran.err
+        assert shop.content == written, ran.err
 
 
 def test_a_bad_secret_is_reported_under_the_option_that_gave_it(staff, shop):
     Path("secret").write_text("hunter2")
     ran = staff.run(staff.ada, *shop.command, *WEBHOOK, "--webhook-secret-file", "secret")
-    assert (ran.exit_code, "--webhook-secret-file: " in ran.err) == (2, True), ran.err
+    assert ran.exit_code == 2, ran.err
+    assert "--webhook-secret-file: " in ran.err, ran.err
 
 
 def test_the_queue_of_a_shop_that_only_polls_is_kept_empty(staff, shop):
@@ -155,14 +158,18 @@ def test_a_shop_that_exists_gets_no_key_even_from_an_earlier_proposal(staff, sho
     assert shop.approve(first).exit_code == 0
     written = shop.file.read_bytes()
     for ran in (shop.approve(second), staff.run(staff.ada, *shop.command, *AMQP)):
-        assert (ran.exit_code, "is already registered" in ran.err) == (1, True), ran.err
-    assert (len(shop.keys()), shop.file.read_bytes()) == (1, written)
+        assert ran.exit_code == 1, ran.err
+        assert "is already registered" in ran.err, ran.err
+    assert len(shop.keys()) == 1
+    assert shop.file.read_bytes() == written
 
 
 def test_a_refusal_of_one_part_leaves_no_shop_and_no_file(staff, shop):
     ran = staff.run(staff.ada, *shop.command, "--webhook-url", "http://shop.invalid/webhooks")
-    assert (ran.exit_code, "must be https://" in ran.err) == (2, True), ran.err
-    assert (shop.rows("shops"), list(Path.cwd().iterdir())) == ([], [])
+    assert ran.exit_code == 2, ran.err
+    assert "must be https://" in ran.err, ran.err
+    assert shop.rows("shops") == []
+    assert list(Path.cwd().iterdir()) == []
 
 
 @pytest.mark.parametrize(
@@ -177,7 +184,9 @@ def test_a_refusal_of_one_part_leaves_no_shop_and_no_file(staff, shop):
 )
 def test_bad_options_are_refused_before_anything_is_written(staff, shop, options, expected):
     ran = staff.run(staff.ada, *shop.command, *options)
-    assert (ran.exit_code, expected in ran.err, "hunter2" in ran.err) == (2, True, False), ran.err
+    assert ran.exit_code == 2, ran.err
+    assert expected in ran.err, ran.err
+    assert "hunter2" not in ran.err, ran.err
     assert list(Path.cwd().iterdir()) == []
 
 
@@ -185,7 +194,9 @@ def test_bad_options_are_refused_before_anything_is_written(staff, shop, options
 def test_another_file_is_never_replaced(staff, shop, text):
     shop.file.write_bytes(before := text.replace(b"SHOP", shop.id.encode()))
     ran = staff.run(staff.ada, *shop.command)
-    assert (ran.exit_code, "give another --out" in ran.err, shop.file.read_bytes()) == (2, True, before)
+    assert ran.exit_code == 2
+    assert "give another --out" in ran.err
+    assert shop.file.read_bytes() == before
 
 
 def test_a_secret_cannot_be_copied_into_a_request_of_another_command(staff, shop, monkeypatch):
@@ -220,7 +231,9 @@ def test_a_proposal_under_an_expired_key_is_refused_and_can_be_replaced(staff, s
 
 def test_production_takes_no_keys_that_an_operator_generated(staff, shop, monkeypatch):
     ran = staff.run(staff.ada, "shop", "create", shop.id, "--http")
-    assert (ran.exit_code, "no operator may hold" in ran.err, shop.file.exists()) == (2, True, False)
+    assert ran.exit_code == 2
+    assert "no operator may hold" in ran.err
+    assert not shop.file.exists()
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", staff.ada.url)
     local = CreateShop(shop=shop.id, prefix=shop.prefix, ed25519=a_public_key(), generated_key=a_public_key())
     with connected() as me:

@@ -55,13 +55,15 @@ def test_a_batch_that_shrank_shows_what_was_approved_and_all_that_were_left_out(
 
     page = in_view(ben.approve(number, staff.ben.password))
     assert "Approved 60.00 CNY of the proposed 130.00 CNY" in page
-    assert ("Amount 60.00 CNY" in page, "Amount 130.00" in page) == (True, False)
+    assert "Amount 60.00 CNY" in page
+    assert "Amount 130.00" not in page
     assert f"goes {sellers['goes']} Frozen 70.00 CNY" in page
     assert f"early {sellers['early']} Frozen 40.00 CNY" in page
     history = ben.read("/approvals?state=decided").partition(f"#{number} ")[2].partition(" ago")[0]
     printed = [staff.run(staff.ben, "proposal", *one).out for one in (("show", number), ("list", "--all"))]
     for shown in (history, *printed):
-        assert ("60.00 CNY" in shown, "130.00" in shown) == (True, False)
+        assert "60.00 CNY" in shown
+        assert "130.00" not in shown
     assert {one["withdrawal"]: (one["status"], one["reasons"]) for one in whole_list(ben, number)} == {
         "stays": ("approved", ""),
         "goes": ("left_out", "frozen"),
@@ -78,12 +80,15 @@ def test_a_batch_that_approves_nothing_is_not_reported_as_done(staff):
     proposed_again = run_batch_form(world)
     for page in (approved, proposed_again):
         shown = in_view(page)
-        assert ("Nothing was changed" in shown, is_green(page), "Done" in shown) == (True, False, False)
+        assert "Nothing was changed" in shown
+        assert is_green(page) is False
+        assert "Done" not in shown
         assert all(fact in shown for fact in (sellers["only"], "frozen"))
     assert "Approved 0.00 CNY of the proposed 60.00 CNY" in in_view(approved)
     assert [one["status"] for one in whole_list(ben, number)] == ["left_out"]
     history = ben.read("/approvals?state=decided").partition(f"#{number} ")[2].partition(" #")[0]
-    assert ("Nothing changed" in history, "60.00" in history) == (True, False)
+    assert "Nothing changed" in history
+    assert "60.00" not in history
 
 
 def test_another_command_that_changes_nothing_is_not_reported_as_done(staff):

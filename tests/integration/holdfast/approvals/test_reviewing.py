@@ -53,7 +53,9 @@ def test_the_proposer_rejects_a_payout_with_its_own_command(staff, name):
     _, maker, number, _ = proposed(staff, f"{name} propose")
     about = maker[3:5] if name == "shop payout" else maker[3:]
     ran = staff.run(staff.ada, *name.split(), "reject", *about, *WHY)
-    assert (ran.exit_code, ran.err, staff.state_of(number)) == (0, "", "rejected")
+    assert ran.exit_code == 0
+    assert ran.err == ""
+    assert staff.state_of(number) == "rejected"
 
 
 def test_a_seller_payout_outlasts_its_notice_period_and_an_early_approval(staff):
@@ -67,9 +69,11 @@ def test_a_seller_payout_outlasts_its_notice_period_and_an_early_approval(staff)
         staff.run_printed(staff.ben, printed),
         staff.run(staff.ben, *maker[:2], "approve", *maker[3:]),
     ):
-        assert (early.exit_code, "to object" in early.err) == (1, True)
+        assert early.exit_code == 1
+        assert "to object" in early.err
     page = staff.browser(staff.ben).approve(number, staff.ben.password)
-    assert (page.status_code, "to object" in page.text) == (409, True)
+    assert page.status_code == 409
+    assert "to object" in page.text
     assert staff.run(staff.ben, *maker).exit_code == 0
     assert staff.state_of(number) == "proposed"
 
@@ -106,7 +110,8 @@ def test_an_approver_is_asked_again_when_the_password_changes(staff):
         world.platform.enrols(seller, password="stolen by now", destination_id="d-2")
     )
     again = ben.approve(number, staff.ben.password, digest=value_of(shown, "digest"))
-    assert (again.status_code, staff.state_of(number)) == (409, "proposed")
+    assert again.status_code == 409
+    assert staff.state_of(number) == "proposed"
     for fact in ("the facts have changed", "Password changed 20", "d-2 added 20", "proposed again"):
         assert fact in text_of(again)
     ben.approve(number, staff.ben.password, digest=value_of(again, "digest"))
@@ -125,7 +130,8 @@ def test_an_approver_sees_the_debt_that_a_clawback_causes(staff):
     assert "Debt afterwards 10.00 CNY" in text_of(shown)
     staff.harness.seller_withdraws(world.platform.withdraws(seller, 5_000))
     again = ben.approve(number, staff.ben.password, digest=value_of(shown, "digest"))
-    assert (again.status_code, "Debt afterwards 60.00 CNY" in text_of(again)) == (409, True)
+    assert again.status_code == 409
+    assert "Debt afterwards 60.00 CNY" in text_of(again)
     assert "now owes 60.00 CNY" in staff.run(staff.ben, "proposal", "approve", number).out
 
 
@@ -157,7 +163,8 @@ def test_a_bare_integer_is_confirmed_on_a_terminal(staff, name, asked):
     before = staff.harness.value(requests)
     for answer in ("", "\n", "n\n"):
         declined = staff.run(staff.ada, *bare, *WHY, stdin=answer, stream=Terminal)
-        assert (declined.exit_code, asked in declined.err) == (1, True), declined
+        assert declined.exit_code == 1, declined
+        assert asked in declined.err, declined
     assert staff.harness.value(requests) == before
     assert staff.run(staff.ada, *bare, *WHY, stdin="y\n", stream=Terminal).exit_code == 0
     for unasked in (staff.run(staff.ada, *bare, *WHY), staff.run(staff.ada, *major, *WHY, stream=Terminal)):

@@ -84,7 +84,8 @@ def test_it_pays_only_on_two_standing_approvals(staff, name, steps):  # noqa: C9
         harness.relay()
         harness.fire_timers("resume_withdrawal")
         if paid := harness.value(count_paid, shop=world.shop):
-            assert (paid, act in {"propose", "confirm", "approve"}) == (1, True)
+            assert paid == 1
+            assert act in {"propose", "confirm", "approve"}
             assert set(standing.values()) - {who}, "nobody else agrees"
             assert who != "sam" or name == "seller reset-password", "support cannot approve a payment"
             break

@@ -30,7 +30,8 @@ def test_ending_the_passkey_requirement_needs_two_even_outside_production(staff,
     _, approve = staff.propose(staff.ada, "shop", "update", world.shop, "--no-require-passkey")
     assert is_required()
     staff.run_printed(staff.ben, approve)
-    assert (is_required(), staff.unapproved()) == (False, set())
+    assert is_required() is False
+    assert staff.unapproved() == set()
 
 
 def test_the_approver_sees_how_many_sellers_stop_and_ending_it_always_needs_two(staff, world):
@@ -48,7 +49,8 @@ def test_the_approver_sees_how_many_sellers_stop_and_ending_it_always_needs_two(
     number, approve = staff.propose(staff.ada, *option, "off")
     assert state_of(harness, world.platform, seller) == "unverified"
     staff.run_printed(staff.ben, approve)
-    assert (state_of(harness, world.platform, seller), staff.unapproved()) == (None, set())
+    assert state_of(harness, world.platform, seller) is None
+    assert staff.unapproved() == set()
     harness.execute("UPDATE proposals SET decided_login = NULL WHERE proposal_id = :id", id=number)
     assert staff.unapproved()
 
@@ -58,7 +60,8 @@ def test_an_approval_does_not_override_a_negative_verdict_since_the_proposal(sta
     _, approve = staff.propose(staff.ada, "seller", "verify", world.shop, seller, "--reference", "r", *WHY)
     staff.harness.send_seller_requests(world.platform.verdict(seller, "unverified", decided_at=ago(1)))
     ran = staff.run_printed(staff.ben, approve)
-    assert (ran.exit_code, "after this was proposed" in ran.err) == (1, True)
+    assert ran.exit_code == 1
+    assert "after this was proposed" in ran.err
 
 
 def test_the_console_shows_the_state_and_changes_it(staff, world):
@@ -72,6 +75,7 @@ def test_the_console_shows_the_state_and_changes_it(staff, world):
     proposal = ada.run(f"/actions/seller-verify?{whom}", staff.ada.password, **form)
     assert proposal.url.path == "/proposal", text_of(proposal)
     staff.browser(staff.ben).approve(proposal.url.params["id"], staff.ben.password)
-    assert ("Verification Verified" in ada.read(page), "Reference case-7" in ada.read(page)) == (True, True)
+    assert "Verification Verified" in ada.read(page)
+    assert "Reference case-7" in ada.read(page)
     staff.browser(staff.sam).run(f"/actions/seller-unverify?{whom}", staff.sam.password, why="x")
     assert "Nothing is paid out until two operators verify them" in ada.read(page)

@@ -95,9 +95,11 @@ def test_both_operators_are_warned_of_damaged_ids_even_in_a_proposal_of_0_8(staf
     maker = world.case().maker
     listed = "seller_id,amount,currency\n123,70,CNY\n01-Mar,30,CNY\n"
     checked = staff.run(staff.ada, "shop", "check-carry-over", world.shop, "--file", "-", stdin=listed)
-    assert (checked.exit_code, "line 3: 01-Mar looks like a date" in checked.out) == (1, True)
+    assert checked.exit_code == 1
+    assert "line 3: 01-Mar looks like a date" in checked.out
     made = staff.run(staff.ada, *maker, *WHY, stdin=listed)
-    assert ("01-Mar in line 3 looks like a date" in made.err, "known=0" in made.out) == (True, True)
+    assert "01-Mar in line 3 looks like a date" in made.err
+    assert "known=0" in made.out
 
     number = made.json["proposal"]
     staff.harness.execute(
@@ -110,7 +112,8 @@ def test_both_operators_are_warned_of_damaged_ids_even_in_a_proposal_of_0_8(staf
         staff, number, ("01-Mar", "looks like a date"), ("123", "differs from the known seller 0123")
     )
     approved = staff.run(staff.ben, "proposal", "approve", number)
-    assert (approved.exit_code, "123 in line 2 differs" in approved.err) == (0, True)
+    assert approved.exit_code == 0
+    assert "123 in line 2 differs" in approved.err
     assert "carried over to 2 sellers" in approved.out
 
 
@@ -130,17 +133,21 @@ def test_an_approver_compares_the_whole_account(staff, name, monkeypatch):
     other = f"{IBAN[:8]}9{IBAN[9:]}"
     typed = f"{IBAN[:4].lower()} {IBAN[4:]}"
     unchecked = ben.read(f"/proposal?id={number}")
-    assert ("Account DE89…3000" in unchecked, IBAN in unchecked) == (True, False)
+    assert "Account DE89…3000" in unchecked
+    assert IBAN not in unchecked
     for account, status, exit_code in ((other, 409, 1), (typed, 200, 0)):
         page = ben.submit(f"/proposal/account?id={number}", account=account)
         ran = staff.run(staff.ben, "proposal", "show", number, "--account", account)
         assert (page.status_code, ran.exit_code) == (status, exit_code)
         for text in (text_of(page), ran.out + ran.err):
-            assert ("do not approve" in text, IBAN in text) == (account == other, True)
+            assert ("do not approve" in text) == (account == other)
+            assert IBAN in text
             assert DESTINATION["holder_name"] in text
 
     without_role = staff.run(staff.sam, "proposal", "show", number, "--account", IBAN)
-    assert (without_role.exit_code, without_role.out, "needs the role" in without_role.err) == (1, "", True)
+    assert without_role.exit_code == 1
+    assert without_role.out == ""
+    assert "needs the role" in without_role.err
     ben.approve(number, staff.ben.password, digest=value_of(page, "digest"))
     assert "is done" in staff.run(staff.ben, "proposal", "show", number, "--account", IBAN).err
     viewers = "SELECT operator FROM operator_actions WHERE subject = :proposal"
@@ -164,7 +171,8 @@ def test_a_shops_fees_are_paid_out_from_its_page(staff):
         re.search(r'href="([^"]*)">Pay out CNY fees', ada.get(f"/shop?id={world.shop}").text)[1]
     )
     form = ada.get(link)
-    assert (value_of(form, "amount"), "main: DE…3000" in form.text) == ("100.00", True)
+    assert value_of(form, "amount") == "100.00"
+    assert "main: DE…3000" in form.text
     fields = {"source": "fees", "currency": "CNY", "destination": "main", "reference": "p-1", "why": "x"}
     assert "is more than the 100.00 CNY" in ada.run(link, amount="100.01", **fields).text
     number = ada.run(link, amount="40", **fields).url.params["id"]

@@ -17,7 +17,9 @@ def test_the_list_shrinks_and_never_grows(staff):
     staff.harness.send_seller_requests(world.platform.removes_destination(sellers["ends"], "d-1"))
 
     outcome = staff.run(staff.ben, "proposal", "approve", number, "--json").json
-    assert (accepted(world), outcome["amount"], staff.unapproved()) == ({"stays"}, 6_000, set())
+    assert accepted(world) == {"stays"}
+    assert outcome["amount"] == 6_000
+    assert staff.unapproved() == set()
     assert {one["withdrawal"]: one["reasons"] for one in outcome["left_out"]} == {
         "freezes": ["frozen"],
         "thaws": ["frozen"],

@@ -154,7 +154,8 @@ def test_on_a_terminal_a_batch_asks_about_its_resets_and_shared_accounts(shop):
     declined = shop.run("ben", "proposal", "approve", shop.propose_batch(), stream=Terminal)
     assert "seller ann: operators reset the password" in declined.err
     assert "share an account number: bob, cy" in declined.err
-    assert (declined.exit_code, shop.cleared()) == (1, set())
+    assert declined.exit_code == 1
+    assert shop.cleared() == set()
 
 
 def test_a_script_on_a_terminal_is_not_asked_with_json(shop):
@@ -163,7 +164,9 @@ def test_a_script_on_a_terminal_is_not_asked_with_json(shop):
     assert "password_reset" in str(proposed.json["warnings"])
     [waiting] = [one for one in shop.run("ben", "proposal", "list", "--json").json if shop.shop in str(one)]
     approved = shop.run("ben", "proposal", "approve", waiting["proposal"], "--json", stream=Terminal)
-    assert (proposed.err, approved.err, shop.cleared()) == ("", "", {"ann"})
+    assert proposed.err == ""
+    assert approved.err == ""
+    assert shop.cleared() == {"ann"}
 
 
 def test_declining_a_proposed_request_by_its_event_rejects_the_proposal(shop, staff):
@@ -174,15 +177,18 @@ def test_declining_a_proposed_request_by_its_event_rejects_the_proposal(shop, st
     number, _ = staff.propose(staff.ada, *reset, "--event", event, "--identity-check", "call")
     assert refused.envelope.id in shop.run("ben", "proposal", "show", number).out
     assert shop.run("ben", *reset, "--event", event, "--cancel").exit_code == 0
-    assert (staff.state_of(number), staff.unapproved()) == ("rejected", set())
+    assert staff.state_of(number) == "rejected"
+    assert staff.unapproved() == set()
 
     shown = shop.run("sam", "seller", "show", shop.shop, "ann").out
-    assert (event in shown, refused.envelope.id in shown) == (False, True)
+    assert event not in shown
+    assert refused.envelope.id in shown
     page = staff.browser(staff.sam).read(f"/seller?shop={shop.shop}&id=ann")
     assert "Reset password Rejected" in page
     shop.withdraw("ann")
     assert shop.run("ben", *reset, "--event", refused.envelope.id, "--cancel", audited=True).exit_code == 0
-    assert (shop.left_out(shop.propose_batch()), shop.cleared()) == ({}, {"ann"})
+    assert shop.left_out(shop.propose_batch()) == {}
+    assert shop.cleared() == {"ann"}
 
 
 def reset_without_a_check(shop, seller):
@@ -223,7 +229,8 @@ def test_a_batch_of_the_last_release_leaves_out_a_reset_that_it_did_not_mention(
             "UPDATE proposals SET effect = effect #- '{0,details,batch,warnings}'"
             f" WHERE proposal_id = {number}"
         )
-    assert (shop.left_out(number), shop.cleared()) == ({"ann": ["password_reset"]}, {"bob"})
+    assert shop.left_out(number) == {"ann": ["password_reset"]}
+    assert shop.cleared() == {"bob"}
 
 
 def test_a_password_change_does_not_hide_the_limit(shop):
@@ -256,13 +263,15 @@ def test_a_warning_after_the_proposal_needs_both_operators_again(shop, staff, is
     number = shop.propose("ann")
     shop.send(shop.platform.requests_reset("ann"))
     refused = shop.run("ben", "proposal", "approve", number) if is_by_number else shop.approve("ben", "ann")
-    assert (refused.exit_code, shop.cleared()) == (1, set())
+    assert refused.exit_code == 1
+    assert shop.cleared() == set()
     assert "a password reset was requested" in refused.err
     staff.run_printed(staff.ben, re.search("`(holdfast .*)`", refused.err)[1])
     assert "a password reset was requested" in shop.approve("ben", "ann").out
     assert shop.cleared() == set()
     shop.approve("ada", "ann")
-    assert (shop.cleared(), staff.unapproved()) == ({"ann"}, set())
+    assert shop.cleared() == {"ann"}
+    assert staff.unapproved() == set()
 
 
 def test_a_proposal_of_the_last_release_is_approved_unless_it_hid_a_warning(shop):
@@ -295,11 +304,13 @@ def test_a_batch_mentions_a_revocation_and_is_not_approved_across_one(shop, staf
     number = shop.propose_batch()
     assert shop.run("sam", "shop", "key", "revoke", shop.shop, shop.add_a_key(), *WHY).exit_code == 0
     assert "a key of the shop was revoked" in shop.run("ben", "proposal", "show", number).out
-    assert (shop.left_out(number), shop.cleared()) == ({"ann": ["key_revoked"]}, set())
+    assert shop.left_out(number) == {"ann": ["key_revoked"]}
+    assert shop.cleared() == set()
 
     proposed = shop.run("ada", "withdrawal", "approve-batch", shop.shop, "--currency", "CNY", *WHY)
     assert "a key of the shop was revoked" in proposed.err
-    assert (shop.left_out(proposed.json["proposal"]), shop.cleared()) == ({}, {"ann"})
+    assert shop.left_out(proposed.json["proposal"]) == {}
+    assert shop.cleared() == {"ann"}
 
 
 def test_the_runbook_for_a_stolen_shop_key_keeps_the_money_from_the_thief(shop, staff):
@@ -323,7 +334,8 @@ def test_the_runbook_for_a_stolen_shop_key_keeps_the_money_from_the_thief(shop, 
     ]
     assert "GB82…5432" in staff.run_printed(staff.sam, listing.replace("2027-01-15", theft)).out
     assert staff.run_printed(staff.sam, freeze).exit_code == 0
-    assert (shop.left_out(shop.propose_batch()), shop.cleared()) == ({"eve": ["frozen"]}, {"bob"})
+    assert shop.left_out(shop.propose_batch()) == {"eve": ["frozen"]}
+    assert shop.cleared() == {"bob"}
     for step in (reject.replace("w-1", "w-eve"), remove, resume):
         ran = staff.run_printed(staff.ada, step)
         if approval := re.search(r"holdfast proposal approve \d+", ran.out):

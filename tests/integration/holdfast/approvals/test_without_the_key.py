@@ -27,7 +27,8 @@ def _no_key(staff, monkeypatch):
 
 def test_any_operator_gets_signed_evidence(staff, tmp_path):
     nothing = staff.run(staff.sam, "safeguarding", "--evidence", tmp_path)
-    assert (nothing.exit_code, "there are no records" in nothing.err) == (1, True)
+    assert nothing.exit_code == 1
+    assert "there are no records" in nothing.err
     of = {
         "kind": DayRecordKind.SAFEGUARDING,
         "subject": "",

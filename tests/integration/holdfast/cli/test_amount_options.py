@@ -41,7 +41,8 @@ def test_a_warning_reaches_the_operator_through_approvals(house, harness):
     harness.a_shop()
     second = fresh("second")
     added = house.ada("shop", "add", second)
-    assert (added.exit_code, added.err.startswith("holdfast: warning: ")) == (0, True), added.err
+    assert added.exit_code == 0, added.err
+    assert added.err.startswith("holdfast: warning: "), added.err
     assert harness.value("SELECT count(*) FROM shops WHERE shop_id = :shop", shop=second) == 1
 
 

@@ -60,7 +60,8 @@ def rolled_back(owner):
 
 def test_migrate_leaves_a_newer_schema_and_its_privileges_alone(set_up, rolled_back):
     ran = set_up("migrate")
-    assert (ran.exit_code, f"unchanged: revision {NEWER} is newer" in ran.err) == (0, True), ran.err
+    assert ran.exit_code == 0, ran.err
+    assert f"unchanged: revision {NEWER} is newer" in ran.err, ran.err
     assert "--finalize" not in ran.out
     reported = set_up("migrate", "--json").json
     assert [reported[name] for name in ("revision", "contraction_waiting", "roles_granted")] == [
@@ -77,7 +78,9 @@ def test_migrate_leaves_a_newer_schema_and_its_privileges_alone(set_up, rolled_b
 )
 def test_only_the_newer_release_finalizes_or_grants(set_up, rolled_back, command):
     ran = set_up(*command.split())
-    assert (ran.exit_code, "the newer release" in ran.err, ran.out) == (1, True, ""), ran.err
+    assert ran.exit_code == 1, ran.err
+    assert "the newer release" in ran.err, ran.err
+    assert ran.out == "", ran.err
     assert rolled_back()
 
 
@@ -92,7 +95,8 @@ def test_only_the_newer_release_finalizes_or_grants(set_up, rolled_back, command
 def test_migrate_refuses_a_schema_that_does_not_admit_it(set_up, owner, change, expected):
     owner.execute(change)
     ran = set_up("migrate")
-    assert (ran.exit_code, expected in ran.err) == (1, True), ran.err
+    assert ran.exit_code == 1, ran.err
+    assert expected in ran.err, ran.err
 
 
 @pytest.fixture
@@ -146,7 +150,8 @@ def test_other_commands_advise_no_statement_timeout_for_a_lock(set_up, database_
     with psycopg.connect(database_url) as other:
         other.execute("LOCK TABLE shops")
         ran = set_up("shop", "list")
-    assert (ran.exit_code, "repeat the command when that transaction has ended" in ran.err) == (1, True)
+    assert ran.exit_code == 1
+    assert "repeat the command when that transaction has ended" in ran.err
 
 
 def test_a_login_without_special_rights_sees_the_open_transaction(owner, database_url, monkeypatch):

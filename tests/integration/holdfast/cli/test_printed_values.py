@@ -90,7 +90,9 @@ def test_seller_show_knows_a_seller_with_money_who_never_enrolled(set_up, harnes
     shop = harness.a_shop()
     harness.released_order(shop, splits={"s-1": 1_250})
     shown = set_up("seller", "show", shop, "s-1", "--json").json
-    assert (shown["enrolled_at"], shown["locked"], shown["failed_attempts"]) == (None, False, 0)
+    assert shown["enrolled_at"] is None
+    assert shown["locked"] is False
+    assert shown["failed_attempts"] == 0
     assert shown["balances"] == {"CNY": {"held": 0, "available": 1_250, "in_payout": 0, "owed": 0}}
     printed = set_up("seller", "show", shop, "s-1").out
     assert "has not enrolled" in printed

@@ -90,7 +90,9 @@ def test_topology_verify_fails_until_it_is_applied(
     assert "run `holdfast topology apply`" in too_early.err
     assert holdfast("topology", "apply").exit_code == 0
     after = holdfast("topology", "verify", "--json")
-    assert (after.exit_code, after.json["ok"], after.json["findings"]) == (0, True, [])
+    assert after.exit_code == 0
+    assert after.json["ok"] is True
+    assert after.json["findings"] == []
     assert "HOLDFAST_BROKER_MANAGEMENT_URL" in after.json["not_checked"][0]
     assert "not checked: bindings" in holdfast("topology", "verify").out
 
@@ -120,7 +122,8 @@ def test_topology_verify_and_doctor_see_through_the_management_api_what_amqp_hid
     _check_pruning(registered, broker_url)
     monkeypatch.setenv("HOLDFAST_BROKER_MANAGEMENT_URL", "http://nobody:secret@127.0.0.1:1")
     refused = registered("topology", "verify")
-    assert (refused.exit_code, refused.err.count("\n")) == (1, 1)
+    assert refused.exit_code == 1
+    assert refused.err.count("\n") == 1
     assert "HOLDFAST_BROKER_MANAGEMENT_URL" in refused.err
     assert "secret" not in refused.err
 
@@ -133,7 +136,8 @@ def test_doctors_advice_restores_a_missing_shop_queue(registered: Holdfast, brok
     with channel(broker_url) as open_channel:
         open_channel.queue_delete("events.acme")
     missing = shops()
-    assert (missing["ok"], missing["detail"]) == (False, "missing event queues: events.acme")
+    assert missing["ok"] is False
+    assert missing["detail"] == "missing event queues: events.acme"
     assert missing["remedy"] == "run `holdfast topology apply`"
     assert registered("topology", "apply", "--json").json["new_shop_queues"] == ["events.acme"]
     assert shops()["ok"]
@@ -154,7 +158,8 @@ def _check_pruning(registered: Holdfast, broker_url: str) -> None:
     with pytest.MonkeyPatch.context() as shell:
         shell.setenv("HOLDFAST_PROTECTION_DAY_SECONDS", "70000")
         refused = registered("topology", "prune")
-    assert (refused.exit_code, f"set it to {DAY_SECONDS}" in refused.err) == (2, True)
+    assert refused.exit_code == 2
+    assert f"set it to {DAY_SECONDS}" in refused.err
     pruned = registered("topology", "prune", "--json").json
     assert (pruned["waiting"], pruned["deleted"]) == (lanes[:1], lanes[1:])
     with channel(broker_url) as open_channel:
@@ -319,7 +324,8 @@ def test_doctor_finds_what_is_missing_and_says_how_to_fix_it(
     monkeypatch.setenv("HOLDFAST_PROTECTION_DAY_SECONDS", "2")
     ran = registered("doctor", "--json")
     checks = {check["name"]: check for check in ran.json["checks"]}
-    assert (ran.exit_code, ran.json["ok"]) == (1, False)
+    assert ran.exit_code == 1
+    assert ran.json["ok"] is False
     assert {name for name, check in checks.items() if check["ok"]} >= {
         "settings",
         "database",
@@ -356,7 +362,8 @@ def test_a_database_that_was_not_migrated_is_doctors_finding(
         checks = {check["name"]: check for check in holdfast("doctor", "--json").json["checks"]}
         assert checks["schema"]["remedy"] == "run `holdfast migrate`"
         refused = holdfast("audit")
-        assert (refused.exit_code, refused.err.count("\n")) == (1, 1)
+        assert refused.exit_code == 1
+        assert refused.err.count("\n") == 1
     finally:
         with engine.begin() as connection:
             connection.execute(text("UPDATE alembic_version SET version_num = :v"), {"v": kept})

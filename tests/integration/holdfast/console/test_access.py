@@ -63,18 +63,22 @@ def test_every_route_needs_a_login_and_sends_the_security_headers(stranger):
         assert {name: headers[name] for name in HEADERS} == HEADERS, path
         assert headers["cache-control"] == ("no-cache" if "static" in path else "no-store")
     policy = HEADERS["Content-Security-Policy"]
-    assert ("default-src 'none'" in policy, "frame-ancestors 'none'" in policy) == (True, True)
-    assert ("script" in policy, "unsafe" in policy) == (False, False)
+    assert "default-src 'none'" in policy
+    assert "frame-ancestors 'none'" in policy
+    assert "script" not in policy
+    assert "unsafe" not in policy
 
 
 @pytest.mark.parametrize("path", FORMS)
 def test_every_form_needs_its_own_token_and_origin(ada, ben, path):
     for token in ("", "é", ben.csrf):
         response = ada.post(path, data={"csrf": token})
-        assert (response.status_code, "form has expired" in response.text) == (403, True)
+        assert response.status_code == 403
+        assert "form has expired" in response.text
     for origin in ("http://shop.example", "null", "http://127.0.0.1"):
         response = ada.post(path, data={"csrf": ada.csrf}, headers={"Origin": origin})
-        assert (response.status_code, "another site" in response.text) == (403, True)
+        assert response.status_code == 403
+        assert "another site" in response.text
     assert is_logged_in(ada)
 
 
@@ -89,11 +93,9 @@ def test_a_login_returns_to_the_page_that_was_asked_for_but_never_leaves_the_con
     response = stranger.log_in(office.ada.login, office.ada.password, str(asked))
     assert response.url.raw_path == b"/seller?shop=lantern&id=s-1"
     cookie = response.history[0].headers["set-cookie"]
-    assert ("HttpOnly" in cookie, "SameSite=lax" in cookie, office.ada.password in cookie) == (
-        True,
-        True,
-        False,
-    )
+    assert "HttpOnly" in cookie
+    assert "SameSite=lax" in cookie
+    assert office.ada.password not in cookie
     for elsewhere in ("//shop.example", "/%5Cshop.example", "https://shop.example", "/%09/shop.example"):
         form = {"csrf": value_of(stranger.get("/login"), "csrf"), "login": office.ada.login}
         form["password"] = office.ada.password
@@ -123,7 +125,8 @@ def test_wrong_credentials_are_refused_alike(office, stranger, monkeypatch):
     )
     for login, password in (*tries, (f"{office.ada.login}&password=x", "' host='"), ("x" * 1_001, "y")):
         status, text = refusal(stranger, login, password)
-        assert (status, "Wrong login or password" in text) == (403, True)
+        assert status == 403
+        assert "Wrong login or password" in text
 
 
 @pytest.mark.parametrize(
@@ -194,7 +197,8 @@ def test_a_refusal_is_recognised_in_any_language_of_the_server(office, message, 
         Browser(url) as browser,
     ):
         found = refusal(browser, "ada", "anything")
-    assert (found[0], shown in found[1]) == (status, True), found
+    assert found[0] == status, found
+    assert shown in found[1], found
 
 
 def test_a_server_that_does_not_check_the_password_admits_nobody(office):
@@ -253,7 +257,8 @@ def test_sessions_are_limited_in_number(office, stranger, monkeypatch):
         ]
         assert [is_logged_in(one) for one in browsers] == [False, True, True, True]
         status, text = refusal(stranger, office.ben.login, office.ben.password)
-        assert (status, "Too many operators" in text) == (503, True)
+        assert status == 503
+        assert "Too many operators" in text
 
 
 def test_failed_logins_are_rate_limited(office, stranger, clock):
@@ -315,7 +320,8 @@ def test_a_login_works_only_for_the_person_whom_the_proxy_names(office):
         assert value_of(send("/login", "ada"), "login") == ada.login
         for people in ((), ("ben",), ("sam",), ("ada", "ben")):
             refused = send("/login", *people, login=ada.login, password=ada.password)
-            assert (refused.status_code, "holdfast-session" in str(refused.headers)) == (403, False), people
+            assert refused.status_code == 403, people
+            assert "holdfast-session" not in str(refused.headers), people
         assert send("/login", "ada", login=ada.login, password="wrong").status_code == 403
         session = send("/login", "Ada", login=ada.login, password=ada.password).headers["set-cookie"]
         session = session.partition(";")[0]

@@ -10,7 +10,8 @@ CLAWBACK = "/actions/clawback?shop=lantern&seller=s-3"
 
 def proposed(response):
     """Return the number of the proposal that an action became."""
-    assert (response.url.path, "Awaits approval" in response.text) == ("/proposal", True), text_of(response)
+    assert response.url.path == "/proposal", text_of(response)
+    assert "Awaits approval" in response.text, text_of(response)
     return response.url.params["id"]
 
 
@@ -26,7 +27,8 @@ def test_an_amount_is_typed_in_major_units_shown_and_booked_once(office, ada):
     assert clawbacks(office, "once") == []
     token = value_of(review, "token")
     done = ada.submit("/confirm", token=token, amount="99")
-    assert (done.url.path, "Done: clawed back 10.50 EUR" in text_of(done)) == ("/seller", True)
+    assert done.url.path == "/seller"
+    assert "Done: clawed back 10.50 EUR" in text_of(done)
     assert ada.submit("/confirm", token=token).status_code == 409
     assert clawbacks(office, "once") == [(1_050, "ada", None)]
 
@@ -52,13 +54,15 @@ def test_a_confirmation_belongs_to_its_session(ada, ben):
 def test_a_wrong_value_is_named_and_the_form_keeps_the_rest(ada, changes, message):
     form = {"amount": "7.25", "currency": "EUR", "why": "kept"} | changes
     response = ada.submit(CLAWBACK, **form)
-    assert (response.status_code, message in text_of(response)) == (422, True), text_of(response)
+    assert response.status_code == 422, text_of(response)
+    assert message in text_of(response), text_of(response)
     assert value_of(response, "amount") == form["amount"]
 
 
 def test_a_refusal_returns_to_the_form(ada):
     response = ada.run(CLAWBACK, amount="1", currency="USD", why="other currency")
-    assert (response.status_code, "has EUR only" in text_of(response)) == (422, True)
+    assert response.status_code == 422
+    assert "has EUR only" in text_of(response)
     assert value_of(response, "why") == "other currency"
 
 
@@ -75,7 +79,8 @@ def test_approval_needs_another_operator_the_role_the_password_and_the_preview(o
     }
     for message, response in refusals.items():
         alert = response.text.partition('role="alert">')[2].partition("</p>")[0]
-        assert (response.status_code >= 400, message in alert) == (True, True), alert
+        assert response.status_code >= 400, alert
+        assert message in alert, alert
     assert clawbacks(office, "fraud") == []
     approved = text_of(ben.approve(number, office.ben.password, why="checked"))
     assert "is approved and executed" in approved
@@ -115,7 +120,8 @@ def test_a_preview_has_old_and_new_values_and_only_its_own_page_has_the_whole_ac
     assert "NL91ABNA" not in ben.read("/approvals")
     ben.submit(f"/proposal/reject?id={number}")
     text = ben.read(f"/proposal?id={number}")
-    assert (text.count("NL91…4300"), "NL91ABNA" in text) == (2, False)
+    assert text.count("NL91…4300") == 2
+    assert "NL91ABNA" not in text
 
 
 def test_a_seller_is_frozen_by_one_unfrozen_by_two_and_unlocked(office, ben, sam):
@@ -128,7 +134,8 @@ def test_a_seller_is_frozen_by_one_unfrozen_by_two_and_unlocked(office, ben, sam
         "UPDATE sellers SET locked_by_failures = true, failed_attempts = 9 WHERE seller_id = 's-4'"
     )
     text = sam.read("/seller?shop=lantern&id=s-4")
-    assert ("is frozen since" in text, "is locked after 9 wrong passwords" in text) == (False, True)
+    assert "is frozen since" not in text
+    assert "is locked after 9 wrong passwords" in text
     assert "Seller s-4 9 wrong passwords" in sam.read("/todo?kind=locked_sellers")
     assert "is locked after" not in text_of(sam.run(f"/actions/unlock?{seller}", why="verified"))
 
@@ -155,7 +162,8 @@ def test_a_withdrawal_over_its_limit_is_approved_by_two_with_their_passwords(off
     assert "needs review" in ada.read("/withdrawal?shop=lantern&id=w-90")
     assert ben.run(path, office.ben.password, why="agreed").url.path == "/withdrawal"
     text = ada.read("/withdrawal?shop=lantern&id=w-90")
-    assert ("about to go to the bank" in text, "agreed to approve the withdrawal" in text) == (True, True)
+    assert "about to go to the bank" in text
+    assert "agreed to approve the withdrawal" in text
 
 
 def test_credits_in_suspense_are_matched_and_returned(office, ada, ben):
@@ -201,6 +209,7 @@ def test_nothing_is_changed_until_logins_are_enforced(office, ada):
         assert "read-only" in ada.read("/bank")
         for path in ("/actions/pause", "/confirm", "/proposal/approve?id=1", "/proposal/reject?id=1"):
             response = ada.submit(path, why="early", token=token)
-            assert (response.status_code, "read-only until" in response.text) == (409, True)
+            assert response.status_code == 409
+            assert "read-only until" in response.text
     finally:
         office.harness.execute("UPDATE deployment SET proven_since = :since", since=since)

@@ -33,7 +33,8 @@ def finish(office, ada, ben):
         response = ada.run(f"/actions/{path}", office.ada.password, why="a test", **form)
         if response.url.path == "/proposal":
             response = ben.approve(response.url.params["id"], office.ben.password)
-        assert (response.status_code, 'role="status"' in response.text) == (200, True), text_of(response)
+        assert response.status_code == 200, text_of(response)
+        assert 'role="status"' in response.text, text_of(response)
         return text_of(response)
 
     return finish
@@ -47,13 +48,15 @@ def test_every_form_asks_for_all_that_its_command_requires_and_reads_without_a_s
         text = ada.read(f"/actions/{name}")
         assert not re.search(r"stdin|[Mm]inor units|repeatable|(?<!\S)--[a-z]", text), text
         refused = ada.submit(f"/actions/{name}")
-        assert (refused.status_code, "fill it in" in refused.text) == (422, True), name
+        assert refused.status_code == 422, name
+        assert "fill it in" in refused.text, name
 
 
 def test_every_button_names_a_form():
     templates = "".join(path.read_text() for path in Path(holdfast.console.__file__).parent.rglob("*.html"))
     named = set(re.findall(r'ui\.action\("([^"]*)"', templates))
-    assert (len(named) > 20, named - FORMS.keys()) == (True, set())
+    assert len(named) > 20
+    assert named - FORMS.keys() == set()
 
 
 @pytest.mark.parametrize("typed", ["1234.5", "1,234.50", "1234.50 EUR"])
@@ -80,7 +83,8 @@ def test_an_amount_may_be_typed_as_the_console_prints_it(ada, typed):
 )
 def test_an_error_names_the_field_by_its_label(ada, path, form, message):
     response = ada.submit(f"/actions/{path}", why="x", **form)
-    assert (response.status_code, message in text_of(response)) == (422, True), text_of(response)
+    assert response.status_code == 422, text_of(response)
+    assert message in text_of(response), text_of(response)
 
 
 def test_the_linked_record_cannot_be_edited_and_change_keeps_what_was_typed(ada):
@@ -165,7 +169,8 @@ def test_an_operator_is_asked_again_if_the_facts_have_changed(office, ada, finis
     review = ada.submit("/actions/clawback?shop=lantern&seller=s-2", amount="3", currency="EUR", why="stale")
     finish("clawback?shop=lantern&seller=s-2", amount="1", currency="EUR")
     again = ada.submit("/confirm", token=value_of(review, "token"))
-    assert (again.status_code, "The facts have changed" in again.text) == (409, True)
+    assert again.status_code == 409
+    assert "The facts have changed" in again.text
     booked = "SELECT amount_minor FROM claims WHERE reason = 'stale'"
     assert office.harness.execute(booked) == []
     ada.submit("/confirm", token=value_of(again, "token"))
@@ -196,4 +201,5 @@ def test_a_reviewer_compares_names_from_the_confirmation(office, ada, sam):
     assert "Verified name Eve <b>Stranger Holder of" in text_of(ada.submit(button))
     assert "needs the role finance" in text_of(sam.submit(button))
     proposal = ada.submit("/confirm", token=value_of(review, "token"), password=office.ada.password)
-    assert (proposal.url.path, html.escape(button) in proposal.text) == ("/proposal", True)
+    assert proposal.url.path == "/proposal"
+    assert html.escape(button) in proposal.text

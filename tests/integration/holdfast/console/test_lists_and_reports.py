@@ -71,11 +71,14 @@ def test_lists_filter_by_shop_seller_state_and_day(ada):
         return sorted(row[column] for row in download(ada, f"/{what}.csv?{query}"))
 
     assert ids("state=unpaid") == ["o-2000", "o-2001"]
-    assert (ids("state=disputed"), ids("state=disputed&shop=lantern")) == (["o-1000", "o-1001"], ["o-1001"])
+    assert ids("state=disputed") == ["o-1000", "o-1001"]
+    assert ids("state=disputed&shop=lantern") == ["o-1001"]
     assert ids("state=unpaid&seller=s-4") == ["o-2001"]
     assert ids("state=in_review", "withdrawals", "withdrawal_id") == ["w-90"]
-    assert (ids("state=settled&seller=s-3", "refunds"), ids("state=failed", "refunds")) == (["o-1002"], [])
-    assert (ids("state=open&seller=s-2", "disputes"), ids("state=overdue", "disputes")) == (["o-1001"], [])
+    assert ids("state=settled&seller=s-3", "refunds") == ["o-1002"]
+    assert ids("state=failed", "refunds") == []
+    assert ids("state=open&seller=s-2", "disputes") == ["o-1001"]
+    assert ids("state=overdue", "disputes") == []
     day = datetime.fromisoformat(download(ada, "/orders.csv?shop=other")[0]["received_at"]).date()
     assert ids(f"shop=other&from={day}&to={day}") == ["o-1000"]
     assert ids(f"shop=other&from={day + timedelta(1)}") == ids(f"shop=other&to={day - timedelta(1)}") == []
@@ -111,7 +114,8 @@ def test_a_complaint_stays_text_on_the_page_and_in_a_spreadsheet(ada):
 )
 def test_a_bad_filter_is_explained(ada, path, status, says):
     response = ada.get(path)
-    assert (response.status_code, says in text_of(response)) == (status, True)
+    assert response.status_code == status
+    assert says in text_of(response)
 
 
 def test_a_shops_page_has_its_balances_and_terms(office, ada):
@@ -140,7 +144,8 @@ def test_the_journal_names_orders_and_withdrawals_and_adds_up_to_the_trial_balan
     day = datetime.now(UTC).date() - timedelta(days=10)
     earlier = download(ada, f"/reports/journal.csv?shop=lantern&to={day}")
     later = download(ada, f"/reports/journal.csv?shop=lantern&from={day + timedelta(1)}")
-    assert (earlier + later, bool(earlier)) == (journal, True)
+    assert earlier + later == journal
+    assert earlier
     assert balances(download(ada, f"/reports/trial-balance.csv?shop=lantern&to={day}")) == balances(earlier)
     by_bank = "/reports/trial-balance.csv?cash=bank-day&chargebacks=net"
     assert {row["status"] for row in download(ada, by_bank)} == {"provisional"}

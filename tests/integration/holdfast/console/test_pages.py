@@ -194,7 +194,8 @@ def test_every_kind_of_task_lists_its_cases(office):
 )
 def test_one_box_finds_each_kind_of_record(ada, wanted, path, says):
     response = ada.get("/search", params={"q": wanted})
-    assert (response.url.path, says in text_of(response)) == (path, True), text_of(response)
+    assert response.url.path == path, text_of(response)
+    assert says in text_of(response), text_of(response)
 
 
 def test_a_transfer_and_an_emitted_event_are_found_by_their_ids(office, ada):
@@ -282,7 +283,8 @@ def test_a_body_is_shown_only_on_request_to_finance_or_admin_masked_and_bounded(
     path = f"/quarantine/message?id={a_message(office.harness, body=body)}"
     assert "~~~" not in ada.read(path) + sam.read(path)
     refused = sam.submit(path)
-    assert (refused.status_code, "~~~" in refused.text) == (403, False)
+    assert refused.status_code == 403
+    assert "~~~" not in refused.text
     shown = ada.submit(path)
     assert '{"iban": "NL91…4300", "new_password": "[hidden]", "x": "<b>\\x1b\\xff~~~' in text_of(shown)
     assert "<b>" not in shown.text
@@ -316,7 +318,8 @@ def test_text_from_outside_stays_text(office, ada):
         page = response.text
         assert response.status_code == (404 if path.startswith("/withdrawal") else 200), path
         assert "&lt;script&gt;&#34;&#39;&amp;x=/../{{7*7}}" in page, path
-        assert ("<script" in page, "\u202e" in page) == (False, False), path
+        assert "<script" not in page, path
+        assert "\u202e" not in page, path
 
 
 def test_bad_addresses_get_a_message_and_never_a_server_error(office, ada):

@@ -80,4 +80,6 @@ def test_an_erased_seller_is_listed_as_erased(ada, shop):
     assert f"gone {shop.id} Erased here {shop.id} Enrolled" in ada.read(f"/sellers?shop={shop.id}")
     assert "Password set" not in ada.read(f"/seller?shop={shop.id}&id=gone")
     [row] = download(ada, f"/sellers.csv?shop={shop.id}&state=erased")
-    assert (row["seller"], row["state"], bool(row["erased_at"])) == ("gone", "enrolled", True)
+    assert row["seller"] == "gone"
+    assert row["state"] == "enrolled"
+    assert row["erased_at"]

@@ -109,7 +109,9 @@ def test_only_the_newest_fifty_are_read(sam, shop):
     shop.harness.execute("ANALYZE password_attempts")
     shop.harness.send_seller_requests(shop.platform.requests_reset("s-1"))
     rows = requests(sam, shop)
-    assert (len(rows), rows[0], rows[-1]) == (50, "Remove destination 48 Rejected", "Reset password Open")
+    assert len(rows) == 50
+    assert rows[0] == "Remove destination 48 Rejected"
+    assert rows[-1] == "Reset password Open"
     rows_read = text("""SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables
                         WHERE relid = 'password_attempts'::regclass""")
     with shop.harness.engine.begin() as connection:

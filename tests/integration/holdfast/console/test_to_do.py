@@ -46,16 +46,19 @@ def test_the_missing_deposit_is_exactly_what_funds_every_order(  # noqa: PLR0917
     shop.settle(*(line("payment", order, fee=200) for order in orders), *(line(**one) for one in others))
     assert f"{shop.id} lacks {expected / 100:.2f} {currency}" in ada.read("/")
     shop.deposit(expected - 1)
-    assert (missing_deposit(shop), 0 in shop.credited(*orders)) == (1, True)
+    assert missing_deposit(shop) == 1
+    assert 0 in shop.credited(*orders)
     shop.deposit(1)
-    assert (missing_deposit(shop), shop.credited(*orders)) == (0, [10_000] * 3)
+    assert missing_deposit(shop) == 0
+    assert shop.credited(*orders) == [10_000] * 3
     assert "deposit" not in ada.read("/")
 
 
 def test_several_currencies_share_one_table(office, ada):
     CardShop(office.harness, currency="JPY").order(5_000)
     text = ada.read("/")
-    assert (text.count("Owed to sellers"), "JPY 0 0 0 0 0 5,000" in text) == (1, True)
+    assert text.count("Owed to sellers") == 1
+    assert "JPY 0 0 0 0 0 5,000" in text
 
 
 def test_a_process_is_listed_until_it_runs_and_again_once_it_stops(office, ada):
@@ -88,7 +91,8 @@ def test_a_statement_is_missing_after_the_longest_weekend_or_while_it_lacks_entr
 
     assert "Nothing is left" in listed("first_day = current_date - 5, last_day = current_date - 5")
     text = listed("first_day = current_date - 6, last_day = current_date - 6")
-    assert ("EUR account …0001 at sim has no statement after" in text, ACCOUNT in text) == (True, False)
+    assert "EUR account …0001 at sim has no statement after" in text
+    assert ACCOUNT not in text
     assert "Nothing is left" in listed("last_day = current_date, closed_at = NULL")
     assert "lacks entries" in listed("received_at = now() - interval '61 minutes'")
     assert "1 Get missing statements" in ada.read("/")
@@ -116,7 +120,8 @@ def test_an_item_links_to_its_list_and_goes_with_its_cause(office, ada, title, c
     office.harness.execute(cause)
     path = ada.get("/").text.partition(f'">{title}')[0].rpartition('href="')[2]
     text = ada.read(path)
-    assert (title in text, "Nothing is left" in text) == (True, False)
+    assert title in text
+    assert "Nothing is left" not in text
     office.harness.execute(end)
     assert title not in ada.read("/")
 
@@ -184,7 +189,8 @@ def test_a_transfer_that_quotes_two_orders_is_offered_their_split_and_no_other_o
     response = ada.get("/suspense?id=L-910")
     text = ada.read("/suspense?id=L-910")
     assert "o-3001 of lantern Quoted as LANTERN-3001 30.00 EUR o-3002 of lantern" in text
-    assert ("Together Exactly the credit 75.00 EUR Split" in text, "o-3003" in text) == (True, False)
+    assert "Together Exactly the credit 75.00 EUR Split" in text
+    assert "o-3003" not in text
     assert "order=o-3001%0Ao-3002" in response.text
     assert [hint.order for hint in entry(office, "L-910").hints] == ["o-3001", "o-3002"]
 
@@ -198,4 +204,5 @@ def test_every_quoted_order_is_listed_whatever_its_state_and_however_it_is_writt
     assert [one.order for one in entry(office, "L-940").quoted] == [f"o-40{n}" for n in (7, *range(7))]
     shown = ada.read("/suspense?id=L-940")
     assert "Quoted as LANTERN-400, but already paid or cancelled" in shown
-    assert ("The credit is 0.50 EUR short of them all" in shown, "Split" in shown) == (True, False)
+    assert "The credit is 0.50 EUR short of them all" in shown
+    assert "Split" not in shown

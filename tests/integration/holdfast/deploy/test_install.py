@@ -151,7 +151,8 @@ def run_the_jobs(machine, monkeypatch, capsys):
         exit_code, printed = run(job.login.name, *job.arguments, *folder)
         assert exit_code == 0 or "no statement has been closed" in printed, printed
     exit_code, printed = run("audit", "shop", "add", "mine", "--reference-prefix", "MINE")
-    assert (exit_code, "operator" in printed) == (1, True), printed
+    assert exit_code == 1, printed
+    assert "operator" in printed, printed
 
 
 def not_checked(report):
@@ -288,7 +289,8 @@ class TestEmptyServers:
         for step in ("payout.env", "holdfast_escrow_login", "virtual host holdfast", "holdfast-query (new)"):
             assert step in printed
         assert state_of(servers, tmp_path) == before
-        assert (servers.api("GET", "vhosts"), (tmp_path / "etc").exists()) == ([], False)
+        assert servers.api("GET", "vhosts") == []
+        assert not (tmp_path / "etc").exists()
 
     @pytest.mark.parametrize(
         ("prepare", "operators", "expected"),
@@ -316,7 +318,8 @@ class TestEmptyServers:
         servers.sql(prepare)
         before = state_of(servers, tmp_path)
         exit_code, printed = init(tmp_path, *first, *(f"--operator={name}" for name in operators))
-        assert (exit_code != 0, expected in printed) == (True, True), printed
+        assert exit_code != 0, printed
+        assert expected in printed, printed
         assert state_of(servers, tmp_path) == before
 
     def test_no_stream_is_declared_if_streams_are_off(self, servers, init, first, tmp_path, monkeypatch):
@@ -325,7 +328,8 @@ class TestEmptyServers:
         monkeypatch.setenv("HOLDFAST_BROKER_STREAMS", "false")
         operators = ("--operator", "ada", "--operator", f"ben={verifier}")
         exit_code, printed = init(tmp_path, *first, *operators, "--for", "kubernetes")
-        assert (exit_code, "warning" in printed) == (0, False), printed
+        assert exit_code == 0, printed
+        assert "warning" not in printed, printed
         psycopg.connect(servers.database_url("ben")).close()
         written = yaml.safe_load_all((tmp_path / "secrets.yaml").read_text())
         [shared] = [one for one in written if one["metadata"]["name"] == "holdfast-schema"]
@@ -377,7 +381,8 @@ class TestEmptyServers:
         options = (*first, "--operator", "ada", "--operator", "ben", "--dry-run")
         exit_code, printed = init(tmp_path, *options)
         [(needs_option,)] = servers.sql("SELECT current_setting('server_version_num')::int >= 160000")
-        assert (exit_code, "lacks the ADMIN option" in printed) == (int(needs_option), needs_option), printed
+        assert exit_code == int(needs_option), printed
+        assert ("lacks the ADMIN option" in printed) == needs_option, printed
         for remedy in re.findall(r"GRANT .+", printed):
             servers.sql(remedy)
         assert init(tmp_path, *options)[0] == 0
@@ -386,7 +391,8 @@ class TestEmptyServers:
         self, servers, init, first, tmp_path
     ):
         exit_code, printed = init(tmp_path)
-        assert (exit_code, "name the certificate authority with --ca-file" in printed) == (1, True), printed
+        assert exit_code == 1, printed
+        assert "name the certificate authority with --ca-file" in printed, printed
         closed = f"amqps://{HOST}:{servers.ports['bank']}/holdfast"
         assert "check --broker-url" in init(tmp_path, *first, "--broker-url", closed)[1]
         assert list(tmp_path.iterdir()) == []
@@ -593,7 +599,8 @@ class TestInterruptedInstallation:
         [keygen] = re.findall(r"`python (-m .+?)`", init(folder)[1])
         public_key = subprocess.check_output([sys.executable, *keygen.split()], text=True)
         exit_code, printed = init(folder)
-        assert (exit_code, f"bank key add hausbank --ed25519 {public_key}" in printed) == (0, True), printed
+        assert exit_code == 0, printed
+        assert f"bank key add hausbank --ed25519 {public_key}" in printed, printed
 
     def test_after_a_rollback_it_keeps_the_newer_releases_permissions(self, servers, init, folder):
         path = "permissions/holdfast/holdfast-escrow"
@@ -603,8 +610,10 @@ class TestInterruptedInstallation:
         servers.sql("UPDATE alembic_version SET version_num = '9001'", "holdfast")
         exit_code, printed = init(folder)
         servers.sql(f"UPDATE alembic_version SET version_num = '{head_revision()}'", "holdfast")
-        assert (exit_code, servers.api("GET", path)) == (0, newer), printed
-        assert (init(folder)[0], servers.api("GET", path)) == (0, own)
+        assert exit_code == 0, printed
+        assert servers.api("GET", path) == newer, printed
+        assert init(folder)[0] == 0
+        assert servers.api("GET", path) == own
 
     def test_a_second_installation_on_its_broker_follows_the_advice(
         self, servers, init, folder, tmp_path, monkeypatch
@@ -622,7 +631,8 @@ class TestInterruptedInstallation:
         options += ("--broker-url", f"{servers.broker_url}-next")
         before = state_of(servers, folder), servers.api("GET", "vhosts/holdfast/permissions")
         exit_code, printed = init(tmp_path / "etc", *options)
-        assert (exit_code, "another installation with the schema `public`" in printed) == (1, True), printed
+        assert exit_code == 1, printed
+        assert "another installation with the schema `public`" in printed, printed
         monkeypatch.setenv("HOLDFAST_DATABASE_SCHEMA", "staging")
         exit_code, printed = init(tmp_path / "etc", *options)
         servers.sql("DROP DATABASE holdfast_next WITH (FORCE)")
@@ -656,12 +666,14 @@ class TestInterruptedInstallation:
             path.write_text(re.sub(f"HOLDFAST_{line}=.*", replacement, path.read_text()))
         before = state_of(servers, tmp_path)
         exit_code, printed = init(tmp_path)
-        assert (exit_code, expected in printed) == (1, True), printed
+        assert exit_code == 1, printed
+        assert expected in printed, printed
         assert state_of(servers, tmp_path) == before
 
     def test_an_empty_folder_or_another_database_stops_it(self, servers, init, folder, tmp_path, monkeypatch):
         exit_code, printed = init(tmp_path, "--ca-file", servers.ca.file)
-        assert (exit_code, "secrets that are in use are missing" in printed) == (1, True), printed
+        assert exit_code == 1, printed
+        assert "secrets that are in use are missing" in printed, printed
         assert list(tmp_path.iterdir()) == []
         assert "says kubernetes: leave out --for" in init(folder, "--for", "host")[1]
         assert "is for https://holdfast-bank:8700" in init(folder, "--bank-url", "https://bank.invalid")[1]

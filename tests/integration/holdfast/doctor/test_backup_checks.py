@@ -196,7 +196,8 @@ def test_a_mistyped_limit_is_an_error_and_keeps_the_alert_on(server):
     server.configure(holdfast__database_backup_hours="26h")
     found = server.examine()["backups"]
     gauges = server.gauges()
-    assert (found.ok, found.detail) == (False, "`holdfast.database_backup_hours` is not a number of hours")
+    assert found.ok is False
+    assert found.detail == "`holdfast.database_backup_hours` is not a number of hours"
     assert gauges["holdfast_backup_age_seconds database"] > gauges["holdfast_backup_max_age_seconds database"]
 
 

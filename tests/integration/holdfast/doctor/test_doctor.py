@@ -337,7 +337,8 @@ def test_a_few_waiting_messages_are_shown_even_if_a_consumer_holds_them(
 ) -> None:
     def detail() -> str:
         [found] = check_shops()
-        assert (found.ok, found.remedy) == (True, "")
+        assert found.ok is True
+        assert found.remedy == ""
         return found.detail
 
     shop = fresh("hung")

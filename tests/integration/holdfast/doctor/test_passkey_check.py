@@ -76,8 +76,10 @@ def test_a_new_host_name_strands_a_passkey_until_it_is_reset(set_up, harness, sh
 def test_the_page_needs_a_host_name(harness, shop):
     for url in ("http://127.0.0.1:8490", "http://[::1]"):
         found = examine(harness, url)
-        assert (found.level, "has the IP address" in found.detail) == ("error", True)
-        assert (f"host name {HOST}," in found.remedy, "reset" in found.remedy) == (True, False)
+        assert found.level == "error"
+        assert "has the IP address" in found.detail
+        assert f"host name {HOST}," in found.remedy
+        assert "reset" not in found.remedy
     found = examine(harness, None)
     assert (found.level, found.detail) == ("warning", "not checked: HOLDFAST_SELLERS_URL is not set")
 
@@ -85,7 +87,8 @@ def test_the_page_needs_a_host_name(harness, shop):
 def test_the_term_and_stored_passkeys_need_the_page(set_up, harness, shop):
     set_up("shop", "page", "disable", shop.id)
     found = examine(harness, ORIGIN)
-    assert (found.level, f"not enabled for {shop.id}" in found.detail) == ("error", True)
+    assert found.level == "error"
+    assert f"not enabled for {shop.id}" in found.detail
     execute(harness, UpdateShop(shop=shop.id, require_passkey=False))
     assert examine(harness, ORIGIN).level == "warning"
     enable_page(set_up, shop)

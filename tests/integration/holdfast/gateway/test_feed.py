@@ -90,13 +90,15 @@ def test_no_order_of_commits_skips_or_repeats_an_event(engine, poller, commits):
 
 
 def test_an_empty_feed_has_a_cursor_and_events_older_than_transaction_ids_come_first(poller):
-    assert (poller.poll(), bool(poller.cursor)) == ([], True)
+    assert poller.poll() == []
+    assert poller.cursor
     new = poller.commit()
     old = sorted(poller.commit(xact="NULL") for _ in range(5))
     poller.receive([new, *old])
     assert poller.received == [*old, new]
     cursor = poller.cursor
-    assert (poller.poll(), poller.cursor) == ([], cursor)
+    assert poller.poll() == []
+    assert poller.cursor == cursor
 
 
 @pytest.mark.parametrize("is_replayed", [False, True])
@@ -111,7 +113,8 @@ def test_after_a_restore_events_with_reused_transaction_ids_are_served(poller, i
         poller.commit(minutes=9, xact="'90'", event_id=lost)
     served = poller.poll()
     assert set(new) <= set(served)
-    assert (old[0] in served, poller.poll()) == (False, [])
+    assert old[0] not in served
+    assert poller.poll() == []
 
 
 def test_after_a_dump_events_with_new_transaction_ids_are_served(poller):
@@ -138,7 +141,8 @@ def test_a_page_is_limited_in_bytes(engine, poller):
     poller.receive(written)
     with engine.begin() as connection:
         page = read_page(connection, poller.shop, FeedQuery(limit=1_000))
-    assert (len(page.events), page.has_more) == (5, True)
+    assert len(page.events) == 5
+    assert page.has_more is True
 
 
 @pytest.mark.parametrize(

@@ -82,17 +82,16 @@ def test_pages_have_each_order_of_the_shop_once_latest_first(harness, shop, monk
     shop.disputes(batch[0], "d-1", seller_ids=["s-2"])
     last = shop.order(splits={"s-2": 100})["order_id"]
     listed = shop.ids("orders", limit=200)
-    assert (listed[0], sorted(listed[1:-1]), listed[-1]) == (
-        last,
-        sorted(one["order_id"] for one in batch),
-        released,
-    )
+    assert listed[0] == last
+    assert sorted(listed[1:-1]) == sorted(one["order_id"] for one in batch)
+    assert listed[-1] == released
     for limit in (1, 2, 3):
         assert shop.ids("orders", limit=limit) == listed
         assert shop.ids("orders", limit=limit, seller_id="s-1") == listed[1:]
         assert shop.ids("orders", limit=limit, seller_id="s-1", state="released") == [released]
     at = shop.get("orders")["items"][0]["created_at"]
-    assert (shop.ids("orders", **{"from": at}), shop.ids("orders", to=at)) == ([last], listed[1:])
+    assert shop.ids("orders", **{"from": at}) == [last]
+    assert shop.ids("orders", to=at) == listed[1:]
 
 
 def test_each_order_is_listed_under_the_state_that_it_has(harness, shop):
@@ -139,7 +138,8 @@ def test_the_net_commission_is_what_the_shop_has_kept(harness, shop):
         details = shop.details(order)
         return details.fees[0].amount, details.net_fees[0].amount, shop.get("shop")["balances"][0]["fees"]
 
-    assert (fees(held), fees(sold)) == ((600, 0, 600), (600, 600, 600))
+    assert fees(held) == (600, 0, 600)
+    assert fees(sold) == (600, 600, 600)
     shop.refunds(sold, {"a": 3_000}, "r-1")
     assert fees(sold) == (600, 300, 300)
 
@@ -214,9 +214,11 @@ def test_a_retried_refund_is_listed_as_cancelled_with_its_order(make_harness):
     shop.refunds(order, {"s-1": 10}, "r-1")
     harness.send_bank_events(events.bank_debited(events.debit_data(order)))
     execute(harness, RetryRefund(shop=shop.id, refund="r-1", why="again"))
-    assert (shop.ids("refunds", state="waiting"), shop.ids("refunds", state="cancelled")) == (["r-1"], [])
+    assert shop.ids("refunds", state="waiting") == ["r-1"]
+    assert shop.ids("refunds", state="cancelled") == []
     harness.send_buyer_requests(events.order_cancelled(shop.id, order))
-    assert (shop.ids("refunds", state="waiting"), shop.ids("refunds", state="cancelled")) == ([], ["r-1"])
+    assert shop.ids("refunds", state="waiting") == []
+    assert shop.ids("refunds", state="cancelled") == ["r-1"]
 
 
 def test_a_cursor_of_another_list_is_refused(shop):
@@ -234,7 +236,8 @@ def test_a_seller_profile_says_why_they_cannot_withdraw(harness, shop):
     assert shop.get("seller", seller_id="s-1")["blocked_by"] == ["not_enrolled"]
     harness.send_seller_requests(shop.platform.enrols("s-1"))
     profile = shop.get("seller", seller_id="s-1")
-    assert (profile["can_withdraw"], profile["balances"][0]["withdrawable"]) == (True, 9_900)
+    assert profile["can_withdraw"] is True
+    assert profile["balances"][0]["withdrawable"] == 9_900
     assert profile["accounts"][0]["destination_id"] == "d-1"
     assert not any(len(value) > 12 and value in json.dumps(profile) for value in events.DESTINATION.values())
     # The money was there before the password.
@@ -243,7 +246,8 @@ def test_a_seller_profile_says_why_they_cannot_withdraw(harness, shop):
         harness.seller_withdraws(shop.platform.withdraws("s-1", 1, password="guessed wrongly"))
     execute(harness, FreezeSeller(shop=shop.id, seller="s-1", reason="legal", why="a court order"))
     profile = shop.get("seller", seller_id="s-1")
-    assert (profile["can_withdraw"], profile["blocked_by"]) == (False, ["locked", "frozen"])
+    assert profile["can_withdraw"] is False
+    assert profile["blocked_by"] == ["locked", "frozen"]
     assert "locked_until" in profile
 
 
@@ -253,7 +257,8 @@ def test_an_account_that_operators_registered_lets_nobody_withdraw(harness, shop
     harness.seller_withdraws(shop.platform.withdraws(seller, 900))
     assert harness.emitted[-1].data["reason"] == "unknown_destination"
     profile = shop.get("seller", seller_id=seller)
-    assert (profile["can_withdraw"], profile["blocked_by"]) == (False, ["no_account"])
+    assert profile["can_withdraw"] is False
+    assert profile["blocked_by"] == ["no_account"]
     assert profile["accounts"][0]["is_by_operators"]
 
 
@@ -282,7 +287,9 @@ def test_the_shop_reads_its_terms_and_what_it_can_be_paid(harness, shop):
     harness.released_order(shop.id)
     harness.execute("INSERT INTO needed_deposits VALUES (:shop, 'EUR', 450)", shop=shop.id)
     found = shop.get("shop")
-    assert (found["state"], found["payouts_paused"], found["terms"]["fee_bps"]) == ("active", False, 100)
+    assert found["state"] == "active"
+    assert found["payouts_paused"] is False
+    assert found["terms"]["fee_bps"] == 100
     figures = [
         (one["currency"], one["fees"], one["payable"], one["deposit_needed"]) for one in found["balances"]
     ]
@@ -308,7 +315,8 @@ def test_the_shop_reads_the_passkey_term_and_since_when_a_seller_has_one(harness
     after = shop.get("seller", seller_id="s-1")
     stored = harness.value("SELECT passkey_set_at FROM sellers WHERE shop_id = :shop", shop=shop.id)
     assert datetime.fromisoformat(after.pop("passkey_set_at")) == stored
-    assert (after, after["can_withdraw"]) == (before, True)
+    assert after == before
+    assert after["can_withdraw"] is True
 
 
 def nodes_of(plan):

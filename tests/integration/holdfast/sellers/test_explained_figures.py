@@ -188,10 +188,12 @@ def test_an_order_awaits_its_delivery_while_that_would_move_its_date(harness, pa
         return hold["delivery"]
 
     default = delivery()
-    assert (default["protection_days"], default["is_postponed"]) == (3, False)
+    assert default["protection_days"] == 3
+    assert default["is_postponed"] is False
     deliver_by = datetime.now(UTC).replace(microsecond=0) + timedelta(90)
     harness.send_buyer_requests(order_postponed(shop.id, order, deliver_by))
-    assert (datetime.fromisoformat(delivery()["deadline"]), delivery()["is_postponed"]) == (deliver_by, True)
+    assert datetime.fromisoformat(delivery()["deadline"]) == deliver_by
+    assert delivery()["is_postponed"] is True
     shop.command(EndPostponement(shop=shop.id, order=order["order_id"], why="stolen key"))
     assert delivery() == default
     harness.send_buyer_requests(order_delivered(shop.id, order))

@@ -134,7 +134,8 @@ def test_a_request_is_about_the_seller_of_the_link():
     event = read_request(
         json.dumps({"type": "withdrawal.requested", "id": ID, "data": WITHDRAWAL}).encode(), "ada"
     )
-    assert (event.id, json.loads(event.data)) == (ID, WITHDRAWAL | {"seller_id": "ada", "withdrawal_id": ID})
+    assert event.id == ID
+    assert json.loads(event.data) == WITHDRAWAL | {"seller_id": "ada", "withdrawal_id": ID}
 
 
 def test_bad_input_gets_a_client_error(ada):
@@ -152,7 +153,8 @@ def test_bad_input_gets_a_client_error(ada):
 
 def test_a_seller_over_the_rate_limit_delays_no_other(market, ada, url):
     statuses = [ada.post("/api/requests", json={}).status_code for _ in range(2 * endpoints.SENDS_PER_MINUTE)]
-    assert (set(statuses[: endpoints.SENDS_PER_MINUTE]), 429 in statuses) == ({400}, True)
+    assert set(statuses[: endpoints.SENDS_PER_MINUTE]) == {400}
+    assert 429 in statuses
     with visitor(url, market.link("ben")) as ben:
         assert ben.post("/api/requests", json={}).status_code == 400
 
@@ -249,10 +251,12 @@ def test_a_lock_and_a_cooling_off_are_shown_with_their_ends(market, ada):
     assert payout["until"] == account["cooling_until"] is not None
     for left in (5, 4, 3, 2, 1):
         password = read(ada, "overview")["password"]
-        assert (password["attempts_left"], password["is_locked"]) == (left, False)
+        assert password["attempts_left"] == left
+        assert password["is_locked"] is False
         market.withdraw("ada", 100, password=WRONG_PASSWORD)
     password = read(ada, "overview")["password"]
-    assert (password["is_locked"], password["locked_until"] is None) == (True, False)
+    assert password["is_locked"] is True
+    assert password["locked_until"] is not None
 
 
 def test_a_closed_account_and_a_lapsed_reset_are_shown(market, ada):
@@ -386,7 +390,8 @@ def test_a_schedule_has_a_date_only_if_it_can_run(market, ada):
     lowered = execute(harness, ChangeShopLimits(shop=market.shop, per_day="100.00 EUR"))
     assert after("withdrawal_terms SET minimum_minor = 9501") == ("below_minimum", ["below_minimum"])
     too_low = execute(harness, ChangeShopLimits(shop=market.shop, per_day="9.99 EUR"))
-    assert (lowered.warning, "no scheduled payout in EUR can run" in too_low.warning) == (None, True)
+    assert lowered.warning is None
+    assert "no scheduled payout in EUR can run" in too_low.warning
     assert after("withdrawal_terms SET minimum_minor = 1000") == ("limited", ["schedule_limited"])
 
 

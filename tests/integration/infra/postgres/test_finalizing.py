@@ -114,7 +114,8 @@ def test_a_process_that_is_stopping_is_waited_for(upgrading, database_url, engin
 
         schema.upgrade_database(load_settings(), finalize=True, warn=stop)
     [(warning, meanwhile)] = warnings
-    assert ("escrow (before 0.8" in warning, meanwhile) == (True, BEFORE)
+    assert "escrow (before 0.8" in warning
+    assert meanwhile == BEFORE
     assert oldest_code(engine) == head_revision()
 
 
@@ -130,9 +131,11 @@ def test_a_process_that_starts_during_the_migrations_is_seen(upgrading, database
 def test_after_an_override_doctor_reports_an_error(upgrading, database_url, engine):
     with before_0_8(database_url, "escrow"):
         finalized = upgrading("migrate", "--finalize", "--ignore-connected")
-        assert (finalized.exit_code, "escrow (before 0.8" in finalized.err) == (0, True)
+        assert finalized.exit_code == 0
+        assert "escrow (before 0.8" in finalized.err
         assert oldest_code(engine) == head_revision()
-        assert (versions().level, "stop the old escrow" in versions().remedy) == (Level.ERROR, True)
+        assert versions().level == Level.ERROR
+        assert "stop the old escrow" in versions().remedy
         assert upgrading("migrate", "--finalize").exit_code == 0, "a repetition excludes nothing more"
 
 

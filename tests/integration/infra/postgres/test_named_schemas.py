@@ -210,19 +210,20 @@ def test_migrate_does_not_silently_ignore_a_search_path(run, copy_of, template_i
     on_the_role = "ALTER ROLE CURRENT_USER IN DATABASE {database} SET search_path = '$user', escrow"
     for url in (with_search_path(copy_of("template0")), copy_of("template0", on_the_role)):
         exit_code, errors = run(url, "migrate")
-        assert (exit_code, "begins with `escrow`: set HOLDFAST_DATABASE_SCHEMA" in errors) == (1, True), (
-            errors
-        )
+        assert exit_code == 1, errors
+        assert "begins with `escrow`: set HOLDFAST_DATABASE_SCHEMA" in errors, errors
         assert objects_in(url, "public", "escrow") == []
     # An earlier release has ignored it, so the upgrade must go on.
     exit_code, errors = run(with_search_path(copy_of(template_in("public"))), "migrate")
-    assert (exit_code, "warning: the search_path" in errors) == (0, True), errors
+    assert exit_code == 0, errors
+    assert "warning: the search_path" in errors, errors
 
 
 def test_a_forgotten_setting_or_a_renamed_schema_creates_no_second_ledger(run, copy_of, template_in):
     url = copy_of(template_in("tested"))
     exit_code, errors = run(url, "migrate")
-    assert (exit_code, "are in the schema `tested`" in errors) == (1, True), errors
+    assert exit_code == 1, errors
+    assert "are in the schema `tested`" in errors, errors
     assert "HOLDFAST_DATABASE_SCHEMA" in run(url, "shop", "list")[1]
     assert "are in the schema `tested`" in [*check_database()][-1].detail
     assert objects_in(url, "public") == []
@@ -231,7 +232,8 @@ def test_a_forgotten_setting_or_a_renamed_schema_creates_no_second_ledger(run, c
         "ALTER SCHEMA tested_connector RENAME TO moved_connector",
     )
     exit_code, errors = run(copy_of(template_in("tested"), *renaming), "migrate", schema="moved")
-    assert (exit_code, "rename it back" in errors) == (1, True), errors
+    assert exit_code == 1, errors
+    assert "rename it back" in errors, errors
 
 
 def test_the_remedy_for_a_renamed_schema_leads_back_and_drops_nothing_else(run, copy_of, template_in):
@@ -257,7 +259,9 @@ def test_the_remedy_for_a_renamed_schema_leads_back_and_drops_nothing_else(run, 
 )
 def test_a_named_schema_is_never_sent_to_public(run, copy_of, template_in, change, expected):
     exit_code, errors = run(copy_of(template_in("tested"), change), "migrate")
-    assert (exit_code, expected in errors, "drop" in errors.lower()) == (1, True, False), errors
+    assert exit_code == 1, errors
+    assert expected in errors, errors
+    assert "drop" not in errors.lower(), errors
 
 
 def test_doctor_names_a_login_that_reaches_two_databases(run, copy_of, shared_url):

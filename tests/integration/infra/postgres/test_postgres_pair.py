@@ -42,7 +42,8 @@ def test_a_standby_that_is_cut_off_lags_and_one_that_pauses_replays_later(pair: 
     before = kept(pair.standby)
     pair.cut_off_standby()
     keep(pair)
-    assert (kept(pair.primary), kept(pair.standby)) == (before + 1, before)
+    assert kept(pair.primary) == before + 1
+    assert kept(pair.standby) == before
     pair.reconnect_standby()
     pair.wait_until_caught_up()
     pair.pause_replay()
@@ -73,7 +74,8 @@ def test_after_each_kind_of_failover_writes_go_to_the_promoted_server(pair: Post
     pair.switch_over()
     assert pair.primary is second, "they have changed places"
     keep(pair)
-    assert (kept(second), kept(first)) == (count + 1, count)
+    assert kept(second) == count + 1
+    assert kept(first) == count
     assert second.timeline > first.timeline
     pair.demote(first)
     assert first.is_standby, "and still not the new primary's: it has gone on by a checkpoint"

@@ -95,7 +95,8 @@ def test_a_missing_dead_letter_queue_stops_its_own_queue_only_and_the_message_ge
         wait_until(lambda: stuck.bodies == [b"behind it"])
         wait_until(lambda: place.broker.ready)
     assert not waits("payment.match", "payment.match.XQ", "unroutable")
-    assert (depth(url, "payment.match"), depth(url, "payment.match.XQ")) == (0, 0)
+    assert depth(url, "payment.match") == 0
+    assert depth(url, "payment.match.XQ") == 0
     emitted = [line for line in logs if line["event"] == "queue_waits"]
     assert [(line["queue"], line["waits_for"], line["because"]) for line in emitted] == [
         ("payment.match", "payment.match.XQ", "unroutable")
@@ -176,7 +177,8 @@ def test_a_full_dead_letter_queue_stops_its_own_queue_only(url: str, bounded: Ca
             arrived.append(read(url, "payment.match.XQ").body)
         wait_until(lambda: place.broker.ready)
         assert sorted(arrived) == sorted(sent)
-    assert (depth(url, "payment.match"), depth(url, "payment.match.XQ")) == (0, 0)
+    assert depth(url, "payment.match") == 0
+    assert depth(url, "payment.match.XQ") == 0
 
 
 def test_a_missing_retry_exchange_stops_its_own_queue_only(url: str) -> None:
@@ -222,7 +224,8 @@ def test_a_quarantine_that_takes_nothing_stops_the_queue_of_the_message_only(url
         declaring.apply(url, DAY_SECONDS)
         assert read(url, "quarantine").body == b"forged"
         wait_until(lambda: place.broker.ready)
-    assert (depth(url, "payment.intake"), depth(url, "quarantine")) == (0, 0)
+    assert depth(url, "payment.intake") == 0
+    assert depth(url, "quarantine") == 0
 
 
 def test_a_wait_too_long_for_the_broker_hands_the_messages_back_and_begins_anew(
@@ -241,7 +244,8 @@ def test_a_wait_too_long_for_the_broker_hands_the_messages_back_and_begins_anew(
         declaring.apply(url, DAY_SECONDS)
         assert read(url, "payment.match.XQ").body == b"bad"
         wait_until(lambda: place.broker.ready)
-    assert (depth(url, "payment.match"), depth(url, "payment.match.XQ")) == (0, 0)
+    assert depth(url, "payment.match") == 0
+    assert depth(url, "payment.match.XQ") == 0
 
 
 def test_stopping_while_a_queue_waits_hands_its_messages_back(url: str) -> None:

@@ -64,7 +64,8 @@ def test_published_message_is_retained_unchanged_and_queued_once(url: str) -> No
     publish(url, "order.paid", *bodies)
     wait_until(lambda: depth(url, "payment.intake") == len(bodies), patience=PATIENCE_SECONDS)
     stream = reader(url)
-    assert (stream.find_end(), stream.find_first()) == (len(bodies), 0)
+    assert stream.find_end() == len(bodies)
+    assert stream.find_first() == 0
     kept = stream.read(0, end=len(bodies), most=5_000, most_bytes=1 << 30)
     assert [message.delivery.body for message in kept] == bodies
     assert [message.offset for message in kept] == list(range(len(bodies)))
@@ -133,7 +134,8 @@ def test_an_end_is_found_though_messages_go_on_coming(url: str, monkeypatch: pyt
 
 
 def test_an_empty_stream_has_no_beginning_and_no_end(url: str) -> None:
-    assert (reader(url).find_end(), reader(url).find_first()) == (0, None)
+    assert reader(url).find_end() == 0
+    assert reader(url).find_first() is None
 
 
 def test_a_type_that_nobody_knows_still_goes_to_quarantine_and_is_not_kept(url: str) -> None:
@@ -191,7 +193,8 @@ def test_other_bounds_are_declared_beside_the_stream_that_was_there(url: str) ->
 def test_an_oversized_body_is_read_truncated(url: str) -> None:
     publish(url, "order.paid", b"x" * (2 << 20), b"next")
     large, small = bodies_of(url)
-    assert (size_before_truncation(large), small) == (2 << 20, b"next")
+    assert size_before_truncation(large) == 2 << 20
+    assert small == b"next"
     assert len(large) < 5_000
 
 

@@ -70,7 +70,8 @@ def test_messages_wait_during_a_database_outage_and_no_attempt_is_counted(url: s
         wait_until(lambda: place.broker.ready)
     assert {delivery.attempt for delivery in recorder.done} == {0}
     assert not any(delivery.redelivered for delivery in recorder.done)
-    assert (depth(url, "escrow.hold"), depth(url, "escrow.hold.XQ")) == (0, 0)
+    assert depth(url, "escrow.hold") == 0
+    assert depth(url, "escrow.hold.XQ") == 0
 
 
 def test_stopping_during_a_database_outage_requeues_everything(url: str) -> None:

@@ -42,7 +42,8 @@ def test_the_old_password_publishes_the_new_types_after_a_renewal(gate, admin):
     assert admin.read().outdated_senders == (gate.name(user),)
     admin.renew_senders()
     assert refused(gate, user) == {"seller.verification_changed"}
-    assert (admin.read().outdated_senders, admin.find_sender_warnings()) == ((), [])
+    assert admin.read().outdated_senders == ()
+    assert admin.find_sender_warnings() == []
 
 
 def test_permissions_that_are_printed_without_a_password_keep_the_old_one(gate, capsys):

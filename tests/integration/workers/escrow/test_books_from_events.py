@@ -158,7 +158,8 @@ def test_a_cancelled_order_holds_nothing_and_cannot_be_sent_again(harness, shop)
     [refused] = harness.send_orders(again := order_paid(shop, order))
     assert (refused.type, refused.data["reason"]) == ("order.rejected", "already_resolved")
     assert refused.data["reply_only"]
-    assert (harness.send_orders(first), harness.send_orders(again)) == ([held], [refused])
+    assert harness.send_orders(first) == [held]
+    assert harness.send_orders(again) == [refused]
     assert balances(harness, shop, "s-1") == {}
 
 

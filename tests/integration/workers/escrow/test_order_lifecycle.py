@@ -313,7 +313,9 @@ def test_a_late_refund_takes_the_sellers_part_and_the_fee_once(harness, clock):
     }
     assert types(harness.send_buyer_requests(event)) == ["refund.accepted"]
     own = platform(harness, shop)
-    assert (available(harness, shop), own.fees_minor, own.recovered_minor) == (5_850, 150, 0)
+    assert available(harness, shop) == 5_850
+    assert own.fees_minor == 150
+    assert own.recovered_minor == 0
     assert client_money(harness, now(harness).date()) == before - 4_000
     assert status(harness, shop, order).holds[0].refunded_minor == 4_000
     assert "booked refund_recovered" in timeline(harness, shop, order)
@@ -376,7 +378,8 @@ def test_a_late_refund_that_a_restore_lost_is_booked_after_its_period(harness, c
     emitted = harness.send_buyer_requests(event)
     harness.execute("UPDATE replays SET state = 'finished', finished_at = clock_timestamp()")
     assert "refund.accepted" in types(emitted)
-    assert (available(harness, shop), noticed_by(harness, "SELECT")) == (9_700, set())
+    assert available(harness, shop) == 9_700
+    assert noticed_by(harness, "SELECT") == set()
 
 
 def test_one_operator_may_only_lower_the_refund_days(harness):
@@ -404,7 +407,8 @@ def test_late_refunds_in_one_batch_do_not_spend_a_balance_twice(harness, clock):
         if one.type in {"refund.accepted", "refund.rejected"}
     }
     assert [answers[event.envelope.id] for event in events] == [None, "insufficient_funds"] * 2
-    assert (available(harness, shop), owed_by(harness, shop)) == (0, 0)
+    assert available(harness, shop) == 0
+    assert owed_by(harness, shop) == 0
 
 
 def test_a_late_refund_needs_a_credit_and_payable_fees(harness, clock):
@@ -428,7 +432,8 @@ def test_one_refund_takes_held_and_released_money_or_nothing(harness, clock):
         assert refusal(emitted) == ("refund.rejected", "not_refundable")
     emitted = harness.send_buyer_requests(refund_requested(shop, order, {SELLER: 100, "frozen": 50}))
     assert "refund.settled" in types(emitted)
-    assert (available(harness, shop), harness.bank.submitted[-1].amount_minor) == (0, 150)
+    assert available(harness, shop) == 0
+    assert harness.bank.submitted[-1].amount_minor == 150
 
 
 def test_refunds_clawbacks_and_chargebacks_share_what_the_seller_received(harness, clock):
@@ -465,11 +470,9 @@ def test_a_chargeback_that_races_a_late_refund_takes_only_the_rest_and_stops_it(
     )
     held_back.run()
     held_back.close()
-    assert (available(harness, shop), owed_by(harness, shop), refund_state(harness, refund_id)) == (
-        0,
-        0,
-        "waiting",
-    )
+    assert available(harness, shop) == 0
+    assert owed_by(harness, shop) == 0
+    assert refund_state(harness, refund_id) == "waiting"
     assert "refund.settled" in types(credited_again(harness, order))
     assert available(harness, shop) == 6_000
 
@@ -517,7 +520,8 @@ def test_a_cancellation_ends_holds_refunds_and_disputes(harness, clock):
     found = status(harness, shop, order)
     assert (found.state, found.why) == ("cancelled", None)
     open_ = "SELECT account FROM balance_lines WHERE shop_id = :s GROUP BY 1 HAVING sum(net_minor) <> 0"
-    assert (harness.execute(open_, s=shop), platform(harness, shop).lost_minor) == ([], 0)
+    assert harness.execute(open_, s=shop) == []
+    assert platform(harness, shop).lost_minor == 0
     assert [client_money(harness, one) for one in (day, now(harness).date())] == [before, before]
     lines = timeline(harness, shop, order)
     assert {"order cancelled", "order.cancelled arrived", f"refund {refund_id} cancelled"} <= set(lines)
@@ -556,7 +560,8 @@ def test_a_credit_for_a_cancelled_order_stays_in_suspense(harness, clock):
         execute(harness, assign)
     with pytest.raises(IntegrityError):
         harness.execute("UPDATE payments SET funded_at = clock_timestamp() WHERE shop_id = :shop", shop=shop)
-    assert (is_funded(harness, order), state_of(harness, order)) == (False, "cancelled")
+    assert is_funded(harness, order) is False
+    assert state_of(harness, order) == "cancelled"
 
 
 def test_an_order_whose_money_has_moved_cannot_be_cancelled(harness, clock):
@@ -599,4 +604,5 @@ def test_a_release_that_races_a_cancellation_wins_or_does_nothing(harness, clock
         lambda: harness.release(harness.value(hold, o=second["order_id"])),
         lambda: harness.receive_escrow_events(order_cancelled(shop, second)),
     )
-    assert (state_of(harness, first), state_of(harness, second)) == ("cancelled", "released")
+    assert state_of(harness, first) == "cancelled"
+    assert state_of(harness, second) == "released"

@@ -101,7 +101,8 @@ def test_a_refund_is_advanced_within_the_limit_and_the_platform_balance(shop, li
     shop.deposit(deposit)
     order = shop.sell(a=10_000)
     shop.pay_out("a", 7_000)
-    assert (shop.ask(shop.refund(order, a=10_000)), shop.surplus()) == ([reason], 0)
+    assert shop.ask(shop.refund(order, a=10_000)) == [reason]
+    assert shop.surplus() == 0
     paid = [one.amount_minor for one in shop.harness.bank.submitted]
     assert (paid, shop.has("a")) == (([7_000], 2_000) if reason else ([7_000, 10_000], -7_000))
     if not reason:
@@ -120,7 +121,9 @@ def test_only_what_is_still_owed_for_advances_counts_against_the_limit(shop):
     assert shop.ask(shop.refund(other, b=1_010), shop.refund(other, b=1_000)) == ["insufficient_funds", None]
     shop.sell(a=9_000)
     shop.harness.send_bank_events(bank_debited(debit_data(lost)))
-    assert (shop.ask(shop.refund(other, b=9_000)), shop.has("a"), shop.has("b")) == ([None], -9_000, -9_000)
+    assert shop.ask(shop.refund(other, b=9_000)) == [None]
+    assert shop.has("a") == -9_000
+    assert shop.has("b") == -9_000
 
 
 def test_refunds_in_one_batch_share_the_sellers_balance_and_the_shops(shop):
@@ -131,7 +134,9 @@ def test_refunds_in_one_batch_share_the_sellers_balance_and_the_shops(shop):
     answers = shop.ask(
         *(shop.refund(order, a=amount) for order, amount in zip(orders, (10_000, 8_000, 10), strict=True))
     )
-    assert (answers, shop.has("a"), shop.surplus()) == ([None, None, "insufficient_funds"], -4_200, 0)
+    assert answers == [None, None, "insufficient_funds"]
+    assert shop.has("a") == -4_200
+    assert shop.surplus() == 0
 
 
 def test_a_card_refund_is_advanced_beside_a_chargeback_that_it_takes_over(shop):
@@ -144,7 +149,9 @@ def test_a_card_refund_is_advanced_beside_a_chargeback_that_it_takes_over(shop):
     shop.settle(line("refund", order, -2_000))
     assert shop.ask(shop.refund(order, a=6_000)) == [None]
     shop.settle(line("refund", order, -4_000))
-    assert (shop.has("a"), shop.has("b"), shop.surplus()) == (-5_400, 3_600, 0)
+    assert shop.has("a") == -5_400
+    assert shop.has("b") == 3_600
+    assert shop.surplus() == 0
 
 
 @pytest.mark.parametrize(
@@ -168,7 +175,8 @@ def test_two_at_once_cannot_spend_the_same_money_or_limit(shop, kinds, bound):
     acts = [partial(shop.harness.receive_escrow_events, request) for request in requests]
     while_paused(shop.harness.engine, "accounting.journal.unit_of_work.write_events", *acts)
     shop.harness.run()
-    assert ([shop.answer(one) is None for one in requests], shop.has("b")) == ([True, False], 0)
+    assert [shop.answer(one) is None for one in requests] == [True, False]
+    assert shop.has("b") == 0
     assert shop.surplus() == 0
 
 
@@ -194,7 +202,8 @@ def test_one_credit_sent_twice_at_once_is_paid_once(shop):
     requests = [shop.credit("a", 1_000, credit_id="c-1") for _ in range(2)]
     acts = [partial(shop.harness.receive_escrow_events, request) for request in requests]
     while_paused(shop.harness.engine, "accounting.journal.unit_of_work.write_events", *acts)
-    assert ([shop.answer(one) for one in requests], shop.has("a")) == ([None, None], 1_000)
+    assert [shop.answer(one) for one in requests] == [None, None]
+    assert shop.has("a") == 1_000
 
 
 def test_the_limit_is_for_a_day_and_not_for_operators(shop):
@@ -214,7 +223,9 @@ def test_the_limit_is_for_a_day_and_not_for_operators(shop):
     shop.harness.execute(
         "UPDATE seller_credits SET counted_on = counted_on - 1 WHERE shop_id = :s", s=shop.id
     )
-    assert (shop.ask(shop.credit("b", 1_000)), shop.has("a"), shop.has("b")) == ([None], 5_600, 1_400)
+    assert shop.ask(shop.credit("b", 1_000)) == [None]
+    assert shop.has("a") == 5_600
+    assert shop.has("b") == 1_400
 
 
 def test_replayed_credits_count_on_their_own_days_and_new_ones_wait(shop):
@@ -237,7 +248,9 @@ def test_replayed_credits_count_on_their_own_days_and_new_ones_wait(shop):
             harness.execute("UPDATE replays SET reached_at = reached_at + interval '1 day'")
     finally:
         harness.execute("DELETE FROM replays")
-    assert (shop.ask(new), shop.has("a"), shop.has("b")) == ([None], 2_000, 1_000)
+    assert shop.ask(new) == [None]
+    assert shop.has("a") == 2_000
+    assert shop.has("b") == 1_000
 
 
 def test_a_replay_first_releases_the_holds_whose_commission_a_credit_may_need(shop):
@@ -288,11 +301,13 @@ def test_a_debt_is_forgiven_without_cover_but_not_a_cent_more(shop):
     shop.harness.send_bank_events(bank_debited(debit_data(order)))
     answers = shop.ask(*(shop.credit("a", amount) for amount in (9_001, 5_000, 4_001, 4_000)))
     assert answers == ["insufficient_funds", None, "insufficient_funds", None]
-    assert (shop.has("a"), shop.surplus()) == (0, -9_000)
+    assert shop.has("a") == 0
+    assert shop.surplus() == -9_000
     # The buyer pays after all, and the seller has both the price and the gift.
     shop.harness.send_bank_events(bank_credited(credit_data(order)))
     shop.deposit(8_000)
-    assert (shop.balances(), shop.surplus()) == ({"bank_cash": -9_000, "available": 9_000}, 0)
+    assert shop.balances() == {"bank_cash": -9_000, "available": 9_000}
+    assert shop.surplus() == 0
 
 
 def test_forgiving_a_clawback_leaves_no_balance_and_cannot_be_paid_again(shop):
@@ -314,7 +329,9 @@ def test_a_clawback_whose_money_went_to_another_seller_is_repaid_by_a_credit(sho
     with pytest.raises(CommandFailed, match="`holdfast seller credit`"):
         shop.command(UndoClawback(shop=shop.id, claim="k-1", why="x"))
     shop.command(CreditSeller(**named, seller="a", amount=700, credit="c-2"))
-    assert (shop.has("a"), shop.has("b"), shop.surplus()) == (9_000, 1_100, 0)
+    assert shop.has("a") == 9_000
+    assert shop.has("b") == 1_100
+    assert shop.surplus() == 0
 
 
 def test_a_refused_shortage_names_the_deposit_that_covers_it(shop, harness):
@@ -379,11 +396,9 @@ def test_a_credit_adds_to_a_partly_refunded_sale(shop):
     shop.settle(line("payment", order))
     shop.ask(shop.refund(order, a=3_500))
     shop.release(order)
-    assert (shop.ask(shop.credit("a", 1_000)), shop.has("a"), shop.balances()["fees"]) == (
-        [None],
-        4_500,
-        1_000,
-    )
+    assert shop.ask(shop.credit("a", 1_000)) == [None]
+    assert shop.has("a") == 4_500
+    assert shop.balances()["fees"] == 1_000
 
 
 @pytest.mark.parametrize(
@@ -408,7 +423,9 @@ def test_the_label_of_the_guide_with_a_refund_before_or_after_the_release(shop, 
     own = [one for one in shop.harness.emitted if one.data.get("order_id") == order["order_id"]]
     taken = sum(one.data["fee"] for one in own if one.type == "hold.released")
     returned = sum(one.data["fee_returned"] for one in own if one.type == "seller.debited")
-    assert (shop.has("a"), shop.balances().get("fees", 0), taken - returned) == (kept, fee, fee)
+    assert shop.has("a") == kept
+    assert shop.balances().get("fees", 0) == fee
+    assert taken - returned == fee
 
 
 def test_the_escrow_worker_has_the_rights(shop, database_url):

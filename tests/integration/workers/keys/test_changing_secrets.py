@@ -79,7 +79,8 @@ def test_keys_are_listed_with_the_time_at_which_they_end(set_up: Holdfast, harne
     listed = set_up("keys", "list", "--json").json
     for use in ("enc", "sig"):
         current, *older = [key for key in listed if key["use"] == use]
-        assert (current["good"], current["not_after"]) == (True, None)
+        assert current["good"] is True
+        assert current["not_after"] is None
         assert older
         assert all(key["not_after"] for key in older)
     assert "private" not in str(listed)

@@ -33,7 +33,8 @@ def local(set_up, tmp_path, monkeypatch):
 def test_a_local_shop_needs_no_option_and_keeps_its_queue(local, tmp_path):
     ran = local("shop", "create", "cedar-of-lebanon")
     file = tmp_path / "cedar-of-lebanon.holdfast.json"
-    assert (ran.exit_code, "warning" in ran.err) == (0, False), ran.err
+    assert ran.exit_code == 0, ran.err
+    assert "warning" not in ran.err, ran.err
     for words in ("7 days after the buyer's transfer", "several that add up", "14 days", "--return-limit"):
         assert words in ran.out
     content = json.loads(file.read_text())
@@ -52,7 +53,8 @@ def test_a_local_shop_needs_no_option_and_keeps_its_queue(local, tmp_path):
 def test_options_override_the_recommended_terms_and_an_update_keeps_them(local, tmp_path):
     options = ("--http", "--no-accept-overpayments", "--unpaid-days", "0", "--scheduled-payouts")
     ran = local("shop", "create", "fir", *options, "--json")
-    assert (ran.json["webhook"]["discard"], "warning" in ran.err) == (True, False)
+    assert ran.json["webhook"]["discard"] is True
+    assert "warning" not in ran.err
     assert "broker_url" not in json.loads((tmp_path / "fir.holdfast.json").read_text())
     terms = local("shop", "update", "fir", "--fee-bps", "30", "--json").json
     assert (terms["fee_bps"], terms["period_starts"]) == (30, "funding")
@@ -63,7 +65,8 @@ def test_options_override_the_recommended_terms_and_an_update_keeps_them(local, 
 def test_a_new_shop_can_require_passkeys(local, harness):
     ran = local("shop", "create", "rowan", "--require-passkey")
     other = harness.a_shop()
-    assert ("only with a passkey" in ran.out, "warning" in ran.err) == (True, False), ran.err
+    assert "only with a passkey" in ran.out, ran.err
+    assert "warning" not in ran.err, ran.err
     listed = {one["shop"]: one for one in local("shop", "list", "--json").json}
     assert listed["rowan"]["require_passkey"] is True
     assert "require_passkey" not in listed[other]
@@ -79,7 +82,8 @@ def test_a_refused_shop_leaves_nothing_behind(local, harness, tmp_path, monkeypa
     assert "--broker-url or --http" in local("shop", "create", "pine").err
     monkeypatch.setenv("HOLDFAST_ENVIRONMENT", "production")
     assert "--ed25519" in local("shop", "create", "pine", "--http").err
-    assert (local("shop", "list", "--json").json, list(tmp_path.glob("*.json"))) == (shops, [])
+    assert local("shop", "list", "--json").json == shops
+    assert list(tmp_path.glob("*.json")) == []
 
 
 def test_add_warns_only_of_a_period_from_payment_that_nobody_asked_for(local):

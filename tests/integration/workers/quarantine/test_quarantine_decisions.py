@@ -54,7 +54,8 @@ def test_a_replayed_message_arrives_where_it_came_from_and_is_closed(
     assert HEADERS.items() <= properties.headers.items()
     assert properties.content_type == message.content_type
     [after] = rows(engine, message.reason)
-    assert (after.state, after.closed) == ("replayed", True)
+    assert after.state == "replayed"
+    assert after.closed is True
     assert actions(engine, why) == [("bo", "message_replayed", str(row.record_id))]
 
 
@@ -126,7 +127,8 @@ def test_one_wrong_id_among_several_changes_nothing(set_up: Holdfast, engine: En
     [row] = rows(engine, message.reason)
     wrong = "00000000-0000-0000-0000-000000000009"
     ran = set_up("quarantine", "discard", str(row.record_id), wrong, "--why", "x")
-    assert (ran.exit_code, ran.err.count("\n")) == (1, 1)
+    assert ran.exit_code == 1
+    assert ran.err.count("\n") == 1
     assert wrong in ran.err
     assert [row.state for row in rows(engine, message.reason)] == ["open"]
 

@@ -65,7 +65,9 @@ def test_a_freeze_without_a_line_is_overdue_until_one_of_the_remedies_ends_it(se
 
     shop.release(*orders)
     shop.settle(line("chargeback", by_operators, -6_000))
-    assert (overdue(shop), shop.has("a"), shop.has("b")) == (0, 2 * 5_400, 4 * 3_600)
+    assert overdue(shop) == 0
+    assert shop.has("a") == 2 * 5_400
+    assert shop.has("b") == 4 * 3_600
     assert audit_findings(shop.harness.engine) == {}
 
 
@@ -86,7 +88,8 @@ def test_a_freeze_whose_chargeback_is_booked_is_not_said_to_lack_a_line(set_up, 
     assert all(phrase in text for phrase, text in zip(missing, explanations(), strict=True))
     shop.settle(line("chargeback", order, -6_000), line("chargeback_reversal", order, 6_000))
     for phrase, text in zip(missing, explanations(), strict=True):
-        assert (phrase in text, "booked lines do not cover" in text) == (False, True)
+        assert phrase not in text
+        assert "booked lines do not cover" in text
     shop.settle(line("chargeback", order, -6_000))
     assert overdue(shop) == 0
 
@@ -119,7 +122,8 @@ def test_trace_follows_a_case_from_before_its_order_to_its_line(set_up, shop):
     shop.settle(line("payment", order))
     frozen = trace("re_1").out
     assert "frozen because card refund re_1 has no booked line" in frozen
-    assert ("dispute is open" in frozen, "z is not a seller" in frozen) == (False, True)
+    assert "dispute is open" not in frozen
+    assert "z is not a seller" in frozen
 
     shop.settle(line("refund", order, -6_000))
     ended = trace("re_1", "--json").json

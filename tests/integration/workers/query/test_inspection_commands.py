@@ -83,7 +83,8 @@ def test_trace_shows_the_order_lifecycle_in_order(set_up: Holdfast, harness: Har
     ]
     # The conflicting duplicate came as a message of its own.
     assert [message["type"] for message in ran.json["messages"]] == ["order.paid", "order.paid"]
-    assert (ran.json["state"], "why" in ran.json) == ("released", False)
+    assert ran.json["state"] == "released"
+    assert "why" not in ran.json
     times = [line["at"] for line in ran.json["timeline"]]
     assert times == sorted(times)
     shown = set_up("trace", "--shop", shop, "--order", order["order_id"]).out

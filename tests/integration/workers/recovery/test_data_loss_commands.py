@@ -253,7 +253,8 @@ def test_resuming_prints_and_records_each_finding_that_it_overrides(set_up, harn
     listing.listed = [ListedTransfer(1, id_, BankStatus.SETTLED, 20_000, "EUR") for id_ in lost]
     findings = set_up("recover", "report", "--json").json["decisions"]
     ran = set_up("recover", "resume", *WHY, *TWO)
-    assert (ran.exit_code, "holdfast payouts pause" in ran.err) == (0, True)
+    assert ran.exit_code == 0
+    assert "holdfast payouts pause" in ran.err
     for id_ in lost:
         assert f"overridden: transfer_unknown_to_us {id_}: 200.00 EUR, settled at the bank\n" in ran.out
     assert ran.out.count("overridden: ") == len(findings)
@@ -298,7 +299,8 @@ def test_a_withdrawal_that_the_bank_paid_in_the_lost_period_cannot_be_rejected(
     paid = ListedTransfer(1, row.payout_id.hex, BankStatus.SETTLED, 4_000, "CNY")
     listing.listed = [paid]
     refused = set_up(*reject, "ada")
-    assert (refused.exit_code, "the bank received it" in refused.err) == (1, True)
+    assert refused.exit_code == 1
+    assert "the bank received it" in refused.err
 
     listing.listed = []
     assert [set_up(*reject, name).exit_code for name in ("ada", "bob")] == [0, 0]

@@ -281,7 +281,8 @@ def test_without_streams_payouts_continue_on_another_server_only_if_a_surviving_
     with copies.engine(second) as engine:
         relay._engine = engine
         (relay if relay_survives else HighWater(engine, MarksInMemory())).compare_and_mark()
-        assert (is_stopped(engine), len(losses(engine))) == (stops, stops)
+        assert is_stopped(engine) == stops
+        assert len(losses(engine)) == stops
 
 
 def is_dispute_queue_processed(engine):

@@ -70,14 +70,21 @@ def test_lost_payout_that_is_never_resent_is_imported_once(
 ) -> None:
     mark = lost.mark
     dry = set_up(*lost.named, "--dry-run", "--json")
-    assert (dry.exit_code, dry.json["amount"], dry.json["owed"], dry.json["dry_run"]) == (0, 4_000, 0, True)
-    assert (lost.has(), lost.mark) == ({"available": 10_000}, mark), "nothing is changed"
+    assert dry.exit_code == 0
+    assert dry.json["amount"] == 4_000
+    assert dry.json["owed"] == 0
+    assert dry.json["dry_run"] is True
+    assert lost.has() == {"available": 10_000}, "nothing is changed"
+    assert lost.mark == mark, "nothing is changed"
     first = set_up(*lost.named, "--json")
-    assert (first.exit_code, first.json["again"], first.json["at_bank"]) == (0, False, "settled")
+    assert first.exit_code == 0
+    assert first.json["again"] is False
+    assert first.json["at_bank"] == "settled"
     assert lost.has() == {"available": 6_000, "in_payout": 4_000}
     assert reported(set_up, bank) == {}
     for again in (set_up(*lost.named, "--json"), set_up(*lost.named, "--dry-run", "--json")):
-        assert (again.exit_code, again.json["again"]) == (0, True)
+        assert again.exit_code == 0
+        assert again.json["again"] is True
     relay_since(lost.harness, mark)
     assert lost.has() == {"available": 6_000, "bank_cash": 4_000}
     assert types_since(lost.harness, lost.withdrawal) == [
@@ -203,7 +210,8 @@ def test_resent_request_in_progress_is_left_to_the_workers(
         lost.harness.seller_withdraws(said)
     before = lost.harness.value("SELECT count(*) FROM postings")
     ran = set_up(*lost.named)
-    assert (ran.exit_code, state in ran.err) == (1, True)
+    assert ran.exit_code == 1
+    assert state in ran.err
     assert lost.harness.value("SELECT count(*) FROM postings") == before
 
 
@@ -223,7 +231,8 @@ def test_a_slip_of_the_pen_adopts_nothing(
     named[named.index(option) + 1] = value
     before = lost.has()
     ran = set_up(*named)
-    assert (ran.exit_code, says in ran.err) == (1, True), ran.err
+    assert ran.exit_code == 1, ran.err
+    assert says in ran.err, ran.err
     assert lost.has() == before
 
 

@@ -84,7 +84,8 @@ def test_mismatched_refund_is_not_imported(
     shop, refund, named = a_lost_refund(harness, bank, released=released)
     before = balance(harness.engine, shop, "s-1")
     ran = set_up(*named, *[word for part in parts for word in ("--part", part)])
-    assert (ran.exit_code, ran.err.count("\n")) == (1, 1)
+    assert ran.exit_code == 1
+    assert ran.err.count("\n") == 1
     assert error in ran.err
     assert balance(harness.engine, shop, "s-1") == before
     assert harness.value("SELECT count(*) FROM refunds WHERE refund_id = :r", r=refund) == 0

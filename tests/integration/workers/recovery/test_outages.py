@@ -92,7 +92,8 @@ def test_without_checkpoints_one_outage_grows_and_other_work_continues(fresh_eng
     last = let_pass(engine, 2)
     for marks.is_available in (False, False, True):
         relay.compare_and_mark()
-        assert (starts(engine), may_release(engine)) == ([last], True)
+        assert starts(engine) == [last]
+        assert may_release(engine) is True
 
 
 def test_a_broker_without_streams_is_watched_too(copies):

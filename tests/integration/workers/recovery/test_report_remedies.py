@@ -66,7 +66,8 @@ def test_a_paid_refund_that_was_rejected_on_its_repeat_is_booked(set_up, make_ha
     assert set_up(*clawback, *BY_TWO).exit_code == 0
     assert balance(harness.engine, shop, "s-1")["available"] == 6_000
     finding = find_finding(set_up, id_)
-    assert (finding["what"], "book write-off" in finding["remedy"]) == ("transfer_paid_though_refused", True)
+    assert finding["what"] == "transfer_paid_though_refused"
+    assert "book write-off" in finding["remedy"]
     assert set_up("book", "write-off", "sim", debit["statement_line"], *BY_TWO).exit_code == 0
     assert reported(set_up, bank) == {}
     books_are_right(set_up)
@@ -133,6 +134,7 @@ def test_a_transfer_whose_debit_is_written_off_cannot_be_imported(set_up, make_h
     assert set_up("book", "write-off", "sim", debit["statement_line"], *BY_TWO).exit_code == 0
     postings = harness.value("SELECT count(*) FROM postings")
     refused = set_up(*command, *BY_TWO)
-    assert (refused.exit_code, "written off" in refused.err) == (1, True)
+    assert refused.exit_code == 1
+    assert "written off" in refused.err
     assert harness.value("SELECT count(*) FROM postings") == postings
     assert reported(set_up, bank) == {}

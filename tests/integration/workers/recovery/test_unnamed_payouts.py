@@ -120,7 +120,8 @@ def test_with_the_cover_first_the_seller_gets_their_sales_once_and_payouts_go_on
 
     named = ("--shop", market.shop, "--withdrawal", "w-1", "--seller", market.seller, "--destination", "d-1")
     refused = set_up("recover", "import", "payout", *named, *BY_TWO)
-    assert (refused.exit_code, "written off" in refused.err) == (1, True)
+    assert refused.exit_code == 1
+    assert "written off" in refused.err
 
     market.pay_shop()
     [too_much] = market.harness.seller_withdraws(market.platform.withdraws(market.seller, SALES - LOST + 1))

@@ -70,11 +70,14 @@ def test_a_retried_event_is_resent_until_it_is_answered(harness, ingress, order)
     assert resent_after(harness, 16, find_empty=lambda _queues: []) == [], "it may be in the backlog"
     [again] = resent_after(harness, 0)
     assert (again.queue_name, again.exchange, again.attempt) == (order.queue_name, order.exchange, 6)
-    assert (resent_after(harness, 0), resent_after(harness, 16), kept(harness)) == ([], [again], 1)
+    assert resent_after(harness, 0) == []
+    assert resent_after(harness, 16) == [again]
+    assert kept(harness) == 1
     receive_orders(harness.transactions, ingress.authenticate(again))
     harness.run()
     assert [event.type for event in harness.emitted] == ["order.held"]
-    assert (kept(harness), resent_after(harness, 3_600)) == (0, [])
+    assert kept(harness) == 0
+    assert resent_after(harness, 3_600) == []
 
 
 def test_each_deferral_sets_a_new_time_and_a_replayed_event_stays_one(harness, ingress, order):
@@ -90,7 +93,8 @@ def test_a_dead_letter_is_left_to_operators(harness, ingress, order):
     keep_failed(harness.engine, ingress, order)
     dead = dead_letter_message(order, reason="gave up")
     record(harness.transactions, [received(dead_letter_queue(order.queue_name), dead)])
-    assert (resent_after(harness, 3_600), kept(harness)) == ([], 0)
+    assert resent_after(harness, 3_600) == []
+    assert kept(harness) == 0
     assert harness.value("SELECT count(*) FROM pending_events") == 1
 
 

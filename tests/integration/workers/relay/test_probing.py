@@ -61,7 +61,9 @@ def test_a_watermark_advances_through_a_lasting_backlog_but_never_past_an_unfini
         with capture_logs() as logs:
             wait_until(lambda: prober.probe({QUEUE: watermark()}))
         stalls = [line for line in logs if line["event"] == "work_waits_for_queue"]
-        assert (stalls[-1]["queue"], stalls[-1]["depth"], len(stalls[-1]["silent"])) == (QUEUE, 9, 1)
+        assert stalls[-1]["queue"] == QUEUE
+        assert stalls[-1]["depth"] == 9
+        assert len(stalls[-1]["silent"]) == 1
         overtaking = 5 if broker_version(broker_url) >= (4, 3) else 0
         send(broker_url, "holdfast.deliver", QUEUE, *[b"overtakes the probe"] * overtaking)
         send(broker_url, "holdfast.deliver", QUEUE, *[b"later"] * 30, priority=0 if overtaking else None)
@@ -119,7 +121,8 @@ def test_a_replaced_consumer_is_not_awaited_but_the_dispute_that_it_requeued_is(
             later = probe()
             wait_until(lambda: new.pump(0.05) or new._probes)
             assert watermark() < release_at
-            assert (dispute.delivery.body, dispute.delivery.redelivered) == (b"dispute", True)
+            assert dispute.delivery.body == b"dispute"
+            assert dispute.delivery.redelivered is True
             new.settle([dispute.tag])
             wait_until(lambda: new.pump(0.05) or reports[-1].probe.observed_from == later)
             assert watermark() == later

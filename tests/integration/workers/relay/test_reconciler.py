@@ -267,7 +267,8 @@ def test_forbidden_queue_raises_an_alert_and_pauses_until_permitted(harness: Har
     assert QUEUE_LOOK_REFUSED.labels(ESCROW_HOLD)._value.get() == 1
     with harness.engine.connect() as connection:
         [shown] = check_reconciler(connection, sweep_seconds=5)
-    assert (shown.ok, ESCROW_HOLD in shown.detail) == (False, True)
+    assert shown.ok is False
+    assert ESCROW_HOLD in shown.detail
     assert found(harness)["unheld_payments"] == 1
     assert QUEUE_LOOK_REFUSED.labels(ESCROW_HOLD)._value.get() == 0
 

@@ -143,4 +143,5 @@ def test_a_row_of_which_no_message_can_be_made_holds_up_no_other(database_url: s
             ).one()
             connection.execute(text("DELETE FROM outbox"))
         assert len(read_all(broker_url, "escrow.hold", 1)) == 1
-    assert (left.attempts, left.waits) == (1, True), "it is tried again, later each time"
+    assert left.attempts == 1, "it is tried again, later each time"
+    assert left.waits is True, "it is tried again, later each time"

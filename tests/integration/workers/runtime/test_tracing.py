@@ -245,7 +245,8 @@ def test_a_trace_that_the_shop_does_not_sample_is_passed_on_and_not_recorded(tra
     trace_id, traceparent = a_traceparent(flags="00")
     shop.send_event("order.paid", order_data(), traceparent=traceparent)
     held = shop.wait_for_event("order.held")
-    assert (trace_id_of(held.traceparent), (held.traceparent or "")[-2:]) == (trace_id, "00")
+    assert trace_id_of(held.traceparent) == trace_id
+    assert (held.traceparent or "")[-2:] == "00"
     assert [s for s in traced.spans.get_finished_spans() if f"{s.context.trace_id:032x}" == trace_id] == []
 
 

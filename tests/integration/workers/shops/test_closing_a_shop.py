@@ -31,7 +31,8 @@ def test_remaining_money_of_a_closed_shop_reaches_its_owners(
     harness.send_buyer_requests(dispute_opened(shop, disputed, dispute_id="d"))
     resolve = ("dispute", "resolve", shop, "d", "--part", f"{seller}=200", *BOB)
     early = set_up(*resolve)
-    assert (early.exit_code, "until it is overdue" in early.err) == (1, True)
+    assert early.exit_code == 1
+    assert "until it is overdue" in early.err
     assert set_up("shop", "close", shop).exit_code == 2, "it takes two"
     for said in ("new orders are rejected", "already"):
         assert said in set_up("shop", "close", shop, *BOB).out

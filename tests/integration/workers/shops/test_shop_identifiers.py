@@ -69,7 +69,8 @@ def test_in_production_only_one_shop_has_neither(ready: Holdfast, harness: Harne
     shop = add(ready, "--reference-prefix", a_prefix())
     own = ready("shop", "collection", "list", shop, "--json").json["reference_prefixes"][0]["prefix"]
     last = ready("shop", "collection", "end", shop, "--reference-prefix", own)
-    assert (last.exit_code, "only one can" in last.err) == (1, True)
+    assert last.exit_code == 1
+    assert "only one can" in last.err
     account = ("--collection-account", fresh("ACC"))
     assert ready("shop", "collection", "add", shop, *account).exit_code == 0
     assert ready("shop", "collection", "end", shop, "--reference-prefix", own).exit_code == 0
@@ -90,7 +91,8 @@ def test_no_prefix_begins_another_shops_and_none_is_ever_anothers(ready: Holdfas
     shop = add(ready, "--reference-prefix", prefix, "--collection-account", fresh("ACC"))
     for overlapping in (prefix, prefix[:-1], prefix[:4]):
         refused = ready("shop", "add", fresh("other"), "--reference-prefix", overlapping)
-        assert (refused.exit_code, "is or was shop" in refused.err) == (1, True), overlapping
+        assert refused.exit_code == 1, overlapping
+        assert "is or was shop" in refused.err, overlapping
     assert ready("shop", "collection", "end", shop, "--reference-prefix", prefix).exit_code == 0
     assert ready("shop", "add", fresh("other"), "--reference-prefix", prefix).exit_code == 1
     assert ready("shop", "collection", "add", shop, "--reference-prefix", prefix).exit_code == 0
@@ -137,7 +139,8 @@ def test_an_account_was_one_shops_and_is_never_anothers(ready: Holdfast) -> None
     account = fresh("ACC")
     shop = add(ready, "--collection-account", account)
     refused = ready("shop", "add", fresh("other"), "--collection-account", f" {account.lower()}")
-    assert (refused.exit_code, shop in refused.err) == (1, True)
+    assert refused.exit_code == 1
+    assert shop in refused.err
 
 
 def test_payouts_of_a_currency_leave_from_one_account(ready: Holdfast) -> None:
@@ -147,14 +150,17 @@ def test_payouts_of_a_currency_leave_from_one_account(ready: Holdfast) -> None:
     added = ready.approved(
         "bank", "account", "add", "sim", one, *terms, "--opening", "100", "--as-of", "2026-11-01", "--json"
     )
-    assert (added.json["opening"], added.json["as_of"], added.json["payouts"]) == (100, "2026-11-01", False)
+    assert added.json["opening"] == 100
+    assert added.json["as_of"] == "2026-11-01"
+    assert added.json["payouts"] is False
     assert ready("bank", "account", "add", "sim", other, *terms).exit_code == 0
     for account in (one, other):
         assert ready("bank", "account", "payouts", "sim", account, "--json").json["payouts"] is True
     accounts: dict[str, Any] = {
         row["account"]: row for row in ready("bank", "account", "list", "--json").json
     }
-    assert (accounts[one]["payouts"], accounts[other]["payouts"]) == (False, True)
+    assert accounts[one]["payouts"] is False
+    assert accounts[other]["payouts"] is True
     assert ready("bank", "account", "end", "sim", other, "--json").json["payouts"] is False
     assert ready("bank", "account", "payouts", "sim", other).exit_code == 1
 
@@ -167,7 +173,8 @@ def test_nothing_is_registered_while_a_release_before_may_run(ready: Holdfast, h
             ("bank", "account", "add", "sim", fresh("ACC"), "--currency", "EUR", "--purpose", "clients"),
         ):
             refused = ready(*command)
-            assert (refused.exit_code, "migrate --finalize" in refused.err) == (1, True)
+            assert refused.exit_code == 1
+            assert "migrate --finalize" in refused.err
         assert "migrate --finalize" in ready("migrate").out
 
 
@@ -199,7 +206,8 @@ def test_a_credit_that_is_a_shops_is_assigned_to_no_other(ready: Holdfast, harne
     harness.send_bank_events(bank_credited(credit))
     target = ("--shop", other, "--order", order["order_id"], "--why", "proof")
     refused = ready("suspense", "assign", "sim", credit["statement_line"], *target)
-    assert (refused.exit_code, "belongs to shop" in refused.err) == (1, True)
+    assert refused.exit_code == 1
+    assert "belongs to shop" in refused.err
 
 
 def test_suspense_hints_at_the_order_whose_reference_was_meant(ready: Holdfast, harness: Harness) -> None:
@@ -222,12 +230,14 @@ def test_the_bank_of_an_account_must_be_named_where_there_are_several(ready: Hol
     assert ready("bank", "key", "add", "second", "--ed25519", a_public_key()).exit_code == 0
     account = fresh("ACC")
     unnamed = ready("shop", "add", fresh("shop"), "--collection-account", account)
-    assert (unnamed.exit_code, "--bank" in unnamed.err) == (2, True)
+    assert unnamed.exit_code == 2
+    assert "--bank" in unnamed.err
     add(ready, "--collection-account", account, "--bank", "second")
     add(ready, "--collection-account", account, "--bank", "sim")
     add(ready, "--collection-account", IBAN, "--bank", "sim")
     elsewhere = ready("bank", "account", "add", "second", IBAN, "--currency", "EUR", "--purpose", "own")
-    assert (elsewhere.exit_code, "at only one bank" in elsewhere.err) == (1, True)
+    assert elsewhere.exit_code == 1
+    assert "at only one bank" in elsewhere.err
 
 
 def test_an_iban_with_wrong_check_digits_is_not_registered(ready):
@@ -268,7 +278,9 @@ def test_no_shop_is_registered_while_the_broker_is_unavailable(ready, monkeypatc
         place = f"127.0.0.1:{closed.getsockname()[1]}"
         monkeypatch.setenv("HOLDFAST_BROKER_URL", f"amqp://holdfast:secret@{place}/")
         ran = ready("shop", "add", shop)
-    assert (ran.exit_code, ran.out, ran.err.count("\n")) == (1, "", 1)
+    assert ran.exit_code == 1
+    assert ran.out == ""
+    assert ran.err.count("\n") == 1
     assert f"the broker at {place}" in ran.err
     assert "HOLDFAST_BROKER_URL" in ran.err
     assert "secret" not in ran.err

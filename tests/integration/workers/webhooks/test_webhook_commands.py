@@ -43,7 +43,10 @@ def stored_secrets(shop, vault=None):
 def test_bad_options_change_nothing(a_shop, options, message):
     shop = a_shop()
     ran = shop.run("set", *options, stdin="hunter2")
-    assert (ran.exit_code > 0, ran.out, message in ran.err, "hunter2" in ran.err) == (True, "", True, False)
+    assert ran.exit_code > 0
+    assert ran.out == ""
+    assert message in ran.err
+    assert "hunter2" not in ran.err
     for word in ("show", "test", "retry", "remove"):
         assert "has no webhook endpoint" in shop.run(word).err
 
@@ -55,7 +58,8 @@ def test_a_secret_is_printed_once_and_kept_when_the_url_changes(a_shop, staff):
     form = f"/actions/shop-webhook-set?shop={shop.id}"
     staff.browser(staff.ada).run(form, staff.ada.password, url=f"{URL}/2", why="moved")
     shop.must("set", "--secret-file", "-", stdin=f"{secret}\r\n")
-    assert (shop.must("show")["url"], stored_secrets(shop)) == (f"{URL}/2", [parse_hmac_secret(secret)])
+    assert shop.must("show")["url"] == f"{URL}/2"
+    assert stored_secrets(shop) == [parse_hmac_secret(secret)]
     actions = staff.harness.execute("SELECT action FROM operator_actions WHERE subject = :s", s=shop.id)
     assert [row.action for row in actions] == ["shop_webhook_set"] * 2
 
@@ -69,14 +73,16 @@ def test_in_production_two_operators_set_an_https_endpoint_and_no_record_has_the
     secret = proposed["secret"]
     number = proposed["proposal"]
     canaries.plant(secret.removeprefix("whsec_"))
-    assert (shop.run("show").exit_code, list(canaries.search_database(database_url))) == (1, [])
+    assert shop.run("show").exit_code == 1
+    assert list(canaries.search_database(database_url)) == []
     seen = staff.run(staff.ben, "proposal", "show", number).out
     seen += staff.browser(staff.ben).read(f"/proposal?id={number}")
     with shop.broker() as connection:
         connection.channel().basic_consume(shop.queue, lambda *_: None)
         assert "has another consumer" in staff.run(staff.ben, "proposal", "approve", number).err
     seen += staff.run(staff.ben, "proposal", "approve", number).out
-    assert (URL in seen, "whsec_" in seen) == (True, False)
+    assert URL in seen
+    assert "whsec_" not in seen
     assert stored_secrets(shop) == [parse_hmac_secret(secret)]
     assert list(canaries.search_database(database_url)) == []
 

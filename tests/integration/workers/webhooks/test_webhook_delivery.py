@@ -107,9 +107,11 @@ def test_a_dead_endpoint_is_probed_with_one_event_and_gets_everything_when_it_re
     shop.receiver.answer = lambda _event: 503
     ids = shop.emit(200)
     wait_until(lambda: shop.must("show")["is_down"], what="the endpoint is down")
-    assert (shop.queue_state(), shop.count()) == ((0, 1), 200)
+    assert shop.queue_state() == (0, 1)
+    assert shop.count() == 200
     failed = shop.run("test")
-    assert (failed.exit_code, "HTTP 503" in failed.out) == (1, True)
+    assert failed.exit_code == 1
+    assert "HTTP 503" in failed.out
     assert len(shop.receiver.requests) < 3 * REQUESTS_PER_SHOP
     shop.receiver.answer = lambda _event: 204
     assert shop.must("test")["status"] == "HTTP 204"
@@ -248,7 +250,8 @@ def test_an_event_whose_message_is_lost_is_found_in_the_database(a_shop, staff):
     assert not check_for_missed(staff.harness.engine, shop.id)
     shop.wait_for(lost)
     check_for_missed(staff.harness.engine, shop.id)
-    assert (shop.receiver.accepted_ids, shop.count("true")) == ({*lost, *delivered}, 0)
+    assert shop.receiver.accepted_ids == {*lost, *delivered}
+    assert shop.count("true") == 0
 
 
 def test_an_undelivered_answer_outlives_its_stored_event(a_shop, staff):
@@ -280,7 +283,9 @@ def test_a_shop_uses_either_amqp_or_webhooks(a_shop):
     with shop.broker() as connection:
         connection.channel().basic_consume(shop.queue, lambda *_: None)
         refused = shop.run("set", "--url", shop.receiver.url)
-    assert (refused.exit_code, refused.out, "has another consumer" in refused.err) == (1, "", True)
+    assert refused.exit_code == 1
+    assert refused.out == ""
+    assert "has another consumer" in refused.err
     shop.connect()
     wait_until(lambda: shop.queue_state() == (0, 1), what="the process consumes")
     shop.connect("--type", "order.held")

@@ -65,7 +65,9 @@ def test_a_file_fits_the_official_schema(written, tmp_path, terms, instant):
     file = PaymentFile(FILE.message_id, FILE.created_at, FILE.execution_day, ACCOUNT, instant, FILE.payments)
     (tmp_path / "kept.xml").write_text(written(file, terms))
     kept = read_payment_file(tmp_path / "kept.xml")
-    assert (kept.execution_day, kept.instant, len(kept.payments)) == (FILE.execution_day, instant, 2)
+    assert kept.execution_day == FILE.execution_day
+    assert kept.instant == instant
+    assert len(kept.payments) == 2
 
 
 def test_payment_file_is_reproducible_and_lists_its_payments(tmp_path: Path) -> None:
@@ -315,7 +317,8 @@ def test_the_chinese_example_keeps_names(written):
     content = written(routed([payee], profile.accounts[0], profile.payments), profile.payments)
     assert "<Cdtr><Nm>张三</Nm>" in content
     assert "CNAPS</Cd></ClrSysId><MmbId>102100099996<" in content
-    assert ([*profile.warnings()], describe_reach(profile)["needs_latin"]) == ([], False)
+    assert [*profile.warnings()] == []
+    assert describe_reach(profile)["needs_latin"] is False
 
 
 AUSTRIAN_IBAN = "AT611904300234573201"

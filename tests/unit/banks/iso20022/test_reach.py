@@ -39,7 +39,8 @@ def test_a_profile_can_require_the_address_of_a_domestic_payee(is_required):
     address = PostalAddress(town="Albany", country="US")
     assert route(profile, replace(AMERICAN, address=address)).payee.address == address
     countries = describe_reach(profile)["currencies"]["USD"]["bank_account"]
-    assert (countries["US"], countries["CN"]) == (is_required, True)
+    assert countries["US"] == is_required
+    assert countries["CN"] is True
 
 
 def test_sepa_payments_need_no_domestic_address():

@@ -36,7 +36,9 @@ def test_versions_agree(file: Path, version: int) -> None:
     assert kind_of(file) == (MessageKind.STATEMENT, "M-1")
     assert (statement.account, statement.currency) == (iso.OURS, "EUR")
     assert (statement.opening_minor, statement.closing_minor) == (100, 1350)
-    assert (entry.is_credit, entry.amount_minor, entry.booked_on) == (True, 1250, iso.DAY)
+    assert entry.is_credit is True
+    assert entry.amount_minor == 1250
+    assert entry.booked_on == iso.DAY
     [detail] = entry.details
     assert (detail.amount_minor, detail.end_to_end_id, detail.text) == (1250, "", ("ACME-1",))
     assert (detail.debtor.name, detail.debtor.account) == ("A Buyer", iso.BUYERS)

@@ -173,7 +173,9 @@ def test_an_incomplete_payout_is_not_written_and_holds_up_no_other(provider, fau
     else:
         provider.transactions["po_1"].pop()
     code, files, output = provider.fetch(STRIPE)
-    assert (code, files, "payout po_1: " in output) == (1, ["acme_po_2.csv"], True)
+    assert code == 1
+    assert files == ["acme_po_2.csv"]
+    assert "payout po_1: " in output
     provider.transactions["po_1"] = whole
     assert provider.fetch(STRIPE)[:2] == (0, ["acme_po_1.csv"])
 
@@ -184,7 +186,9 @@ def test_a_payout_that_completes_late_is_fetched_and_a_manual_one_is_named(provi
     payout(provider, "po_2", transaction(2, "charge", 100))
     payout(provider, "po_3", automatic=False, reconciliation_status="not_applicable")
     code, files, output = provider.fetch(STRIPE)
-    assert (code, files, "po_3 is manual" in output) == (0, ["acme_po_2.csv"], True)
+    assert code == 0
+    assert files == ["acme_po_2.csv"]
+    assert "po_3 is manual" in output
     late["reconciliation_status"] = "completed"
     assert provider.fetch(STRIPE)[:2] == (0, ["acme_po_1.csv"])
 
@@ -196,7 +200,9 @@ def test_a_failing_fetch_ages_until_one_succeeds(provider, key, cause):
         return REGISTRY.get_sample_value("holdfast_provider_fetch_age_seconds", {"provider": "acme"})
 
     code, _, output = provider.fetch(STRIPE, key)
-    assert (code, cause in output, key in output) == (1, True, False)
+    assert code == 1
+    assert cause in output
+    assert key not in output
     now = datetime.now(UTC)
     provider.fetch(STRIPE, key)
     assert age(now + timedelta(hours=7)) > 7 * 3600
@@ -217,7 +223,9 @@ def test_adyens_batches_are_fetched_by_rising_number_and_a_gap_is_reported(provi
         batch(provider, number)
     provider.failures["7.csv"] = [429, "cut"]
     code, files, output = provider.fetch(ADYEN)
-    assert (code, files, "none of batch 8" in output) == (1, ["acme_7.csv", "acme_9.csv"], True)
+    assert code == 1
+    assert files == ["acme_7.csv", "acme_9.csv"]
+    assert "none of batch 8" in output
     assert events(provider.incoming / "acme_7.csv")[0][1]["net"] == 1000
     provider.reports["settlement_detail_report_batch_8.csv"] = "<html>Log in</html>"
     assert provider.fetch(ADYEN)[:2] == (1, [])
@@ -229,7 +237,9 @@ def test_an_empty_report_of_adyen_holds_up_no_later_one(provider):
     provider.reports["settlement_detail_report_batch_7.csv"] = ""
     batch(provider, 8)
     code, files, output = provider.fetch(ADYEN)
-    assert (code, files, "batch 7: the provider's answer is empty" in output) == (1, ["acme_8.csv"], True)
+    assert code == 1
+    assert files == ["acme_8.csv"]
+    assert "batch 7: the provider's answer is empty" in output
 
 
 @pytest.mark.parametrize(("state", "days"), [("not_applicable", 0), ("in_progress", 11)])
@@ -254,7 +264,9 @@ def test_production_takes_only_live_payouts(provider, monkeypatch):
     monkeypatch.setenv("HOLDFAST_ENVIRONMENT", "production")
     one = first_payout(provider)
     code, files, output = provider.fetch(STRIPE)
-    assert (code, files, "test mode" in output) == (1, [], True)
+    assert code == 1
+    assert files == []
+    assert "test mode" in output
     one["livemode"] = True
     assert provider.fetch(STRIPE)[:2] == (0, ["acme_po_1.csv"])
 
@@ -265,11 +277,9 @@ def test_a_missing_permission_is_named_without_the_key(provider, permission):
     provider.message = f"The key '{KEY}' of 'acct_1' lacks the '{permission}' permission."
     provider.failures["txn_1"] = [403]
     output = provider.fetch(STRIPE)[2]
-    assert (f"the permission {permission}" in output, KEY in output, "acct_1" in output) == (
-        True,
-        False,
-        False,
-    )
+    assert f"the permission {permission}" in output
+    assert KEY not in output
+    assert "acct_1" not in output
 
 
 def test_a_report_is_written_while_its_pages_arrive(provider):

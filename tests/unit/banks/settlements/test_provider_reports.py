@@ -202,7 +202,8 @@ def documented(column):
 def test_the_docs_list_each_row_type_once_with_its_kind(column, types):
     listed = [(name, kind) for name, kind, _ in documented(column)]
     assert listed == [(name, kind) for kind, names in types.items() for name in names]
-    assert (len(dict(listed)), set(types)) == (len(listed), set(LineKind))
+    assert len(dict(listed)) == len(listed)
+    assert set(types) == set(LineKind)
 
 
 def test_each_row_type_is_read_as_the_docs_say(read):

@@ -144,7 +144,9 @@ def test_a_case_without_a_payment_gives_none(caplog):
 def test_amounts_are_in_the_minor_units_of_iso_4217(currency, at_stripe, at_adyen, by_iso):
     for webhook in (replace(REFUND, amount=at_stripe), Adyen("REFUND", amount=at_adyen)):
         notice = notice_of(webhook, currency=currency)
-        assert (notice["amount"], type(notice["amount"]), notice["currency"]) == (by_iso, int, currency)
+        assert notice["amount"] == by_iso
+        assert type(notice["amount"]) is int
+        assert notice["currency"] == currency
 
 
 def test_only_an_id_that_holdfast_would_refuse_is_hashed():

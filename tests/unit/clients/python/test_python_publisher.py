@@ -95,7 +95,8 @@ def test_request_signs_the_same_body_again_until_it_is_answered(api, connect, tm
     api.responses = [(202, {}), (429, {}), (503, {}), NO_RESPONSE, (502, "<html>"), (200, [ANSWER, {}])]
     assert connect().request("seller.enrolled", {}, secrets={"password": "x" * 8}).envelope == ANSWER
     paths, headers, bodies = zip(*api.requests, strict=True)
-    assert (paths, len(set(bodies))) == (("/v1/events",) * 6, 1)
+    assert paths == ("/v1/events",) * 6
+    assert len(set(bodies)) == 1
     assert all(HoldfastKeys(tmp_path / "keys.json").has_signed(one, bodies[0]) for one in headers)
     assert int(headers[-1]["webhook-timestamp"]) > int(headers[0]["webhook-timestamp"])
 

@@ -132,7 +132,9 @@ def test_one_person_is_not_two_however_the_name_is_written(run: Run, command: st
     """Refused before anything is asked of the database, which is nowhere."""
     arguments = [*command.split(), *_TWO_NAMES[command], "--why=seen", "--operator= Anna"]
     exit_code, out, err = run(*arguments, f"--second-operator={second}")
-    assert (exit_code, out, err.count("\n")) == (2, "", 1)
+    assert exit_code == 2
+    assert out == ""
+    assert err.count("\n") == 1
     assert "--second-operator" in err
     assert run(*arguments, "--second-operator=Hannah")[0] == 1, "two people get as far as what is away"
 
@@ -289,7 +291,8 @@ def test_version_is_printed_without_a_command(run: Run) -> None:
 )
 def test_shop_and_seller_are_given_by_place_or_by_name(run: Run, named: tuple[str, ...]) -> None:
     exit_code, _, err = run("seller", "unlock", *named, "--why", "called back")
-    assert (exit_code, "the database at" in err) == (1, True), "read, and only the database is missing"
+    assert exit_code == 1, "read, and only the database is missing"
+    assert "the database at" in err, "read, and only the database is missing"
 
 
 @pytest.mark.parametrize(

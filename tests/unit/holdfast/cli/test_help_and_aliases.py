@@ -41,7 +41,8 @@ def test_policies_are_listed_by_released_name():
 @pytest.mark.parametrize(("new", "old"), COMMAND_ALIASES.items())
 def test_help_lists_the_current_name_only(new, old, capsys):
     listed = re.findall(r"^│ (\S+)", help_of(new.rpartition(" ")[0], capsys), re.MULTILINE)
-    assert (new.split()[-1] in listed, old.split()[-1] in listed) == (True, False)
+    assert new.split()[-1] in listed
+    assert old.split()[-1] not in listed
 
 
 def test_option_aliases_are_accepted_and_hidden(capsys):

@@ -62,7 +62,8 @@ def test_a_command_imports_only_what_it_uses(line: str, monkeypatch: pytest.Monk
     )
     ran = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
     code, *imported = ran.stdout.split()
-    assert (code, "can't be reached" in ran.stderr) == ("1", True)
+    assert code == "1"
+    assert "can't be reached" in ran.stderr
     assert not set(imported) & {
         *("alembic", "argon2", "cryptography", "dramatiq", "httpx", "joserfc", "lxml", "mako"),
         *("pika", "prometheus_client", "rich", "schwifty", "structlog"),

@@ -54,7 +54,8 @@ def test_an_unsafe_or_incomplete_exposure_is_refused(configure, variables, named
 @pytest.mark.parametrize("variables", [PUBLIC | TLS, PUBLIC | {"PROXIES": "192.0.2.7, 2001:db8::/64"}])
 def test_tls_or_a_named_proxy_allows_another_address(configure, variables):
     exposure = read_exposure(configure(variables))
-    assert (exposure.host, exposure.is_https) == ("console.example.com", True)
+    assert exposure.host == "console.example.com"
+    assert exposure.is_https is True
 
 
 PROXIED = PUBLIC | {"PROXIES": "192.0.2.7"}

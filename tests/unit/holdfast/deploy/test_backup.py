@@ -83,7 +83,8 @@ def test_the_secrets_include_keys_elsewhere_but_no_file_that_would_be_sent_again
 def test_the_script_is_valid_and_explains_itself(tmp_path, profile):
     write(tmp_path, "--backup-to", "/mnt/backup", profile=profile)
     done = subprocess.run([tmp_path / "deploy/backup/holdfast-backup"], capture_output=True, check=False)
-    assert (done.returncode, b"kept PATH NAME" in done.stderr) == (2, True), done.stderr
+    assert done.returncode == 2, done.stderr
+    assert b"kept PATH NAME" in done.stderr, done.stderr
 
 
 @pytest.mark.system
@@ -108,6 +109,8 @@ def test_a_payment_file_is_copied_only_to_a_mounted_storage_that_this_machine_ow
 
     assert "nothing is mounted" in copy("unmounted", mounted="")
     assert read_files(storage / "kept") == {}
-    assert (copy("first"), copy("second")) == ("", "")
+    assert copy("first") == ""
+    assert copy("second") == ""
     assert "does not own" in copy("third", owner="a successor")
-    assert (read_files(storage / "kept"), read_files(storage / "partial")) == ({"A.xml": "second"}, {})
+    assert read_files(storage / "kept") == {"A.xml": "second"}
+    assert read_files(storage / "partial") == {}

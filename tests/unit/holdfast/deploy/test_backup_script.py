@@ -94,7 +94,8 @@ def test_only_a_database_on_an_older_timeline_may_not_take_over(script, server):
         (script.storage / "owner").write_text("another machine")
         done = script.call("take_over")
         is_owner = (script.storage / "owner").read_text() != "another machine"
-        assert (done.returncode == 0, "timeline" not in done.stderr) == (is_owner, is_owner), done.stderr
+        assert (done.returncode == 0) == is_owner, done.stderr
+        assert ("timeline" not in done.stderr) == is_owner, done.stderr
         return is_owner
 
     (archives / "15-1/0000000100000000").mkdir(parents=True)

@@ -23,7 +23,8 @@ from tests.unit.holdfast.deploy.deployment_files import WRITTEN
 
 def test_write_keeps_edited_files_unless_forced(tmp_path, capsys):
     write = ["deploy", "write", str(tmp_path)]
-    assert (cli.main(write), cli.main(write)) == (0, 0)
+    assert cli.main(write) == 0
+    assert cli.main(write) == 0
     assert {
         str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*") if path.is_file()
     } == WRITTEN.keys()
@@ -31,10 +32,8 @@ def test_write_keeps_edited_files_unless_forced(tmp_path, capsys):
     (tmp_path / "servers.yaml").unlink()
     assert cli.main(write) == 1
     assert "compose.yaml" in capsys.readouterr().err
-    assert ((tmp_path / "compose.yaml").read_text(), (tmp_path / "servers.yaml").exists()) == (
-        "edited",
-        False,
-    )
+    assert (tmp_path / "compose.yaml").read_text() == "edited"
+    assert not (tmp_path / "servers.yaml").exists()
     assert cli.main([*write, "--force", "--image", "example.com/escrow:7"]) == 0
     assert "image: example.com/escrow:7\n" in (tmp_path / "compose.yaml").read_text()
     assert not any("holdfast:0." in path.read_text() for path in tmp_path.rglob("*.yaml"))
@@ -77,7 +76,8 @@ def test_init_names_bad_input(variables, options, expected, tmp_path, monkeypatc
     (tmp_path / "text").write_text("hunter2")
     assert cli.main(["init", "--out", "out", *options.split()]) == 2
     error = capsys.readouterr().err
-    assert (expected in error, "hunter2" in error) == (True, False), error
+    assert expected in error, error
+    assert "hunter2" not in error, error
     assert list(tmp_path.glob("out/*")) == []
 
 
@@ -100,7 +100,9 @@ def test_a_process_inherits_the_administrators_hosts_and_none_of_the_credentials
 def test_verifiers_are_salted_and_only_of_long_ascii_passwords():
     first = make_verifier("a" * 16)
     second = make_verifier("a" * 16)
-    assert (is_verifier(first), first == second, is_verifier(first[:-2])) == (True, False, False)
+    assert is_verifier(first) is True
+    assert first != second
+    assert is_verifier(first[:-2]) is False
     for password in ("a" * 15, "ä" * 16):
         with pytest.raises(BadUsage, match="16 or more"):
             make_verifier(password)

@@ -104,7 +104,8 @@ def test_the_connector_may_write_its_folders_and_rename_between_them(tmp_path):
 def test_folders_that_a_unit_cannot_have_are_refused(tmp_path, folder, expected, capsys):
     with_profile(tmp_path, GERMAN.replace("/srv/hausbank/in", folder))
     assert cli.main(["deploy", "write", str(tmp_path / "deploy"), "--env-dir", str(tmp_path)]) == 2
-    assert (expected in capsys.readouterr().err, (tmp_path / "deploy").exists()) == (True, False)
+    assert expected in capsys.readouterr().err
+    assert not (tmp_path / "deploy").exists()
 
 
 @pytest.fixture
@@ -138,7 +139,8 @@ def write_from(tmp_path, monkeypatch, capsys):
 @pytest.mark.parametrize("environment", ["opt/0.9", "opt/current"])
 def test_the_units_start_the_environment_that_wrote_them(write_from, tmp_path, environment):
     folder, printed = write_from(environment, "--env-dir", ".")
-    assert (folder, "warning" in printed) == (f"{tmp_path}/{environment}/bin", False)
+    assert folder == f"{tmp_path}/{environment}/bin"
+    assert "warning" not in printed
 
 
 @pytest.mark.parametrize(
@@ -155,7 +157,8 @@ def test_the_units_start_the_environment_that_wrote_them(write_from, tmp_path, e
 def test_otherwise_they_keep_the_default_and_the_command_says_so(write_from, environment, options, reason):
     folder, printed = write_from(environment, *options.split())
     assert folder == "/opt/holdfast/venv/bin"
-    assert (f"units start {folder}/holdfast" in printed, reason in printed) == (True, True), printed
+    assert f"units start {folder}/holdfast" in printed, printed
+    assert reason in printed, printed
 
 
 def test_libpq_may_look_into_a_units_home():

@@ -102,7 +102,8 @@ def test_an_unnamed_folder_gets_a_name_only_from_the_option(tmp_path, monkeypatc
     assert cli.main(["deploy", "write", "production"]) == 0
     before = {path: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()}
     write = ["deploy", "write", "production", "--env-dir", "staging"]
-    assert (cli.main(write), cli.main([*write, "--force"])) == (2, 2)
+    assert cli.main(write) == 2
+    assert cli.main([*write, "--force"]) == 2
     assert "production has the files of an installation without a name" in capsys.readouterr().err
     assert {path: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()} == before
     assert cli.main([*write, "--force", "--installation", "staging"]) == 0

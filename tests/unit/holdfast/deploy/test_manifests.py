@@ -111,7 +111,8 @@ def test_sync_waves_follow_the_upgrade_page() -> None:
     waves = [{argo(one, "sync-wave", "0") for one in step} for step in steps]
     assert waves == [{str(number)} for number in range(len(steps))]
     # A PreSync hook would run before its namespace and settings exist.
-    assert (argo(migration, "hook"), argo(migration, "hook-delete-policy")) == ("Sync", "BeforeHookCreation")
+    assert argo(migration, "hook") == "Sync"
+    assert argo(migration, "hook-delete-policy") == "BeforeHookCreation"
 
 
 def test_pods_reach_a_resolver_that_is_no_pod_and_a_trace_collector() -> None:

@@ -136,7 +136,8 @@ def test_a_process_may_end_in_its_own_time_before_it_is_killed(pool: str) -> Non
     pause = pod_of(deployment)["containers"][0].get("lifecycle", {}).get("preStop")
     pause_seconds = int(pause["exec"]["command"][1]) if pause else 0
     if pool in {"api", "sellers"}:
-        assert (deployment.document["spec"]["replicas"], pause_seconds >= 5) == (2, True)
+        assert deployment.document["spec"]["replicas"] == 2
+        assert pause_seconds >= 5
     assert pod_of(deployment)["terminationGracePeriodSeconds"] > pause_seconds + LONGEST_END_SECONDS
     assert compose_seconds > LONGEST_END_SECONDS
     assert int(units()[pool].one("Service", "TimeoutStopSec")) > LONGEST_END_SECONDS

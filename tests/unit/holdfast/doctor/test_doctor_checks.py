@@ -95,7 +95,8 @@ def test_an_unfinished_check_is_an_error_that_tells_slow_from_down(answers, deta
     found = run_checks(
         [DoctorCheck("broker", hangs, probe=probe_that(*answers))], seconds=3, seconds_if_slow=5
     )
-    assert (found[-1].ok, found[-1].detail) == (False, detail)
+    assert found[-1].ok is False
+    assert found[-1].detail == detail
 
 
 @pytest.mark.system

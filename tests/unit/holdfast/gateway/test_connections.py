@@ -118,7 +118,8 @@ def test_at_the_limit_the_longest_idle_connection_makes_room(server):
         assert is_served(clients[-1])
     assert bytes_until_closed(clients[0]) == 0
     server.may_answer.set()
-    assert (busy.recv(1_000)[:12], is_served(clients[1])) == (b"HTTP/1.1 200", True)
+    assert busy.recv(1_000)[:12] == b"HTTP/1.1 200"
+    assert is_served(clients[1]) is True
 
 
 def test_unverified_bodies_share_a_budget_that_each_gives_back():

@@ -89,7 +89,9 @@ def test_processes_share_imports_and_only_their_own_settings(plan, supervise):
     assert "secret-of" not in str(second["imported_with"])
     for seen in (str(second["environment"]), Path(f"/proc/{pid}/environ").read_text()):
         assert [f"secret-of-{whose}" in seen for whose in ("all", "first", "second")] == [True, False, True]
-    assert (second["parent"], os.getsid(pid), second["collects"]) == (running.process.pid, pid, True)
+    assert second["parent"] == running.process.pid
+    assert os.getsid(pid) == pid
+    assert second["collects"] is True
     assert Path(f"/proc/{pid}/cmdline").read_text().rstrip("\0") == "\0".join(python_command("second"))
     # It may not have closed its ready file yet.
     wait_until(lambda: descriptors_of(pid).keys() == {"0", "1", "2"}, log=lambda: descriptors_of(pid))
@@ -144,6 +146,6 @@ def test_every_process_runs_from_one_server_as_far_as_its_missing_settings(tmp_p
                 child = server.fork([module], {}, outputs=[log.fileno()] * 2, ends_with_parent=True)
             child.wait()
             printed = (tmp_path / module).read_text()
-            assert (child.returncode, "HOLDFAST_" in printed, "Traceback" in printed) == (2, True, False), (
-                printed
-            )
+            assert child.returncode == 2, printed
+            assert "HOLDFAST_" in printed, printed
+            assert "Traceback" not in printed, printed

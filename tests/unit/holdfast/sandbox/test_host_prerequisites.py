@@ -205,7 +205,8 @@ def test_a_users_package_that_hides_ours_is_named_in_one_line(tmp_path, file):
     command = [sys.executable, "-m", "holdfast", "status"]
     environment = {"PYTHONPATH": str(tmp_path)}
     ran = subprocess.run(command, env=environment, check=False, capture_output=True, text=True)
-    assert (ran.returncode, ran.stderr.count("\n")) == (2, 1)
+    assert ran.returncode == 2
+    assert ran.stderr.count("\n") == 1
     assert f"{tmp_path / file} hides Holdfast's package" in ran.stderr
 
 

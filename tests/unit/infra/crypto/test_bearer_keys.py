@@ -19,5 +19,6 @@ def test_both_alphabets_give_the_same_key(encode, tmp_path):
     file = tmp_path / "api.key"
     file.write_text(text)
     key = parse_bearer_key(text)
-    assert (key.shop_id, key.private.private_bytes_raw()) == ("my-shop", SEED)
+    assert key.shop_id == "my-shop"
+    assert key.private.private_bytes_raw() == SEED
     assert base64.b64decode(generate_api_key("my-shop", file)) == key.public

@@ -93,7 +93,8 @@ def test_an_obscure_event_keeps_its_name_and_begins_with_a_title(
     structlog.get_logger().error(name, end_to_end_id="e-1")
     structlog.get_logger().info("worker_ready")
     titled, plain = written()
-    assert (next(iter(titled.items())), titled["event"]) == (("title", title), name)
+    assert next(iter(titled.items())) == ("title", title)
+    assert titled["event"] == name
     assert "title" not in plain
     configure_logs(format_="console", process="payout")
     structlog.get_logger().error(name)

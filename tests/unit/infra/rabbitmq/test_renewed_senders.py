@@ -59,7 +59,8 @@ def test_rights_that_no_release_gave_are_reported_and_not_renewed(edited):
 
 def test_the_finding_names_the_shop_and_the_remedy():
     [finding] = findings_of_rights(rights_of(OLD, shop_user("bolt", {"orders"})))
-    assert (finding.name, "run `holdfast init`" in finding.detail) == ("shop.acme", True)
+    assert finding.name == "shop.acme"
+    assert "run `holdfast init`" in finding.detail
 
 
 def test_each_inbound_type_is_listed_once():

@@ -182,7 +182,8 @@ def test_a_cookie_is_neither_sent_back_nor_logged(caplog):
 
 def test_a_redirect_is_not_followed(receiver):
     receiver.answer = lambda _event: 307
-    assert (post(receiver.url), len(receiver.requests)) == ("HTTP 307", 1)
+    assert post(receiver.url) == "HTTP 307"
+    assert len(receiver.requests) == 1
 
 
 def test_the_certificate_is_verified_for_the_urls_name(tmp_path):

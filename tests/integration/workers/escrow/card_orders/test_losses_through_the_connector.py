@@ -37,4 +37,6 @@ def test_each_seller_gets_what_their_buyer_kept(set_up, harness, bank):
         return balance(harness.engine, shop.id, seller_id, currency="EUR").get("available", 0)
 
     assert [(has(f"a{n}"), has(f"b{n}")) for n in range(3)] == [(0, 3_600), (0, 3_600), (5_400, 0)]
-    assert (shop.balances()["fees"], shop.surplus(), audit_findings(harness.engine)) == (1_400, 0, {})
+    assert shop.balances()["fees"] == 1_400
+    assert shop.surplus() == 0
+    assert audit_findings(harness.engine) == {}

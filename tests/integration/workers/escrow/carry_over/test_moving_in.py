@@ -112,7 +112,8 @@ def test_it_repays_a_debt_first_and_is_reported_apart_from_sales_and_credits(set
     shop.claw_back("ann", 3_900)
     shop.claw_back("bob", 3_900)
     assert shop.carry_over(shop.entry(7_000), ann="50", bob="20")["repaid"] == 5_000
-    assert (shop.has("ann"), shop.has("bob")) == (2_000, -1_000)
+    assert shop.has("ann") == 2_000
+    assert shop.has("bob") == -1_000
     assert shop.statement("ann")[2:] == [("carried_over", 2_000), ("debt_paid", 3_000)]
     assert shop.statement("bob")[2:] == [("debt_paid", 2_000)]
 
@@ -137,7 +138,8 @@ def test_a_wrong_amount_is_corrected_with_a_clawback_and_a_credit(shop):
     shop.carry_over(shop.entry(10_000), ann="60", bob="40")
     shop.claw_back("ann", 2_000)
     shop.command(CreditSeller(shop=shop.id, seller="bob", credit="c-1", amount="20.00 CNY", why="x"))
-    assert (shop.has("ann"), shop.has("bob")) == (4_000, 6_000)
+    assert shop.has("ann") == 4_000
+    assert shop.has("bob") == 6_000
     assert shop.balances() == {"available": 10_000, "bank_cash": -10_000}
 
 
@@ -220,8 +222,11 @@ def test_a_list_is_checked_before_the_transfer(set_up, shop, tmp_path):
     ]
     erased = check("gone")
     bad = check(ann="-1", bob="x")
-    assert (erased.exit_code, "erased sellers (gone in line 2)" in erased.err) == (1, True)
-    assert (bad.exit_code, len(bad.err.splitlines()), bad.out) == (2, 2, "")
+    assert erased.exit_code == 1
+    assert "erased sellers (gone in line 2)" in erased.err
+    assert bad.exit_code == 2
+    assert len(bad.err.splitlines()) == 2
+    assert bad.out == ""
 
 
 def test_a_total_row_is_named_and_a_balance_of_zero_is_not_booked(shop):
@@ -280,7 +285,8 @@ def test_a_carry_over_that_was_lost_is_repeated_under_the_same_ids(shop):
         lost.rollback()
     assert shop.balances() == {}
     shop.command(command)
-    assert (shop.harness.execute(ids), len(before)) == (before, 5)
+    assert shop.harness.execute(ids) == before
+    assert len(before) == 5
 
 
 def test_a_credit_id_that_the_shop_has_used_is_refused(shop):
@@ -297,7 +303,8 @@ def test_two_at_once_book_it_once(shop):
     with ThreadPoolExecutor(2) as pool:
         results = [*pool.map(execute, [shop.harness] * 2, [command] * 2)]
     assert sorted(one.data["again"] for one in results) == [False, True]
-    assert (shop.has("ann"), shop.has("bob")) == (100, 200)
+    assert shop.has("ann") == 100
+    assert shop.has("bob") == 200
 
 
 @pytest.mark.parametrize(("currency", "days"), [("SEK", -2), ("DKK", 0), ("PLN", 1)])
@@ -322,11 +329,13 @@ def test_the_money_is_safeguarded_on_every_day_and_its_reversal_is_a_shortfall(s
     shop.carry_over(entry, ann="60", bob="40")
     assert surplus(day) == 0
     debit = bank_day(day + timedelta(1), 10_000, -10_000, takes_back=entry)
-    assert (surplus(day), surplus(day + timedelta(1))) == (0, -10_000)
+    assert surplus(day) == 0
+    assert surplus(day + timedelta(1)) == -10_000
     with pytest.raises(CommandFailed, match="pay the amount in again"):
         shop.command(ResolveDebit(bank="sim", line=debit, takes_back=entry, why="x"))
     for line in (bank_day(day + timedelta(2), 0, 10_000), debit):
         shop.command(BookFunding(bank="sim", line=line, why="x"))
     assert surplus(day + timedelta(2)) == 0
-    assert (shop.has("ann"), shop.has("bob")) == (6_000, 4_000)
+    assert shop.has("ann") == 6_000
+    assert shop.has("bob") == 4_000
     books_are_right(set_up)

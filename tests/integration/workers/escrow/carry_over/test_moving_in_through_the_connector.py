@@ -32,7 +32,8 @@ def test_five_thousand_sellers_move_in_and_one_is_paid(set_up, harness, bank, tm
 
     def all_agree(**balances):
         assert shop.balances() == balances
-        assert (safeguarded(set_up, "EUR")["difference"], shop.surplus()) == (0, 0)
+        assert safeguarded(set_up, "EUR")["difference"] == 0
+        assert shop.surplus() == 0
         assert_books_agree(harness.engine, shop.id)
         books_are_right(set_up)
 

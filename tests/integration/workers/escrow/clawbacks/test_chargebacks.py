@@ -111,7 +111,8 @@ def test_released_and_withdrawn_money_is_owed_and_paid_off_by_later_releases(har
     charged_back(harness, order)
     assert owed_by(harness, shop, seller) == 8_000
     harness.released_order(shop, splits={seller: 9_000})
-    assert (owed_by(harness, shop, seller), balance(harness.engine, shop, seller)["available"]) == (0, 1_000)
+    assert owed_by(harness, shop, seller) == 0
+    assert balance(harness.engine, shop, seller)["available"] == 1_000
 
 
 def test_only_what_was_released_is_clawed_back_of_a_partly_refunded_hold(harness: Harness) -> None:
@@ -183,7 +184,8 @@ def test_reversed_clawback_first_pays_the_sellers_debt(harness: Harness) -> None
     harness.seller_withdraws(platform.withdraws(seller, 8_000))
     charged_back(harness, order)
     credited_again(harness, order)
-    assert (owed_by(harness, shop, seller), balance(harness.engine, shop, seller)["available"]) == (0, 2_000)
+    assert owed_by(harness, shop, seller) == 0
+    assert balance(harness.engine, shop, seller)["available"] == 2_000
 
 
 def test_a_credit_that_comes_and_goes_is_claimed_once_each_time(harness: Harness) -> None:
@@ -283,7 +285,8 @@ def test_timer_after_a_chargeback_leaves_a_closed_hold_alone(harness: Harness, s
     harness.emitted.clear()
     due(harness, shop, order)
     harness.release(harness.value("SELECT hold_id FROM holds WHERE order_id = :o", o=order["order_id"]))
-    assert (harness.emitted, state_of(harness, order)) == ([], state)
+    assert harness.emitted == []
+    assert state_of(harness, order) == state
 
 
 @pytest.mark.parametrize("state", ["held", "frozen", "released", "refunded"])

@@ -45,7 +45,10 @@ def test_clawback_takes_the_available_balance_and_the_rest_is_owed(
 ) -> None:
     shop, seller = a_seller_with(harness, 10_000)
     made = claw_back(set_up, shop, seller, 12_000, "--id", "c-1", "--json").json
-    assert (made["id"], made["taken"], made["owed"], made["again"]) == ("c-1", 10_000, 2_000, False)
+    assert made["id"] == "c-1"
+    assert made["taken"] == 10_000
+    assert made["owed"] == 2_000
+    assert made["again"] is False
     assert balances(set_up, shop, seller) == {"available": 0, "owed": 2_000}
     assert harness.value(
         "SELECT reason FROM operator_actions WHERE action = 'claim_added' AND subject = :subject",
@@ -57,7 +60,9 @@ def test_clawback_without_name_or_order_is_booked_once_a_day(set_up: Holdfast, h
     shop, seller = a_seller_with(harness, 10_000)
     first = claw_back(set_up, shop, seller, 100, "--json").json
     again = claw_back(set_up, shop, seller, 100)
-    assert (again.exit_code, "already booked" in again.out, first["id"] in again.out) == (0, True, True)
+    assert again.exit_code == 0
+    assert "already booked" in again.out
+    assert first["id"] in again.out
     assert claw_back(set_up, shop, seller, 101).exit_code == 0
     assert balances(set_up, shop, seller)["available"] == 9_799
     wanted = AddClawback(shop=shop, seller=seller, amount=100, currency="CNY", why=WHY[1])
@@ -78,7 +83,8 @@ def test_clawbacks_of_an_order_are_at_most_the_sellers_net_share(set_up, harness
         harness.fire_timers()
     of_order = ("--order", order["order_id"])
     refused = claw_back(set_up, shop, "s-1", 901, *of_order)
-    assert (refused.exit_code, "has 9.00 CNY from order" in refused.err) == (1, True), refused.err
+    assert refused.exit_code == 1, refused.err
+    assert "has 9.00 CNY from order" in refused.err, refused.err
     assert claw_back(set_up, shop, "s-1", 600, *of_order, "--id", "c-1").exit_code == 0
     assert claw_back(set_up, shop, "s-1", 301, *of_order, "--id", "c-2").exit_code == 1
     assert claw_back(set_up, shop, "s-1", 300, *of_order, "--id", "c-2").exit_code == 0
@@ -92,7 +98,8 @@ def test_repeated_command_claws_back_nothing_more(set_up: Holdfast, harness: Har
     order = harness.released_order(shop, splits={seller: 10_000})
     for named in (("--id", "c-1"), ("--order", order["order_id"])):
         first, again = [claw_back(set_up, shop, seller, 1_000, *named, "--json").json for _ in range(2)]
-        assert (first["again"], again["again"]) == (False, True)
+        assert first["again"] is False
+        assert again["again"] is True
         assert first["claim_id"] == again["claim_id"]
     assert balances(set_up, shop, seller)["available"] == 8_000
     done = set_up(
@@ -142,7 +149,8 @@ def test_large_clawback_needs_two_different_operators(set_up: Holdfast, harness:
     shop, seller = a_seller_with(harness, 500_000)
     named = ("--id", "c-1")
     alone = claw_back(set_up, shop, seller, 200_000, *named)
-    assert (alone.exit_code, alone.err.count("\n")) == (2, 1)
+    assert alone.exit_code == 2
+    assert alone.err.count("\n") == 1
     assert claw_back(set_up, shop, seller, 200_000, *named, "--second-operator", "ada").exit_code == 2
     assert claw_back(set_up, shop, seller, 200_000, *named, "--second-operator", "ADA ").exit_code == 2
     assert claw_back(set_up, shop, seller, 200_000, *named, "--second-operator", "grace").exit_code == 0

@@ -104,7 +104,5 @@ def test_money_racing_a_first_clawback_pays_it(
             harness.handle(*command)
 
     in_this_order(harness, shop, *((take, arrive) if first == "the claim" else (arrive, take)))
-    assert (balance(harness.engine, shop, seller).get("available", 0), owed_by(harness, shop, seller)) == (
-        0,
-        0,
-    )
+    assert balance(harness.engine, shop, seller).get("available", 0) == 0
+    assert owed_by(harness, shop, seller) == 0

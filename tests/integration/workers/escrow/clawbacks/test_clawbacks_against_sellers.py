@@ -57,14 +57,16 @@ def available(harness: Harness, shop: str, seller: str = SELLER) -> int:
 def test_clawback_takes_from_the_available_balance(harness: Harness) -> None:
     shop = a_shop_where(harness, released=10_000)
     assert claw_back(harness, a_clawback(shop, 4_000)) == 1
-    assert (available(harness, shop), owed_by(harness, shop)) == (6_000, 0)
+    assert available(harness, shop) == 6_000
+    assert owed_by(harness, shop) == 0
     assert balance(harness.engine, shop, SELLER)["recovered"] == 4_000
 
 
 def test_uncovered_part_of_a_clawback_is_owed(harness: Harness) -> None:
     shop = a_shop_where(harness, released=10_000)
     claw_back(harness, a_clawback(shop, 15_000))
-    assert (available(harness, shop), owed_by(harness, shop)) == (0, 5_000)
+    assert available(harness, shop) == 0
+    assert owed_by(harness, shop) == 5_000
     assert balance(harness.engine, shop, SELLER)["recovered"] == 15_000
 
 
@@ -83,7 +85,8 @@ def test_later_releases_pay_off_what_is_owed_first(harness: Harness) -> None:
         )
         debt_paid = released - withdrawable
         assert (emitted.data["amount"], emitted.data["debt_paid"]) == (withdrawable, debt_paid)
-        assert (owed_by(harness, shop), available(harness, shop)) == (left, withdrawable)
+        assert owed_by(harness, shop) == left
+        assert available(harness, shop) == withdrawable
     emitted = the(released_now(harness, shop, held_order(harness, shop)), "hold.released")
     assert "debt_paid" not in emitted.data, "nothing was owed any more"
 
@@ -94,14 +97,16 @@ def test_releases_of_one_batch_pay_one_debt_once(harness: Harness) -> None:
     for order in [held_order(harness, shop, splits={SELLER: 3_000}) for _ in range(3)]:
         harness.pass_protection(shop, order["order_id"])
     harness.fire_timers("release_hold")
-    assert (owed_by(harness, shop), available(harness, shop)) == (0, 4_000)
+    assert owed_by(harness, shop) == 0
+    assert available(harness, shop) == 4_000
 
 
 def test_the_fee_goes_before_the_debt(harness: Harness) -> None:
     shop = harness.a_shop(fee_bps=1_000)
     claw_back(harness, a_clawback(shop, 20_000))
     released_now(harness, shop, held_order(harness, shop))
-    assert (owed_by(harness, shop), balance(harness.engine, shop, SELLER)["fees"]) == (11_000, 1_000)
+    assert owed_by(harness, shop) == 11_000
+    assert balance(harness.engine, shop, SELLER)["fees"] == 1_000
 
 
 def test_a_release_that_the_fee_takes_whole_pays_nothing_off(harness: Harness) -> None:
@@ -114,7 +119,8 @@ def test_a_release_that_the_fee_takes_whole_pays_nothing_off(harness: Harness) -
 def test_clawbacks_on_one_seller_in_one_transaction_share_the_balance(harness: Harness) -> None:
     shop = a_shop_where(harness, released=10_000)
     assert claw_back(harness, *[a_clawback(shop, 4_000) for _ in range(3)]) == 3
-    assert (available(harness, shop), owed_by(harness, shop)) == (0, 2_000)
+    assert available(harness, shop) == 0
+    assert owed_by(harness, shop) == 2_000
     taken = [
         row.taken_minor
         for row in harness.execute("SELECT taken_minor FROM claims WHERE shop_id = :shop", shop=shop)
@@ -126,7 +132,8 @@ def test_clawbacks_one_after_the_other_add_up(harness: Harness) -> None:
     shop = a_shop_where(harness, released=5_000)
     for _ in range(3):
         claw_back(harness, a_clawback(shop, 3_000))
-    assert (available(harness, shop), owed_by(harness, shop)) == (0, 4_000)
+    assert available(harness, shop) == 0
+    assert owed_by(harness, shop) == 4_000
 
 
 def test_clawback_with_a_known_id_is_booked_once(harness: Harness) -> None:
@@ -162,7 +169,8 @@ def test_money_on_its_way_to_the_seller_is_not_called_back(harness: Harness) -> 
     seller = harness.a_seller(platform, available=10_000)
     harness.seller_withdraws(platform.withdraws(seller, 9_000))
     claw_back(harness, a_clawback(shop, 4_000, seller=seller))
-    assert (available(harness, shop, seller), owed_by(harness, shop, seller)) == (0, 3_000)
+    assert available(harness, shop, seller) == 0
+    assert owed_by(harness, shop, seller) == 3_000
 
 
 def test_clawback_does_not_touch_an_open_hold(harness: Harness) -> None:
@@ -201,7 +209,8 @@ def test_money_of_a_payout_that_comes_back_pays_debts_first(
         )
     harness.seller_withdraws(platform.withdraws(seller, 10_000))
     claw_back(harness, a_clawback(shop, clawed_back, seller=seller))
-    assert (available(harness, shop, seller), owed_by(harness, shop, seller)) == (0, clawed_back)
+    assert available(harness, shop, seller) == 0
+    assert owed_by(harness, shop, seller) == clawed_back
     match how:
         case "refused":
             harness.fire_timers("check_transfer")

@@ -150,7 +150,9 @@ def test_the_commission_does_not_pay_for_a_seller_who_has_withdrawn(harness):
     [_, debit] = emitted(shop, "seller.debited")
     assert (debit["amount"], debit["fee_returned"], debit["owed"]) == (27_00, 3_00, 2_00)
     undo(shop, order)
-    assert (shop.has(order["order_id"]), payable(shop), shop.surplus()) == (38_00, 7_00, 0)
+    assert shop.has(order["order_id"]) == 38_00
+    assert payable(shop) == 7_00
+    assert shop.surplus() == 0
     assert_all_agree(shop)
 
 

@@ -112,8 +112,10 @@ def test_moving_money_between_sellers_leaves_the_card_deposit(open_shop):
     shop.credit("bob", "20.00")
     order = shop.order(splits={"bob": 100_00})
     shop.settle(line("payment", order, fee=2_00))
-    assert (shop.credited(order), missing_deposit(shop)) == ([100_00], 0)
-    assert (shop.has("ann"), shop.has("bob")) == (280_00, 60_00)
+    assert shop.credited(order) == [100_00]
+    assert missing_deposit(shop) == 0
+    assert shop.has("ann") == 280_00
+    assert shop.has("bob") == 60_00
     assert shop.balances() == {"available": 340_00, "held": 100_00, "fees": 8_00, "bank_cash": -448_00}
     shop.assert_all_agree(ann=("0.00", "20.00", "0.00"), bob=("0.00", "0.00", "20.00"))
 
@@ -162,7 +164,8 @@ def test_a_seller_who_is_paid_by_hand_is_paid_once(open_shop, currency, paid_fro
     harness.fire_timers()
     [repayment] = harness.bank.submitted
     shop.entry(-repayment.amount_minor, kind="transfer", end_to_end_id=repayment.end_to_end_id)
-    assert (shop.has("ann"), shop.balances()) == (0, {"available": 40_00, "bank_cash": -40_00})
+    assert shop.has("ann") == 0
+    assert shop.balances() == {"available": 40_00, "bank_cash": -40_00}
     shop.assert_all_agree(**totals)
 
 
@@ -183,4 +186,5 @@ def test_what_the_bank_may_have_is_not_available_to_pay_by_hand(open_shop, curre
     # One status check cancels it, and two more must confirm that the bank does not have it.
     for _ in range(3):
         shop.harness.fire_timers("check_transfer")
-    assert (shop.has("ann"), len(shop.harness.bank.submitted)) == (available, 1)
+    assert shop.has("ann") == available
+    assert len(shop.harness.bank.submitted) == 1

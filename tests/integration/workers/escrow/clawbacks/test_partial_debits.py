@@ -75,7 +75,8 @@ def test_a_part_that_comes_again_before_the_release_is_back_on_its_hold(harness:
     emitted = comes_again(harness, order, 5_000)
     assert types(emitted) == ["hold.restored", "hold.restored", "order.funded"]
     released = the(released_now(harness, shop, order), "hold.released").data
-    assert (released["amount"], "taken_back" in released) == (10_000, False)
+    assert released["amount"] == 10_000
+    assert "taken_back" not in released
     assert balance(harness.engine, shop) == {"bank_cash": -10_000, "received": 10_000}
 
 
@@ -270,7 +271,8 @@ def test_partial_debit_whose_command_was_lost_is_applied_by_the_overdue_scan(har
         for id_ in command_of(row).payment_ids
     ]
     own = harness.value("SELECT payment_id FROM payments WHERE shop_id = :s", s=shop)
-    assert (resumed.count(own), len(resumed)) == (1, found)
+    assert resumed.count(own) == 1
+    assert len(resumed) == found
     harness.run()
     assert balance(harness.engine, shop, SELLER)["available"] == 6_000
     assert owed_by(harness, shop) == 0

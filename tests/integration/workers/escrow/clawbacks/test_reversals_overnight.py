@@ -156,7 +156,8 @@ def test_a_seller_bears_a_reversal_that_operators_have_matched(new_shop):
     shop.command(
         all_commands()["suspense debit"](bank="sim", line=debit, takes_back=sale["entry"], why="recall")
     )
-    assert (shop.has("s-1"), shop.figures()) == (0, (0, {}))
+    assert shop.has("s-1") == 0
+    assert shop.figures() == (0, {})
 
 
 def test_a_seller_bears_the_reversal_of_an_overpayment(new_shop):
@@ -169,7 +170,8 @@ def test_a_seller_bears_the_reversal_of_an_overpayment(new_shop):
     assert shop.figures() == (0, {"available": 18_000, "shops": 2_000, "suspense": 1_000})
     shop.morning()
     shop.reverse(order | {"entry": credit}, 21_000)
-    assert (shop.has("s-1"), shop.figures()) == (0, (0, {}))
+    assert shop.has("s-1") == 0
+    assert shop.figures() == (0, {})
 
 
 def test_each_seller_of_a_cart_bears_only_their_own_part(new_shop):
@@ -182,7 +184,9 @@ def test_each_seller_of_a_cart_bears_only_their_own_part(new_shop):
     shop.morning()
     shop.reverse(cart)
     difference, by = shop.figures()
-    assert (difference, by["available"], "held" in by) == (-4_400, 9_000, False)
+    assert difference == -4_400
+    assert by["available"] == 9_000
+    assert "held" not in by
 
 
 def test_a_later_reversal_does_not_cover_a_release_before_the_credit(new_shop):
@@ -191,7 +195,8 @@ def test_a_later_reversal_does_not_cover_a_release_before_the_credit(new_shop):
     shop.morning()
     credit = shop.entry(20_000, order["bank_reference"], booked_at=f"{today()}T00:00:00Z")
     shop.reverse(order | {"entry": credit}, day=today())
-    assert (shop.has("s-1"), shop.figures()) == (0, (-18_000, {"available": 18_000}))
+    assert shop.has("s-1") == 0
+    assert shop.figures() == (-18_000, {"available": 18_000})
 
 
 def test_a_day_is_not_recorded_while_a_clawback_waits_in_the_queue(new_shop):

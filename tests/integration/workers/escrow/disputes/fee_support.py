@@ -74,4 +74,5 @@ def play(shop, runs):
 
 def assert_all_agree(shop):
     assert_books_agree(shop.harness.engine, shop.id)
-    assert (audit_findings(shop.harness.engine), find_violations(shop.harness.engine)) == ({}, {})
+    assert audit_findings(shop.harness.engine) == {}
+    assert find_violations(shop.harness.engine) == {}

@@ -196,7 +196,8 @@ def test_a_refund_beside_a_resolution_for_the_buyer_gives_back_each_cent_once(
         dispute_resolved(shop, dispute_id, {SELLER: 10_000}),
     )
     race(order, *[lambda event=event: harness.receive_escrow_events(event) for event in asked])
-    assert (state_of(harness, order), refunded_of(harness, order)) == ("refunded", 10_000)
+    assert state_of(harness, order) == "refunded"
+    assert refunded_of(harness, order) == 10_000
     assert types(harness.emitted).count("hold.refunded") == 1
 
 
@@ -242,7 +243,8 @@ def test_a_release_that_waited_while_the_bank_took_the_credit_back_lets_nothing_
         order=order["order_id"],
     )
     harness.run()
-    assert (state_of(harness, order), owed_by(harness, shop)) == ("held", 0)
+    assert state_of(harness, order) == "held"
+    assert owed_by(harness, shop) == 0
 
 
 @pytest.mark.parametrize("turn", range(6))
@@ -341,7 +343,8 @@ def test_clawbacks_beside_each_other_take_each_cent_once(harness: Harness) -> No
     shop = harness.a_shop()
     released_now(harness, shop, held_order(harness, shop))
     side_by_side(*[tried_again(lambda: a_clawback_is_made(harness, shop, 4_000)) for _ in range(4)])
-    assert (balance(harness.engine, shop, SELLER).get("available", 0), owed_by(harness, shop)) == (0, 6_000)
+    assert balance(harness.engine, shop, SELLER).get("available", 0) == 0
+    assert owed_by(harness, shop) == 6_000
 
 
 def test_clawback_racing_a_withdrawal_never_overdraws(harness: Harness) -> None:

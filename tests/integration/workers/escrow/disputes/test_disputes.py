@@ -220,7 +220,8 @@ def test_a_whole_quarrel_in_one_batch_is_handled_in_its_order(harness: Harness) 
     assert [event.data["reason"] for event in emitted if event.type == "dispute.rejected"] == [
         "conflicting_duplicate"
     ]
-    assert (state_of(harness, order), refunded_of(harness, order)) == ("held", 3_000)
+    assert state_of(harness, order) == "held"
+    assert refunded_of(harness, order) == 3_000
 
 
 def test_a_bad_dispute_never_harms_its_neighbours(harness: Harness) -> None:
@@ -255,4 +256,5 @@ def test_unresolved_dispute_raises_an_alert_and_stays_open(harness: Harness) -> 
         id=dispute_id,
     )
     assert report_manual_reviews(harness.transactions, dispute_alarm_seconds=30 * DAY_SECONDS) == before + 1
-    assert (dispute_state(harness, dispute_id), state_of(harness, order)) == ("open", "frozen")
+    assert dispute_state(harness, dispute_id) == "open"
+    assert state_of(harness, order) == "frozen"

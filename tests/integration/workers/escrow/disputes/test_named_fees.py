@@ -145,7 +145,8 @@ def test_a_resolution_names_its_fee(harness, by_card):
     harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1"))
     harness.send_buyer_requests(dispute_resolved(shop.id, "d-1", {order["order_id"]: GOODS}))
     shop.release(order)
-    assert (shop.has(order["order_id"]), shop.balances()["fees"]) == (0, 8_00)
+    assert shop.has(order["order_id"]) == 0
+    assert shop.balances()["fees"] == 8_00
     assert_all_agree(shop)
 
 
@@ -174,7 +175,8 @@ def test_the_shop_returns_a_fee_only_from_its_payable_balance(harness, line_firs
     assert (answer.type, answer.data["reason"]) == ("refund.rejected", "insufficient_funds")
     shop.deposit(4_20 if line_first else 3_00)
     harness.send_buyer_requests(refund(shop, order, POSTAGE))
-    assert (shop.has(order["order_id"]), payable(shop)) == (79_20 if line_first else 90_00, 0)
+    assert shop.has(order["order_id"]) == (79_20 if line_first else 90_00)
+    assert payable(shop) == 0
     assert shop.surplus() == 0
     assert_all_agree(shop)
 
@@ -192,10 +194,14 @@ def test_a_refund_without_a_fee_cannot_spend_the_commission_that_its_chargeback_
     move(shop, [("refund", order, 100_00)])
     assert payable(shop) == 6_00
     answers = harness.send_buyer_requests(refund_requested(shop.id, order, {"a": 80_00}))
-    assert (shop.surplus(), [one.data.get("reason") for one in answers]) == (0, ["insufficient_funds"])
+    assert shop.surplus() == 0
+    assert [one.data.get("reason") for one in answers] == ["insufficient_funds"]
     shop.deposit(67)
     harness.send_buyer_requests(refund_requested(shop.id, order, {"a": 80_00}))
-    assert (shop.has("a"), shop.has("b"), payable(shop), shop.surplus()) == (13_34, 83_33, 0, 0)
+    assert shop.has("a") == 13_34
+    assert shop.has("b") == 83_33
+    assert payable(shop) == 0
+    assert shop.surplus() == 0
     assert_all_agree(shop)
 
 
@@ -211,7 +217,8 @@ def test_a_seller_who_has_withdrawn_need_not_pay_for_the_postage(harness):
     [debit] = emitted(shop, "seller.debited")
     [rejection] = emitted(shop, "refund.rejected")
     assert (debit["amount"], debit["fee_returned"], rejection["reason"]) == (0, 8_00, "insufficient_funds")
-    assert (shop.has(seller), payable(shop)) == (0, 10_00)
+    assert shop.has(seller) == 0
+    assert payable(shop) == 10_00
     assert_all_agree(shop)
 
 
@@ -234,7 +241,8 @@ def test_a_won_chargeback_pays_the_sellers_debt_with_the_corrected_amount(harnes
     assert debits == [(41_67, 8_33), (3_33, 4_67), (15_00, None)]
     [back] = emitted(shop, "seller.debit_reversed")
     assert (back["amount"], back["fee_restored"], back["debt_paid"]) == (45_00, 5_00, 10_00)
-    assert (shop.has(seller), shop.surplus()) == (90_00 - 40_00 - 15_00, 0)
+    assert shop.has(seller) == 90_00 - 40_00 - 15_00
+    assert shop.surplus() == 0
     assert_all_agree(shop)
 
 
@@ -249,7 +257,8 @@ def test_a_capture_without_the_postage_leaves_the_seller_the_goods(harness):
     shop.scan()
     shop.release(order)
     scan(shop)
-    assert (statement(shop, "s-1"), payable(shop)) == ((90_00, 10_00), 7_00)
+    assert statement(shop, "s-1") == (90_00, 10_00)
+    assert payable(shop) == 7_00
     assert_all_agree(shop)
 
 

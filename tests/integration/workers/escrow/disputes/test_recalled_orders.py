@@ -96,10 +96,8 @@ def test_the_shop_cancels_a_recalled_order_and_a_later_credit_stays_in_suspense(
         charged_back(harness, order, amount=part, takes_back=entry_of(harness, order))
     refund = refunds(harness, shop, order)
     assert cancels(harness, shop, order) == "order.closed"
-    assert (outcome(harness, shop, order), refund_state(harness, refund)) == (
-        ("cancelled", None, 0, 0),
-        "cancelled",
-    )
+    assert outcome(harness, shop, order) == ("cancelled", None, 0, 0)
+    assert refund_state(harness, refund) == "cancelled"
     assert types(harness.send_buyer_requests(order_delivered(shop, order))) == ["delivery.rejected"]
     assert (
         credited_again(harness, order) == released_now(harness, shop, order) == harness.bank.submitted == []
@@ -121,7 +119,8 @@ def test_only_a_refund_that_was_paid_is_the_shops_loss(harness, shop, retried, l
     if retried:
         execute(harness, RetryRefund(shop=shop, refund=refund, why="again"))
     assert cancels(harness, shop, order) == "order.closed"
-    assert (outcome(harness, shop, order), len(harness.bank.submitted)) == (("cancelled", None, 0, loss), 1)
+    assert outcome(harness, shop, order) == ("cancelled", None, 0, loss)
+    assert len(harness.bank.submitted) == 1
 
 
 @pytest.mark.parametrize("bank", [ScriptedBank(submit=[REJECTED])], ids=["rejecting"])
@@ -165,10 +164,8 @@ def test_only_operators_cancel_the_rest_of_a_partly_released_order(harness, shop
     assert cancels(harness, shop, order) == "already_resolved"
     operators_cancel(harness, shop, order)
     assert types(harness.emitted).count("order.closed") == 1
-    assert (outcome(harness, shop, order), state_of(harness, order, "fast")) == (
-        ("cancelled", None, 0, 0),
-        "released",
-    )
+    assert outcome(harness, shop, order) == ("cancelled", None, 0, 0)
+    assert state_of(harness, order, "fast") == "released"
     assert not balance(harness.engine, shop, "fast").get("available")
     with harness.engine.connect() as connection:
         assert find_remaining(connection, shop) == []

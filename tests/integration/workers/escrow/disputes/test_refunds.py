@@ -57,7 +57,8 @@ def test_a_partial_refund_leaves_the_hold_as_it_is_with_the_rest(harness: Harnes
     shop = harness.a_shop()
     order, _ = hold_that_is(harness, shop, state)
     harness.send_buyer_requests(refund_requested(shop, order, {SELLER: 3_000}))
-    assert (state_of(harness, order), refunded_of(harness, order)) == (state, 3_000)
+    assert state_of(harness, order) == state
+    assert refunded_of(harness, order) == 3_000
     assert balance(harness.engine, shop, SELLER)["held"] == 7_000
 
 
@@ -85,7 +86,8 @@ def test_a_refund_of_more_than_is_held_is_refused(harness: Harness, state: str) 
     order, _ = hold_that_is(harness, shop, state)
     [emitted] = harness.send_buyer_requests(refund_requested(shop, order, {SELLER: 10_001}))
     assert (emitted.type, emitted.data["reason"]) == ("refund.rejected", "not_refundable")
-    assert (state_of(harness, order), refunded_of(harness, order)) == (state, 0)
+    assert state_of(harness, order) == state
+    assert refunded_of(harness, order) == 0
 
 
 @pytest.mark.parametrize("amount", [1, 10_000, 10_001])

@@ -128,7 +128,8 @@ def test_a_refused_resolution_leaves_its_dispute_open(
     event = dispute_resolved(shop, dispute_id, refunds)
     [emitted] = harness.send_buyer_requests(event)
     assert (emitted.type, emitted.data["reason"]) == ("dispute.rejected", reason)
-    assert (dispute_state(harness, dispute_id), state_of(harness, order)) == ("open", "frozen")
+    assert dispute_state(harness, dispute_id) == "open"
+    assert state_of(harness, order) == "frozen"
     assert refunded_of(harness, order) == 0
     assert harness.send_buyer_requests(event) == [emitted]
     assert types(resolved(harness, shop, dispute_id)) == ["dispute.accepted", "hold.unfrozen"]
@@ -165,7 +166,8 @@ def test_a_resolution_of_an_unknown_dispute_is_refused(harness: Harness) -> None
     for refunds in ({}, {SELLER: 1}, {SELLER: 10_000}):
         [emitted] = resolved(harness, shop, fresh("d"), refunds)
         assert (emitted.type, emitted.data["reason"]) == ("dispute.rejected", "unknown_order")
-    assert (state_of(harness, order), refunded_of(harness, order)) == ("held", 0)
+    assert state_of(harness, order) == "held"
+    assert refunded_of(harness, order) == 0
 
 
 def test_a_resolution_that_came_before_its_dispute_can_be_sent_again(harness: Harness) -> None:
@@ -196,7 +198,8 @@ def test_a_second_resolution_with_other_content_is_a_conflict(harness: Harness) 
     resolved(harness, shop, dispute_id)
     [emitted] = resolved(harness, shop, dispute_id, {SELLER: 10_000})
     assert (emitted.type, emitted.data["reason"]) == ("dispute.rejected", "conflicting_duplicate")
-    assert (state_of(harness, order), refunded_of(harness, order)) == ("held", 0)
+    assert state_of(harness, order) == "held"
+    assert refunded_of(harness, order) == 0
 
 
 def test_a_dispute_that_was_refused_cannot_be_resolved(harness: Harness) -> None:
@@ -216,7 +219,8 @@ def test_a_suspended_shop_resolves_nothing_until_it_is_active_again(harness: Har
     for refunds in ({}, {SELLER: 10_000}):
         [emitted] = harness.send_buyer_requests(dispute_resolved(shop, dispute_id, refunds, active=False))
         assert (emitted.type, emitted.data["reason"]) == ("dispute.rejected", "shop_suspended")
-    assert (dispute_state(harness, dispute_id), state_of(harness, order)) == ("open", "frozen")
+    assert dispute_state(harness, dispute_id) == "open"
+    assert state_of(harness, order) == "frozen"
     assert "dispute.accepted" in types(resolved(harness, shop, dispute_id))
 
 
@@ -243,4 +247,5 @@ def test_a_dispute_about_a_hold_that_was_refunded_meanwhile_has_nothing_left_to_
     shop = harness.a_shop()
     order, dispute_id = hold_that_is(harness, shop, "refunded")
     assert types(resolved(harness, shop, dispute_id, refunds)) == [answer]
-    assert (state_of(harness, order), refunded_of(harness, order)) == ("refunded", 10_000)
+    assert state_of(harness, order) == "refunded"
+    assert refunded_of(harness, order) == 10_000

@@ -68,14 +68,17 @@ def test_first_that_does_not_fit_blocks_the_others_until_there_is_headroom(
 ) -> None:
     first, second, _third = due_orders(harness, shop, 600, 500, 100)
     harness.fire_timers("release_hold")
-    assert (released(harness, shop), exposed(harness, shop)) == ([600], 600)
+    assert released(harness, shop) == [600]
+    assert exposed(harness, shop) == 600
     look_again(harness)
     assert released(harness, shop) == [600], "nothing has freed any room"
     # Its own credit lets a hold go whatever the bound; that of a released one makes room for others.
     harness.send_bank_events(bank_credited(credit_data(second)))
-    assert (released(harness, shop), exposed(harness, shop)) == ([600, 500], 600)
+    assert released(harness, shop) == [600, 500]
+    assert exposed(harness, shop) == 600
     look_again(harness)
-    assert (released(harness, shop), exposed(harness, shop)) == ([600, 500, 100], 700)
+    assert released(harness, shop) == [600, 500, 100]
+    assert exposed(harness, shop) == 700
     harness.send_bank_events(bank_credited(credit_data(first)))
     assert exposed(harness, shop) == 100
 
@@ -102,7 +105,8 @@ def test_recovered_clawback_frees_headroom(harness: Harness, shop: str) -> None:
     [order] = due_orders(harness, shop, 900)
     harness.send_bank_events(bank_credited(credit_data(order)))
     harness.fire_timers("release_hold")
-    assert (released(harness, shop), exposed(harness, shop)) == ([900], 0)
+    assert released(harness, shop) == [900]
+    assert exposed(harness, shop) == 0
     harness.send_bank_events(bank_debited(debit_data(order)))
     assert exposed(harness, shop) == 0, "all of it was still withdrawable, and is taken back with the fee"
     due_orders(harness, shop, 800)
@@ -114,7 +118,8 @@ def test_releases_beside_each_other_keep_to_the_bound_together(harness: Harness,
     due_orders(harness, shop, 600, 600, 600)
     holds = [row.hold_id for row in harness.execute("SELECT hold_id FROM holds WHERE shop_id = :s", s=shop)]
     side_by_side(*[lambda id_=hold_id: harness.release(id_) for hold_id in holds])
-    assert (released(harness, shop), exposed(harness, shop)) == ([600], 600)
+    assert released(harness, shop) == [600]
+    assert exposed(harness, shop) == 600
 
 
 def test_a_clawback_ends_the_alert_on_a_release_without_a_credit(harness, shop):

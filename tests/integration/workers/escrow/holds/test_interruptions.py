@@ -153,7 +153,8 @@ def test_the_wait_is_reported_as_part_of_the_period_and_is_no_lag(day, harness):
     assert listed.order_id == order["order_id"]
     assert day.gauge("holdfast_oldest_due_hold_seconds") == 0
     day.go_to(14.1)
-    assert (day.status(order), day.gauge("holdfast_oldest_due_hold_seconds")) == ((None, None), 360)
+    assert day.status(order) == (None, None)
+    assert day.gauge("holdfast_oldest_due_hold_seconds") == 360
     lag = REGISTRY.get_sample_value("holdfast_release_lag_seconds_sum")
     assert day.state_at(day.at(14.1), order) == "released"
     assert REGISTRY.get_sample_value("holdfast_release_lag_seconds_sum") - lag == pytest.approx(360)

@@ -85,7 +85,8 @@ def test_a_dispute_after_a_late_transfer_finds_the_money_held(harness, clock, sh
     passes(harness, clock, 3 * DAY - 1)
     disputed(harness, shop, order)
     passes(harness, clock, DAY)
-    assert (state_of(harness, order), available(harness, shop)) == ("frozen", 0)
+    assert state_of(harness, order) == "frozen"
+    assert available(harness, shop) == 0
 
 
 def test_a_credit_before_its_order_does_not_shorten_the_period(harness, clock, shop):
@@ -207,7 +208,8 @@ def test_a_replay_does_not_release_by_the_date_that_a_lost_command_left(harness,
 
     try:
         harness.release(*awaited_by_replay())
-        assert (awaited_by_replay(), state_of(harness, order)) == ([], "held")
+        assert awaited_by_replay() == []
+        assert state_of(harness, order) == "held"
     finally:
         harness.execute("DELETE FROM replays")
     assert_released_after_three_days(harness, clock, shop)

@@ -67,7 +67,8 @@ class Story:
         return available(self.harness, self.shop)
 
     def assert_released_at(self, seconds):
-        assert (self.available_at(seconds - 1), self.available_at(seconds)) == (0, 10_000)
+        assert self.available_at(seconds - 1) == 0
+        assert self.available_at(seconds) == 10_000
 
     def hold(self, columns):
         [row] = self.harness.execute(f"SELECT {columns} FROM holds WHERE shop_id = :shop", shop=self.shop)
@@ -101,7 +102,8 @@ def test_a_hold_that_is_funded_after_its_order_has_two_timers_and_two_updates(st
     """)
     story.fund_at(DAY)
     story.assert_released_at(4 * DAY)
-    assert (story.timers, harness.value("SELECT last_value FROM stepped.updates")) == (2, 2)
+    assert story.timers == 2
+    assert harness.value("SELECT last_value FROM stepped.updates") == 2
 
 
 def test_a_superseded_timer_neither_locks_nor_writes(story):
@@ -110,7 +112,8 @@ def test_a_superseded_timer_neither_locks_nor_writes(story):
     version = "CAST((ctid, xmin, xmax) AS text)"
     before = story.hold(version)
     story.go_to(3 * DAY)
-    assert (story.hold(version), len(story.waiting)) == (before, 1)
+    assert story.hold(version) == before
+    assert len(story.waiting) == 1
 
 
 @pytest.mark.parametrize("funded", [0, 30, 31, 3 * DAY - 1, 3 * DAY, 40 * DAY])

@@ -78,4 +78,5 @@ def test_a_month_reconciles_with_at_most_one_approval_per_settlement(set_up, har
         "held": 10 * 10_000 - 3_000,
         "fees": 30_000 + sum(shops_own),
     }
-    assert (safeguarded(set_up, "EUR")["difference"], audit_findings(harness.engine)) == (0, {})
+    assert safeguarded(set_up, "EUR")["difference"] == 0
+    assert audit_findings(harness.engine) == {}

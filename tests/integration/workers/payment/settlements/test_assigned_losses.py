@@ -132,9 +132,13 @@ def test_sellers_end_with_the_same_money_in_any_order_of_events(new_shop):
             assert has == [kept * 9 // 10, 0, 0, 0], (story, sequence)
         fees += (a + b) // 10 - cost
     balances = Counter(shop.balances())
-    assert (balances["fees"], payable(shop), balances["clearing"], balances["suspense"]) == (fees, fees, 0, 0)
+    assert balances["fees"] == fees
+    assert payable(shop) == fees
+    assert balances["clearing"] == 0
+    assert balances["suspense"] == 0
     assert emitted(shop, "refund.failed") == []
-    assert (audit_findings(shop.harness.engine), find_violations(shop.harness.engine)) == ({}, {})
+    assert audit_findings(shop.harness.engine) == {}
+    assert find_violations(shop.harness.engine) == {}
 
 
 @pytest.fixture
@@ -174,7 +178,8 @@ def test_a_loss_that_is_assigned_first_needs_no_cover_and_can_create_a_debt(shop
     assert both(shop) == ({"receivable": -5_400}, {"available": 3_600})
     shop.withdraw(order, "dp_1")
     shop.settle(line("chargeback_reversal", order, 6_000))
-    assert (both(shop), payable(shop)) == (({}, {"available": 3_600}), 1_000)
+    assert both(shop) == ({}, {"available": 3_600})
+    assert payable(shop) == 1_000
 
 
 def test_moving_a_booked_loss_waits_until_the_shop_covers_the_rise_in_debts(shop):
@@ -182,7 +187,8 @@ def test_moving_a_booked_loss_waits_until_the_shop_covers_the_rise_in_debts(shop
     shop.settle(line("chargeback", order, -6_000))
     booked = {"receivable": -3_240}, {"available": 1_440}
     assert answers(shop.assign(order, "dp_1", {"s-1": 6_000})) == ACCEPTED
-    assert (both(shop), missing_deposit(shop)) == (booked, 5_000)
+    assert both(shop) == booked
+    assert missing_deposit(shop) == 5_000
     assert audit_findings(shop.harness.engine) == {}
     with shop.harness.engine.connect() as connection:
         seen = [
@@ -191,11 +197,14 @@ def test_moving_a_booked_loss_waits_until_the_shop_covers_the_rise_in_debts(shop
     assert {"loss dp_1 assigned to s-1", "loss dp_1 waits for the shop's platform balance"} <= set(seen)
     shop.deposit(4_999)
     scan(shop)
-    assert (both(shop), missing_deposit(shop)) == (booked, 1)
+    assert both(shop) == booked
+    assert missing_deposit(shop) == 1
     shop.deposit(1)
     scan(shop)
     assert both(shop) == ({"receivable": -5_400}, {"available": 3_600})
-    assert (payable(shop), missing_deposit(shop), shop.surplus()) == (0, 0, 0)
+    assert payable(shop) == 0
+    assert missing_deposit(shop) == 0
+    assert shop.surplus() == 0
 
 
 @pytest.mark.parametrize(
@@ -211,7 +220,8 @@ def test_a_move_that_does_not_raise_the_total_of_debts_needs_no_cover(shop, with
     shop.settle(line("chargeback", order, -6_000))
     before = shop.surplus()
     shop.assign(order, "dp_1", {"s-1": 6_000})
-    assert (both(shop), shop.surplus() >= before) == (result, True)
+    assert both(shop) == result
+    assert shop.surplus() >= before
 
 
 def test_a_loss_that_its_seller_cannot_bear_waits_for_the_shop_or_for_its_reversal(shop):
@@ -219,10 +229,14 @@ def test_a_loss_that_its_seller_cannot_bear_waits_for_the_shop_or_for_its_revers
     request(shop, order, 6_000)
     shop.settle(line("refund", order, -6_000), line("chargeback", order, -3_000))
     shop.assign(order, "dp_1", {"s-1": 3_000})
-    assert (both(shop), missing_deposit(shop), shop.surplus()) == (({}, {"held": 1_000}), 3_000, 0)
+    assert both(shop) == ({}, {"held": 1_000})
+    assert missing_deposit(shop) == 3_000
+    assert shop.surplus() == 0
     shop.settle(line("chargeback_reversal", order, 3_000))
     scan(shop)
-    assert (both(shop), missing_deposit(shop), shop.surplus()) == (({}, {"held": 4_000}), 0, 0)
+    assert both(shop) == ({}, {"held": 4_000})
+    assert missing_deposit(shop) == 0
+    assert shop.surplus() == 0
 
 
 def test_a_refund_never_charges_the_shop_more_than_it_covers(shop):
@@ -230,11 +244,16 @@ def test_a_refund_never_charges_the_shop_more_than_it_covers(shop):
     shop.assign(order, "dp_1", {"s-1": 6_000, "s-2": 3_000})
     shop.settle(line("chargeback", order, -9_000))
     request(shop, order, 6_000)
-    assert (both(shop), of(shop, "s-3"), missing_deposit(shop)) == (({}, {}), {"held": 1_000}, 2_000)
-    assert (shop.surplus(), audit_findings(shop.harness.engine)) == (0, {})
+    assert both(shop) == ({}, {})
+    assert of(shop, "s-3") == {"held": 1_000}
+    assert missing_deposit(shop) == 2_000
+    assert shop.surplus() == 0
+    assert audit_findings(shop.harness.engine) == {}
     shop.deposit(2_000)
     scan(shop)
-    assert (both(shop), of(shop, "s-3"), payable(shop)) == (({}, {"held": 2_000}), {"held": 1_000}, 0)
+    assert both(shop) == ({}, {"held": 2_000})
+    assert of(shop, "s-3") == {"held": 1_000}
+    assert payable(shop) == 0
 
 
 def test_repeats_change_nothing_and_a_rejection_does_not_use_up_the_id(shop):
@@ -285,7 +304,8 @@ def test_operators_assign_and_withdraw_for_the_shop(shop):
             shop.command(command)
     shop.command(WithdrawLoss(loss="dp_1", **of_order))
     shop.command(AssignLoss(loss="dp_2", parts=["s-2=4000"], **of_order))
-    assert (both(shop), len(emitted(shop, "loss.accepted"))) == (({"available": 5_400}, {}), 3)
+    assert both(shop) == ({"available": 5_400}, {})
+    assert len(emitted(shop, "loss.accepted")) == 3
     assert audit_findings(shop.harness.engine) == {}
 
 
@@ -304,9 +324,13 @@ def test_a_dispute_that_is_won_after_its_resolution_is_a_task_until_its_refund_i
     assert cases() == []
     shop.settle(line("chargeback_reversal", order, 4_000, line_id="txn_won"))
     [(detail, amount, target)] = cases()
-    assert ("txn_won" in detail, amount, target) == (True, 4_000, {"shop": shop.id, "dispute": dispute_id})
+    assert "txn_won" in detail
+    assert amount == 4_000
+    assert target == {"shop": shop.id, "dispute": dispute_id}
     shop.command(CancelRefund(**target, why="won on appeal"))
-    assert (cases(), of(shop), refunds(shop)) == ([], {"held": 10_000}, [("cancelled", 0)])
+    assert cases() == []
+    assert of(shop) == {"held": 10_000}
+    assert refunds(shop) == [("cancelled", 0)]
 
 
 def test_the_audit_finds_a_loss_that_is_changed_or_not_borne_as_assigned(shop):
@@ -334,4 +358,5 @@ def test_an_earlier_loss_does_not_make_an_incremental_audit_read_all_events(shop
     with shop.harness.engine.connect() as connection:
         mark = mark_of_now(connection, reads_again=timedelta())
         found = {one.check.name: one for one in run_audit(connection, mark=mark)}["effects_come_from_events"]
-    assert (found.ok, found.of_new) == (True, True)
+    assert found.ok is True
+    assert found.of_new is True

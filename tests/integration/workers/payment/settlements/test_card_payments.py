@@ -48,23 +48,25 @@ def test_a_new_shop_funds_its_orders_only_as_far_as_it_covers_their_fees(new_sho
     shop = new_shop(fee_bps=1_000)
     orders = [shop.order() for _ in range(3)]
     shop.settle(*(line("payment", order, fee=200) for order in orders))
-    assert (shop.credited(*orders), shop.balances()["clearing"], shop.surplus()) == ([0, 0, 0], 29_400, 0)
+    assert shop.credited(*orders) == [0, 0, 0]
+    assert shop.balances()["clearing"] == 29_400
+    assert shop.surplus() == 0
     assert {shop.why(order) for order in orders} == {"provider_fee"}
 
     shop.deposit(399)
     assert sorted(shop.credited(*orders)) == [0, 0, 10_000]
     shop.release(*(order for order in orders if shop.credited(order) == [10_000]))
     # The first order's commission then covers the other fees.
-    assert (sorted(shop.credited(*orders)), shop.balances()["fees"], shop.surplus()) == (
-        [0, 0, 10_000],
-        1_199,
-        0,
-    )
+    assert sorted(shop.credited(*orders)) == [0, 0, 10_000]
+    assert shop.balances()["fees"] == 1_199
+    assert shop.surplus() == 0
     shop.scan()
     assert shop.credited(*orders) == [10_000] * 3
     shop.release(*orders)
     assert shop.balances() == {"bank_cash": -29_799, "available": 27_000, "fees": 2_799}
-    assert (len(emitted(shop, "order.funded")), states(shop), shop.surplus()) == (3, ["booked"], 0)
+    assert len(emitted(shop, "order.funded")) == 3
+    assert states(shop) == ["booked"]
+    assert shop.surplus() == 0
 
 
 def test_neither_another_shops_fees_nor_a_sellers_money_covers_a_fee(new_shop):
@@ -76,7 +78,9 @@ def test_neither_another_shops_fees_nor_a_sellers_money_covers_a_fee(new_shop):
     shop.settle(line("payment", first))
     shop.release(first)
     shop.settle(line("payment", second, fee=1))
-    assert (shop.credited(second), shop.balances()["available"], shop.surplus()) == ([0], 10_000, 0)
+    assert shop.credited(second) == [0]
+    assert shop.balances()["available"] == 10_000
+    assert shop.surplus() == 0
 
 
 @pytest.mark.parametrize("steps", list(itertools.permutations(["orders", "report", "credit"])), ids="-".join)
@@ -109,7 +113,8 @@ def test_an_announced_order_is_not_counted_twice_and_can_be_funded_after_its_rel
     shop.settle(*(line("payment", order, fee=200) for order in orders))
     assert shop.surplus() == -600
     shop.deposit(600)
-    assert (shop.credited(*orders), shop.surplus()) == ([10_000] * 3, 0)
+    assert shop.credited(*orders) == [10_000] * 3
+    assert shop.surplus() == 0
 
 
 def test_a_settlement_needs_all_its_lines_their_sum_and_evidence_of_its_credit(shop):
@@ -123,7 +128,8 @@ def test_a_settlement_needs_all_its_lines_their_sum_and_evidence_of_its_credit(s
     for amount, reference in ((9_900, "incomplete format 123"), (9_901, "total"), (9_899, "12")):
         shop.entry(amount, reference)
     assert states(shop) == ["incomplete", "unmatched", "wrong_format", "wrong_total"]
-    assert (shop.credited(order), shop.surplus()) == ([0], 0)
+    assert shop.credited(order) == [0]
+    assert shop.surplus() == 0
 
 
 def test_a_corrected_report_replaces_the_first_until_one_has_counted(shop):
@@ -134,10 +140,8 @@ def test_a_corrected_report_replaces_the_first_until_one_has_counted(shop):
     shop.entry(20_000, "po_1")
     shop.report(line("payment", second), settlement_id="po_1")
     shop.entry(10_000, "po_1")
-    assert (shop.credited(first, second), states(shop)) == (
-        [10_000, 10_000],
-        ["booked", "replaced", "replaced"],
-    )
+    assert shop.credited(first, second) == [10_000, 10_000]
+    assert states(shop) == ["booked", "replaced", "replaced"]
 
 
 def test_the_payer_account_identifies_a_credit_unless_two_settlements_fit(new_shop):
@@ -164,7 +168,8 @@ def test_the_payer_account_identifies_a_credit_unless_two_settlements_fit(new_sh
         with pytest.raises(CommandFailed, match="is from provider"):
             shop.command(refused)
     shop.command(MatchSettlement(name=shop.provider, settlement=settlement_id, line=entry, why="x"))
-    assert (shop.credited(mine, theirs), shop.surplus()) == ([10_000, 0], 0)
+    assert shop.credited(mine, theirs) == [10_000, 0]
+    assert shop.surplus() == 0
 
 
 def test_a_line_that_fits_no_order_goes_to_suspense_alone(shop, new_shop):
@@ -181,13 +186,16 @@ def test_a_line_that_fits_no_order_goes_to_suspense_alone(shop, new_shop):
     with shop.harness.engine.connect() as connection:
         listed = find_suspense(connection, SuspenseFilter(shop_id=shop.id), limit=10)
     assert sorted(one.amount_minor for one in listed) == [70, 9_900, 9_900, 9_999, 10_000]
-    assert ("clearing" in shop.balances(), shop.surplus()) == (False, 0)
+    assert "clearing" not in shop.balances()
+    assert shop.surplus() == 0
 
     [settlement] = {row.settlement for row in read(shop, find_open_lines) if row.kind == "other"}
     named = {"name": shop.provider, "settlement": settlement, "why": "x"}
     shop.command(ResolveLine(**named, line=typo["line_id"], order=misnamed["order_id"]))
     shop.command(ResolveLine(**named, line=odd[2]["line_id"], to_shop=True))
-    assert (shop.credited(misnamed), shop.balances()["fees"], shop.surplus()) == ([10_000], 870, 0)
+    assert shop.credited(misnamed) == [10_000]
+    assert shop.balances()["fees"] == 870
+    assert shop.surplus() == 0
     with pytest.raises(CommandFailed, match="not in manual review"):
         shop.command(ResolveLine(**named, line=paid["line_id"], to_shop=True))
 
@@ -217,7 +225,9 @@ def test_an_order_can_be_cancelled_only_before_its_provider_has_paid(shop):
         shop.harness.send_buyer_requests(cancelled)
     assert [one["order_id"] for one in emitted(shop, "order.closed")] == [unpaid["order_id"]]
     shop.settle(line("payment", unpaid))
-    assert (shop.credited(unpaid), shop.balances()["suspense"], shop.surplus()) == ([0], 10_000, 0)
+    assert shop.credited(unpaid) == [0]
+    assert shop.balances()["suspense"] == 10_000
+    assert shop.surplus() == 0
 
 
 def test_a_card_refund_is_settled_by_its_line_and_never_sent_to_the_bank(shop):
@@ -227,10 +237,14 @@ def test_a_card_refund_is_settled_by_its_line_and_never_sent_to_the_bank(shop):
     shop.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 1_500, "s-2": 500}))
     sweep(shop.harness.transactions, grace_seconds=0, queue_depth=lambda _: 0)
     shop.harness.run()
-    assert (shop.balances()["refundable"], emitted(shop, "refund.settled"), shop.surplus()) == (2_000, [], 0)
+    assert shop.balances()["refundable"] == 2_000
+    assert emitted(shop, "refund.settled") == []
+    assert shop.surplus() == 0
     shop.settle(line("refund", order, -2_000, fee=-40), line("payment", later))
     assert shop.balances() == {"bank_cash": -18_840, "held": 18_000, "fees": 840}
-    assert (len(emitted(shop, "refund.settled")), shop.harness.bank.submitted, shop.surplus()) == (1, [], 0)
+    assert len(emitted(shop, "refund.settled")) == 1
+    assert shop.harness.bank.submitted == []
+    assert shop.surplus() == 0
 
 
 def refund_by_hand(shop, order, amount):
@@ -245,10 +259,8 @@ def test_a_refund_that_the_shop_paid_itself_goes_to_the_shop_and_costs_the_selle
     other = shop.order()
     shop.settle(line("payment", order))
     shop.command(settle := refund_by_hand(shop, order, 3_000))
-    assert (shop.balances(), shop.surplus()) == (
-        {"bank_cash": -11_000, "held": 17_000, "fees": 4_000, "incoming": -10_000},
-        0,
-    )
+    assert shop.balances() == {"bank_cash": -11_000, "held": 17_000, "fees": 4_000, "incoming": -10_000}
+    assert shop.surplus() == 0
     assert len(emitted(shop, "refund.settled")) == 1
     with pytest.raises(CommandFailed, match="already settled"):
         shop.command(settle)
@@ -261,7 +273,8 @@ def test_a_refund_that_the_shop_paid_itself_goes_to_the_shop_and_costs_the_selle
     with pytest.raises(CommandFailed, match="already names order"):
         shop.command(ResolveLine(**named, order=order["order_id"], why="x"))
     shop.command(ResolveLine(**named, to_shop=True, why="x"))
-    assert (shop.balances(), shop.surplus()) == ({"bank_cash": -18_000, "held": 17_000, "fees": 1_000}, 0)
+    assert shop.balances() == {"bank_cash": -18_000, "held": 17_000, "fees": 1_000}
+    assert shop.surplus() == 0
 
 
 @pytest.mark.parametrize("days", [13, 15])
@@ -279,10 +292,12 @@ def test_a_manually_settled_refund_is_not_payable_while_the_provider_may_deduct_
     settlement_id = shop.report(late := line("refund", order, -3_000), line("payment", other))
     assert payable(shop) == 1_000
     shop.entry(7_000, settlement_id)
-    assert (payable(shop), shop.credited(other)) == (1_000, [10_000])
+    assert payable(shop) == 1_000
+    assert shop.credited(other) == [10_000]
     named = {"name": shop.provider, "settlement": settlement_id, "line": late["line_id"]}
     shop.command(ResolveLine(**named, to_shop=True, why="x"))
-    assert (payable(shop), shop.credited(other)) == (1_000, [10_000])
+    assert payable(shop) == 1_000
+    assert shop.credited(other) == [10_000]
 
 
 def test_a_deduction_in_manual_review_is_not_payable_and_counts_once(shop):
@@ -298,7 +313,8 @@ def test_a_larger_refund_in_the_dashboard_still_reverses_an_order_that_the_shop_
     shop.settle(line("payment", order))
     shop.command(refund_by_hand(shop, order, 3_000))
     shop.settle(line("refund", order, -7_000), line("payment", other))
-    assert (shop.credited(order, other), shop.surplus()) == ([3_000, 10_000], 0)
+    assert shop.credited(order, other) == [3_000, 10_000]
+    assert shop.surplus() == 0
 
 
 def test_a_refund_is_not_paid_to_the_shop_before_its_money_is_there_or_once_it_is_reported(shop):
@@ -320,7 +336,8 @@ def test_a_refund_from_the_providers_dashboard_is_a_partial_reversal(shop):
     [unfunded] = emitted(shop, "order.unfunded")
     assert (unfunded["amount"], unfunded["remaining"], unfunded["reason"]) == (3_000, 7_000, "refund")
     shop.release(order)
-    assert (shop.balances()["available"], shop.surplus()) == (7_000, 0)
+    assert shop.balances()["available"] == 7_000
+    assert shop.surplus() == 0
 
 
 def test_a_refund_line_does_not_overtake_the_shops_earlier_request(shop):
@@ -348,7 +365,8 @@ def test_late_refunds_and_their_lines_do_not_wait_for_each_other(shop, count):
         shop.settle(*(line("refund", order, -3_000) for order in orders))
         assert harness.send_buyer_requests(*requests) == [], "each is deferred, and so holds back its line"
         harness.send_buyer_requests(*requests)
-    assert (len(emitted(shop, "refund.settled")), emitted(shop, "order.unfunded")) == (count, [])
+    assert len(emitted(shop, "refund.settled")) == count
+    assert emitted(shop, "order.unfunded") == []
     assert shop.balances()["available"] == 7_000 * count
 
 
@@ -357,8 +375,11 @@ def test_a_chargeback_in_the_same_report_prevents_the_release_of_a_due_order(sho
     other = shop.order()
     shop.release(order)
     shop.settle(line("chargeback", order, -10_000), line("payment", order, fee=200), line("payment", other))
-    assert (shop.credited(order, other), shop.why(order), shop.surplus()) == ([0, 10_000], None, 0)
-    assert (emitted(shop, "hold.released"), shop.balances()["held"]) == ([], 10_000)
+    assert shop.credited(order, other) == [0, 10_000]
+    assert shop.why(order) is None
+    assert shop.surplus() == 0
+    assert emitted(shop, "hold.released") == []
+    assert shop.balances()["held"] == 10_000
 
 
 def test_a_chargeback_does_not_wait_for_its_fee_and_is_undone_by_its_reversal(shop):
@@ -369,9 +390,12 @@ def test_a_chargeback_does_not_wait_for_its_fee_and_is_undone_by_its_reversal(sh
     shop.settle(line("chargeback", order, -10_000, fee=1_500), *(line("payment", one) for one in others))
     assert [one["taken"] for one in emitted(shop, "seller.debited")] == [10_000]
     # The fee is above the shop's balance, so the second order's money is not all there.
-    assert (sorted(shop.credited(*others)), shop.surplus()) == ([0, 10_000], 0)
+    assert sorted(shop.credited(*others)) == [0, 10_000]
+    assert shop.surplus() == 0
     shop.deposit(500)
-    assert (shop.credited(*others), "fees" in shop.balances(), shop.surplus()) == ([10_000, 10_000], False, 0)
+    assert shop.credited(*others) == [10_000, 10_000]
+    assert "fees" not in shop.balances()
+    assert shop.surplus() == 0
     shop.settle(line("chargeback_reversal", order, fee=-1_500))
     assert shop.balances() == {"bank_cash": -31_500, "available": 10_000, "held": 20_000, "fees": 1_500}
     with shop.harness.engine.connect() as connection:
@@ -387,7 +411,9 @@ def test_the_fee_of_a_negative_line_does_not_keep_its_order_from_being_funded(ha
     shop.deposit(100)
     order = shop.order(62)
     shop.settle(line("payment", order, fee=5), line(kind, order, -37, fee=4))
-    assert (shop.credited(order), shop.balances()["fees"], states(shop)) == ([25], 91, ["booked"])
+    assert shop.credited(order) == [25]
+    assert shop.balances()["fees"] == 91
+    assert states(shop) == ["booked"]
 
 
 def test_a_released_reserve_is_booked_although_its_fee_is_missing_from_clearing(harness):
@@ -405,10 +431,8 @@ def test_a_reported_chargeback_blocks_the_release_until_it_is_booked(shop):
     shop.settle(line("chargeback", too_much, -10_000))
     shop.report(line("chargeback", unpaid, -500))
     shop.release(unpaid, too_much)
-    assert ([shop.why(unpaid), shop.why(too_much)], emitted(shop, "hold.released")) == (
-        ["bank_debit"] * 2,
-        [],
-    )
+    assert [shop.why(unpaid), shop.why(too_much)] == ["bank_debit"] * 2
+    assert emitted(shop, "hold.released") == []
 
 
 def test_a_providers_credit_never_funds_an_order_paid_by_transfer(new_shop):
@@ -427,7 +451,8 @@ def test_a_negative_settlement_is_carried_through_several_others(shop):
     shop.report(line("chargeback", lost, -10_000))
     shop.report(line("payment", small))
     shop.entry(16_000, shop.report(line("payment", large)))
-    assert (shop.credited(lost, small, large), shop.surplus()) == ([0, 6_000, 20_000], 0)
+    assert shop.credited(lost, small, large) == [0, 6_000, 20_000]
+    assert shop.surplus() == 0
 
 
 def test_operators_count_settlements_that_offset_each_other(shop):
@@ -441,7 +466,9 @@ def test_operators_count_settlements_that_offset_each_other(shop):
     with pytest.raises(CommandFailed, match="do not offset"):
         shop.command(MatchSettlement(name=shop.provider, settlement=negative, why="x"))
     shop.command(MatchSettlement(name=shop.provider, settlement=positive, why="x"))
-    assert (shop.credited(lost, paid), states(shop), shop.surplus()) == ([0, 10_000], ["booked"] * 3, 0)
+    assert shop.credited(lost, paid) == [0, 10_000]
+    assert states(shop) == ["booked"] * 3
+    assert shop.surplus() == 0
 
 
 def test_a_refund_in_a_reversed_settlement_is_no_cash(shop):
@@ -449,9 +476,11 @@ def test_a_refund_in_a_reversed_settlement_is_no_cash(shop):
     shop.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 3_000}))
     settlement_id = shop.report(line("payment", order), line("refund", order, -3_000))
     shop.entry(-7_000, takes_back=shop.entry(7_000, settlement_id))
-    assert (shop.credited(order), shop.surplus()) == ([0], 0)
+    assert shop.credited(order) == [0]
+    assert shop.surplus() == 0
     shop.entry(7_000, settlement_id)
-    assert (shop.balances(), shop.surplus()) == ({"bank_cash": -8_000, "held": 7_000, "fees": 1_000}, 0)
+    assert shop.balances() == {"bank_cash": -8_000, "held": 7_000, "fees": 1_000}
+    assert shop.surplus() == 0
 
 
 def test_a_stray_payment_goes_to_the_shop_less_its_fee(shop):
@@ -466,16 +495,16 @@ def test_a_stray_payment_goes_to_the_shop_less_its_fee(shop):
 def test_a_reserve_is_no_cash_and_binds_the_shops_own_money(shop):
     order = shop.order()
     shop.settle(line("payment", order), line("reserve", gross=-1_500))
-    assert (shop.why(order), shop.surplus()) == ("provider_deduction", 0)
+    assert shop.why(order) == "provider_deduction"
+    assert shop.surplus() == 0
     shop.deposit(600)
-    assert (shop.credited(order), shop.balances()["provider_reserve"], shop.surplus()) == (
-        [10_000],
-        -1_500,
-        0,
-    )
+    assert shop.credited(order) == [10_000]
+    assert shop.balances()["provider_reserve"] == -1_500
+    assert shop.surplus() == 0
     assert payable(shop) == 100
     shop.settle(line("reserve", gross=1_500))
-    assert (payable(shop), shop.surplus()) == (1_600, 0)
+    assert payable(shop) == 1_600
+    assert shop.surplus() == 0
 
 
 def test_a_negative_settlement_is_carried_forward(shop):
@@ -484,20 +513,20 @@ def test_a_negative_settlement_is_carried_forward(shop):
     shop.settle(line("payment", first))
     shop.report(line("chargeback", first, -4_000))
     shop.entry(6_000, shop.report(line("payment", second)))
-    assert (shop.credited(first, second), states(shop), shop.surplus()) == (
-        [6_000, 10_000],
-        ["booked"] * 3,
-        0,
-    )
+    assert shop.credited(first, second) == [6_000, 10_000]
+    assert states(shop) == ["booked"] * 3
+    assert shop.surplus() == 0
 
 
 def test_a_debited_fee_that_the_shop_does_not_cover_is_a_shortfall(shop):
     shop.settle(line("fee", gross=-1_200))
-    assert (shop.balances()["clearing"], shop.surplus()) == (-1_200, -200)
+    assert shop.balances()["clearing"] == -1_200
+    assert shop.surplus() == -200
     with shop.harness.engine.connect() as connection:
         assert find_platform_balance(connection, shop.id, shop.currency).payable_minor("fees") == 0
     shop.deposit(200)
-    assert (shop.balances(), shop.surplus()) == ({}, 0)
+    assert shop.balances() == {}
+    assert shop.surplus() == 0
 
 
 def test_reversing_the_credit_unfunds_all_its_orders_until_it_is_paid_again(shop):
@@ -513,12 +542,15 @@ def test_reversing_the_credit_unfunds_all_its_orders_until_it_is_paid_again(shop
     before = shop.balances()
 
     shop.entry(-29_500, takes_back=entry)
-    assert (shop.credited(held, released, disputed), states(shop)) == ([0, 0, 0], ["open", "reversed"])
-    assert (shop.balances()["fees"], "available" in shop.balances()) == (1_000, False)
+    assert shop.credited(held, released, disputed) == [0, 0, 0]
+    assert states(shop) == ["open", "reversed"]
+    assert shop.balances()["fees"] == 1_000
+    assert "available" not in shop.balances()
     # The provider has both kept the chargeback and taken the payment back.
     assert shop.surplus() == -2_000
     shop.entry(29_500, settlement_id)
-    assert (shop.credited(held, released, disputed), shop.surplus()) == ([10_000, 10_000, 7_000], 0)
+    assert shop.credited(held, released, disputed) == [10_000, 10_000, 7_000]
+    assert shop.surplus() == 0
     assert shop.balances() == before
 
 
@@ -532,9 +564,12 @@ def test_a_debit_that_may_reverse_a_settlements_credit_blocks_its_orders(shop):
         shop.command(ResolveDebit(bank="sim", line=part, takes_back=entry, why="x"))
     shop.command(BookDeposit(bank="sim", line=part, shop=shop.id))
     shop.release(order)
-    assert (shop.balances()["available"], shop.balances()["fees"], shop.surplus()) == (10_000, 500, 0)
+    assert shop.balances()["available"] == 10_000
+    assert shop.balances()["fees"] == 500
+    assert shop.surplus() == 0
     shop.command(ResolveDebit(bank="sim", line=shop.entry(-10_000), takes_back=entry, why="x"))
-    assert (shop.credited(order), shop.surplus()) == ([0], 0)
+    assert shop.credited(order) == [0]
+    assert shop.surplus() == 0
 
 
 def test_safeguarding_is_right_if_the_banks_day_differs_from_the_day_of_booking(shop):
@@ -688,6 +723,7 @@ def test_a_late_order_loads_only_its_own_lines(new_shop, monkeypatch):
     monkeypatch.setattr(settlement_store, "find_open_lines", count)
     for order in orders[:3]:
         shop.harness.send_orders(order_paid(shop.id, order))
-    assert (shop.credited(*orders[:3]), shop.surplus()) == ([10_000] * 3, 0)
+    assert shop.credited(*orders[:3]) == [10_000] * 3
+    assert shop.surplus() == 0
     # Each is read once to leave suspense, and once to fund its order.
     assert len(loaded) == 6

@@ -69,7 +69,8 @@ def test_a_request_that_funds_a_fully_deducted_order_again_notifies_the_shop_onc
     with shop.harness.engine.connect() as connection:
         traced = trace_order(connection, shop.id, order["order_id"], outbox=False).events
     assert sum(one["type"] == "order.funded" for one in traced) == 2
-    assert (of(shop), audit_findings(shop.harness.engine)) == ({}, {})
+    assert of(shop) == {}
+    assert audit_findings(shop.harness.engine) == {}
 
 
 def test_refunds_settle_oldest_first_in_parts_and_reopen_newest_first(shop):
@@ -88,22 +89,27 @@ def test_refunds_settle_oldest_first_in_parts_and_reopen_newest_first(shop):
     shop.settle(line("refund", order, -2_500))
     settled = [one for one in shop.harness.emitted if (one.shop, one.type) == (shop.id, "refund.settled")]
     assert [one.data["refund_id"] for one in settled] == [first, second, first, second]
-    assert (of(shop), emitted(shop, "order.unfunded")) == ({"held": 5_000}, [])
+    assert of(shop) == {"held": 5_000}
+    assert emitted(shop, "order.unfunded") == []
     with shop.harness.engine.connect() as connection:
         seen = [
             one.what for one in trace_order(connection, shop.id, order["order_id"], outbox=False).timeline()
         ]
-    assert (seen.count("emitted refund.settled"), seen.count("emitted refund.failed")) == (4, 2)
+    assert seen.count("emitted refund.settled") == 4
+    assert seen.count("emitted refund.failed") == 2
 
 
 def test_a_later_request_moves_a_chargeback_to_the_seller_that_it_names(shop):
     order = paid(shop, s_1=6_000, s_2=4_000)
     shop.settle(line("refund", order, -3_000))
-    assert (of(shop), of(shop, "s-2")) == ({"held": 4_200}, {"held": 2_800})
+    assert of(shop) == {"held": 4_200}
+    assert of(shop, "s-2") == {"held": 2_800}
     request(shop, order, {"s-2": 3_000})
-    assert (of(shop), of(shop, "s-2")) == ({"held": 6_000}, {"held": 1_000})
+    assert of(shop) == {"held": 6_000}
+    assert of(shop, "s-2") == {"held": 1_000}
     assert [len(emitted(shop, type_)) for type_ in ("refund.settled", "order.funded")] == [1, 1]
-    assert (shop.credited(order), shop.surplus()) == ([10_000], 0)
+    assert shop.credited(order) == [10_000]
+    assert shop.surplus() == 0
 
 
 def test_two_resolutions_of_one_order_in_one_batch_take_over_its_chargeback(shop):
@@ -126,7 +132,8 @@ def test_two_resolutions_of_one_order_in_one_batch_take_over_its_chargeback(shop
         *(an_event(f"/shops/{shop.id}", "dispute.resolved", r) for r in resolutions)
     )
     shop.release(order)
-    assert (of(shop), of(shop, "s-2")) == ({"available": 3_500}, {"available": 1_500})
+    assert of(shop) == {"available": 3_500}
+    assert of(shop, "s-2") == {"available": 1_500}
 
 
 def test_after_the_refund_period_a_request_is_refused_and_an_assignment_moves_the_loss(shop):
@@ -136,7 +143,8 @@ def test_after_the_refund_period_a_request_is_refused_and_an_assignment_moves_th
     request(shop, order, {"s-2": 3_000})
     assert [one["reason"] for one in emitted(shop, "refund.rejected")] == ["not_refundable"]
     shop.assign(order, "re_1", {"s-2": 3_000})
-    assert (of(shop), of(shop, "s-2")) == ({"available": 6_000}, {"available": 1_000})
+    assert of(shop) == {"available": 6_000}
+    assert of(shop, "s-2") == {"available": 1_000}
 
 
 @pytest.mark.parametrize(("gone", "left"), [(1_000, ({"available": 6_000}, {})), (1_001, None)])
@@ -173,7 +181,9 @@ def test_a_request_and_its_line_at_the_same_time_count_once(shop, database_url):
         shop.entry(-36_000, settlement_id)
         asking.join()
         other.close()
-    assert (of(shop), set(refunds(shop)), shop.surplus()) == ({"held": 84_000}, {("settled", 0)}, 0)
+    assert of(shop) == {"held": 84_000}
+    assert set(refunds(shop)) == {("settled", 0)}
+    assert shop.surplus() == 0
 
 
 def test_an_order_whose_whole_amount_went_back_ends_until_its_dispute_is_won(shop):
@@ -181,13 +191,19 @@ def test_an_order_whose_whole_amount_went_back_ends_until_its_dispute_is_won(sho
     dispute_id = fresh("d")
     shop.settle(line("chargeback", order, -10_000))
     found = status(shop, order)
-    assert (found.state, found.why, of(shop), shop.surplus()) == ("refunded", None, {}, 0)
+    assert found.state == "refunded"
+    assert found.why is None
+    assert of(shop) == {}
+    assert shop.surplus() == 0
     send(shop, "dispute.opened", dispute_id=dispute_id, order_id=order["order_id"], reason="fraud")
     shop.settle(line("chargeback_reversal", order))
     shop.release(order)
-    assert (shop.why(order), of(shop)) == ("disputed", {"held": 6_000})
+    assert shop.why(order) == "disputed"
+    assert of(shop) == {"held": 6_000}
     send(shop, "dispute.resolved", dispute_id=dispute_id, refunds=[])
-    assert (of(shop), of(shop, "s-2"), shop.surplus()) == ({"available": 6_000}, {"available": 4_000}, 0)
+    assert of(shop) == {"available": 6_000}
+    assert of(shop, "s-2") == {"available": 4_000}
+    assert shop.surplus() == 0
 
 
 def test_deductions_beyond_the_order_wait_for_the_platform_balance(shop):
@@ -197,18 +213,25 @@ def test_deductions_beyond_the_order_wait_for_the_platform_balance(shop):
     shop.settle(line("refund", order, -3_000))
     shop.settle(line("chargeback", order, -10_000), line("payment", other))
     shop.release(order)
-    assert (shop.why(order), shop.credited(other), shop.surplus()) == ("bank_debit", [0], 0)
+    assert shop.why(order) == "bank_debit"
+    assert shop.credited(other) == [0]
+    assert shop.surplus() == 0
     shop.deposit(2_500)
-    assert (of(shop), shop.balances()["fees"], shop.surplus()) == ({"held": 20_000}, 500, 0)
+    assert of(shop) == {"held": 20_000}
+    assert shop.balances()["fees"] == 500
+    assert shop.surplus() == 0
     shop.settle(line("chargeback_reversal", order))
-    assert (of(shop), payable(shop)) == ({"held": 20_000, "available": 7_000}, 3_500)
+    assert of(shop) == {"held": 20_000, "available": 7_000}
+    assert payable(shop) == 3_500
 
 
 def test_a_surplus_is_neither_the_shops_nor_the_sellers(shop):
     order = shop.order()
     shop.settle(line("payment", order, 12_000))
     shop.release(order)
-    assert (of(shop), payable(shop), shop.surplus()) == ({"available": 10_000}, 1_000, 0)
+    assert of(shop) == {"available": 10_000}
+    assert payable(shop) == 1_000
+    assert shop.surplus() == 0
     shop.settle(line("refund", order, -2_000))
     assert shop.balances() == {"bank_cash": -11_000, "available": 10_000, "fees": 1_000}
 
@@ -220,7 +243,8 @@ def test_the_charge_and_refund_of_a_cancelled_order_cancel_out(shop, together):
     lines = [line("payment", order, fee=200), line("refund", order, -4_000), line("refund", order, -6_000)]
     for some in [lines] if together else [[one] for one in lines]:
         shop.settle(*some)
-    assert (shop.balances(), shop.surplus()) == ({"bank_cash": -800, "fees": 800}, 0)
+    assert shop.balances() == {"bank_cash": -800, "fees": 800}
+    assert shop.surplus() == 0
     assert emitted(shop, "order.funded") == emitted(shop, "order.unfunded") == []
 
 
@@ -228,7 +252,8 @@ def test_a_line_id_counts_again_only_after_its_reversal(shop):
     order = shop.order()
     shop.settle(payment := line("payment", order))
     shop.settle(line("capture_reversal", order, -10_000), payment, line("payment", shop.order(1)))
-    assert (shop.credited(order), emitted(shop, "order.unfunded")) == ([10_000], [])
+    assert shop.credited(order) == [10_000]
+    assert emitted(shop, "order.unfunded") == []
     shop.settle(refund := line("refund", order, -1_000))
     shop.settle(refund)
     assert shop.credited(order) == [9_000]
@@ -245,8 +270,11 @@ def test_cancelling_a_refund_returns_what_the_provider_has_not_paid(new_shop, re
     assert cancel(shop, refund_id).data["amount"] == 4_600
     assert [one["reason"] for one in emitted(shop, "refund.failed")] == ["cancelled"]
     shop.release(order)
-    assert (of(shop), of(shop, "s-2")) == ({"available": 5_040}, {"available": 3_600})
-    assert (refunds(shop), payable(shop), shop.surplus()) == ([("cancelled", 0)], 960, 0)
+    assert of(shop) == {"available": 5_040}
+    assert of(shop, "s-2") == {"available": 3_600}
+    assert refunds(shop) == [("cancelled", 0)]
+    assert payable(shop) == 960
+    assert shop.surplus() == 0
     assert [hold.refunded_minor for hold in status(shop, order).holds] == [400, 0]
     with pytest.raises(CommandFailed, match="already cancelled"):
         cancel(shop, refund_id)
@@ -254,7 +282,9 @@ def test_cancelling_a_refund_returns_what_the_provider_has_not_paid(new_shop, re
     # The part that was paid fails too.
     shop.settle(line("refund_reversal", order, 400))
     cancel(shop, refund_id)
-    assert (of(shop), payable(shop), shop.surplus()) == ({"available": 5_400}, 1_000, 0)
+    assert of(shop) == {"available": 5_400}
+    assert payable(shop) == 1_000
+    assert shop.surplus() == 0
 
 
 def test_a_cancelled_refund_that_the_provider_pays_after_all_is_borne_once(shop):
@@ -292,11 +322,15 @@ def test_the_shop_can_pay_the_rest_of_a_partly_settled_refund_itself(shop):
     refund_id = request(shop, order, 5_000)
     shop.settle(line("refund", order, -3_000))
     shop.command(SettleRefund(shop=shop.id, refund=refund_id, why="cash"))
-    assert (of(shop), shop.balances()["fees"], payable(shop)) == ({"held": 5_000}, 3_000, 1_000)
+    assert of(shop) == {"held": 5_000}
+    assert shop.balances()["fees"] == 3_000
+    assert payable(shop) == 1_000
     shop.settle(line("refund_reversal", order, 3_000))
-    assert (of(shop), payable(shop)) == ({"held": 5_000, "refundable": 3_000}, 1_000)
+    assert of(shop) == {"held": 5_000, "refundable": 3_000}
+    assert payable(shop) == 1_000
     shop.settle(line("chargeback", order, -4_000))
-    assert (of(shop), shop.surplus()) == ({"held": 4_000}, 0)
+    assert of(shop) == {"held": 4_000}
+    assert shop.surplus() == 0
 
 
 def overcharges(shop):
@@ -337,13 +371,13 @@ def test_an_order_that_pairing_charged_twice_is_listed_and_corrected_by_operator
     shop.scan()
     sweep(shop.harness.transactions, grace_seconds=0, queue_depth=lambda _: 0)
     shop.harness.run()
-    assert (of(shop).get("held", of(shop).get("available", 0)), overcharges(shop)) == (
-        had,
-        [(twice, "correct")],
-    )
+    assert of(shop).get("held", of(shop).get("available", 0)) == had
+    assert overcharges(shop) == [(twice, "correct")]
     assert shop.command(correct).data["amount"] == twice
     shop.release(order)
-    assert (of(shop), overcharges(shop), shop.surplus()) == ({"available": right} if right else {}, [], 0)
+    assert of(shop) == ({"available": right} if right else {})
+    assert overcharges(shop) == []
+    assert shop.surplus() == 0
     assert len(emitted(shop, "refund.settled")) == 1
     assert bool(emitted(shop, "hold.restored") or emitted(shop, "seller.debit_reversed")) == bool(twice)
     for id_ in (order["order_id"], correct_one["order_id"]):
@@ -363,7 +397,9 @@ def test_a_shop_that_has_compensated_its_seller_gets_the_overcharge(new_shop, ac
     with pytest.raises(CommandFailed, match="provider overcharges"):
         cancel(shop, refund_id)
     shop.command(SettleRefund(shop=shop.id, refund=refund_id, why="the shop paid the seller"))
-    assert (of(shop), shop.balances()["fees"], overcharges(shop)) == ({account: 4_000}, 3_000, [])
+    assert of(shop) == {account: 4_000}
+    assert shop.balances()["fees"] == 3_000
+    assert overcharges(shop) == []
 
 
 def test_what_pairing_left_waiting_continues_after_finalize(shop):
@@ -375,11 +411,14 @@ def test_what_pairing_left_waiting_continues_after_finalize(shop):
             line("chargeback", lost, -10_000), *(line("payment", captured, n) for n in (6_000, 4_001))
         )
         shop.settle(line("refund", failed, -3_000), line("other", failed, 3_000), line("fee", gross=1))
-        assert (of(shop), shop.credited(captured)) == ({"held": 10_000}, [0])
+        assert of(shop) == {"held": 10_000}
+        assert shop.credited(captured) == [0]
     shop.scan()
     sweep(shop.harness.transactions, grace_seconds=0, queue_depth=lambda _: 0)
     shop.harness.run()
-    assert (of(shop), shop.credited(captured), overcharges(shop)) == ({}, [10_000], [(3_000, "resolve")])
+    assert of(shop) == {}
+    assert shop.credited(captured) == [10_000]
+    assert overcharges(shop) == [(3_000, "resolve")]
 
 
 def test_each_process_has_the_rights_for_its_part(harness, database_url, new_shop):
@@ -414,7 +453,9 @@ def test_each_process_has_the_rights_for_its_part(harness, database_url, new_sho
         execute(restricted, CancelRefund(shop=shop.id, refund=refund_id, why="never made"))
         restricted.close()
     shop.harness = harness
-    assert (of(shop), of(shop, "s-2"), shop.surplus()) == ({"available": 6_000}, {"available": 3_000}, 0)
+    assert of(shop) == {"available": 6_000}
+    assert of(shop, "s-2") == {"available": 3_000}
+    assert shop.surplus() == 0
 
 
 @pytest.mark.parametrize(
@@ -442,4 +483,5 @@ def test_the_audit_finds_a_loss_that_is_not_borne_exactly_once(shop, statement):
 
 def test_the_audit_passes_after_all_of_this(shop):
     paid(shop)
-    assert (audit_findings(shop.harness.engine), find_violations(shop.harness.engine)) == ({}, {})
+    assert audit_findings(shop.harness.engine) == {}
+    assert find_violations(shop.harness.engine) == {}

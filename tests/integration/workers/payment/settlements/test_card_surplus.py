@@ -71,7 +71,8 @@ def test_the_surplus_follows_the_providers_lines(shop, steps):
     order = shop.order(4_000)
     for kind, gross, surplus, held in steps:
         shop.settle(line(kind, order, gross))
-        assert (shown(shop, order), of(shop).get("held", 0)) == (surplus, held), (kind, gross)
+        assert shown(shop, order) == surplus, (kind, gross)
+        assert of(shop).get("held", 0) == held, (kind, gross)
     booked = """
         SELECT sum(net_minor) FROM balance_lines
         WHERE shop_id = :shop AND account = 'received' AND kind LIKE 'card_surplus%'
@@ -89,7 +90,8 @@ def test_the_surplus_follows_the_providers_lines(shop, steps):
 def test_an_exact_payment_has_no_surplus_and_no_event(shop):
     order = shop.order(4_000)
     shop.settle(line("payment", order), line("refund", order, -500))
-    assert ("surplus" in status(shop, order), by_events(shop)) == (False, [])
+    assert "surplus" not in status(shop, order)
+    assert by_events(shop) == []
 
 
 def test_a_declared_refund_stays_open_by_the_surplus(shop):
@@ -98,7 +100,8 @@ def test_a_declared_refund_stays_open_by_the_surplus(shop):
     request(shop, order, 1_000)
     assert shown(shop, order) == 350
     shop.settle(line("refund", order, -1_000))
-    assert (shown(shop, order), of(shop)) == (0, {"held": 3_000, "refundable": 350})
+    assert shown(shop, order) == 0
+    assert of(shop) == {"held": 3_000, "refundable": 350}
 
 
 def test_the_surplus_goes_and_returns_with_the_providers_payout(shop):
@@ -128,13 +131,15 @@ def test_a_surplus_that_is_booked_together_with_its_end_is_reported_as_0(shop, k
     shop.settle(line(kind, order, -350))
     shop.harness.send_orders(order_paid(shop.id, order))
     shop.scan()
-    assert (shop.credited(order), by_events(shop)[-1:]) == ([4_000], [0])
+    assert shop.credited(order) == [4_000]
+    assert by_events(shop)[-1:] == [0]
 
 
 def test_beside_older_workers_only_the_status_shows_it(shop):
     order = shop.order(4_000)
     with unfinalized(shop.harness.engine, "0138"):
         shop.settle(line("payment", order, 4_350))
-        assert (status(shop, order)["surplus"], by_events(shop)) == (350, [])
+        assert status(shop, order)["surplus"] == 350
+        assert by_events(shop) == []
     shop.settle(line("refund", order, -100))
     assert shown(shop, order) == 250

@@ -172,9 +172,12 @@ def test_sellers_bear_the_larger_of_declared_and_deducted(harness, currency, spl
         assert {story: seen for story, seen in outcomes.items() if len(seen) > 1} == {}
     balances = Counter(shop.balances())
     assert balances["available"] + balances["fees"] == deposit + totals["kept"] - totals["cost"]
-    assert (balances["clearing"], balances["suspense"], shop.surplus()) == (0, 0, 0)
+    assert balances["clearing"] == 0
+    assert balances["suspense"] == 0
+    assert shop.surplus() == 0
     assert balances["received"] + balances["recovered"] + balances["incoming"] == totals["surplus"]
-    assert (audit_findings(harness.engine), find_violations(harness.engine)) == ({}, {})
+    assert audit_findings(harness.engine) == {}
+    assert find_violations(harness.engine) == {}
 
 
 @pytest.mark.release
@@ -200,7 +203,8 @@ def test_reversing_a_settlements_credit_and_paying_it_again_changes_nothing(harn
     for net, settlement_id, entry in credits_:
         shop.entry(-net, takes_back=entry)
         assert standing() != before
-        assert (audit_findings(harness.engine), find_violations(harness.engine)) == ({}, {})
+        assert audit_findings(harness.engine) == {}
+        assert find_violations(harness.engine) == {}
         shop.entry(net, settlement_id)
         assert standing() == before
     assert audit_findings(harness.engine) == {}

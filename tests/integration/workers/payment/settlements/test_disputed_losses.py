@@ -127,9 +127,11 @@ def test_each_seller_has_the_right_money_after_every_step_in_every_order_of_even
         for order, facts in runs:
             has = {seller: found[f"{order['order_id']}-{seller}"] for seller in SPLITS}
             assert should_keep(facts[: step + 1]) in (has, None), facts[: step + 1]
-        assert (shop.surplus(), broken(harness)) == (0, [])
+        assert shop.surplus() == 0
+        assert broken(harness) == []
     assert [one.data for one in harness.emitted if "rejected" in one.type] == []
-    assert (audit_findings(harness.engine), find_violations(harness.engine)) == ({}, {})
+    assert audit_findings(harness.engine) == {}
+    assert find_violations(harness.engine) == {}
 
 
 def broken(harness, change="SELECT"):
@@ -184,7 +186,8 @@ def cart(harness):
 def test_an_assignment_with_its_id_replaces_a_dispute(cart):
     cart.open("a")
     cart.report(chargeback=6_000)
-    assert (cart.kept(), cart.listed()) == ((0, 4_000), [])
+    assert cart.kept() == (0, 4_000)
+    assert cart.listed() == []
     cart.shop.assign(cart.order, "dp", {"a": 2_000})
     assert cart.kept() == (2_000, 2_000)
 
@@ -234,17 +237,20 @@ def test_a_resolution_beyond_the_sellers_rest_waits_for_the_shops_cover(cart, re
     cart.refund(refunded)
     cart.open()
     cart.report(chargeback=lost)
-    assert (cart.resolve(a=6_001) is not None, cart.resolve(a=lost)) == (True, None)
+    assert cart.resolve(a=6_001) is not None
+    assert cart.resolve(a=lost) is None
     cart.shop.deposit(2_999)
     assert cart.kept() == (0, 1_000)
     cart.shop.deposit(1)
-    assert (cart.kept(), "fees" in cart.shop.balances()) == ((0, 4_000), False)
+    assert cart.kept() == (0, 4_000)
+    assert "fees" not in cart.shop.balances()
 
 
 def test_a_resolution_takes_nothing_from_a_released_seller(cart):
     cart.open("a")
     cart.shop.release(cart.order)
-    assert (cart.resolve(b=4_000), cart.kept()) == ("unknown_seller", (6_000, 4_000))
+    assert cart.resolve(b=4_000) == "unknown_seller"
+    assert cart.kept() == (6_000, 4_000)
 
 
 @pytest.mark.parametrize("is_replayed", [False, True])
@@ -269,10 +275,13 @@ def test_a_dispute_from_before_the_upgrade_keeps_its_result_until_operators_assi
         assert later.kept() == (0, 4_000)
     assert cart.listed() == [("dp", 0)]
     cart.report(chargeback=6_000)
-    assert (cart.resolve(a=6_000), cart.resolve(a=3_000)) == ("not_refundable", None)
-    assert (cart.kept(), cart.listed()) == ((0, 1_000), [("dp", 3_000)])
+    assert cart.resolve(a=6_000) == "not_refundable"
+    assert cart.resolve(a=3_000) is None
+    assert cart.kept() == (0, 1_000)
+    assert cart.listed() == [("dp", 3_000)]
     cart.shop.assign(cart.order, "dp", {"a": 3_000})
-    assert (cart.kept(), cart.listed()) == ((0, 4_000), [])
+    assert cart.kept() == (0, 4_000)
+    assert cart.listed() == []
 
 
 def test_the_audit_finds_shares_that_the_shop_did_not_sign(cart):

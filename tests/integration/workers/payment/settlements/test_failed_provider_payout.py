@@ -33,4 +33,5 @@ def test_the_guides_steps_need_no_deposit(set_up, harness, bank):
     settlements = set_up("provider", "settlements", "--shop", shop.id, "--json").json
     assert [one["state"] for one in settlements] == ["booked", "booked"]
     assert shop.balances() == {"bank_cash": -9_800, "available": 9_000, "fees": 800}
-    assert (shop.surplus(), audit_findings(harness.engine)) == (0, {})
+    assert shop.surplus() == 0
+    assert audit_findings(harness.engine) == {}

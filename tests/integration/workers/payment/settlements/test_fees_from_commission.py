@@ -68,15 +68,18 @@ def test_forty_orders_pay_their_own_fees_after_a_loss(shop, is_netted, is_due_fi
         shop.release(*orders)
     for settlement in [[chargeback, *lines]] if is_netted else [[chargeback], lines]:
         shop.settle(*settlement)
-    assert (shop.surplus(), shop.credited(*orders)) == (-13_000, [0] * 40)
+    assert shop.surplus() == -13_000
+    assert shop.credited(*orders) == [0] * 40
 
     scan(shop.harness)
     assert requested(shop) == [17_000]
     if not is_due_first:
         shop.release(*orders[:10])
-        assert (shop.balances()["available"], shop.surplus()) == (45_000, -9_000)
+        assert shop.balances()["available"] == 45_000
+        assert shop.surplus() == -9_000
         shop.release(*orders[10:])
-    assert (shop.balances()["available"], shop.surplus()) == (180_000, 0)
+    assert shop.balances()["available"] == 180_000
+    assert shop.surplus() == 0
     assert "clearing" not in shop.balances()
     scan(shop.harness)
     assert requested(shop) == [17_000]
@@ -101,7 +104,9 @@ def test_an_order_is_not_paid_with_money_that_the_provider_kept_or_that_is_anoth
     before = shop.surplus()
     shop.release(order)
     scan(shop.harness)
-    assert (shop.credited(order), shop.surplus(), requested(shop)) == ([0], before, [3_100])
+    assert shop.credited(order) == [0]
+    assert shop.surplus() == before
+    assert requested(shop) == [3_100]
 
 
 @pytest.mark.matrix(keep=2)
@@ -147,7 +152,8 @@ def test_a_replay_awaits_the_release_until_it_is_made_or_blocked(shop, kept, sel
     try:
         assert awaited() == holds
         harness.release(*holds)
-        assert (awaited(), shop.balances().get("available")) == ([], seller_gets)
+        assert awaited() == []
+        assert shop.balances().get("available") == seller_gets
     finally:
         harness.execute("DELETE FROM replays")
     harness.run()
@@ -169,7 +175,8 @@ def test_an_unbooked_chargeback_blocks_the_release(shop):
     shop.settle(line("payment", order, fee=100), line("chargeback", order, -1_000))
     shop.release(order)
     scan(shop.harness)
-    assert (shop.credited(order), "available" in shop.balances()) == ([0], False)
+    assert shop.credited(order) == [0]
+    assert "available" not in shop.balances()
 
 
 @pytest.mark.parametrize("is_disputed", [True, False])
@@ -227,7 +234,8 @@ def test_a_deduction_beyond_its_order_is_part_of_the_deposit(shop):
     scan(shop.harness)
     assert requested(shop) == [3_000]
     shop.deposit(3_000)
-    assert (shop.credited(order), "clearing" in shop.balances()) == ([0], False)
+    assert shop.credited(order) == [0]
+    assert "clearing" not in shop.balances()
 
 
 def test_the_workers_have_the_rights(shop, database_url):

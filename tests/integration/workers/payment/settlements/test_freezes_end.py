@@ -97,7 +97,8 @@ def new_cart(harness, tmp_path):
 @pytest.fixture(scope="module", autouse=True)
 def _audited(engine):
     yield
-    assert (audit_findings(engine), find_violations(engine)) == ({}, {})
+    assert audit_findings(engine) == {}
+    assert find_violations(engine) == {}
 
 
 def lost(minor, shares=None):
@@ -173,7 +174,9 @@ def test_no_freeze_remains_and_each_seller_bears_their_own(
     for steps in permutations(then) if is_every_order else [then]:
         cart = new_cart()
         cart.play([*first, *steps])
-        assert (cart.freezes, cart.kept, cart.release()) == ([], kept, paid), steps
+        assert cart.freezes == [], steps
+        assert cart.kept == kept, steps
+        assert cart.release() == paid, steps
 
 
 # What keeps the freeze, what ends it, and what A and B can withdraw before and after that.
@@ -216,9 +219,11 @@ DOUBTS = {
 def test_in_doubt_a_freeze_stays(new_cart, doubt, end, meanwhile, paid):
     cart = new_cart()
     cart.play(doubt)
-    assert (cart.release(), len(cart.freezes)) == (meanwhile, 1)
+    assert cart.release() == meanwhile
+    assert len(cart.freezes) == 1
     cart.play(end)
-    assert (cart.release(), cart.freezes) == (paid, [])
+    assert cart.release() == paid
+    assert cart.freezes == []
 
 
 def test_an_assignment_corrects_a_first_notice_that_follows_the_line_and_the_rejection(new_cart):
@@ -227,7 +232,8 @@ def test_an_assignment_corrects_a_first_notice_that_follows_the_line_and_the_rej
     cart.play([COMPLAINT, chargeback(4_000), REJECTION, lost(4_000, B)])
     assert of(cart.shop, "a") == {"held": 2_000}
     cart.assign("dp", B)
-    assert (cart.freezes, cart.release()) == ([], [5_400, 0])
+    assert cart.freezes == []
+    assert cart.release() == [5_400, 0]
 
 
 def test_an_assignment_corrects_a_refund_beside_a_declared_refund_that_was_charged_back(new_cart):
@@ -254,14 +260,16 @@ def test_the_changelog_finds_and_corrects_a_chargeback_that_a_complaint_has_take
     with patch("ledger.card_totals._find_spare_chargebacks", lambda _totals, minor: minor):
         wrong.play(history)
     harness = wrong.shop.harness
-    assert (wrong.release(), audit_findings(harness.engine)) == ([1_800, 3_600], {})
+    assert wrong.release() == [1_800, 3_600]
+    assert audit_findings(harness.engine) == {}
 
     def listed():
         return [tuple(row) for row in harness.execute(query) if row.shop_id in {right.shop.id, wrong.shop.id}]
 
     assert listed() == [(wrong.shop.id, wrong.order["order_id"], "complaint", "dp")]
     wrong.assign("dp", B)
-    assert (wrong.release(), listed()) == ([5_400, 0], [])
+    assert wrong.release() == [5_400, 0]
+    assert listed() == []
 
 
 def test_a_repeated_notice_ends_a_freeze_that_0_10_1_has_left(new_cart):
@@ -271,4 +279,5 @@ def test_a_repeated_notice_ends_a_freeze_that_0_10_1_has_left(new_cart):
         cart.play([chargeback(6_000), reversal(2_000), lost(6_000, A)])
     assert emitted(cart.shop, "hold.frozen")[0]["dispute_id"] in cart.freezes
     cart.play([lost(6_000, A)])
-    assert (cart.freezes, cart.release()) == ([], [1_800, 3_600])
+    assert cart.freezes == []
+    assert cart.release() == [1_800, 3_600]

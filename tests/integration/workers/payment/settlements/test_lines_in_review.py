@@ -44,10 +44,13 @@ def test_the_platform_balance_covers_a_deduction_in_review(shop):
     orders = [shop.order(200) for _ in range(5)]
     stray = earlier_refund(700, fee=50)
     resolve = settle(shop, stray, *(line("payment", order, fee=10) for order in orders))
-    assert (shop.credited(*orders), payable(shop), shop.surplus()) == ([200] * 5, 200, 0)
+    assert shop.credited(*orders) == [200] * 5
+    assert payable(shop) == 200
+    assert shop.surplus() == 0
     assert [one.why for one in open_lines(shop)] == ["review"]
     resolve(stray, to_shop=True)
-    assert (shop.balances(), shop.surplus()) == ({"bank_cash": -1_200, "held": 1_000, "fees": 200}, 0)
+    assert shop.balances() == {"bank_cash": -1_200, "held": 1_000, "fees": 200}
+    assert shop.surplus() == 0
 
 
 def test_the_cover_ends_when_the_deduction_finds_its_order(shop):
@@ -56,7 +59,9 @@ def test_the_cover_ends_when_the_deduction_finds_its_order(shop):
     stray = earlier_refund(700)
     shop.settle(line("payment", first))
     settle(shop, stray, line("payment", second))(stray, order=first["order_id"])
-    assert (shop.credited(first, second), payable(shop), shop.surplus()) == ([9_300, 10_000], 1_000, 0)
+    assert shop.credited(first, second) == [9_300, 10_000]
+    assert payable(shop) == 1_000
+    assert shop.surplus() == 0
 
 
 @pytest.mark.parametrize("deducted", [950, 951, 1_250, 1_251, 2_300])
@@ -72,9 +77,12 @@ def test_orders_are_funded_as_far_as_the_shops_own_money_goes(shop, deducted):
 def test_a_late_order_is_funded_while_a_deduction_is_covered(shop):
     late = shop.order_data()
     settle(shop, earlier_refund(700), line("payment", late))
-    assert (shop.balances()["suspense"], shop.surplus()) == (10_000, 0)
+    assert shop.balances()["suspense"] == 10_000
+    assert shop.surplus() == 0
     shop.order(**{name: late[name] for name in ("order_id", "provider_reference")})
-    assert (shop.credited(late), payable(shop), shop.surplus()) == ([10_000], 300, 0)
+    assert shop.credited(late) == [10_000]
+    assert payable(shop) == 300
+    assert shop.surplus() == 0
 
 
 @pytest.mark.parametrize(
@@ -114,7 +122,8 @@ def test_one_command_gives_the_shop_all_lines_that_name_no_order(shop):
     strays += [line("payment", gross=2_500, fee=50, reference="sold-before"), line("other", gross=-40)]
     resolve = settle(shop, line("payment", paid), line("payment", short, 9_000), *strays)
     assert resolve(all=True, to_shop=True).text.endswith("lines assigned: 8, still in review: 1")
-    assert (shop.credited(paid), shop.surplus()) == ([10_000], 0)
+    assert shop.credited(paid) == [10_000]
+    assert shop.surplus() == 0
     assert shop.balances()["fees"] == 1_000 + sum(one["net"] for one in strays)
     assert sorted(one.cause for one in open_lines(shop)) == [
         "no order has this reference",
@@ -164,9 +173,12 @@ def test_part_payments_with_wrong_references_are_assigned_one_by_one(shop):
     parts = [line("payment", gross=gross, reference="typo") for gross in (6_000, 4_000)]
     resolve = settle(shop, *parts)
     resolve(parts[0], order=order["order_id"], partial=True)
-    assert (shop.credited(order), shop.why(order)) == ([0], "other_amount")
+    assert shop.credited(order) == [0]
+    assert shop.why(order) == "other_amount"
     resolve(parts[1], order=order["order_id"])
-    assert (shop.credited(order), open_lines(shop), shop.surplus()) == ([10_000], [], 0)
+    assert shop.credited(order) == [10_000]
+    assert open_lines(shop) == []
+    assert shop.surplus() == 0
 
 
 def test_a_line_of_kind_other_reaches_its_order_as_any_kind(shop):
@@ -179,7 +191,8 @@ def test_a_line_of_kind_other_reaches_its_order_as_any_kind(shop):
         odd = line("other", order, SIGN_OF_KIND[kind] * amount)
         settle(shop, odd, line("payment", shop.order(20_000)))(odd, order=order["order_id"], kind=kind)
         credited += odd["gross"]
-        assert (shop.credited(order), shop.surplus()) == ([credited], 0), kind
+        assert shop.credited(order) == [credited], kind
+        assert shop.surplus() == 0, kind
 
 
 def test_a_converted_payment_funds_an_order_sent_again_in_the_payouts_currency(shop):
@@ -191,7 +204,9 @@ def test_a_converted_payment_funds_an_order_sent_again_in_the_payouts_currency(s
     assert "order.closed" in [one.type for one in shop.harness.send_buyer_requests(cancelled)]
     again = shop.order(1_300)
     resolve(converted, order=again["order_id"], kind="payment")
-    assert (shop.credited(again), shop.balances()["fees"], shop.surplus()) == ([1_300], 960, 0)
+    assert shop.credited(again) == [1_300]
+    assert shop.balances()["fees"] == 960
+    assert shop.surplus() == 0
 
 
 def test_a_failed_payout_that_returns_in_the_next_report_funds_its_orders(shop):
@@ -204,7 +219,8 @@ def test_a_failed_payout_that_returns_in_the_next_report_funds_its_orders(shop):
         shop.command(pay)
     resolve(all=True, to_shop=True)
     shop.command(pay)
-    assert (shop.balances(), shop.surplus()) == ({"bank_cash": -20_800, "held": 20_000, "fees": 800}, 0)
+    assert shop.balances() == {"bank_cash": -20_800, "held": 20_000, "fees": 800}
+    assert shop.surplus() == 0
     with pytest.raises(CommandFailed, match="waits for no bank entry"):
         shop.command(pay)
     assert audit_findings(shop.harness.engine) == {}
@@ -229,7 +245,8 @@ def test_an_instant_payout_covers_the_line_that_deducts_it(new_shop):
         shop.command(BookDeposit(**deposit))
     shop.command(BookDeposit(**deposit, from_provider=True))
     resolve(all=True, to_shop=True)
-    assert (shop.balances(), shop.surplus()) == ({"bank_cash": -10_000, "held": 10_000}, 0)
+    assert shop.balances() == {"bank_cash": -10_000, "held": 10_000}
+    assert shop.surplus() == 0
 
 
 def test_a_credit_that_may_pay_a_settlement_is_never_a_deposit(new_shop):

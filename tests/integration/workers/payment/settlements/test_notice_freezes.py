@@ -48,7 +48,8 @@ def order(shop):
 @pytest.fixture(scope="module", autouse=True)
 def _audited(engine):
     yield
-    assert (audit_findings(engine), find_violations(engine)) == ({}, {})
+    assert audit_findings(engine) == {}
+    assert find_violations(engine) == {}
 
 
 def frozen(shop):
@@ -80,10 +81,14 @@ def test_a_lost_dispute_stays_frozen_until_its_line_is_booked(shop, order):
     shop.release(order)
     shop.notify(order, "x", "dispute lost", 2_000, minute=1)
     shop.release(order)
-    assert (frozen(shop), of(shop, "a"), of(shop, "b")) == ("a", {"held": 6_000}, {"available": 3_600})
+    assert frozen(shop) == "a"
+    assert of(shop, "a") == {"held": 6_000}
+    assert of(shop, "b") == {"available": 3_600}
 
     shop.settle(line("chargeback", order, -2_000))
-    assert (frozen(shop), of(shop, "a"), of(shop, "b")) == ("", {"available": 3_600}, {"available": 3_600})
+    assert frozen(shop) == ""
+    assert of(shop, "a") == {"available": 3_600}
+    assert of(shop, "b") == {"available": 3_600}
     assert [len(emitted(shop, type_)) for type_ in ("hold.frozen", "hold.unfrozen", "hold.refunded")] == [
         1,
         1,
@@ -135,7 +140,8 @@ def test_the_notice_of_the_shops_own_refund_freezes_only_until_its_request(shop,
     shop.notify(order, "r", "refund refunded", 3_000)
     assert frozen(shop) == "ab"
     request(shop, order, {"a": 3_000})
-    assert (frozen(shop), has(shop)) == ("", [3_000, 4_000])
+    assert frozen(shop) == ""
+    assert has(shop) == [3_000, 4_000]
 
 
 def test_the_overdue_scan_ends_a_freeze_whose_command_was_lost(shop, order, monkeypatch):
@@ -173,7 +179,8 @@ def test_a_suspended_shops_notices_freeze_at_once_and_do_the_rest_when_it_is_res
     shop.notify(order, "x", "dispute won", 6_000, minute=1)
     shop.notify(order, "y", "dispute open", 4_000, shares=B)
     scan(shop)
-    assert (frozen(shop), "suspended" in answer(shop)["warning"]) == ("ab", True)
+    assert frozen(shop) == "ab"
+    assert "suspended" in answer(shop)["warning"]
     set_state(shop, "active")
     scan(shop)
     assert frozen(shop) == "b"
@@ -195,7 +202,8 @@ def test_money_that_a_cancelled_refund_returns_to_a_disputed_hold_is_frozen(shop
     shop.notify(order, "x", "dispute open", 6_000, shares=A)
     shop.command(CancelRefund(shop=shop.id, refund=refund_id or request(shop, order, A), why="never paid"))
     shop.release(order)
-    assert (frozen(shop), of(shop, "a")) == ("a", {"held": 6_000})
+    assert frozen(shop) == "a"
+    assert of(shop, "a") == {"held": 6_000}
 
 
 def test_a_notice_waits_until_the_upgrade_is_finalized(shop, order):
@@ -205,7 +213,8 @@ def test_a_notice_waits_until_the_upgrade_is_finalized(shop, order):
         shop.harness.send_orders(order_paid(shop.id, early))
         shop.notify(order, "x", "dispute open", 6_000, shares=A)
         scan(shop)
-        assert (frozen(shop), "upgrade" in answer(shop)["warning"]) == ("", True)
+        assert frozen(shop) == ""
+        assert "upgrade" in answer(shop)["warning"]
     scan(shop)
     assert frozen(shop) == "ac"
 
@@ -215,10 +224,12 @@ def test_a_case_that_began_with_a_dispute_ends_with_its_resolution(shop, order):
         shop, "dispute.opened", dispute_id="x-1", order_id=order["order_id"], reason="card", seller_ids=["a"]
     )
     shop.notify(order, "x", "dispute lost", 4_000, shares=B)
-    assert (frozen(shop), "began with" in answer(shop)["warning"]) == ("a", True)
+    assert frozen(shop) == "a"
+    assert "began with" in answer(shop)["warning"]
     send(shop, "dispute.resolved", dispute_id="x-1", refunds=[{"seller_id": "a", "amount": 4_000}])
     shop.settle(line("chargeback", order, -4_000))
-    assert (frozen(shop), has(shop)) == ("", [2_000, 4_000])
+    assert frozen(shop) == ""
+    assert has(shop) == [2_000, 4_000]
 
 
 def test_a_resolved_freeze_returns_only_with_its_cases_next_notice(shop, order):
@@ -236,7 +247,8 @@ def test_a_notice_cannot_undo_what_operators_have_assigned_to_its_case(shop, ord
     shop.settle(line("chargeback", order, -4_000))
     shop.command(AssignLoss(shop=shop.id, loss="x", order=order["order_id"], parts=["b=4000"], why="ticket"))
     shop.notify(order, "x", "dispute lost", 4_000, shares={"a": 4_000}, minute=1)
-    assert (has(shop), "replaces" in answer(shop)["warning"]) == ([6_000, 0], True)
+    assert has(shop) == [6_000, 0]
+    assert "replaces" in answer(shop)["warning"]
     shop.notify(order, "x", "dispute won", 4_000, minute=2)
     assert "stands until you send `loss.withdrawn`" in answer(shop)["warning"]
 
@@ -245,12 +257,15 @@ def test_the_freeze_follows_an_assignment_until_the_line_is_booked(shop, order):
     shop.notify(order, "x", "dispute open", 4_000, shares={"a": 4_000})
     shop.command(AssignLoss(shop=shop.id, loss="x", order=order["order_id"], parts=["b=4000"], why="ticket"))
     shop.harness.run()
-    assert (frozen(shop), audit_findings(shop.harness.engine)) == ("b", {})
+    assert frozen(shop) == "b"
+    assert audit_findings(shop.harness.engine) == {}
     shop.notify(order, "x", "dispute lost", 4_000, minute=1)
     shop.release(order)
-    assert (of(shop, "a"), of(shop, "b")) == ({"available": 5_400}, {"held": 4_000})
+    assert of(shop, "a") == {"available": 5_400}
+    assert of(shop, "b") == {"held": 4_000}
     shop.settle(line("chargeback", order, -4_000))
-    assert (frozen(shop), has(shop)) == ("", [5_400, 0])
+    assert frozen(shop) == ""
+    assert has(shop) == [5_400, 0]
 
 
 def test_an_assigned_dispute_takes_no_line_of_a_refund_beside_a_resolution(shop, order):
@@ -260,7 +275,8 @@ def test_an_assigned_dispute_takes_no_line_of_a_refund_beside_a_resolution(shop,
     shop.notify(order, "x", "dispute lost", 1_000)
     shop.assign(order, "x", {"b": 1_000})
     shop.settle(line("chargeback", order, -3_000), line("refund", order, -1_000))
-    assert (frozen(shop), has(shop)) == ("", [3_000, 3_000])
+    assert frozen(shop) == ""
+    assert has(shop) == [3_000, 3_000]
 
 
 def test_an_assigned_dispute_takes_a_chargeback_and_not_a_refund_without_a_notice(shop, order):
@@ -268,7 +284,8 @@ def test_an_assigned_dispute_takes_a_chargeback_and_not_a_refund_without_a_notic
     shop.assign(order, "x", {"a": 2_000})
     shop.notify(order, "y", "dispute lost", 2_000, shares={"b": 2_000})
     shop.settle(line("chargeback", order, -4_000), line("refund", order, -1_500))
-    assert (frozen(shop), has(shop)) == ("", [3_000, 1_500])
+    assert frozen(shop) == ""
+    assert has(shop) == [3_000, 1_500]
 
 
 @pytest.mark.parametrize(("is_notice_first", "left"), [(True, [3_200, 800]), (False, [4_000, 0])])
@@ -283,7 +300,8 @@ def test_sellers_share_the_rest_of_an_assigned_dispute_if_its_notice_came_first(
     assert bool(answer(shop).get("warning")) is not is_notice_first
     shop.notify(order, "y", "dispute ended", 3_000, shares={"b": 3_000})
     shop.settle(line("chargeback", order, -6_000))
-    assert (frozen(shop), has(shop)) == ("", left)
+    assert frozen(shop) == ""
+    assert has(shop) == left
 
 
 def test_naming_a_refund_corrects_the_division_beside_a_resolved_chargeback(shop, order):
@@ -295,7 +313,8 @@ def test_naming_a_refund_corrects_the_division_beside_a_resolved_chargeback(shop
     shop.settle(line("chargeback", order, -3_000), line("refund", order, -2_000))
     assert has(shop) == [4_000, 1_000]
     shop.notify(order, "r", "refund refunded", 2_000, shares={"a": 2_000})
-    assert (frozen(shop), has(shop)) == ("", [2_000, 3_000])
+    assert frozen(shop) == ""
+    assert has(shop) == [2_000, 3_000]
 
 
 def test_a_reversal_corrects_the_division_of_a_failed_refund_beside_an_assigned_chargeback(shop, order):
@@ -313,7 +332,8 @@ def test_a_case_in_another_currency_has_the_amount_of_its_assignment(shop, order
     shop.assign(order, "x", {"a": 2_000})
     shop.notify(order, "y", "dispute ended", 4_000, shares=B)
     shop.settle(line("chargeback", order, -6_000))
-    assert (frozen(shop), has(shop)) == ("", [4_000, 0])
+    assert frozen(shop) == ""
+    assert has(shop) == [4_000, 0]
 
 
 def test_a_case_counts_in_full_again_once_its_assignment_is_withdrawn(shop, order):
@@ -332,9 +352,11 @@ def test_a_later_notice_corrects_a_division_that_counted_an_assigned_case_twice(
         shop.assign(order, "x", {"a": 2_000})
         shop.notify(order, "y", "dispute ended", 4_000, shares=B)
         shop.settle(line("chargeback", order, -6_000))
-    assert (has(shop), audit_findings(shop.harness.engine)) == ([2_667, 1_333], {})
+    assert has(shop) == [2_667, 1_333]
+    assert audit_findings(shop.harness.engine) == {}
     shop.notify(order, "y", "dispute ended", 4_000, minute=1)
-    assert (has(shop), audit_findings(shop.harness.engine)) == ([4_000, 0], {})
+    assert has(shop) == [4_000, 0]
+    assert audit_findings(shop.harness.engine) == {}
 
 
 def test_a_refund_also_corrects_a_division_that_counted_an_assigned_case_twice(shop, order):
@@ -347,7 +369,8 @@ def test_a_refund_also_corrects_a_division_that_counted_an_assigned_case_twice(s
     assert has(shop) == [2_667, 1_333]
     request(shop, order, {"a": 1_000})
     shop.settle(line("refund", order, -1_000))
-    assert (has(shop), audit_findings(shop.harness.engine)) == ([3_000, 0], {})
+    assert has(shop) == [3_000, 0]
+    assert audit_findings(shop.harness.engine) == {}
 
 
 def test_an_assignment_corrects_the_limit_that_booking_an_order_again_exposes(shop, order):
@@ -363,7 +386,8 @@ def test_an_assignment_corrects_the_limit_that_booking_an_order_again_exposes(sh
     shop.notify(order, "y", "refund refunded", 1_000, minute=1)
     assert has(shop) == [3_500, 3_500]
     shop.assign(order, "y", {"a": 1_000})
-    assert (has(shop), frozen(shop)) == ([3_000, 4_000], "")
+    assert has(shop) == [3_000, 4_000]
+    assert frozen(shop) == ""
 
 
 def test_an_assigned_losses_line_ends_no_other_cases_freeze(shop, order):
@@ -373,16 +397,19 @@ def test_an_assigned_losses_line_ends_no_other_cases_freeze(shop, order):
     shop.release(order)
     assert of(shop, "a") == {"held": 6_000}
     shop.settle(line("refund", order, -4_000))
-    assert (of(shop, "a"), has(shop)) == ({"available": 1_800}, [1_800, 0])
+    assert of(shop, "a") == {"available": 1_800}
+    assert has(shop) == [1_800, 0]
 
 
 def test_a_failed_refunds_line_ends_no_disputes_freeze(shop, order):
     shop.notify(order, "r", "refund failed", 2_000, shares={"b": 2_000})
     shop.notify(order, "x", "dispute lost", 2_000, shares={"a": 2_000})
     shop.settle(line("refund", order, -2_000))
-    assert (frozen(shop), has(shop)) == ("a", [6_000, 2_000])
+    assert frozen(shop) == "a"
+    assert has(shop) == [6_000, 2_000]
     shop.settle(line("chargeback", order, -2_000))
-    assert (frozen(shop), has(shop)) == ("", [4_000, 2_000])
+    assert frozen(shop) == ""
+    assert has(shop) == [4_000, 2_000]
 
 
 def test_a_line_ends_the_freeze_of_the_case_whose_sellers_bear_it(shop, order):
@@ -392,7 +419,8 @@ def test_a_line_ends_the_freeze_of_the_case_whose_sellers_bear_it(shop, order):
     shop.release(order)
     assert of(shop, "a") == {"held": 6_000}
     shop.settle(line("refund", order, -4_000))
-    assert (of(shop, "a"), has(shop)) == ({"available": 1_800}, [1_800, 0])
+    assert of(shop, "a") == {"available": 1_800}
+    assert has(shop) == [1_800, 0]
 
 
 def test_a_notice_freezes_once_the_refund_that_it_stood_for_is_cancelled(shop, order):
@@ -401,7 +429,8 @@ def test_a_notice_freezes_once_the_refund_that_it_stood_for_is_cancelled(shop, o
     shop.command(CancelRefund(shop=shop.id, refund=refund_id, why="declared in error"))
     shop.harness.run()
     shop.release(order)
-    assert (frozen(shop), has(shop)) == ("ab", [6_000, 4_000])
+    assert frozen(shop) == "ab"
+    assert has(shop) == [6_000, 4_000]
 
 
 def test_shares_for_the_shops_own_refund_get_a_warning_whose_remedy_works(shop, order):
@@ -412,7 +441,8 @@ def test_shares_for_the_shops_own_refund_get_a_warning_whose_remedy_works(shop, 
     assert "warning" not in answer(shop)
     shop.settle(line("refund", order, -2_000), line("refund", order, -2_000))
     send(shop, "loss.withdrawn", loss_id="own", order_id=order["order_id"])
-    assert (frozen(shop), has(shop)) == ("", [4_000, 2_000])
+    assert frozen(shop) == ""
+    assert has(shop) == [4_000, 2_000]
 
 
 def test_a_division_that_a_later_notice_outranks_gets_a_warning(shop, order):
@@ -437,7 +467,8 @@ def test_a_replayed_resolution_does_not_end_the_freeze_of_a_later_notice(shop, o
     assert frozen(shop) == "a" * is_overtaken
     shop.harness.send_buyer_requests(first if is_overtaken else later)
     shop.release(order)
-    assert (of(shop, "a"), of(shop, "b")) == ({"held": 6_000}, {"available": 3_600})
+    assert of(shop, "a") == {"held": 6_000}
+    assert of(shop, "b") == {"available": 3_600}
 
 
 def test_a_declared_refund_that_is_charged_back_instead_takes_no_other_sellers_line(shop, order):
@@ -446,7 +477,8 @@ def test_a_declared_refund_that_is_charged_back_instead_takes_no_other_sellers_l
     shop.notify(order, "r", "refund refunded", 4_000, shares=B)
     shop.settle(line("chargeback", order, -2_000), line("refund", order, -4_000))
     # The shop may still pay its refund, and the chargeback then falls on A.
-    assert (has(shop), frozen(shop)) == ([4_000, 0], "a")
+    assert has(shop) == [4_000, 0]
+    assert frozen(shop) == "a"
 
 
 def test_a_later_notice_corrects_a_division_that_took_refund_lines_first(shop, order):
@@ -461,7 +493,9 @@ def test_a_later_notice_corrects_a_division_that_took_refund_lines_first(shop, o
         shop.settle(line("chargeback", order, -2_000), line("refund", order, -4_000))
     assert order["order_id"] in str(audit_findings(shop.harness.engine))
     shop.notify(order, "r", "refund refunded", 4_000, minute=1)
-    assert (has(shop), frozen(shop), audit_findings(shop.harness.engine)) == ([4_000, 0], "", {})
+    assert has(shop) == [4_000, 0]
+    assert frozen(shop) == ""
+    assert audit_findings(shop.harness.engine) == {}
 
 
 def test_operators_can_withdraw_a_false_case(shop, order):
@@ -505,7 +539,8 @@ def test_another_shops_payment_and_a_future_time_are_rejected(shop, order, new_s
     other.notify(order, "x", "dispute open", 6_000)
     shop.notify(order, "x", "dispute won", 6_000, occurred_at="2999-01-01T00:00:00Z")
     details = [emitted(one, "notice.rejected")[0]["detail"].split(":")[0] for one in (other, shop)]
-    assert (details, frozen(shop)) == (["provider", "occurred_at"], "")
+    assert details == ["provider", "occurred_at"]
+    assert frozen(shop) == ""
 
 
 def test_concurrent_notices_leave_one_freeze(shop, order):
@@ -517,4 +552,5 @@ def test_concurrent_notices_leave_one_freeze(shop, order):
         list(pool.map(lambda event: receive_escrow_events(shop.harness.transactions, [event]), events))
     shop.harness.run()
     query = "SELECT count(*) FROM disputes WHERE shop_id = :shop AND state = 'open'"
-    assert (frozen(shop), shop.harness.value(query, shop=shop.id)) == ("a", 1)
+    assert frozen(shop) == "a"
+    assert shop.harness.value(query, shop=shop.id) == 1

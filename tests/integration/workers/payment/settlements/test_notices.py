@@ -272,9 +272,13 @@ def test_sellers_end_with_the_same_money_in_any_order_of_notices(new_shop, histo
             assert has == [minor, 0, 0, 0], history
         fees += sum(kept.values()) // 9 - cost
     balances = Counter(shop.balances())
-    assert (balances["fees"], payable(shop), balances["clearing"], balances["suspense"]) == (fees, fees, 0, 0)
+    assert balances["fees"] == fees
+    assert payable(shop) == fees
+    assert balances["clearing"] == 0
+    assert balances["suspense"] == 0
     assert (
         shop.harness.execute("SELECT 1 FROM disputes WHERE shop_id = :id AND state = 'open'", id=shop.id)
         == []
     )
-    assert (audit_findings(shop.harness.engine), find_violations(shop.harness.engine)) == ({}, {})
+    assert audit_findings(shop.harness.engine) == {}
+    assert find_violations(shop.harness.engine) == {}

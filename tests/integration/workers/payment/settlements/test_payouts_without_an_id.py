@@ -33,9 +33,12 @@ def test_a_credit_is_suggested_until_its_text_is_registered(new_shop):
     shop = new_shop()
     order = reported(shop)
     credit = shop.entry(5_000, text="ACH Stripe,  Transfer ST-X7")
-    assert (shop.credited(order), listed(shop, "candidates")) == ([0], [[credit]])
+    assert shop.credited(order) == [0]
+    assert listed(shop, "candidates") == [[credit]]
     register(shop, "STRIPE TRANSFER")
-    assert (shop.credited(order), listed(shop, "candidates"), shop.surplus()) == ([5_000], [[]], 0)
+    assert shop.credited(order) == [5_000]
+    assert listed(shop, "candidates") == [[]]
+    assert shop.surplus() == 0
     register(shop, "")
     later = reported(shop)
     shop.entry(5_000, "STRIPE TRANSFER")
@@ -88,7 +91,9 @@ def test_equal_payouts_match_whenever_reports_and_credits_are_equally_many(new_s
             orders.append(reported(shop))
         else:
             shop.entry(5_000, text)
-    assert (shop.credited(*orders), shop.balances()["bank_cash"], shop.surplus()) == ([5_000] * 2, -10_000, 0)
+    assert shop.credited(*orders) == [5_000] * 2
+    assert shop.balances()["bank_cash"] == -10_000
+    assert shop.surplus() == 0
 
 
 def test_equal_payouts_wait_while_another_shops_fits(new_shop):
@@ -117,11 +122,13 @@ def test_a_failed_payout_takes_no_credit_and_is_paid_from_its_repeat(new_shop, s
                 line("payment", order) if step == "f" else line("other", gross=5_000), settlement_id=step
             )
     shop.entry(5_000, text)
-    assert (shop.credited(order), {*listed(shop, "returned_in")}) == ([0], {None, "r"})
+    assert shop.credited(order) == [0]
+    assert {*listed(shop, "returned_in")} == {None, "r"}
     shop.command(ResolveLine(name=shop.provider, settlement="r", all=True, to_shop=True, why="repeat"))
     shop.command(MatchSettlement(name=shop.provider, settlement="f", from_shop=True, why="failed"))
     assert shop.balances() == {"bank_cash": -5_000, "held": 5_000}
-    assert (shop.credited(order, reported(shop)), shop.surplus()) == ([5_000, 5_000], 0)
+    assert shop.credited(order, reported(shop)) == [5_000, 5_000]
+    assert shop.surplus() == 0
     if steps == "crf":
         assert audit_findings(shop.harness.engine) == {}
 
@@ -150,7 +157,9 @@ def test_a_repeat_whose_credit_came_first_costs_the_shop_nothing(new_shop, depos
     shop.command(pay)
     assert shop.surplus() == 0
     shop.command(ResolveLine(name=shop.provider, settlement="r", to_shop=True, why="repeat", **which))
-    assert (shop.credited(order), shop.balances(), shop.surplus()) == ([10_000], before, 0)
+    assert shop.credited(order) == [10_000]
+    assert shop.balances() == before
+    assert shop.surplus() == 0
     assert (before["bank_cash"], listed(shop, "state")[0]) == (deducted - deposit - 9_800, "booked")
 
 

@@ -32,7 +32,8 @@ def test_a_new_shop_goes_from_its_report_to_funded_orders(set_up, harness):
 
     assert [one["state"] for one in set_up("provider", "settlements", "--json").json] == ["unmatched"]
     wrong = set_up("provider", "match", shop.provider, settlement, deposit, *BY_TWO)
-    assert (wrong.exit_code, "the entry is 4.00 CHF" in wrong.err) == (1, True)
+    assert wrong.exit_code == 1
+    assert "the entry is 4.00 CHF" in wrong.err
     assert run("provider", "match", shop.provider, settlement, credit) == {
         "suspense": 10_200,
         "clearing": 9_800,
@@ -44,7 +45,8 @@ def test_a_new_shop_goes_from_its_report_to_funded_orders(set_up, harness):
     assert "provider's fees" in set_up("trace", "--shop", shop.id, "--order", paid["order_id"]).out
 
     alone = set_up("shop", "deposit", "sim", deposit, "--shop", shop.id)
-    assert (alone.exit_code != 0, "two operators" in alone.err) == (True, True)
+    assert alone.exit_code != 0
+    assert "two operators" in alone.err
     assert run("shop", "deposit", "sim", deposit, "--shop", shop.id) == {
         "suspense": 9_800,
         "held": 10_000,
@@ -84,7 +86,8 @@ def test_a_card_refund_that_no_report_shows_is_overdue_until_two_operators_settl
     assert overdue()["refunds"] == 1
     settle = ("refund", "settle", "--shop", shop.id, "--refund", "r-1")
     alone = set_up(*settle, "--why", "repaid in cash", "--operator", "ada")
-    assert (alone.exit_code != 0, "two operators" in alone.err) == (True, True)
+    assert alone.exit_code != 0
+    assert "two operators" in alone.err
     assert set_up(*settle, *BY_TWO).exit_code == 0
     assert (overdue()["refunds"], shop.balances()["fees"]) == (0, 100)
 
@@ -95,6 +98,8 @@ def test_settlements_that_offset_each_other_are_matched_without_an_entry(set_up,
     negative = shop.report(line("fee", gross=-100))
     positive = shop.report(line("payment", order := shop.order(100)))
     ran = set_up("provider", "match", shop.provider, positive, *BY_TWO)
-    assert (ran.exit_code, negative in ran.out, "offset each other" in ran.out) == (0, True, True)
+    assert ran.exit_code == 0
+    assert negative in ran.out
+    assert "offset each other" in ran.out
     harness.relay()
     assert shop.credited(order) == [100]

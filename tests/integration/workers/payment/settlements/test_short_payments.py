@@ -27,9 +27,12 @@ def test_a_later_capture_reserves_the_refund_again_without_failing_it(shop):
     shop.settle(line("payment", order, 5_999))
     assert shop.credited(order) == [0]
     shop.settle(line("payment", order, 1))
-    assert (shop.credited(order), refunds(shop)) == ([10_000], [("settled", 0)])
+    assert shop.credited(order) == [10_000]
+    assert refunds(shop) == [("settled", 0)]
     shop.settle(line("payment", order, 1_000))
-    assert (of(shop, "s-2"), emitted(shop, "refund.failed"), shop.surplus()) == ({"refundable": 1_000}, [], 0)
+    assert of(shop, "s-2") == {"refundable": 1_000}
+    assert emitted(shop, "refund.failed") == []
+    assert shop.surplus() == 0
     shop.settle(line("refund", order, -1_000))
     shop.settle(line("refund_reversal", order, 1_000))
     assert len(emitted(shop, "refund.failed")) == 1
@@ -40,7 +43,8 @@ def test_refunds_alone_do_not_pay_an_order(shop):
     request(shop, order, 10_000)
     shop.settle(line("payment", order), line("capture_reversal", order, -10_000))
     scan(shop)
-    assert (shop.credited(order), emitted(shop, "refund.settled")) == ([0], [])
+    assert shop.credited(order) == [0]
+    assert emitted(shop, "refund.settled") == []
 
 
 def test_the_overdue_scan_funds_an_order_whose_refund_completed_it_earlier(shop):
@@ -49,10 +53,12 @@ def test_the_overdue_scan_funds_an_order_whose_refund_completed_it_earlier(shop)
     shop.settle(line("capture_reversal", order, -4_000))
     with unfinalized(shop.harness.engine, "0090"):
         request(shop, order, 4_000)
-    assert (shop.credited(order), audit_findings(shop.harness.engine)) == ([0], {})
+    assert shop.credited(order) == [0]
+    assert audit_findings(shop.harness.engine) == {}
     scan(shop)
     shop.release(order)
-    assert (of(shop), shop.surplus()) == ({"available": 6_000}, 0)
+    assert of(shop) == {"available": 6_000}
+    assert shop.surplus() == 0
 
 
 def test_a_released_short_order_that_waits_for_its_fee_is_not_counted_twice(new_shop):
@@ -61,7 +67,8 @@ def test_a_released_short_order_that_waits_for_its_fee_is_not_counted_twice(new_
     request(shop, order, 4_000)
     shop.release(order)
     shop.settle(line("payment", order, 6_000, fee=100))
-    assert (shop.credited(order), shop.surplus()) == ([0], -100)
+    assert shop.credited(order) == [0]
+    assert shop.surplus() == -100
 
 
 @pytest.mark.parametrize("sequence", [*itertools.permutations(["payment", "refund"]), ("both",)])
@@ -76,7 +83,8 @@ def test_a_second_charge_under_its_own_reference_and_its_refund_cancel_out(new_s
         shop.settle(*lines[kind], line("payment", order))
     held = 20_000 * len(orders)
     assert shop.credited(*orders) == [20_000] * len(orders)
-    assert (shop.balances(), read(shop, find_open_lines)) == ({"bank_cash": -held, "held": held}, [])
+    assert shop.balances() == {"bank_cash": -held, "held": held}
+    assert read(shop, find_open_lines) == []
 
 
 def test_lines_that_cancelled_out_count_for_an_order_that_arrives_later(shop):
@@ -85,7 +93,9 @@ def test_lines_that_cancelled_out_count_for_an_order_that_arrives_later(shop):
     shop.harness.send_orders(order_paid(shop.id, order))
     assert audit_findings(shop.harness.engine) == {}
     scan(shop)
-    assert (of(shop), len(emitted(shop, "hold.reduced")), shop.surplus()) == ({}, 1, 0)
+    assert of(shop) == {}
+    assert len(emitted(shop, "hold.reduced")) == 1
+    assert shop.surplus() == 0
 
 
 def test_a_refund_cancels_out_only_while_its_charge_is_at_the_bank(shop):
@@ -95,9 +105,13 @@ def test_a_refund_cancels_out_only_while_its_charge_is_at_the_bank(shop):
     entry = shop.entry(700, settlement_id)
     shop.settle(line("refund", second, -700))
     shop.entry(-700, takes_back=entry)
-    assert (payable(shop), len(read(shop, find_open_lines)), shop.surplus()) == (300, 1, 0)
+    assert payable(shop) == 300
+    assert len(read(shop, find_open_lines)) == 1
+    assert shop.surplus() == 0
     shop.entry(700, settlement_id)
-    assert (payable(shop), read(shop, find_open_lines), shop.surplus()) == (1_000, [], 0)
+    assert payable(shop) == 1_000
+    assert read(shop, find_open_lines) == []
+    assert shop.surplus() == 0
 
 
 @pytest.mark.parametrize(("paid", "sent"), [(6_000, 0), (7_000, 1_000), (5_999, None)])
@@ -118,11 +132,13 @@ def test_a_short_transfer_is_accepted_once_refunds_cover_it(make_harness, new_sh
         scan(shop)
     shop.release(order)
     if sent is None:
-        assert (of(shop), bank.submitted) == ({"held": 6_000}, [])
+        assert of(shop) == {"held": 6_000}
+        assert bank.submitted == []
     else:
         assert shop.balances() == {"bank_cash": -6_000, "available": 5_400, "fees": 600}
         assert sum(one.amount_minor for one in bank.submitted) == sent
 
 
 def test_the_audit_passes_after_all_of_this(shop):
-    assert (audit_findings(shop.harness.engine), find_violations(shop.harness.engine)) == ({}, {})
+    assert audit_findings(shop.harness.engine) == {}
+    assert find_violations(shop.harness.engine) == {}

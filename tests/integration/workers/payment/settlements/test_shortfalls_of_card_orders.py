@@ -57,5 +57,6 @@ def test_the_days_statement_pauses_payouts_if_the_shop_cannot_cover_the_debt(  #
         Days(engine, PausePayoutsOn.SHORTFALL, settled_seconds=0).record()
 
         query = "SELECT difference_minor FROM day_records WHERE kind = 'safeguarding' AND currency = :c"
-        assert (harness.value(query, c=currency), shop.surplus(today())) == (difference, difference)
+        assert harness.value(query, c=currency) == difference
+        assert shop.surplus(today()) == difference
         assert len(harness.execute("SELECT FROM payout_pauses")) == (difference < 0)

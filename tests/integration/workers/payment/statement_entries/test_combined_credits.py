@@ -40,7 +40,9 @@ def test_several_credits_confirm_one_order_once(order_with: OrderWith) -> None:
     order.gets(6_000, 3_000, 1_000)
     assert order.combine("--why", "x", "--operator", "ada").exit_code == 2
     combined = order.combine().json
-    assert (combined["amount"], combined["short"], combined["again"]) == (10_000, 0, False)
+    assert combined["amount"] == 10_000
+    assert combined["short"] == 0
+    assert combined["again"] is False
     assert order.combine().json["again"] is True
     funded = [event.data for event in order.harness.emitted if event.type == "order.funded"]
     of_order = [data for data in funded if data["order_id"] == order.data["order_id"]]
@@ -52,7 +54,8 @@ def test_a_surplus_stays_in_suspense_and_what_is_missing_is_the_shops(order_with
     order = order_with()
     order.gets(6_000, 4_000, 100)
     refused = order.combine()
-    assert (refused.exit_code, "omit the credits that are not needed" in refused.err) == (1, True)
+    assert refused.exit_code == 1
+    assert "omit the credits that are not needed" in refused.err
     order = order_with()
     order.gets(6_000, 4_050)
     assert order.combine().json["surplus"] == 50
@@ -84,10 +87,8 @@ def test_a_refund_has_failed_when_one_credit_has_and_retry_sends_that_one(order_
     assert order.combine().exit_code == 0
     refund = order.refund({"s-1": 7_000, "s-2": 3_000})
     # The third is under way, so it has not failed yet.
-    assert (refund_state(order.harness, refund), "refund.failed" in types(order.harness.emitted)) == (
-        "sending",
-        False,
-    )
+    assert refund_state(order.harness, refund) == "sending"
+    assert "refund.failed" not in types(order.harness.emitted)
     order.harness.fire_timers("check_credit_return")
     assert refund_state(order.harness, refund) == "failed"
     tried = order.sent

@@ -207,7 +207,8 @@ def test_overdue_scan_attributes_a_credit_whose_shop_became_known_later(harness:
         sweep(harness.transactions, grace_seconds=60, queue_depth=lambda _queue: 0)["matchable_credits"] == 1
     )
     harness.run()
-    assert (funded(harness, a, order), funded(harness, b, order)) == (True, False)
+    assert funded(harness, a, order) is True
+    assert funded(harness, b, order) is False
 
 
 # --- what the bank takes back ---------------------------------------------------------------------
@@ -304,7 +305,9 @@ def test_missing_details_are_filled_in_and_the_credit_is_rematched(
     )
     assert [event.type for event in emitted] == ["order.funded"]
     row = told_of(harness, credit["statement_line"])
-    assert (row.collection_account, row.text, str(row.value_date)) == (account, "two\nlines", "2026-11-23")
+    assert row.collection_account == account
+    assert row.text == "two\nlines"
+    assert str(row.value_date) == "2026-11-23"
 
 
 def test_published_entries_are_never_changed_or_booked_again(harness: Harness) -> None:

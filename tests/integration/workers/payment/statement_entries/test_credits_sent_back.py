@@ -59,7 +59,8 @@ def test_a_credit_goes_back_once_and_names_itself(
     assert send_back(line["statement_line"], *BY_TWO).json["again"] is False
     harness.relay()
     emitted = send_back(line["statement_line"], *BY_TWO).json
-    assert (emitted["again"], emitted["state"]) == (True, "settled")
+    assert emitted["again"] is True
+    assert emitted["state"] == "settled"
     harness.relay()
     [instruction] = bank.submitted
     assert (instruction.amount_minor, instruction.end_to_end_id) == (10_000, emitted["end_to_end_id"])
@@ -133,7 +134,8 @@ def test_money_that_the_bank_took_back_meanwhile_is_not_sent(
     said = "SELECT taken_back_at IS NOT NULL FROM bank_credits WHERE statement_line = :line"
     assert harness.value(said, line=line["statement_line"])
     refused = send_back(line["statement_line"], *BY_TWO)
-    assert (refused.exit_code, "already reversed" in refused.err) == (1, True)
+    assert refused.exit_code == 1
+    assert "already reversed" in refused.err
 
 
 def test_a_credit_has_an_order_or_goes_back_and_never_both(

@@ -79,7 +79,8 @@ def test_assigning_twice_is_done_once_and_says_so(set_up: Holdfast, harness: Har
     order, line = _misspelt(harness, shop)
     assert _assign(set_up, shop, order, line).exit_code == 0
     again = _assign(set_up, shop, order, line)
-    assert (again.exit_code, "already" in again.out) == (0, True)
+    assert again.exit_code == 0
+    assert "already" in again.out
     assert event_types(harness, shop).count("order.funded") == 1
     assert harness.value("SELECT count(*) FROM operator_actions WHERE subject LIKE :it", it=f"{shop}/%") == 1
 
@@ -90,7 +91,8 @@ def test_part_of_the_money_confirms_nothing(set_up: Holdfast, harness: Harness) 
     other = order_data(splits={"s-1": 9_999})
     harness.send_orders(order_paid(shop, other))
     refused = _assign(set_up, shop, other, line)
-    assert (refused.exit_code, refused.err.count("\n")) == (1, 1)
+    assert refused.exit_code == 1
+    assert refused.err.count("\n") == 1
     assert "or return the credit" in refused.err
     assert _assign(set_up, shop, order, line).exit_code == 0
 

@@ -78,9 +78,11 @@ def test_a_credit_is_freed_and_confirms_the_order_that_it_was_for(
     for data, undone in ((order, 1), (other, 0)):
         emitted = set_up("trace", "--shop", shop, "--order", data["order_id"], "--json").json
         kinds = [entry["kind"] for entry in emitted["entries"]]
-        assert (kinds.count("payment_funded"), kinds.count("payment_unfunded")) == (1, undone)
+        assert kinds.count("payment_funded") == 1
+        assert kinds.count("payment_unfunded") == undone
         types = [event["type"] for event in emitted["events"]]
-        assert (types.count("order.funded"), types.count("order.unfunded")) == (1, undone)
+        assert types.count("order.funded") == 1
+        assert types.count("order.unfunded") == undone
 
 
 def test_released_refunded_or_reversed_match_cannot_be_undone(
@@ -96,7 +98,8 @@ def test_released_refunded_or_reversed_match_cannot_be_undone(
     )
     for line, why in ((first, "clawback add"), (second, "a refund"), (third, "has a chargeback")):
         refused = undo(line, *BY_TWO)
-        assert (refused.exit_code, why in refused.err) == (1, True), refused.err
+        assert refused.exit_code == 1, refused.err
+        assert why in refused.err, refused.err
 
 
 def test_a_release_beside_it_sees_the_order_without_its_credit(

@@ -117,7 +117,8 @@ def test_two_operators_accept_a_shortage_once(shop: Shop) -> None:
     _, line = shop.gets(order, 9_900, bank_reference="another")
     assert shop.accepts(line, order, "--why", "x", "--operator", "ada").exit_code == 2
     accepted = shop.accepts(line, order, *BY_TWO, "--json")
-    assert (accepted.json["short"], accepted.json["again"]) == (100, False)
+    assert accepted.json["short"] == 100
+    assert accepted.json["again"] is False
     assert shop.accepts(line, order, *BY_TWO, "--json").json["again"] is True
     emitted = [event.data for event in shop.harness.emitted if event.type == "order.funded"]
     assert [data.get("credited") for data in emitted if data["order_id"] == order["order_id"]] == [9_900]
@@ -135,7 +136,8 @@ def test_non_shortage_or_too_large_shortage_is_refused(shop: Shop) -> None:
         _, line = shop.gets(order, comes)
         refused = shop.accepts(line, order)
         # All of the amount has confirmed the order by itself.
-        assert (refused.exit_code, why in refused.err) == (1 if why else 0, True), refused.err
+        assert refused.exit_code == (1 if why else 0), refused.err
+        assert why in refused.err, refused.err
     assert shop.accepts("no-such-line", order).exit_code == 1
 
 
@@ -215,7 +217,8 @@ def test_refunds_before_payment_are_netted_against_the_shortage(
     accepted = shop.accepts(line, order, *BY_TWO, "--json")
     assert accepted.exit_code == 0, accepted.err
     assert accepted.json["netted"] == 2_000 - sent
-    assert (sum(one.amount_minor for one in bank.submitted), shop.fees) == (sent, fees)
+    assert sum(one.amount_minor for one in bank.submitted) == sent
+    assert shop.fees == fees
     settled = {
         one.event_id for one in shop.harness.emitted if (one.shop, one.type) == (shop.id, "refund.settled")
     }
@@ -411,13 +414,15 @@ def test_a_recall_of_all_after_the_surplus_went_back_is_booked_by_two(
         assert shop.harness.send_bank_events(bank_debited(debit)) == []
         named = (debit["statement_line"], "--takes-back", line)
         ran.append(set_up("suspense", "debit", "sim", *named, *BY_TWO, "--json"))
-    assert (ran[0].exit_code, "the credit was 110.00 CNY" in ran[0].err) == (1, True)
+    assert ran[0].exit_code == 1
+    assert "the credit was 110.00 CNY" in ran[0].err
     assert (ran[1].exit_code, ran[1].json["cost"]) == (0, 1_000), ran[1].err
     shop.harness.relay()
     emitted = [event.data for event in shop.harness.emitted if event.type == "order.unfunded"]
     of_order = [data for data in emitted if data["order_id"] == order["order_id"]]
     assert [(data["amount"], data["remaining"]) for data in of_order] == [(10_000, 0)]
-    assert (in_suspense(shop, line), in_suspense(shop, debit["statement_line"])) == ([], [])
+    assert in_suspense(shop, line) == []
+    assert in_suspense(shop, debit["statement_line"]) == []
     books_are_right(set_up)
     # The payer's bank did not take the surplus after all.
     bank.sends_back(bank.submitted[0].end_to_end_id)
@@ -447,7 +452,8 @@ def test_a_surplus_that_went_after_its_order_was_undone_leaves_the_rest_in_suspe
     assert in_suspense(shop, line) == [10_000]
     books_are_right(set_up)
     refused = set_up("book", "write-off", "sim", line, *BY_TWO)
-    assert (refused.exit_code, "partly returned" in refused.err) == (1, True), refused.err
+    assert refused.exit_code == 1, refused.err
+    assert "partly returned" in refused.err, refused.err
     assert set_up("suspense", "return", "sim", line, *BY_TWO).exit_code == 0
     shop.harness.relay()
     assert [one.amount_minor for one in bank.submitted] == [1_000, 10_000]

@@ -149,7 +149,8 @@ def test_a_reversal_undoes_every_part(books, names_it):
     debit = books.debit(credit, **{"takes_back": credit["statement_line"]} if names_it else {})
     books.harness.send_bank_events(bank_debited(debit))
     assert books.events("order.unfunded", "amount", "remaining") == [(2_000, 0), (3_000, 0)]
-    assert (books.credited(released, held), books.balance("available")) == ([0, 0], 0)
+    assert books.credited(released, held) == [0, 0]
+    assert books.balance("available") == 0
 
 
 def test_partial_reversals_take_the_rest_first_and_then_from_each_order(books):
@@ -175,7 +176,8 @@ def test_a_debit_of_one_parts_amount_blocks_all_orders_until_operators_decide(bo
     debit = books.debit(credit, amount=2_000)
     books.harness.pass_protection(books.id, first["order_id"])
     books.harness.fire_timers()
-    assert (books.credited(first, second), books.balance("available")) == ([3_000, 2_000], 0)
+    assert books.credited(first, second) == [3_000, 2_000]
+    assert books.balance("available") == 0
     assert books.run(ResolveDebit, debit, takes_back=credit["statement_line"])["again"] is False
     assert books.run(ResolveDebit, debit, takes_back=credit["statement_line"])["again"] is True
     assert books.credited(first, second) == [1_800, 1_200]
@@ -219,7 +221,8 @@ def test_a_debit_that_fits_an_order_and_a_repayment_reverses_neither(books):
     repayment = books.credit(4_000, bank_reference=order["bank_reference"])
     books.repay(repayment)
     books.debit(repayment)
-    assert (books.credited(order), books.balance("receivable")) == ([4_000], 0)
+    assert books.credited(order) == [4_000]
+    assert books.balance("receivable") == 0
 
 
 def test_a_reversal_that_waits_for_a_split_undoes_its_parts(books):
@@ -259,7 +262,8 @@ def test_a_transfer_repays_a_debt_once_and_its_excess_stays_in_suspense(books):
     with pytest.raises(CommandFailed, match="owes nothing"):
         books.repay(books.credit(100))
     assert books.events("seller.debt_paid", "amount", "owed") == [(1_500, 2_500), (2_500, 0)]
-    assert (books.balance("receivable"), books.balance("available")) == (0, 0)
+    assert books.balance("receivable") == 0
+    assert books.balance("available") == 0
     books_are_right(books.holdfast)
 
 
@@ -270,7 +274,8 @@ def test_a_reversed_repayment_is_owed_again(books, amount):
     books.repay(credit)
     books.earn(1_000)
     books.run(ResolveDebit, books.debit(credit), takes_back=credit["statement_line"])
-    assert (books.balance("receivable"), books.balance("available")) == (-3_000, 0)
+    assert books.balance("receivable") == -3_000
+    assert books.balance("available") == 0
     assert books.events("seller.debt_incurred", "amount", "owed") == [(4_000, 4_000)]
     assert_books_agree(books.harness.engine, books.id)
 
@@ -324,4 +329,5 @@ def test_parts_count_in_no_statement_and_cash_still_reconciles(books):
     books.harness.send_bank_events(statement_closed(closed | {"currency": "NOK"}))
     assert books.holdfast("reconcile", "--account", account).exit_code == 0
     found = safeguarded(books.holdfast, "NOK")
-    assert (found["ok"], found["requirement"]) == (True, sum(lines))
+    assert found["ok"] is True
+    assert found["requirement"] == sum(lines)

@@ -197,10 +197,13 @@ def test_parts_fund_an_order_together_with_its_refund(shop):
     shop.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 2_000}))
     shop.credit(order, 5_000)
     shop.credit(order, 2_999)
-    assert (shop.state(order), shop.to_do) == ("unpaid", 2)
+    assert shop.state(order) == "unpaid"
+    assert shop.to_do == 2
     shop.credit(order, 1)
     shop.wait(2)
-    assert (shop.state(order), shop.returned, shop.to_do) == ("funded", [], 0)
+    assert shop.state(order) == "funded"
+    assert shop.returned == []
+    assert shop.to_do == 0
     assert shop.events("refund.settled", order)
 
 
@@ -212,13 +215,17 @@ def test_every_rule_is_off_by_default_and_then_covers_what_is_waiting(harness, c
     shop.wait(30)
     shop.statement()
     shop.wait()
-    assert (shop.state(overpaid), shop.state(unpaid), shop.to_do) == ("unpaid", "unpaid", 1)
+    assert shop.state(overpaid) == "unpaid"
+    assert shop.state(unpaid) == "unpaid"
+    assert shop.to_do == 1
     with pytest.raises(CommandFailed, match="--return-limit"):
         execute(harness, AddShop(shop=shop.id, return_after_days=2))
     execute(harness, AddShop(shop=shop.id, currency=shop.currency, **ALL_RULES))
     shop.wait()
     shop.wait(2)
-    assert (shop.state(overpaid), shop.state(unpaid), shop.returned) == ("funded", "closed", [500])
+    assert shop.state(overpaid) == "funded"
+    assert shop.state(unpaid) == "closed"
+    assert shop.returned == [500]
 
 
 def test_returns_keep_to_the_daily_limit(shop):
@@ -339,7 +346,9 @@ def test_one_transfer_for_a_buyers_orders_is_left_to_operators(shop, others):
     shop.statement()
     shop.wait()
     assert {shop.state(order) for order in orders} == {"unpaid"}
-    assert (shop.state(strangers), shop.returned, shop.to_do) == ("closed", [], 1)
+    assert shop.state(strangers) == "closed"
+    assert shop.returned == []
+    assert shop.to_do == 1
     named = [order["order_id"] for order in orders]
     execute(shop.harness, SplitCredit(bank="sim", line=line, shop=shop.id, order=named, why="x"))
     assert {shop.state(order) for order in orders} == {"funded"}
@@ -394,7 +403,8 @@ def test_another_shop_cannot_stop_a_rule_with_a_common_word(shop, harness):
     shared = shop.order()
     shop.credit(plain, 10_500, text="Invoice of May 2035")
     shop.credit(shared, 20_000, text="and OTHER-123")
-    assert (shop.state(plain), shop.state(shared)) == ("funded", "unpaid")
+    assert shop.state(plain) == "funded"
+    assert shop.state(shared) == "unpaid"
 
 
 def test_a_payment_under_an_abandoned_orders_reference_is_left_to_operators(shop):
@@ -416,7 +426,8 @@ def test_a_rule_waits_for_the_orders_that_are_queued(shop):
             shop.harness.value("SELECT count(*) FROM deferred_commands WHERE command = 'match_credits'") == 2
         )
         shop.order(8_000, buyer_id=old["buyer_id"])
-    assert (shop.state(old), shop.state(overpaid)) == ("unpaid", "funded")
+    assert shop.state(old) == "unpaid"
+    assert shop.state(overpaid) == "funded"
     assert [len(shop.events("order.payment_differs", one)) for one in (old, overpaid)] == [1, 0]
 
 
@@ -466,17 +477,20 @@ def test_parts_within_the_tolerance_fund_an_order_once_fees_cover_it(harness, cl
     for order, amount in ((uncovered, 6_000), (uncovered, 3_950), (too_short, 6_000), (too_short, 3_799)):
         shop.credit(order, amount)
     shop.wait()
-    assert (len(shop.events("order.payment_differs", uncovered)), shop.to_do) == (2, 4)
+    assert len(shop.events("order.payment_differs", uncovered)) == 2
+    assert shop.to_do == 4
     shop.earn_fees()
     shop.wait()
-    assert (shop.state(uncovered), shop.state(too_short)) == ("funded", "unpaid")
+    assert shop.state(uncovered) == "funded"
+    assert shop.state(too_short) == "unpaid"
     for history in itertools.permutations((0, 6_000, 3_950)):
         order = shop.new_order()
         for amount in history:
             shop.credit(order, amount) if amount else shop.report(order)
         assert [one["credited"] for one in shop.events("order.funded", order)] == [9_950], history
     borne = "SELECT sum(amount_minor) FROM postings WHERE shop_id = :shop AND kind = 'shortage_borne'"
-    assert (harness.value(borne, shop=shop.id), shop.to_do) == (7 * 50, 2)
+    assert harness.value(borne, shop=shop.id) == 7 * 50
+    assert shop.to_do == 2
     harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 10_000}))
     assert sum(shop.returned) == 9_950
 
@@ -519,7 +533,9 @@ def test_doubtful_transfers_read_by_a_running_connector_are_left_to_operators(
             process.terminate()
     shop.pass_deadline()
     assert [*map(shop.state, orders)] == ["unpaid"] * len(prices)
-    assert (shop.state(unpaid), shop.returned, shop.to_do) == ("closed", [], 3)
+    assert shop.state(unpaid) == "closed"
+    assert shop.returned == []
+    assert shop.to_do == 3
 
 
 def test_a_second_payment_that_fits_the_buyers_next_order_is_left_to_operators(shop):
@@ -530,7 +546,9 @@ def test_a_second_payment_that_fits_the_buyers_next_order_is_left_to_operators(s
     shop.wait(6)
     shop.statement()
     shop.wait()
-    assert (shop.state(second), shop.returned, shop.to_do) == ("unpaid", [], 1)
+    assert shop.state(second) == "unpaid"
+    assert shop.returned == []
+    assert shop.to_do == 1
 
 
 def test_an_order_expires_only_after_complete_statements_to_its_deadline(shop):
@@ -556,8 +574,10 @@ def test_an_order_expires_only_after_complete_statements_to_its_deadline(shop):
     shop.credit(timely, days_ago=1, account=shop.account, statement_id="st-2")
     assert not is_still_open()
     [closed] = shop.events("order.closed", order)
-    assert (closed["expired"], closed["holds"][0]["amount"]) == (True, 10_000)
-    assert (shop.state(timely), shop.state(unnamed)) == ("funded", "unpaid")
+    assert closed["expired"] is True
+    assert closed["holds"][0]["amount"] == 10_000
+    assert shop.state(timely) == "funded"
+    assert shop.state(unnamed) == "unpaid"
 
 
 def test_an_order_does_not_expire_while_a_statement_that_adds_up_to_0_is_missing(shop):
@@ -583,7 +603,8 @@ def test_a_late_payment_goes_back_whether_or_not_the_order_has_expired(shop, fir
         shop.clock.step(1)
         shop.wait()
     shop.wait(2)
-    assert (shop.state(order), shop.returned) == ("closed", [amount])
+    assert shop.state(order) == "closed"
+    assert shop.returned == [amount]
 
 
 def test_buyers_are_not_asked_to_pay_after_the_deadline(harness, clock):

@@ -142,9 +142,11 @@ def test_a_payout_that_named_no_account_leaves_the_one_that_its_line_is_on(
     emitted = harness.seller_withdraws(withdrawal)
     assert cash_on(harness, None) == unnamed - 5_000
     left(harness, account, emitted[-1].data["end_to_end_id"], 5_000)
-    assert (cash_on(harness, account), cash_on(harness, None)) == (before - 5_000, unnamed)
+    assert cash_on(harness, account) == before - 5_000
+    assert cash_on(harness, None) == unnamed
     came_back(harness, account, emitted[-1].data["end_to_end_id"], 5_000)
-    assert (cash_on(harness, account), cash_on(harness, None)) == (before, unnamed)
+    assert cash_on(harness, account) == before
+    assert cash_on(harness, None) == unnamed
 
 
 def test_a_refund_leaves_the_account_of_its_credit(
@@ -209,14 +211,17 @@ def test_own_transfers_and_late_account_details_move_cash_between_accounts(
     first = cash_on(harness, account)
     out = line("own_transfer", account, "", 700, counter_account=other, reason="sweep")
     harness.send_bank_events(bank_debited(out))
-    assert (cash_on(harness, account), cash_on(harness, other)) == (first - 700, 0)
+    assert cash_on(harness, account) == first - 700
+    assert cash_on(harness, other) == 0
     assert balance(harness.engine, HOUSE)["cash_transit"] == -700
     harness.send_bank_events(bank_credited(line("own_transfer", other, "", 700, counter_account=account)))
     assert "cash_transit" not in balance(harness.engine, HOUSE)
-    assert (cash_on(harness, other), balance(harness.engine, HOUSE).get("suspense", 0)) == (700, suspense)
+    assert cash_on(harness, other) == 700
+    assert balance(harness.engine, HOUSE).get("suspense", 0) == suspense
     # The bank says later on which account a credit is.
     credit = credit_data(order_data())
     harness.send_bank_events(bank_credited(credit))
     assert cash_on(harness, None) == unnamed + 10_000
     harness.send_bank_events(bank_credited(credit | {"account": other}))
-    assert (cash_on(harness, None), cash_on(harness, other)) == (unnamed, 10_700)
+    assert cash_on(harness, None) == unnamed
+    assert cash_on(harness, other) == 10_700

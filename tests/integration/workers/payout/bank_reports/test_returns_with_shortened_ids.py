@@ -91,7 +91,8 @@ def test_a_shortened_id_suggests_the_payout_and_it_returns_once(payout):
     assert payout.available() == 10_000
     assert payout.match(first).json["again"] is True
     assert [payout.match(other).exit_code for other in others] == [1, 1]
-    assert (payout.available(), payout.suggested()) == (10_000, set())
+    assert payout.available() == 10_000
+    assert payout.suggested() == set()
     # The connector has not recognised the return.
     assert not payout.is_reported_after_a_restore(BankStatus.SETTLED)
     assert payout.is_reported_after_a_restore(BankStatus.REJECTED)

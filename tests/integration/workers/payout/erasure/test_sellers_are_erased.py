@@ -97,7 +97,8 @@ def test_unpaid_accounts_go_at_once_and_paid_ones_after_their_retention(harness,
     retain(harness, days_later=29)
     assert stored_accounts(harness, seller) == ["d-1"]
     retain(harness, days_later=31)
-    assert (stored_accounts(harness, seller), stored_accounts(harness, other)) == ([], ["d-1", "d-2"])
+    assert stored_accounts(harness, seller) == []
+    assert stored_accounts(harness, other) == ["d-1", "d-2"]
     with harness.engine.connect() as connection:
         assert prove_encrypted(connection, harness.vault).broken == ()
         assert count_under_other_keys(connection, harness.vault) == {}

@@ -87,7 +87,8 @@ def test_a_partial_chargeback_reduces_a_refund_in_several_transfers(market):
     market.settle()
     assert market.go_on() == EVERYTHING - REFUND_PARTS
     retry_failed(market)
-    assert (market.go_on(), market.failures()) == (EVERYTHING - {900} | {450}, ["charged_back"])
+    assert market.go_on() == EVERYTHING - {900} | {450}
+    assert market.failures() == ["charged_back"]
 
 
 @pytest.mark.parametrize(("recalled", "sent"), [(1_200, 800), (1_500, 500)])
@@ -99,7 +100,8 @@ def test_a_refund_bears_only_what_the_open_hold_cannot(market, recalled, sent):
     market.settle()
     market.go_on()
     retry_failed(market)
-    assert (market.go_on(), len(market.failures())) == ({sent}, sent != 800)
+    assert market.go_on() == {sent}
+    assert len(market.failures()) == (sent != 800)
 
 
 def test_a_chargeback_that_the_seller_bore_earlier_does_not_stop_a_later_refund(market):
@@ -110,7 +112,8 @@ def test_a_chargeback_that_the_seller_bore_earlier_does_not_stop_a_later_refund(
     recall(market, line, 450)
     market.settle()
     market.harness.receive_escrow_events(refund_requested(market.shop, order, {market.seller: 800}))
-    assert (market.go_on(), market.failures()) == ({800}, [])
+    assert market.go_on() == {800}
+    assert market.failures() == []
 
 
 @pytest.mark.parametrize("stage", ["holdfast", "connector", "paused"])

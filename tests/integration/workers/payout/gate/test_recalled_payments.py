@@ -67,7 +67,8 @@ def settled(market):
 @pytest.mark.parametrize("order", ORDERS)
 def test_a_repeated_request_is_settled_by_its_lost_payment(market, order):
     meet(market, order, DESTINATION)
-    assert (settled(market), market.at_bank()) == ([WITHDRAWAL], {WITHDRAWAL})
+    assert settled(market) == [WITHDRAWAL]
+    assert market.at_bank() == {WITHDRAWAL}
     assert market.harness.execute("SELECT 1 FROM payout_pauses") == []
     assert market.violations() == []
 
@@ -78,7 +79,8 @@ def test_a_repeated_request_is_settled_by_its_lost_payment(market, order):
 def test_a_request_for_another_account_stops_payouts_until_it_is_resolved(market, order, was_paid):
     meet(market, order, ANOTHER)
     market.withdraw(700)
-    assert (market.go_on(), settled(market)) == ({WITHDRAWAL}, [])
+    assert market.go_on() == {WITHDRAWAL}
+    assert settled(market) == []
     with pytest.raises(CommandFailed, match="another account"):
         market.run(ResumePayouts(why="x"))
 

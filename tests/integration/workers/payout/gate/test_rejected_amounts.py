@@ -31,7 +31,8 @@ def _with_a_limit_of_ten_and_an_approved_payout_at_the_connector(market):
 def test_amount_only_ends_only_that_withdrawal(market):
     result = market.by_two(market.review(RejectWithdrawal, TOO_MUCH, amount_only=True))
     market.withdraw(SMALL)
-    assert (result.data["stopped"], market.go_on()) == ([], {PAID, APPROVED, SMALL})
+    assert result.data["stopped"] == []
+    assert market.go_on() == {PAID, APPROVED, SMALL}
     assert market.money()["available"] == 90_00 - PAID - APPROVED - SMALL
     assert market.violations() == []
 

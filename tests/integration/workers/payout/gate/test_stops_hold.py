@@ -33,7 +33,8 @@ def test_a_stop_before_the_upload_wins(market, name, stage):
     if stop.reports:
         is_whole = stage == "holdfast" and stop.caught >= REFUND_PARTS
         expected = stop.caught - REFUND_PARTS | {SPLIT_REFUND} if is_whole else stop.caught
-        assert (reported(market, result, "stopped"), result.data["may_be_at_bank"]) == (expected, [])
+        assert reported(market, result, "stopped") == expected
+        assert result.data["may_be_at_bank"] == []
     if stage == "file":
         assert market.go_on() == set(), "a file never changes, so all of it waits"
         if name != "data loss":
@@ -79,9 +80,11 @@ def test_a_stop_that_races_the_start_of_the_upload_is_told_that_it_came_too_late
     while_paused(
         market.harness.engine, "banks.iso20022.payments.upload_store.advance", market.connector.write, make
     )
-    assert (market.go_on(), market.failures()) == (EVERYTHING, [])
+    assert market.go_on() == EVERYTHING
+    assert market.failures() == []
     for result in results:
-        assert (result.data["stopped"], reported(market, result, "may_be_at_bank")) == ([], stop.caught)
+        assert result.data["stopped"] == []
+        assert reported(market, result, "may_be_at_bank") == stop.caught
 
 
 @pytest.mark.parametrize(
@@ -105,7 +108,8 @@ def test_no_stop_returns_money_that_the_bank_has(market):
     assert market.with_every_kind().go_on() == EVERYTHING
     for name in ("debt", "chargeback", "reset", "unverify", "freeze", "removal"):
         STOPS[name].make(market)
-        assert (market.go_on(), market.failures()) == (EVERYTHING, [])
+        assert market.go_on() == EVERYTHING
+        assert market.failures() == []
     assert market.money()["in_payout"] == WITHDRAWAL
 
 
@@ -117,4 +121,5 @@ def test_a_file_is_uploaded_when_the_stop_that_caught_it_ends(market):
     STOPS["freeze"].make(market)
     assert market.go_on() == set()
     STOPS["freeze"].lift(market)
-    assert (market.go_on(), len(market.connector.kept.names())) == ({WITHDRAWAL}, 1)
+    assert market.go_on() == {WITHDRAWAL}
+    assert len(market.connector.kept.names()) == 1

@@ -43,9 +43,12 @@ def test_a_debt_takes_only_the_payouts_that_it_needs_once_the_seller_is_verified
         market.submit()
     verdict(market, "unverified", 30)
     market.charge_back(small)
-    assert (market.go_on(), market.failures(), why(market)) == (set(), [], "not_verified")
+    assert market.go_on() == set()
+    assert market.failures() == []
+    assert why(market) == "not_verified"
     verdict(market, "verified", 20)
-    assert (market.go_on(), market.failures()) == ({WITHDRAWAL}, ["insufficient_funds"] * 2)
+    assert market.go_on() == {WITHDRAWAL}
+    assert market.failures() == ["insufficient_funds"] * 2
     assert market.money() == {"in_payout": WITHDRAWAL, "available": 4_000}
 
 
@@ -56,7 +59,8 @@ def test_a_payout_that_was_kept_back_waits_for_a_chargeback_in_a_backlog(market)
         market.submit()
         assert market.open_transfers()[WITHDRAWAL].stage == "holdfast"
         market.charge_back(market.order)
-    assert (market.go_on(), market.money()) == (set(), {})
+    assert market.go_on() == set()
+    assert market.money() == {}
 
 
 def test_a_payment_at_the_connector_is_cancelled_if_the_seller_is_verified_under_another_name(market):
@@ -66,7 +70,8 @@ def test_a_payment_at_the_connector_is_cancelled_if_the_seller_is_verified_under
         market.platform.verdict(market.seller, decided_at=ago(1), name="Eve Stranger")
     )
     market.connector.write()
-    assert (market.go_on(), market.failures()) == (set(), ["name_mismatch"])
+    assert market.go_on() == set()
+    assert market.failures() == ["name_mismatch"]
 
 
 @at_each_stage
@@ -82,15 +87,15 @@ def test_a_thief_is_not_paid_after_a_freeze_a_reset_and_an_unfreeze(market, is_s
         market.reset_password()
         assert count_in_review(connection)[0] == before + 1
     assert "leaving" not in str(market.run(UnfreezeSeller(**market.whom)).text)
-    assert (market.go_on(), why(market), why(market, for_operators=True)) == (
-        set(),
-        "paused",
-        "payout_review",
-    )
+    assert market.go_on() == set()
+    assert why(market) == "paused"
+    assert why(market, for_operators=True) == "payout_review"
     market.run(market.review(ApproveWithdrawal))
     assert market.go_on() == set(), "one operator is not enough"
     market.by_two(market.review(RejectWithdrawal))
-    assert (market.go_on(), market.failures(), market.money()) == (set(), ["cancelled"], {"available": 9_000})
+    assert market.go_on() == set()
+    assert market.failures() == ["cancelled"]
+    assert market.money() == {"available": 9_000}
     assert "withdrawal.pending" not in {one.type for one in market.harness.emitted}
     assert market.violations() == []
 
@@ -110,7 +115,8 @@ def test_the_first_operators_rejection_holds_the_payment_until_two_agree(market)
     market.withdraw()
     market.submit()
     market.run(market.review(RejectWithdrawal))
-    assert (market.go_on(), market.failures()) == (set(), [])
+    assert market.go_on() == set()
+    assert market.failures() == []
     market.by_two(market.review(ApproveWithdrawal))
     assert market.go_on() == {WITHDRAWAL}
 
@@ -148,8 +154,10 @@ def test_nothing_is_cancelled_at_the_connector_before_the_upgrade_is_finalized(m
         with pytest.raises(CommandFailed, match="--finalize"):
             market.run(market.review(RejectWithdrawal))
         STOPS["removal"].make(market)
-        assert (market.go_on(), market.failures()) == (set(), [])
-    assert (market.go_on(), market.failures()) == (set(), ["destination_removed"])
+        assert market.go_on() == set()
+        assert market.failures() == []
+    assert market.go_on() == set()
+    assert market.failures() == ["destination_removed"]
 
 
 def backup(market):
@@ -187,7 +195,8 @@ def test_a_restore_neither_revives_a_cancelled_payment_nor_repeats_one_of_a_disc
     restore["file"] = backup(market)
     STOPS["removal"].make(market)
     discard_file(market)
-    assert (market.go_on(), market.failures()) == ({1_000}, ["destination_removed"])
+    assert market.go_on() == {1_000}
+    assert market.failures() == ["destination_removed"]
     # The gate has no row for the failed payout, so only the connector's record stops it now.
     restore[restored_to]()
     assert market.go_on() == {1_000}
@@ -205,7 +214,8 @@ def test_a_cancelled_payment_that_is_submitted_again_after_a_restore_stays_rejec
     market.go_on()
     market.connector.forget_everything()
     market.restart_connector()
-    assert (market.connector.pay(id_, WITHDRAWAL)["state"], market.go_on()) == ("rejected", set())
+    assert market.connector.pay(id_, WITHDRAWAL)["state"] == "rejected"
+    assert market.go_on() == set()
 
 
 def test_a_payment_that_a_restored_journal_has_in_no_file_is_not_cancelled_if_it_was_sent(market):
@@ -215,7 +225,8 @@ def test_a_payment_that_a_restored_journal_has_in_no_file_is_not_cancelled_if_it
     assert market.go_on() == {WITHDRAWAL}
     restore()
     STOPS["removal"].make(market)
-    assert (market.go_on(), market.failures()) == ({WITHDRAWAL}, [])
+    assert market.go_on() == {WITHDRAWAL}
+    assert market.failures() == []
 
 
 def test_a_cancellation_is_not_answered_before_it_is_recorded(market):
@@ -229,7 +240,8 @@ def test_a_cancellation_is_not_answered_before_it_is_recorded(market):
         market.connector.write()
     market.harness.fire_timers("check_transfer")
     assert market.failures() == []
-    assert (market.go_on(), market.failures()) == (set(), ["destination_removed"])
+    assert market.go_on() == set()
+    assert market.failures() == ["destination_removed"]
 
 
 def test_a_payment_that_operators_resolved_as_not_paid_is_not_uploaded_later(market):
@@ -241,7 +253,8 @@ def test_a_payment_that_operators_resolved_as_not_paid_is_not_uploaded_later(mar
     )
     command = ResolveWithdrawal(shop=market.shop, withdrawal=f"w-{WITHDRAWAL}", made=False, evidence="x")
     execute(market.harness, command, end_unknown_after_seconds=0)
-    assert (market.go_on(), market.money()) == (set(), {"available": 9_000})
+    assert market.go_on() == set()
+    assert market.money() == {"available": 9_000}
 
 
 @pytest.mark.parametrize("was_sent", [False, True])
@@ -254,10 +267,12 @@ def test_a_rejection_after_a_data_loss_returns_only_what_the_bank_does_not_know(
     STOPS["data loss"].make(market)
     assert "may already have it" in market.by_two(market.review(RejectWithdrawal)).text
     market.submit()
-    assert (bank.asked, market.failures()) == ([], [])
+    assert bank.asked == []
+    assert market.failures() == []
     STOPS["data loss"].lift(market)
     market.submit()
     for _ in range(2):
         harness.fire_timers("check_transfer")
-    assert (bank.submitted, market.money()) == ([], {"available": 4_000 if was_sent else 9_000})
+    assert bank.submitted == []
+    assert market.money() == {"available": 4_000 if was_sent else 9_000}
     assert market.violations() == []

@@ -20,7 +20,8 @@ def test_a_thief_with_the_password_changes_nothing_and_pays_only_the_seller(shop
         assert shop.try_changes(signed_by=signer) == {REQUIRED}
     assert shop.send(shop.adds(registers=Device())) == REQUIRED
     assert shop.send(shop.platform.sets_password("ada", NEW, registers=Device())) == REQUIRED
-    assert (shop.try_withdrawal("d-2"), shop.try_withdrawal("d-1")) == ("unknown_destination", None)
+    assert shop.try_withdrawal("d-2") == "unknown_destination"
+    assert shop.try_withdrawal("d-1") is None
     assert [shop.send(one) for one in genuine] == [
         *("destination_added", "schedule_set", "destination_removed", "password_changed", "passkey_set")
     ]
@@ -37,7 +38,8 @@ def test_a_refusal_is_no_guess_and_says_nothing_about_the_password(shop):
     wrong = shop.adds(password=WRONG_PASSWORD)
     for request in (wrong, right):
         assert shop.send(request) == REQUIRED
-        assert (shop.stored("failed_attempts"), shop.stored("locked_until")) == (4, None)
+        assert shop.stored("failed_attempts") == 4
+        assert shop.stored("locked_until") is None
     assert shop.answer(right)["detail"] == shop.answer(wrong)["detail"]
 
 
@@ -46,14 +48,16 @@ def test_under_the_term_no_account_is_added_without_a_passkey(shop):
     assert [shop.send(shop.adds(password=one)) for one in (PASSWORD, WRONG_PASSWORD)] == [REQUIRED] * 2
     assert shop.send(shop.adds(registers=Device())) == "invalid_data"
     assert shop.send(shop.platform.sets_passkey("ada", Device(), password=WRONG_PASSWORD)) == "wrong_password"
-    assert (shop.stored("passkey_id"), shop.try_withdrawal()) == (None, None)
+    assert shop.stored("passkey_id") is None
+    assert shop.try_withdrawal() is None
     assert shop.send(shop.platform.changes_password("ada", old=PASSWORD, new=NEW)) == "password_changed"
 
     assert shop.send(shop.platform.enrols("bo")) == REQUIRED
     assert shop.send(shop.platform.enrols("bo", registers=Device("https://example.org"))) == "invalid_data"
     assert shop.stored("enrolled_at", "bo") is None
     first = shop.platform.enrols("bo", registers=Device())
-    assert (shop.send(first), shop.answer(first)["has_new_passkey"]) == ("enrolled", True)
+    assert shop.send(first) == "enrolled"
+    assert shop.answer(first)["has_new_passkey"] is True
 
 
 def test_of_two_first_enrolments_in_one_batch_the_second_needs_the_first_passkey(shop):
@@ -93,7 +97,8 @@ def test_a_repeated_registration_brings_back_no_old_passkey_and_confirms_no_othe
 def test_a_worker_without_the_pages_address_accepts_nothing_but_withdrawals(shop):
     shop.protect()
     shop.harness.password_tools = replace(shop.harness.password_tools, page=None)
-    assert (shop.try_changes(signed_by=shop.phone), shop.try_withdrawal()) == ({REQUIRED}, None)
+    assert shop.try_changes(signed_by=shop.phone) == {REQUIRED}
+    assert shop.try_withdrawal() is None
     shop.send(request := shop.platform.enrols("bo", registers=Device()))
     assert "HOLDFAST_SELLERS_URL" in shop.answer(request)["detail"]
 

@@ -46,7 +46,8 @@ def test_an_unused_reset_leaves_the_passkey(shop, end, monkeypatch):
             patch.setattr(handlers, "failpoint", lambda _name: shop.decide_reset("ben", cancel=True))
             assert shop.send(shop.adds(password=NEW, registers=Device())) == "wrong_password"
     assert shop.send(shop.platform.sets_password("ada", NEW, registers=Device())) == REQUIRED
-    assert (shop.try_changes(), shop.stored("passkey_id")) == ({REQUIRED}, passkey)
+    assert shop.try_changes() == {REQUIRED}
+    assert shop.stored("passkey_id") == passkey
     assert shop.try_withdrawal() == ("wrong_password" if end == "lapsed" else None)
 
 

@@ -75,7 +75,8 @@ def test_two_operators_allow_a_new_password_which_cools_off(
         "UPDATE sellers SET failed_attempts = 15, locked_by_failures = true WHERE seller_id = :s", s=seller
     )
     first = reset("ada", "--event", asked)
-    assert (first.exit_code, "second operator" in first.out) == (0, True)
+    assert first.exit_code == 0
+    assert "second operator" in first.out
     assert said(harness.send_seller_requests(platform.enrols(seller, password=NEW_PASSWORD)))[1] == "locked"
     second = reset("grace", "--event", asked)
     assert (second.exit_code, second.err) == (0, "")
@@ -134,7 +135,8 @@ def test_without_an_event_of_the_sellers_own_platform_nobody_can_reset(
     assert said(other_shop_answer)[1] == "wrong_password"
     for event in (of_another_shop, of_another_seller, accepted, withdrawal):
         ran = reset("ada", "--event", event.envelope.id)
-        assert (ran.exit_code, ran.err.count("\n")) == (1, 1)
+        assert ran.exit_code == 1
+        assert ran.err.count("\n") == 1
     assert reset("ada", "--event", "e-unknown").exit_code == 1
     assert reset("ada").exit_code == 2
     assert harness.value("SELECT count(*) FROM password_resets WHERE seller_id = :s", s=seller) == 0
@@ -168,7 +170,8 @@ def test_an_event_asks_for_one_reset_only(
         == "seller.accepted"
     )
     ran = reset("ada", "--event", opened)
-    assert (ran.exit_code, "already been decided" in ran.err) == (1, True)
+    assert ran.exit_code == 1
+    assert "already been decided" in ran.err
 
 
 def test_a_new_password_ends_the_reset(

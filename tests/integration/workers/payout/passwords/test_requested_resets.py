@@ -82,13 +82,16 @@ def test_requests_are_limited_for_each_seller_and_shop(market, monkeypatch):
     for _ in range(decisions.SELLER_REQUESTS.count):
         assert ask(market) == PENDING
         decide(market, "ben", cancel=True)
-    assert (ask(market), to_do(market)) == (TOO_MANY, [])
+    assert ask(market) == TOO_MANY
+    assert to_do(market) == []
     monkeypatch.setattr(decisions, "SHOP_REQUESTS", decisions.RequestLimit(4, decisions.SHOP_REQUESTS.period))
     assert [ask(market, market.enrol(one)) for one in ("bo", "cleo")] == [PENDING, TOO_MANY]
     other = Market(market.harness)
     assert ask(other, other.enrol("ada")) == PENDING
     market.harness.execute("UPDATE reset_requests SET requested_at = requested_at - interval '8 days'")
-    assert (to_do(market), ask(market, "bo"), ask(market)) == ([], PENDING, TOO_MANY)
+    assert to_do(market) == []
+    assert ask(market, "bo") == PENDING
+    assert ask(market) == TOO_MANY
 
 
 def test_operators_need_the_identity_check_and_the_sellers_own_open_request(market):
@@ -112,7 +115,8 @@ def test_a_reset_is_recorded_with_its_identity_check_and_sets_one_password(marke
     recorded = "SELECT details ->> 'identity_check' FROM operator_actions WHERE subject = :s"
     assert [one for (one,) in market.harness.execute(recorded, s=f"{market.shop}/ada")] == [CHECK, CHECK]
     assert answer(market, market.platform.sets_password("ada", WRONG_PASSWORD))[1] == "invalid_data"
-    assert (withdraw(market, password=PASSWORD)[1], to_do(market)) == ("wrong_password", [])
+    assert withdraw(market, password=PASSWORD)[1] == "wrong_password"
+    assert to_do(market) == []
 
 
 def test_after_a_reset_only_accounts_that_were_paid_or_approved_need_no_review(market):

@@ -31,7 +31,9 @@ def test_two_operators_correct_an_overcharge_and_cancel_the_rest_of_its_refund(s
     ):
         before = shop.balances()
         alone = set_up(*words, "--why", "x", "--operator", "ada")
-        assert (alone.exit_code != 0, "two operators" in alone.err, shop.balances()) == (True, True, before)
+        assert alone.exit_code != 0
+        assert "two operators" in alone.err
+        assert shop.balances() == before
         assert printed in set_up(*words, *BY_TWO).out
         assert shop.balances()["held"] == held
         assert set_up(*words, *BY_TWO).exit_code == 1

@@ -108,7 +108,8 @@ def test_a_refund_paid_in_another_way_is_settled_and_never_sent(
     ran = set_up("refund", "settle", "--shop", shop, "--refund", refund, *WHY)
     assert ran.exit_code == 0, ran.err
     relay_since(harness, mark)
-    assert (_state(harness, refund), len(bank.submitted)) == ("settled", 1)
+    assert _state(harness, refund) == "settled"
+    assert len(bank.submitted) == 1
     assert balance(harness.engine, shop, "s-1").get("refundable", 0) == 0
     assert balance(harness.engine, shop, "s-1")["bank_cash"] == 4_000
     assert event_types(harness, shop)[-1] == "refund.settled"
@@ -128,9 +129,11 @@ def test_a_retry_waits_while_the_bank_has_taken_the_credit_back(
     mark = outbox_mark(harness)
     assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
     relay_since(harness, mark)
-    assert (_state(harness, refund), len(bank.submitted)) == ("waiting", 1)
+    assert _state(harness, refund) == "waiting"
+    assert len(bank.submitted) == 1
     harness.send_bank_events(bank_credited(credit_data(order)))
-    assert (_state(harness, refund), len(bank.submitted)) == ("settled", 2)
+    assert _state(harness, refund) == "settled"
+    assert len(bank.submitted) == 2
     books_are_right(set_up)
 
 
@@ -200,7 +203,8 @@ def test_amount_reversed_while_the_refund_was_at_the_bank_is_not_resent(
     assert _state(harness, refund) == "failed"
     named = ("--shop", shop, "--refund", refund, *WHY)
     ran = set_up("refund", "settle", *named)
-    assert (ran.exit_code, "40.00 CNY of the order was charged back" in ran.err) == (1, True)
+    assert ran.exit_code == 1
+    assert "40.00 CNY of the order was charged back" in ran.err
     mark = outbox_mark(harness)
     assert set_up("refund", "retry", *named).exit_code == 0
     relay_since(harness, mark)
@@ -232,10 +236,12 @@ def test_a_refund_whose_whole_credit_the_bank_took_back_is_not_paid_in_another_w
     # Nobody knows yet whether it is this order's.
     harness.send_bank_events(bank_debited(debit_data(order, amount=1_000, statement_line=fresh("debit"))))
     ran = set_up("refund", "settle", *named)
-    assert (ran.exit_code, "not known yet" in ran.err) == (1, True)
+    assert ran.exit_code == 1
+    assert "not known yet" in ran.err
     _takes_back(harness, order, 10_000)
     ran = set_up("refund", "settle", *named)
-    assert (ran.exit_code, "buyer already has the money" in ran.err) == (1, True)
+    assert ran.exit_code == 1
+    assert "buyer already has the money" in ran.err
     assert _state(harness, refund) == "failed"
 
 
@@ -297,7 +303,8 @@ def test_only_a_refund_that_has_failed_can_be_remedied(
     harness = make_harness(ScriptedBank(submit=[SETTLED]))
     shop, refund, _ = _failed_refund(harness)
     settled = set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY)
-    assert (settled.exit_code, "settled" in settled.err) == (1, True)
+    assert settled.exit_code == 1
+    assert "settled" in settled.err
     assert set_up("refund", "retry", "--shop", shop, "--refund", "nobody", *WHY).exit_code == 1
     assert set_up("refund", "retry", "--shop", shop, "--dispute", refund, *WHY).exit_code == 1
     assert set_up("refund", "retry", "--shop", shop, *WHY).exit_code == 2
@@ -348,7 +355,8 @@ def test_late_status_of_the_previous_attempt_does_not_apply_to_the_new_one(
 
     bank.meanwhile = another_worker_hears_it_first_and_the_operator_tries_again
     refund_handlers.check_refunds(harness.transactions, [question], tools=harness.transfer_tools)
-    assert (_state(harness, refund), len(bank.submitted)) == ("submitted", 2)
+    assert _state(harness, refund) == "submitted"
+    assert len(bank.submitted) == 2
     refund_handlers.check_refunds(harness.transactions, [question], tools=harness.transfer_tools)
     assert _state(harness, refund) == "settled"
     assert balance(harness.engine, shop, "s-1")["bank_cash"] == 4_000
@@ -366,9 +374,11 @@ def test_status_query_for_the_previous_attempt_does_not_send_the_new_one(
     assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
     question = CheckRefund(refund_keys=(_key(harness, refund),))
     refund_handlers.check_refunds(harness.transactions, [question], tools=harness.transfer_tools)
-    assert (_state(harness, refund), len(bank.submitted)) == ("ready", 1)
+    assert _state(harness, refund) == "ready"
+    assert len(bank.submitted) == 1
     harness.send_bank_events(bank_debited(debit_data(order)))
-    assert (_state(harness, refund), len(bank.submitted)) == ("waiting", 1)
+    assert _state(harness, refund) == "waiting"
+    assert len(bank.submitted) == 1
 
 
 def _key(harness: Harness, refund: str) -> UUID:

@@ -142,10 +142,12 @@ def test_a_pending_refund_is_asked_for_until_it_settles(make_harness: HarnessFac
     bank = ScriptedBank(submit=[PENDING], find=[PENDING, SETTLED])
     harness = make_harness(bank)
     shop, _, refund_id = a_refund(harness)
-    assert (refund_state(harness, refund_id), refundable(harness, shop)) == ("submitted", 4_000)
+    assert refund_state(harness, refund_id) == "submitted"
+    assert refundable(harness, shop) == 4_000
     assert harness.fire_timers("check_refund") == []
     assert types(harness.fire_timers("check_refund")) == ["refund.settled"]
-    assert (refund_state(harness, refund_id), refundable(harness, shop)) == ("settled", 0)
+    assert refund_state(harness, refund_id) == "settled"
+    assert refundable(harness, shop) == 0
     assert len(bank.submitted) == 1
 
 
@@ -153,7 +155,8 @@ def test_a_time_out_is_asked_after_and_never_sent_again(make_harness: HarnessFac
     bank = ScriptedBank(submit=[NO_ANSWER], find=[NO_ANSWER, SETTLED])
     harness = make_harness(bank)
     shop, _, refund_id = a_refund(harness)
-    assert (refund_state(harness, refund_id), refundable(harness, shop)) == ("unknown", 4_000)
+    assert refund_state(harness, refund_id) == "unknown"
+    assert refundable(harness, shop) == 4_000
     assert harness.fire_timers("check_refund") == []
     assert types(harness.fire_timers("check_refund")) == ["refund.settled"]
     assert len(bank.submitted) == 1
@@ -176,7 +179,8 @@ def test_refund_that_the_bank_accepted_and_lost_is_not_resent(make_harness: Harn
     harness = make_harness(bank)
     _, _, refund_id = a_refund(harness)
     harness.fire_timers("check_refund")
-    assert (len(bank.submitted), refund_state(harness, refund_id)) == (1, "submitted")
+    assert len(bank.submitted) == 1
+    assert refund_state(harness, refund_id) == "submitted"
 
 
 def test_a_second_submit_command_asks_and_does_not_send(make_harness: HarnessFactory) -> None:
@@ -185,7 +189,8 @@ def test_a_second_submit_command_asks_and_does_not_send(make_harness: HarnessFac
     _, _, refund_id = a_refund(harness)
     key = harness.value("SELECT refund_key FROM refunds WHERE refund_id = :id", id=refund_id)
     refund_handlers.send_refunds(harness.transactions, [key, key], tools=harness.transfer_tools)
-    assert (len(bank.submitted), len(bank.asked)) == (1, 1)
+    assert len(bank.submitted) == 1
+    assert len(bank.asked) == 1
 
 
 def test_a_settled_refund_is_not_settled_twice(make_harness: HarnessFactory) -> None:
@@ -198,7 +203,9 @@ def test_a_settled_refund_is_not_settled_twice(make_harness: HarnessFactory) -> 
     refund_handlers.check_refunds(
         harness.transactions, [CheckRefund(refund_keys=(key,))], tools=harness.transfer_tools
     )
-    assert (harness.emitted, len(bank.submitted), refundable(harness, shop)) == ([], 1, 0)
+    assert harness.emitted == []
+    assert len(bank.submitted) == 1
+    assert refundable(harness, shop) == 0
 
 
 def test_a_refund_that_comes_back_after_it_settled_is_refundable_again(make_harness: HarnessFactory) -> None:
@@ -211,7 +218,8 @@ def test_a_refund_that_comes_back_after_it_settled_is_refundable_again(make_harn
         harness.collect_returns()
     [emitted] = harness.emitted
     assert (emitted.type, emitted.data["reason"]) == ("refund.failed", "AC06")
-    assert (refund_state(harness, refund_id), refundable(harness, shop)) == ("failed", 4_000)
+    assert refund_state(harness, refund_id) == "failed"
+    assert refundable(harness, shop) == 4_000
 
 
 def test_refund_returned_before_its_settlement_is_known_books_both(
@@ -221,7 +229,8 @@ def test_refund_returned_before_its_settlement_is_known_books_both(
     harness = make_harness(bank)
     shop, _, refund_id = a_refund(harness)
     assert types(harness.fire_timers("check_refund")) == ["refund.failed"]
-    assert (refund_state(harness, refund_id), refundable(harness, shop)) == ("failed", 4_000)
+    assert refund_state(harness, refund_id) == "failed"
+    assert refundable(harness, shop) == 4_000
     assert [
         row.kind
         for row in harness.execute(
@@ -248,7 +257,8 @@ def test_contradicting_final_refund_status_moves_nothing_and_is_reported(
     bank.sends_back(bank.submitted[0].end_to_end_id, "AC06")
     with capture_logs() as logged:
         harness.collect_returns()
-    assert (refund_state(harness, refund_id), refundable(harness, shop)) == ("failed", 4_000)
+    assert refund_state(harness, refund_id) == "failed"
+    assert refundable(harness, shop) == 4_000
     assert told_to_people(logged) == [("bank_contradicts_itself", "failed", "returned")]
 
 
@@ -262,7 +272,9 @@ def test_duplicate_refund_return_is_no_contradiction(make_harness: HarnessFactor
         with capture_logs() as logged:
             harness.collect_returns()
         emitted = told_to_people(logged)
-    assert (emitted, refund_state(harness, refund_id), refundable(harness, shop)) == ([], "failed", 4_000)
+    assert emitted == []
+    assert refund_state(harness, refund_id) == "failed"
+    assert refundable(harness, shop) == 4_000
 
 
 def test_refunds_are_counted_once_by_final_bank_status(make_harness: HarnessFactory) -> None:
@@ -319,7 +331,8 @@ def test_a_refund_that_waits_is_not_sent_by_any_command(make_harness: HarnessFac
     )
     assert (bank.submitted, bank.asked) == ([], [])
     harness.send_bank_events(bank_credited(credit_data(order)))
-    assert (len(bank.submitted), refund_state(harness, refund_id)) == (1, "settled")
+    assert len(bank.submitted) == 1
+    assert refund_state(harness, refund_id) == "settled"
 
 
 def test_a_refund_is_not_sent_when_the_bank_takes_the_credit_back_first(make_harness: HarnessFactory) -> None:
@@ -332,9 +345,11 @@ def test_a_refund_is_not_sent_when_the_bank_takes_the_credit_back_first(make_har
     harness.receive_escrow_events(refund_requested(shop, order, {SELLER: 4_000}, refund_id=refund_id))
     assert refund_state(harness, refund_id) == "ready"
     charged_back(harness, order)
-    assert (bank.submitted, refund_state(harness, refund_id)) == ([], "waiting")
+    assert bank.submitted == []
+    assert refund_state(harness, refund_id) == "waiting"
     credited_again(harness, order)
-    assert (len(bank.submitted), refund_state(harness, refund_id)) == (1, "settled")
+    assert len(bank.submitted) == 1
+    assert refund_state(harness, refund_id) == "settled"
 
 
 def test_a_refund_that_never_reached_the_bank_is_not_sent_after_a_chargeback(
@@ -345,10 +360,12 @@ def test_a_refund_that_never_reached_the_bank_is_not_sent_after_a_chargeback(
     _, order, refund_id = a_refund(harness)
     charged_back(harness, order)
     harness.fire_timers("check_refund")
-    assert (len(bank.submitted), refund_state(harness, refund_id)) == (1, "unknown")
+    assert len(bank.submitted) == 1
+    assert refund_state(harness, refund_id) == "unknown"
     credited_again(harness, order)
     harness.fire_timers("check_refund")
-    assert (len(bank.submitted), refund_state(harness, refund_id)) == (2, "settled")
+    assert len(bank.submitted) == 2
+    assert refund_state(harness, refund_id) == "settled"
 
 
 @pytest.mark.parametrize(
@@ -380,6 +397,7 @@ def test_a_chargeback_after_a_settled_refund_leaves_it_settled(make_harness: Har
     harness = make_harness(ScriptedBank(submit=[SETTLED]))
     shop, order, refund_id = a_refund(harness)
     charged_back(harness, order)
-    assert (refund_state(harness, refund_id), refundable(harness, shop)) == ("settled", 0)
+    assert refund_state(harness, refund_id) == "settled"
+    assert refundable(harness, shop) == 0
     assert balance(harness.engine, shop)["incoming"] == -10_000
     assert balance(harness.engine, shop, SELLER)["held"] == 6_000

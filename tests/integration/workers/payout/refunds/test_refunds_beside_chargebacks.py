@@ -62,4 +62,5 @@ def test_chargeback_waits_for_a_refund_being_submitted(
         harness.run,
         lambda: charged_back(harness, order),
     )
-    assert (len(bank.submitted), refund_state(harness, refund_id)) == (1, "settled")
+    assert len(bank.submitted) == 1
+    assert refund_state(harness, refund_id) == "settled"

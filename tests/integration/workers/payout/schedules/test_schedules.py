@@ -534,4 +534,5 @@ def test_an_unsent_run_that_is_cancelled_ends_its_schedule_unless_it_pays_a_debt
     execute(harness, ResumePayouts(shop=platform.shop, why="x"))
     harness.run()
     assert [one.data["reason"] for one in harness.emitted if one.type == "seller.schedule_ended"] == ended
-    assert (harness.bank.submitted, money(harness, platform, seller)) == ([], (10_000 if ended else 0, 0))
+    assert harness.bank.submitted == []
+    assert money(harness, platform, seller) == (10_000 if ended else 0, 0)

@@ -79,7 +79,8 @@ def test_to_a_frozen_seller_money_comes_and_none_leaves(harness: Harness, platfo
     told_at_last = unfreeze(harness, platform, seller)
     assert withdrawal_answers(told_at_last) == [ACCEPTED]
     types = [event.type for event in told_at_last]
-    assert (types.count("payout.submitted"), types.count("seller.unfrozen")) == (2, 1)
+    assert types.count("payout.submitted") == 2
+    assert types.count("seller.unfrozen") == 1
 
 
 def test_silent_freeze_looks_like_a_limit_to_the_shop(harness: Harness, platform: SellersPlatform) -> None:

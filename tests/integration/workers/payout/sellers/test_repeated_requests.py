@@ -74,7 +74,8 @@ def test_guesses_lock_nobody_and_soon_reveal_nothing(harness, platform):
     right = guess(PASSWORD)
     wrong = guess(WRONG_PASSWORD)
     assert (right["reason"], right["detail"]) == (CONFLICT, wrong["detail"])
-    assert (failures(harness, platform), ask(harness, first)) == (0, "enrolled")
+    assert failures(harness, platform) == 0
+    assert ask(harness, first) == "enrolled"
 
 
 def test_a_repeat_waits_for_the_first_request(harness, platform):

@@ -53,7 +53,8 @@ def test_a_guess_that_is_being_checked_while_the_seller_is_unlocked_locks_nobody
     assert set_up("seller", "unlock", platform.shop, seller, *WHY).exit_code == 0
     harness.run()
     shown = set_up("seller", "show", platform.shop, seller, "--json").json
-    assert (shown["locked"], shown["failed_attempts"]) == (False, 0)
+    assert shown["locked"] is False
+    assert shown["failed_attempts"] == 0
 
 
 def test_an_unknown_seller_or_shop_is_named(set_up: Holdfast, platform: SellersPlatform) -> None:
@@ -138,15 +139,19 @@ def test_one_operator_freezes_a_seller_and_two_unfreeze(
     assert set_up("seller", "freeze", platform.shop, "nobody", "--reason", "legal").exit_code == 1
     for said in ("is frozen\n", "already"):
         ran = set_up("seller", "freeze", *one, "--reason", "legal", "--silent")
-        assert (ran.exit_code, said in ran.out) == (0, True)
+        assert ran.exit_code == 0
+        assert said in ran.out
     harness.seller_withdraws(platform.withdraws(seller, 100, withdrawal_id="w-frozen"))
     traced = set_up("trace", "--shop", platform.shop, "--withdrawal", "w-frozen", "--json").json
     assert (traced["state"], traced["why"]) == ("pending", "under_review")
     assert "freeze" in set_up("withdrawal", "list", "--shop", platform.shop).out
     refused = set_up("withdrawal", "approve", platform.shop, "w-frozen", "--why", "no")
-    assert (refused.exit_code, "seller unfreeze" in refused.err) == (1, True)
+    assert refused.exit_code == 1
+    assert "seller unfreeze" in refused.err
     [listed] = set_up("seller", "frozen", "--shop", platform.shop, "--json").json
-    assert (listed["seller"], listed["reason"], listed["silent"]) == (seller, "legal", True)
+    assert listed["seller"] == seller
+    assert listed["reason"] == "legal"
+    assert listed["silent"] is True
     assert set_up("seller", "unfreeze", *one).exit_code == 2
     assert set_up("seller", "unfreeze", *one, "--second-operator", " ADA ").exit_code == 2
     assert set_up("seller", "unfreeze", *one, "--second-operator", "bob").exit_code == 0

@@ -213,7 +213,8 @@ def test_undecryptable_request_is_refused_and_never_echoed(harness: Harness) -> 
 def test_too_short_password_is_refused_without_being_echoed(harness: Harness) -> None:
     shop = harness.a_shop()
     [emitted] = harness.send_seller_requests(harness.platform(shop).enrols("s-1", password="7 chars"))
-    assert (emitted.data["reason"], "7 chars" in json.dumps(emitted.data)) == ("invalid_data", False)
+    assert emitted.data["reason"] == "invalid_data"
+    assert "7 chars" not in json.dumps(emitted.data)
 
 
 def test_the_old_password_buys_a_new_one(harness: Harness) -> None:

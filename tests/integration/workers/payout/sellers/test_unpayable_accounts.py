@@ -103,7 +103,8 @@ def test_a_national_bank_code_that_cannot_be_paid_is_refused_and_its_bic_is_paid
     # The refusal has set no password, and has not used up the destination's id.
     corrected = national | {"bank_code": f"BANK{country}22"}
     assert enrol(shop, corrected, seller="s-1") is None
-    assert (bank.refusal_of(national), bank.refusal_of(corrected)) == ("RC08", None)
+    assert bank.refusal_of(national) == "RC08"
+    assert bank.refusal_of(corrected) is None
 
 
 @pytest.mark.parametrize(
@@ -166,7 +167,8 @@ def test_a_changed_profile_applies_as_soon_as_the_connector_restarts(bank, shop)
     bank.run()
     bank.change(plain_accounts=True)
     bank.run(page=1)
-    assert (enrol(shop, WITH_BIC), enrol(shop, BRAZILIAN) is None) == (None, False)
+    assert enrol(shop, WITH_BIC) is None
+    assert enrol(shop, BRAZILIAN) is not None
 
 
 @pytest.mark.parametrize("is_connector_back", [False, True])
@@ -273,7 +275,8 @@ def test_operators_cannot_add_such_an_account_either(set_up, bank, shop, tmp_pat
         return set_up("shop", "destination", "add", shop.id, "main", "--file", str(file), *BY_TWO)
 
     refused = add(account)
-    assert (refused.exit_code, problem in refused.err) == (1, True)
+    assert refused.exit_code == 1
+    assert problem in refused.err
     assert add(WITH_BIC).exit_code == 0
 
 

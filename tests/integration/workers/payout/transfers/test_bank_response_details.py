@@ -132,7 +132,9 @@ def test_a_submitted_one_that_turns_out_to_be_other_money_is_never_sent_again(su
     sent = submit_to(ScriptedBank(submit=[PENDING], find=[OTHER_AMOUNT, NEVER_SEEN]))
     sent.ask()
     sent.ask()
-    assert (sent.row.state, sent.money, len(sent.bank.submitted)) == ("unknown", 4_000, 1)
+    assert sent.row.state == "unknown"
+    assert sent.money == 4_000
+    assert len(sent.bank.submitted) == 1
 
 
 def test_a_clear_no_is_a_failure_once_the_bank_has_twice_never_seen_it(submit_to: HandOver) -> None:
@@ -171,11 +173,13 @@ def test_a_bank_that_refuses_and_is_silent_then_is_no_failure(submit_to: HandOve
 def test_silence_and_never_seen_is_sent_again_and_may_be_refused_then(submit_to: HandOver) -> None:
     sent = submit_to(ScriptedBank(submit=[NO_ANSWER, REFUSED], find=[NEVER_SEEN]))
     sent.ask()
-    assert (sent.row.state, len(sent.bank.submitted)) == ("unknown", 2)
+    assert sent.row.state == "unknown"
+    assert len(sent.bank.submitted) == 2
     sent.let_a_minute_pass()
     sent.ask()
     sent.ask()
-    assert (sent.row.state, len(sent.bank.submitted)) == ("failed", 2)
+    assert sent.row.state == "failed"
+    assert len(sent.bank.submitted) == 2
 
 
 def test_unexpected_bank_response_is_stored(submit_to: HandOver) -> None:
@@ -211,7 +215,8 @@ def test_a_payout_that_comes_back_whole_names_nothing_else(make_harness: Harness
     harness.seller_withdraws(platform.withdraws(seller, 4_000))
     bank.sends_back(bank.submitted[0].end_to_end_id)
     harness.collect_returns()
-    assert (harness.emitted[-1].data["amount"], "sent" in harness.emitted[-1].data) == (4_000, False)
+    assert harness.emitted[-1].data["amount"] == 4_000
+    assert "sent" not in harness.emitted[-1].data
 
 
 def test_more_than_had_left_does_not_come_back(make_harness: HarnessFactory) -> None:

@@ -154,7 +154,8 @@ def test_it_is_never_sent_again_and_asked_about_for_ninety_days(an_unknown_payou
     bank: Any = payout.harness.bank
     asked = len(bank.asked)
     payout.asked_again()
-    assert (len(bank.asked) - asked, len(bank.submitted)) == (1, 1)
+    assert len(bank.asked) - asked == 1
+    assert len(bank.submitted) == 1
     payout.harness.execute(
         "UPDATE ended_instructions SET ended_at = ended_at - interval '91 days' WHERE payout_id = :id",
         id=payout.id,
@@ -330,7 +331,8 @@ def test_late_return_of_a_credit_that_now_funds_an_order_is_reported(
         emitted.type for emitted in harness.send_orders(order_paid(harness.a_shop(), order))
     ]
     ask_about_ended(harness)
-    assert (booked_as(harness, order), late_words()) == (None, before + 1)
+    assert booked_as(harness, order) is None
+    assert late_words() == before + 1
     assert_books_hold(harness)
 
 
@@ -376,7 +378,8 @@ def test_resolving_a_refund_of_two_credits_fails_only_the_unanswered_one(
         harness.run()
         assert refund_of(harness, shop) == ("settled", 0)
     ask_about_ended(harness)
-    assert (refund_of(harness, shop), late_words()) == (("settled", 0), before + 1)
+    assert refund_of(harness, shop) == ("settled", 0)
+    assert late_words() == before + 1
     if not again:  # No operator is on record here for the further attempt.
         assert_books_hold(harness)
 

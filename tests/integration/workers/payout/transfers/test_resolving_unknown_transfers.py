@@ -37,7 +37,8 @@ def test_a_payout_is_ended_by_two_and_only_after_its_time(
 ) -> None:
     shop, seller, withdrawal = a_withdrawal(harness)
     early = set_up("withdrawal", "end", shop, withdrawal, "--not-made", *BOTH)
-    assert (early.exit_code, "the bank may still report it" in early.err) == (1, True)
+    assert early.exit_code == 1
+    assert "the bank may still report it" in early.err
     monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")
     harness.execute("UPDATE transfers SET sent_at = sent_at - interval '1 minute'")
     assert set_up("withdrawal", "end", shop, withdrawal, "--not-made", *EVIDENCE).exit_code == 2
@@ -46,7 +47,8 @@ def test_a_payout_is_ended_by_two_and_only_after_its_time(
     assert ended.exit_code == 0, ended.err
     assert balance(harness.engine, shop, seller)["available"] == 10_000
     again = set_up("withdrawal", "end", shop, withdrawal, "--made", *BOTH)
-    assert (again.exit_code, "is already final" in again.err) == (1, True)
+    assert again.exit_code == 1
+    assert "is already final" in again.err
     books_are_right(set_up)
 
 
@@ -88,12 +90,14 @@ def test_a_credit_that_was_sent_back_is_ended_by_two(
     harness.send_bank_events(bank_credited(line))
     named = ("sim", line["statement_line"])
     early = set_up("suspense", "end", *named, "--made", *BOTH)
-    assert (early.exit_code, "was not returned" in early.err) == (1, True)
+    assert early.exit_code == 1
+    assert "was not returned" in early.err
     assert set_up("suspense", "return", *named, "--why", "paid twice", *BOTH[2:]).exit_code == 0
     harness.relay()
     harness.execute("UPDATE credit_returns SET sent_at = sent_at - interval '1 minute'")
     assert set_up("suspense", "end", *named, "--made", *EVIDENCE).exit_code == 2
     assert set_up("suspense", "end", *named, "--made", *BOTH).exit_code == 0
     emitted = set_up("suspense", "return", *named, "--why", "paid twice", "--json", *BOTH[2:]).json
-    assert (emitted["again"], emitted["state"]) == (True, "settled")
+    assert emitted["again"] is True
+    assert emitted["state"] == "settled"
     books_are_right(set_up)

@@ -201,7 +201,8 @@ def test_repeated_commands_take_effect_once(till: Till) -> None:
     for _ in range(2):
         assert till.approves().exit_code == 0
     assert till.rejects().exit_code == 1
-    assert (len(till.bank.submitted), till.books["fees"]) == (1, 6_000)
+    assert len(till.bank.submitted) == 1
+    assert till.books["fees"] == 6_000
 
 
 def test_what_was_rejected_can_not_be_approved(till: Till) -> None:
@@ -214,7 +215,8 @@ def test_what_was_rejected_can_not_be_approved(till: Till) -> None:
 @each_source
 def test_no_more_leaves_than_is_the_shops(till: Till, source: str) -> None:
     refused = till.proposes(ALL[source] + 1, source=source)
-    assert (refused.exit_code, "can be paid out" in refused.err) == (1, True)
+    assert refused.exit_code == 1
+    assert "can be paid out" in refused.err
     for reference in ("p-1", "p-2"):
         assert till.proposes(ALL[source], source=source, reference=reference).exit_code == 0
     assert till.approves("p-1").exit_code == 0
@@ -256,7 +258,8 @@ def test_clawback_for_a_reversed_credit_is_not_the_shops_money(till: Till) -> No
     order = till.harness.released_order(till.shop, splits={"s-2": 20_000})
     till.harness.send_bank_events(bank_debited(debit_data(order)))
     assert till.books == {"fees": 10_000, "recovered": 25_000}
-    assert (till.payable(TransferSource.FEES), till.payable(TransferSource.RECOVERED)) == (10_000, 5_000)
+    assert till.payable(TransferSource.FEES) == 10_000
+    assert till.payable(TransferSource.RECOVERED) == 5_000
 
 
 def undo(till: Till, name: str) -> Ran:
@@ -268,7 +271,8 @@ def test_paid_out_clawback_is_undone_only_once_it_is_covered_again(till: Till) -
         till.proposes(amount, source=source, reference=source)
         assert till.approves(source).exit_code == 0
     refused = undo(till, "c-1")
-    assert (refused.exit_code, "covers 0.00 CNY" in refused.err) == (1, True), refused.err
+    assert refused.exit_code == 1, refused.err
+    assert "covers 0.00 CNY" in refused.err, refused.err
     seller = till.harness.a_seller(till.harness.platform(till.shop))
     claim = ("claim", "add", "--shop", till.shop, "--amount", "50.00 CNY", *WHY)
     assert till.holdfast(*claim, "--seller", seller, "--id", "owed").exit_code == 0
@@ -317,7 +321,8 @@ def test_a_chargeback_after_the_fees_have_left_is_the_shops_debt(till: Till) -> 
     assert "fees" not in till.books
     till.harness.send_bank_events(bank_debited(debit_data(order)))
     assert till.books == {"fees": -2_000, "recovered": 25_000}
-    assert (till.payable(TransferSource.FEES), till.payable(TransferSource.RECOVERED)) == (0, 3_000)
+    assert till.payable(TransferSource.FEES) == 0
+    assert till.payable(TransferSource.RECOVERED) == 3_000
     till.harness.released_order(till.shop, splits={"s-1": 30_000})
     assert till.payable(TransferSource.FEES) == 1_000, "new fees cover it first"
 
@@ -326,7 +331,9 @@ def test_an_account_is_checked_kept_encrypted_and_shown_masked(till: Till) -> No
     wrong = DESTINATION | {"iban": "DE89370400440532013001"}
     add = ("shop", "destination", "add", till.shop)
     ran = till.holdfast(*add, "other", "--file", "-", *WHY, stdin=json.dumps(wrong))
-    assert (ran.exit_code, "DE8937" in ran.err, ran.err.count("\n")) == (2, False, 1)
+    assert ran.exit_code == 2
+    assert "DE8937" not in ran.err
+    assert ran.err.count("\n") == 1
     assert till.holdfast(*add, "main", "--file", "-", *WHY, stdin=json.dumps(DESTINATION)).exit_code == 0
     other = DESTINATION | {"holder_name": "Somebody Else"}
     assert till.holdfast(*add, "main", "--file", "-", *WHY, stdin=json.dumps(other)).exit_code == 1

@@ -78,7 +78,8 @@ def test_the_bank_gets_the_instruction_as_it_was_agreed(pay_out: PayOut) -> None
     payout = pay_out(ScriptedBank())
     [instruction] = payout.bank.submitted
     assert (instruction.amount_minor, instruction.currency) == (4_000, "CNY")
-    assert (instruction.destination_id, dict(instruction.destination)) == ("d-1", DESTINATION)
+    assert instruction.destination_id == "d-1"
+    assert dict(instruction.destination) == DESTINATION
     assert instruction.end_to_end_id == payout.emitted[-1].data["end_to_end_id"]
     assert len(instruction.end_to_end_id) <= 35, "ISO 20022 allows no more"
 
@@ -167,7 +168,9 @@ def test_a_crash_after_sending_and_before_booking_sends_nothing_twice(
         with pytest.raises(Killed):
             harness.seller_withdraws(platform.withdraws(seller, 4_000))
     payout = Payout(harness, bank, platform.shop, seller, [])
-    assert (len(bank.submitted), payout.state, payout.money) == (1, "sending", ON_ITS_WAY)
+    assert len(bank.submitted) == 1
+    assert payout.state == "sending"
+    assert payout.money == ON_ITS_WAY
     _submit_again(payout)
     assert len(bank.submitted) == 1
     assert bank.asked == [bank.submitted[0].end_to_end_id]
@@ -239,7 +242,8 @@ def test_return_received_before_its_settlement_books_and_counts_both(pay_out: Pa
     _collect_returns(payout)
     assert payout.events == ["withdrawal.accepted", "payout.submitted", "payout.settled", "payout.returned"]
     assert payout.money == BACK
-    assert (_counted("settled"), _counted("returned")) == (before[0] + 1, before[1] + 1)
+    assert _counted("settled") == before[0] + 1
+    assert _counted("returned") == before[1] + 1
 
 
 def test_a_return_of_a_transfer_that_nobody_made_stops_nothing(pay_out: PayOut) -> None:

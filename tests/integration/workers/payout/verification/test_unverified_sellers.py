@@ -95,7 +95,8 @@ def test_a_verdict_between_acceptance_and_submission_holds_the_transfer(harness,
     unverify(harness, platform, seller)
     harness.handle(*submissions)
     verify(harness, platform, seller, minutes_ago=40)
-    assert (paid(harness), why(harness, platform, "w")) == ([], "not_verified")
+    assert paid(harness) == []
+    assert why(harness, platform, "w") == "not_verified"
     assert money(harness, platform, seller) == (9_000, 1_000)
     harness.execute("UPDATE transfers SET touched_at = touched_at - interval '1 hour' WHERE state = 'ready'")
     with harness.engine.connect() as connection:
@@ -113,7 +114,8 @@ def test_a_verdict_in_a_backlog_is_booked_first(harness, platform, is_accepted):
     with harness.backlog("payout.seller"):
         harness.handle(*submissions) if is_accepted else harness.seller_withdraws(request)
         unverify(harness, platform, seller)
-    assert (paid(harness), why(harness, platform, "w")) == ([], "not_verified")
+    assert paid(harness) == []
+    assert why(harness, platform, "w") == "not_verified"
 
 
 def test_a_failing_verdict_holds_only_its_sellers_transfer(harness, platform):
@@ -186,7 +188,8 @@ def test_a_transfer_that_the_bank_never_saw_is_resent_only_to_a_verified_seller(
     withdraw(harness, platform, seller)
     unverify(harness, platform, seller)
     harness.fire_timers("check_transfer")
-    assert (len(harness.bank.asked), paid(harness)) == (1, [1_000])
+    assert len(harness.bank.asked) == 1
+    assert paid(harness) == [1_000]
     verify(harness, platform, seller)
     harness.fire_timers("check_transfer")
     assert paid(harness) == [1_000, 1_000]
@@ -295,7 +298,8 @@ def test_a_waiting_transfer_fails_if_its_seller_is_then_verified_under_another_n
         "payout.failed",
         "name_mismatch",
     )
-    assert (paid(harness), money(harness, platform, seller)) == ([], (10_000, 0))
+    assert paid(harness) == []
+    assert money(harness, platform, seller) == (10_000, 0)
 
 
 def test_operators_pay_out_only_a_verified_seller_and_see_a_mismatch(harness, platform):

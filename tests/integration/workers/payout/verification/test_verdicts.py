@@ -137,7 +137,8 @@ def test_a_shops_other_keys_cannot_use_up_the_id_of_a_verdict(harness, platform)
     require(harness, platform)
     harness.send_seller_requests(platform.enrols("s-1", event_id="e-1"))
     [answer] = harness.send_seller_requests(platform.verdict("s-1", event_id="e-1"))
-    assert (answer.type, state_of(harness, platform, "s-1")) == ("seller.accepted", "verified")
+    assert answer.type == "seller.accepted"
+    assert state_of(harness, platform, "s-1") == "verified"
 
 
 def test_an_operators_withdrawal_stands_until_two_operators_lift_it(harness, platform):

@@ -60,7 +60,8 @@ def test_reviewers_see_that_the_holder_is_another(set_up, harness, platform):
     harness.seller_withdraws(platform.withdraws(seller, 100, withdrawal_id="w"))
     assert "review (name_mismatch)" in set_up("withdrawal", "list", "--shop", platform.shop).out
     traced = set_up("trace", "--shop", platform.shop, "--withdrawal", "w").out
-    assert ("not in the seller's verified name" in traced, "Stranger" in traced) == (True, False)
+    assert "not in the seller's verified name" in traced
+    assert "Stranger" not in traced
 
 
 def test_nothing_is_enabled_while_the_previous_release_may_run(set_up, harness, platform):
@@ -73,4 +74,5 @@ def test_nothing_is_enabled_while_the_previous_release_may_run(set_up, harness, 
             ("seller", "verify", platform.shop, seller, "--reference", "r", *WHY, *BOB),
         ):
             ran = set_up(*command)
-            assert (ran.exit_code, "migrate --finalize" in ran.err) == (1, True), command
+            assert ran.exit_code == 1, command
+            assert "migrate --finalize" in ran.err, command

@@ -97,13 +97,15 @@ def test_a_thief_who_has_used_a_reset_is_not_paid_nor_is_the_account_vouched_for
     name = shop.withdraw(seller, **theirs)
     assert shop.left_out() == {name: ["new_after_reset"]}
     shop.harness.seller_withdraws(shop.platform.withdraws(seller, 500, **theirs))
-    assert (len(shop.left_out()), shop.paid()) == (2, [])
+    assert len(shop.left_out()) == 2
+    assert shop.paid() == []
 
 
 def test_a_password_change_that_is_still_being_checked_counts(shop):
     name = shop.withdraw(seller := shop.seller())
     shop.harness.book_seller_requests(shop.platform.changes_password(seller, old=PASSWORD, new=NEW_PASSWORD))
-    assert (shop.left_out(), shop.paid()) == ({name: ["password_changed"]}, [])
+    assert shop.left_out() == {name: ["password_changed"]}
+    assert shop.paid() == []
 
 
 @pytest.mark.parametrize(
@@ -119,7 +121,8 @@ def test_a_password_change_that_is_queued_at_the_approval_needs_a_new_review(
     shop.harness.fire_timers()
     assert shop.paid() == []
     shop.review(verdict, name, "ada", "ben")
-    assert (shop.paid(), money(shop.harness, shop.platform, seller)[0]) == (payouts, 10_000 - sum(payouts))
+    assert shop.paid() == payouts
+    assert money(shop.harness, shop.platform, seller)[0] == 10_000 - sum(payouts)
 
 
 def test_a_refusal_covers_the_number_in_another_form_and_outlasts_the_batch(shop):
@@ -138,7 +141,8 @@ def test_one_operator_cannot_clear_a_proposed_rejection_for_the_batch(shop):
     other = shop.withdraw(seller, 2_000)
     shop.review(RejectWithdrawal, name, "cy")
     shop.review(ApproveWithdrawal, name, "ada")
-    assert (shop.left_out(), shop.paid()) == ({name: ["review_begun"], other: ["review_begun"]}, [])
+    assert shop.left_out() == {name: ["review_begun"], other: ["review_begun"]}
+    assert shop.paid() == []
 
 
 @pytest.mark.parametrize("limit", [{"per_day": 5_000}, {"per_hour": 1}])
@@ -167,7 +171,8 @@ def test_a_raised_limit_releases_nothing_and_the_cooling_off_stays(shop):
         f"these sellers share an account number: {', '.join(sorted(shop.sellers))}",
     ]
     shop.harness.fire_timers()
-    assert (paid(shop.harness), shop.batch().data["withdrawals"]) == ([3_000], 0)
+    assert paid(shop.harness) == [3_000]
+    assert shop.batch().data["withdrawals"] == 0
     assert shop.paid() == [3_000, 6_000]
 
 
@@ -194,7 +199,8 @@ def test_two_batches_at_once_pay_once(shop):
     shop.withdraw(seller := shop.seller())
     lock = "SELECT FROM sellers WHERE seller_id = :seller FOR UPDATE"
     results = met_at_a_lock(shop.harness.engine, lock, shop.batch, shop.batch, seller=seller)
-    assert (sorted(one.data["withdrawals"] for one in results), shop.paid()) == ([0, 1], [6_000])
+    assert sorted(one.data["withdrawals"] for one in results) == [0, 1]
+    assert shop.paid() == [6_000]
 
 
 def test_a_rejection_that_is_being_written_is_awaited(shop):
@@ -231,6 +237,7 @@ def test_after_a_restore_it_waits_for_the_replay_but_not_for_payouts_to_resume(s
         with pytest.raises(NotYet, match="not replayed yet"):
             shop.batch()
         harness.execute("DELETE FROM replays")
-        assert (shop.batch().data["withdrawals"], paid(harness)) == (1, [])
+        assert shop.batch().data["withdrawals"] == 1
+        assert paid(harness) == []
     finally:
         harness.execute("DELETE FROM high_water_marks; DELETE FROM forgotten; DELETE FROM replays")

@@ -81,7 +81,8 @@ def test_neither_a_second_password_change_nor_a_declined_request_of_the_thief_hi
     assert shop.left_out() == {name: ["reset_requested"]}
     ask(shop, seller)
     decline(shop, seller)
-    assert (shop.left_out(), shop.paid()) == ({name: ["reset_requested"]}, [])
+    assert shop.left_out() == {name: ["reset_requested"]}
+    assert shop.paid() == []
 
 
 def test_a_proposed_reset_counts_without_a_request_until_it_is_cancelled(shop):
@@ -90,11 +91,14 @@ def test_a_proposed_reset_counts_without_a_request_until_it_is_cancelled(shop):
     run(shop.harness, ResetPassword(shop=shop.id, seller=seller, event=enrolment.envelope.id, why="x"))
     change_password(shop, seller)
     name = shop.withdraw(seller, password=NEW_PASSWORD)
-    assert (shop.left_out(), shop.paid()) == ({name: ["reset_requested"]}, [])
+    assert shop.left_out() == {name: ["reset_requested"]}
+    assert shop.paid() == []
     decline(shop, seller)
-    assert (shop.left_out(), shop.paid()) == ({name: ["reset_requested"]}, [])
+    assert shop.left_out() == {name: ["reset_requested"]}
+    assert shop.paid() == []
     decline(shop, seller, enrolment.envelope.id)
-    assert (shop.left_out(), shop.paid()) == ({}, [6_000])
+    assert shop.left_out() == {}
+    assert shop.paid() == [6_000]
 
 
 @pytest.mark.parametrize("cause", ["an_open_request", "the_sellers_limit", "the_shops_limit"])
@@ -112,9 +116,11 @@ def test_a_thief_who_has_the_owners_request_refused_is_not_paid(shop, monkeypatc
     owners = ask_in_vain(shop, seller)
     assert owners in decline(shop, seller).text
     name = shop.withdraw(seller)
-    assert (shop.left_out(), shop.paid()) == ({name: ["reset_requested"]}, [])
+    assert shop.left_out() == {name: ["reset_requested"]}
+    assert shop.paid() == []
     decline(shop, seller, owners)
-    assert (shop.left_out(), shop.paid()) == ({}, [6_000])
+    assert shop.left_out() == {}
+    assert shop.paid() == [6_000]
 
 
 def test_one_refusal_a_day_is_stored_and_uses_up_no_limit(shop):
@@ -167,9 +173,11 @@ def test_declining_the_thiefs_request_does_not_decide_the_owners_proposed_one(sh
     with pytest.raises(CommandFailed):
         agree(shop, seller, owners, "ben")
     name = shop.withdraw(seller, password=NEW_PASSWORD if is_changed else PASSWORD)
-    assert (shop.left_out(), shop.paid()) == ({name: ["reset_requested"]}, [])
+    assert shop.left_out() == {name: ["reset_requested"]}
+    assert shop.paid() == []
     decline(shop, seller, owners)
-    assert (shop.left_out(), shop.paid()) == ({}, [6_000])
+    assert shop.left_out() == {}
+    assert shop.paid() == [6_000]
 
 
 def test_declining_the_thiefs_request_does_not_decide_the_owners_approved_one(shop):
@@ -178,9 +186,11 @@ def test_declining_the_thiefs_request_does_not_decide_the_owners_approved_one(sh
     ask(shop, seller)
     assert owners in decline(shop, seller).text
     name = shop.withdraw(seller)
-    assert (shop.left_out(), shop.paid()) == ({name: ["reset_requested"]}, [])
+    assert shop.left_out() == {name: ["reset_requested"]}
+    assert shop.paid() == []
     decline(shop, seller, owners)
-    assert (shop.left_out(), shop.paid()) == ({}, [6_000])
+    assert shop.left_out() == {}
+    assert shop.paid() == [6_000]
 
 
 def test_a_request_that_has_ended_is_declined_by_its_event(shop):
@@ -193,9 +203,11 @@ def test_a_request_that_has_ended_is_declined_by_its_event(shop):
     with pytest.raises(CommandFailed, match="not an undecided request of this seller"):
         decline(shop, remembers, events[waits])
     decline(shop, remembers, events[remembers])
-    assert (shop.left_out(), shop.paid()) == ({name: ["reset_requested"]}, [2_000])
+    assert shop.left_out() == {name: ["reset_requested"]}
+    assert shop.paid() == [2_000]
     decline(shop, waits, events[waits])
-    assert (shop.left_out(), shop.paid()) == ({}, [2_000, 3_000])
+    assert shop.left_out() == {}
+    assert shop.paid() == [2_000, 3_000]
 
 
 def test_a_request_stops_nothing_else(shop):

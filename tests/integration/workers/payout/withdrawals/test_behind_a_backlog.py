@@ -121,7 +121,8 @@ def test_the_metric_names_the_queue_that_a_release_waits_for(harness, platform, 
     with harness.backlog(ESCROW_DISPUTE):
         harness.fire_timers("release_hold")
         assert awaited() == [ESCROW_DISPUTE]
-    assert (awaited(), money(harness, platform, seller)) == ([], (10_000, 0))
+    assert awaited() == []
+    assert money(harness, platform, seller) == (10_000, 0)
 
 
 def test_a_withdrawal_waits_for_an_earlier_enrolment(harness, platform):
@@ -236,7 +237,8 @@ def test_an_approved_withdrawal_waits_for_an_event_from_before_the_approval(
         harness.handle(submission)
         process()
     assert [one.data["reason"] for one in harness.emitted if one.type == "payout.failed"] == [reason]
-    assert (harness.bank.submitted, money(harness, platform, seller)) == ([], (available, 0))
+    assert harness.bank.submitted == []
+    assert money(harness, platform, seller) == (available, 0)
     assert (
         harness.execute("SELECT 1 FROM receivables WHERE seller_id = :s AND owed_minor > 0", s=seller) == []
     )
@@ -359,4 +361,5 @@ def test_a_failed_reversal_of_a_settlements_credit_blocks_its_orders(harness):
     shop.release(order)
     assert money(harness, platform, "s-1") == (0, 0)
     recover(harness, reversal)
-    assert (shop.credited(order), money(harness, platform, "s-1")) == ([0], (0, 0))
+    assert shop.credited(order) == [0]
+    assert money(harness, platform, "s-1") == (0, 0)

@@ -98,7 +98,8 @@ def test_a_new_destination_cools_off_and_the_old_one_does_not_wait(
         harness.seller_withdraws(platform.withdraws(seller, 1_000, destination_id=destination))
         for destination in ("d-2", "d-1")
     )
-    assert (withdrawal_answers(to_new), withdrawal_answers(to_old)) == ([COOLING_OFF], [ACCEPTED])
+    assert withdrawal_answers(to_new) == [COOLING_OFF]
+    assert withdrawal_answers(to_old) == [ACCEPTED]
 
 
 def test_a_hash_made_anew_is_no_change_of_the_password(harness: Harness, platform: SellersPlatform) -> None:

@@ -87,7 +87,8 @@ def test_a_rejected_run_ends_its_schedule(harness, platform, seller, finalized, 
     assert withdrawal_answers(harness.seller_withdraws(run)) == [OVER_LIMIT]
     with nullcontext() if finalized else unfinalized(harness.engine, "0090"):
         seller.reviewed(RejectWithdrawal, run.data.withdrawal_id)
-    assert (seller.endings(), money(harness, platform, seller.id)) == ([reason], (10_000, 0))
+    assert seller.endings() == [reason]
+    assert money(harness, platform, seller.id) == (10_000, 0)
 
     seller.sends(platform.sets_schedule(seller.id, schedule_id="sch-2"))
     again = a_run(platform.shop, seller.id, 1_000, schedule_id="sch-2")

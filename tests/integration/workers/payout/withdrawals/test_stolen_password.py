@@ -184,16 +184,16 @@ def test_operator_removal_fails_an_accepted_but_unsent_transfer(harness, platfor
         tools=harness.transfer_tools,
     )
     assert ("payout.failed", "destination_removed") in outcomes(harness.emitted)
-    assert (money(harness, platform, seller), harness.bank.submitted) == ((10_000, 0), [])
+    assert money(harness, platform, seller) == (10_000, 0)
+    assert harness.bank.submitted == []
     with harness.engine.connect() as connection:
         known = [
             one
             for one in find_known_transfers(connection)
             if one.end_to_end_id == payout_of(harness, seller).hex
         ]
-    assert (len(known), list(compare_transfers(known, []))) == (1, []), (
-        "recovery does not expect it at the bank"
-    )
+    assert len(known) == 1, "recovery does not expect it at the bank"
+    assert list(compare_transfers(known, [])) == [], "recovery does not expect it at the bank"
 
 
 def test_transfer_that_the_bank_never_received_is_not_resubmitted(make_harness):
@@ -207,7 +207,8 @@ def test_transfer_that_the_bank_never_received_is_not_resubmitted(make_harness):
     harness.execute("UPDATE transfers SET refused_at = refused_at - interval '1 hour'")
     emitted = harness.fire_timers("check_transfer") + harness.fire_timers("check_transfer")
     assert outcomes(emitted) == [("payout.failed", "destination_removed")]
-    assert (money(harness, platform, seller), len(harness.bank.submitted)) == ((10_000, 0), 1)
+    assert money(harness, platform, seller) == (10_000, 0)
+    assert len(harness.bank.submitted) == 1
 
 
 @pytest.mark.parametrize("has_ended", [False, True])
@@ -228,7 +229,8 @@ def test_removal_after_a_restore_gives_nothing_back_that_the_bank_has_paid(make_
     assert money(harness, platform, seller) == (6_000, 4_000)
     end_cooling_off(harness, seller)
     assert outcomes(harness.emitted)[-1] == ("payout.settled", None)
-    assert (money(harness, platform, seller), harness.bank.submitted) == ((6_000, 0), [])
+    assert money(harness, platform, seller) == (6_000, 0)
+    assert harness.bank.submitted == []
 
 
 def test_removal_racing_the_end_of_the_cooling_off_either_pays_or_gives_back(harness, platform):

@@ -174,7 +174,8 @@ def test_a_paid_withdrawal_waits_for_a_hold_that_fell_due_after_its_request(fail
         failover.go(step)
         if step == released_after:
             failover.go("release", "release")
-    assert (failover.answers(request), failover.available()) == (ACCEPTED, 38_18)
+    assert failover.answers(request) == ACCEPTED
+    assert failover.available() == 38_18
 
 
 @pytest.mark.parametrize(("amount", "answer"), [(50_00, ACCEPTED), (60_00, REJECTED)])
@@ -213,7 +214,8 @@ def test_two_paid_withdrawals_both_wait_for_their_money(failover):
     failover.go(*RECOVERY[:3], "release")
     second = failover.replay_withdrawal(30_00, is_paid=True)
     failover.go("end_replay", "release")
-    assert (failover.answers(first), failover.answers(second)) == (ACCEPTED, ACCEPTED)
+    assert failover.answers(first) == ACCEPTED
+    assert failover.answers(second) == ACCEPTED
 
 
 def test_a_new_withdrawal_does_not_take_the_money_that_a_paid_one_waits_for(failover):
@@ -223,19 +225,19 @@ def test_a_new_withdrawal_does_not_take_the_money_that_a_paid_one_waits_for(fail
     failover.go(*RECOVERY, "release")
     new = failover.has_undecided("waiting", 30_00, is_paid=False)
     failover.go("work", "release")
-    assert (failover.answers(paid), failover.answers(new)) == (ACCEPTED, REJECTED)
+    assert failover.answers(paid) == ACCEPTED
+    assert failover.answers(new) == REJECTED
 
 
 def test_payouts_stay_stopped_for_a_paid_withdrawal_whose_money_never_comes(harness, failover):
     request = failover.has_undecided("waiting", 50_00, is_paid=True)
     failover.go(*RECOVERY)
-    assert (failover.answers(request), failover.findings(50_00)) == ([], ["transfer_unknown_to_us"])
+    assert failover.answers(request) == []
+    assert failover.findings(50_00) == ["transfer_unknown_to_us"]
     harness.execute("UPDATE replays SET finished_at = finished_at - interval '2 minutes'")
     failover.work()
-    assert (failover.answers(request), failover.findings(50_00)) == (
-        REJECTED,
-        ["transfer_paid_though_refused"],
-    )
+    assert failover.answers(request) == REJECTED
+    assert failover.findings(50_00) == ["transfer_paid_though_refused"]
 
 
 def test_a_silent_bank_decides_nothing(failover):
@@ -284,7 +286,8 @@ def test_a_deferred_refund_waits_for_the_releases(harness, failover, refund, rel
             getattr(failover, action)()
             harness.send_buyer_requests(replace(refund, is_replayed=is_replayed))
             assert not failover.blocks_replay(refund)
-    assert (failover.answers(refund), failover.available()) == (ACCEPTED, 10_00)
+    assert failover.answers(refund) == ACCEPTED
+    assert failover.available() == 10_00
 
 
 def test_a_refund_that_was_rejected_and_sent_again_is_paid_once(harness, failover, sold, refund):
@@ -296,7 +299,8 @@ def test_a_refund_that_was_rejected_and_sent_again_is_paid_once(harness, failove
     harness.send_buyer_requests(refund, again)
     failover.end_replay()
     harness.send_buyer_requests(refund)
-    assert (failover.answers(refund), failover.answers(again)) == (REJECTED, ACCEPTED)
+    assert failover.answers(refund) == REJECTED
+    assert failover.answers(again) == ACCEPTED
 
 
 @pytest.mark.parametrize("is_paid", [False, True])

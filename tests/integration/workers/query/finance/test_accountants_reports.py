@@ -192,5 +192,6 @@ def test_the_journal_adds_up_to_the_trial_balance(set_up, harness, shop):
     cut = debit["booked_at"]
     before = report(set_up, "journal", "--to", cut)
     after = report(set_up, "journal", "--from", cut)
-    assert (before + after, debit in after) == (journal, True)
+    assert before + after == journal
+    assert debit in after
     assert balances(report(set_up, "trial-balance", "--as-of", cut)) == balances(before)

@@ -207,7 +207,8 @@ def test_chargebacks_are_shown_net_and_a_later_win_changes_nothing(set_up, harne
     net = {"bank_cash": 570, "available": -513, "fees": -57}
     assert balances(trial_balance()) == net | {"incoming": 130, "received": -30, "recovered": -100}
     filed = trial_balance("--net-chargebacks")
-    assert (balances(filed), commission(set_up, shop)) == (net, {"s-1": -57})
+    assert balances(filed) == net
+    assert commission(set_up, shop) == {"s-1": -57}
     at(FIRST, 6)
     shop.settle(line("chargeback_reversal", held, 3_000), line("chargeback_reversal", released, 10_000))
     assert trial_balance("--net-chargebacks", "--as-of", FIRST) == filed
@@ -359,4 +360,6 @@ def test_adjustments_can_begin_in_a_later_period_and_say_when_they_are_provision
 )
 def test_adjustments_need_whole_days(set_up, period, message):
     ran = set_up("report", "journal", "--adjustments", *period.split())
-    assert (ran.exit_code, message in ran.err, ran.out) == (2, True, "")
+    assert ran.exit_code == 2
+    assert message in ran.err
+    assert ran.out == ""

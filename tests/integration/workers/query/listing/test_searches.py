@@ -37,7 +37,8 @@ def test_two_operators_resolve_an_open_shops_dispute_once_it_is_overdue(set_up, 
     order = disputed_order(harness, shop, "d")
     resolve = ("dispute", "resolve", shop, "d", "--part", "s-1=2.00 CNY")
     early = set_up(*resolve, *BOB)
-    assert (early.exit_code, "dispute d until it is overdue" in early.err) == (1, True)
+    assert early.exit_code == 1
+    assert "dispute d until it is overdue" in early.err
 
     monkeypatch.setenv("HOLDFAST_DISPUTE_ALARM_SECONDS", "1")
     harness.execute(

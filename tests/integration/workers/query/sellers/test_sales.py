@@ -378,9 +378,11 @@ def test_a_refunded_order_counts_once_it_is_paid_and_stays_after_a_recall(transf
     assert periods.close() == SALE | {"refunds": 100_00}
     for part, entry in zip(parts, entries, strict=True):
         transfers.entry(-part, order["bank_reference"], takes_back=entry)
-    assert (transfers.credited(order), periods.close()) == ([0], {})
+    assert transfers.credited(order) == [0]
+    assert periods.close() == {}
     transfers.entry(100_00, order["bank_reference"])
-    assert (transfers.credited(order), periods.close()) == ([100_00], {})
+    assert transfers.credited(order) == [100_00]
+    assert periods.close() == {}
 
 
 def test_an_undone_match_changes_no_earlier_period(transfers):

@@ -114,7 +114,8 @@ def test_a_qr_code_needs_a_sepa_account_and_outside_the_eea_a_bic(harness, iban,
     choose(harness, register(harness, iban), bic=bic)
     shop = harness.a_shop()
     shown = instructions(harness, shop, place(harness, shop))
-    assert (shown["iban"], "qr_text" in shown) == (iban, has_code)
+    assert shown["iban"] == iban
+    assert ("qr_text" in shown) == has_code
 
 
 @pytest.mark.parametrize(("prefix", "reference"), [("QR", creditor_reference("QR", 7)), ("TXT", "txt o-7")])
@@ -144,7 +145,8 @@ def test_a_credit_built_from_the_scanned_code_funds_the_order(harness, tmp_path,
     bank.kept.close()
     harness.send_bank_events(*(bank_credited(line, bank="haus") for line in bank.emitted()))
     after = status(harness, shop, order)
-    assert (after["funded"], "payment_instructions" in after) == (True, False)
+    assert after["funded"] is True
+    assert "payment_instructions" not in after
 
 
 def test_refunds_and_credits_lower_the_amount_that_is_due(harness):

@@ -80,12 +80,17 @@ def test_seller_gets_the_balance_and_its_history(harness: Harness) -> None:
     later = ask("statement.requested", seller_id=seller, **{"from": then, "to": "2035-01-01T00:00:00Z"})
     assert "to: at most" in later.get("detail", ""), "400 days"
     rest = ask("statement.requested", seller_id=seller, **{"from": then, "to": _in_days(harness, 30)})
-    assert (rest["opening"], rest["closing"], rest["final"]) == (9_900, -4_000, False)
+    assert rest["opening"] == 9_900
+    assert rest["closing"] == -4_000
+    assert rest["final"] is False
     past = ask("statement.requested", seller_id=seller, **{"from": before, "to": then})
-    assert (past["closing"], past["final"]) == (9_900, True)
+    assert past["closing"] == 9_900
+    assert past["final"] is True
 
     state = ask("order.status_requested", order_id=waiting["order_id"])
-    assert (state["state"], state["why"], state["funded"]) == ("held", "no_credit", False)
+    assert state["state"] == "held"
+    assert state["why"] == "no_credit"
+    assert state["funded"] is False
     assert [(hold["state"], hold["amount"]) for hold in state["holds"]] == [("held", 3_000)]
     harness.send_bank_events(bank_credited(credit_data(waiting)))
     assert ask("order.status_requested", order_id=waiting["order_id"])["why"] == "period"
@@ -249,7 +254,8 @@ def test_one_query_scans_a_limited_number_of_events_however_few_match(
     first = send_query(harness, tools, shop, "events.requested", **question)
     assert first.data["count"] == 0
     second = send_query(harness, tools, shop, "events.requested", cursor=first.data["next"], **question)
-    assert (second.data["count"], "next" in second.data) == (1, False)
+    assert second.data["count"] == 1
+    assert "next" not in second.data
 
 
 def test_repeated_query_gets_the_same_answer_for_a_week_and_a_new_query_a_new_one(
@@ -263,7 +269,8 @@ def test_repeated_query_gets_the_same_answer_for_a_week_and_a_new_query_a_new_on
     again = send_query(harness, tools, shop, "order.status_requested", **question)
     assert again == emitted
     anew = send_query(harness, tools, shop, "order.status_requested", **question | {"event_id": fresh("e")})
-    assert (anew.event_id != emitted.event_id, anew.data["reason"]) == (True, "unknown_order")
+    assert anew.event_id != emitted.event_id
+    assert anew.data["reason"] == "unknown_order"
     conflict = send_query(harness, tools, shop, "order.status_requested", **question | {"order_id": "other"})
     assert conflict.data["reason"] == "conflicting_duplicate"
     event = an_event(f"/shops/{shop}", "balance.requested", {"request_id": "q-2", "as_of": 1}, active=False)

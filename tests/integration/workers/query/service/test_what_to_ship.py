@@ -135,7 +135,8 @@ def test_a_transfer_order_ships_once_it_is_paid_and_while_it_is_not_disputed(har
     for one in (order, disputed):
         shop.entry(10_000, one["bank_reference"])
     harness.send_buyer_requests(dispute_opened(shop.id, disputed, dispute_id="d-1", seller_ids=["a"]))
-    assert (kept(shop, order), kept(shop, disputed)) == ([6_000, 4_000], [0, 4_000])
+    assert kept(shop, order) == [6_000, 4_000]
+    assert kept(shop, disputed) == [0, 4_000]
     harness.send_buyer_requests(refund_requested(shop.id, order, {"a": 2_000}))
     shop.release(order)
     harness.send_buyer_requests(refund_requested(shop.id, order, {"b": 4_000}))

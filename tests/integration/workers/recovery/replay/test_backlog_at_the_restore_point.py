@@ -90,10 +90,8 @@ def test_a_hold_that_was_funded_during_the_backlog_waits_until_the_replay_reache
             return len(store.find_due_holds(connection, orders=[(shop, order["order_id"])]))
 
     harness.fire_timers("release_hold")
-    assert (awaited_by_replay(), harness.value("SELECT state FROM holds WHERE shop_id = :s", s=shop)) == (
-        0,
-        "held",
-    )
+    assert awaited_by_replay() == 0
+    assert harness.value("SELECT state FROM holds WHERE shop_id = :s", s=shop) == "held"
     reach(harness, now(harness))
     assert awaited_by_replay() == 1
     assert [event.type for event in harness.fire_timers("release_hold")] == ["hold.released"]

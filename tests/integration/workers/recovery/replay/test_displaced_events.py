@@ -299,7 +299,9 @@ def test_a_thiefs_own_password_under_the_lost_id_is_reported_unless_the_replay_u
     stolen = market.platform.changes_password(market.a, old=PASSWORD, new="the thief's own", event_id="e-1")
     findings = run(market, [lost], [stolen], is_detected=is_detected)
     [answer, *_] = market.harness.seller_withdraws(market.platform.withdraws(market.a, 100, password=NEW))
-    assert (answer.data.get("reason") == "wrong_password", len(findings)) == (not is_detected,) * 2
+    is_password_wrong = answer.data.get("reason") == "wrong_password"
+    assert is_password_wrong == (not is_detected)
+    assert len(findings) == (0 if is_detected else 1)
 
 
 def test_a_request_that_had_failed_and_is_sent_again_is_no_finding(market):
@@ -382,10 +384,8 @@ def test_only_an_authentic_lost_withdrawal_holds_back_the_transfer_with_its_id(
         market.platform.withdraws(one, 100, withdrawal_id="w-1", **event) for one in (market.a, market.b)
     )
     [finding] = run(market, [lost], [newer], forged={0} if is_forged else ())
-    assert (finding.is_transfer_taken, "no valid key" in to_decision(finding, {}).remedy) == (
-        not is_forged,
-        is_forged,
-    )
+    assert finding.is_transfer_taken == (not is_forged)
+    assert ("no valid key" in to_decision(finding, {}).remedy) == is_forged
 
 
 def test_a_replay_by_a_relay_of_an_earlier_release_resumes_nothing(market):
@@ -486,12 +486,14 @@ def test_a_finding_stops_payouts_after_an_undetected_loss_until_operators_have_r
         with replaying(harness):
             stream.replay()
             assert finish(harness, verify(harness, stream.events, since=stream.since)) == 1
-        assert (is_stopped(harness), len(open_findings(harness))) == (True, 1)
+        assert is_stopped(harness) is True
+        assert len(open_findings(harness)) == 1
 
     harness.execute("UPDATE forgotten SET state = 'ended', ended_at = clock_timestamp(), ended_by = 'ada'")
     with replaying(harness):
         assert finish(harness, verify(harness, stream.events, since=stream.since)) == 0
-    assert (is_stopped(harness), open_findings(harness)) == (False, [])
+    assert is_stopped(harness) is False
+    assert open_findings(harness) == []
 
 
 @pytest.mark.parametrize("is_honest", [False, True])

@@ -43,7 +43,8 @@ def test_a_paid_withdrawal_that_lost_only_its_event_id_is_imported(set_up, harne
     payment = ("--shop", shop, "--withdrawal", "w-1", "--seller", seller, "--destination", "d-1")
     assert set_up("recover", "import", "payout", *payment, *BY_TWO).exit_code == 0
     relay_since(harness, mark)
-    assert (available(harness, shop, seller), reported(set_up, bank)) == ([6_000], {})
+    assert available(harness, shop, seller) == [6_000]
+    assert reported(set_up, bank) == {}
     books_are_right(set_up)
 
 

@@ -30,7 +30,8 @@ def test_a_held_payment_is_shown_with_the_banks_code_until_it_settles(set_up, ha
         ("settled", None),
     ]
     shown = set_up("bank", "files", "show", file).out
-    assert (shown.count("held at the bank"), shown.count("RVNM")) == (1, 1)
+    assert shown.count("held at the bank") == 1
+    assert shown.count("RVNM") == 1
     with harness.engine.connect() as connection:
         traced = [
             find_files(connection, [f"{file}-{state}"], [])[0]["reason"] for state in ("pending", "settled")
@@ -62,7 +63,8 @@ def test_two_operators_cancel_a_held_payment_and_no_other(set_up, harness):
     cancel = ("bank", "files", "cancel", file, f"--payment={file}-held", "--evidence=letter", "--by=ada")
     for other in ("accepted", "paid"):
         refused = set_up(*cancel, f"--payment={file}-{other}", "--second-operator=grace")
-        assert (refused.exit_code, f"{other} is not a held payment" in refused.err) == (1, True)
+        assert refused.exit_code == 1
+        assert f"{other} is not a held payment" in refused.err
     assert states() == ["pending", "pending", "settled"]
     assert set_up(*cancel, "--second-operator=grace").exit_code == 0
     assert states() == ["rejected", "pending", "settled"]

@@ -37,9 +37,12 @@ def test_a_generated_key_is_printed_alone_and_only_its_public_half_is_stored(set
     ran = set_up(*ADD, shop, "--scope", "orders")
     key = parse_bearer_key(ran.out.strip())
     plant(ran.out.strip().removeprefix(f"hf_{shop}_"))
-    assert (ran.exit_code, key.shop_id, bytes(harness.value(STORED, shop=shop))) == (0, shop, key.public)
+    assert ran.exit_code == 0
+    assert key.shop_id == shop
+    assert bytes(harness.value(STORED, shop=shop)) == key.public
     [listed] = [one for one in set_up("shop", "key", "list", shop, "--json").json if one["is_bearer"]]
-    assert (listed["scopes"], listed["key_id"] in ran.err) == (["orders"], True)
+    assert listed["scopes"] == ["orders"]
+    assert listed["key_id"] in ran.err
     assert "API key" in set_up("shop", "key", "list", shop).out
     assert "shop_api_key_added" in str(actions_on(harness, shop))
 
@@ -57,12 +60,14 @@ def test_a_leaked_key_is_found_by_its_fingerprint(set_up, shop, tmp_path):
     for content, exit_code in (("A" * 43 + "=", 1), ("hunter2", 2)):
         file.write_text(content)
         ran = set_up(*listing, "--matching", str(file))
-        assert (ran.exit_code, content in ran.out + ran.err) == (exit_code, False)
+        assert ran.exit_code == exit_code
+        assert content not in ran.out + ran.err
 
 
 def test_no_key_is_printed_if_it_was_not_registered(set_up):
     ran = set_up(*ADD, "nobody", "--scope", "orders")
-    assert (ran.exit_code != 0, "hf_" in ran.out + ran.err) == (True, False)
+    assert ran.exit_code != 0
+    assert "hf_" not in ran.out + ran.err
 
 
 def test_the_client_generates_a_key_whose_public_half_an_operator_registers(set_up, harness, shop, tmp_path):
@@ -76,7 +81,8 @@ def test_the_client_generates_a_key_whose_public_half_an_operator_registers(set_
     ids = {
         set_up(*ADD, shop, "--scope", "orders", "--ed25519", public, "--json").json["key_id"] for _ in "12"
     }
-    assert (len(ids), bytes(harness.value(STORED, shop=shop))) == (1, key.public)
+    assert len(ids) == 1
+    assert bytes(harness.value(STORED, shop=shop)) == key.public
 
 
 @pytest.mark.parametrize(("first", "second"), [("key", "api-key"), ("api-key", "key")])
@@ -84,4 +90,5 @@ def test_a_key_is_either_a_signing_key_or_an_api_key(set_up, shop, first, second
     key = ("add", shop, "--scope", "orders", "--ed25519", a_public_key())
     assert set_up("shop", first, *key).exit_code == 0
     refused = set_up("shop", second, *key)
-    assert (refused.exit_code, "generate another one" in refused.err) == (1, True)
+    assert refused.exit_code == 1
+    assert "generate another one" in refused.err

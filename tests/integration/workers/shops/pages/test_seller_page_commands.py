@@ -32,10 +32,12 @@ def test_enabling_again_changes_only_the_name_and_disabling_ends_the_links(set_u
     token = add_link(harness, shop, "s-1")
     for _ in range(2):
         assert set_up(*ENABLE, shop, "--name", " Acmé <市场> ", *key).exit_code == 0
-    assert (active_scopes(set_up, shop), name_on_page(harness, token)) == ([["agent"]], "Acmé <市场>")
+    assert active_scopes(set_up, shop) == [["agent"]]
+    assert name_on_page(harness, token) == "Acmé <市场>"
     assert str(actions_on(harness, shop)).count("shop_page_enabled") == 2
     assert "is disabled" in set_up(*DISABLE, shop).out
-    assert (active_scopes(set_up, shop), name_on_page(harness, token)) == ([], None)
+    assert active_scopes(set_up, shop) == []
+    assert name_on_page(harness, token) is None
     assert "was not enabled" in set_up(*DISABLE, shop).out
 
 
@@ -51,7 +53,8 @@ def test_the_pages_key_gets_no_other_scope(set_up, shop):
     key = ("--ed25519", a_public_key())
     set_up(*ENABLE, shop, "--name", "Acme", *key)
     refused = set_up("shop", "key", "add", shop, "--scope", "sellers", *key)
-    assert (refused.exit_code, "its page's key" in refused.err) == (1, True)
+    assert refused.exit_code == 1
+    assert "its page's key" in refused.err
     assert set_up("shop", "key", "add", shop, "--scope", "agent", "--ed25519", a_public_key()).exit_code == 2
 
 
@@ -66,14 +69,16 @@ def test_the_pages_key_gets_no_other_scope(set_up, shop):
 )
 def test_a_bad_option_is_named(set_up, shop, options, error):
     refused = set_up(*ENABLE, shop, *options)
-    assert (refused.exit_code != 0, error in refused.err) == (True, True), refused.err
+    assert refused.exit_code != 0, refused.err
+    assert error in refused.err, refused.err
     assert active_scopes(set_up, shop) == []
 
 
 def test_the_page_cannot_be_enabled_while_the_previous_release_may_run(set_up, harness, shop):
     with unfinalized(harness.engine, "0084"):
         refused = set_up(*ENABLE, shop, "--name", "Acme", "--ed25519", a_public_key())
-    assert (refused.exit_code, "migrate --finalize" in refused.err) == (1, True)
+    assert refused.exit_code == 1
+    assert "migrate --finalize" in refused.err
 
 
 def test_scheduled_payouts_are_switched_on_and_off(set_up, shop):

@@ -204,7 +204,8 @@ def test_a_resolution_is_limited_to_what_is_held_or_for_a_card_to_the_split(name
     hold = a_hold(HoldState.FROZEN, amount=60_00, refunded=30_00)
     within, _ = decide_resolution([hold], {hold.hold_id}, named, {"s-1": limit})
     beyond, _ = decide_resolution([hold], {hold.hold_id}, named, {"s-1": limit + 1})
-    assert (reason_of(within), reason_of(beyond)) == (None, Reason.NOT_REFUNDABLE)
+    assert reason_of(within) is None
+    assert reason_of(beyond) == Reason.NOT_REFUNDABLE
 
 
 @pytest.mark.parametrize("named", [[], ["held", "refunded"]])
@@ -236,7 +237,9 @@ def test_a_part_that_is_less_than_was_asked_has_its_portion_of_the_fee():
 )
 def test_a_refund_after_release_comes_from_seller_and_fee_in_proportion(amount, from_seller, from_fee):
     part = late_refund(amount)
-    assert (part.seller_minor, part.fee_minor, part.is_late) == (from_seller, from_fee, True)
+    assert part.seller_minor == from_seller
+    assert part.fee_minor == from_fee
+    assert part.is_late is True
 
 
 @pytest.mark.parametrize(

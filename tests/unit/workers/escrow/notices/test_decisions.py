@@ -86,7 +86,8 @@ def test_the_latest_outcome_counts_in_any_order(notices, state):
 )  # fmt: skip
 def test_sellers_stay_until_others_are_named_and_their_shares_follow_the_amount(notices, shares, exposed):
     case = case_of(*notices)
-    assert (dict(case.shares), find_exposed_sellers(case, CART)) == (shares, set(exposed))
+    assert dict(case.shares) == shares
+    assert find_exposed_sellers(case, CART) == set(exposed)
 
 
 def totals(*, paid=100_00, declared=0, refunds=0, chargebacks=0, reimbursed=0):

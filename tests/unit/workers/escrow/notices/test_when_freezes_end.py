@@ -176,20 +176,20 @@ def test_with_all_its_lines_an_incident_freezes_nothing_and_kept_is_true(inciden
     if not is_alone:
         history.add("complaint refunded", "B", 20_00)
     totals = history.after()
-    assert (history.frozen(totals), history.kept(totals)) == (set(), history.has(totals))
+    assert history.frozen(totals) == set()
+    assert history.kept(totals) == history.has(totals)
 
 
 def test_both_stay_frozen_if_a_declared_chargeback_has_taken_the_other_sellers_line():
     history = History().add("complaint charged back", "A", 30_00).add("dashboard refund", "B", 20_00)
-    assert (history.frozen(history.after()), history.has(history.after())) == (
-        {"A", "B"},
-        {"A": 10_00, "B": 40_00},
-    )
+    assert history.frozen(history.after()) == {"A", "B"}
+    assert history.has(history.after()) == {"A": 10_00, "B": 40_00}
 
 
 def test_a_dispute_that_is_reversed_in_full_awaits_its_second_chargeback():
     history = History().add("second chargeback", "A", 60_00)
-    assert (history.frozen(history.after(2)), history.kept(history.after(2))) == ({"A"}, {"A": 0, "B": 40_00})
+    assert history.frozen(history.after(2)) == {"A"}
+    assert history.kept(history.after(2)) == {"A": 0, "B": 40_00}
 
 
 def test_a_full_reversal_is_not_taken_for_that_of_a_won_dispute_and_a_return():
@@ -199,7 +199,8 @@ def test_a_full_reversal_is_not_taken_for_that_of_a_won_dispute_and_a_return():
 
 def test_a_return_ends_no_freeze_if_it_may_be_another_sellers():
     history = History().add("partly returned", "A", 60_00, returned=20_00).add("lost", "B", 40_00)
-    assert (history.frozen(history.after()), history.kept(history.after())) == ({"B"}, {"A": 0, "B": 0})
+    assert history.frozen(history.after()) == {"B"}
+    assert history.kept(history.after()) == {"A": 0, "B": 0}
 
 
 @pytest.mark.parametrize("incident", ["requested refund", "requested refund without a notice"])
@@ -242,26 +243,31 @@ def test_a_resolutions_refund_does_not_pass_for_a_second_chargeback():
 
 def test_kept_counts_a_return_only_when_the_freeze_ends():
     history = History().add("requested refund", "B", 10_00).add("partly returned", "A", 60_00, returned=20_00)
-    assert (history.frozen(history.after(0, 2)), history.kept(history.after(0, 2))["A"]) == ({"A"}, 0)
-    assert (history.frozen(history.after()), history.kept(history.after())["A"]) == (set(), 20_00)
+    assert history.frozen(history.after(0, 2)) == {"A"}
+    assert history.kept(history.after(0, 2))["A"] == 0
+    assert history.frozen(history.after()) == set()
+    assert history.kept(history.after())["A"] == 20_00
 
 
 def test_a_return_counts_for_nothing_while_its_dispute_is_open():
     history = History().add("partly returned", "A", 60_00, returned=20_00)
     history.cases = [Case("case-0", CaseKind.DISPUTE, CaseOutcome.OPEN, 60_00, 0, (("A", 60_00),))]
-    assert (history.frozen(history.after()), history.kept(history.after())["A"]) == ({"A"}, 0)
+    assert history.frozen(history.after()) == {"A"}
+    assert history.kept(history.after())["A"] == 0
 
 
 def test_the_reversal_of_a_won_dispute_is_no_part_of_a_return():
     history = History().add("won", "A", 10_00).add("partly returned", "A", 50_00, returned=20_00)
-    assert (history.frozen(history.after()), history.kept(history.after())["A"]) == (set(), 30_00)
+    assert history.frozen(history.after()) == set()
+    assert history.kept(history.after())["A"] == 30_00
 
 
 def test_a_request_that_a_smaller_capture_has_paid_awaits_no_line():
     history = History().add("partly returned", "A", 60_00, returned=20_00)
     history.requested["B"] = 20_00
     totals = structs.replace(history.after(), paid_minor=80_00)
-    assert (history.frozen(totals), history.kept(totals)) == (set(), {"A": 20_00, "B": 20_00})
+    assert history.frozen(totals) == set()
+    assert history.kept(totals) == {"A": 20_00, "B": 20_00}
 
 
 def test_nobody_is_fully_charged_while_a_chargeback_is_missing():

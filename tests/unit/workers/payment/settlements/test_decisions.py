@@ -259,7 +259,8 @@ def test_a_chargeback_is_booked_first_and_does_not_wait_for_its_fee():
     new = card_order()
     old = paid_order()
     plan, _ = next_step([payment(100_00, order=new), chargeback(40_00, fee=15_00, order=old)], new, old)
-    assert (changed(plan), plan.fees) == ([old], [])
+    assert changed(plan) == [old]
+    assert plan.fees == []
 
 
 def test_a_deduction_beyond_its_order_waits_for_the_shop_and_then_frees_other_orders():
@@ -268,14 +269,17 @@ def test_a_deduction_beyond_its_order_waits_for_the_shop_and_then_frees_other_or
     lines = [payment(100_00, order=new), chargeback(100_00, order=old)]
     assert not next_step(lines, new, old, deposit=29_99)[0]
     plan, cover = next_step(lines, new, old, deposit=30_00)
-    assert (changed(plan), cover) == ([old, new], Cover(0, 0, 0))
+    assert changed(plan) == [old, new]
+    assert cover == Cover(0, 0, 0)
 
 
 def test_each_fee_of_an_order_with_a_chargeback_is_charged_once():
     order = card_order()
     disputed = chargeback(40_00, fee=15_00, order=order)
     plan, cover = next_step([payment(100_00, fee=2_00, order=order), disputed], order, deposit=20_00)
-    assert (changed(plan), plan.fees, cover) == ([order], [disputed], Cover(0, 3_00, 3_00))
+    assert changed(plan) == [order]
+    assert plan.fees == [disputed]
+    assert cover == Cover(0, 3_00, 3_00)
 
 
 def test_a_returned_fee_pays_for_another_fee():
@@ -283,7 +287,9 @@ def test_a_returned_fee_pays_for_another_fee():
     returned = refund(30_00, fee=-1_00, state=LineState.APPLIED)
     order = card_order()
     plan, cover = next_step([charged, returned, payment(100_00, order=order)], order, deposit=14_00)
-    assert (plan.fees, changed(plan), cover) == ([returned, charged], [order], Cover(0, 0, 0))
+    assert plan.fees == [returned, charged]
+    assert changed(plan) == [order]
+    assert cover == Cover(0, 0, 0)
 
 
 @pytest.mark.parametrize(
@@ -300,7 +306,8 @@ def test_a_returned_fee_pays_for_another_fee():
 def test_reserves_and_the_shops_lines_change_its_deposit_of_ten(lines, balance, payable):
     order = card_order()
     plan, cover = next_step([*lines, payment(100_00, order=order)], order, deposit=10_00)
-    assert (len(plan.of_shop), changed(plan)) == (len(lines), [order])
+    assert len(plan.of_shop) == len(lines)
+    assert changed(plan) == [order]
     assert cover == Cover(0, balance, payable)
 
 
@@ -314,7 +321,9 @@ def test_the_deposit_covers_a_refund_in_review(deposit, is_funded):
     order = card_order()
     unknown = refund(7_00)
     plan, _ = next_step([payment(100_00, order=order), unknown], order, deposit=deposit)
-    assert (plan.to_review, plan.to_suspense, bool(plan.orders)) == ([unknown], [], is_funded)
+    assert plan.to_review == [unknown]
+    assert plan.to_suspense == []
+    assert bool(plan.orders) == is_funded
 
 
 def test_a_positive_line_that_matches_no_order_goes_to_suspense_and_stops_only_itself():
@@ -325,7 +334,8 @@ def test_a_positive_line_that_matches_no_order_goes_to_suspense_and_stops_only_i
     plan, cover = next_step([*unknown, first, second], order)
     assert plan.to_review == plan.to_suspense == [*unknown, second]
     assert plan.reasons == {second.line_key: "the order is paid without this payment"}
-    assert (changed(plan), cover) == ([order], Cover(0, 0, 0))
+    assert changed(plan) == [order]
+    assert cover == Cover(0, 0, 0)
 
 
 @pytest.mark.parametrize(
@@ -369,7 +379,8 @@ def test_a_step_can_be_limited_to_some_orders():
     plan, cover = next_step(
         [payment(100_00, order=one) for one in orders], *orders, only={orders[1].payment_id}
     )
-    assert (changed(plan), cover.clearing_minor) == (orders[1:], 100_00)
+    assert changed(plan) == orders[1:]
+    assert cover.clearing_minor == 100_00
 
 
 @pytest.mark.parametrize(("new_order", "kind"), [(card_order, payment), (paid_order, chargeback)])

@@ -80,7 +80,8 @@ def test_sellers_bear_the_larger_of_declared_and_deducted_in_any_order(declared,
     for arrival in itertools.permutations([payment(100_00), *lines]):
         for reports in ([arrival], [[line] for line in arrival]):
             order, review = apply(card_order(declared=declared), *reports)
-            assert (balances(order), review) == (expected, [])
+            assert balances(order) == expected
+            assert review == []
 
 
 @pytest.mark.parametrize(
@@ -100,7 +101,8 @@ def test_sellers_bear_the_larger_of_declared_and_deducted_in_any_order(declared,
 def test_a_missing_part_counts_as_deducted_and_a_surplus_is_the_buyers(declared, lines, expected):
     for arrival in itertools.permutations(lines):
         order, review = apply(card_order(declared=declared), *([line] for line in arrival))
-        assert (balances(order), review) == (expected, [])
+        assert balances(order) == expected
+        assert review == []
 
 
 def split(kind, total):
@@ -120,7 +122,8 @@ def split(kind, total):
 )
 def test_any_split_in_any_order_gives_the_same_balances(lines):
     order, review = apply(card_order(declared=30_00), *([line] for line in lines))
-    assert (balances(order), review) == (Balances(sellers=30_00), [])
+    assert balances(order) == Balances(sellers=30_00)
+    assert review == []
 
 
 @pytest.mark.parametrize(
@@ -175,7 +178,9 @@ def test_lines_that_cancel_out_need_no_review_and_fund_nothing(order):
 
 def test_a_reversed_capture_unfunds_the_order_and_the_rest_can_be_refunded():
     order, review = apply(paid_order(), [capture_reversal(40_00)])
-    assert (order.is_paid, order.position, review) == (False, Position(rest_minor=60_00), [])
+    assert order.is_paid is False
+    assert order.position == Position(rest_minor=60_00)
+    assert review == []
     order, review = apply(order, [refund(25_00)])
     assert (order.position, review) == (Position(rest_minor=35_00), [])
 
@@ -209,7 +214,8 @@ def test_reversals_total_at_most_the_lines_that_they_reverse(original, reversal)
 def test_a_reversal_of_another_kind_stops_only_itself():
     wrong = chargeback_reversal(30_00)
     order, review = apply(card_order(), [wrong, refund(30_00), payment(100_00)])
-    assert (balances(order), review) == (Balances(sellers=70_00), [wrong])
+    assert balances(order) == Balances(sellers=70_00)
+    assert review == [wrong]
 
 
 @pytest.mark.parametrize(
@@ -261,7 +267,8 @@ def test_sellers_do_not_pay_twice_for_a_refund_that_the_shop_paid_another_way(
     paid, declared, line, needs_review, sellers_keep
 ):
     order, review = apply(card_order(payment(paid), declared=declared, reimbursed=30_00), [line])
-    assert (bool(review), balances(order).sellers) == (needs_review, sellers_keep)
+    assert bool(review) == needs_review
+    assert balances(order).sellers == sellers_keep
 
 
 # --- refunds and chargebacks ---
@@ -286,7 +293,8 @@ def test_a_paid_orders_chargeback_is_what_no_request_explains(order, is_paid, ch
 def test_a_short_payment_is_not_paid_until_the_refund_that_completes_it_is_booked():
     short = paid_order(capture_reversal(40_00))
     order = structs.replace(short, totals=structs.replace(short.totals, declared_minor=40_00))
-    assert (order.is_paid, order.chargeback_minor) == (False, 0)
+    assert order.is_paid is False
+    assert order.chargeback_minor == 0
 
 
 @pytest.mark.parametrize(

@@ -22,7 +22,8 @@ SHOP = PayoutTerms(minimum_minor=1_000, holdback_minor=5_000, share=Share(bps=1_
 )
 def test_a_seller_can_withdraw_what_exceeds_the_holdback(terms, released, available, held_back, withdrawable):
     conditions = Conditions(holdback_minor=compute_holdback(terms, released))
-    assert (conditions.held_back(available), conditions.withdrawable(available)) == (held_back, withdrawable)
+    assert conditions.held_back(available) == held_back
+    assert conditions.withdrawable(available) == withdrawable
 
 
 def test_a_sellers_own_values_replace_the_shops_even_if_they_are_zero():

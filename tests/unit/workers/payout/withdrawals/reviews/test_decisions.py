@@ -92,7 +92,8 @@ def test_every_cause_arises_has_a_message_and_survives_the_action_log():
     assert {*FACTS, *STORED, "shared_account"} == set(Cause)
     for cause in Cause:
         for warning in (ReviewWarning(cause), ReviewWarning(cause, "a (b), c")):
-            assert (ReviewWarning.from_label(warning.label), bool(warning.message)) == (warning, True)
+            assert ReviewWarning.from_label(warning.label) == warning
+            assert warning.message
 
 
 @pytest.mark.parametrize("cause", ["reset_requested", "password_reset", "key_revoked"])
