@@ -22,9 +22,20 @@ from workers.relay.sealed_messages import SealedBodies
 
 # Their keys could be copied, but they hold logins, or rows that are deleted within days.
 _NOT_HISTORY = {
-    *("operators", "sender_keys", "webhook_secrets", "proven_marks", "outbox", "high_water_marks"),
-    *("consumer_leases", "probe_reports", "webhook_processes", "trace_contexts", "deferred_commands"),
-    *("webhook_deliveries", "pending_events", "asked_again"),
+    "operators",
+    "sender_keys",
+    "webhook_secrets",
+    "proven_marks",
+    "outbox",
+    "high_water_marks",
+    "consumer_leases",
+    "probe_reports",
+    "webhook_processes",
+    "trace_contexts",
+    "deferred_commands",
+    "webhook_deliveries",
+    "pending_events",
+    "asked_again",
 }
 _TEXT_ID = re.compile(r"(.*_)?(id|line|reference|of)|reference_key|takes_back|file|sha256")
 _LASTING_IDS = {"shop_id", "seller_id", "bank_id", "destination_id", "key_id"}

@@ -35,8 +35,13 @@ POOLS = tuple(name for name, process in PROCESSES.items() if not process.optiona
 _SETTINGS = {
     f"HOLDFAST_{name}"
     for name in (
-        *("BROKER_URL", "DATABASE_URL", "BANK_URL", "ENCRYPTION_KEY", "PASSWORD_PEPPERS"),
-        *("LOG_FORMAT", "PROTECTION_DAY_SECONDS"),
+        "BROKER_URL",
+        "DATABASE_URL",
+        "BANK_URL",
+        "ENCRYPTION_KEY",
+        "PASSWORD_PEPPERS",
+        "LOG_FORMAT",
+        "PROTECTION_DAY_SECONDS",
     )
 }
 

@@ -135,9 +135,13 @@ class PatroniCluster:
         clients, peers = (f"http://{LOOPBACK}:{self._ports[name]}" for name in ("etcd", "etcd-peer"))
         start_background(
             [
-                *(_program("etcd"), "--name=etcd", f"--data-dir={self._folder / 'etcd'}"),
-                *(f"--listen-client-urls={clients}", f"--advertise-client-urls={clients}"),
-                *(f"--listen-peer-urls={peers}", f"--initial-advertise-peer-urls={peers}"),
+                _program("etcd"),
+                "--name=etcd",
+                f"--data-dir={self._folder / 'etcd'}",
+                f"--listen-client-urls={clients}",
+                f"--advertise-client-urls={clients}",
+                f"--listen-peer-urls={peers}",
+                f"--initial-advertise-peer-urls={peers}",
                 f"--initial-cluster=etcd={peers}",
             ],
             record=self._folder / "etcd.pid.json",

@@ -39,8 +39,13 @@ FOR_ADMINISTRATORS = {
 ONLY_BY_HAND = {TaskKind.PAYMENTS_TO_TAKE}
 # One screen of each layout, and a form with each kind of field.
 SCREENS = (
-    *("to-do-complete-failed-refunds", "to-do-ask-shops-for-a-deposit", "confirm-suspense-split"),
-    *("form-dispute-resolve", "form-withdrawal-resolve", "form-suspense-split", "form-provider-resolve"),
+    "to-do-complete-failed-refunds",
+    "to-do-ask-shops-for-a-deposit",
+    "confirm-suspense-split",
+    "form-dispute-resolve",
+    "form-withdrawal-resolve",
+    "form-suspense-split",
+    "form-provider-resolve",
     "to-do-check-payments-to-other-accounts",
 )
 

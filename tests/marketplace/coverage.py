@@ -31,11 +31,26 @@ REQUIRED_RETURNS = set(
 
 # The notices that Holdfast must have accepted: each state of a case, and each way in which one can come.
 REQUIRED_NOTICES = {
-    *("refund refunded", "refund failed", "inquiry open", "inquiry ended"),
-    *("dispute open", "dispute ended", "dispute lost", "dispute won"),
-    *("late", "repeated", "out of order", "after a missing one", "during a suspension"),
-    *("before its order", "without an order", "before the release", "after the release"),
-    *("for no seller", "naming nobody", "beside another case"),
+    "refund refunded",
+    "refund failed",
+    "inquiry open",
+    "inquiry ended",
+    "dispute open",
+    "dispute ended",
+    "dispute lost",
+    "dispute won",
+    "late",
+    "repeated",
+    "out of order",
+    "after a missing one",
+    "during a suspension",
+    "before its order",
+    "without an order",
+    "before the release",
+    "after the release",
+    "for no seller",
+    "naming nobody",
+    "beside another case",
 }
 
 

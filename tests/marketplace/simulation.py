@@ -18,14 +18,16 @@ from tests.workflow_support.memory_folders import link_into_memory
 
 _ONCE_PER_SHOP = ("first deposit", "closing deposit", "closing", "repayment of a debt", "buffer", "moving in")
 _INCOMING_MONEY = (
-    *(
-        "overpayment",
-        "duplicate payment",
-        "payment in parts",
-        "payment of a cancelled order",
-        "bounced return",
-    ),
-    *("short payment", "missing reference", "one transfer for two orders", "recall", "unpaid order"),
+    "overpayment",
+    "duplicate payment",
+    "payment in parts",
+    "payment of a cancelled order",
+    "bounced return",
+    "short payment",
+    "missing reference",
+    "one transfer for two orders",
+    "recall",
+    "unpaid order",
 )
 _MOST_FOR_INCOMING_MONEY = 5
 _STORIES_SHOWN = 5

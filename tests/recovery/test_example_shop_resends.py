@@ -28,10 +28,23 @@ def create_shop(system, api, folder):
     shop = ExampleShop(folder, "acme", port)
     public_key = shop.run_module("holdfast_client", "keygen", "--bearer", "acme").stdout.strip()
     system.holdfast(
-        *("shop", "create", "acme", "--ed25519", public_key, "--api-url", api.url),
-        *("--webhook-url", f"http://127.0.0.1:{port}/webhooks/holdfast"),
-        *("--protection-days", "3", "--fee-bps", "1000", "--unpaid-days", "0"),
-        *("--out", str(folder / "acme.holdfast.json")),
+        "shop",
+        "create",
+        "acme",
+        "--ed25519",
+        public_key,
+        "--api-url",
+        api.url,
+        "--webhook-url",
+        f"http://127.0.0.1:{port}/webhooks/holdfast",
+        "--protection-days",
+        "3",
+        "--fee-bps",
+        "1000",
+        "--unpaid-days",
+        "0",
+        "--out",
+        str(folder / "acme.holdfast.json"),
     )
     return shop
 

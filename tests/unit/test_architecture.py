@@ -28,7 +28,11 @@ FOREIGN_WRITES = [
     "infra/postgres/write_probe.py writes operator_actions",
 ]
 MAY_HAVE_SQL = (
-    *("*/store.py", "*_store.py", "accounting/audit/*", "workers/query/*", "infra/*"),
+    "*/store.py",
+    "*_store.py",
+    "accounting/audit/*",
+    "workers/query/*",
+    "infra/*",
     "accounting/derived_ids.py",  # fragments for stores and the audit; it runs none
     "accounting/journal/*",  # the ledger's store
     "banks/iso20022/*",  # the connector, with a schema of its own

@@ -51,8 +51,11 @@ def test_wheel_has_every_file_of_its_packages(files):
 
 def test_wheel_has_the_released_forwarders(files):
     assert files >= {
-        *("ops/approvals/worker.py", "ops/cli.py", "ops/demo.py"),
-        *("infra/local/__main__.py", "infra/local/bank.py"),
+        "ops/approvals/worker.py",
+        "ops/cli.py",
+        "ops/demo.py",
+        "infra/local/__main__.py",
+        "infra/local/bank.py",
     }
     assert {name.split("/")[0] for name in files} == PACKAGES | {"ops"}
 

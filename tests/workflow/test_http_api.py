@@ -168,8 +168,11 @@ def test_only_a_stored_answer_is_marked_as_replayed(shop):
     requests = [(order, key), (order, key), (order, fresh("e")), (other, key), (other, key)]
     responses = [shop.post("order.paid", *request) for request in requests]
     assert [(one.status_code, one.headers.get("idempotent-replayed")) for one in responses] == [
-        *((200, None), (200, "true"), (200, "true")),
-        *((422, None), (422, "true")),
+        (200, None),
+        (200, "true"),
+        (200, "true"),
+        (422, None),
+        (422, "true"),
     ]
 
 

@@ -67,7 +67,8 @@ def test_the_typescript_shop_compiles_strictly_and_goes_from_order_to_payout(sys
     endpoint = ("--url", f"http://127.0.0.1:{port}/", "--secret-file", str(secret))
     system.holdfast("shop", "webhook", "set", shop, *endpoint)
     printed = run(
-        *("node", "dist/shop.js"),
+        "node",
+        "dist/shop.js",
         folder=folder,
         SHOP_API_URL=api.url,
         SHOP_API_KEY=add_api_key(system, shop)[1],

@@ -70,16 +70,22 @@ def test_generated_requests_get_documented_responses(system, api, tmp_path):
     # And some that do not fit are accepted, such as `null` or an integer as an id: see test_lenient_requests.
     checks = ("--checks", "all", "--exclude-checks", "positive_data_acceptance,negative_data_rejection")
     printed = run(
-        *("schemathesis", "run", f"{api.url}/v1/openapi.json", "--url", api.url, *checks),
-        *(
-            "--header",
-            f"Authorization: Bearer {shop.key}",
-            "--phases",
-            "examples,fuzzing",
-            "--max-examples",
-            "4",
-        ),
-        *("--generation-deterministic", "--suppress-health-check", "all", "--no-shrink"),
+        "schemathesis",
+        "run",
+        f"{api.url}/v1/openapi.json",
+        "--url",
+        api.url,
+        *checks,
+        "--header",
+        f"Authorization: Bearer {shop.key}",
+        "--phases",
+        "examples,fuzzing",
+        "--max-examples",
+        "4",
+        "--generation-deterministic",
+        "--suppress-health-check",
+        "all",
+        "--no-shrink",
         folder=tmp_path,
     )
     assert re.search(r"Tested: [34]\d", printed), printed

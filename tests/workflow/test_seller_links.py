@@ -153,8 +153,14 @@ def test_the_pages_key_enrols_only_a_seller_with_a_link(shop):
 def test_the_pages_key_signs_no_other_type_and_none_of_the_shops_ids(system, api, shop):
     token_of(ask(shop.http, "s-1"))
     of_the_page = {
-        *("seller.enrolled", "seller.password_changed", "seller.destination_removed", "withdrawal.requested"),
-        *("seller.schedule_set", "seller.schedule_cancelled", "seller.reset_requested", "seller.passkey_set"),
+        "seller.enrolled",
+        "seller.password_changed",
+        "seller.destination_removed",
+        "withdrawal.requested",
+        "seller.schedule_set",
+        "seller.schedule_cancelled",
+        "seller.reset_requested",
+        "seller.passkey_set",
     }
     others = [type_ for type_, model in INBOUND.items() if model.SCOPE and type_ not in of_the_page]
     messages = [by_page(shop, type_, EXAMPLES[type_]) for type_ in others]

@@ -139,8 +139,10 @@ class Connector:
         """Move the times that retention reads into the past."""
         self.progress = None
         for table, column in (
-            *(("lines", "told_at"), ("received_files", "received_at")),
-            *(("payment_files", "execution_day"), ("breakdowns", "read_at")),
+            ("lines", "told_at"),
+            ("received_files", "received_at"),
+            ("payment_files", "execution_day"),
+            ("breakdowns", "read_at"),
         ):
             self.execute(f"UPDATE connector.{table} SET {column} = {column} - interval '{days} days'")
 

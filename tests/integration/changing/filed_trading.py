@@ -439,8 +439,19 @@ def statements(market):
 
 
 STORIES = (
-    *(sales_and_payouts, refunds, recalls, short_payments, suspense, company_money, debts),
-    *(payouts_without_an_answer, shop_payouts, moving_in, card_settlements, card_refunds, chargebacks),
+    sales_and_payouts,
+    refunds,
+    recalls,
+    short_payments,
+    suspense,
+    company_money,
+    debts,
+    payouts_without_an_answer,
+    shop_payouts,
+    moving_in,
+    card_settlements,
+    card_refunds,
+    chargebacks,
 )
 
 

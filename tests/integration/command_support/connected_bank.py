@@ -62,7 +62,8 @@ class Bank:
             self.balance = opening + (amount if day == last else 0)
             files[f"{day}.xml"] = iso.statement(
                 [entry] if day == last else [],
-                *(major(opening), major(self.balance)),
+                major(opening),
+                major(self.balance),
                 day=day,
                 sequence=self.days,
                 message_id=f"M-{self.days}",

@@ -24,7 +24,10 @@ def kept(cases, *, refunds=0, chargebacks=0, declared=None, surplus=0):
     rooms = {id_: minor - (declared or {}).get(id_, 0) for id_, minor in SPLITS.items()}
     amount = sum(SPLITS.values())
     totals = Totals(
-        *(amount, amount + surplus, amount - sum(rooms.values()), refunds + chargebacks),
+        amount,
+        amount + surplus,
+        amount - sum(rooms.values()),
+        refunds + chargebacks,
         shares=tuple(Share(id_, room, 0, 0) for id_, room in rooms.items()),
         charged_back_minor=chargebacks,
         cases=tuple(cases),

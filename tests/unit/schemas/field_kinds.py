@@ -288,8 +288,15 @@ TABLE: dict[str, dict[str, Kind]] = {
         "return_url": Kind(
             accepted=("https://a.example", "http://[::1]:8000/a?b=c#d", "https://a.example/" + "x" * 2030),
             refused=(
-                *(*NOT_TEXT, *CONTROLS, "", "javascript:alert(1)", "//a.example", "https://"),
-                *("https://a.example@b.example", "https://a.example/a b", "https://a.example/" + "x" * 2031),
+                *NOT_TEXT,
+                *CONTROLS,
+                "",
+                "javascript:alert(1)",
+                "//a.example",
+                "https://",
+                "https://a.example@b.example",
+                "https://a.example/a b",
+                "https://a.example/" + "x" * 2031,
             ),
         ),
         "locale": Kind(

@@ -23,8 +23,12 @@ def test_a_row_says_what_a_system_has_and_how_each_step_ended() -> None:
     assert is_green(row)
     assert list(row.values()) == [
         "Debian 12, without root",
-        *("3.14.8", "4.3.6", "18"),
-        *("passed", "passed", "not run"),
+        "3.14.8",
+        "4.3.6",
+        "18",
+        "passed",
+        "passed",
+        "not run",
         "2026-12-22",
     ]
 

@@ -131,7 +131,9 @@ def freezes_of(harness, shop):
         data = harness.value("SELECT min(CAST(data AS text)) FROM events WHERE event_id = :id", id=event)
         found.append(
             (
-                *(row.reason, row.is_silent, row.ended_at is None),
+                row.reason,
+                row.is_silent,
+                row.ended_at is None,
                 data and re.sub(r'"sequence":\d{16}', '"sequence":1', data),
                 harness.value("SELECT count(*) FROM outbox WHERE :id = ANY(event_ids)", id=event),
                 *harness.execute(

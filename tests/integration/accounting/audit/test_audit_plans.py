@@ -15,8 +15,19 @@ from infra.postgres.lookups import FENCE
 
 # They grow with shops, operators and incidents, or are trimmed; they do not grow with trade.
 SMALL = {
-    *("deployment", "shops", "seal", "chain_progress", "operators", "providers", "payout_pauses"),
-    *("replays", "forgotten", "outages", "release_pauses", "high_water_marks", "full_queues"),
+    "deployment",
+    "shops",
+    "seal",
+    "chain_progress",
+    "operators",
+    "providers",
+    "payout_pauses",
+    "replays",
+    "forgotten",
+    "outages",
+    "release_pauses",
+    "high_water_marks",
+    "full_queues",
 }
 # Read once into a short list, which is then searched for each row.
 SHORT_LISTS = {

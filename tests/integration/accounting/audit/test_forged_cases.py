@@ -135,16 +135,21 @@ FORGERIES = {
     **{
         f"notice {change}": (_notice(change), SIGNED, "")
         for change in (
-            *("provider = 'other'", "provider_reference = 'other'", "case_id = 'other'", "kind = 'inquiry'"),
-            *(
-                "outcome = 'won'",
-                "amount_minor = 1",
-                "currency = 'XTS'",
-                "shop_id = 'other'",
-                "shares = NULL",
-            ),
-            *("occurred_at = occurred_at + interval '1 microsecond'", "sent_at = now()", "order_id = 'won'"),
-            *("event_id = 'other'", "content_hash = ''", "notice_key = gen_random_uuid()"),
+            "provider = 'other'",
+            "provider_reference = 'other'",
+            "case_id = 'other'",
+            "kind = 'inquiry'",
+            "outcome = 'won'",
+            "amount_minor = 1",
+            "currency = 'XTS'",
+            "shop_id = 'other'",
+            "shares = NULL",
+            "occurred_at = occurred_at + interval '1 microsecond'",
+            "sent_at = now()",
+            "order_id = 'won'",
+            "event_id = 'other'",
+            "content_hash = ''",
+            "notice_key = gen_random_uuid()",
             """shares = '[{"seller_id": "b", "amount": 6000}]'""",
         )
     },
@@ -160,7 +165,8 @@ FORGERIES = {
     "booked amount": (_case("lost", '{"amount_minor": 0}', _BOOKED), CASES, "/lost"),
     "booked amount of an assigned case": (
         _case("assigned", '{"amount_minor": 1}', _BOOKED),
-        *(CASES, "/assigned"),
+        CASES,
+        "/assigned",
     ),
     "booked outcome while waiting": (_case("waits", '{"outcome": "won"}', _BOOKED), CASES, "/waits"),
     "booked sellers while waiting": (_case("waits", '{"shares": [["c", 1]]}', _BOOKED), CASES, "/waits"),
@@ -168,19 +174,22 @@ FORGERIES = {
     "case erased": (f"{_ERASED} WHERE loss_id = 'open'", CASES, "/open"),
     "case erased under a later assignment": (
         f"{_ERASED}, assigned_at = now() + interval '2 minutes' WHERE loss_id = 'assigned'",
-        *(CASES, "/assigned"),
+        CASES,
+        "/assigned",
     ),
     "case invented": (
         """INSERT INTO losses (shop_id, order_id, loss_id, card_case, booked_card_case)
            SELECT shop_id, 'won', loss_id, card_case, card_case FROM losses WHERE loss_id = 'lost'""",
-        *(CASES, "/won/lost"),
+        CASES,
+        "/won/lost",
     ),
     "loss borne by another seller": (_case("lost", _OF_A), LOSSES, "/lost"),
     "freeze without a notice": ("UPDATE disputes SET event_id = 'x' WHERE case_id = 'open'", EFFECTS, ""),
     "freeze of another order": ("UPDATE disputes SET order_id = 'won' WHERE case_id = 'open'", EFFECTS, ""),
     "freeze without its event": (
         "UPDATE disputes SET dispute_id = 'open~12345678' WHERE case_id = 'open'",
-        *("every_fact_has_its_event", ""),
+        "every_fact_has_its_event",
+        "",
     ),
     "dispute made a freeze": (
         "UPDATE disputes SET case_id = 'began' WHERE order_id = 'began'",
@@ -194,7 +203,8 @@ FORGERIES = {
     "freeze ended and released": (f"{_end('open')}; {_RELEASED} WHERE order_id = 'open'", FREEZES, ""),
     "dispute ended as a freeze": (
         f"{_ENDED} WHERE dispute_id = 'began-1'",
-        *("lines_come_from_banks", "/began-1"),
+        "lines_come_from_banks",
+        "/began-1",
     ),
 }
 

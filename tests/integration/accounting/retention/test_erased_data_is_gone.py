@@ -204,7 +204,10 @@ def sell_and_withdraw(at: Installation, clock, harness: Harness):
         # The bank collects it.
         path.unlink()
     debit = iso.Entry(
-        *("100.00", "DBIT", transfer.end_to_end_id, [f"Payout to {PAID['holder_name']}"]),
+        "100.00",
+        "DBIT",
+        transfer.end_to_end_id,
+        [f"Payout to {PAID['holder_name']}"],
         code="PMNT/ICDT/ESCT",
         payer="",
         payee=PAID["iban"],

@@ -59,10 +59,27 @@ _SETTINGS = {
     "HOLDFAST_RETAIN_PASSWORD_ATTEMPTS_DAYS": "30",
 }
 _EFFECTS = (
-    *("postings", "payments", "holds", "bank_credits", "bank_debits", "bank_statements", "disputes"),
-    *("refunds", "withdrawals", "transfers", "sellers", "destinations", "password_attempts", "settlements"),
-    *("settlement_lines", "available_balances", "recorded_messages", "payout_schedules", "losses"),
-    *("seller_credits", "card_notices"),
+    "postings",
+    "payments",
+    "holds",
+    "bank_credits",
+    "bank_debits",
+    "bank_statements",
+    "disputes",
+    "refunds",
+    "withdrawals",
+    "transfers",
+    "sellers",
+    "destinations",
+    "password_attempts",
+    "settlements",
+    "settlement_lines",
+    "available_balances",
+    "recorded_messages",
+    "payout_schedules",
+    "losses",
+    "seller_credits",
+    "card_notices",
 )
 
 

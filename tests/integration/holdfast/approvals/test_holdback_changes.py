@@ -48,13 +48,26 @@ def limits(staff):
 def test_no_single_operator_lowers_a_holdback(staff, limits):
     before = staff.harness.execute("SELECT * FROM withdrawal_terms")
     for options in (
-        *("--holdback 999", "--holdback none", "--holdback-bps 499", "--holdback-bps 0", "--minimum 49"),
-        *("--holdback-bps none", "--holdback-days 29", "--holdback-days none"),
-        *("--holdback-bps 10000 --holdback-days 29", "--holdback 5000 --holdback-bps 1"),
-        *("s-1 --holdback 1500", "s-1 --holdback none", "s-1 --holdback-bps none"),
-        *("s-2 --holdback 0", "s-2 --holdback-days 1"),
+        "--holdback 999",
+        "--holdback none",
+        "--holdback-bps 499",
+        "--holdback-bps 0",
+        "--minimum 49",
+        "--holdback-bps none",
+        "--holdback-days 29",
+        "--holdback-days none",
+        "--holdback-bps 10000 --holdback-days 29",
+        "--holdback 5000 --holdback-bps 1",
+        "s-1 --holdback 1500",
+        "s-1 --holdback none",
+        "s-1 --holdback-bps none",
+        "s-2 --holdback 0",
+        "s-2 --holdback-days 1",
         # A seller's own value would escape the next increase of the shop's.
-        *("s-2 --holdback 1000", "s-2 --holdback-bps 500", "s-2 --holdback 1001", "s-2 --holdback-bps 501"),
+        "s-2 --holdback 1000",
+        "s-2 --holdback-bps 500",
+        "s-2 --holdback 1001",
+        "s-2 --holdback-bps 501",
         "--holdback 5000 --per-day 1",
     ):
         staff.propose(staff.ada, *limits.words(options))

@@ -310,9 +310,17 @@ def test_text_from_outside_stays_text(office, ada):
             f"/{what}?shop=lantern&id={escaped}"
             for what in ("order", "seller", "seller/statement", "withdrawal")
         ),
-        *(f"/search?q={escaped}", f"/entry?bank=sim&id={escaped}", f"/suspense?id={escaped}", "/approvals"),
-        *("/quarantine", f"/quarantine/message?id={message}", str(proposed.url), "/activity", "/bank"),
-        *(f"/activity?operator={escaped}", f"/actions/match?bank=sim&entry={escaped}&order={escaped}"),
+        f"/search?q={escaped}",
+        f"/entry?bank=sim&id={escaped}",
+        f"/suspense?id={escaped}",
+        "/approvals",
+        "/quarantine",
+        f"/quarantine/message?id={message}",
+        str(proposed.url),
+        "/activity",
+        "/bank",
+        f"/activity?operator={escaped}",
+        f"/actions/match?bank=sim&entry={escaped}&order={escaped}",
     ):
         response = ada.get(path)
         page = response.text

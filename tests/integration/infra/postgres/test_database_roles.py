@@ -101,15 +101,18 @@ def test_every_table_has_a_line_and_every_line_a_table() -> None:
     views |= {"signing_keys", "sealing_keys", "unproven_losses", "unverified_payees"}
     assert listed == {*metadata.tables, "alembic_version", *views}
     only_operators = {
-        *(
-            "operator_actions",
-            "release_pauses",
-            "shop_payouts",
-            "seller_payouts",
-            "entries",
-            "balance_lines",
-        ),
-        *("operators", "proposals", "bounds", "bound_uses", "proven_marks", "audit_failures"),
+        "operator_actions",
+        "release_pauses",
+        "shop_payouts",
+        "seller_payouts",
+        "entries",
+        "balance_lines",
+        "operators",
+        "proposals",
+        "bounds",
+        "bound_uses",
+        "proven_marks",
+        "audit_failures",
     }
     only_operators |= {"seller_payouts", "transfer_reviews"}
     assert {*metadata.tables} - used <= only_operators, "a table that no worker may use: name it here"

@@ -95,7 +95,15 @@ class Market:
 
     def pay_shop(self):
         self.run(
-            *("shop", "destination", "add", self.shop, "main", "--file", "-", "--why", "to repay us"),
+            "shop",
+            "destination",
+            "add",
+            self.shop,
+            "main",
+            "--file",
+            "-",
+            "--why",
+            "to repay us",
             stdin=json.dumps(DESTINATION),
         )
         payout = ("--from", "recovered", "--amount", f"200.00 {self.currency}", "--to", "main")

@@ -35,7 +35,10 @@ def order(harness, ingress):
 
 def received(queue, message):
     return delivery_from_wire(
-        *(queue, message.exchange, message.routing_key, message.body),
+        queue,
+        message.exchange,
+        message.routing_key,
+        message.body,
         content_type=message.content_type,
         type_=message.type,
         headers=message.headers,

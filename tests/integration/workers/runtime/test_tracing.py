@@ -169,16 +169,25 @@ def test_one_trace_leads_from_the_shops_message_to_the_payout(traced: TracedSyst
     spans = traced.trace(trace_id, until=["publish payout.settled", "receive submit_transfer"])
     names = [span.name for span in spans]
     for name in (
-        *("receive order.paid", "verify", "decide receive_orders", "database COMMIT", "publish hold_funds"),
-        *("receive hold_funds", "decide hold_funds", "publish order.held", "publish release_hold"),
-        *("receive release_hold", "decide release_hold", "publish hold.released"),
-        *("receive withdrawal.requested", "receive check_password", "check password"),
-        *(
-            "publish withdrawal.accepted",
-            "receive submit_transfer",
-            "bank transfer",
-            "publish payout.settled",
-        ),
+        "receive order.paid",
+        "verify",
+        "decide receive_orders",
+        "database COMMIT",
+        "publish hold_funds",
+        "receive hold_funds",
+        "decide hold_funds",
+        "publish order.held",
+        "publish release_hold",
+        "receive release_hold",
+        "decide release_hold",
+        "publish hold.released",
+        "receive withdrawal.requested",
+        "receive check_password",
+        "check password",
+        "publish withdrawal.accepted",
+        "receive submit_transfer",
+        "bank transfer",
+        "publish payout.settled",
     ):
         assert name in names, name
     assert any(name.startswith("database INSERT payments") for name in names)

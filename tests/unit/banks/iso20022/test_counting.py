@@ -17,8 +17,17 @@ def book(files):
     for number, pages in enumerate(files):
         extracts += [
             Extract(
-                *(f"file-{number}", position, str(page.number), page.number, page.page),
-                *(page.is_first, page.is_last, page.first_day, page.last_day, page.opening, page.closing),
+                f"file-{number}",
+                position,
+                str(page.number),
+                page.number,
+                page.page,
+                page.is_first,
+                page.is_last,
+                page.first_day,
+                page.last_day,
+                page.opening,
+                page.closing,
                 [(booking.key, booking.amount) for booking in page.bookings],
             )
             for position, page in enumerate(pages)

@@ -14,8 +14,12 @@ DISPUTE = Stripe("charge.dispute.updated", "lost")
 REFUND = Stripe("refund.updated", "succeeded")
 MEANINGS = {
     "refund refunded": [
-        *(REFUND, Stripe("refund.created", "pending"), Stripe("charge.refund.updated", "succeeded")),
-        *(Adyen("REFUND"), Adyen("CANCEL_OR_REFUND", action="refund"), Adyen("CANCEL_OR_REFUND")),
+        REFUND,
+        Stripe("refund.created", "pending"),
+        Stripe("charge.refund.updated", "succeeded"),
+        Adyen("REFUND"),
+        Adyen("CANCEL_OR_REFUND", action="refund"),
+        Adyen("CANCEL_OR_REFUND"),
     ],
     "refund failed": [
         *(replace(REFUND, status=status) for status in ("failed", "canceled")),
@@ -25,7 +29,8 @@ MEANINGS = {
     "inquiry ended": [replace(DISPUTE, status="warning_closed")],
     "dispute open": [
         *(replace(DISPUTE, status=status) for status in ("needs_response", "under_review", "a_new_one")),
-        *(Adyen("CHARGEBACK", "Undefended"), Adyen("CHARGEBACK_REVERSED", "Pending")),
+        Adyen("CHARGEBACK", "Undefended"),
+        Adyen("CHARGEBACK_REVERSED", "Pending"),
         *map(Adyen, ["NOTIFICATION_OF_CHARGEBACK", "PREARBITRATION_ISSUER_WITHDRAWN"]),
     ],
     "dispute ended": [
@@ -33,11 +38,14 @@ MEANINGS = {
         Adyen("DISPUTE_DEFENSE_PERIOD_ENDED"),
     ],
     "dispute lost": [
-        *(DISPUTE, Adyen("CHARGEBACK", "Accepted"), Adyen("DISPUTE_DEFENSE_PERIOD_ENDED", "Lost")),
+        DISPUTE,
+        Adyen("CHARGEBACK", "Accepted"),
+        Adyen("DISPUTE_DEFENSE_PERIOD_ENDED", "Lost"),
         *map(Adyen, ["SECOND_CHARGEBACK", "PREARBITRATION_LOST", "SCHEME_ARBITRATION_LOST"]),
     ],
     "dispute won": [
-        *(replace(DISPUTE, status="won"), Adyen("CHARGEBACK_REVERSED", "Won")),
+        replace(DISPUTE, status="won"),
+        Adyen("CHARGEBACK_REVERSED", "Won"),
         *map(Adyen, ["ISSUER_RESPONSE_TIMEFRAME_EXPIRED", "PREARBITRATION_WON", "SCHEME_ARBITRATION_WON"]),
     ],
 }
@@ -65,8 +73,10 @@ def test_a_webhook_gives_a_valid_notice(meaning):
 @pytest.mark.parametrize(
     "webhook",
     [
-        *(Stripe("charge.refunded", "succeeded"), Stripe("payment_intent.canceled", "canceled")),
-        *(Adyen("REFUND", success="false"), Adyen("CANCEL_OR_REFUND", action="cancel")),
+        Stripe("charge.refunded", "succeeded"),
+        Stripe("payment_intent.canceled", "canceled"),
+        Adyen("REFUND", success="false"),
+        Adyen("CANCEL_OR_REFUND", action="cancel"),
         *map(Adyen, ["AUTHORISATION", "CANCELLATION", "EXPIRE", "NOTIFICATION_OF_FRAUD"]),
     ],
 )

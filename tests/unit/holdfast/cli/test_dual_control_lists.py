@@ -9,19 +9,33 @@ from tests.workflow_support.dual_control import two_operator_commands
 
 # They are proposed on the command line only; the console can still approve them.
 _WITHOUT_A_FORM = {
-    *("actions accept", "keys rotate", "operator add", "operator production", "refund request"),
-    *("bank account add", "bank account end", "bank account payouts", "bank files lost", "bank key add"),
-    *(
-        "bank account instructions",
-        "order cancel",
-        "order end-postponement",
-        "seller destination add",
-        "shop carry-over",
-    ),
-    *("recover adopt payout", "recover adopt refund", "bank files confirm"),
-    *("seller payout approve", "seller payout propose", "shop payout approve"),
-    *("shop collection add", "shop collection end", "shop destination add", "shop onboard"),
-    *("shop create", "shop update"),  # the forms of `shop add` serve for these
+    "actions accept",
+    "keys rotate",
+    "operator add",
+    "operator production",
+    "refund request",
+    "bank account add",
+    "bank account end",
+    "bank account payouts",
+    "bank files lost",
+    "bank key add",
+    "bank account instructions",
+    "order cancel",
+    "order end-postponement",
+    "seller destination add",
+    "shop carry-over",
+    "recover adopt payout",
+    "recover adopt refund",
+    "bank files confirm",
+    "seller payout approve",
+    "seller payout propose",
+    "shop payout approve",
+    "shop collection add",
+    "shop collection end",
+    "shop destination add",
+    "shop onboard",
+    "shop create",
+    "shop update",  # the forms of `shop add` serve for these
 }
 
 

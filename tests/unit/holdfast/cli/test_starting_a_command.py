@@ -65,9 +65,22 @@ def test_a_command_imports_only_what_it_uses(line: str, monkeypatch: pytest.Monk
     assert code == "1"
     assert "can't be reached" in ran.stderr
     assert not set(imported) & {
-        *("alembic", "argon2", "cryptography", "dramatiq", "httpx", "joserfc", "lxml", "mako"),
-        *("pika", "prometheus_client", "rich", "schwifty", "structlog"),
-        *("holdfast.cli.running", "schemas.inbound", "schemas.outgoing"),
+        "alembic",
+        "argon2",
+        "cryptography",
+        "dramatiq",
+        "httpx",
+        "joserfc",
+        "lxml",
+        "mako",
+        "pika",
+        "prometheus_client",
+        "rich",
+        "schwifty",
+        "structlog",
+        "holdfast.cli.running",
+        "schemas.inbound",
+        "schemas.outgoing",
     }
 
 

@@ -25,8 +25,11 @@ ENGLISH = CATALOGUES["en"]
 SOURCES = "\n".join(file.read_text() for file in [*list_scripts(), *STATIC.parent.glob("templates/*")])
 # Answers to a shop's own requests. Every other reason, also a new one, needs words for sellers.
 NEVER_FOR_SELLERS = {
-    *(Reason.UNKNOWN_ORDER, Reason.NOT_REFUNDABLE, Reason.ALREADY_RESOLVED),
-    *(Reason.UNKNOWN_WITHDRAWAL, Reason.PAGE_DISABLED),
+    Reason.UNKNOWN_ORDER,
+    Reason.NOT_REFUNDABLE,
+    Reason.ALREADY_RESOLVED,
+    Reason.UNKNOWN_WITHDRAWAL,
+    Reason.PAGE_DISABLED,
 }
 
 

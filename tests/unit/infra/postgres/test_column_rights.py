@@ -15,7 +15,14 @@ WHOLE_TABLE_UPDATES = {
     "bank_events": {"bank_statements"},
     "query": {"inbox"},
     "approvals": {
-        *("inbox", "payments", "holds", "disputes", "refunds", "withdrawals", "bank_credits", "bank_debits"),
+        "inbox",
+        "payments",
+        "holds",
+        "disputes",
+        "refunds",
+        "withdrawals",
+        "bank_credits",
+        "bank_debits",
     },
 }
 

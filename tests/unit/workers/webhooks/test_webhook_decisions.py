@@ -22,9 +22,22 @@ from workers.webhooks.intake import read_event_ids
 @pytest.mark.parametrize(
     "address",
     [
-        *("169.254.0.1", "169.254.169.254", "fe80::1", "fe80::1%eth0", "fd00:ec2::254", "100.100.100.200"),
-        *("::ffff:169.254.0.1", "64:ff9b::a9fe:1", "2002:a9fe:1::", "::169.254.0.1", "fd00:ec2::254%1"),
-        *("0.0.0.0", "::", "224.0.0.1", "ff02::1", "255.255.255.255"),  # noqa: S104 - only checked
+        "169.254.0.1",
+        "169.254.169.254",
+        "fe80::1",
+        "fe80::1%eth0",
+        "fd00:ec2::254",
+        "100.100.100.200",
+        "::ffff:169.254.0.1",
+        "64:ff9b::a9fe:1",
+        "2002:a9fe:1::",
+        "::169.254.0.1",
+        "fd00:ec2::254%1",
+        "0.0.0.0",  # noqa: S104
+        "::",
+        "224.0.0.1",
+        "ff02::1",
+        "255.255.255.255",
     ],
 )
 def test_an_address_that_is_no_shops_is_refused_in_every_spelling(address):
@@ -55,10 +68,21 @@ def test_a_url_is_kept_as_typed(url):
 @pytest.mark.parametrize(
     "url",
     [
-        *("", "shop.example.com/hooks", "ftp://example.com", "https://", "https://example.com:0"),
-        *("https://example.com:99999", "https://[::1", "https://a..example.com", "https://example.com/#x"),
-        *("https://me:hunter2@example.com", "https://example.com\\@example.org", "https://example.com/a b"),
-        *("https://example.com/\r\nx", "https://bücher.example", "https://example.com/" + "a" * 2_000),
+        "",
+        "shop.example.com/hooks",
+        "ftp://example.com",
+        "https://",
+        "https://example.com:0",
+        "https://example.com:99999",
+        "https://[::1",
+        "https://a..example.com",
+        "https://example.com/#x",
+        "https://me:hunter2@example.com",
+        "https://example.com\\@example.org",
+        "https://example.com/a b",
+        "https://example.com/\r\nx",
+        "https://bücher.example",
+        "https://example.com/" + "a" * 2_000,
     ],
     ids=lambda url: url[:40],
 )
@@ -92,8 +116,15 @@ def test_jitter_adds_up_to_a_fifth():
 @pytest.mark.parametrize(
     ("header", "seconds"),
     [
-        *(("120", 120), ("Mon, 23 Nov 2026 08:01:00 GMT", 60), ("Mon Nov 23 08:00:30 2026", 30)),
-        *(("86400", 3_600), ("Mon, 23 Nov 2020 08:01:00 GMT", 0), ("", 0), ("-1", 0), ("soon", 0), ("²", 0)),
+        ("120", 120),
+        ("Mon, 23 Nov 2026 08:01:00 GMT", 60),
+        ("Mon Nov 23 08:00:30 2026", 30),
+        ("86400", 3_600),
+        ("Mon, 23 Nov 2020 08:01:00 GMT", 0),
+        ("", 0),
+        ("-1", 0),
+        ("soon", 0),
+        ("²", 0),
     ],
 )
 def test_retry_after_is_seconds_or_a_date(header, seconds):

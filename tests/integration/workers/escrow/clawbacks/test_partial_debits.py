@@ -132,7 +132,11 @@ def test_when_nothing_is_left_the_order_waits_for_a_credit_of_the_whole(harness:
     assert released_now(harness, shop, order) == []
     assert types(comes_again(harness, order, 6_000)) == ["order.payment_differs"]
     assert types(comes_again(harness, order, 10_000)) == [
-        *("hold.released", "hold.released", "hold.restored", "hold.restored", "order.funded")
+        "hold.released",
+        "hold.released",
+        "hold.restored",
+        "hold.restored",
+        "order.funded",
     ]
     assert balance(harness.engine, shop, "a")["available"] == 6_000
 

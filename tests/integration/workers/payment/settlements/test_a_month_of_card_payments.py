@@ -62,7 +62,8 @@ def test_a_month_reconciles_with_at_most_one_approval_per_settlement(set_up, har
         *[("refund", earlier, -2_000, 0)] * 5,
         ("dispute", earlier, -3_000, 1_500),
         ("charge", earlier, 2_500, 60),
-        *(("charge", at_once, 4_000, 85), ("refund", at_once, -4_000, 0)),
+        ("charge", at_once, 4_000, 85),
+        ("refund", at_once, -4_000, 0),
         ("fee", {}, -200, 0),
     )
     payout("po_2", 14, *sales(3), ("charge", later, 4_000, 85))

@@ -58,7 +58,9 @@ STORIES = {
     "out of stock": ([("payment", 6_000), ("request", {"b": 4_000})], 6_000, 0, 0),
     "captured after all": (
         [("payment", 6_000), ("request", {"b": 4_000}), ("payment", 4_000), ("refund", 4_000)],
-        *(6_000, 0, 0),
+        6_000,
+        0,
+        0,
     ),
     "capture reversed": ([PAID, ("capture_reversal", 4_000), ("request", {"b": 4_000})], 6_000, 0, 0),
     "short and charged back": ([("payment", 7_000), ("request", {"b": 3_000}), A_BACK, A], 0, 1_000, 0),

@@ -47,9 +47,14 @@ OF_SHOP = {WITHDRAWAL, OTHER_WITHDRAWAL, SHOP_PAYOUT, REFUND, *REFUND_PARTS}
 EVERYTHING = OF_SHOP | {CREDIT_RETURN}
 _SUBMISSIONS = {"submit_transfer", "submit_refund", "send_credit_back"}
 _AUDITED = {
-    *("nothing_left_to_unverified_sellers", "nothing_left_to_frozen_sellers", "reviews_had_two_names"),
-    *("payouts_follow_the_bank", "transfers_are_asked_for", "removed_destinations_are_unused"),
-    *("debts_are_repaid_by_what_came_back", "every_fact_has_its_event"),
+    "nothing_left_to_unverified_sellers",
+    "nothing_left_to_frozen_sellers",
+    "reviews_had_two_names",
+    "payouts_follow_the_bank",
+    "transfers_are_asked_for",
+    "removed_destinations_are_unused",
+    "debts_are_repaid_by_what_came_back",
+    "every_fact_has_its_event",
 }
 
 

@@ -23,7 +23,11 @@ def test_a_thief_with_the_password_changes_nothing_and_pays_only_the_seller(shop
     assert shop.try_withdrawal("d-2") == "unknown_destination"
     assert shop.try_withdrawal("d-1") is None
     assert [shop.send(one) for one in genuine] == [
-        *("destination_added", "schedule_set", "destination_removed", "password_changed", "passkey_set")
+        "destination_added",
+        "schedule_set",
+        "destination_removed",
+        "password_changed",
+        "passkey_set",
     ]
     assert [shop.answer(one).get("has_new_passkey") for one in genuine] == [None] * 4 + [True]
     assert shop.try_changes(signed_by=shop.phone) == {REQUIRED}

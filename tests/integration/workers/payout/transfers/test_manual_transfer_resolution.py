@@ -98,8 +98,11 @@ def an_unknown_payout(make_harness: HarnessFactory) -> Callable[..., Payout]:
 Unknown = Callable[..., Payout]
 
 _ABOUT_PAYOUTS = (
-    *("payouts_follow_the_bank", "debts_are_repaid_by_what_came_back", "refunds_add_up"),
-    *("credits_go_back_once", "suspense_is_explained"),
+    "payouts_follow_the_bank",
+    "debts_are_repaid_by_what_came_back",
+    "refunds_add_up",
+    "credits_go_back_once",
+    "suspense_is_explained",
 )
 
 

@@ -13,9 +13,15 @@ from workers.shops.terms.commands import AddShop
 NOT_VERIFIED = ("withdrawal.rejected", "not_verified")
 UNDER_REVIEW = ("withdrawal.pending", "under_review")
 _AUDITED = {
-    *("nothing_left_to_unverified_sellers", "other_holders_were_reviewed", "verdicts_were_signed"),
-    *("reviews_had_two_names", "what_waited_is_as_told", "every_fact_has_its_event"),
-    *("payouts_follow_the_bank", "transfers_are_asked_for", "removed_destinations_are_unused"),
+    "nothing_left_to_unverified_sellers",
+    "other_holders_were_reviewed",
+    "verdicts_were_signed",
+    "reviews_had_two_names",
+    "what_waited_is_as_told",
+    "every_fact_has_its_event",
+    "payouts_follow_the_bank",
+    "transfers_are_asked_for",
+    "removed_destinations_are_unused",
 }
 _BEGAN = datetime.now(UTC)
 
