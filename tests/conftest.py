@@ -47,7 +47,7 @@ TEST_RUNS = LOCAL / "test"
 given_servers.remove_sandbox_variables(os.environ, LOCAL)
 
 # Several processes start their servers at once, on a machine that may have other work.
-_PATIENCE_SECONDS = 280
+_TIMEOUT_SECONDS = 280
 # Characters: the assertion, and some lines before it.
 _TOLD_AT_ONCE = 3_000
 
@@ -188,7 +188,7 @@ def run_folder() -> Iterator[Path]:
 
 @contextmanager
 def _running(services: Services, folder: Path) -> Iterator[None]:
-    start_services(services, patience_s=_PATIENCE_SECONDS)
+    start_services(services, patience_s=_TIMEOUT_SECONDS)
     try:
         yield
         canaries.must_be_nowhere(canaries.search_files([*folder.rglob("*.log"), *folder.rglob("log/*")]))

@@ -116,7 +116,7 @@ class World:
         self.system.processes["bank"] = Process(
             "bank", [sys.executable, "-m", "banks.simulated"], bank, folder
         )
-        self.system.start(patience=_START_SECONDS)
+        self.system.start(timeout_s=_START_SECONDS)
         self._guard = threading.Thread(target=self._keep_running, daemon=True)
         self._guard.start()
 

@@ -10,7 +10,7 @@ from infra.rabbitmq.session import LEADER_SECONDS
 from tests.cluster.deployment import COPIES, DAY_SECONDS, Deployment, stop_cleanly
 from tests.cluster.pauses import Step, Waits
 from tests.workflow_support.broker_nodes import CLUSTER_REQUEUE_SECONDS
-from tests.workflow_support.child_processes import PATIENCE_SECONDS, wait_until
+from tests.workflow_support.child_processes import TIMEOUT_SECONDS, wait_until
 
 # Long enough for orders, a withdrawal and the relay's checkpoints to reach COMMIT.
 _WITHOUT_REPLICATION_SECONDS = 3
@@ -29,9 +29,9 @@ class Faults:
         # Missed bounds, which fail the run without ending it.
         self.problems: list[str] = []
 
-    def wait_for_service(self, *, patience: float = PATIENCE_SECONDS) -> None:
+    def wait_for_service(self, *, timeout_s: float = TIMEOUT_SECONDS) -> None:
         """Wait until the backlog is gone, all processes consume, and each step has succeeded once more."""
-        self._wait_for_steps(patience=patience)
+        self._wait_for_steps(timeout_s=timeout_s)
         self._deployment.wait_until_all_consume()
 
     def wait_for_timers(self) -> None:
@@ -43,17 +43,17 @@ class Faults:
             return longest.get(Step.RELEASE, math.inf) <= ROUTINE_SECONDS
 
         wait_until(
-            is_punctual, what="releases are on time", patience=_TIMER_STALL_SECONDS + 30, poll_seconds=0.5
+            is_punctual, what="releases are on time", timeout_s=_TIMER_STALL_SECONDS + 30, poll_seconds=0.5
         )
 
-    def _wait_for_steps(self, *, patience: float) -> None:
-        """Allow a day more than `patience`, for the wait after an outage."""
+    def _wait_for_steps(self, *, timeout_s: float) -> None:
+        """Allow a day more than `timeout_s`, for the wait after an outage."""
         now = time.time()
         wait_until(
             lambda: not self._waits.behind(now),
             what="the shop is served",
             log=lambda: f"still waiting: {', '.join(sorted(self._waits.behind(now)))}",
-            patience=patience + DAY_SECONDS,
+            timeout_s=timeout_s + DAY_SECONDS,
             poll_seconds=0.2,
         )
 
@@ -103,7 +103,7 @@ class Faults:
         """Releases and payouts must resume without the node, once its consumers' leases have expired."""
         node = self._deployment.broker.nodes[index]
         node.kill()
-        self._wait_for_steps(patience=_LEASE_SECONDS + 30)
+        self._wait_for_steps(timeout_s=_LEASE_SECONDS + 30)
         node.start()
         node.wait_until_ready()
 
@@ -112,7 +112,7 @@ class Faults:
         # Consumers have moved to this node while the others were down.
         with self._deployment.partitioned(self._deployment.broker.nodes[0]):
             cut_at = time.time()
-            self._wait_for_steps(patience=_LEASE_SECONDS + 90)
+            self._wait_for_steps(timeout_s=_LEASE_SECONDS + 90)
             # The wait after an outage could hide a second lease. Those in use expire later than `before`.
             ended_at = self._deployment.last_lease_end(before=time.time() + _LEASE_SECONDS - USABLE_SECONDS)
         # No consumer gives up on the leader, and reconnects, sooner than this.

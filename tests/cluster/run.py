@@ -96,7 +96,7 @@ class _Run:
             partial(self._steady.speak, _ORDERS_PER_SECOND), partial(self._mixed.speak, _MESSAGES_PER_SECOND)
         )
         self._say("waiting for the first protection period to end")
-        self._faults.wait_for_service(patience=_PROTECTION_SECONDS + _SETTLE_SECONDS)
+        self._faults.wait_for_service(timeout_s=_PROTECTION_SECONDS + _SETTLE_SECONDS)
         for name in faults:
             description, inject = FAULTS[name]
             self._say(description)
@@ -177,7 +177,7 @@ class _Run:
             wait_until(
                 is_finished,
                 what="all work finishes",
-                patience=_PROTECTION_SECONDS + _SETTLE_SECONDS,
+                timeout_s=_PROTECTION_SECONDS + _SETTLE_SECONDS,
                 poll_seconds=0.5,
             )
         self._problems += [f"unfinished: {count} {name}" for name, count in unfinished.items()]

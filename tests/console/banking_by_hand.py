@@ -16,13 +16,13 @@ FIRST_ACCOUNT = "DE89370400440532013000"
 SECOND_ACCOUNT = "DE02100500000054540402"
 # The business days that the steps end at the bank.
 BANK_DAYS = 4
-PATIENCE_SECONDS = 180
+TIMEOUT_SECONDS = 180
 
 
 def submit(tab, button):
     """Send a request. The console waits only seconds for `approvals`, and then asks for a reload."""
-    with tab.expect_navigation(timeout=PATIENCE_SECONDS * 1000):
-        tab.locator(button).click(timeout=PATIENCE_SECONDS * 1000)
+    with tab.expect_navigation(timeout=TIMEOUT_SECONDS * 1000):
+        tab.locator(button).click(timeout=TIMEOUT_SECONDS * 1000)
 
     def has_outcome():
         if not tab.get_by_text("It is not executed yet, and stays queued.").count():
@@ -30,7 +30,7 @@ def submit(tab, button):
         tab.reload()
         return False
 
-    wait_until(has_outcome, "the request is executed", patience=PATIENCE_SECONDS, poll_seconds=1)
+    wait_until(has_outcome, "the request is executed", timeout_s=TIMEOUT_SECONDS, poll_seconds=1)
 
 
 class Operators:
@@ -54,7 +54,7 @@ class Operators:
         def read_page():
             return self.ada.locator("main").inner_text()
 
-        wait_until(is_shown, f"{path} shows {text}", log=read_page, patience=PATIENCE_SECONDS, poll_seconds=1)
+        wait_until(is_shown, f"{path} shows {text}", log=read_page, timeout_s=TIMEOUT_SECONDS, poll_seconds=1)
 
     def _confirm(self, reason):
         ada = self.ada
@@ -77,7 +77,7 @@ class Operators:
         self.ben.get_by_role("link", name="Review proposal").click()
 
     def show_entries(self):
-        with self.ben.context.expect_page(timeout=PATIENCE_SECONDS * 1000) as opened:
+        with self.ben.context.expect_page(timeout=TIMEOUT_SECONDS * 1000) as opened:
             self.ben.get_by_role("button", name="Show the entries").click()
         return opened.value
 
@@ -210,7 +210,7 @@ def add_the_credit(site, operators, portal):
     wait_until(
         lambda: site.count("payments WHERE funded_at IS NOT NULL") == 3,
         "the third order is funded",
-        patience=PATIENCE_SECONDS,
+        timeout_s=TIMEOUT_SECONDS,
         backs_off=True,
     )
 

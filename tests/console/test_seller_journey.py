@@ -215,7 +215,7 @@ def test_an_enrolment_that_a_replay_holds_is_shown_as_waiting(open_tab, system, 
         with phone.tab.expect_response("**/api/requests") as sent:
             phone.control("enrol.submit").click()
         assert sent.value.status == 202
-        # The page's patience ends.
+        # The page's wait times out.
         phone.tab.evaluate(
             "() => { const now = performance.now.bind(performance); performance.now = () => now() + 6e4 }"
         )

@@ -26,7 +26,7 @@ from infra.rabbitmq.probes import PROBE_TYPE
 from ledger.accounts import SELLER_KINDS
 from tests.crash.bank_at_edge import BankAtEdge
 from tests.workflow_support.books import balance, find_violations
-from tests.workflow_support.child_processes import PATIENCE_SECONDS, Child, start_process, wait_until
+from tests.workflow_support.child_processes import TIMEOUT_SECONDS, Child, start_process, wait_until
 from tests.workflow_support.harness import ENCRYPTION_KEY, database_engine
 from tests.workflow_support.outsider import Amqp, Ed25519Key, Message, Shop, fresh, now, order_data, signed
 from tests.workflow_support.passkeys import ORIGIN
@@ -175,7 +175,7 @@ class Site:
     def _die_at_each(self, child: Child, left: set[str], run: Sequence[str]) -> None:
         while left:
             try:
-                code = child.ended.result(PATIENCE_SECONDS)
+                code = child.ended.result(TIMEOUT_SECONDS)
             except TimeoutError:
                 raise AssertionError(f"it never came to {sorted(left)}") from None
             if code == -signal.SIGKILL:

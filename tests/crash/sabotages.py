@@ -13,7 +13,7 @@ from infra.rabbitmq.messages import Delivery, Outgoing, PublishOutcome
 from infra.rabbitmq.publisher import Publisher
 from infra.rabbitmq.session import Session
 
-PATIENCE_SECONDS = 20.0
+TIMEOUT_SECONDS = 20.0
 
 
 def acknowledge_before_commit() -> None:
@@ -38,7 +38,7 @@ def acknowledge_before_commit() -> None:
         def handle_late(deliveries: Sequence[Delivery]) -> None:
             flushed.clear()
             batch.settle(positions)
-            assert flushed.wait(PATIENCE_SECONDS)
+            assert flushed.wait(TIMEOUT_SECONDS)
             handle(deliveries)
 
         return attempt(runner, handle_late, batch, positions, patient=patient)

@@ -10,7 +10,7 @@ import pytest
 
 from infra.failpoints import CRASH_AT_VARIABLE, CRASH_EXIT_CODE
 from tests.crash.named_points import CHECKOUT
-from tests.workflow_support.child_processes import PATIENCE_SECONDS, wait_until
+from tests.workflow_support.child_processes import TIMEOUT_SECONDS, wait_until
 from tests.workflow_support.http_api import an_http_shop, running_api
 from tests.workflow_support.outsider import fresh
 from tests.workflow_support.system import System
@@ -92,7 +92,7 @@ def test_kills_under_load_lose_and_double_nothing(system, api):
 
     def insist(type_, data):
         key = fresh("e")
-        deadline = time.monotonic() + PATIENCE_SECONDS
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         while time.monotonic() < deadline:
             with suppress(httpx.TransportError):
                 return shop.ask(type_, data, key).json()

@@ -107,7 +107,7 @@ def test_with_every_lane_emptied_all_holds_are_released_within_a_minute_of_their
         all_are_released,
         what="all are released",
         log=site.read_log,
-        patience=7 * DAY_SECONDS + WITHIN_SECONDS,
+        timeout_s=7 * DAY_SECONDS + WITHIN_SECONDS,
     )
     [lag] = site.rows("""
         SELECT min(extract(epoch FROM released_at - release_at)) AS least,

@@ -121,7 +121,7 @@ class Webshop:
         return self.column(f"SELECT count(*) FROM {table}")[0]
 
     def wait_until(self, met, what):
-        wait_until(met, what, log=self.logs, patience=300)
+        wait_until(met, what, log=self.logs, timeout_s=300)
 
     def wait_for_shipments(self, orders):
         shipped = "SELECT order_id FROM shipments GROUP BY 1 HAVING count(*) = 2"

@@ -18,7 +18,7 @@ from tests.integration.holdfast.deploy.install_page import commands_under
 from tests.manual import images
 from tests.manual import kubernetes_node as node
 from tests.manual.guide_reader import HOSTS, Reader, read_example_profile
-from tests.manual.machine import ADDRESS, PATIENCE_SECONDS, issuing, running_machine
+from tests.manual.machine import ADDRESS, TIMEOUT_SECONDS, issuing, running_machine
 from tests.workflow_support import provider_reports
 
 pytestmark = pytest.mark.timeout(3600)
@@ -109,7 +109,7 @@ def deploy(reader):
 
 
 def wait_for_rollout(machine, workload):
-    machine.run(f"kubectl rollout status --timeout={PATIENCE_SECONDS}s {workload}")
+    machine.run(f"kubectl rollout status --timeout={TIMEOUT_SECONDS}s {workload}")
 
 
 def wait_for_job(machine, name):

@@ -196,7 +196,7 @@ def test_a_dispute_finds_the_money_after_caddy_was_down_at_the_periods_end(live_
 
 
 def wait_for(moment):
-    wait_until(lambda: datetime.now(UTC) > moment, f"it is {moment}", patience=4 * _DAY_SECONDS)
+    wait_until(lambda: datetime.now(UTC) > moment, f"it is {moment}", timeout_s=4 * _DAY_SECONDS)
 
 
 def lose_a_dispute(shop):

@@ -29,7 +29,7 @@ pytestmark = pytest.mark.timeout(1800)
 
 _NAMES = ("production", "staging")
 _POOLS = [name for name, one in PROCESSES.items() if not one.optional or name == "bank"]
-_PATIENCE_SECONDS = 420
+_TIMEOUT_SECONDS = 420
 
 
 @pytest.fixture
@@ -79,7 +79,7 @@ def start(folder, ports, leaving):
 
 
 def wait(condition, what, log=str):
-    wait_until(condition, what=what, log=log, patience=_PATIENCE_SECONDS, poll_seconds=2)
+    wait_until(condition, what=what, log=log, timeout_s=_TIMEOUT_SECONDS, poll_seconds=2)
 
 
 def backlog_for_keda(monitor, folder):

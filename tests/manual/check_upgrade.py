@@ -240,7 +240,7 @@ class Site:
         for name in names:
             ready = self.folder / f"{name}.ready"
             worker = self.workers[name]
-            wait_until(ready.exists, what=f"{name} is ready", log=worker.log.read_text, patience=60)
+            wait_until(ready.exists, what=f"{name} is ready", log=worker.log.read_text, timeout_s=60)
 
     def stop(self, *names):
         for name in names:
@@ -261,7 +261,7 @@ class Site:
             lambda: self.sql(statement) == rows,
             what=f"{statement} gives {rows}",
             log=lambda: str(self.sql(statement)),
-            patience=60,
+            timeout_s=60,
             poll_seconds=0.2,
         )
 

@@ -12,7 +12,7 @@ from joserfc.jwk import OKPKey
 
 from banks.iso20022.formats.pain001 import read_payment_file
 from tests.integration.holdfast.deploy.install_page import commands_under
-from tests.manual.machine import CHECKOUT, PATIENCE_SECONDS, issuing
+from tests.manual.machine import CHECKOUT, TIMEOUT_SECONDS, issuing
 from tests.workflow_support import iso_files
 from tests.workflow_support.child_processes import wait_until
 
@@ -184,7 +184,7 @@ class Reader:
                 self._next_page = f"?cursor={page['next']}"
             return any(one["type"] == type_ and data.items() <= one["data"].items() for one in self._events)
 
-        wait_until(has_come, what=type_, log=self.machine.read_log, patience=PATIENCE_SECONDS, poll_seconds=1)
+        wait_until(has_come, what=type_, log=self.machine.read_log, timeout_s=TIMEOUT_SECONDS, poll_seconds=1)
 
     def _ask_on_the_page(self, type_, id_field, data, **secret):
         """Send what the page's script sends, with a new link; return the request's id."""

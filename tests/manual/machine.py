@@ -18,7 +18,7 @@ _ROOT = Path(os.environ.get("MACHINE_ROOT", CHECKOUT / ".local" / "machine")).ab
 ROOTS = {12: _ROOT, 13: _ROOT.with_name(f"{_ROOT.name}-13")}
 # On the machine's loopback device, for containers on it, which cannot use 127.0.0.1.
 ADDRESS = "192.0.2.1"
-PATIENCE_SECONDS = 600
+TIMEOUT_SECONDS = 600
 _REBOOTED = 133
 _NUMBERS = itertools.count()
 _VARIABLES = {
@@ -134,18 +134,18 @@ class Machine:
 
     def reboot(self):
         self.attempt("systemctl reboot")
-        assert self._nspawn.wait(PATIENCE_SECONDS) == _REBOOTED
+        assert self._nspawn.wait(TIMEOUT_SECONDS) == _REBOOTED
         self.boot()
 
     def pull_the_plug(self):
         """End all processes at once, so that none can flush or archive anything."""
         os.kill(int(self.init_pid), signal.SIGKILL)
-        self._nspawn.wait(PATIENCE_SECONDS)
+        self._nspawn.wait(TIMEOUT_SECONDS)
 
     def power_off(self):
         if self._nspawn is not None:
             self._nspawn.send_signal(signal.SIGTERM)
-            self._nspawn.wait(PATIENCE_SECONDS)
+            self._nspawn.wait(TIMEOUT_SECONDS)
         self._remove_cgroup()
 
     def _remove_cgroup(self):
@@ -171,7 +171,7 @@ class Machine:
             capture_output=True,
             # Without a terminal, passwords are read from standard input.
             start_new_session=True,
-            timeout=2 * PATIENCE_SECONDS,
+            timeout=2 * TIMEOUT_SECONDS,
             check=False,
         )
 
@@ -187,7 +187,7 @@ class Machine:
             lambda: self.attempt(script).returncode == 0,
             what=script,
             log=self.read_log,
-            patience=PATIENCE_SECONDS,
+            timeout_s=TIMEOUT_SECONDS,
             poll_seconds=1,
         )
 

@@ -7,7 +7,7 @@ from decimal import Decimal
 
 from banks.iso20022.formats.pain001 import read_payment_file
 from tests.manual.guide_reader import page_request
-from tests.manual.machine import PATIENCE_SECONDS
+from tests.manual.machine import TIMEOUT_SECONDS
 from tests.manual.root_shell import DOMAIN, FEE_BPS, IBAN, read_booking
 from tests.workflow_support import iso_files
 from tests.workflow_support.child_processes import wait_until
@@ -50,7 +50,7 @@ class World:
 
     def _wait(self, met, what):
         log = self.shell.machine.read_log
-        return wait_until(met, what=what, log=log, patience=PATIENCE_SECONDS, poll_seconds=0.5)
+        return wait_until(met, what=what, log=log, timeout_s=TIMEOUT_SECONDS, poll_seconds=0.5)
 
     def _call(self, command):
         return self._wait(lambda: self._curl(command), command)

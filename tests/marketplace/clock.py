@@ -9,7 +9,7 @@ from tests.marketplace.promises import Broken, Promise
 
 DAY_SECONDS = 3
 # Only a failing run waits this long.
-patience_seconds = 150.0
+timeout_seconds = 150.0
 # For the task of a buyer's story: the event that is cleared during a quiet moment.
 may_act = WeakKeyDictionary()
 
@@ -23,7 +23,7 @@ async def days(count):
 
 async def until(condition, what, promise=Promise.EVERYONE):
     """Return the condition's first true result. `what` is the expectation, or a function that words it."""
-    deadline = time.monotonic() + patience_seconds
+    deadline = time.monotonic() + timeout_seconds
     is_query = inspect.iscoroutinefunction(condition)
     while not (result := await condition() if is_query else condition()):
         if time.monotonic() > deadline:

@@ -58,7 +58,7 @@ class ArchivedPostgres(PrivatePostgres):
             connection.execute("SELECT pg_catalog.txid_current()")
             row = connection.execute("SELECT pg_walfile_name(pg_switch_wal())").fetchone()
         segment = self._archive / str(row[0] if row else "")
-        wait_until(segment.exists, f"{segment.name} is archived, see {self.log}", patience=_ARCHIVE_SECONDS)
+        wait_until(segment.exists, f"{segment.name} is archived, see {self.log}", timeout_s=_ARCHIVE_SECONDS)
 
     def restore(self, moment: datetime) -> None:
         """Restore the database to a point in time and restart it.

@@ -52,7 +52,7 @@ def broker(test_servers: Any) -> Iterator[LosableBroker]:
 def system(postgres: ArchivedPostgres, broker: LosableBroker, tmp_path: Path) -> Iterator[System]:
     running = System(broker_url=broker.url, database_url=postgres.url("holdfast"), folder=tmp_path)
     try:
-        running.start(patience=180)
+        running.start(timeout_s=180)
         yield running
     finally:
         running.close()

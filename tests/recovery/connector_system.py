@@ -19,7 +19,7 @@ from tests.workflow_support.system import WORKERS, Process, System, forked_comma
 ACCOUNTS = {"s-a": "DE89370400440532013000", "s-b": "DE02100500000054540402"}
 SALES = 100_000
 BY_TWO = ("--operator", "ada", "--second-operator", "bob", "--why", "restored")
-PATIENCE = 120
+STEP_TIMEOUT_SECONDS = 120
 
 
 class Site:
@@ -54,7 +54,7 @@ class Site:
         }
         self.connector = Process("bank", forked_command("bank"), system.environment | own, self.folder)
         system.processes["bank"] = self.connector
-        system.start(patience=180)
+        system.start(timeout_s=180)
         self.postgres.back_up()
         self.shop = shop = system.a_shop()
         for seller, iban in ACCOUNTS.items():
@@ -77,7 +77,11 @@ class Site:
 
     def wait(self, condition, what):
         return wait_until(
-            condition, what=what, log=lambda: self.connector.log, patience=PATIENCE, poll_seconds=0.2
+            condition,
+            what=what,
+            log=lambda: self.connector.log,
+            timeout_s=STEP_TIMEOUT_SECONDS,
+            poll_seconds=0.2,
         )
 
     # The shop.

@@ -75,7 +75,7 @@ class Site:
 
     def await_replay(self, state="finished"):
         query = "SELECT state FROM replays"
-        eventually(lambda: sql(self.system, query) == [(state,)], f"the replay is {state}", patience=300)
+        eventually(lambda: sql(self.system, query) == [(state,)], f"the replay is {state}", timeout_s=300)
 
     def run(self, *commands):
         self.system.holdfast_of_the_owner(*commands)

@@ -105,7 +105,7 @@ def test_after_a_lagging_failover_every_answered_order_is_held_again_and_nothing
     eventually(lambda: report(system) == (True, {}), "every transfer of the bank is known")
     # Nobody has to say so: payouts go on by themselves.
     for withdrawal in [*withdrawals, *in_flight]:
-        shop.wait_for_event("payout.settled", withdrawal_id=withdrawal, patience=180)
+        shop.wait_for_event("payout.settled", withdrawal_id=withdrawal, timeout_s=180)
     paid = ids_at_bank(system)
     assert len(paid) == len(set(paid)) == len(withdrawals) + len(in_flight)
     assert {row[0] for row in held_orders(pair)} >= set(emitted), "what was told is in the books"

@@ -53,7 +53,7 @@ class Site:
         self._add_process("approvals", self._add_login("approvals").database_url)
         port = choose_ports(self._folder / "console.json", ["http"])["http"]
         self._add_process("console", f"postgresql://{self._place}", HOLDFAST_CONSOLE_PORT=str(port))
-        system.start(patience=180)
+        system.start(timeout_s=180)
         account = ("sim", iso.OURS, "--currency", "EUR", "--purpose", "clients")
         system.holdfast("bank", "account", "add", *account)
         self._shop = system.a_shop("--unpaid-days", "0")

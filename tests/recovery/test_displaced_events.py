@@ -194,7 +194,7 @@ def test_disputes_and_refunds_that_overtake_a_lost_release_or_payout(system, pos
     system.processes["relay"].start()
     site.await_replay()
     payout = system.processes["payout"]
-    eventually(lambda: "payouts_wait_for_decisions" in payout.log, "payouts stay stopped", patience=300)
+    eventually(lambda: "payouts_wait_for_decisions" in payout.log, "payouts stay stopped", timeout_s=300)
     is_ok, decisions = report(system)
     assert is_ok is False
     assert sum(map(len, decisions.values())) == 3
@@ -206,7 +206,7 @@ def test_disputes_and_refunds_that_overtake_a_lost_release_or_payout(system, pos
         shop.wait_for_event("hold.released", seller_id=seller)
     # If the refund came between the replay's look at the balance and the decision, the withdrawal waits.
     undecided = "SELECT 1 FROM withdrawals WHERE state = 'checking'"
-    eventually(lambda: not sql(system, undecided), "no withdrawal waits for money", patience=300)
+    eventually(lambda: not sql(system, undecided), "no withdrawal waits for money", timeout_s=300)
     for seller in sellers:
         payment = ("--withdrawal", f"w-{seller}", "--seller", seller, "--destination", "d-1")
         site.run(("recover", "import", "payout", "--shop", shop.id, *payment, *BY_TWO))

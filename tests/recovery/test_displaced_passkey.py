@@ -49,7 +49,7 @@ def test_the_relay_names_the_seller_and_the_thief_is_not_paid(system, postgres):
     postgres.restore(restore_point)
     for name in set(WORKERS) - {"relay"}:
         system.processes[name].start()
-    shop.wait_for_event("seller.rejected", event_id=lost, patience=300)
+    shop.wait_for_event("seller.rejected", event_id=lost, timeout_s=300)
     relay.start()
     eventually(lambda: sql(system, "SELECT state FROM replays") == [("finished",)], "the replay has ended")
     [named] = [line for line in relay.log.splitlines() if "replay_may_lack_passkey" in line]

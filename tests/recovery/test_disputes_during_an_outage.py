@@ -17,14 +17,14 @@ DAY_SECONDS = 10
 
 
 def wait_for(moment):
-    wait_until(lambda: datetime.now(UTC) > moment, what=f"it is {moment}", patience=4 * DAY_SECONDS)
+    wait_until(lambda: datetime.now(UTC) > moment, what=f"it is {moment}", timeout_s=4 * DAY_SECONDS)
 
 
 def test_a_dispute_that_got_503_over_the_deadline_still_freezes_the_hold(young_server, broker, tmp_path):
     url = young_server.url("holdfast")
     system = System(broker_url=broker.url, database_url=url, folder=tmp_path, day_seconds=DAY_SECONDS)
     try:
-        system.start(patience=180)
+        system.start(timeout_s=180)
         with running_api(system, tmp_path) as api:
             http, shop = an_http_shop(system, api, "--funding", "announced", days=3)
             disputed = http.order()
@@ -65,7 +65,7 @@ def test_a_dispute_refused_by_a_stopped_api_still_freezes_the_hold(young_server,
     url = young_server.url("holdfast")
     system = System(broker_url=broker.url, database_url=url, folder=tmp_path, day_seconds=DAY_SECONDS)
     try:
-        system.start(patience=180)
+        system.start(timeout_s=180)
         with running_api(system, tmp_path) as api:
             relay = system.processes["relay"]
             relay.stop()

@@ -227,4 +227,4 @@ def test_a_feed_cursor_from_the_old_server_skips_nothing(database_url, young_ser
         }
         harness.close()
         assert len(stored) == 9
-        wait_until(lambda: served | read(engine, cursor)[0] == stored, what="all are served", patience=30)
+        wait_until(lambda: served | read(engine, cursor)[0] == stored, what="all are served", timeout_s=30)

@@ -31,7 +31,7 @@ def pay_both(site):
 
 def await_settled(site, *withdrawals):
     for withdrawal in withdrawals:
-        site.shop.wait_for_event("payout.settled", withdrawal_id=withdrawal, patience=120)
+        site.shop.wait_for_event("payout.settled", withdrawal_id=withdrawal, timeout_s=120)
 
 
 @pytest.mark.parametrize(

@@ -30,7 +30,7 @@ def test_a_lost_notice_freezes_again_and_does_not_replace_the_sellers_of_a_newer
     shop.wait_for_event("hold.restored", seller_id="d")
     site.fail()
     due_at = datetime.fromisoformat(held["release_at"])
-    eventually(lambda: datetime.now(UTC) > due_at, "both orders' deadline has passed", patience=180)
+    eventually(lambda: datetime.now(UTC) > due_at, "both orders' deadline has passed", timeout_s=180)
 
     newer = provider.notify(lost, "dp_2", "dispute lost", 3_000, shares={"d": 3_000})
     site.restore(without=["relay"])
@@ -48,6 +48,8 @@ def test_a_lost_notice_freezes_again_and_does_not_replace_the_sellers_of_a_newer
     provider.notify(disputed, "dp_1", "dispute won", 6_000, minute=1)
     shop.wait_for_event("hold.released", seller_id="a", amount=6_000)
     eventually(
-        lambda: sql(system, "SELECT state FROM forgotten") == [("ended",)], "the loss has ended", patience=300
+        lambda: sql(system, "SELECT state FROM forgotten") == [("ended",)],
+        "the loss has ended",
+        timeout_s=300,
     )
     assert system.broken_promises() == []

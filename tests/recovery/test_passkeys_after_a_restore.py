@@ -89,9 +89,9 @@ class Market:
         return list(sent)
 
     def check_outcomes(self):
-        assert self.shop.wait_for_outcomes(self.expected, patience=300) == self.expected
+        assert self.shop.wait_for_outcomes(self.expected, timeout_s=300) == self.expected
         for withdrawal in self.withdrawals:
-            self.shop.wait_for_event("payout.settled", withdrawal_id=withdrawal, patience=300)
+            self.shop.wait_for_event("payout.settled", withdrawal_id=withdrawal, timeout_s=300)
 
 
 @pytest.fixture
@@ -161,7 +161,7 @@ def test_a_restore_lets_no_thief_past_a_passkey(system, postgres, api):
     system.processes["payment"].start()
 
     for market in markets:
-        market.shop.wait_for_outcomes(market.expected, patience=300)
+        market.shop.wait_for_outcomes(market.expected, timeout_s=300)
     eventually(lambda: sql(system, "SELECT state FROM replays") == [("finished",)], "the replay has ended")
     # Operators' actions were lost, so payouts do not resume by themselves.
     system.holdfast_of_the_owner(("recover", "resume", "--operator=ada", "--second-operator=ben", "--why=x"))

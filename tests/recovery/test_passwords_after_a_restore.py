@@ -64,7 +64,7 @@ def test_a_restore_changes_nobodys_password(system, postgres):
         for moment in MOMENTS
     }
     lost |= {shop.enrols(f"new-{moment}", password=NEW): "enrolled" for moment in MOMENTS}
-    assert shop.wait_for_outcomes(lost, patience=300) == lost
+    assert shop.wait_for_outcomes(lost, timeout_s=300) == lost
 
     postgres.archive_all()
     for name in WORKERS:
@@ -87,15 +87,15 @@ def test_a_restore_changes_nobodys_password(system, postgres):
     assert sql(system, "SELECT state FROM replays") == [("in_order",)]
     processes["payment"].start()
 
-    assert shop.wait_for_outcomes(lost | newer, patience=300) == lost | newer
+    assert shop.wait_for_outcomes(lost | newer, timeout_s=300) == lost | newer
     for withdrawal in withdrawals:
-        shop.wait_for_event("payout.settled", withdrawal_id=withdrawal, patience=300)
+        shop.wait_for_event("payout.settled", withdrawal_id=withdrawal, timeout_s=300)
     assert Counter(Counter(ids_at_bank(system)).values()) == {1: len(withdrawals)}
     afterwards = {
         shop.enrols(f"{who}-{moment}", destination_id="d-9", password=NEW): ADDED
         for who in ("robbed", "eager", "new", "paid")
         for moment in MOMENTS
     }
-    assert shop.wait_for_outcomes(afterwards, patience=300) == afterwards
+    assert shop.wait_for_outcomes(afterwards, timeout_s=300) == afterwards
     assert report(system) == (True, {})
     assert system.broken_promises() == []

@@ -90,7 +90,7 @@ CASES = {
 
 
 def await_end(site, withdrawal, event):
-    site.shop.wait_for_event(event, withdrawal_id=withdrawal, patience=120)
+    site.shop.wait_for_event(event, withdrawal_id=withdrawal, timeout_s=120)
     query = """SELECT FROM withdrawals JOIN transfers AS t USING (payout_id)
                WHERE withdrawal_id = %s AND t.ended_at IS NOT NULL"""
     site.wait(lambda: sql(site.system, query, withdrawal), f"{withdrawal} has ended")

@@ -32,7 +32,7 @@ def test_the_buyer_can_still_dispute_at_delivery(system, postgres):
     first = shop.wait_for_event("postponement.accepted")
     site.fail()
     due_at = datetime.fromisoformat(held["release_at"])
-    eventually(lambda: datetime.now(UTC) > due_at, "both orders' first deadline has passed", patience=120)
+    eventually(lambda: datetime.now(UTC) > due_at, "both orders' first deadline has passed", timeout_s=120)
 
     site.restore()
     site.await_replay()
@@ -42,7 +42,9 @@ def test_the_buyer_can_still_dispute_at_delivery(system, postgres):
     shop.send_event("dispute.opened", dispute_of(pre_order))
     assert shop.wait_for_event("hold.frozen").data["amount"] == 50_000
     eventually(
-        lambda: sql(system, "SELECT state FROM forgotten") == [("ended",)], "the loss has ended", patience=300
+        lambda: sql(system, "SELECT state FROM forgotten") == [("ended",)],
+        "the loss has ended",
+        timeout_s=300,
     )
     assert system.broken_promises() == []
 
@@ -71,7 +73,7 @@ def test_a_newer_postponement_that_overtakes_a_lost_release_and_payout_is_ended(
     system.processes["relay"].start()
     site.await_replay()
     payout = system.processes["payout"]
-    eventually(lambda: "payouts_wait_for_decisions" in payout.log, "payouts stay stopped", patience=300)
+    eventually(lambda: "payouts_wait_for_decisions" in payout.log, "payouts stay stopped", timeout_s=300)
 
     site.run(("order", "end-postponement", shop.id, "--order", order["order_id"], *BY_TWO))
     shop.wait_for_event("hold.released")

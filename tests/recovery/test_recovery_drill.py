@@ -111,7 +111,7 @@ def say_again(shop: Shop, again: Sequence[Message], waiting: dict[str, Any], for
     shop.publish(*others)
     shop.wait_for_event("refund.accepted", refund_id=forgotten.refund)
     for order in (waiting, forgotten.late_order, forgotten.refunded_order):
-        shop.wait_for_event("hold.released", order_id=order["order_id"], patience=60)
+        shop.wait_for_event("hold.released", order_id=order["order_id"], timeout_s=60)
     withdrawals = [
         message
         for message in again

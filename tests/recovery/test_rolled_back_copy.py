@@ -81,7 +81,7 @@ def resume_and_check(site):
     site.await_findings()
     site.system.holdfast_of_the_owner(("recover", "resume", *BY_TWO), ("payouts", "resume", "--why", "known"))
     for withdrawal in ("w-1", "w-2"):
-        site.shop.wait_for_event("payout.settled", withdrawal_id=withdrawal, patience=120)
+        site.shop.wait_for_event("payout.settled", withdrawal_id=withdrawal, timeout_s=120)
     assert site.paid() == dict.fromkeys(ACCOUNTS, PAYOUT)
     site.check_books(a=PAYOUT, b=PAYOUT)
     site.check_day()

@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.workflow_support.child_processes import PATIENCE_SECONDS
+from tests.workflow_support.child_processes import TIMEOUT_SECONDS
 from tests.workflow_support.frozen_link import FrozenLink
 
 
@@ -16,8 +16,8 @@ def test_closing_ends_both_sides_of_a_connection_and_refuses_new_ones():
         closing(FrozenLink(f"tcp://user@127.0.0.1:{listener.getsockname()[1]}")) as link,
     ):
         address = ("127.0.0.1", urlsplit(link.url).port)
-        with socket.create_connection(address, PATIENCE_SECONDS) as client, listener.accept()[0] as server:
-            server.settimeout(PATIENCE_SECONDS)
+        with socket.create_connection(address, TIMEOUT_SECONDS) as client, listener.accept()[0] as server:
+            server.settimeout(TIMEOUT_SECONDS)
             for sender, receiver in ((server, client), (client, server)):
                 sender.sendall(b"x")
                 assert receiver.recv(1) == b"x"

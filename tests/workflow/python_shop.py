@@ -9,7 +9,7 @@ import threading
 from datetime import UTC, datetime
 
 from holdfast_client import Client, Consumer, Publisher, generate_key
-from tests.workflow_support.outsider import PATIENCE_SECONDS
+from tests.workflow_support.outsider import TIMEOUT_SECONDS
 
 ACCOUNT = {"type": "iban", "iban": "DE89370400440532013000", "holder_name": "Seller One"}
 
@@ -37,7 +37,7 @@ class Shop:
             "key": self.folder / f"{self.id}.key",
             "holdfast_keys": self.holdfast_keys,
             "store": self.folder / "events.sqlite3",
-            "timeout_seconds": PATIENCE_SECONDS,
+            "timeout_seconds": TIMEOUT_SECONDS,
         }
         return self._leaving.enter_context(Client(url or self._system.broker_url, **options | changes))
 
@@ -47,7 +47,7 @@ class Shop:
             "key": self.folder / f"{self.id}.key",
             "holdfast_keys": self.holdfast_keys,
             "reference_prefix": self.id,
-            "timeout_seconds": PATIENCE_SECONDS,
+            "timeout_seconds": TIMEOUT_SECONDS,
         }
         return self._leaving.enter_context(Publisher(self._system.broker_url, **options | changes))
 
@@ -61,12 +61,12 @@ class Shop:
             if is_complete(events):
                 consumer.stop()
 
-        patience = threading.Timer(PATIENCE_SECONDS, consumer.stop)
-        patience.start()
+        timer = threading.Timer(TIMEOUT_SECONDS, consumer.stop)
+        timer.start()
         try:
             consumer.run(handle)
         finally:
-            patience.cancel()
+            timer.cancel()
         assert is_complete(events), events
         return events
 
@@ -82,7 +82,7 @@ class Shop:
             capture_output=True,
             text=True,
             check=False,
-            timeout=2 * PATIENCE_SECONDS,
+            timeout=2 * TIMEOUT_SECONDS,
         )
         assert ran.returncode == 0, ran.stderr
         return ran.stdout
@@ -102,7 +102,7 @@ class Shop:
 def until(client, type_):
     """Handle events up to the first of a type, which is left unhandled; return them."""
     seen = []
-    for event in client.events(idle_seconds=PATIENCE_SECONDS):
+    for event in client.events(idle_seconds=TIMEOUT_SECONDS):
         seen.append(event)
         if event.type == type_:
             return seen

@@ -160,7 +160,7 @@ def test_a_failing_dispute_holds_up_only_its_own_order_and_a_forgery_none(system
         )
     finally:
         sql(system, "ALTER TABLE disputes DROP CONSTRAINT fails")
-    shop.wait_for_event("hold.frozen", order_id=order["order_id"], patience=120)
+    shop.wait_for_event("hold.frozen", order_id=order["order_id"], timeout_s=120)
     assert shop.count_received("hold.released", order_id=order["order_id"]) == 0
 
 

@@ -26,7 +26,7 @@ from tests.workflow_support.outsider import (
 from tests.workflow_support.system import System, sql
 
 Spoil = Callable[[Shop], Message]
-PATIENCE_SECONDS = 20.0
+TIMEOUT_SECONDS = 20.0
 
 
 @pytest.fixture(scope="module")
@@ -49,7 +49,7 @@ def _every_worker_lives_on(system: System, shop: Shop) -> Iterator[None]:
 def recorded(system: System, body: bytes) -> tuple[str, str]:
     """Wait until a message with this very body is recorded; return (kind, reason)."""
     query = "SELECT kind, reason FROM recorded_messages WHERE body = %s"
-    return wait_until(lambda: sql(system, query, body), "it is recorded", patience=PATIENCE_SECONDS)[0]
+    return wait_until(lambda: sql(system, query, body), "it is recorded", timeout_s=TIMEOUT_SECONDS)[0]
 
 
 def an_order(shop: Shop, **attributes: Any) -> Message:

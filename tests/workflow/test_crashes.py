@@ -27,8 +27,8 @@ def publish_in_batches(shop: Shop, orders: list[dict[str, Any]], size: int = 10)
 
 
 def all_released_once_and_in_time(shop: Shop, count: int) -> None:
-    held = shop.wait_for_events(lambda event: event.type == "order.held", count, patience=60)
-    released = shop.wait_for_events(lambda event: event.type == "hold.released", count, patience=60)
+    held = shop.wait_for_events(lambda event: event.type == "order.held", count, timeout_s=60)
+    released = shop.wait_for_events(lambda event: event.type == "hold.released", count, timeout_s=60)
     assert len(held) == count, "each under one id, however often it came"
     assert len(released) == count, "each under one id, however often it came"
     due = {event.data["order_id"]: datetime.fromisoformat(event.data["release_at"]) for event in held}
@@ -60,7 +60,7 @@ def test_a_worker_killed_in_the_middle_loses_and_doubles_nothing(system: System,
     settled = shop.wait_for_events(
         lambda event: event.type == "payout.settled" and event.data["withdrawal_id"] in withdrawals,
         len(SELLERS),
-        patience=60,
+        timeout_s=60,
     )
     for event in settled:
         assert system.accepted_by_bank(event.data["end_to_end_id"]) == 1

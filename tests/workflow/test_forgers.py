@@ -13,7 +13,7 @@ from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import BATCH, Amqp, Shop, order_data, signed
 from tests.workflow_support.system import System, sql
 
-PATIENCE_SECONDS = 30.0
+TIMEOUT_SECONDS = 30.0
 REVOKED_EVERYWHERE_SECONDS = 1.0
 
 
@@ -25,7 +25,7 @@ def shop(system: System) -> Shop:
 def reason_for(system: System, body: bytes) -> str:
     """Wait until a message is recorded in quarantine; return why."""
     query = "SELECT reason FROM recorded_messages WHERE body = %s AND kind = 'quarantine'"
-    return wait_until(lambda: sql(system, query, body), "it is quarantined", patience=PATIENCE_SECONDS)[0][0]
+    return wait_until(lambda: sql(system, query, body), "it is quarantined", timeout_s=TIMEOUT_SECONDS)[0][0]
 
 
 def test_the_key_of_one_shop_signs_no_order_of_another(system: System, shop: Shop) -> None:

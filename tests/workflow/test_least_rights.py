@@ -19,7 +19,7 @@ from tests.workflow_support.passkeys import Device
 from tests.workflow_support.system import DAY_SECONDS, WORKERS, System
 from tests.workflow_support.system_cards import Provider
 
-PATIENCE_SECONDS = 30.0
+TIMEOUT_SECONDS = 30.0
 
 
 @pytest.fixture(scope="module")
@@ -180,7 +180,7 @@ def test_a_copy_in_a_queue_that_takes_other_events_is_quarantined_without_a_try(
     shop.wait_for_event("order.held", order_id=order["order_id"])
     copies = {"payment.bank", "payout.withdrawal", "escrow.dispute", "payout.seller"}
     with psycopg.connect(system.environment["HOLDFAST_DATABASE_URL"], autocommit=True) as connection:
-        deadline = time.monotonic() + PATIENCE_SECONDS
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         while True:
             recorded = connection.execute(
                 "SELECT kind, reason, queue FROM recorded_messages WHERE body = %s", [message.body]

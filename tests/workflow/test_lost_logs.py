@@ -84,6 +84,6 @@ def test_workers_hold_and_release_while_nobody_takes_their_log_lines(
     for order in orders:
         shop.send_event("order.paid", order)
     system.buyers_pay(*orders)
-    shop.wait_for_events(lambda event: event.type == "order.held", len(orders), patience=60)
-    shop.wait_for_events(lambda event: event.type == "hold.released", len(orders), patience=60)
+    shop.wait_for_events(lambda event: event.type == "order.held", len(orders), timeout_s=60)
+    shop.wait_for_events(lambda event: event.type == "hold.released", len(orders), timeout_s=60)
     assert [process.stop() for process in unheard] == [0] * len(unheard)

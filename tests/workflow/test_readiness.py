@@ -50,12 +50,12 @@ class Health:
             status, text = self.ask("/readyz")
             return status == 503 and words in text
 
-        wait_until(says, f"/readyz says {words!r}", log=lambda: self.ask("/readyz"), patience=90)
+        wait_until(says, f"/readyz says {words!r}", log=lambda: self.ask("/readyz"), timeout_s=90)
         assert self.ask("/livez") == (200, "ok"), "starting it again would not help"
         self._must_have_answered_at_once()
 
     def must_become_ready(self) -> None:
-        wait_until(lambda: self.ask("/readyz") == (200, "ok"), patience=60)
+        wait_until(lambda: self.ask("/readyz") == (200, "ok"), timeout_s=60)
         self._must_have_answered_at_once()
 
     def _must_have_answered_at_once(self) -> None:
@@ -183,7 +183,7 @@ def test_a_worker_that_waits_for_its_database_says_so_from_the_start(system: Sys
             except httpx.ConnectError:
                 return False
 
-        wait_until(listens, patience=90)
+        wait_until(listens, timeout_s=90)
         health.must_say("the database")
         link.thaw()
         health.must_become_ready()

@@ -131,8 +131,8 @@ def test_pools_grow_to_four_and_shrink_to_one_while_work_comes_in(
     assert [pool.exit_codes for pool in pools] == [[0, 0, 0, 0]] * len(pools)
 
     # Nothing lost, nothing twice: every order is held under one id and released under one id, to the cent.
-    held = shop.wait_for_events(lambda event: event.type == "order.held", len(orders), patience=120)
-    released = shop.wait_for_events(lambda event: event.type == "hold.released", len(orders), patience=120)
+    held = shop.wait_for_events(lambda event: event.type == "order.held", len(orders), timeout_s=120)
+    released = shop.wait_for_events(lambda event: event.type == "hold.released", len(orders), timeout_s=120)
     assert len(held) == len(released) == len(orders)
     assert {event.data["order_id"] for event in released} == {order["order_id"] for order in orders}
     for seller in SELLERS:
@@ -169,7 +169,7 @@ def test_the_payout_pool_grows_and_shrinks_while_withdrawals_come_in(
     assert pool.exit_codes == [0, 0, 0, 0]
 
     settled = shop.wait_for_events(
-        lambda event: event.type == "payout.settled", len(withdrawals), patience=120
+        lambda event: event.type == "payout.settled", len(withdrawals), timeout_s=120
     )
     assert {event.data["withdrawal_id"] for event in settled} == set(withdrawals)
     made = system.made_by_bank()

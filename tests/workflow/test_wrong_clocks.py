@@ -14,7 +14,7 @@ from tests.workflow_support.system import Process, System
 
 pytestmark = pytest.mark.release
 
-PATIENCE_SECONDS = 30.0
+TIMEOUT_SECONDS = 30.0
 # The worker as it is, in a process whose time is ten minutes behind.
 _BEHIND = """
 import datetime, runpy, time
@@ -69,7 +69,7 @@ def test_a_worker_ten_minutes_behind_takes_every_right_order_and_is_not_ready(
     # A reading that arrives half a second late says 599 s, until the next one.
     expected = (503, "this machine's clock is 600 s behind the database's\n")
     wait_until(
-        lambda: readiness() == expected, "the clock is reported", log=readiness, patience=PATIENCE_SECONDS
+        lambda: readiness() == expected, "the clock is reported", log=readiness, timeout_s=TIMEOUT_SECONDS
     )
     metrics = httpx.get(f"http://127.0.0.1:{port}/metrics").text
     assert "holdfast_clock_agrees 0.0" in metrics

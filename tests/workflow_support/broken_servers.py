@@ -13,7 +13,7 @@ from holdfast.launcher.process_records import find_running
 from holdfast.sandbox.rabbitmq import PrivateRabbitMQ
 from tests.workflow_support.child_processes import wait_until
 
-_PATIENCE_SECONDS = 90.0
+_TIMEOUT_SECONDS = 90.0
 
 
 @contextmanager
@@ -21,11 +21,11 @@ def memory_alarm(broker: PrivateRabbitMQ) -> Iterator[None]:
     """Raise the memory alarm, as when consumers fall behind: the broker blocks publishers."""
     broker._evaluate("vm_memory_monitor:set_vm_memory_high_watermark(0.000001).")
     try:
-        wait_until(lambda: _alarmed(broker), patience=_PATIENCE_SECONDS)
+        wait_until(lambda: _alarmed(broker), timeout_s=_TIMEOUT_SECONDS)
         yield
     finally:
         broker._evaluate("vm_memory_monitor:set_vm_memory_high_watermark(0.4).")
-        wait_until(lambda: not _alarmed(broker), patience=_PATIENCE_SECONDS)
+        wait_until(lambda: not _alarmed(broker), timeout_s=_TIMEOUT_SECONDS)
 
 
 @contextmanager
@@ -33,11 +33,11 @@ def disk_alarm(broker: PrivateRabbitMQ) -> Iterator[None]:
     """Raise the broker's disk alarm."""
     broker._evaluate("rabbit_disk_monitor:set_disk_free_limit(1000000000000000).")
     try:
-        wait_until(lambda: _alarmed(broker), patience=_PATIENCE_SECONDS)
+        wait_until(lambda: _alarmed(broker), timeout_s=_TIMEOUT_SECONDS)
         yield
     finally:
         broker._evaluate("rabbit_disk_monitor:set_disk_free_limit(50000000).")
-        wait_until(lambda: not _alarmed(broker), patience=_PATIENCE_SECONDS)
+        wait_until(lambda: not _alarmed(broker), timeout_s=_TIMEOUT_SECONDS)
 
 
 def _alarmed(broker: PrivateRabbitMQ) -> bool:
@@ -107,7 +107,7 @@ def _set_standbys(server_url: str, names: str) -> None:
             row = connection.execute("SHOW synchronous_standby_names").fetchone()
             return row == (names,)
 
-    wait_until(known, patience=_PATIENCE_SECONDS)
+    wait_until(known, timeout_s=_TIMEOUT_SECONDS)
 
 
 def _end_other_sessions(database_url: str) -> None:

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 CHECKOUT = Path(__file__).parent.parent.parent
-PATIENCE_SECONDS = 120.0
+TIMEOUT_SECONDS = 120.0
 
 
 def place_of_death(log: Path) -> Path:
@@ -30,7 +30,7 @@ def wait_until(
     what: str = "the condition holds",
     *,
     log: Callable[[], object] = str,
-    patience: float = PATIENCE_SECONDS,
+    timeout_s: float = TIMEOUT_SECONDS,
     poll_seconds: float = 0.05,
     backs_off: bool = False,
 ) -> Any:
@@ -43,7 +43,7 @@ def wait_until(
     began = time.monotonic()
     while not (value := met()):
         waited = time.monotonic() - began
-        assert waited < patience, f"not within {patience} s: {what}\n{log()}"
+        assert waited < timeout_s, f"not within {timeout_s} s: {what}\n{log()}"
         time.sleep(max(poll_seconds, min(waited / 5, 1.0)) if backs_off else poll_seconds)
     return value
 
@@ -69,11 +69,11 @@ class Child:
 
     def kill(self) -> None:
         self.send_signal(signal.SIGKILL)
-        self.wait(PATIENCE_SECONDS)
+        self.wait(TIMEOUT_SECONDS)
 
     def terminate(self) -> int:
         self.send_signal(signal.SIGTERM)
-        return self.wait(PATIENCE_SECONDS)
+        return self.wait(TIMEOUT_SECONDS)
 
     def died_at(self) -> str:
         """Return the failpoint at which the process exited."""
@@ -130,7 +130,7 @@ class Launcher:
             assert self._program.stdin is not None
             self._program.stdin.write(line.encode())
             self._program.stdin.flush()
-        return Child(started.result(PATIENCE_SECONDS), ended, log)
+        return Child(started.result(TIMEOUT_SECONDS), ended, log)
 
     def _listen(self) -> None:
         assert self._program.stdout is not None

@@ -10,7 +10,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from tests.workflow_support.outsider import PATIENCE_SECONDS
+from tests.workflow_support.outsider import TIMEOUT_SECONDS
 from tests.workflow_support.system import System
 
 PASSWORD = "correct horse battery"
@@ -42,7 +42,7 @@ class Client:
             env={"PATH": os.environ["PATH"], "HOLDFAST_BROKER_URL": self.broker_url},
             capture_output=True,
             text=True,
-            timeout=2 * PATIENCE_SECONDS,
+            timeout=2 * TIMEOUT_SECONDS,
             check=False,
         )
         return ran.returncode, ran.stdout or ran.stderr
@@ -52,7 +52,7 @@ class Client:
         return exit_code, json.loads(said)
 
     def wait_for_release(self) -> None:
-        deadline = time.monotonic() + PATIENCE_SECONDS
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         of_seller = ("--shop", self.shop, "--seller", "s-1")
         while not self._system.holdfast_json("balances", *of_seller)["balances"]["EUR"]["available"]:
             assert time.monotonic() < deadline, "the hold was never released"

@@ -62,7 +62,7 @@ class ExampleShop:
         return self._log.read_text()
 
     def wait_until(self, met, what):
-        return wait_until(met, what, log=lambda: self.read_log()[-3_000:], patience=300, poll_seconds=0.2)
+        return wait_until(met, what, log=lambda: self.read_log()[-3_000:], timeout_s=300, poll_seconds=0.2)
 
     def call(self, method, path, body=None, *, header=None):
         """Call a route with curl; `body` is JSON, or its text."""

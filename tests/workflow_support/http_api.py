@@ -14,7 +14,7 @@ import psycopg
 from holdfast.sandbox.ports import choose_ports
 from infra.postgres.roles import role_name
 from tests.workflow_support.canaries import plant
-from tests.workflow_support.outsider import PATIENCE_SECONDS, fresh, order_data
+from tests.workflow_support.outsider import TIMEOUT_SECONDS, fresh, order_data
 from tests.workflow_support.shortcuts import cheap_verifier
 from tests.workflow_support.system import Process
 
@@ -88,7 +88,7 @@ class HttpShop:
     def ask(self, type_, data, key=None):
         """Repeat a request while its outcome is open, as the documentation tells shops to."""
         key = key or fresh("e")
-        deadline = time.monotonic() + PATIENCE_SECONDS
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         while (response := self.post(type_, data, key)).status_code in {202, 503}:
             assert time.monotonic() < deadline, response.text
         return response

@@ -11,7 +11,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import httpx
 import yaml
 
-_PATIENCE_SECONDS = 60
+_TIMEOUT_SECONDS = 60
 
 
 class Prometheus:
@@ -19,7 +19,7 @@ class Prometheus:
         self._url = f"http://127.0.0.1:{port}/api/v1"
 
     def _get(self, path, **query):
-        response = httpx.get(self._url + path, params=query, timeout=_PATIENCE_SECONDS, trust_env=False)
+        response = httpx.get(self._url + path, params=query, timeout=_TIMEOUT_SECONDS, trust_env=False)
         return response.raise_for_status().json()["data"]
 
     def query(self, expression):
@@ -78,7 +78,7 @@ def _running(name, folder, config, port, *options):
     command = [program, f"--config.file={file}", f"--web.listen-address=127.0.0.1:{port}", *options]
     with log.open("w") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:
         try:
-            deadline = time.monotonic() + _PATIENCE_SECONDS
+            deadline = time.monotonic() + _TIMEOUT_SECONDS
             while not _is_ready(port):
                 assert process.poll() is None, log.read_text()
                 assert time.monotonic() < deadline, log.read_text()

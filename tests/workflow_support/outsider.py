@@ -26,7 +26,7 @@ from joserfc.jwk import OKPKey
 
 SINGLE = "application/cloudevents+json"
 BATCH = "application/cloudevents-batch+json"
-PATIENCE_SECONDS = 90.0
+TIMEOUT_SECONDS = 90.0
 PASSWORD = "correct horse battery"
 
 _run = secrets.token_hex(3)
@@ -151,7 +151,7 @@ class Amqp:
                 ),
                 exchange=exchange,
                 routing_key=message.routing_key,
-                timeout=PATIENCE_SECONDS,
+                timeout=TIMEOUT_SECONDS,
             )
 
     def close(self) -> None:
@@ -287,14 +287,14 @@ class Shop:
 
     # Listening.
 
-    def wait_for_event(self, type_: str, *, patience: float = PATIENCE_SECONDS, **data: Any) -> Received:
+    def wait_for_event(self, type_: str, *, timeout_s: float = TIMEOUT_SECONDS, **data: Any) -> Received:
         """Wait for an event whose data has these values; other events stay available to later calls."""
         return self.wait_for_events(
-            lambda event: event.type == type_ and _has(event.data, data), 1, patience=patience
+            lambda event: event.type == type_ and _has(event.data, data), 1, timeout_s=timeout_s
         )[0]
 
     def wait_for_events(
-        self, wanted: Callable[[Received], bool], count: int, *, patience: float = PATIENCE_SECONDS
+        self, wanted: Callable[[Received], bool], count: int, *, timeout_s: float = TIMEOUT_SECONDS
     ) -> list[Received]:
         """Wait until `count` distinct matching events have arrived."""
         began = time.monotonic()
@@ -303,26 +303,26 @@ class Shop:
             if len(found) >= count:
                 return list(found.values())
             waited = time.monotonic() - began
-            assert waited < patience, (
+            assert waited < timeout_s, (
                 f"{len(found)} of {count} came; last: {[(e.type, e.data) for e in self.received[-3:]]}"
             )
             if not self.listen():
                 # Even an empty `basic_get` is a write to a quorum queue's log.
                 time.sleep(min(max(0.02, waited / 10), 0.2))
 
-    def wait_for_outcomes(self, event_ids, *, patience=PATIENCE_SECONDS):
+    def wait_for_outcomes(self, event_ids, *, timeout_s=TIMEOUT_SECONDS):
         """Return the outcome of each seller request by its id: the change, or the rejection's reason."""
         outcomes = {}
         for id_ in event_ids:
             [answer] = self.wait_for_events(
-                lambda one, id_=id_: one.data.get("event_id") == id_, 1, patience=patience
+                lambda one, id_=id_: one.data.get("event_id") == id_, 1, timeout_s=timeout_s
             )
             outcomes[id_] = answer.data.get("reason") or answer.data["change"]
         return outcomes
 
     def wait_for_copies(self, count: int, type_: str, **data: Any) -> None:
         """Wait until a matching event has arrived `count` times, duplicates included."""
-        deadline = time.monotonic() + PATIENCE_SECONDS
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         while (heard := self.count_received(type_, **data)) < count:
             assert time.monotonic() < deadline, f"{heard} of {count} copies of {type_} came"
             time.sleep(0.02)

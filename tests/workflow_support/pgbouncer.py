@@ -14,7 +14,7 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from holdfast.launcher.process_records import last_lines, start_background, stop_recorded
 from holdfast.sandbox.ports import LOOPBACK, choose_ports
 
-_PATIENCE_SECONDS = 90.0
+_TIMEOUT_SECONDS = 90.0
 _POLL_SECONDS = 0.02
 
 
@@ -61,7 +61,7 @@ def pgbouncer(url: str, folder: Path, **settings: str) -> Iterator[str]:
 
 
 def _wait_until_ready(url: str, log: Path) -> None:
-    deadline = time.monotonic() + _PATIENCE_SECONDS
+    deadline = time.monotonic() + _TIMEOUT_SECONDS
     while True:
         try:
             psycopg.connect(make_conninfo(url), connect_timeout=5).close()

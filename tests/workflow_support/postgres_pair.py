@@ -21,7 +21,7 @@ from holdfast.sandbox.ports import LOOPBACK, choose_ports, remembered_ports
 from holdfast.sandbox.postgres import SUPERUSER, PrivatePostgres
 from tests.workflow_support.child_processes import wait_until
 
-eventually = partial(wait_until, patience=240, poll_seconds=0.02, backs_off=True)
+eventually = partial(wait_until, timeout_s=240, poll_seconds=0.02, backs_off=True)
 _CONNECT_SECONDS = 5
 
 

@@ -13,7 +13,7 @@ from sqlalchemy import Connection, Engine, text
 
 from tests.workflow_support.child_processes import wait_until
 
-PATIENCE_SECONDS = 90.0
+TIMEOUT_SECONDS = 90.0
 
 
 def side_by_side(*acts: Callable[[], Any]) -> list[Any]:
@@ -21,12 +21,12 @@ def side_by_side(*acts: Callable[[], Any]) -> list[Any]:
     barrier = threading.Barrier(len(acts))
 
     def act_at_once(act: Callable[[], Any]) -> Any:
-        barrier.wait(PATIENCE_SECONDS)
+        barrier.wait(TIMEOUT_SECONDS)
         return act()
 
     with ThreadPoolExecutor(len(acts)) as pool:
         started = [pool.submit(act_at_once, act) for act in acts]
-        return [future.result(PATIENCE_SECONDS) for future in started]
+        return [future.result(TIMEOUT_SECONDS) for future in started]
 
 
 @contextmanager
@@ -54,7 +54,7 @@ def met_at_a_lock(
             started = [pool.submit(act) for act in acts]
             wait_for_waiters(engine, len(acts))
             meanwhile()
-        return [future.result(PATIENCE_SECONDS) for future in started]
+        return [future.result(TIMEOUT_SECONDS) for future in started]
 
 
 def while_paused(engine: Engine, at: str, first: Callable[[], Any], second: Callable[[], Any]) -> None:
@@ -73,24 +73,24 @@ def while_paused(engine: Engine, at: str, first: Callable[[], Any], second: Call
     def pause(*arguments: Any, **named: Any) -> Any:
         if not came.is_set():
             came.set()
-            assert go_on.wait(PATIENCE_SECONDS)
+            assert go_on.wait(TIMEOUT_SECONDS)
         return function(*arguments, **named)
 
     with patch(at, pause), ThreadPoolExecutor(2) as pool:
         begun = pool.submit(first)
-        assert came.wait(PATIENCE_SECONDS), f"the first never came to {at}"
+        assert came.wait(TIMEOUT_SECONDS), f"the first never came to {at}"
         beside = pool.submit(second)
         try:
             wait_for_waiters(engine, 1, unless=beside.done)
         finally:
             go_on.set()
-        begun.result(PATIENCE_SECONDS)
-        beside.result(PATIENCE_SECONDS)
+        begun.result(TIMEOUT_SECONDS)
+        beside.result(TIMEOUT_SECONDS)
 
 
 def wait_for_waiters(engine: Engine, count: int, *, unless: Callable[[], bool] = lambda: False) -> None:
     """Wait until the given number of transactions are blocked on a lock."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while not unless():
         with engine.connect() as connection:
             waiting = connection.execute(

@@ -71,8 +71,8 @@ class Process:
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(self._command, env=self._environment, stdout=log, stderr=log)
 
-    def wait_until_ready(self, *, patience: float = START_SECONDS) -> None:
-        deadline = time.monotonic() + patience
+    def wait_until_ready(self, *, timeout_s: float = START_SECONDS) -> None:
+        deadline = time.monotonic() + timeout_s
         while not self.is_ready:
             assert self.is_running, f"{self.name} ended:\n{self.log}"
             assert time.monotonic() < deadline, f"{self.name} is not ready:\n{self.log}"
@@ -171,7 +171,7 @@ class System:
         self._shops: list[Shop] = []
         self._shop_ids: list[str] = []
 
-    def start(self, *, patience: float = START_SECONDS) -> None:
+    def start(self, *, timeout_s: float = START_SECONDS) -> None:
         """Set up broker and database as for a first deployment, then start everything."""
         self.holdfast("migrate")
         self._log_in_as_little_as_each_may()
@@ -183,7 +183,7 @@ class System:
         for process in self.processes.values():
             process.start()
         for process in self.processes.values():
-            process.wait_until_ready(patience=patience)
+            process.wait_until_ready(timeout_s=timeout_s)
 
     def stop(self) -> dict[str, int]:
         """Stop every process; return their exit codes."""

@@ -76,7 +76,7 @@ class Bank:
             (written := self.incoming.parent / name).write_bytes(content)
             written.rename(self.incoming / name)
         before = len(self.published)
-        wait_until(lambda: self.receive() >= before + events, patience=START_SECONDS)
+        wait_until(lambda: self.receive() >= before + events, timeout_s=START_SECONDS)
         published = list(self.published.values())[before:]
         self.harness.send_bank_events(*(an_event(one.source, one.type, one.data) for one in published))
         self.harness.fire_timers("match_credits")
@@ -101,7 +101,7 @@ def bank(set_up, harness, environment, broker_url, tmp_path):
         command = [sys.executable, "-m", "banks.iso20022"]
         process = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
         try:
-            wait_until((tmp_path / "ready").exists, patience=START_SECONDS)
+            wait_until((tmp_path / "ready").exists, timeout_s=START_SECONDS)
             yield Bank(harness, inbound, tmp_path / "in")
         finally:
             process.terminate()

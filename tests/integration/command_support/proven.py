@@ -143,4 +143,4 @@ def claim(shop: str, seller: str, amount: int, name: str) -> tuple[str, ...]:
 def wait_until_judged(url: str, proposal: int) -> str:
     query = "SELECT state FROM proposals WHERE proposal_id = %s AND state <> 'given'"
     with psycopg.connect(url, autocommit=True) as connection:
-        return wait_until(lambda: connection.execute(query, [proposal]).fetchone(), patience=30)[0]
+        return wait_until(lambda: connection.execute(query, [proposal]).fetchone(), timeout_s=30)[0]

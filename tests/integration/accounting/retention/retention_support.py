@@ -22,7 +22,7 @@ def sign_chain(harness):
         return harness.value(is_chained, latest=latest)
 
     # Transaction ids are the server's, so another test's open transaction delays the chain.
-    wait_until(extended, patience=120)
+    wait_until(extended, timeout_s=120)
     sign_and_export_head(relay)
 
 

@@ -83,7 +83,7 @@ class Running:
         self.wait_for_log(until)
 
     def wait(self, condition):
-        return wait_until(condition, log=self.log.read_text, patience=START_SECONDS)
+        return wait_until(condition, log=self.log.read_text, timeout_s=START_SECONDS)
 
     def wait_for_log(self, text):
         self.wait(lambda: text in self.log.read_text())
@@ -131,7 +131,7 @@ def take(inbound: Inbound, public_key: str) -> object:
 
 
 def take_batch(inbound: Inbound, public_key: str) -> list[object]:
-    _, properties, body = wait_until(inbound.take, patience=START_SECONDS)
+    _, properties, body = wait_until(inbound.take, timeout_s=START_SECONDS)
     verify(
         body=body,
         headers=properties.headers,  # type: ignore[attr-defined]  # pika's own

@@ -70,7 +70,7 @@ def test_each_way_to_return_money_costs_the_seller_once(environment, harness, br
     with (tmp_path / "bank.log").open("w") as log:
         process = subprocess.Popen([sys.executable, "-m", "banks.iso20022"], env=environment, stderr=log)
     try:
-        wait_until((tmp_path / "ready").exists, patience=START_SECONDS)
+        wait_until((tmp_path / "ready").exists, timeout_s=START_SECONDS)
         deliver(0)
         the_shop("dispute.opened", dispute_id="d-1", order_id=orders["dispute"]["order_id"], reason="fraud")
         for seller, amount in (("parts", 5_000), ("failed", 3_000)):

@@ -43,7 +43,7 @@ def test_payouts_out_and_credits_in_by_the_real_client_and_broker(
     log = (tmp_path / "bank.log").open("w")
     process = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
     try:
-        wait_until((tmp_path / "ready").exists, patience=START_SECONDS)
+        wait_until((tmp_path / "ready").exists, timeout_s=START_SECONDS)
         second = start_process(["banks.iso20022"], environment, tmp_path / "second.log")
         wait_until(lambda: second.log.exists() and "another connector is using" in second.log.read_text())
         assert second.terminate() == 0
@@ -54,7 +54,7 @@ def test_payouts_out_and_credits_in_by_the_real_client_and_broker(
         bank = HttpBank(url, timeout_s=5)
         assert bank.find("w-1").status is BankStatus.NEVER_SEEN
         assert bank.submit(SOLD).status is BankStatus.PENDING
-        wait_until(lambda: any((tmp_path / "out").glob("*.xml")), patience=START_SECONDS)
+        wait_until(lambda: any((tmp_path / "out").glob("*.xml")), timeout_s=START_SECONDS)
         [file] = (tmp_path / "out").glob("*.xml")
         assert [payment.end_to_end_id for payment in read_payment_file(file).payments] == ["w-1"]
         assert "<CdtrAgt><FinInstnId><BICFI>UBSWCHZH80A</BICFI>" in file.read_text()
@@ -64,7 +64,7 @@ def test_payouts_out_and_credits_in_by_the_real_client_and_broker(
             iso.Entry("12.50", text=["ACME-1"]),
         ]
         write_whole(tmp_path / "in" / "day.xml", iso.statement(entries, "100.00", "102.50").decode())
-        wait_until(lambda: bank.find("w-1").status is BankStatus.SETTLED, patience=START_SECONDS)
+        wait_until(lambda: bank.find("w-1").status is BankStatus.SETTLED, timeout_s=START_SECONDS)
         bank.close()
 
         emitted = [take(inbound, public_key) for _ in entries]

@@ -38,7 +38,7 @@ class BankProcess:
     def start(self) -> "BankProcess":
         self.ready_file.unlink(missing_ok=True)
         self.process = start_process(["banks.simulated"], self.environment, self.log)
-        wait_until(self.ready_file.exists, patience=READY_SECONDS)
+        wait_until(self.ready_file.exists, timeout_s=READY_SECONDS)
         return self
 
     def kill(self) -> None:

@@ -37,7 +37,7 @@ def test_it_ends_in_good_order_even_with_requests_that_it_never_answers(bank: Ba
     bank.behave(behaviour="time_out_after_accepting")
     with ThreadPoolExecutor(1) as pool:
         waiting = pool.submit(bank.client(timeout_s=10).submit, an_instruction())
-        wait_until(lambda: "settled" in bank.counts()["transfers"], patience=15)
+        wait_until(lambda: "settled" in bank.counts()["transfers"], timeout_s=15)
         assert bank.terminate() == 0
         assert waiting.result().status is BankStatus.UNKNOWN
 

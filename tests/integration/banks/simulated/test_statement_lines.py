@@ -75,7 +75,7 @@ def test_credits_arrive_signed_with_the_lines_that_were_answered(
     (event,) = collect_events(bank, inbound_queue, 1)
     debited = BankDebited.model_validate_json(json.dumps(event.data))
     assert (debited.bank_reference, debited.reason) == ("RF-1", "MD06")
-    wait_until(lambda: bank.counts()["unpublished"] == 0, patience=15)
+    wait_until(lambda: bank.counts()["unpublished"] == 0, timeout_s=15)
 
 
 def test_additional_data_arrives_unchanged(bank: BankProcess, inbound_queue: Inbound) -> None:
@@ -133,7 +133,7 @@ def test_credits_wait_for_a_broker_that_takes_none_and_survive_a_kill_meanwhile(
     inbound = Inbound(bank.environment["HOLDFAST_BROKER_URL"])
     events = collect_events(bank, inbound, 2)
     assert [event.data["statement_line"] for event in events] == lines
-    wait_until(lambda: bank.counts()["unpublished"] == 0, patience=15)
+    wait_until(lambda: bank.counts()["unpublished"] == 0, timeout_s=15)
     inbound.close()
 
 
@@ -142,8 +142,8 @@ def test_the_statement_is_published_again_under_the_same_ids(
 ) -> None:
     bank.post("/credits", credits_of("RF-1", "RF-2"))
     first = collect_events(bank, inbound_queue, 2)
-    wait_until(lambda: bank.counts()["unpublished"] == 0, patience=15)
+    wait_until(lambda: bank.counts()["unpublished"] == 0, timeout_s=15)
     assert bank.post("/statement/again", {}) == {"statement_lines": 2}
     again = collect_events(bank, inbound_queue, 2)
     assert [(event.id, event.data) for event in again] == [(event.id, event.data) for event in first]
-    wait_until(lambda: bank.counts()["unpublished"] == 0, patience=15)
+    wait_until(lambda: bank.counts()["unpublished"] == 0, timeout_s=15)

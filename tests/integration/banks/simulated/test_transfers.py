@@ -40,8 +40,8 @@ def test_a_late_transfer_and_a_return_survive_a_kill(bank: BankProcess) -> None:
     assert bank.client().submit(an_instruction("e-back")).status is BankStatus.SETTLED
     bank.kill()
     client = bank.start().client()
-    wait_until(lambda: client.find("e-late").status is BankStatus.SETTLED, patience=15)
-    wait_until(lambda: client.find("e-back").status is BankStatus.RETURNED, patience=15)
+    wait_until(lambda: client.find("e-late").status is BankStatus.SETTLED, timeout_s=15)
+    wait_until(lambda: client.find("e-back").status is BankStatus.RETURNED, timeout_s=15)
     (returned,) = client.returns_after(0, 10)
     assert (returned.end_to_end_id, returned.reason) == ("e-back", "AC06")
     assert client.returns_after(returned.position, 10) == []

@@ -8,7 +8,7 @@ import pytest
 
 from holdfast_client import Client, Unavailable, generate_key
 
-PATIENCE_SECONDS = 60
+TIMEOUT_SECONDS = 60
 
 
 @pytest.fixture
@@ -46,7 +46,7 @@ def test_publish_ends_if_the_broker_is_alive_but_never_confirms(test_servers, vh
     with ThreadPoolExecutor() as threads:
         queue("suspend")
         try:
-            error = threads.submit(publish).exception(PATIENCE_SECONDS)
+            error = threads.submit(publish).exception(TIMEOUT_SECONDS)
         finally:
             queue("resume")
     assert isinstance(error, Unavailable)
@@ -56,7 +56,7 @@ def test_publish_ends_if_the_broker_is_alive_but_never_confirms(test_servers, vh
 
 def test_connection_limit_is_named_and_waited_out(test_servers, vhost_url, connect):
     limit = {"vhost": vhost_url.rpartition("/")[2], "component": "vhost-limits", "name": "limits"}
-    with connect(PATIENCE_SECONDS) as first, connect(PATIENCE_SECONDS) as patient, connect(0) as hasty:
+    with connect(TIMEOUT_SECONDS) as first, connect(TIMEOUT_SECONDS) as patient, connect(0) as hasty:
         first.publish("order.paid", {})
         test_servers.rabbitmq.load({"parameters": [limit | {"value": {"max-connections": 1}}]})
         with pytest.raises(Unavailable, match="no more connections"):

@@ -30,7 +30,7 @@ from tests.chaos.cables import Cable
 from tests.workflow_support.broker_gate import Gate
 from tests.workflow_support.child_processes import wait_until
 
-PATIENCE_SECONDS = 60
+TIMEOUT_SECONDS = 60
 KEY, NEXT_KEY = (base64.b64encode(bytes([seed]) * 32).decode() for seed in (7, 8))
 
 
@@ -96,7 +96,7 @@ class ShopQueue:
                 yield
             finally:
                 consumer.stop()
-                running.result(PATIENCE_SECONDS)
+                running.result(TIMEOUT_SECONDS)
 
 
 class Handler:
@@ -269,7 +269,7 @@ def test_hanging_handler_is_logged_while_it_hangs(queue, monkeypatch, caplog):
 
     released = threading.Event()
     queue.put("e-1")
-    with queue.consuming(lambda _: released.wait(PATIENCE_SECONDS)):
+    with queue.consuming(lambda _: released.wait(TIMEOUT_SECONDS)):
         assert wait_until(levels, what="a warning") == {"WARNING"}
         monkeypatch.setattr("holdfast_client.watchdog._ERROR_SECONDS", 0.1)
         wait_until(lambda: "ERROR" in levels(), what="an error")
@@ -385,7 +385,7 @@ os.kill(os.getpid(), signal.SIGTERM)
 def test_sigterm_finishes_the_current_message_and_no_other(queue, mode):
     queue.put(["a", "b"], "c")
     command = [sys.executable, "-c", _TERMINATED, queue.file, mode]
-    ran = subprocess.run(command, capture_output=True, text=True, check=False, timeout=PATIENCE_SECONDS)
+    ran = subprocess.run(command, capture_output=True, text=True, check=False, timeout=TIMEOUT_SECONDS)
     assert ran.stdout.split() == ["a", "b", "returned"], ran.stderr
     assert ran.returncode == -signal.SIGTERM, ran.stderr
     assert queue.left() == ["c"]
@@ -407,7 +407,7 @@ loop.run_forever()
 
 def test_process_whose_loop_stops_in_a_handler_exits_and_loses_nothing(queue):
     queue.put("a")
-    subprocess.run([sys.executable, "-c", _ABANDONED_LOOP, queue.file], check=True, timeout=PATIENCE_SECONDS)
+    subprocess.run([sys.executable, "-c", _ABANDONED_LOOP, queue.file], check=True, timeout=TIMEOUT_SECONDS)
     assert queue.left() == ["a"]
 
 

@@ -164,7 +164,7 @@ def _check_pruning(registered: Holdfast, broker_url: str) -> None:
     assert (pruned["waiting"], pruned["deleted"]) == (lanes[:1], lanes[1:])
     with channel(broker_url) as open_channel:
         open_channel.queue_purge(lanes[0])
-    wait_until(lambda: registered("topology", "prune", "--json").json["waiting"] == [], patience=90)
+    wait_until(lambda: registered("topology", "prune", "--json").json["waiting"] == [], timeout_s=90)
     assert registered("topology", "verify", "--json").json["ok"]
 
 

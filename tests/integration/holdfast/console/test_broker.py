@@ -29,4 +29,4 @@ def test_a_replayed_message_shows_in_its_queues_depth(office, broker_url, test_s
             sam.run(f"/actions/replay?id={record}", why="key added")
         )
         # Depths are added up over the vhosts, and other tests may have messages in theirs.
-        wait_until(lambda: re.search(r"payment\.intake [1-9]", sam.read("/")), patience=60, poll_seconds=0.3)
+        wait_until(lambda: re.search(r"payment\.intake [1-9]", sam.read("/")), timeout_s=60, poll_seconds=0.3)

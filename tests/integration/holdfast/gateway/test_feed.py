@@ -67,7 +67,7 @@ class Poller:
         wait_until(
             lambda: self.poll() is not None and set(self.received) >= set(ids),
             what="all are served",
-            patience=30,
+            timeout_s=30,
         )
 
 

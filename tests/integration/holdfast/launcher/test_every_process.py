@@ -14,7 +14,7 @@ from banks.keys import make_signing_key
 from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.ports import choose_ports
 from infra.rabbitmq import declaring
-from tests.workflow_support.child_processes import PATIENCE_SECONDS, start_process, wait_until
+from tests.workflow_support.child_processes import TIMEOUT_SECONDS, start_process, wait_until
 from tests.workflow_support.frozen_link import FrozenLink
 from tests.workflow_support.harness import DAY_SECONDS, ensure_deployment
 from tests.workflow_support.iso_connector import PROFILE
@@ -67,7 +67,7 @@ def test_each_waits_for_its_servers_logs_each_cause_and_drains(
     with (
         closing(FrozenLink(database_url, is_up=False)) as database,
         closing(FrozenLink(broker_url, is_up=False)) as broker,
-        httpx.Client(trust_env=False, timeout=PATIENCE_SECONDS) as client,
+        httpx.Client(trust_env=False, timeout=TIMEOUT_SECONDS) as client,
     ):
         children = {name: start(name, DATABASE_URL=database.url, BROKER_URL=broker.url) for name in PROCESSES}
         for name in WITH_LOGIN:
@@ -87,7 +87,7 @@ def test_each_waits_for_its_servers_logs_each_cause_and_drains(
         for child in children.values():
             child.send_signal(signal.SIGTERM)
         for child in children.values():
-            code = child.wait(PATIENCE_SECONDS)
+            code = child.wait(TIMEOUT_SECONDS)
             log = child.log.read_text()
             events = ("worker_stopping", "worker_stopped", "worker_drain_incomplete")
             assert (code, *map(log.count, events)) == (0, 1, 1, 0), log
@@ -97,5 +97,5 @@ def test_each_waits_for_its_servers_logs_each_cause_and_drains(
 def test_each_exits_with_2_if_its_health_port_is_taken(start):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         for child in [start(name, METRICS_PORT=taken.getsockname()[1]) for name in PROCESSES]:
-            assert child.wait(PATIENCE_SECONDS) == 2, child.log.read_text()
+            assert child.wait(TIMEOUT_SECONDS) == 2, child.log.read_text()
             assert "its own HOLDFAST_METRICS_PORT" in child.log.read_text()

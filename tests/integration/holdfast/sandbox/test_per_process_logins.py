@@ -26,7 +26,7 @@ from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.http_api import HttpShop, problem
 
 WORKERS = ("payment", "bank-events", "escrow", "payout", "relay", "query")
-_PATIENCE_SECONDS = 90.0
+_TIMEOUT_SECONDS = 90.0
 
 
 @pytest.fixture(scope="module")
@@ -78,7 +78,7 @@ def test_each_process_has_a_broker_user_of_its_own(installation: Installation) -
         "holdfast",
     }
     # RabbitMQ writes its log a moment later.
-    deadline = time.monotonic() + _PATIENCE_SECONDS
+    deadline = time.monotonic() + _TIMEOUT_SECONDS
     while not (seen := _users_who_came(installation)) >= expected:
         assert time.monotonic() < deadline, seen
         time.sleep(0.05)

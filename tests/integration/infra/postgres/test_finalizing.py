@@ -171,6 +171,6 @@ def test_a_pooler_passes_revisions_on_and_forgets_a_client_that_has_left(
         with before_0_8(pooled, "escrow") as old, with_revision(pooled, "payout", head_revision()):
             old.execute("SELECT 1")
             wait_until(
-                lambda: seen() == [("escrow", None), ("payout", head_revision())], log=seen, patience=20
+                lambda: seen() == [("escrow", None), ("payout", head_revision())], log=seen, timeout_s=20
             )
-        wait_until(lambda: not seen(), log=seen, patience=20)
+        wait_until(lambda: not seen(), log=seen, timeout_s=20)

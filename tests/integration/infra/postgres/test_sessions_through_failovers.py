@@ -168,10 +168,10 @@ def test_a_process_without_work_notices_a_read_only_server(
         thread.start()
         try:
             with pair.read_only():
-                wait_until(lambda: not availability.open, patience=20)
+                wait_until(lambda: not availability.open, timeout_s=20)
                 assert watch.problem is not None
                 assert "25006 ReadOnlySqlTransaction: the server is read-only" in watch.problem
-            wait_until(lambda: availability.open, patience=20)
+            wait_until(lambda: availability.open, timeout_s=20)
             assert watch.problem is None
         finally:
             stopping.set()

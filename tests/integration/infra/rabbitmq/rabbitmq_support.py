@@ -23,8 +23,8 @@ from infra.rabbitmq.pika_internals import server_properties
 from infra.rabbitmq.publisher import Publisher
 from tests.workflow_support import child_processes
 
-PATIENCE_SECONDS = 20.0
-wait_until = partial(child_processes.wait_until, patience=PATIENCE_SECONDS, poll_seconds=0.01)
+TIMEOUT_SECONDS = 20.0
+wait_until = partial(child_processes.wait_until, timeout_s=TIMEOUT_SECONDS, poll_seconds=0.01)
 
 # Three days of the test's protection periods last three seconds.
 DAY_SECONDS = 1
@@ -102,9 +102,9 @@ class Read:
     routing_key: str
 
 
-def read(url: str, queue_name: str, *, patience: float = PATIENCE_SECONDS) -> Read:
+def read(url: str, queue_name: str, *, timeout_s: float = TIMEOUT_SECONDS) -> Read:
     """Wait for the next message of a queue and take it out."""
-    deadline = time.monotonic() + patience
+    deadline = time.monotonic() + timeout_s
     with amqp(url) as channel:
         while True:
             method, properties, body = channel.basic_get(queue_name, auto_ack=True)

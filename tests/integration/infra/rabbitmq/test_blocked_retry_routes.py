@@ -32,7 +32,7 @@ pytestmark = pytest.mark.release
 
 
 @pytest.fixture(autouse=True)
-def _patience(monkeypatch: pytest.MonkeyPatch) -> None:
+def _short_retry_delays(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(exchange_channel, "RECHECK_SECONDS", 0.2)
     monkeypatch.setattr("infra.rabbitmq.batches.MAX_BACK_OFF_SECONDS", 0.5)
 

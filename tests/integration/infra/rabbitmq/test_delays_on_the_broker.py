@@ -61,7 +61,7 @@ def test_lanes_do_not_jam_when_a_target_queue_is_gone(url: str) -> None:
     assert set(publisher.publish(strays)) == {PublishOutcome.CONFIRMED}
     publisher.publish([command_message("escrow.release", "release_hold", b"{}", delay_ms=1000)])
     publisher.close()
-    read(url, "escrow.release", patience=10)
+    read(url, "escrow.release", timeout_s=10)
     wait_until(lambda: depth(url, "orphans") == 300)
 
 

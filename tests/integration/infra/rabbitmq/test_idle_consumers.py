@@ -8,14 +8,14 @@ import pytest
 from tests.integration.infra.rabbitmq.rabbitmq_support import WorkerHarness, send_commands, wait_until
 
 QUEUE = "escrow.hold"
-PATIENCE_SECONDS = 30
+TIMEOUT_SECONDS = 30
 
 
 @pytest.fixture
 def idle(url):
     """Yield a broker, its consumer, and a function that calls the consumer once in the background."""
     harness = WorkerHarness(url).on(QUEUE, list, actor_name="hold_funds")
-    harness.broker.empty_wait_seconds = 2 * PATIENCE_SECONDS
+    harness.broker.empty_wait_seconds = 2 * TIMEOUT_SECONDS
     with (
         closing(harness.publisher),
         closing(harness.broker.consume(QUEUE, timeout=0)) as consumer,
@@ -29,8 +29,8 @@ def test_a_delivery_ends_the_wait_and_a_consumer_that_holds_it_waits_briefly(url
     first = call()
     wait_until(lambda: consumer.connected)
     send_commands(url, b"first")
-    assert [one.body for one in first.result(PATIENCE_SECONDS).batch.deliveries] == [b"first"]
-    assert call().result(PATIENCE_SECONDS) is None
+    assert [one.body for one in first.result(TIMEOUT_SECONDS).batch.deliveries] == [b"first"]
+    assert call().result(TIMEOUT_SECONDS) is None
 
 
 @pytest.mark.parametrize("end", [lambda broker: broker.stop(), lambda broker: broker.leave([QUEUE])])
@@ -39,4 +39,4 @@ def test_stopping_and_leaving_end_the_wait(idle, end):
     waiting = call()
     wait_until(lambda: consumer.connected)
     end(broker)
-    assert waiting.result(PATIENCE_SECONDS) is None
+    assert waiting.result(TIMEOUT_SECONDS) is None

@@ -18,7 +18,7 @@ from tests.workflow_support.child_processes import wait_until
 from workers.relay.stream_coverage import export_coverage
 from workers.runtime.errors import RoundFailed
 
-PATIENCE_SECONDS = 90.0
+TIMEOUT_SECONDS = 90.0
 
 
 @pytest.fixture
@@ -62,7 +62,7 @@ def bodies_of(url: str) -> list[bytes]:
 def test_published_message_is_retained_unchanged_and_queued_once(url: str) -> None:
     bodies = [f"order {number}".encode() for number in range(1_000)]
     publish(url, "order.paid", *bodies)
-    wait_until(lambda: depth(url, "payment.intake") == len(bodies), patience=PATIENCE_SECONDS)
+    wait_until(lambda: depth(url, "payment.intake") == len(bodies), timeout_s=TIMEOUT_SECONDS)
     stream = reader(url)
     assert stream.find_end() == len(bodies)
     assert stream.find_first() == 0
@@ -140,7 +140,7 @@ def test_an_empty_stream_has_no_beginning_and_no_end(url: str) -> None:
 
 def test_a_type_that_nobody_knows_still_goes_to_quarantine_and_is_not_kept(url: str) -> None:
     publish(url, "order.unheard_of", b"{}")
-    wait_until(lambda: depth(url, "quarantine") == 1, patience=PATIENCE_SECONDS)
+    wait_until(lambda: depth(url, "quarantine") == 1, timeout_s=TIMEOUT_SECONDS)
     assert bodies_of(url) == []
 
 
@@ -150,13 +150,13 @@ def test_a_message_whose_work_queue_is_missing_goes_to_quarantine_though_it_is_k
     connection.channel().queue_delete("payment.intake")
     connection.close()
     publish(url, "order.paid", b"{}")
-    wait_until(lambda: depth(url, "quarantine") == 1, patience=PATIENCE_SECONDS)
+    wait_until(lambda: depth(url, "quarantine") == 1, timeout_s=TIMEOUT_SECONDS)
     assert bodies_of(url) == [b"{}"]
 
 
 def test_replayed_messages_are_not_stored_again(url: str) -> None:
     publish(url, "order.paid", b"{}", exchange=topology.ROUTING_EXCHANGE)
-    wait_until(lambda: depth(url, "payment.intake") == 1, patience=PATIENCE_SECONDS)
+    wait_until(lambda: depth(url, "payment.intake") == 1, timeout_s=TIMEOUT_SECONDS)
     assert bodies_of(url) == []
 
 
@@ -174,9 +174,9 @@ def test_an_installation_of_before_gets_the_stream_and_every_message_once(fresh_
     declaring.apply(fresh_url, 1)
     assert declaring.verify(fresh_url, 1) == []
     publish(fresh_url, "order.paid", b"after")
-    wait_until(lambda: depth(fresh_url, "payment.intake") == 2, patience=PATIENCE_SECONDS)
+    wait_until(lambda: depth(fresh_url, "payment.intake") == 2, timeout_s=TIMEOUT_SECONDS)
     publish(fresh_url, "order.unheard_of", b"{}")
-    wait_until(lambda: depth(fresh_url, "quarantine") == 1, patience=PATIENCE_SECONDS)
+    wait_until(lambda: depth(fresh_url, "quarantine") == 1, timeout_s=TIMEOUT_SECONDS)
     assert depth(fresh_url, "payment.intake") == 2
     assert bodies_of(fresh_url) == [b"after"]
 
@@ -228,7 +228,7 @@ def test_a_young_stream_has_its_age_and_no_shortfall(url: str) -> None:
     assert coverage(url, kept)[1] == 0, "an empty stream is measured too"
     publish(url, "order.paid", b"{}")
     after = time.time()
-    wait_until(lambda: time.time() > after + 2, patience=PATIENCE_SECONDS)
+    wait_until(lambda: time.time() > after + 2, timeout_s=TIMEOUT_SECONDS)
     age, shortfall = coverage(url, kept)
     assert age is not None
     # AMQP's times are whole seconds.
@@ -242,7 +242,7 @@ def test_a_stream_that_its_size_cuts_short_has_a_shortfall(url: str) -> None:
     declaring.apply(url, 1, kept)
     before = time.time()
     publish(url, "order.paid", *[bytes(100_000)] * 20)
-    wait_until(lambda: bool(coverage(url, kept)[1]), patience=PATIENCE_SECONDS)
+    wait_until(lambda: bool(coverage(url, kept)[1]), timeout_s=TIMEOUT_SECONDS)
     age, shortfall = coverage(url, kept)
     assert age is not None
     assert age <= time.time() - before

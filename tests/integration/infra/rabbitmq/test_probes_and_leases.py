@@ -173,7 +173,7 @@ def test_a_publisher_that_gets_no_confirm_reconnects(url, monkeypatch):
         monkeypatch.setattr(publisher, "UNCONFIRMED_SECONDS", 0.5)
         cable.silent = True
         sender.publish([message], timeout_s=0.2)
-        wait_until(lambda: not sender.connected, patience=20)
+        wait_until(lambda: not sender.connected, timeout_s=20)
         monkeypatch.undo()
         cable.silent = False
         assert sender.publish([message], timeout_s=30) == [PublishOutcome.CONFIRMED]

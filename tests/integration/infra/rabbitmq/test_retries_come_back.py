@@ -34,7 +34,7 @@ from workers.relay.recorder import record
 
 SECONDS = range(1, 82)
 TIMES_FASTER = 50
-PATIENCE_SECONDS = 90.0
+TIMEOUT_SECONDS = 90.0
 EVENT_QUEUES = [name for name, types in topology.WORK_QUEUES.items() if types]
 AN_EVENT = '{"specversion":"1.0","id":"%s","source":"/shops/acme","type":"%s","data":{}}'
 
@@ -66,7 +66,7 @@ def publish(fast_url: str) -> Iterator[Callable[[Iterable[Outgoing]], None]]:
 def _come_to(url: str, queue: str, count: int) -> list[Delivery]:
     """Read so many deliveries as a worker reads them."""
     arrived: list[Delivery] = []
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     with closing(Session(url, queue, 1_000)) as session:
         while len(arrived) < count:
             assert time.monotonic() < deadline, f"{len(arrived)} of {count} came to {queue}"

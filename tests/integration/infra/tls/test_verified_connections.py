@@ -35,7 +35,7 @@ from infra.rabbitmq.topology import ESCROW_HOLD, QUARANTINE_QUEUE
 from infra.settings import load_settings
 from tests.integration.infra.tls.throwaway_ca import ThrowawayCa
 
-PATIENCE_SECONDS = 30.0
+TIMEOUT_SECONDS = 30.0
 MIB = 1 << 20
 HOST = "localhost"  # what the certificates are for; 127.0.0.1 is the same server under another name
 
@@ -84,7 +84,7 @@ def test_everything_that_talks_to_the_broker_does_so_over_verified_tls(broker: s
 
 
 def _go_on_until(true: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while not true():
         assert time.monotonic() < deadline, "did not become true in time"
 
@@ -141,7 +141,7 @@ def test_a_broker_under_another_name_is_refused(broker: str, ca: ThrowawayCa) ->
 
 def test_the_python_client_trusts_only_the_authority_in_its_url(broker, ca, another_ca):
     def connect(url):
-        with closing(Broker(url, timeout_seconds=PATIENCE_SECONDS)) as client:
+        with closing(Broker(url, timeout_seconds=TIMEOUT_SECONDS)) as client:
             return client.run(lambda channel: channel.is_open, deadline=0)
 
     assert connect(f"{broker}?heartbeat=30&cacertfile={quote(str(ca.file))}")

@@ -24,7 +24,7 @@ from workers.payment.statement_entries.handlers import receive_bank_events
 from workers.query.monitoring.gauges import GAUGES, read_gauges
 from workers.query.operators.tasks import Overdue, TaskKind
 
-_PATIENCE_SECONDS = 60.0
+_TIMEOUT_SECONDS = 60.0
 
 
 def values(engine: Engine, name: str) -> dict[tuple[str, ...], float]:
@@ -155,7 +155,7 @@ def exporter(database_url: str, broker_url: str, tmp_path: Path) -> Iterator[str
         yield f"http://127.0.0.1:{port}"
     finally:
         process.terminate()
-        assert process.wait(_PATIENCE_SECONDS) == 0
+        assert process.wait(_TIMEOUT_SECONDS) == 0
 
 
 def ask(url: str) -> tuple[int, str]:
@@ -169,7 +169,7 @@ def ask(url: str) -> tuple[int, str]:
 
 
 def wait_for(url: str, status: int) -> str:
-    deadline = time.monotonic() + _PATIENCE_SECONDS
+    deadline = time.monotonic() + _TIMEOUT_SECONDS
     while (answer := ask(url))[0] != status:
         assert time.monotonic() < deadline, answer
         time.sleep(0.05)

@@ -340,7 +340,7 @@ def test_a_worker_sends_its_spans_to_the_collector(
     shop.send_event("order.paid", order_data(), traceparent=traceparent)
     with psycopg.connect(outside.environment["HOLDFAST_DATABASE_URL"], autocommit=True) as database:
         booked = "SELECT 1 FROM payments WHERE shop_id = %s"
-        wait_until(lambda: database.execute(booked, (shop.id,)).fetchall(), patience=90)
+        wait_until(lambda: database.execute(booked, (shop.id,)).fetchall(), timeout_s=90)
     assert process.stop() == 0
     collector.shutdown()
     names = {attribute.value.string_value for spans in received for attribute in spans.resource.attributes}

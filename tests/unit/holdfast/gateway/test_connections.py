@@ -85,7 +85,7 @@ def test_a_client_that_trickles_its_headers_is_disconnected(server):
             return False
         return True
 
-    wait_until(is_cut_off, what="the server disconnects", patience=30)
+    wait_until(is_cut_off, what="the server disconnects", timeout_s=30)
 
 
 @pytest.mark.system

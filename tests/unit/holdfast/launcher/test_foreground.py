@@ -122,7 +122,7 @@ def test_processes_end_when_run_is_killed(tmp_path):
     (tmp_path / "relay.env").touch()
     with running(tmp_path, "run", "relay") as process:
         pid = next_event(process, "stand_in")["pid"]
-    wait_until(lambda: not record_of(pid), patience=30)
+    wait_until(lambda: not record_of(pid), timeout_s=30)
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ import pytest
 
 from holdfast.launcher.supervisor import Folders, Plan
 
-PATIENCE_SECONDS = 20.0
+TIMEOUT_SECONDS = 20.0
 
 
 @dataclass(slots=True)
@@ -30,7 +30,7 @@ class Running:
         return processes
 
     def wait(self, condition: Callable[[dict[str, dict[str, object]]], bool]) -> dict[str, dict[str, object]]:
-        deadline = time.monotonic() + PATIENCE_SECONDS
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         while not condition(states := self.states()):
             assert time.monotonic() < deadline, states
             assert self.process.poll() is None, self.process.returncode

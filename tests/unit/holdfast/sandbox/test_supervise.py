@@ -9,7 +9,7 @@ import pytest
 
 from holdfast.launcher.process_records import find_running, is_alive, record_of
 from holdfast.launcher.supervisor import Plan, pause_seconds
-from tests.unit.holdfast.sandbox.supervisors import PATIENCE_SECONDS, Running, pid_of, supervise
+from tests.unit.holdfast.sandbox.supervisors import TIMEOUT_SECONDS, Running, pid_of, supervise
 from tests.workflow_support.child_processes import wait_until
 
 pytestmark = pytest.mark.system
@@ -79,7 +79,7 @@ def test_stopped_supervisor_leaves_no_process_and_no_record(supervise: Callable[
     running = supervise(Plan({"worker": a_program(READY_THEN_WAIT)}, {"worker": 2}, 5.0))
     states = running.wait_ready("worker.1", "worker.2")
     running.process.terminate()
-    assert running.process.wait(timeout=PATIENCE_SECONDS) == 0
+    assert running.process.wait(timeout=TIMEOUT_SECONDS) == 0
     assert [record_of(pid_of(states, name)) for name in states] == [None, None]
     assert list(running.folders.run.glob("worker.*")) == []
 
@@ -90,7 +90,7 @@ def test_process_that_does_not_stop_is_killed_when_its_time_is_over(
     running = supervise(Plan({"worker": a_program(IGNORES_STOPPING)}, {"worker": 1}, 0.3))
     pid = pid_of(running.wait_ready("worker.1"), "worker.1")
     running.process.terminate()
-    assert running.process.wait(timeout=PATIENCE_SECONDS) == 0
+    assert running.process.wait(timeout=TIMEOUT_SECONDS) == 0
     assert record_of(pid) is None
 
 
@@ -117,8 +117,8 @@ def test_supervisor_that_fails_stops_its_processes(supervise):
     record = record_of(pid_of(running.wait_ready("worker.1"), "worker.1"))
     running.folders.instance_log("worker.2").mkdir()
     running.follow(Plan(commands, {"worker": 2}, 5.0))
-    assert running.process.wait(PATIENCE_SECONDS) == 1
-    wait_until(lambda: not is_alive(record), patience=PATIENCE_SECONDS)
+    assert running.process.wait(TIMEOUT_SECONDS) == 1
+    wait_until(lambda: not is_alive(record), timeout_s=TIMEOUT_SECONDS)
 
 
 def test_pauses_between_restarts_grow_to_half_a_minute() -> None:

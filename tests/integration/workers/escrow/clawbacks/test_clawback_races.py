@@ -16,7 +16,7 @@ from tests.workflow_support.banks import PENDING, REJECTED, SETTLED, ScriptedBan
 from tests.workflow_support.books import balance
 from tests.workflow_support.events import bank_debited, debit_data
 from tests.workflow_support.harness import Harness
-from tests.workflow_support.races import PATIENCE_SECONDS, locked, wait_for_waiters
+from tests.workflow_support.races import TIMEOUT_SECONDS, locked, wait_for_waiters
 from workers.escrow.clawbacks.booking import make_clawbacks
 from workers.escrow.clawbacks.store import Clawback
 from workers.payment.statement_entries import handlers as payment
@@ -59,7 +59,7 @@ def in_this_order(harness: Harness, shop: str, *acts: Act) -> None:
                 started.append(pool.submit(act))
                 wait_for_waiters(harness.engine, number)
         for one in started:
-            one.result(PATIENCE_SECONDS)
+            one.result(TIMEOUT_SECONDS)
     harness.run()
 
 

@@ -40,7 +40,7 @@ from tests.workflow_support.events import (
 )
 from tests.workflow_support.harness import Harness
 from tests.workflow_support.races import (
-    PATIENCE_SECONDS,
+    TIMEOUT_SECONDS,
     locked,
     met_at_a_lock,
     side_by_side,
@@ -395,5 +395,5 @@ def test_a_batch_that_waits_in_its_second_round_holds_no_lock_of_its_first(harne
             other.execute(
                 text(f"SELECT FROM holds {of_order} FOR UPDATE NOWAIT"), {"order": order["order_id"]}
             )
-        booked.result(PATIENCE_SECONDS)
+        booked.result(TIMEOUT_SECONDS)
     assert refunded_of(harness, order) == 1_000

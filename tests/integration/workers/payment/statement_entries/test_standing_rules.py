@@ -526,7 +526,7 @@ def test_doubtful_transfers_read_by_a_running_connector_are_left_to_operators(
         subprocess.Popen([sys.executable, "-m", "banks.iso20022"], env=environment) as process,
     ):
         try:
-            wait_until((tmp_path / "ready").exists, what="the connector", patience=START_SECONDS)
+            wait_until((tmp_path / "ready").exists, what="the connector", timeout_s=START_SECONDS)
             write_durably(tmp_path / "in" / "day.xml", content.replace(b"EUR", currency.encode()))
             shop.harness.send_bank_events(*map(bank_credited, take_batch(inbound, public_key)))
         finally:

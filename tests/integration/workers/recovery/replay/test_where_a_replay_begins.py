@@ -112,7 +112,7 @@ class Site:
             first = reader.find_first(now)
             return now if first is not None and first >= came else None
 
-        return wait_until(find, patience=20)
+        return wait_until(find, timeout_s=20)
 
     def replayed(self, wanted: int) -> list[str]:
         """Replay from now, with no margin; return the published ids, or the bodies of unreadable messages."""
@@ -125,7 +125,7 @@ class Site:
         replaying = threading.Thread(target=replay_next, args=(self.process, stopping))
         replaying.start()
         try:
-            wait_until(lambda: self._count() >= wanted, patience=90)
+            wait_until(lambda: self._count() >= wanted, timeout_s=90)
         finally:
             stopping.set()
             replaying.join(30)
@@ -155,7 +155,7 @@ class Site:
         replaying = threading.Thread(target=replay_next, args=(self.process, stopping))
         replaying.start()
         try:
-            wait_until(lambda: self._count(queue), patience=90)
+            wait_until(lambda: self._count(queue), timeout_s=90)
             with self.engine.connect() as connection:
                 return replays.find_replay(connection, replay.replay_id).state.value
         finally:
@@ -295,7 +295,7 @@ def test_only_an_authentic_timestamp_lets_releases_advance(site, harness, is_for
     replaying = threading.Thread(target=replay_next, args=(site.process, stopping))
     replaying.start()
     try:
-        wait_until(lambda: site._count("escrow.dispute") == 2, patience=90)
+        wait_until(lambda: site._count("escrow.dispute") == 2, timeout_s=90)
     finally:
         stopping.set()
         replaying.join(30)
@@ -406,7 +406,7 @@ def test_a_replay_that_begins_right_after_an_outage_leaves_the_relay_consuming(s
     [loop] = [thread for thread in build_loops(site.process, stopping) if thread.name == "replay"]
     loop.start()
     try:
-        wait_until(lambda: site._count() == 2, patience=90)
+        wait_until(lambda: site._count() == 2, timeout_s=90)
         assert site.process.broker.availability.open
         assert lease(site) is None, "one relay at a time"
     finally:
@@ -439,7 +439,7 @@ def test_a_lease_is_renewed_in_the_background_and_never_for_long(site: Site) -> 
         return left.total_seconds() if left > timedelta(0) else None
 
     with Lease(site.engine, replay.replay_id, held_until):
-        assert wait_until(seconds_left, patience=90) <= 5
+        assert wait_until(seconds_left, timeout_s=90) <= 5
 
 
 def test_progress_without_a_time_leaves_the_release_limit(site):
