@@ -187,19 +187,21 @@ class _Run:
                     inspector.find(contradictions, self._world.forgotten),
                 )
                 return Report(
-                    account,
-                    self._audits.done,
-                    self._audits.without_database,
-                    self._faults,
-                    sum((cable.cuts for cable in self._world.cables), Counter()),
-                    self._world.kills,
-                    self._world.ended,
-                    inspector.money(),
+                    account=account,
+                    audits=self._audits.done,
+                    audits_without_database=self._audits.without_database,
+                    faults=self._faults,
+                    cuts=sum((cable.cuts for cable in self._world.cables), Counter()),
+                    kills=self._world.kills,
+                    ended=self._world.ended,
+                    money=inspector.money(),
                 )
 
     def _break_everything(self) -> None:
         self._tell("load begins")
-        faults = Faults(self._world, self._drivers, self._draw, self._note, self._tell)
+        faults = Faults(
+            world=self._world, drivers=self._drivers, draw=self._draw, note=self._note, tell=self._tell
+        )
         buyers = Buyers(self._drivers, self._world.system.bank_url)
         with contextlib.ExitStack() as beside:
             for driver in self._drivers:

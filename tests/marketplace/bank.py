@@ -93,7 +93,14 @@ class Bank:
         return self._book(account, -amount, text, purpose, related, direction="DBIT", **details)
 
     def _book(self, account, amount, text, purpose, related, **details):
-        entry = Entry(f"TRN{next(self._numbers)}X", amount, account, text, purpose, list(related))
+        entry = Entry(
+            tag=f"TRN{next(self._numbers)}X",
+            amount=amount,
+            account=account,
+            text=text,
+            purpose=purpose,
+            related=list(related),
+        )
         self.entries[entry.tag] = entry
         account.received -= amount
         self.balance += amount
@@ -191,11 +198,11 @@ class Bank:
         statuses = []
         for element in document.iterfind(".//{*}CdtTrfTxInf"):
             payment = Payment(
-                element.findtext(".//{*}EndToEndId"),
-                int(Decimal(element.findtext(".//{*}InstdAmt")) * 100),
-                self._accounts[element.findtext("{*}CdtrAcct//{*}IBAN")],
-                submitted_at,
-                message_id,
+                end_to_end_id=element.findtext(".//{*}EndToEndId"),
+                amount=int(Decimal(element.findtext(".//{*}InstdAmt")) * 100),
+                account=self._accounts[element.findtext("{*}CdtrAcct//{*}IBAN")],
+                submitted_at=submitted_at,
+                message_id=message_id,
             )
             statuses.append((payment.end_to_end_id, self._pay(payment), payment.account.is_closed))
         for is_closed, reason in ((False, "MS03"), (True, "AC04")):

@@ -29,7 +29,11 @@ class Behaviours(list):
         """Declare the decorated story."""
 
         def declare(play):
-            self.append(Behaviour(play, ordinary, needs, method, after, is_final))
+            self.append(
+                Behaviour(
+                    play=play, ordinary=ordinary, needs=needs, method=method, after=after, is_final=is_final
+                )
+            )
             return play
 
         return declare

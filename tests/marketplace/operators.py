@@ -114,7 +114,16 @@ class Operators:
     def rely_on_stop(self, name, subject, covers, caught=()):
         # Before the time is taken, so that an upload that ends meanwhile is earlier than the stop.
         under_way = self._world.bank.uploads_under_way()
-        self.stops.append(Stop(name, subject, covers, time.time(), under_way, list(caught)))
+        self.stops.append(
+            Stop(
+                name=name,
+                subject=subject,
+                covers=covers,
+                since=time.time(),
+                under_way=under_way,
+                caught=list(caught),
+            )
+        )
         return self.stops[-1]
 
     @asynccontextmanager

@@ -166,7 +166,14 @@ class Plan:
             for seller, price in zip(sellers, prices, strict=True)
         ]
         is_pre_order = self._goods_rng.random() < _PRE_ORDERS[self.is_rough] and shop.terms.postpone_days > 0
-        return OrderPlan(id_, items, method, payment, after_sale, is_pre_order)
+        return OrderPlan(
+            id=id_,
+            items=items,
+            method=method,
+            payment=payment,
+            after_sale=after_sale,
+            is_pre_order=is_pre_order,
+        )
 
     def _draw_item(self, shop, seller, price, fee):
         """Of the items without a fee of their own, half include the shop's postage or two rates, or both."""

@@ -56,7 +56,14 @@ def go_on(system: System, shop: Shop) -> Afterwards:
     refunded_order = a_held_order(shop, {ADA: 5_000})
     refund = a_refund(system, shop, refunded_order, ADA)
     settled(shop, from_old_money, from_new_money, never_resent)
-    return Afterwards(late_order, refunded_order, refund, from_old_money, from_new_money, never_resent)
+    return Afterwards(
+        late_order=late_order,
+        refunded_order=refunded_order,
+        refund=refund,
+        from_old_money=from_old_money,
+        from_new_money=from_new_money,
+        never_resent=never_resent,
+    )
 
 
 def lose_everything_since(

@@ -353,7 +353,16 @@ def test_a_forged_command_can_do_nothing_and_ends_as_a_dead_letter(system: Syste
     """A stranger with a broker login, writing straight into a queue of ours."""
     body = json.dumps({"nonsense": fresh("x"), "hold_ids": [base64.b64encode(b"x").decode()]}).encode()
     outside = Amqp(system.broker_url)
-    outside.publish(Message(body, queue, {}, "application/json", {"type": "release_hold"}), exchange="")
+    outside.publish(
+        Message(
+            body=body,
+            routing_key=queue,
+            headers={},
+            content_type="application/json",
+            properties={"type": "release_hold"},
+        ),
+        exchange="",
+    )
     outside.close()
     assert recorded(system, body)[0] == "dead_letter"
 

@@ -21,13 +21,13 @@ def test_an_order_that_is_tried_a_second_time_after_any_seconds_is_held(system: 
     for seconds, order in orders.items():
         message = shop.message(shop.event("order.paid", order))
         first = Delivery(
-            PAYMENT_INTAKE,
-            INBOUND_EXCHANGE,
-            "order.paid",
-            message.body,
-            message.content_type,
-            None,
-            message.headers,
+            queue_name=PAYMENT_INTAKE,
+            exchange=INBOUND_EXCHANGE,
+            routing_key="order.paid",
+            body=message.body,
+            content_type=message.content_type,
+            type=None,
+            headers=message.headers,
         )
         bodies.append(message.body)
         retries.append(retry_message(first, delay_ms=seconds * 1000))

@@ -35,7 +35,11 @@ def test_queued_event_and_command_from_an_old_release_are_processed(system: Syst
     outside = Amqp(system.broker_url)
     # As the older release sent it: this body, and no headers.
     message = Message(
-        json.dumps(body).encode(), "escrow.hold", {}, "application/json", {"type": command["type"]}
+        body=json.dumps(body).encode(),
+        routing_key="escrow.hold",
+        headers={},
+        content_type="application/json",
+        properties={"type": command["type"]},
     )
     outside.publish(message, exchange="holdfast.deliver")
     outside.close()

@@ -7,12 +7,12 @@ from infra.settings import Settings
 def execute(harness, command, *, operator="ada", approver="ben", **settings):
     """Execute a command in the harness's unit of work and return its result; `settings` override defaults."""
     session = CommandSession(
-        harness.engine,
-        Settings.model_construct(**settings),
-        command.policy,
-        command.reason_given,
-        operator,
-        approver if command.policy.what else None,
+        engine=harness.engine,
+        settings=Settings.model_construct(**settings),
+        policy=command.policy,
+        why=command.reason_given,
+        operator=operator,
+        approver=approver if command.policy.what else None,
     )
     with harness.transactions.begin(command.policy.name) as work:
         return command.execute(Context(session, work))

@@ -65,7 +65,14 @@ def an_event(
     envelope = Envelope(event_id or fresh("e"), source, type_, data)
     _, sender_id = envelope.sender
     content = hash_of_raw(type_, data) if isinstance(judged, InvalidData) else judged.content_hash()
-    return InboundEvent(sender_id, active, envelope, judged, content, _signed(envelope))
+    return InboundEvent(
+        sender_id=sender_id,
+        sender_active=active,
+        envelope=envelope,
+        data=judged,
+        content_hash=content,
+        message=_signed(envelope),
+    )
 
 
 def _signed(envelope: Envelope) -> SignedMessage | None:
@@ -80,7 +87,13 @@ def _signed(envelope: Envelope) -> SignedMessage | None:
         return None
     timestamp = int(time.time())
     headers = sign_v1a(key, envelope.id, timestamp, body)
-    return SignedMessage(envelope.id, timestamp, headers[SIGNATURE_HEADER], str(key_id), body)
+    return SignedMessage(
+        webhook_id=envelope.id,
+        timestamp=timestamp,
+        signature=headers[SIGNATURE_HEADER],
+        key_id=str(key_id),
+        body=body,
+    )
 
 
 def in_one_message(*events: InboundEvent) -> list[InboundEvent]:
@@ -102,7 +115,13 @@ def in_one_message(*events: InboundEvent) -> list[InboundEvent]:
     webhook_id = fresh("batch")
     timestamp = int(time.time())
     headers = sign_v1a(key, webhook_id, timestamp, body)
-    message = SignedMessage(webhook_id, timestamp, headers[SIGNATURE_HEADER], str(key_id), body)
+    message = SignedMessage(
+        webhook_id=webhook_id,
+        timestamp=timestamp,
+        signature=headers[SIGNATURE_HEADER],
+        key_id=str(key_id),
+        body=body,
+    )
     return [structs.replace(event, message=message) for event in events]
 
 

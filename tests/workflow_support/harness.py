@@ -123,12 +123,12 @@ class Harness:
         )
         # The cheapest argon2id there is: the tests are about counting, not about cost.
         self.password_tools = password_handlers.PasswordTools(
-            Passwords(memory_kib=8, iterations=1, parallelism=1, concurrency=8),
-            self.keys.opener,
-            ThreadPoolExecutor(4),
-            requests_by_purpose(self.vault, cooling_off_seconds=DAY_SECONDS),
-            self.vault,
-            RelyingParty(HttpUrl(ORIGIN)),
+            passwords=Passwords(memory_kib=8, iterations=1, parallelism=1, concurrency=8),
+            opener=self.keys.opener,
+            pool=ThreadPoolExecutor(4),
+            requests=requests_by_purpose(self.vault, cooling_off_seconds=DAY_SECONDS),
+            vault=self.vault,
+            page=RelyingParty(HttpUrl(ORIGIN)),
         )
         self.transfer_tools = TransferTools(self.bank, self.vault, ThreadPoolExecutor(4))
         self._handlers = self._command_handlers()

@@ -99,11 +99,27 @@ class Connector:
         self.kept = KeptFiles(self.profile.folders.kept)
         side = SftpSide(self.profile.sftp) if self.profile.sftp else OutFolder(self.profile.folders.out)
         self.writer = PaymentWriter(
-            self.engine, self.vault, self.profile, self.kept, side, keyring=self.keyring
+            engine=self.engine,
+            vault=self.vault,
+            profile=self.profile,
+            kept=self.kept,
+            bank_side=side,
+            keyring=self.keyring,
         )
-        self.book = JournalBook(self.engine, self.vault, self.profile, self.kept, self.writer.recall)
+        self.book = JournalBook(
+            engine=self.engine,
+            vault=self.vault,
+            profile=self.profile,
+            kept=self.kept,
+            recall=self.writer.recall,
+        )
         self.reader = FileReader(
-            self.engine, self.vault, self.profile, side, self.writer.recall, keyring=self.keyring
+            engine=self.engine,
+            vault=self.vault,
+            profile=self.profile,
+            bank_side=side,
+            recall_payments=self.writer.recall,
+            keyring=self.keyring,
         )
 
     def restart(self, **changes: Any) -> None:
@@ -123,7 +139,13 @@ class Connector:
         return self.writer.write_due(datetime.now(UTC) + timedelta(seconds=5))
 
     def apply_retention(self) -> None:
-        retention = RetentionPass(self.engine, self.profile, self.kept, datetime.now(UTC), self.progress)
+        retention = RetentionPass(
+            engine=self.engine,
+            profile=self.profile,
+            kept=self.kept,
+            now=datetime.now(UTC),
+            progress=self.progress,
+        )
         self.progress = retention.progress
         list(retention.steps())
 

@@ -50,5 +50,11 @@ def by_agent(event):
     message = event.message
     signature = sign_v1a(_PAGE_KEY, message.webhook_id, message.timestamp, message.body)[SIGNATURE_HEADER]
     key_id = str(_key_ids.get(event.sender_id, new_id()))
-    signed = SignedMessage(message.webhook_id, message.timestamp, signature, key_id, message.body)
+    signed = SignedMessage(
+        webhook_id=message.webhook_id,
+        timestamp=message.timestamp,
+        signature=signature,
+        key_id=key_id,
+        body=message.body,
+    )
     return structs.replace(event, message=signed, is_agent=True)

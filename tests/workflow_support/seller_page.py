@@ -55,10 +55,16 @@ def serving_page(database_url, broker_url):
     settings = Settings.model_validate(
         {"broker_url": broker_url, "database_url": database_url, "encryption_key": ENCRYPTION_KEY}
     )
-    listener = Listener("sellers", "127.0.0.1", 0, None, None)
+    listener = Listener(name="sellers", address="127.0.0.1", port=0, tls_certificate=None, tls_key=None)
     publisher = Publisher(broker_url, name="holdfast-sellers")
     with _own_login(database_url) as own_url, database_engine(own_url) as engine:
-        page = SellerPage(settings, engine, engine, publisher, read_page_key(_new_seed()))
+        page = SellerPage(
+            settings=settings,
+            engine=engine,
+            lookups=engine,
+            publisher=publisher,
+            key=read_page_key(_new_seed()),
+        )
         app = create_app(page, check_exposure(listener, None, None))
         with listening(app, listener, drain_seconds=1) as (url, _):
             yield url

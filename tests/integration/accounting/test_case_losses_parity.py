@@ -66,7 +66,14 @@ def draw_case(chance, case_id, most):
     shares = tuple((id_, chance.randrange(most)) for id_ in SELLERS if chance.random() < 0.4)
     amount = max(1, sum(minor for _, minor in shares) + chance.choice((0, chance.randrange(most))))
     outcome = CaseOutcome(chance.choice(OUTCOMES_OF_KIND[kind]))
-    return Case(case_id, CaseKind(kind), outcome, amount, chance.randrange(3), shares)
+    return Case(
+        case_id=case_id,
+        kind=CaseKind(kind),
+        outcome=outcome,
+        amount_minor=amount,
+        occurred_at_us=chance.randrange(3),
+        shares=shares,
+    )
 
 
 def draw_order(chance):

@@ -323,7 +323,18 @@ def payouts_without_an_answer(market):
     yield JANUARY
     market.debit(silent)
     with shop.harness.transactions.begin("import") as work:
-        adopt_payout(work, LostPayout(shop.id, "w-lost", "e-lost", "finn", "d-1", 700, "EUR"))
+        adopt_payout(
+            work,
+            LostPayout(
+                shop_id=shop.id,
+                withdrawal_id="w-lost",
+                event_id="e-lost",
+                seller_id="finn",
+                destination_id="d-1",
+                amount_minor=700,
+                currency="EUR",
+            ),
+        )
 
 
 def shop_payouts(market):

@@ -56,11 +56,13 @@ def carried_out(url: str) -> list[Migration]:
             after = _files(connection)
             made.append(
                 Migration(
-                    script.revision,
-                    script.contracts,
-                    statements,
-                    frozenset(before),
-                    frozenset(table for table in before if table in after and before[table] != after[table]),
+                    revision=script.revision,
+                    contracts=script.contracts,
+                    statements=statements,
+                    existing=frozenset(before),
+                    rewritten=frozenset(
+                        table for table in before if table in after and before[table] != after[table]
+                    ),
                 )
             )
     engine.dispose()

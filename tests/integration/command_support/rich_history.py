@@ -128,9 +128,14 @@ def _money_that_differs(harness: Harness, shop: str) -> None:
     harness.execute("INSERT INTO shop_tolerances VALUES (:shop, 'CNY', 50)", shop=shop)
     with harness.engine.begin() as connection:
         details = {"currency": "CNY", "before": 0, "after": 50}
-        record_actions(connection, [Action("ada", "shop_tolerance_changed", shop, "", details)])
+        record_actions(
+            connection,
+            [Action(operator="ada", action="shop_tolerance_changed", subject=shop, why="", details=details)],
+        )
         write_endpoint(connection, shop, Endpoint("https://shop.example.com/webhooks"))
-        record_actions(connection, [Action("ada", "shop_webhook_set", shop, "", {})])
+        record_actions(
+            connection, [Action(operator="ada", action="shop_webhook_set", subject=shop, why="", details={})]
+        )
     order = order_data()
     harness.send_orders(order_paid(shop, order))
     harness.send_bank_events(bank_credited(credit_data(order, amount=9_950)))
@@ -264,7 +269,14 @@ def _money_of_the_shops_own(engine: Engine, shop: str) -> None:
         details=harness.vault.encrypt(b"{}", destination_context(shop, "", "own")),
     )
     for reference in ("goes", "comes back", "waits"):
-        payout = ShopPayout(shop, reference, TransferSource.FEES, 100, "CNY", "own")
+        payout = ShopPayout(
+            shop_id=shop,
+            reference=reference,
+            source=TransferSource.FEES,
+            amount_minor=100,
+            currency="CNY",
+            destination_id="own",
+        )
         with harness.transactions.begin("propose_shop_payout") as work:
             propose_shop_payout(work, payout, by="ada", why="")
         if reference != "waits":
@@ -314,11 +326,26 @@ def _what_a_restore_had_forgotten(engine: Engine, shop: str) -> None:
     platform = harness.platform(shop)
     for withdrawal in ("kept", "came back"):
         seller = harness.a_seller(platform, available=1_000)
-        lost = LostPayout(shop, withdrawal, "e", seller, "d-1", 4_000, "CNY")
+        lost = LostPayout(
+            shop_id=shop,
+            withdrawal_id=withdrawal,
+            event_id="e",
+            seller_id=seller,
+            destination_id="d-1",
+            amount_minor=4_000,
+            currency="CNY",
+        )
         with harness.transactions.begin("adopt_transfer") as work:
             adopt_payout(work, lost)
             details = {"payout_id": lost.payout_id}
-            record_actions(work.connection, [Action("ada", "payout_adopted", withdrawal, "", details)])
+            record_actions(
+                work.connection,
+                [
+                    Action(
+                        operator="ada", action="payout_adopted", subject=withdrawal, why="", details=details
+                    )
+                ],
+            )
         harness.run()
     bank.sends_back(lost.payout_id.hex)
     harness.collect_returns()

@@ -76,7 +76,18 @@ class OrdersAndCredits(TimePasses):
         if before != terms:
             details = {"before": before, "after": terms}
             with self.engine.begin() as connection:
-                record_actions(connection, [Action("ada", "shop_terms_changed", self.shop, "", details)])
+                record_actions(
+                    connection,
+                    [
+                        Action(
+                            operator="ada",
+                            action="shop_terms_changed",
+                            subject=self.shop,
+                            why="",
+                            details=details,
+                        )
+                    ],
+                )
                 # Its default is PostgreSQL's own clock.
                 connection.execute(
                     text(

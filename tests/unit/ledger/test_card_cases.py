@@ -15,7 +15,12 @@ _STANDING = ("refund refunded", "dispute lost", "dispute open")
 def a_case(number, state, amount, **shares):
     kind, outcome = state.split()
     return Case(
-        str(number), CaseKind(kind), CaseOutcome(outcome), amount, number, tuple(sorted(shares.items()))
+        case_id=str(number),
+        kind=CaseKind(kind),
+        outcome=CaseOutcome(outcome),
+        amount_minor=amount,
+        occurred_at_us=number,
+        shares=tuple(sorted(shares.items())),
     )
 
 

@@ -9,7 +9,15 @@ from ledger.card_totals import Share, Totals
 
 def case(state, minor, *, is_estimate=False, **shares):
     kind, outcome = state.split()
-    return Case(state, CaseKind(kind), CaseOutcome(outcome), minor, 0, tuple(shares.items()), is_estimate)
+    return Case(
+        case_id=state,
+        kind=CaseKind(kind),
+        outcome=CaseOutcome(outcome),
+        amount_minor=minor,
+        occurred_at_us=0,
+        shares=tuple(shares.items()),
+        is_estimate=is_estimate,
+    )
 
 
 def kept(cases, *, paid=100, refunds=0, chargebacks=0, won=0, failed=0, **of_shop):

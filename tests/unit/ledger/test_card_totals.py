@@ -15,7 +15,15 @@ def test_sellers_bear_the_larger_sum_and_every_cent_of_the_lines_has_one_place()
     for paid, declared, deducted, reimbursed in itertools.product(range(9), range(6), range(12), range(6)):
         if declared + reimbursed > AMOUNT:
             continue
-        position = decide_position(Totals(AMOUNT, paid, declared, deducted, reimbursed))
+        position = decide_position(
+            Totals(
+                amount_minor=AMOUNT,
+                paid_minor=paid,
+                declared_minor=declared,
+                deducted_minor=deducted,
+                reimbursed_minor=reimbursed,
+            )
+        )
         assert position.credited_minor - position.settled_minor + position.rest_minor == paid - deducted
         if not paid or paid + declared < AMOUNT:
             assert (position.credited_minor, position.settled_minor) == (0, 0)
@@ -47,7 +55,14 @@ def test_a_seller_whom_no_share_names_bears_only_what_exceeds_all_shares():
 
 
 def share(seller, room, *, standing=0, withdrawn=0, disputed=0, won=()):
-    return Share(seller, room, standing, withdrawn, disputed, tuple(won))
+    return Share(
+        seller_id=seller,
+        room_minor=room,
+        standing_minor=standing,
+        withdrawn_minor=withdrawn,
+        disputed_minor=disputed,
+        won=tuple(won),
+    )
 
 
 def cart(*, deducted=0, a=None, b=None, refunded_by_a=0, reversals=0):
@@ -185,7 +200,14 @@ def test_a_won_dispute_awaits_what_no_other_dispute_explains(facts, unexplained,
 )
 def test_a_won_dispute_awaits_nothing_that_a_case_explains(outcome, amount, shares, charged_back, awaited):
     totals, _ = cart(a={"disputed": 60_00}, b={"standing": 0}, deducted=charged_back)
-    case = Case("dp", CaseKind.DISPUTE, outcome, amount, 0, tuple(shares.items()))
+    case = Case(
+        case_id="dp",
+        kind=CaseKind.DISPUTE,
+        outcome=outcome,
+        amount_minor=amount,
+        occurred_at_us=0,
+        shares=tuple(shares.items()),
+    )
     totals = structs.replace(totals, charged_back_minor=charged_back, cases=(case,))
     assert divide_awaited(totals, ["A"], charged_back) == {"A": (awaited, awaited)}
 

@@ -11,13 +11,45 @@ from workers.payout.transfers.decisions import (
 @pytest.mark.parametrize(
     ("own", "fees", "recovered"),
     [
-        (PlatformBalance(100, 50, 0, 0, 0), 100, 50),
-        (PlatformBalance(100, 50, 50, 0, 50), 100, 0),  # the bank has taken back what was recovered
-        (PlatformBalance(100, 50, 0, 30, 0), 100, 50),  # 120 are there; which of both is the shop's choice
-        (PlatformBalance(100, 50, 0, 70, 0), 80, 50),
-        (PlatformBalance(-10, 50, 0, 0, 0), 0, 40),  # a fee that was paid out had to be given back
         (
-            PlatformBalance(100, 0, 0, 0, 130),
+            PlatformBalance(
+                fees_minor=100, recovered_minor=50, charged_back_minor=0, owed_minor=0, lost_minor=0
+            ),
+            100,
+            50,
+        ),
+        (
+            PlatformBalance(
+                fees_minor=100, recovered_minor=50, charged_back_minor=50, owed_minor=0, lost_minor=50
+            ),
+            100,
+            0,
+        ),  # the bank has taken back what was recovered
+        (
+            PlatformBalance(
+                fees_minor=100, recovered_minor=50, charged_back_minor=0, owed_minor=30, lost_minor=0
+            ),
+            100,
+            50,
+        ),  # 120 are there; which of both is the shop's choice
+        (
+            PlatformBalance(
+                fees_minor=100, recovered_minor=50, charged_back_minor=0, owed_minor=70, lost_minor=0
+            ),
+            80,
+            50,
+        ),
+        (
+            PlatformBalance(
+                fees_minor=-10, recovered_minor=50, charged_back_minor=0, owed_minor=0, lost_minor=0
+            ),
+            0,
+            40,
+        ),  # a fee that was paid out had to be given back
+        (
+            PlatformBalance(
+                fees_minor=100, recovered_minor=0, charged_back_minor=0, owed_minor=0, lost_minor=130
+            ),
             0,
             0,
         ),  # released without a credit: others' money stands in for it

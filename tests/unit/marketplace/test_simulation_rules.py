@@ -119,12 +119,28 @@ def test_a_story_alone_is_the_same_story():
 def test_a_stop_is_judged_by_the_time_of_the_upload(uploaded_at, file, caught):
     stop = Stop("freeze", None, bool, since=10, under_way={"F1"}, caught=caught, end=20)
     with pytest.raises(Broken):
-        stop.check(Payment("e-1", 100, Account("DE", "Ada", None, None), uploaded_at, file))
+        stop.check(
+            Payment(
+                end_to_end_id="e-1",
+                amount=100,
+                account=Account("DE", "Ada", None, None),
+                submitted_at=uploaded_at,
+                message_id=file,
+            )
+        )
 
 
 def test_an_upload_that_is_under_way_may_end_after_a_stop():
     stop = Stop("freeze", None, bool, since=10, under_way={"F1"})
-    stop.check(Payment("e-1", 100, Account("DE", "Ada", None, None), 15, "F1"))
+    stop.check(
+        Payment(
+            end_to_end_id="e-1",
+            amount=100,
+            account=Account("DE", "Ada", None, None),
+            submitted_at=15,
+            message_id="F1",
+        )
+    )
 
 
 def test_the_unreferenced_mix_omits_many_more_references():

@@ -81,7 +81,12 @@ def test_an_order_held_is_written_as_its_model_dumps_it(  # noqa: PLR0917 - what
 ) -> None:
     written = encode_fast(
         FastOrderHeld(
-            order_id, event_id, protection_days, release_at, funded, [FastHeldPart(*part) for part in parts]
+            order_id=order_id,
+            event_id=event_id,
+            protection_days=protection_days,
+            release_at=release_at,
+            funded=funded,
+            holds=[FastHeldPart(*part) for part in parts],
         )
     )
     model = OrderHeld(

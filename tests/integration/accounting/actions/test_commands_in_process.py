@@ -17,7 +17,13 @@ from workers.quarantine.commands import DiscardMessages, ReplayMessages
 
 def session_of(engine, command, request=None, **settings):
     return CommandSession(
-        engine, Settings.model_construct(**settings), command.policy, "why", "ada", None, request
+        engine=engine,
+        settings=Settings.model_construct(**settings),
+        policy=command.policy,
+        why="why",
+        operator="ada",
+        approver=None,
+        request=request,
     )
 
 

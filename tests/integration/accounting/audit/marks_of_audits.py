@@ -32,14 +32,14 @@ def mark_of_the_beginning(connection: Connection) -> Checkpoint:
     """Return the mark of an empty ledger: everything is new since."""
     mark = mark_of_now(connection)
     return Checkpoint(
-        mark.head,
-        datetime(2000, 1, 1, tzinfo=UTC),
-        0,
-        0,
-        0,
-        dict.fromkeys(mark.sums, _EMPTY),
-        mark.statements,
-        mark.read_in_full_at,
+        head=mark.head,
+        proven_at=datetime(2000, 1, 1, tzinfo=UTC),
+        postings_below=0,
+        records_below=0,
+        horizon=0,
+        sums=dict.fromkeys(mark.sums, _EMPTY),
+        statements=mark.statements,
+        read_in_full_at=mark.read_in_full_at,
     )
 
 

@@ -51,7 +51,17 @@ def books(databases: object, migrated_template: str) -> Iterator[Engine]:
 
 
 def post(engine: Engine, count: int = 1) -> list[UUID]:
-    postings = [Posting(PostingKind.HELD, new_id(), fresh("shop"), "s-1", "CNY", 100) for _ in range(count)]
+    postings = [
+        Posting(
+            kind=PostingKind.HELD,
+            cause_id=new_id(),
+            shop_id=fresh("shop"),
+            seller_id="s-1",
+            currency="CNY",
+            amount_minor=100,
+        )
+        for _ in range(count)
+    ]
     with engine.begin() as connection:
         record_postings(connection, postings, booked_at=NOW)
     return [posting.posting_id for posting in postings]
@@ -147,7 +157,14 @@ def test_a_chain_that_was_written_anew_does_not_have_the_head_that_was_signed(
 def test_a_posting_whose_transaction_is_still_open_waits_and_is_not_passed_over(books: Engine) -> None:
     """It has a lower transaction id than one that is committed: a sequence would have passed it over."""
     with books.begin() as open_one:
-        late = Posting(PostingKind.HELD, new_id(), fresh("shop"), "s-1", "CNY", 100)
+        late = Posting(
+            kind=PostingKind.HELD,
+            cause_id=new_id(),
+            shop_id=fresh("shop"),
+            seller_id="s-1",
+            currency="CNY",
+            amount_minor=100,
+        )
         record_postings(open_one, [late], booked_at=NOW)
         post(books)
         assert chain(books) == 0

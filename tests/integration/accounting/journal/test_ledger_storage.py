@@ -44,7 +44,14 @@ def post(engine: Engine, *postings: Posting) -> None:
 def a_posting(
     kind: PostingKind, shop: str, amount: int, *, seller: str = "s-1", cause: UUID | None = None
 ) -> Posting:
-    return Posting(kind, cause or new_id(), shop, seller, "CNY", amount)
+    return Posting(
+        kind=kind,
+        cause_id=cause or new_id(),
+        shop_id=shop,
+        seller_id=seller,
+        currency="CNY",
+        amount_minor=amount,
+    )
 
 
 def released(shop: str, amount: int, *, seller: str = "s-1") -> list[Posting]:

@@ -75,7 +75,7 @@ def account(request, set_up, harness, engine, tmp_path):
     harness.execute("INSERT INTO banks (bank_id) VALUES ('haus') ON CONFLICT DO NOTHING")
     terms = ("--currency", "EUR", "--purpose", "clients", "--opening", "0", "--as-of", f"{december(6)}")
     assert set_up.approved("bank", "account", "add", "haus", number, *terms).exit_code == 0
-    yield Account(number, request.param, connector, harness, set_up)
+    yield Account(number=number, form=request.param, connector=connector, harness=harness, cli=set_up)
     connector.kept.close()
 
 

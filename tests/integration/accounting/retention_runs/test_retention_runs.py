@@ -172,7 +172,10 @@ def test_events_stay_while_a_webhook_endpoint_needs_them(harness, run):
         with harness.engine.begin() as connection:
             webhooks.write_endpoint(connection, shop, webhooks.Endpoint("https://shop.example.com/"))
             webhooks.reset_state(connection, shop)
-            record_actions(connection, [Action("ada", "shop_webhook_set", shop, "", {})])
+            record_actions(
+                connection,
+                [Action(operator="ada", action="shop_webhook_set", subject=shop, why="", details={})],
+            )
     run.age()
     events = harness.execute("SELECT event_id FROM events WHERE shop_id = :shop", shop=failing)
     record_events(harness.engine, failing, [row.event_id for row in events])

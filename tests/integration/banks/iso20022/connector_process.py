@@ -91,7 +91,15 @@ class Running:
     def pay(self, name):
         account = {"type": "iban", "iban": iso.BUYERS, "holder_name": "A Seller"}
         assert (
-            self.bank.submit(TransferInstruction(name, 1000, "EUR", "d", account)).status
+            self.bank.submit(
+                TransferInstruction(
+                    end_to_end_id=name,
+                    amount_minor=1000,
+                    currency="EUR",
+                    destination_id="d",
+                    destination=account,
+                )
+            ).status
             is BankStatus.PENDING
         )
 

@@ -29,7 +29,9 @@ from workers.shops.bank_files.adding_commands import AddBankFiles
 __all__ = ["environment", "running"]
 
 SWISS = {"type": "iban", "iban": "CH9300762011623852957", "bic": "UBSWCHZH80A", "holder_name": "A Seller"}
-SOLD = TransferInstruction("w-1", 1000, "EUR", "d-1", SWISS)
+SOLD = TransferInstruction(
+    end_to_end_id="w-1", amount_minor=1000, currency="EUR", destination_id="d-1", destination=SWISS
+)
 
 
 def test_payouts_out_and_credits_in_by_the_real_client_and_broker(

@@ -619,7 +619,14 @@ def a_shops_fees(world):
 @case("shop payout end")
 def a_shop_payout_without_a_status(world):
     world.shop_account()
-    payout = ShopPayout(world.shop, "p-1", TransferSource.FEES, 100, "CNY", "main")
+    payout = ShopPayout(
+        shop_id=world.shop,
+        reference="p-1",
+        source=TransferSource.FEES,
+        amount_minor=100,
+        currency="CNY",
+        destination_id="main",
+    )
     with world.at_a_bank(NO_ANSWER) as harness:
         with harness.transactions.begin("pay_shop") as work:
             propose_shop_payout(work, payout, by="ada", why="")

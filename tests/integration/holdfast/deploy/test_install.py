@@ -476,11 +476,11 @@ class TestInterruptedInstallation:
         folder = tmp_path_factory.mktemp("secrets")
         (folder / "profile.toml").write_text(PROFILE)
         request = InstallRequest(
-            folder,
-            servers.database_url(),
-            servers.management_url,
-            Platform.KUBERNETES,
-            servers.broker_url,
+            folder=folder,
+            database_url=servers.database_url(),
+            management_url=servers.management_url,
+            platform=Platform.KUBERNETES,
+            broker_url=servers.broker_url,
             bank_profile=folder / "profile.toml",
             ca_file=servers.ca.file,
             operators={"ada": None, "ben": make_verifier(PASSWORDS["ben"])},
@@ -696,11 +696,11 @@ class TestTwoInstallationsInOneDatabase:
         verifier = make_verifier(servers.password)
         for schema, folder in folders.items():
             request = InstallRequest(
-                folder,
-                servers.database_url(),
-                servers.management_url,
-                Platform.HOST,
-                f"{servers.broker_url}-{schema}",
+                folder=folder,
+                database_url=servers.database_url(),
+                management_url=servers.management_url,
+                platform=Platform.HOST,
+                broker_url=f"{servers.broker_url}-{schema}",
                 schema=schema,
                 ca_file=servers.ca.file,
                 operators={f"ada_{schema}": verifier, f"ben_{schema}": verifier},

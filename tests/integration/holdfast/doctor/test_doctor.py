@@ -113,7 +113,11 @@ def test_deferred_work_is_explained_by_its_queue_and_its_silent_consumer(
     assert examine(set_up)["deferred work"]["level"] == "ok"
     with engine.begin() as connection:
         deferred = DeferredCommand(
-            "escrow.release", "release_hold", [uuid4()], ["payment.bank"], read_now(connection)
+            queue="escrow.release",
+            command="release_hold",
+            ids=[uuid4()],
+            awaits=["payment.bank"],
+            since=read_now(connection),
         )
         insert_deferred_commands(connection, [deferred])
         connection.execute(text("UPDATE deferred_commands SET deferred_at = now() - interval '400 seconds'"))

@@ -110,7 +110,11 @@ def read(url: str, queue_name: str, *, timeout_s: float = TIMEOUT_SECONDS) -> Re
             method, properties, body = channel.basic_get(queue_name, auto_ack=True)
             if method is not None:
                 return Read(
-                    body, properties.headers or {}, properties.type, properties.message_id, method.routing_key
+                    body=body,
+                    headers=properties.headers or {},
+                    type=properties.type,
+                    message_id=properties.message_id,
+                    routing_key=method.routing_key,
                 )
             assert time.monotonic() < deadline, f"nothing came into {queue_name}"
             time.sleep(0.01)

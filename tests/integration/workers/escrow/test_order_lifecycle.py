@@ -360,11 +360,27 @@ def test_a_late_refund_that_a_restore_lost_is_booked_after_its_period(harness, c
     order = released(harness, clock, shop)
     asked_at = now(harness)
     clock.step(2 * DAY)
-    lost = LostRefund(shop, "r-lost", order["order_id"], {SELLER: 100}, 100, "CNY")
+    lost = LostRefund(
+        shop_id=shop,
+        refund_id="r-lost",
+        order_id=order["order_id"],
+        parts={SELLER: 100},
+        amount_minor=100,
+        currency="CNY",
+    )
     with harness.transactions.begin("import") as work:
         assert adopt_refund(work, lost)
         record_actions(
-            work.connection, [Action("ada", "refund_adopted", shop, "", {"refund_key": str(lost.refund_key)})]
+            work.connection,
+            [
+                Action(
+                    operator="ada",
+                    action="refund_adopted",
+                    subject=shop,
+                    why="",
+                    details={"refund_key": str(lost.refund_key)},
+                )
+            ],
         )
     assert noticed_by(harness, "SELECT") == set()
     clock.step(DAY)

@@ -175,7 +175,15 @@ class SlowQueues(PromptQueues):
         later = [moment for moment in self.moments if moment > self.now]
         fails = later and isinstance(content, InboundEvent) and self.random.random() < 0.08
         until = self.random.choice(later) if fails else None
-        self.waiting.append(Message(queue, content, self.now, self.random.randrange(CONSUMERS), until))
+        self.waiting.append(
+            Message(
+                queue=queue,
+                content=content,
+                arrived_at=self.now,
+                consumer=self.random.randrange(CONSUMERS),
+                fails_until=until,
+            )
+        )
 
     def work(self):
         if self.random.random() < 0.4:

@@ -192,7 +192,13 @@ def test_payouts_go_on_by_themselves_where_nothing_is_unknown(
     assert not ended((), replayed=True, quiet="1 second"), "a second server may be writing"
     assert not ended(None, replayed=True), "nobody knows what operators did"
     assert not ended((revoked,), replayed=True), "a stolen key is good again"
-    unknown = ListedTransfer(1_000_000, "f" * 32, BankStatus.SETTLED, 100, "CNY")
+    unknown = ListedTransfer(
+        position=1_000_000,
+        end_to_end_id="f" * 32,
+        status=BankStatus.SETTLED,
+        amount_minor=100,
+        currency="CNY",
+    )
     assert not ended((), replayed=True, listed=[unknown])
     [emitted] = harness.seller_withdraws(platform.withdraws(seller, 4_000))
     assert (emitted.type, bank.submitted) == ("withdrawal.accepted", [])
@@ -208,7 +214,13 @@ def _all_known(harness: Harness) -> list[ListedTransfer]:
     with harness.engine.connect() as connection:
         known = find_known_transfers(connection)
     return [
-        ListedTransfer(number, one.end_to_end_id, words[one.state], one.amount_minor, one.currency)
+        ListedTransfer(
+            position=number,
+            end_to_end_id=one.end_to_end_id,
+            status=words[one.state],
+            amount_minor=one.amount_minor,
+            currency=one.currency,
+        )
         for number, one in enumerate(known, start=1)
         if one.state in words
     ]
@@ -250,7 +262,12 @@ def recorded_resume(harness):
 def test_resuming_prints_and_records_each_finding_that_it_overrides(set_up, harness, forget, listing):
     forget()
     lost = ["e" * 32, "f" * 32]
-    listing.listed = [ListedTransfer(1, id_, BankStatus.SETTLED, 20_000, "EUR") for id_ in lost]
+    listing.listed = [
+        ListedTransfer(
+            position=1, end_to_end_id=id_, status=BankStatus.SETTLED, amount_minor=20_000, currency="EUR"
+        )
+        for id_ in lost
+    ]
     findings = set_up("recover", "report", "--json").json["decisions"]
     ran = set_up("recover", "resume", *WHY, *TWO)
     assert ran.exit_code == 0
@@ -296,7 +313,13 @@ def test_a_withdrawal_that_the_bank_paid_in_the_lost_period_cannot_be_rejected(
     [row] = harness.execute("SELECT payout_id, withdrawal_id FROM withdrawals WHERE seller_id = :s", s=seller)
     reject = ("withdrawal", "reject", platform.shop, row.withdrawal_id, *WHY, "--operator")
     forget()
-    paid = ListedTransfer(1, row.payout_id.hex, BankStatus.SETTLED, 4_000, "CNY")
+    paid = ListedTransfer(
+        position=1,
+        end_to_end_id=row.payout_id.hex,
+        status=BankStatus.SETTLED,
+        amount_minor=4_000,
+        currency="CNY",
+    )
     listing.listed = [paid]
     refused = set_up(*reject, "ada")
     assert refused.exit_code == 1

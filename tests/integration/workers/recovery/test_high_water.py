@@ -121,7 +121,19 @@ def test_a_loss_knows_until_when_the_restored_database_had_processed_every_event
                 connection.execute(text(progress), {"queue": queue, "at": f"2026-01-0{day}T00:00Z"})
             for day in pending:
                 after = NEVER if day is None else datetime.fromisoformat(f"{day}T00:00Z")
-                save_pending_events(connection, [PendingEvent(("/shops/a", "e"), "x", "q", "", [], after)])
+                save_pending_events(
+                    connection,
+                    [
+                        PendingEvent(
+                            key=("/shops/a", "e"),
+                            type="x",
+                            queue="q",
+                            signature="",
+                            subjects=[],
+                            arrived_after=after,
+                        )
+                    ],
+                )
         copies.relay(engine).compare_and_mark()
     restored = copies.copy(first)
     with copies.engine(first) as engine:

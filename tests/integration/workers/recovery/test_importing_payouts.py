@@ -30,7 +30,11 @@ def lost(make_harness: HarnessFactory, bank: ListingBank) -> "LostPayout":
     seller = harness.a_seller(platform, available=10_000)
     withdrawal = fresh("w")
     return LostPayout(
-        harness, platform, seller, withdrawal, forgotten_payout(bank, platform.shop, withdrawal, 4_000)
+        harness=harness,
+        platform=platform,
+        seller=seller,
+        withdrawal=withdrawal,
+        end_to_end_id=forgotten_payout(bank, platform.shop, withdrawal, 4_000),
     )
 
 
@@ -253,7 +257,13 @@ def test_large_import_needs_an_approver(set_up: Holdfast, bank: ListingBank, los
 
 def test_concurrent_imports_book_once(set_up: Holdfast, lost: LostPayout) -> None:
     payout = payout_adoptions.LostPayout(
-        lost.platform.shop, lost.withdrawal, lost.end_to_end_id, lost.seller, "d-1", 4_000, "CNY"
+        shop_id=lost.platform.shop,
+        withdrawal_id=lost.withdrawal,
+        event_id=lost.end_to_end_id,
+        seller_id=lost.seller,
+        destination_id="d-1",
+        amount_minor=4_000,
+        currency="CNY",
     )
     outcomes: list[bool] = []
 
@@ -261,7 +271,10 @@ def test_concurrent_imports_book_once(set_up: Holdfast, lost: LostPayout) -> Non
         with lost.harness.transactions.begin("adopt_transfer") as work:
             outcomes.append(payout_adoptions.adopt_payout(work, payout).again)
             details = {"payout_id": payout.payout_id}
-            record_actions(work.connection, [Action("ada", "payout_adopted", "it", "why", details)])
+            record_actions(
+                work.connection,
+                [Action(operator="ada", action="payout_adopted", subject="it", why="why", details=details)],
+            )
 
     met_at_a_lock(
         lost.harness.engine,

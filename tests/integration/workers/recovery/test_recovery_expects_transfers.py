@@ -58,7 +58,13 @@ class WholeRefund:
     def reported(self, *statuses, more_minor=0):
         """Return the discrepancies if the bank lists the submitted transfers with these statuses."""
         listed = [
-            ListedTransfer(1, one.end_to_end_id, status, one.amount_minor + more_minor, one.currency)
+            ListedTransfer(
+                position=1,
+                end_to_end_id=one.end_to_end_id,
+                status=status,
+                amount_minor=one.amount_minor + more_minor,
+                currency=one.currency,
+            )
             for one, status in zip(self.bank.submitted, statuses, strict=True)
         ]
         ids = {one.end_to_end_id for one in listed}

@@ -51,7 +51,15 @@ def test_a_watermark_advances_through_a_lasting_backlog_but_never_past_an_unfini
     with (
         database_engine(database_url) as engine,
         closing(Publisher(broker_url)) as publisher,
-        closing(Session(broker_url, QUEUE, 2, report, new_lease(engine, QUEUE, 140))) as session,
+        closing(
+            Session(
+                broker_url=broker_url,
+                queue_name=QUEUE,
+                prefetch=2,
+                report_probe=report,
+                lease=new_lease(engine, QUEUE, 140),
+            )
+        ) as session,
     ):
         with engine.begin() as connection:
             ensure_day_length(connection, DAY_SECONDS)
@@ -98,7 +106,15 @@ def test_a_replaced_consumer_is_not_awaited_but_the_dispute_that_it_requeued_is(
             return find_processed_until(connection, [QUEUE])
 
     def subscribe():
-        return closing(Session(url, QUEUE, 10, reports.append, new_lease(engine, QUEUE, 140)))
+        return closing(
+            Session(
+                broker_url=url,
+                queue_name=QUEUE,
+                prefetch=10,
+                report_probe=reports.append,
+                lease=new_lease(engine, QUEUE, 140),
+            )
+        )
 
     send(url, "holdfast.deliver", QUEUE, b"dispute")
     with database_engine(database_url) as engine, closing(Publisher(url)) as publisher, subscribe() as old:
@@ -140,7 +156,15 @@ def test_probes_wait_a_bounded_time_for_quarantined_messages_to_be_recorded(
     with (
         database_engine(database_url) as engine,
         closing(Publisher(url)) as publisher,
-        closing(Session(url, QUEUE, 2, lambda _report: None, new_lease(engine, QUEUE, 140))),
+        closing(
+            Session(
+                broker_url=url,
+                queue_name=QUEUE,
+                prefetch=2,
+                report_probe=lambda _report: None,
+                lease=new_lease(engine, QUEUE, 140),
+            )
+        ),
     ):
         prober = probing.Prober(SimpleNamespace(settings=settings, engine=engine, publisher=publisher))
         assert not prober.probe({QUEUE: NEVER})
@@ -170,7 +194,15 @@ def flooded(make_vhost, database_url, monkeypatch):
     with (
         database_engine(database_url) as engine,
         closing(Publisher(url)) as publisher,
-        closing(Session(url, QUEUE, 100, lambda _report: None, new_lease(engine, QUEUE, 140))),
+        closing(
+            Session(
+                broker_url=url,
+                queue_name=QUEUE,
+                prefetch=100,
+                report_probe=lambda _report: None,
+                lease=new_lease(engine, QUEUE, 140),
+            )
+        ),
     ):
         prober = probing.Prober(SimpleNamespace(settings=settings, engine=engine, publisher=publisher))
         yield prober, probes_at
@@ -212,7 +244,15 @@ def test_one_relay_probes_a_queue_until_its_watermark_stops(make_vhost, database
     with (
         database_engine(database_url) as engine,
         closing(Publisher(url)) as publisher,
-        closing(Session(url, QUEUE, 100, reports.append, new_lease(engine, QUEUE, 140))) as session,
+        closing(
+            Session(
+                broker_url=url,
+                queue_name=QUEUE,
+                prefetch=100,
+                report_probe=reports.append,
+                lease=new_lease(engine, QUEUE, 140),
+            )
+        ) as session,
     ):
         process = SimpleNamespace(settings=settings, engine=engine, publisher=publisher)
         first = probing.Prober(process)

@@ -102,7 +102,14 @@ class HookedShop:
         """Store events without publishing them; return their ids."""
         at = self.harness.value("SELECT clock_timestamp()") - age
         events = [
-            StoredEvent(uuid4(), self.id, type_, at, json.dumps({"n": n, **data})) for n in range(count)
+            StoredEvent(
+                event_id=uuid4(),
+                shop_id=self.id,
+                type=type_,
+                occurred_at=at,
+                data=json.dumps({"n": n, **data}),
+            )
+            for n in range(count)
         ]
         with self.harness.engine.begin() as connection:
             write_events(connection, events)

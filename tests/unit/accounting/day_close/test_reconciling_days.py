@@ -16,7 +16,16 @@ from workers.query.finance.day_close import days_without_statement
 def an_account(currency: str = "EUR", *, ended: date | None = None) -> OperatingAccount:
     ended_at = ended and datetime(ended.year, ended.month, ended.day, 9, tzinfo=UTC)
     added_at = datetime(2026, 12, 18, 9, tzinfo=UTC)
-    return OperatingAccount("first", "ACC", "acc", currency, None, None, added_at, ended_at)
+    return OperatingAccount(
+        bank_id="first",
+        key="ACC",
+        account="acc",
+        currency=currency,
+        opening_minor=None,
+        opening_day=None,
+        added_at=added_at,
+        ended_at=ended_at,
+    )
 
 
 def closed(first, last=None, *, opening=0, closing=0, number=None):

@@ -90,7 +90,16 @@ def clawback(gross=200, *, order="o-1", seller="anna", hour=7, **facts):
     share = gross * 9 // 10
     at = datetime(2026, 1, 6, hour, tzinfo=UTC)
     facts = {"taken": share, "withdrawable": 1_000, "deducted": 0} | facts
-    return Clawback("acme", seller, order, (order, seller), at, share, gross, **minor(facts))
+    return Clawback(
+        shop_id="acme",
+        seller_id=seller,
+        payment_id=order,
+        hold_id=(order, seller),
+        made_at=at,
+        amount_minor=share,
+        gross_minor=gross,
+        **minor(facts),
+    )
 
 
 def clawed(*clawbacks, reversed_minor=200):

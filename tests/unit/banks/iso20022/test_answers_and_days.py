@@ -60,7 +60,17 @@ def test_payments_are_due_at_the_last_time_that_has_passed() -> None:
 def _statement(day: int, opening: int, closing: int, entries: int | None = None) -> ReadStatement:
     at = date(2026, 12, day)
     moved = closing - opening if entries is None else entries
-    return ReadStatement(f"s-{day}", "EUR", at, at, day, 1, opening, closing, moved)
+    return ReadStatement(
+        statement_id=f"s-{day}",
+        currency="EUR",
+        first_day=at,
+        last_day=at,
+        sequence=day,
+        page=1,
+        opening_minor=opening,
+        closing_minor=closing,
+        entries_minor=moved,
+    )
 
 
 @pytest.mark.parametrize(

@@ -17,18 +17,18 @@ def book(files):
     for number, pages in enumerate(files):
         extracts += [
             Extract(
-                f"file-{number}",
-                position,
-                str(page.number),
-                page.number,
-                page.page,
-                page.is_first,
-                page.is_last,
-                page.first_day,
-                page.last_day,
-                page.opening,
-                page.closing,
-                [(booking.key, booking.amount) for booking in page.bookings],
+                file=f"file-{number}",
+                position=position,
+                statement_id=str(page.number),
+                sequence=page.number,
+                page=page.page,
+                is_first_page=page.is_first,
+                is_last_page=page.is_last,
+                first_day=page.first_day,
+                last_day=page.last_day,
+                opening_minor=page.opening,
+                closing_minor=page.closing,
+                entries=[(booking.key, booking.amount) for booking in page.bookings],
             )
             for position, page in enumerate(pages)
         ]
@@ -62,7 +62,20 @@ def test_every_entry_is_booked_where_the_files_leave_no_doubt(scenario):
 def extract(name, opening, entries, number=1, day=22):
     closing = opening + sum(amount for _, amount in entries)
     on = date(2026, 12, day)
-    return Extract(name, 0, str(number), number, 1, True, True, on, on, opening, closing, entries)
+    return Extract(
+        file=name,
+        position=0,
+        statement_id=str(number),
+        sequence=number,
+        page=1,
+        is_first_page=True,
+        is_last_page=True,
+        first_day=on,
+        last_day=on,
+        opening_minor=opening,
+        closing_minor=closing,
+        entries=entries,
+    )
 
 
 def outcome(*extracts):

@@ -62,7 +62,14 @@ def written(request):
     [TERMS, Payments(initiating_party="A", service_level=None, characters="any", batch_booking=False)],
 )
 def test_a_file_fits_the_official_schema(written, tmp_path, terms, instant):
-    file = PaymentFile(FILE.message_id, FILE.created_at, FILE.execution_day, ACCOUNT, instant, FILE.payments)
+    file = PaymentFile(
+        message_id=FILE.message_id,
+        created_at=FILE.created_at,
+        execution_day=FILE.execution_day,
+        account=ACCOUNT,
+        instant=instant,
+        payments=FILE.payments,
+    )
     (tmp_path / "kept.xml").write_text(written(file, terms))
     kept = read_payment_file(tmp_path / "kept.xml")
     assert kept.execution_day == FILE.execution_day
@@ -137,7 +144,7 @@ WITH_ADDRESS = TERMS.model_copy(update={"address": HOME, "instant": True})
 SWISS = Payee("A", "CH9300762011623852957")
 TURKISH = Payee("A", "TR330006100519786457841326")
 GERMAN = Payee("A", BUYERS)
-AMERICAN = Payee("A", "12345", "021000021", "US", ABROAD)
+AMERICAN = Payee(name="A", account="12345", bank_code="021000021", country="US", address=ABROAD)
 
 
 @pytest.mark.parametrize(
@@ -178,7 +185,7 @@ def test_each_payment_gets_its_service_level_or_a_reason(
 
 
 def test_a_foreign_payment_has_addresses_and_its_clearing_system():
-    payee = Payee("A", "12345678", "20-00-00", "GB", ABROAD)
+    payee = Payee(name="A", account="12345678", bank_code="20-00-00", country="GB", address=ABROAD)
     file = replace(FILE, payments=[Payment("w-1", 1, payee)], service_level="NURG")
     content = write_payment_file(file, WITH_ADDRESS).decode()
     assert "<SvcLvl><Cd>NURG</Cd></SvcLvl>" in content

@@ -109,7 +109,13 @@ def test_a_rejected_batch_belongs_to_the_file_that_its_id_names(read):
     ],
 )
 def test_only_a_later_acceptance_ends_a_hold(code, held_with, minutes_later, expected):
-    payment = SentPayment("a", "pending", held_with, NOON, Status(held_with).hold_reason)
+    payment = SentPayment(
+        end_to_end_id="a",
+        state="pending",
+        bank_status=held_with,
+        bank_status_at=NOON,
+        hold_reason=Status(held_with).hold_reason,
+    )
     assert supersedes(Status(code), NOON + timedelta(minutes=minutes_later), payment) is expected
 
 

@@ -43,7 +43,7 @@ class Server:
 def server():
     server = Server()
     with ExitStack() as leaving:
-        listener = Listener("api", "127.0.0.1", 0, None, None)
+        listener = Listener(name="api", address="127.0.0.1", port=0, tls_certificate=None, tls_key=None)
         served = listening(server, listener, drain_seconds=1, http=Strict, interface="asgi3")
         address = ("127.0.0.1", urlsplit(leaving.enter_context(served)[0]).port)
         server.connect = lambda: leaving.enter_context(socket.create_connection(address, timeout=30))

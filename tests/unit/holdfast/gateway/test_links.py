@@ -17,7 +17,11 @@ EXPIRY = datetime(2026, 11, 23, 8, 30, tzinfo=UTC)
 
 def respond(now):
     answer = StoredEvent(
-        new_id(), "acme", "seller.link_created", now, '{"expires_at": "2026-11-23T08:30:00Z"}'
+        event_id=new_id(),
+        shop_id="acme",
+        type="seller.link_created",
+        occurred_at=now,
+        data='{"expires_at": "2026-11-23T08:30:00Z"}',
     )
     page_url = HttpUrl("https://payouts.example.com")
     progress = [EventProgress(True, [answer])]

@@ -22,7 +22,7 @@ from tests.integration.infra.tls.throwaway_ca import ThrowawayCa
 @contextmanager
 def serving(certificate, key):
     """Yield a function that sends a request on a new connection, which stays open."""
-    listener = Listener("api", "127.0.0.1", 0, certificate, key)
+    listener = Listener(name="api", address="127.0.0.1", port=0, tls_certificate=certificate, tls_key=key)
     with (
         listening(Response(), listener, drain_seconds=1, http=BoundedProtocol, interface="asgi3") as (url, _),
         ExitStack() as leaving,

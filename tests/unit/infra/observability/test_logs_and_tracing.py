@@ -41,7 +41,7 @@ ORDER = {
 def an_order(number: int) -> InboundEvent:
     data = validate_data("order.paid", ORDER | {"order_id": f"o-{number}"})
     envelope = Envelope(f"e-{number}", "/shops/acme", "order.paid", ORDER)
-    return InboundEvent("acme", True, envelope, data, b"")
+    return InboundEvent(sender_id="acme", sender_active=True, envelope=envelope, data=data, content_hash=b"")
 
 
 Lines = Callable[[], list[dict[str, Any]]]

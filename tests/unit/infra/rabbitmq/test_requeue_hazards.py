@@ -15,7 +15,15 @@ from infra.settings import Settings
 def reported(definition=None, *, ticktime=None, requeue_seconds=DEFAULT_REQUEUE_SECONDS):
     policy = {"name": "p", "pattern": r"^escrow\.dispute$", "apply-to": "queues", "priority": 0}
     nodes = [{"net_ticktime": ticktime} if ticktime else {}] * 3
-    held = Holdings([], [], [], [policy | {"definition": definition or {}}], [], [], nodes)
+    held = Holdings(
+        exchanges=[],
+        queues=[],
+        bindings=[],
+        policies=[policy | {"definition": definition or {}}],
+        operator_policies=[],
+        feature_flags=[],
+        nodes=nodes,
+    )
     found = findings_of(held, topology(1), (), requeue_seconds)
     return [one.name for one in found if one.drift in {Drift.POLICY, Drift.REQUEUE_TOO_SLOW}]
 

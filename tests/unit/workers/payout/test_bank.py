@@ -185,14 +185,19 @@ def test_the_amount_that_the_bank_names_is_read() -> None:
     emitted = {"end_to_end_id": "e/1", "state": "returned", "amount": 1031, "currency": "USD"}
     with a_bank_that(saying(**emitted, returned_amount=1000, reason="AC04")) as url:
         assert HttpBank(url, timeout_s=5).find("e/1") == TransferAnswer(
-            BankStatus.RETURNED, "AC04", 1031, "USD", 1000
+            status=BankStatus.RETURNED, reason="AC04", amount_minor=1031, currency="USD", returned_minor=1000
         )
 
 
 def test_the_released_names_of_a_responses_fields_still_read():
     answer = TransferAnswer(BankStatus.UNKNOWN, detail="HTTP 502")
     assert (answer.word, answer.said) == (BankStatus.UNKNOWN, "HTTP 502")
-    assert ListedTransfer(1, "e/1", BankStatus.SETTLED, 1031, "USD").word is BankStatus.SETTLED
+    assert (
+        ListedTransfer(
+            position=1, end_to_end_id="e/1", status=BankStatus.SETTLED, amount_minor=1031, currency="USD"
+        ).word
+        is BankStatus.SETTLED
+    )
 
 
 def test_never_seen_needs_an_explicit_bank_response_about_this_transfer() -> None:

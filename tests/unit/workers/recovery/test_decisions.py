@@ -19,7 +19,7 @@ def known(state: str, *, amount: int = 100, id_: str = "a") -> KnownTransfer:
 
 
 def listed(word: BankStatus, *, amount: int = 100, id_: str = "a") -> ListedTransfer:
-    return ListedTransfer(1, id_, word, amount, "CNY")
+    return ListedTransfer(position=1, end_to_end_id=id_, status=word, amount_minor=amount, currency="CNY")
 
 
 @pytest.mark.parametrize(

@@ -26,7 +26,13 @@ from tests.workflow_support.webhook_receiver import Receiver, a_secret
 from workers.webhooks.client import EndpointClient, compose
 
 SECRET = a_secret()
-EVENT = StoredEvent(uuid4(), "acme", "order.held", datetime.now(UTC), '{"order_id": "订单-1"}')
+EVENT = StoredEvent(
+    event_id=uuid4(),
+    shop_id="acme",
+    type="order.held",
+    occurred_at=datetime.now(UTC),
+    data='{"order_id": "订单-1"}',
+)
 TRUSTS_NOTHING = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
 

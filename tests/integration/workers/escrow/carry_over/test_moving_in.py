@@ -268,7 +268,12 @@ def test_production_needs_a_daily_limit_for_the_whole_shop_in_that_currency(shop
 
 def run_within(shop, connection, command):
     session = CommandSession(
-        shop.harness.engine, Settings.model_construct(), command.policy, "x", "ada", "ben"
+        engine=shop.harness.engine,
+        settings=Settings.model_construct(),
+        policy=command.policy,
+        why="x",
+        operator="ada",
+        approver="ben",
     )
     return command.run(session, within=connection)
 

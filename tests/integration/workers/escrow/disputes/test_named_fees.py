@@ -327,7 +327,15 @@ def test_an_imported_refund_with_its_fee_is_the_shops_request(harness):
     shop = new_shop(harness, by_card=False)
     [order] = sell(shop, PARCEL)
     id_ = order["order_id"]
-    lost = LostRefund(shop.id, "r-1", id_, {id_: 8_00}, 8_00, shop.currency, {id_: 8_00})
+    lost = LostRefund(
+        shop_id=shop.id,
+        refund_id="r-1",
+        order_id=id_,
+        parts={id_: 8_00},
+        amount_minor=8_00,
+        currency=shop.currency,
+        fees={id_: 8_00},
+    )
     with (
         unfinalized(harness.engine, "0138"),
         pytest.raises(CommandFailed, match="upgrade is finalized"),

@@ -18,14 +18,60 @@ CASES = [
     (Commission(3_00, 250, 1_00), 2_00, 1),
     (Commission(10**15, 333), 0, 0),
     (Commission(10**15, 333, 10**15), 1, 0),
-    (Commission(108_00, 250, 18_00, 8_00, 8_00), 58_00, 0),
-    (Commission(108_00, 250, 18_00, 100_00, 10_00), 100_00, 0),
-    (Commission(108_00, 250, 18_00, 100_00, 0), 100_00, 0),
-    (Commission(108_00, 250, 18_00, 50_00, 50_00), 50_00, 0),
-    (Commission(108_00, 250, 18_00, 108_00, 18_00), 108_00, 0),
-    (Commission(108_00, 250, 18_00, 0, 0), 0, 0),
-    (Commission(9_94, 1_000, None, 3_33, 33), 3_33, 1),
-    (Commission(10**15, 333, 10**15 - 1, 10, 10), 10, 0),
+    (
+        Commission(
+            amount_minor=108_00, fee_bps=250, split_fee_minor=18_00, named_minor=8_00, named_fee_minor=8_00
+        ),
+        58_00,
+        0,
+    ),
+    (
+        Commission(
+            amount_minor=108_00, fee_bps=250, split_fee_minor=18_00, named_minor=100_00, named_fee_minor=10_00
+        ),
+        100_00,
+        0,
+    ),
+    (
+        Commission(
+            amount_minor=108_00, fee_bps=250, split_fee_minor=18_00, named_minor=100_00, named_fee_minor=0
+        ),
+        100_00,
+        0,
+    ),
+    (
+        Commission(
+            amount_minor=108_00, fee_bps=250, split_fee_minor=18_00, named_minor=50_00, named_fee_minor=50_00
+        ),
+        50_00,
+        0,
+    ),
+    (
+        Commission(
+            amount_minor=108_00, fee_bps=250, split_fee_minor=18_00, named_minor=108_00, named_fee_minor=18_00
+        ),
+        108_00,
+        0,
+    ),
+    (
+        Commission(amount_minor=108_00, fee_bps=250, split_fee_minor=18_00, named_minor=0, named_fee_minor=0),
+        0,
+        0,
+    ),
+    (
+        Commission(
+            amount_minor=9_94, fee_bps=1_000, split_fee_minor=None, named_minor=3_33, named_fee_minor=33
+        ),
+        3_33,
+        1,
+    ),
+    (
+        Commission(
+            amount_minor=10**15, fee_bps=333, split_fee_minor=10**15 - 1, named_minor=10, named_fee_minor=10
+        ),
+        10,
+        0,
+    ),
 ]
 
 

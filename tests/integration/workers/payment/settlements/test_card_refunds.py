@@ -154,7 +154,15 @@ def test_moving_a_loss_after_the_release_never_creates_a_debt(new_shop, gone, le
     shop.release(order)
     shop.settle(line("refund", order, -3_000))
     spent = Clawback(
-        uuid4(), shop.id, "s-2", shop.currency, gone, "operator", "x", name="c-1", operator="ada"
+        claim_id=uuid4(),
+        shop_id=shop.id,
+        seller_id="s-2",
+        currency=shop.currency,
+        amount_minor=gone,
+        cause="operator",
+        reason="x",
+        name="c-1",
+        operator="ada",
     )
     with shop.harness.transactions.begin("spend") as work:
         make_clawbacks(work, [spent])

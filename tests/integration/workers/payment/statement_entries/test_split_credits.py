@@ -238,7 +238,13 @@ def test_a_reversal_that_waits_for_a_split_undoes_its_parts(books):
     """
     with ThreadPoolExecutor(1) as pool, harness.transactions.begin("suspense split") as work:
         split = split_credit(work, bank_id="sim", statement_line=line, shop_id=books.id, order_ids=orders)
-        action = Action("ada", "credit_split", line, "", {"credit_id": split.credit_id})
+        action = Action(
+            operator="ada",
+            action="credit_split",
+            subject=line,
+            why="",
+            details={"credit_id": split.credit_id},
+        )
         record_actions(work.connection, [action])
         reversing = pool.submit(receive_bank_events, harness.transactions, [debit])
         wait_until(lambda: harness.value(waiting) > 0, what="the reversal waits for the credit")

@@ -55,7 +55,14 @@ class Payout:
     def is_reported_after_a_restore(self, status):
         with self.harness.engine.connect() as connection:
             known = find_known_transfers(connection)
-        found = compare_transfers(known, [ListedTransfer(1, self.id, status, 5_000, "CNY")])
+        found = compare_transfers(
+            known,
+            [
+                ListedTransfer(
+                    position=1, end_to_end_id=self.id, status=status, amount_minor=5_000, currency="CNY"
+                )
+            ],
+        )
         return self.id in {one.subject for one in found}
 
     def available(self):

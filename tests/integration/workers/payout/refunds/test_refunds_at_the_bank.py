@@ -93,7 +93,10 @@ def test_a_refund_names_the_credit_that_was_assigned_and_not_one_that_never_came
             order_id=order["order_id"],
         )
         details = {"credit_id": assigned.credit_id}
-        record_actions(work.connection, [Action("ada", "credit_assigned", "x", "proof", details)])
+        record_actions(
+            work.connection,
+            [Action(operator="ada", action="credit_assigned", subject="x", why="proof", details=details)],
+        )
     harness.send_buyer_requests(refund_requested(shop, order, {SELLER: 4_000}))
     [instruction] = bank.submitted
     assert instruction.destination == {

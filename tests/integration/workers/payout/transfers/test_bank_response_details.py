@@ -85,7 +85,7 @@ def submit_to(
             seller = SELLER
             order = held_order(harness, shop)
             harness.send_buyer_requests(refund_requested(shop, order, {SELLER: 4_000}, refund_id=fresh("r")))
-        return Instruction(harness, bank, request.param, shop, seller)
+        return Instruction(harness=harness, bank=bank, kind=request.param, shop=shop, seller=seller)
 
     return submit_to
 
@@ -253,7 +253,10 @@ def test_a_refund_that_comes_back_with_less_goes_out_again_with_what_came(
         retried = retry_refund(work, shop_id=shop, origin="refund", refund_id=refund_id)
         # Who did it, as the command writes it down.
         details = {"refund_key": retried.refund_key}
-        record_actions(work.connection, [Action("ada", "refund_retried", shop, "why", details)])
+        record_actions(
+            work.connection,
+            [Action(operator="ada", action="refund_retried", subject=shop, why="why", details=details)],
+        )
     harness.run()
     assert [instruction.amount_minor for instruction in bank.submitted] == [4_000, 3_999]
     assert [balance(harness.engine, shop, seller).get("refundable", 0) for seller in ("s-1", "s-2")] == [0, 0]

@@ -59,7 +59,7 @@ def pay_out(make_harness: OpenHarness) -> Callable[[ScriptedBank], Payout]:
         platform = harness.platform(harness.a_shop())
         seller = harness.a_seller(platform, available=10_000)
         emitted = harness.seller_withdraws(platform.withdraws(seller, 4_000))
-        return Payout(harness, bank, platform.shop, seller, emitted)
+        return Payout(harness=harness, bank=bank, shop=platform.shop, seller=seller, emitted=emitted)
 
     return withdraw
 
@@ -167,7 +167,7 @@ def test_a_crash_after_sending_and_before_booking_sends_nothing_twice(
         dying.setattr(transfer_handlers, "book_answers", die)
         with pytest.raises(Killed):
             harness.seller_withdraws(platform.withdraws(seller, 4_000))
-    payout = Payout(harness, bank, platform.shop, seller, [])
+    payout = Payout(harness=harness, bank=bank, shop=platform.shop, seller=seller, emitted=[])
     assert len(bank.submitted) == 1
     assert payout.state == "sending"
     assert payout.money == ON_ITS_WAY

@@ -149,7 +149,11 @@ class Failover:
 
     def findings(self, amount):
         [id_] = self.bank.words
-        listed = [ListedTransfer(1, id_, BankStatus.SETTLED, amount, "CNY")]
+        listed = [
+            ListedTransfer(
+                position=1, end_to_end_id=id_, status=BankStatus.SETTLED, amount_minor=amount, currency="CNY"
+            )
+        ]
         return [one.what for one in find_decisions(self.engine, lambda: listed)[1] if one.subject == id_]
 
 

@@ -35,14 +35,29 @@ def verify(harness, events, *, since, lost=None, is_automatic=True, forged=()):
         assert is_done()
 
     period = LostPeriod(since, since if is_automatic else harness.value("SELECT max(asked_at) FROM replays"))
-    verifier = Verifier(harness.engine, period, read, lambda one: one.offset not in forged, republish)
+    verifier = Verifier(
+        engine=harness.engine,
+        period=period,
+        read=read,
+        is_authentic=lambda one: one.offset not in forged,
+        republish=republish,
+    )
     return verifier.verify(0, len(events) if lost is None else lost, lambda: len(events))
 
 
 def _kept(offset, event):
     body = event.message.body
     form = BATCH_CONTENT_TYPE if body.startswith(b"[") else SINGLE_CONTENT_TYPE
-    return KeptMessage(offset, Delivery("kept", "inbound", event.envelope.type, body, form))
+    return KeptMessage(
+        offset,
+        Delivery(
+            queue_name="kept",
+            exchange="inbound",
+            routing_key=event.envelope.type,
+            body=body,
+            content_type=form,
+        ),
+    )
 
 
 class Stream:

@@ -96,7 +96,8 @@ def test_a_withdrawal_is_not_covered_by_a_release_that_came_after_it(harness):
         give_up_replay(connection)
     harness.fire_timers("release_hold")
     before, after = (
-        RequestedWithdrawal(shop, "s-1", "CNY", 10_000, at) for at in (due - second, due + second)
+        RequestedWithdrawal(shop_id=shop, seller_id="s-1", currency="CNY", amount_minor=10_000, signed_at=at)
+        for at in (due - second, due + second)
     )
     with harness.engine.connect() as connection:
         assert find_covered(connection, [before, after], coming=coming) == {after}

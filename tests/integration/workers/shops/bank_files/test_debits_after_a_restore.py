@@ -30,7 +30,13 @@ def _bank_agrees_with_the_database(market, monkeypatch):
         with market.harness.engine.connect() as connection:
             known = find_known_transfers(connection)
         return [
-            ListedTransfer(1, sent.end_to_end_id, statuses[sent.state], sent.amount_minor, sent.currency)
+            ListedTransfer(
+                position=1,
+                end_to_end_id=sent.end_to_end_id,
+                status=statuses[sent.state],
+                amount_minor=sent.amount_minor,
+                currency=sent.currency,
+            )
             for sent in known
             if sent.state in statuses
         ]

@@ -26,22 +26,55 @@ from schemas.inbound import InvalidData, validate_data
 from workers.escrow.holds.decisions import Funding
 
 NOON = datetime(2026, 11, 23, 12, tzinfo=UTC)
-ADA = Seller("acme", "s-1", "EUR", "d-1", (("type", "iban"),), "a pass phrase")
+ADA = Seller(
+    shop_id="acme",
+    seller_id="s-1",
+    currency="EUR",
+    destination_id="d-1",
+    destination=(("type", "iban"),),
+    password="a pass phrase",
+)
 
 
 def an_order(order_id: str, *splits: tuple[str, int], credited: bool = True) -> DemoOrder:
     parts = tuple(DemoSplit(seller_id, amount) for seller_id, amount in splits)
-    return DemoOrder("acme", order_id, "b-1", "EUR", parts, f"acme/{order_id}", None, credited)
+    return DemoOrder(
+        shop_id="acme",
+        order_id=order_id,
+        buyer_id="b-1",
+        currency="EUR",
+        splits=parts,
+        bank_reference=f"acme/{order_id}",
+        protection_days=None,
+        credited=credited,
+    )
 
 
 def a_shop(
     *orders: DemoOrder, funding: Funding = Funding.CONFIRMED, withdrawals: tuple[Withdrawal, ...] = ()
 ) -> DemoShop:
-    return DemoShop("acme", "EUR", Signing.HMAC, funding, 3, orders, (ADA,), withdrawals)
+    return DemoShop(
+        shop_id="acme",
+        currency="EUR",
+        signing=Signing.HMAC,
+        funding=funding,
+        protection_days=3,
+        orders=orders,
+        sellers=(ADA,),
+        withdrawals=withdrawals,
+    )
 
 
 def a_withdrawal(amount: int, outcome: WithdrawalOutcome) -> Withdrawal:
-    return Withdrawal(ADA, "w-1", amount, "EUR", "a pass phrase", outcome, "")
+    return Withdrawal(
+        seller=ADA,
+        withdrawal_id="w-1",
+        amount=amount,
+        currency="EUR",
+        password="a pass phrase",
+        outcome=outcome,
+        note="",
+    )
 
 
 def test_each_split_belongs_to_its_seller_and_an_uncredited_order_stays_protected() -> None:

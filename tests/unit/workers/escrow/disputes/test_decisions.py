@@ -44,7 +44,15 @@ def a_hold(
     refunded: int = 0,
     disputes: frozenset[UUID] = frozenset(),
 ) -> ProtectedHold:
-    return ProtectedHold(uuid4(), seller, "CNY", state, amount, refunded, disputes)
+    return ProtectedHold(
+        hold_id=uuid4(),
+        seller_id=seller,
+        currency="CNY",
+        state=state,
+        amount_minor=amount,
+        refunded_minor=refunded,
+        disputes=disputes,
+    )
 
 
 @pytest.mark.parametrize("state", HoldState)

@@ -28,17 +28,17 @@ def at(hour):
 
 ID = UUID(int=1)
 DUE_AT_11 = Hold(
-    ID,
-    "acme",
-    "o-1",
-    "s-1",
-    "EUR",
-    HoldState.HELD,
-    80_00,
-    Commission(80_00, 250),
-    at(11),
-    Funding.CONFIRMED,
-    True,
+    hold_id=ID,
+    shop_id="acme",
+    order_id="o-1",
+    seller_id="s-1",
+    currency="EUR",
+    state=HoldState.HELD,
+    remaining_minor=80_00,
+    commission=Commission(80_00, 250),
+    release_at=at(11),
+    funding=Funding.CONFIRMED,
+    funded=True,
 )
 
 

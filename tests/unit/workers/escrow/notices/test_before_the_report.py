@@ -50,7 +50,16 @@ class Story:
             state = ("refund", "refunded") if is_refund else ("dispute", "lost")
             shares = ((seller, minor),) if kind in {"refunded", "lost"} else ()
             at = chance.randrange(4)
-            self.cases.append(Case(id_, CaseKind(state[0]), CaseOutcome(state[1]), minor, at, shares))
+            self.cases.append(
+                Case(
+                    case_id=id_,
+                    kind=CaseKind(state[0]),
+                    outcome=CaseOutcome(state[1]),
+                    amount_minor=minor,
+                    occurred_at_us=at,
+                    shares=shares,
+                )
+            )
 
     @property
     def assigned_to_cases(self):

@@ -27,16 +27,16 @@ def notice(state, minute=0, amount=40_00, *, case="x", currency="EUR", **shares)
     kind, outcome = state.split()
     at = NOON + timedelta(minutes=minute)
     return Notice(
-        case,
-        CaseKind(kind),
-        CaseOutcome(outcome),
-        amount,
-        currency,
-        at,
-        shares,
-        "e",
-        b"",
-        NOON,
+        case_id=case,
+        kind=CaseKind(kind),
+        outcome=CaseOutcome(outcome),
+        amount_minor=amount,
+        currency=currency,
+        occurred_at=at,
+        shares=shares,
+        event_id="e",
+        content_hash=b"",
+        received_at=NOON,
         is_applied=True,
     )
 
@@ -91,7 +91,14 @@ def test_sellers_stay_until_others_are_named_and_their_shares_follow_the_amount(
 
 
 def totals(*, paid=100_00, declared=0, refunds=0, chargebacks=0, reimbursed=0):
-    return Totals(100_00, paid, declared, refunds + chargebacks, reimbursed, charged_back_minor=chargebacks)
+    return Totals(
+        amount_minor=100_00,
+        paid_minor=paid,
+        declared_minor=declared,
+        deducted_minor=refunds + chargebacks,
+        reimbursed_minor=reimbursed,
+        charged_back_minor=chargebacks,
+    )
 
 
 OWN = notice("refund refunded", case="own")

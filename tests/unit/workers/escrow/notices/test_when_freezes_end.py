@@ -78,7 +78,13 @@ class History:
             shares = ()
         number = len(self.cases)
         case = Case(
-            f"case-{number}", CaseKind(kind), CaseOutcome(outcome), minor, number, shares, is_estimate
+            case_id=f"case-{number}",
+            kind=CaseKind(kind),
+            outcome=CaseOutcome(outcome),
+            amount_minor=minor,
+            occurred_at_us=number,
+            shares=shares,
+            is_estimate=is_estimate,
         )
         self.cases.append(case)
 
@@ -251,7 +257,16 @@ def test_kept_counts_a_return_only_when_the_freeze_ends():
 
 def test_a_return_counts_for_nothing_while_its_dispute_is_open():
     history = History().add("partly returned", "A", 60_00, returned=20_00)
-    history.cases = [Case("case-0", CaseKind.DISPUTE, CaseOutcome.OPEN, 60_00, 0, (("A", 60_00),))]
+    history.cases = [
+        Case(
+            case_id="case-0",
+            kind=CaseKind.DISPUTE,
+            outcome=CaseOutcome.OPEN,
+            amount_minor=60_00,
+            occurred_at_us=0,
+            shares=(("A", 60_00),),
+        )
+    ]
     assert history.frozen(history.after()) == {"A"}
     assert history.kept(history.after())["A"] == 0
 

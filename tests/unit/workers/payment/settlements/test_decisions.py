@@ -41,14 +41,37 @@ DAY = timedelta(days=1)
 
 def settlement(name="po_1", net=98_00, **fields):
     default = Settlement(
-        new_id(), "mybank", "acme-stripe", name, "acme", "EUR", net, ACCOUNT, NOW, is_returned=False
+        settlement_key=new_id(),
+        bank_id="mybank",
+        provider="acme-stripe",
+        settlement_id=name,
+        shop_id="acme",
+        currency="EUR",
+        net_minor=net,
+        payer_account=ACCOUNT,
+        received_at=NOW,
+        is_returned=False,
     )
     return replace(default, **fields)
 
 
 def entry(wording="", amount=98_00, payer=None, **fields):
     key = new_id()
-    return replace(BankEntry(key, key, "mybank", amount, "EUR", NOW, None, payer, wording, None), **fields)
+    return replace(
+        BankEntry(
+            entry_id=key,
+            cause_id=key,
+            bank_id="mybank",
+            amount_minor=amount,
+            currency="EUR",
+            booked_at=NOW,
+            cash_account=None,
+            counter_account=payer,
+            wording=wording,
+            shop_id=None,
+        ),
+        **fields,
+    )
 
 
 def paid_by(waiting, entries, providers=(STRIPE,), account_of=None, expected_by=()):

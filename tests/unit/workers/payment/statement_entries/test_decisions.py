@@ -34,7 +34,15 @@ def a_credit(number: int, reference: str = "R", amount: int = 100, currency: str
 def a_payment(
     number: int, reference: str = "R", amount: int = 100, currency: str = "CNY", shop: str = "acme"
 ) -> UnfundedPayment:
-    return UnfundedPayment(UUID(int=number), shop, f"o-{number}", reference, amount, currency, amount)
+    return UnfundedPayment(
+        payment_id=UUID(int=number),
+        shop_id=shop,
+        order_id=f"o-{number}",
+        reference=reference,
+        amount_minor=amount,
+        currency=currency,
+        order_minor=amount,
+    )
 
 
 def pairs(credits_: list[OpenCredit], payments: list[UnfundedPayment]) -> list[tuple[int, int]]:
@@ -99,14 +107,31 @@ def test_whatever_comes_no_credit_and_no_payment_is_used_twice_and_the_order_doe
 
 def a_debit(number: int, amount: int, *, named: str | None = None, account: str | None = None) -> OpenDebit:
     moment = datetime(2026, 1, 1, tzinfo=UTC)
-    return OpenDebit(UUID(int=number), "sim", "R", amount, "CNY", "MD06", moment, account, named)
+    return OpenDebit(
+        debit_id=UUID(int=number),
+        bank_id="sim",
+        reference="R",
+        amount_minor=amount,
+        currency="CNY",
+        reason="MD06",
+        booked_at=moment,
+        account=account,
+        takes_back=named,
+    )
 
 
 def reversible(
     number: int, left: int, *, pays: int | None = None, account: str | None = None, parted: bool = True
 ) -> ReversibleCredit:
     paid = None if pays is None else UUID(int=pays)
-    return ReversibleCredit("sim", f"line-{number}", account, a_credit(number, amount=left), paid, parted)
+    return ReversibleCredit(
+        bank_id="sim",
+        statement_line=f"line-{number}",
+        account=account,
+        credit=a_credit(number, amount=left),
+        payment_id=paid,
+        allows_partial=parted,
+    )
 
 
 def taken(debits: list[OpenDebit], credits_: list[ReversibleCredit]) -> list[tuple[int, int]]:

@@ -19,7 +19,18 @@ from workers.payment.statement_entries.decisions import (
 def lines_executed(decide, size):
     references = [f"R{number}" for number in range(size)]
     credits_ = [OpenCredit(uuid4(), one, 100, "EUR", freed_from=frozenset({uuid4()})) for one in references]
-    payments = [UnfundedPayment(uuid4(), "shop", one, one, 100, "EUR", 100) for one in references]
+    payments = [
+        UnfundedPayment(
+            payment_id=uuid4(),
+            shop_id="shop",
+            order_id=one,
+            reference=one,
+            amount_minor=100,
+            currency="EUR",
+            order_minor=100,
+        )
+        for one in references
+    ]
     lines = 0
 
     def count(_frame, event, _argument):
@@ -43,9 +54,27 @@ def shortages(credits_, payments):
 
 
 def chargebacks(credits_, _payments):
-    reversible = [ReversibleCredit("sim", f"line-{one.reference}", None, one, uuid4()) for one in credits_]
+    reversible = [
+        ReversibleCredit(
+            bank_id="sim",
+            statement_line=f"line-{one.reference}",
+            account=None,
+            credit=one,
+            payment_id=uuid4(),
+        )
+        for one in credits_
+    ]
     debits = [
-        OpenDebit(uuid4(), "sim", one.reference, 100, "EUR", "MD06", datetime.now(UTC)) for one in credits_
+        OpenDebit(
+            debit_id=uuid4(),
+            bank_id="sim",
+            reference=one.reference,
+            amount_minor=100,
+            currency="EUR",
+            reason="MD06",
+            booked_at=datetime.now(UTC),
+        )
+        for one in credits_
     ]
     debits[::2] = [replace(debit, takes_back=f"line-{debit.reference}") for debit in debits[::2]]
     return decisions.decide_reversals(debits, reversible)

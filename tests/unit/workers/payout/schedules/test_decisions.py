@@ -59,12 +59,12 @@ def january(day):
 
 # Its last run was on 4 January.
 MONDAYS = Schedule(
-    "acme",
-    "s-1",
-    "sch-1",
-    "d-1",
-    "EUR",
-    Recurrence("weekly", 1),
+    shop_id="acme",
+    seller_id="s-1",
+    schedule_id="sch-1",
+    destination_id="d-1",
+    currency="EUR",
+    recurrence=Recurrence("weekly", 1),
     next_due=january(11),
     set_at=datetime(2027, 1, 1, tzinfo=UTC),
 )

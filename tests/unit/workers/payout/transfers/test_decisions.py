@@ -139,10 +139,30 @@ def test_the_bank_is_asked_soon_at_first_and_never_less_than_hourly() -> None:
         (TransferAnswer(_W.SETTLED, None, 1031, "EUR"), True),
         (TransferAnswer(_W.SETTLED, None, 0, "EUR"), True),
         (TransferAnswer(_W.SETTLED, None, 1041, "USD"), True),
-        (TransferAnswer(_W.RETURNED, "AC04", None, None, 1), False),
-        (TransferAnswer(_W.RETURNED, "AC04", 1041, "EUR", 1041), False),
-        (TransferAnswer(_W.RETURNED, "AC04", None, None, 1042), True),
-        (TransferAnswer(_W.RETURNED, "AC04", None, None, 0), True),
+        (
+            TransferAnswer(
+                status=_W.RETURNED, reason="AC04", amount_minor=None, currency=None, returned_minor=1
+            ),
+            False,
+        ),
+        (
+            TransferAnswer(
+                status=_W.RETURNED, reason="AC04", amount_minor=1041, currency="EUR", returned_minor=1041
+            ),
+            False,
+        ),
+        (
+            TransferAnswer(
+                status=_W.RETURNED, reason="AC04", amount_minor=None, currency=None, returned_minor=1042
+            ),
+            True,
+        ),
+        (
+            TransferAnswer(
+                status=_W.RETURNED, reason="AC04", amount_minor=None, currency=None, returned_minor=0
+            ),
+            True,
+        ),
     ],
 )
 def test_only_the_money_of_the_instruction_is_its_answer(answer: TransferAnswer, *, differs: bool) -> None:

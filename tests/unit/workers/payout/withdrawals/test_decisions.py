@@ -199,7 +199,9 @@ def test_what_waited_for_the_end_of_a_freeze_goes_on_or_cools_off() -> None:
     assert resumed(None, in_review=True) == AwaitReview()
 
 
-PROPOSED = Proposed("EUR", 100, "d-1", NOON, "ada")
+PROPOSED = Proposed(
+    currency="EUR", amount_minor=100, destination_id="d-1", not_before=NOON, proposed_by="ada"
+)
 FINE = {"destination_id": "d-1", "by": "bob", "now": NOON, "is_frozen": False, "available_minor": 1}
 
 

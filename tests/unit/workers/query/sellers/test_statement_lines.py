@@ -16,12 +16,30 @@ from workers.query.sellers.seller_profile import _CSV_COLUMNS
 CHECKOUT = Path(__file__).parents[5]
 NOON = datetime(2026, 11, 23, 12, tzinfo=UTC)
 EVERY_FIGURE = Figures(*range(1, len(Figures._fields) + 1))
-NAMES = set(SellerMovement(NOON, UUID(int=1), MovementKind.RELEASED, 1, "o", "w", EVERY_FIGURE).describe())
+NAMES = set(
+    SellerMovement(
+        at=NOON,
+        cause_id=UUID(int=1),
+        kind=MovementKind.RELEASED,
+        amount_minor=1,
+        order_id="o",
+        withdrawal_id="w",
+        figures=EVERY_FIGURE,
+    ).describe()
+)
 
 
 def test_a_line_leaves_out_the_figures_that_are_0():
     sale = Figures(orders=1, gross=100_00, fees=6_00, refunds=40_00)
-    line = SellerMovement(NOON, UUID(int=1), MovementKind.RELEASED, 54_00, "o-1", None, sale)
+    line = SellerMovement(
+        at=NOON,
+        cause_id=UUID(int=1),
+        kind=MovementKind.RELEASED,
+        amount_minor=54_00,
+        order_id="o-1",
+        withdrawal_id=None,
+        figures=sale,
+    )
     assert line.describe() == {
         "at": NOON,
         "kind": "released",

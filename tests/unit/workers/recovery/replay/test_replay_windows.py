@@ -33,11 +33,11 @@ def kept(
         KeptMessage(
             offset,
             Delivery(
-                "inbound.kept",
-                "holdfast.inbound",
-                type_,
-                json.dumps(body).encode(),
-                "application/cloudevents+json",
+                queue_name="inbound.kept",
+                exchange="holdfast.inbound",
+                routing_key=type_,
+                body=json.dumps(body).encode(),
+                content_type="application/cloudevents+json",
                 headers={"webhook-timestamp": str(SIGNED_AT)} | headers,
             ),
         )
@@ -137,14 +137,31 @@ def test_withdrawal_names_its_seller_and_signing_time() -> None:
     asked = withdrawal("s-1")
     assert (asked.kind, asked.withdrawals) == (
         ReplayKind.WITHDRAWAL,
-        (RequestedWithdrawal("acme", "s-1", "EUR", 5, datetime.fromtimestamp(SIGNED_AT, UTC)),),
+        (
+            RequestedWithdrawal(
+                shop_id="acme",
+                seller_id="s-1",
+                currency="EUR",
+                amount_minor=5,
+                signed_at=datetime.fromtimestamp(SIGNED_AT, UTC),
+            ),
+        ),
     )
     assert latest([asked], lambda _: True) == datetime.fromtimestamp(SIGNED_AT, UTC)
 
 
 def test_what_can_t_be_read_depends_on_nothing() -> None:
     garbage = parse_retained(
-        KeptMessage(0, Delivery("q", "holdfast.inbound", "order.paid", b"{", "text/plain"))
+        KeptMessage(
+            0,
+            Delivery(
+                queue_name="q",
+                exchange="holdfast.inbound",
+                routing_key="order.paid",
+                body=b"{",
+                content_type="text/plain",
+            ),
+        )
     )
     assert (garbage.kind, garbage.events, garbage.signed_at) == (ReplayKind.INFLOW, (), None)
 

@@ -19,16 +19,54 @@ DAILY = Limits(per_day_minor=100)
     ],
 )
 def test_a_sellers_limits_count_the_batch_so_far(limits, usage, amounts, left_out):
-    candidates = [Candidate(f"w-{amount}", "ann", amount, limits, usage, ()) for amount in amounts]
+    candidates = [
+        Candidate(
+            withdrawal_id=f"w-{amount}",
+            seller_id="ann",
+            amount_minor=amount,
+            seller_limits=limits,
+            seller_usage=usage,
+            exclusions=(),
+        )
+        for amount in amounts
+    ]
     assert find_exclusions(candidates) == {f"w-{amount}": ["seller_limit"] for amount in left_out}
 
 
 def test_another_seller_and_a_withdrawal_that_is_left_out_use_up_nothing():
     candidates = [
-        Candidate("w-1", "bob", 100, DAILY, Usage(), ()),
-        Candidate("w-2", "ann", 100, DAILY, Usage(), ["account_refused"]),
-        Candidate("w-3", "ann", 100, DAILY, Usage(), ()),
-        Candidate("w-4", "ann", 1, DAILY, Usage(), ["name_mismatch"]),
+        Candidate(
+            withdrawal_id="w-1",
+            seller_id="bob",
+            amount_minor=100,
+            seller_limits=DAILY,
+            seller_usage=Usage(),
+            exclusions=(),
+        ),
+        Candidate(
+            withdrawal_id="w-2",
+            seller_id="ann",
+            amount_minor=100,
+            seller_limits=DAILY,
+            seller_usage=Usage(),
+            exclusions=["account_refused"],
+        ),
+        Candidate(
+            withdrawal_id="w-3",
+            seller_id="ann",
+            amount_minor=100,
+            seller_limits=DAILY,
+            seller_usage=Usage(),
+            exclusions=(),
+        ),
+        Candidate(
+            withdrawal_id="w-4",
+            seller_id="ann",
+            amount_minor=1,
+            seller_limits=DAILY,
+            seller_usage=Usage(),
+            exclusions=["name_mismatch"],
+        ),
     ]
     assert find_exclusions(candidates) == {
         "w-2": ["account_refused"],
