@@ -7,6 +7,7 @@ import pytest
 
 from ledger.card_cases import Case, CaseKind, CaseOutcome
 from ledger.card_totals import Share, Totals, decide_position, divide_chargeback
+from tests.unit.ledger.card_cart import Cart
 
 SPLITS = {"A": 60_00, "B": 40_00, "C": 25_00}
 _STANDING = ("refund refunded", "dispute lost", "dispute open")
@@ -95,3 +96,189 @@ REFUND_B = a_case(2, "refund refunded", 40_00, B=40_00)
 )
 def test_a_seller_bears_no_other_sellers_line_meanwhile(cases, lines, a, b):
     assert kept(cases, **lines) == ({"A": a, "B": b, "C": 25_00}, 0)
+
+
+def test_an_unnamed_dispute_is_shared_beside_a_named_declared_refund():
+    """The refund leaves A 60.00 and B 20.00, so they bear 15.00 and 5.00 of the dispute."""
+    cart = Cart()
+    cart.request_refund(B=20_00)
+    cart.notify("declared", "refund refunded", 20_00, B=20_00)
+    cart.notify("dispute", "dispute lost", 20_00)
+    cart.book("refund", 20_00)
+    cart.book("chargeback", 20_00)
+
+    assert cart.sellers_keep() == {"A": 45_00, "B": 15_00}
+
+
+def test_a_named_refund_stays_with_its_seller_beside_a_surplus():
+    """The buyer has paid 20.00 too much, which covers the dispute."""
+    cart = Cart(paid=120_00)
+    cart.notify("dispute", "dispute lost", 20_00)
+    cart.notify("dashboard", "refund refunded", 10_00, A=10_00)
+    cart.book("chargeback", 20_00)
+    cart.book("refund", 10_00)
+
+    assert cart.sellers_keep() == {"A": 50_00, "B": 40_00}
+
+
+def test_a_named_refund_costs_nothing_until_its_own_line_is_booked():
+    """The only refund line is that of B's declared refund. Both sellers share the dispute."""
+    cart = Cart()
+    cart.request_refund(B=20_00)
+    cart.notify("declared", "refund refunded", 20_00)
+    cart.notify("dashboard", "refund refunded", 10_00, A=10_00)
+    cart.notify("dispute", "dispute lost", 20_00)
+    cart.book("refund", 20_00)
+    cart.book("chargeback", 20_00)
+
+    assert cart.sellers_keep() == {"A": 45_00, "B": 15_00}
+
+
+def test_a_seller_with_two_named_refunds_bears_the_undeclared_one_too():
+    """The dispute is the chargeback of A's resolution."""
+    cart = Cart()
+    cart.resolve_complaint(A=20_00)
+    cart.request_refund(B=10_00)
+    cart.notify("dispute", "dispute lost", 20_00)
+    cart.notify("declared", "refund refunded", 10_00, B=10_00)
+    cart.notify("dashboard", "refund refunded", 10_00, B=10_00)
+    cart.book("chargeback", 20_00)
+    cart.book("refund", 20_00)
+
+    assert cart.sellers_keep() == {"A": 40_00, "B": 20_00}
+
+
+def test_a_dashboard_refund_freezes_once_other_notices_report_all_declared_refunds():
+    cart = Cart()
+    cart.request_refund(A=20_00, B=10_00)
+    cart.notify("declared for A", "refund refunded", 20_00, A=20_00)
+    cart.notify("declared for B", "refund refunded", 10_00)
+    cart.notify("dashboard", "refund refunded", 10_00, B=10_00)
+    cart.book("refund", 30_00)
+
+    assert cart.sellers_keep() == {"A": 40_00, "B": 30_00}
+    assert cart.freezing_cases() == {"dashboard"}
+
+
+def test_the_notice_of_a_declared_refund_takes_no_other_refunds_line():
+    """B bears the failed refund until its line is reversed."""
+    cart = Cart()
+    cart.request_refund(A=20_00)
+    cart.notify("declared", "refund refunded", 20_00)
+    cart.notify("dashboard", "refund failed", 10_00, B=10_00)
+    cart.book("refund", 20_00)
+    cart.book("refund", 10_00)
+
+    assert cart.sellers_keep() == {"A": 40_00, "B": 30_00}
+
+
+def test_an_unnamed_refund_beyond_the_declared_sum_is_shared():
+    """Each seller has 40.00 left, and bears 5.00. B's failed refund was never deducted."""
+    cart = Cart()
+    cart.request_refund(A=20_00)
+    cart.notify("declared", "refund refunded", 20_00)
+    cart.notify("dashboard", "refund refunded", 10_00)
+    cart.notify("failed", "refund failed", 10_00, B=10_00)
+    cart.book("refund", 20_00)
+    cart.book("refund", 10_00)
+
+    assert cart.sellers_keep() == {"A": 35_00, "B": 35_00}
+
+
+def test_a_refund_reported_as_a_chargeback_falls_on_its_own_seller():
+    cart = Cart()
+    cart.notify("first", "refund refunded", 10_00, A=10_00)
+    cart.notify("second", "refund refunded", 20_00, B=20_00)
+    cart.book("refund", 10_00)
+    cart.book("chargeback", 20_00)
+
+    assert cart.sellers_keep() == {"A": 50_00, "B": 20_00}
+
+
+def test_the_unassigned_part_of_a_dispute_is_shared():
+    """After their own losses A has 40.00 and B 10.00, so they bear 8.00 and 2.00 of the other 10.00."""
+    cart = Cart()
+    cart.notify("first", "dispute lost", 30_00)
+    cart.assign("first", A=20_00)
+    cart.notify("second", "dispute lost", 30_00, B=30_00)
+    cart.book("chargeback", 30_00)
+    cart.book("chargeback", 30_00)
+
+    assert cart.sellers_keep() == {"A": 32_00, "B": 8_00}
+
+
+def test_a_fully_assigned_dispute_takes_no_further_chargeback():
+    """B's dispute is lost with 10.00, but the provider has deducted 30.00 for it."""
+    cart = Cart()
+    cart.notify("first", "dispute lost", 20_00)
+    cart.assign("first", A=20_00)
+    cart.notify("second", "dispute lost", 10_00, B=10_00)
+    cart.book("chargeback", 20_00)
+    cart.book("chargeback", 30_00)
+
+    assert cart.sellers_keep() == {"A": 40_00, "B": 10_00}
+
+
+def test_an_assigned_refund_leaves_the_chargeback_to_the_dispute():
+    """The refunds leave A 40.00 and B 20.00, so they bear 20.00 and 10.00 of the dispute."""
+    cart = Cart()
+    cart.notify("dashboard", "refund refunded", 20_00)
+    cart.assign("dashboard", A=20_00)
+    cart.request_refund(B=20_00)
+    cart.notify("declared", "refund refunded", 20_00, B=20_00)
+    cart.notify("dispute", "dispute lost", 30_00)
+    cart.book("refund", 40_00)
+    cart.book("chargeback", 30_00)
+
+    assert cart.sellers_keep() == {"A": 20_00, "B": 10_00}
+
+
+def test_an_assigned_dispute_leaves_the_refund_line_to_the_failed_refund():
+    cart = Cart()
+    cart.notify("dispute", "dispute lost", 30_00)
+    cart.assign("dispute", A=30_00)
+    cart.notify("dashboard", "refund failed", 20_00, B=20_00)
+    cart.book("chargeback", 30_00)
+    cart.book("refund", 20_00)
+
+    assert cart.sellers_keep() == {"A": 30_00, "B": 20_00}
+
+
+def test_a_new_chargeback_is_shared_once_a_won_dispute_is_reversed():
+    cart = Cart()
+    cart.notify("dispute", "dispute won", 20_00, A=20_00)
+    cart.book("chargeback", 20_00)
+    cart.book("chargeback_reversal", 20_00)
+    cart.book("chargeback", 10_00)
+
+    assert cart.sellers_keep() == {"A": 54_00, "B": 36_00}
+
+
+def test_a_reversal_counts_for_the_older_of_two_won_disputes():
+    """B still bears 10.00. Of the new chargeback of 9.00, A bears 6.00 and B 3.00."""
+    cart = Cart()
+    cart.notify("older", "dispute won", 20_00, A=20_00)
+    cart.notify("newer", "dispute won", 10_00, B=10_00)
+    cart.book("chargeback", 30_00)
+    cart.book("chargeback_reversal", 20_00)
+    cart.book("chargeback", 9_00)
+
+    assert cart.sellers_keep() == {"A": 54_00, "B": 27_00}
+
+
+def test_a_chargeback_beyond_a_won_dispute_is_shared():
+    """B bears 20.00 until the reversal. Of the other 20.00, A bears 15.00 and B 5.00."""
+    cart = Cart()
+    cart.notify("dispute", "dispute won", 20_00, B=20_00)
+    cart.book("chargeback", 40_00)
+
+    assert cart.sellers_keep() == {"A": 45_00, "B": 15_00}
+
+
+def test_a_chargeback_beyond_a_lost_dispute_empties_its_seller_first():
+    cart = Cart()
+    cart.notify("dispute", "dispute lost", 30_00, B=30_00)
+    cart.book("chargeback", 50_00)
+
+    assert cart.sellers_keep() == {"A": 50_00, "B": 0}
+    assert cart.shop_bears() == 0

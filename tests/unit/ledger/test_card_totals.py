@@ -6,7 +6,16 @@ import pytest
 from msgspec import structs
 
 from ledger.card_cases import Case, CaseKind, CaseOutcome
-from ledger.card_totals import Position, Share, Totals, decide_position, divide_awaited, divide_chargeback
+from ledger.card_totals import (
+    Position,
+    Share,
+    Totals,
+    decide_position,
+    divide_awaited,
+    divide_chargeback,
+    overpaid_minor,
+)
+from tests.unit.ledger.card_cart import Cart
 
 AMOUNT = 5
 
@@ -255,3 +264,144 @@ def test_what_the_shop_bears_for_one_seller_does_not_reach_a_later_share():
 
     assert position.excess_minor == 10_00
     assert divide_chargeback(totals, position, rooms) == {"A": 10_00, "B": 20_00, "C": 0}
+
+
+def test_a_declared_refund_is_borne_once_if_its_notice_has_shares():
+    """B bears the won dispute until its chargeback is reversed."""
+    order = Cart()
+    order.request_refund(A=20_00)
+    order.notify("declared", "refund refunded", 20_00, A=20_00)
+    order.notify("dispute", "dispute won", 20_00, B=20_00)
+    order.book("refund", 20_00)
+    order.book("chargeback", 20_00)
+
+    assert order.sellers_keep() == {"A": 40_00, "B": 20_00}
+
+
+def test_a_charged_back_resolution_leaves_another_sellers_refund_with_that_seller():
+    order = Cart()
+    order.resolve_complaint(A=20_00)
+    order.notify("dispute", "dispute lost", 20_00)
+    order.notify("dashboard", "refund refunded", 20_00, B=20_00)
+    order.book("chargeback", 20_00)
+    order.book("refund", 20_00)
+
+    assert order.sellers_keep() == {"A": 40_00, "B": 20_00}
+
+
+def test_a_short_payment_counts_as_the_line_of_a_declared_refund():
+    """So the booked refund line is B's. The dispute is the chargeback of A's resolution."""
+    order = Cart(paid=80_00)
+    order.request_refund(A=20_00)
+    order.notify("declared", "refund refunded", 20_00)
+    order.resolve_complaint(A=10_00)
+    order.notify("dispute", "dispute lost", 10_00)
+    order.notify("dashboard", "refund refunded", 10_00, B=10_00)
+    order.book("chargeback", 10_00)
+    order.book("refund", 10_00)
+
+    assert order.sellers_keep() == {"A": 30_00, "B": 30_00}
+
+
+def test_a_refund_without_a_line_leaves_a_won_dispute_its_chargeback():
+    order = Cart()
+    order.notify("dashboard", "refund refunded", 10_00, A=10_00)
+    order.notify("dispute", "dispute won", 20_00, B=20_00)
+    order.book("chargeback", 20_00)
+
+    assert order.sellers_keep() == {"A": 60_00, "B": 20_00}
+
+
+def test_a_refund_stays_frozen_if_a_won_complaint_explains_the_chargeback():
+    order = Cart()
+    order.book("chargeback", 30_00)
+    order.win_own_dispute("A", charged_back=30_00)
+    order.notify("dashboard", "refund refunded", 20_00, B=20_00)
+
+    assert order.sellers_keep() == {"A": 30_00, "B": 40_00}
+    assert order.freezing_cases() == {"dashboard"}
+
+
+def test_a_dashboard_refund_stays_frozen_if_the_only_line_is_declared():
+    order = Cart()
+    order.request_refund(B=20_00)
+    order.notify("dashboard", "refund refunded", 20_00, A=20_00)
+    order.book("refund", 20_00)
+
+    assert order.sellers_keep() == {"A": 60_00, "B": 20_00}
+    assert order.freezing_cases() == {"dashboard"}
+
+
+def test_a_chargeback_beyond_a_sellers_assignment_and_split_falls_on_others():
+    """B bears the assignment, the dispute and 20.00 more. The last 10.00 fall on A."""
+    order = Cart()
+    order.assign("loss", B=10_00)
+    order.notify("dispute", "dispute lost", 10_00, B=10_00)
+    order.book("chargeback", 50_00)
+
+    assert order.sellers_keep() == {"A": 50_00, "B": 0}
+    assert order.shop_bears() == 0
+
+
+def test_the_refund_of_a_surplus_takes_no_other_refunds_line():
+    """A bears the failed refund until its line is reversed."""
+    order = Cart(paid=120_00)
+    order.notify("surplus", "refund refunded", 20_00)
+    order.notify("dashboard", "refund failed", 10_00, A=10_00)
+    order.book("refund", 20_00)
+    order.book("refund", 10_00)
+
+    assert order.sellers_keep() == {"A": 50_00, "B": 40_00}
+
+
+def test_a_named_refund_that_the_surplus_covers_unfreezes_with_its_line():
+    order = Cart(paid=120_00)
+    order.notify("dashboard", "refund refunded", 20_00, B=20_00)
+    order.book("refund", 20_00)
+
+    assert order.sellers_keep() == {"A": 60_00, "B": 40_00}
+    assert order.freezing_cases() == set()
+
+
+def test_the_notice_of_a_refund_paid_another_way_freezes_nothing():
+    order = Cart()
+    order.refund_another_way(B=20_00)
+    order.notify("declared", "refund refunded", 20_00)
+
+    assert order.sellers_keep() == {"A": 60_00, "B": 20_00}
+    assert order.freezing_cases() == set()
+
+
+def test_sellers_bear_no_part_of_what_is_booked_as_the_shops_cost():
+    """Of the deducted 40.00, the shop's 30.00 stay with the shop until the order is booked again."""
+    totals, rooms = cart(a={"standing": 30_00}, deducted=40_00)
+    booked = Position(credited_minor=90_00, rest_minor=-30_00)
+
+    assert divide_chargeback(totals, booked, rooms) == {"A": 10_00, "B": 0}
+
+
+def test_only_a_funded_order_shows_its_surplus_as_overpaid():
+    assert overpaid_minor(10_00, is_funded=True) == 10_00
+    assert overpaid_minor(-10_00, is_funded=True) == 0
+    assert overpaid_minor(30_00, is_funded=False) == 0
+
+
+def test_the_sellers_and_the_shops_parts_add_up_to_the_loss():
+    """Odd amounts leave cents to round in every step."""
+    amounts = (0, 7_01, 33_33)
+    states = ("refund refunded", "refund failed", "dispute lost", "dispute won")
+    for declared, assigned, state, refunded, charged_back in itertools.product(
+        amounts, amounts, states, amounts, (*amounts, 99_99)
+    ):
+        order = Cart()
+        order.request_refund(A=declared)
+        order.assign("loss", B=assigned)
+        order.notify("case", state, 25_00, A=10_01, B=13_00)
+        order.book("refund", refunded)
+        order.book("chargeback", charged_back)
+
+        keeps = order.sellers_keep()
+        sellers_bear = 100_00 - sum(keeps.values())
+        assert sellers_bear + order.shop_bears() == max(declared, refunded + charged_back)
+        assert 0 <= keeps["A"] <= 60_00 - declared
+        assert 0 <= keeps["B"] <= 40_00

@@ -9,6 +9,7 @@ from msgspec import structs
 from ledger.card_cases import CaseKind, CaseOutcome
 from ledger.card_outlook import Outlook
 from ledger.card_totals import Totals
+from tests.unit.ledger.card_cart import Cart
 from workers.escrow.notices.decisions import (
     MAX_NOTICES_PER_PAYMENT,
     Notice,
@@ -174,3 +175,41 @@ def test_a_notice_is_refused_only_for_its_provider_its_time_or_their_number():
     assert refusal(301) == "occurred_at"
     assert refusal(known=False) == "provider"
     assert refusal(others=MAX_NOTICES_PER_PAYMENT) == "provider_reference"
+
+
+def test_shares_of_the_latest_outcome_count_if_the_sellers_are_unchanged():
+    opened = notice("dispute open", 0, 40_00, A=30_00, B=10_00)
+    lost = notice("dispute lost", 1, 40_00, A=10_00, B=30_00)
+
+    assert dict(case_of(lost, opened).shares) == {"A": 10_00, "B": 30_00}
+
+
+def test_a_refund_reported_as_a_chargeback_unfreezes_beside_a_lost_dispute():
+    cart = Cart()
+    cart.notify("dashboard", "refund refunded", 10_00, B=10_00)
+    cart.notify("dispute", "dispute lost", 30_00, A=30_00)
+    cart.book("chargeback", 40_00)
+
+    assert cart.sellers_keep() == {"A": 30_00, "B": 30_00}
+    assert cart.freezing_cases() == set()
+
+
+def test_a_refund_within_the_surplus_unfreezes_beside_one_paid_another_way():
+    cart = Cart(paid=120_00)
+    cart.refund_another_way(A=10_00)
+    cart.notify("dashboard", "refund refunded", 20_00, A=20_00)
+    cart.book("refund", 20_00)
+
+    assert cart.sellers_keep() == {"A": 50_00, "B": 40_00}
+    assert cart.freezing_cases() == set()
+
+
+def test_a_refund_within_the_surplus_unfreezes_beside_a_charged_back_resolution():
+    cart = Cart(paid=120_00)
+    cart.resolve_complaint(A=20_00)
+    cart.notify("dashboard", "refund refunded", 20_00, B=20_00)
+    cart.book("chargeback", 20_00)
+    cart.book("refund", 20_00)
+
+    assert cart.sellers_keep() == {"A": 40_00, "B": 40_00}
+    assert cart.freezing_cases() == set()
