@@ -26,7 +26,7 @@ from ledger.card_cases import (
     match_declared,
     match_lines,
 )
-from ledger.card_totals import Share, Totals, decide_position, divide_chargeback
+from ledger.card_totals import Share, Totals, divide_loss
 from ledger.ids import SellerId
 from ledger.money import share_out
 
@@ -124,7 +124,7 @@ def _divide(totals: Totals, outlook: Outlook) -> dict[SellerId, int]:
         shares=tuple(shares[seller_id] for seller_id in sorted(shares)),
         cases=deduct_assignments(totals.cases, outlook.assigned_minor),
     )
-    borne = divide_chargeback(divided, decide_position(divided), rooms_minor)
+    borne = divide_loss(divided, rooms_minor)
     return {seller_id: room_minor - borne[seller_id] for seller_id, room_minor in rooms_minor.items()}
 
 

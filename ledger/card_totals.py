@@ -23,6 +23,7 @@ The cases that a shop reports in notices name sellers too; see `ledger.card_case
 """
 
 from collections.abc import Collection, Mapping, Sequence
+from typing import NamedTuple
 
 from msgspec import Struct, structs
 
@@ -113,6 +114,24 @@ class Position(Struct, frozen=True, gc=False):
         return max(0, -self.rest_minor)
 
 
+class _Limits(NamedTuple):
+    """
+    The most that falls on one seller in each step of the manual's "Which sellers bear it"; minor units.
+
+    A loss fills the fields in this order. Step 5 has none: all sellers share what is left.
+    """
+
+    # Step 1: assignments that are not withdrawn.
+    assignments_minor: int
+    # Step 2: the cases that notices name, and won disputes whose chargeback awaits its reversal.
+    notices_and_won_disputes_minor: int
+    # Step 3: an open `dispute.opened`, first as far as the seller has money left, then at the shop's cost.
+    open_disputes_minor: int
+    open_disputes_beyond_room_minor: int
+    # Step 4.
+    withdrawn_assignments_minor: int
+
+
 def overpaid_minor(rest_minor: int, *, is_funded: bool) -> int:
     """
     Return the surplus that a shop is shown: what the buyer paid above the order, and has not got back.
@@ -124,6 +143,11 @@ def overpaid_minor(rest_minor: int, *, is_funded: bool) -> int:
 
 def decide_position(totals: Totals) -> Position:
     """Apply deductions to the buyer's surplus, then to declared refunds, to sellers and to the shop."""
+    limits = _find_limits(totals) if totals.is_paid else []
+    return _decide_position(totals, limits)
+
+
+def _decide_position(totals: Totals, limits: Sequence[_Limits]) -> Position:
     if not totals.is_paid:
         return Position(rest_minor=totals.paid_minor - totals.deducted_minor)
     surplus_minor = totals.paid_minor - totals.amount_minor
@@ -131,12 +155,18 @@ def decide_position(totals: Totals) -> Position:
     settled_minor = min(totals.declared_minor, returned_minor)
     loss_minor = returned_minor - settled_minor
     if totals.shares:
-        assigned = zip(totals.shares, _assign(loss_minor, totals), strict=True)
+        assigned = zip(totals.shares, _fill_in_turn(loss_minor, limits), strict=True)
         loss_minor -= sum(max(0, part_minor - share.room_minor) for share, part_minor in assigned)
     undeclared_minor = totals.amount_minor - totals.declared_minor - totals.reimbursed_minor
     credited_minor = totals.amount_minor - min(loss_minor, undeclared_minor)
     net_minor = totals.paid_minor - totals.deducted_minor
     return Position(credited_minor, settled_minor, net_minor - credited_minor + settled_minor)
+
+
+def divide_loss(totals: Totals, rooms_minor: Mapping[SellerId, int]) -> dict[SellerId, int]:
+    """Return what each seller bears once the order is booked as `decide_position` says."""
+    limits = _find_limits(totals)
+    return _divide_chargeback(totals, _decide_position(totals, limits), rooms_minor, limits)
 
 
 def divide_chargeback(
@@ -149,10 +179,16 @@ def divide_chargeback(
     lower it, and cover what does not fit. `position` is the booked one, which may be waiting for the shop to
     take a part over. That part stays with the named sellers as far as their shares reach.
     """
+    return _divide_chargeback(totals, position, rooms_minor, _find_limits(totals))
+
+
+def _divide_chargeback(
+    totals: Totals, position: Position, rooms_minor: Mapping[SellerId, int], limits: Sequence[_Limits]
+) -> dict[SellerId, int]:
     chargeback_minor = totals.amount_minor - position.credited_minor
     loss_minor = chargeback_minor + position.excess_minor
     shares = totals.shares
-    assigned = _assign(loss_minor, totals)
+    assigned = _fill_in_turn(loss_minor, limits)
 
     # Each seller bears what is assigned to them, as far as their room reaches.
     bearable = [
@@ -162,8 +198,8 @@ def divide_chargeback(
 
     # They also keep what waits for the shop, as far as their shares reach.
     spare = [
-        min(sum(limits), share.room_minor) - borne_minor
-        for share, limits, borne_minor in zip(shares, _limits(totals), borne, strict=True)
+        min(sum(seller_limits), share.room_minor) - borne_minor
+        for share, seller_limits, borne_minor in zip(shares, limits, borne, strict=True)
     ]
     unassigned_minor = loss_minor - sum(assigned)
     waiting_minor = max(0, chargeback_minor - sum(borne) - unassigned_minor)
@@ -224,28 +260,25 @@ def _rooms_for_cases(totals: Totals) -> dict[SellerId, int]:
     return {share.seller_id: share.room_minor - share.standing_minor for share in totals.shares}
 
 
-def _assign(loss_minor: int, totals: Totals) -> list[int]:
-    """Return what falls on each share."""
-    return _fill_in_turn(loss_minor, _limits(totals))
-
-
-def _limits(totals: Totals) -> list[tuple[int, ...]]:
-    """Return what each share can take, by priority: standing, won or reported, disputed, withdrawn losses."""
+def _find_limits(totals: Totals) -> list[_Limits]:
+    """Return the limits of each of `totals.shares`."""
+    if not totals.shares:
+        return []
     of_cases: Mapping[SellerId, int] = {}
     if totals.cases:
         deductions = find_deductions(totals, assigned_minor=totals.assigned_minor)
         of_cases = attribute_loss(totals.cases, _rooms_for_cases(totals), deductions)
-    limits: list[tuple[int, ...]] = []
+    limits = []
     for share in totals.shares:
         won_or_reported_minor = share.awaited_minor(totals.reversed_minor) + of_cases.get(share.seller_id, 0)
         within_room_minor, beyond_room_minor = _dispute_limits(share, won_or_reported_minor)
         limits.append(
-            (
-                share.standing_minor,
-                won_or_reported_minor,
-                within_room_minor,
-                beyond_room_minor,
-                share.withdrawn_minor,
+            _Limits(
+                assignments_minor=share.standing_minor,
+                notices_and_won_disputes_minor=won_or_reported_minor,
+                open_disputes_minor=within_room_minor,
+                open_disputes_beyond_room_minor=beyond_room_minor,
+                withdrawn_assignments_minor=share.withdrawn_minor,
             )
         )
     return limits
