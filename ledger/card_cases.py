@@ -85,11 +85,16 @@ class Deductions(Struct, frozen=True, gc=False):
 
     refunds_minor: int
     chargebacks_minor: int
-    # What the shop refunds on its own: declared refunds, also those that get no line, and the surplus.
+    # The released name of `own_refunds_minor`.
     declared_minor: int
     # The reversal lines, which the first two already allow for.
     refund_reversals_minor: int
     chargeback_reversals_minor: int
+
+    @property
+    def own_refunds_minor(self) -> int:
+        """What the shop refunds on its own: declared refunds, also those without a line, and the surplus."""
+        return self.declared_minor
 
 
 class ExpectedLine(Struct, frozen=True, gc=False):
@@ -115,10 +120,15 @@ class LineMatch(Struct, frozen=True, gc=False):
 class DeclaredMatch(Struct, frozen=True, gc=False):
     """How far some cases report what the shop has declared itself; minor units."""
 
-    # The part of each case that is declared, by case id.
+    # The released name of `matched_minor`.
     declared_minor: Counter[str]
     # What is declared for each seller beyond the shares that name them.
     unreported_minor: Counter[SellerId]
+
+    @property
+    def matched_minor(self) -> Counter[str]:
+        """The part of each case that is the shop's own refund, by case id."""
+        return self.declared_minor
 
 
 def deduct_assignments(cases: Sequence[Case], assigned_minor: Mapping[str, int]) -> tuple[Case, ...]:
@@ -181,19 +191,19 @@ def match_declared(
     """
     unreported = Counter(of_sellers_minor)
     unmatched_minor = unreported.total() if total_minor is None else total_minor
-    declared = Counter[str]()
+    matched = Counter[str]()
     if total_minor is not None:
         for case in cases:
             if not case.shares:
-                declared[case.case_id] = min(case.amount_minor, unmatched_minor)
-                unmatched_minor -= declared[case.case_id]
+                matched[case.case_id] = min(case.amount_minor, unmatched_minor)
+                unmatched_minor -= matched[case.case_id]
     for case in cases:
         for seller_id, share_minor in case.shares:
             matched_minor = min(share_minor, unreported[seller_id], unmatched_minor)
-            declared[case.case_id] += matched_minor
+            matched[case.case_id] += matched_minor
             unreported[seller_id] -= matched_minor
             unmatched_minor -= matched_minor
-    return DeclaredMatch(declared_minor=declared, unreported_minor=unreported)
+    return DeclaredMatch(declared_minor=matched, unreported_minor=unreported)
 
 
 def match_lines(expected: Sequence[ExpectedLine], *, refunds_minor: int, chargebacks_minor: int) -> LineMatch:
@@ -229,13 +239,14 @@ def find_undeclared(cases: Sequence[Case], declared_minor: int) -> dict[str, int
     """
     Return the amount of each standing case that is not the shop's own refund, by case id.
 
-    The notices of a declared refund, or of a surplus, name no sellers. `declared_minor` is the sum of both.
+    The notices of a declared refund, or of a surplus, name no sellers. `declared_minor` is the sum of both,
+    as in `Deductions.own_refunds_minor`.
     """
     standing = list_standing(cases)
     refunds = [case for case in standing if case.is_refund]
     # A case with shares may be a second refund of the same seller, who must then bear its line.
-    declared = match_declared(refunds, of_sellers_minor={}, total_minor=declared_minor).declared_minor
-    return {case.case_id: case.amount_minor - declared[case.case_id] for case in standing}
+    matched = match_declared(refunds, of_sellers_minor={}, total_minor=declared_minor).matched_minor
+    return {case.case_id: case.amount_minor - matched[case.case_id] for case in standing}
 
 
 def reduce_lines(
@@ -247,6 +258,8 @@ def reduce_lines(
     Those take refund lines first, except the lines that cases with shares need. Of a chargeback of 20.00 and
     a refund of 20.00 whose case names B, a resolution of 20.00 for A takes the chargeback. One for B takes
     the refund, because that case may report it. A case's own assignment takes lines of that case's kind.
+
+    `declared_minor` has each seller's `Share.refunded_minor`.
     """
     assigned_refunds_minor = sum(case.assigned_minor for case in cases if case.is_refund)
     assigned_disputes_minor = sum(case.assigned_minor for case in cases if not case.is_refund)
@@ -260,8 +273,8 @@ def reduce_lines(
     disputed_minor = sum(case.amount_minor for case in standing if case.shares and not case.is_refund)
 
     # The named refunds that cannot be the shop's own: by their sellers, or by the sum of the lines.
-    undeclared_minor = named_minor - match_declared(refunds, declared_minor).declared_minor.total()
-    foreign_minor = max(undeclared_minor, refunds_minor - lines.declared_minor)
+    undeclared_minor = named_minor - match_declared(refunds, declared_minor).matched_minor.total()
+    foreign_minor = max(undeclared_minor, refunds_minor - lines.own_refunds_minor)
     available_minor = max(0, refunds_minor - unnamed_minor)
     needed_refunds_minor = min(named_minor, foreign_minor, available_minor)
 
@@ -281,7 +294,7 @@ def match_cases(cases: Sequence[Case], deductions: Deductions) -> LineMatch:
     3. Standing cases take what they lack from the other kind, under which a report may list them.
     """
     by_id = {case.case_id: case for case in cases}
-    wanted = find_undeclared(cases, deductions.declared_minor)
+    wanted = find_undeclared(cases, deductions.own_refunds_minor)
     wanted |= find_unreversed(cases, CaseKind.REFUND, deductions.refund_reversals_minor)
     wanted |= find_unreversed(cases, CaseKind.DISPUTE, deductions.chargeback_reversals_minor)
     expected = [

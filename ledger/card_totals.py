@@ -47,8 +47,14 @@ class Share(Struct, frozen=True, gc=False):
     split_minor: int = 0
 
     @property
-    def declared_minor(self) -> int:
+    def refunded_minor(self) -> int:
+        """What the shop's refunds and resolutions have taken of this seller's split."""
         return max(0, self.split_minor - self.room_minor)
+
+    @property
+    def declared_minor(self) -> int:
+        """The released name of `refunded_minor`."""
+        return self.refunded_minor
 
     def awaited_minor(self, reversed_minor: int) -> int:
         """Return what the provider has yet to reverse of the seller's won disputes."""
@@ -297,16 +303,17 @@ def find_deductions(
     counted_minor = paid_beyond_minor if surplus_minor is None else min(paid_beyond_minor, surplus_minor)
     explained_minor = max(0, counted_minor + totals.declared_minor)
     loss_minor = max(0, totals.deducted_minor - explained_minor - assigned_minor)
+    own_refunds_minor = totals.declared_minor + totals.reimbursed_minor + max(0, paid_beyond_minor)
     lines = Deductions(
         # What a short payment lacks counts as refunded.
         refunds_minor=totals.deducted_minor - totals.charged_back_minor + max(0, -paid_beyond_minor),
         chargebacks_minor=totals.charged_back_minor,
-        declared_minor=totals.declared_minor + totals.reimbursed_minor + max(0, paid_beyond_minor),
+        declared_minor=own_refunds_minor,
         refund_reversals_minor=totals.refund_reversed_minor,
         chargeback_reversals_minor=totals.reversed_minor,
     )
-    declared = {share.seller_id: share.declared_minor for share in totals.shares}
-    return reduce_lines(totals.cases, lines, loss_minor, declared)
+    refunded = {share.seller_id: share.refunded_minor for share in totals.shares}
+    return reduce_lines(totals.cases, lines, loss_minor, refunded)
 
 
 def _dispute_limits(share: Share, won_or_reported_minor: int) -> tuple[int, int]:

@@ -204,15 +204,16 @@ def _find_undeclared(totals: Totals, refunded_minor: Mapping[SellerId, int]) -> 
     """Return what each standing case adds to the shop's own refunds, and how much surplus these include."""
     standing = list_standing(totals.cases)
     refunds = [case for case in standing if case.is_refund]
+    own_refunds_minor = find_deductions(totals).own_refunds_minor
     # Unlike in booking, a case with shares counts too: otherwise its freeze would wait for a second line.
-    declared = match_declared(refunds, refunded_minor, total_minor=find_deductions(totals).declared_minor)
+    matched = match_declared(refunds, refunded_minor, total_minor=own_refunds_minor).matched_minor
     undeclared = {}
     for case in standing:
-        declared_minor = declared.declared_minor[case.case_id]
+        matched_minor = matched[case.case_id]
         undeclared[case.case_id] = (
-            0 if case.is_estimate and declared_minor else case.amount_minor - declared_minor
+            0 if case.is_estimate and matched_minor else case.amount_minor - matched_minor
         )
-    surplus_minor = declared.declared_minor.total() - totals.declared_minor - totals.reimbursed_minor
+    surplus_minor = matched.total() - totals.declared_minor - totals.reimbursed_minor
     return undeclared, max(0, surplus_minor)
 
 
