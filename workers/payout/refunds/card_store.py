@@ -43,7 +43,7 @@ class CardPart:
 def find_parts(connection: Connection, payment_ids: Collection[UUID]) -> dict[UUID, list[CardPart]]:
     """Return the parts of these locked orders' refunds, by order, the oldest refund first."""
     found: dict[UUID, list[CardPart]] = defaultdict(list)
-    for payment_id, *row in connection.execute(
+    rows = connection.execute(
         text(f"""
             SELECT p.payment_id, r.refund_key, r.refund_id, r.event_id, r.attempt, part.hold_id,
                    part.seller_id, part.amount_minor, {open_sql("r", "part")}, {reimbursed_sql("r", "part")},
@@ -56,8 +56,25 @@ def find_parts(connection: Connection, payment_ids: Collection[UUID]) -> dict[UU
             ORDER BY r.requested_at, r.refund_key, part.seller_id
         """),
         {"ids": uuid_array(payment_ids)},
-    ):
-        found[payment_id].append(CardPart(*row))
+    )
+    for row in rows:
+        # PostgreSQL names these two columns after their expressions.
+        open_minor = row.case
+        reimbursed_minor = row.coalesce
+        part = CardPart(
+            refund_key=row.refund_key,
+            refund_id=row.refund_id,
+            event_id=row.event_id,
+            attempt=row.attempt,
+            hold_id=row.hold_id,
+            seller_id=row.seller_id,
+            amount_minor=row.amount_minor,
+            open_minor=open_minor,
+            reimbursed_minor=reimbursed_minor,
+            cancelled_minor=row.cancelled_minor,
+            named_fee_minor=row.named_fee_minor,
+        )
+        found[row.payment_id].append(part)
     return found
 
 
