@@ -213,3 +213,45 @@ def test_a_refund_within_the_surplus_unfreezes_beside_a_charged_back_resolution(
 
     assert cart.sellers_keep() == {"A": 40_00, "B": 40_00}
     assert cart.freezing_cases() == set()
+
+
+def test_a_failed_request_keeps_another_sellers_refund_frozen_until_paid_again():
+    cart = Cart()
+    cart.request_refund(A=30_00)
+    cart.notify("declared", "refund failed", 30_00)
+    cart.notify("dashboard", "refund refunded", 20_00, B=20_00)
+    cart.book("refund", 20_00)
+    assert cart.freezing_cases() == {"dashboard"}
+
+    cart.notify("again", "refund refunded", 30_00)
+    cart.book("refund", 30_00)
+    assert cart.sellers_keep() == {"A": 30_00, "B": 20_00}
+    assert cart.freezing_cases() == set()
+
+
+@pytest.mark.parametrize(("shares", "freezing"), [({}, {"dispute"}), ({"A": 30_00}, set())])
+def test_a_dispute_beside_two_requests_unfreezes_if_the_failed_notice_has_shares(shares, freezing):
+    cart = Cart()
+    cart.request_refund(A=30_00, B=20_00)
+    cart.notify("declared for A", "refund failed", 30_00, **shares)
+    cart.notify("declared for B", "refund refunded", 20_00)
+    cart.notify("dispute", "dispute lost", 30_00, A=30_00)
+    cart.book("refund", 20_00)
+    cart.book("chargeback", 30_00)
+
+    assert cart.sellers_keep() == {"A": 30_00, "B": 20_00}
+    assert cart.freezing_cases() == freezing
+
+
+@pytest.mark.parametrize(("shares", "freezing"), [({"B": 20_00}, {"dashboard"}), ({}, set())])
+def test_a_refund_taken_by_a_resolution_freezes_only_if_it_has_shares(shares, freezing):
+    """The manual's limit: A bears B's refund."""
+    cart = Cart()
+    cart.resolve_complaint(A=20_00)
+    cart.notify("dispute", "dispute lost", 20_00, A=20_00)
+    cart.notify("dashboard", "refund refunded", 20_00, **shares)
+    cart.book("chargeback", 20_00)
+    cart.book("refund", 20_00)
+
+    assert cart.sellers_keep() == {"A": 20_00, "B": 40_00}
+    assert cart.freezing_cases() == freezing
