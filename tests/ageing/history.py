@@ -142,12 +142,12 @@ class _Table:
     @property
     def uncopied(self):
         """Conditions for the rows that exist only once, such as a seller's active schedule."""
-        distinct = {one.name for one in self.columns if _distinct_value(one)}
+        distinct = {column.name for column in self.columns if _distinct_value(column)}
         return [
-            one.predicate or "true"
-            for one in self.indexes
+            index.predicate or "true"
+            for index in self.indexes
             # The relay deletes the answers to queries after some days.
-            if (one.is_unique and distinct.isdisjoint(one.columns)) or one.name == "events_answers_idx"
+            if (index.is_unique and distinct.isdisjoint(index.columns)) or index.name == "events_answers_idx"
         ]
 
 
@@ -176,10 +176,10 @@ class History:
 
     def _find_tables(self, schemas):
         columns = self._connection.execute(text(_COLUMNS), {"schemas": [*schemas]}).all()
-        for name in sorted({one.of_table for one in columns} - _NOT_HISTORY):
+        for name in sorted({column.of_table for column in columns} - _NOT_HISTORY):
             indexes = self._connection.execute(text(_INDEXES), {"table": name}).all()
-            table = _Table(name, [one for one in columns if one.of_table == name], indexes)
-            if any(one.is_unique for one in indexes) and "true" not in table.uncopied:
+            table = _Table(name, [column for column in columns if column.of_table == name], indexes)
+            if any(index.is_unique for index in indexes) and "true" not in table.uncopied:
                 yield table
 
     def _keep_day_records(self):
@@ -207,8 +207,8 @@ class History:
 
     def _fill(self, table, copies):
         """Insert the oldest rows first, as they would have been written: plans depend on that order."""
-        rebuilt = [one for one in table.indexes if not one.is_unique]
-        names = ", ".join(f'"{one.name}"' for one in table.columns)
+        rebuilt = [index for index in table.indexes if not index.is_unique]
+        names = ", ".join(f'"{column.name}"' for column in table.columns)
         for index in rebuilt:
             self._run(f"DROP INDEX {index.name}")
         self._run(f"""

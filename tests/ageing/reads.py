@@ -75,7 +75,7 @@ def shrink_index_pages(connection):
 def _count(connection):
     """A scan that lacks an index's first column reports only its matches, so the pages it walks count too."""
     indexes = connection.execute(text(_INDEXES))
-    pages = {f"pages of {one.name}": one.walked for one in indexes if one.method == "btree"}
+    pages = {f"pages of {index.name}": index.walked for index in indexes if index.method == "btree"}
     return Counter({**count_rows_read(connection), **pages})
 
 

@@ -89,21 +89,23 @@ def account_for(said: Sequence[SentMessage], found: Findings) -> Account:
     """
     account = Account(contradictions=list(found.contradictions))
     account.by_fate = dict.fromkeys(Fate, 0)
-    for one in said:
-        fates = [fate for fate in Fate if one.event_id in found.fates.get(fate, ())]
+    for message in said:
+        fates = [fate for fate in Fate if message.event_id in found.fates.get(fate, ())]
         account.attempted += 1
-        account.sent += one.attempts
+        account.sent += message.attempts
         if len(fates) > 1:
-            account.duplicated.append(f"event {one.event_id} is {' and '.join(fates)}")
-        if fates and not set(fates) <= one.may_become | {Fate.QUEUED}:
-            account.wrong_outcomes.append(f"event {one.event_id} is {' and '.join(fates)}")
-        if not one.confirmed:
+            account.duplicated.append(f"event {message.event_id} is {' and '.join(fates)}")
+        if fates and not set(fates) <= message.may_become | {Fate.QUEUED}:
+            account.wrong_outcomes.append(f"event {message.event_id} is {' and '.join(fates)}")
+        if not message.confirmed:
             continue
         account.confirmed += 1
         if fates:
             account.by_fate[fates[0]] += 1
         else:
-            account.lost.append(f"event {one.event_id}, confirmed {one.confirmed} times, left no trace")
+            account.lost.append(
+                f"event {message.event_id}, confirmed {message.confirmed} times, left no trace"
+            )
     account.lost += [
         f"answer {event_id} was committed and never received"
         for event_id in sorted(set(found.events_written) - set(found.events_received))
@@ -118,9 +120,9 @@ def account_for(said: Sequence[SentMessage], found: Findings) -> Account:
         f"{effect} happened {times} times" for effect, times in sorted(found.effects.items()) if times > 1
     ]
     account.early += [
-        f"hold {one.hold_id} left {one.not_before - one.released_at} early"
-        for one in found.releases
-        if one.released_at < one.not_before
+        f"hold {release.hold_id} left {release.not_before - release.released_at} early"
+        for release in found.releases
+        if release.released_at < release.not_before
     ]
     return account
 

@@ -89,8 +89,8 @@ class Inspector:
                 left[f"{driver.shop.id}: answers not received"] = len(written - set(driver.load_record.heard))
                 known = {event_id for fate in fates.values() for event_id in fate}
                 left[f"{driver.shop.id}: confirmed events without an outcome"] = sum(
-                    one.confirmed > 0 and one.event_id not in known
-                    for one in driver.load_record.said.values()
+                    message.confirmed > 0 and message.event_id not in known
+                    for message in driver.load_record.said.values()
                 )
         left |= {f"messages in {queue}": count for queue, count in self._depths().items()}
         left["credits not published by the bank"] = int(self._bank("/journal/counts")["unpublished"])

@@ -53,7 +53,9 @@ class HttpShopDriver(ShopDriver):
         """Let the receiver run until `stopping` is set."""
         with contextlib.closing(self._receiver):
             while not stopping.wait(_PAUSE_SECONDS):
-                self.load_record.unsigned = sum(one.event is None for one in list(self._receiver.requests))
+                self.load_record.unsigned = sum(
+                    request.event is None for request in list(self._receiver.requests)
+                )
 
     def _answer(self, event: dict) -> int:
         """Fail some events once. A second retry, or one that a restore loses, would take five minutes."""

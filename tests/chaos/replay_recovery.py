@@ -100,7 +100,7 @@ class ReplayRecovery:
         emitted = self._report()
         # Such a credit blocks no payout. Some shops give up on an order while the broker is down.
         return emitted is not None and all(
-            one["what"] == "credit_without_order" for one in emitted["decisions"]
+            decision["what"] == "credit_without_order" for decision in emitted["decisions"]
         )
 
     def _resume_payouts(self) -> str:

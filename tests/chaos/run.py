@@ -183,7 +183,7 @@ class _Run:
                 for name in self._world.workers:
                     self._world.hold_back(name)
                 account = account_for(
-                    [one for driver in self._drivers for one in driver.load_record.said.values()],
+                    [message for driver in self._drivers for message in driver.load_record.said.values()],
                     inspector.find(contradictions, self._world.forgotten),
                 )
                 return Report(

@@ -28,7 +28,9 @@ def main() -> int:
     given = parser.parse_args()
     if not all("=" in setting for setting in given.patroni):
         parser.error("--patroni needs NAME=VALUE")
-    overrides = {name: yaml.safe_load(value) for name, value in (one.split("=", 1) for one in given.patroni)}
+    overrides = {
+        name: yaml.safe_load(value) for name, value in (setting.split("=", 1) for setting in given.patroni)
+    }
     folder = LOCAL / "cluster" / f"run-{os.getpid()}"
     (folder / "tmp").mkdir(parents=True)
     # The run's processes are killed, so none of them removes its temporary files.

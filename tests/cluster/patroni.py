@@ -164,11 +164,11 @@ class PatroniCluster:
             with suppress(httpx.HTTPError):
                 listed = self._http.get(f"http://{member.api}/cluster").raise_for_status().json()["members"]
                 names = {
-                    one["name"]
-                    for one in listed
-                    if one["role"] == role and one.get("state") in {"running", "streaming"}
+                    member["name"]
+                    for member in listed
+                    if member["role"] == role and member.get("state") in {"running", "streaming"}
                 }
-                return [one for one in self.members if one.name in names and one.is_running]
+                return [member for member in self.members if member.name in names and member.is_running]
         return []
 
     @property

@@ -159,7 +159,7 @@ class _Run:
         if is_routine and (outages or waited > ROUTINE_SECONDS or late > SATURATED_SECONDS):
             self._problems.append(f"{description}: {result}")
         _holdfast(self._ben, "proposal", "approve", str(proposal))
-        states = {one["shop"]: one["state"] for one in _holdfast(self._ben, "shop", "list")}
+        states = {row["shop"]: row["state"] for row in _holdfast(self._ben, "shop", "list")}
         assert states[shop] == "closing", f"proposal {proposal} was approved but not executed"
         # Among its checks: no data loss is on record, real or falsely detected.
         _holdfast(self._ben, "audit")

@@ -54,7 +54,7 @@ def a_platform_sends_queries(site: Site, begin: Begin) -> None:
     site.shop.publish(message, message)
     emitted = site.shop.wait_for_event("balance.reported", event_id=message.headers["webhook-id"])
     site.wait_until_idle()
-    assert [one["available"] for one in emitted.data["balances"]] == [RICH]
+    assert [balance["available"] for balance in emitted.data["balances"]] == [RICH]
     answers = heard(site, "balance.reported", event_id=emitted.data["event_id"])
     assert {event.id for event in answers} == {emitted.id}
 

@@ -138,10 +138,10 @@ def the_bank_takes_a_credit_back(site: Site, begin: Begin) -> None:
     seller = fresh("s")
     order = order_data(splits={seller: 10_000})
     parted = order_data(splits={seller: 10_000})
-    for one in (order, parted):
-        shop.send_event("order.paid", one)
-        site.credits(one)
-        shop.wait_for_event("hold.released", order_id=one["order_id"])
+    for paid_order in (order, parted):
+        shop.send_event("order.paid", paid_order)
+        site.credits(paid_order)
+        shop.wait_for_event("hold.released", order_id=paid_order["order_id"])
     line = site.value(
         "SELECT statement_line FROM bank_credits WHERE bank_reference = :r", r=parted["bank_reference"]
     )

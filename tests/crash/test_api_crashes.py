@@ -54,15 +54,17 @@ def a_refund(order):
 
 def check_outcome(system, shop, answers, *, orders):
     """Each order of 10,000 is held once and refunded 300 once, and the feed has exactly the answers given."""
-    assert sorted(one["type"] for one in answers) == ["order.held"] * orders + ["refund.accepted"] * orders
+    assert (
+        sorted(answer["type"] for answer in answers) == ["order.held"] * orders + ["refund.accepted"] * orders
+    )
     [balance] = shop.get("balance").json()["data"]["balances"]
     assert balance["held"] + balance["available"] == orders * 9_700
 
     def in_feed():
-        return sorted(one["id"] for one in shop.feed()[0] if "event_id" in one["data"])
+        return sorted(event["id"] for event in shop.feed()[0] if "event_id" in event["data"])
 
     wait_until(lambda: len(in_feed()) >= len(answers), what="the feed has all answers")
-    assert in_feed() == sorted(one["id"] for one in answers)
+    assert in_feed() == sorted(answer["id"] for answer in answers)
     system.holdfast("audit", "--full")
 
 

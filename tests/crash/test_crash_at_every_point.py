@@ -34,19 +34,19 @@ SITES = 4
 # After so long a place that is left gets another telling.
 BY_ITSELF_SECONDS = 10
 POINTS = read_named_points()
-PAIRED = [case for one in SCENARIOS for case in paired_cases_of(one, POINTS.places_of_a_step)]
-SEPARATE = [case for one in SCENARIOS for case in crash_cases_of(one, POINTS.places_of_a_step)]
+PAIRED = [case for scenario in SCENARIOS for case in paired_cases_of(scenario, POINTS.places_of_a_step)]
+SEPARATE = [case for scenario in SCENARIOS for case in crash_cases_of(scenario, POINTS.places_of_a_step)]
 CRASH_CASES = {case.name: case for case in (*PAIRED, *SEPARATE)}
 CRASH_CASES |= {
-    f"{one.tell.__name__}: {case.name}": case
-    for one in VARIANTS
-    for case in crash_cases_of(one, POINTS.places_of_a_step)
+    f"{variant.tell.__name__}: {case.name}": case
+    for variant in VARIANTS
+    for case in crash_cases_of(variant, POINTS.places_of_a_step)
 }
 # After a commit the work is done, but its message comes again and its follow-up is lost. A death before it is
 # rolled back by code that all steps share.
 COMMITTED = {f"{step}: committed" for step in POINTS.steps}
 IN_CI = [case for case in PAIRED if not case.points.isdisjoint(POINTS.others)]
-IN_CI += [case for case in SEPARATE if case.points & COMMITTED.difference(*(one.points for one in IN_CI))]
+IN_CI += [case for case in SEPARATE if case.points & COMMITTED.difference(*(run.points for run in IN_CI))]
 
 
 def test_every_step_and_every_point_has_a_name_of_its_own() -> None:

@@ -41,8 +41,8 @@ def a_shop_gets_webhooks(site: Site, begin: Begin) -> None:
             what="every event is delivered",
             log=site.read_log,
         )
-        assert all(one.event is not None for one in receiver.requests), "every signature is valid"
-        assert len({one.body for one in receiver.requests}) == len(receiver.accepted_ids)
+        assert all(request.event is not None for request in receiver.requests), "every signature is valid"
+        assert len({request.body for request in receiver.requests}) == len(receiver.accepted_ids)
         _holdfast(site, *webhook, "remove", site.shop.id)
     # The site's final check expects its shop to read every event from the queue.
     _holdfast(site, "events", "replay", "--shop", site.shop.id, "--since", "2000-01-01")

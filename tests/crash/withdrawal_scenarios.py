@@ -95,8 +95,8 @@ def a_withdrawal_has_cooled_off(site: Site, begin: Begin) -> None:
     shop = site.shop
     seller = site.a_rich_seller()
     destination = fresh("d")
-    for one in (fresh("d"), destination):
-        shop.wait_for_event("seller.accepted", event_id=shop.enrols(seller, destination_id=one))
+    for destination_id in (fresh("d"), destination):
+        shop.wait_for_event("seller.accepted", event_id=shop.enrols(seller, destination_id=destination_id))
     site.bank.behaves("late", destination)
     withdrawal = shop.withdraws(seller, 4_000, destination_id=destination)
     shop.wait_for_event("withdrawal.pending", withdrawal_id=withdrawal, reason="cooling_off")

@@ -74,7 +74,7 @@ class Accountant:
         fees = _balances(
             [r for r in journal if r["account"] == "fees" and r["kind"] in _COMMISSION], "seller"
         )
-        for seller in (one for one in shop.sellers.values() if one.items or one.carried_over):
+        for seller in (seller for seller in shop.sellers.values() if seller.items or seller.carried_over):
             reports = {
                 "api": [row for row in totals if row["seller_id"] == seller.id],
                 "command": [row for row in report if row["seller"] == seller.id],
@@ -99,7 +99,7 @@ class Accountant:
         for order, item in seller.items:
             lines = [row for row in statements["statement"] if row.get("order_id") == order.id]
             [details] = await shop.http.read_pages("order", order_id=order.id)
-            net_fees = [one for one in details["data"]["net_fees"] if one["seller_id"] == seller.id]
+            net_fees = [fee for fee in details["data"]["net_fees"] if fee["seller_id"] == seller.id]
             _same("the commission", order, order=_sums(net_fees, "amount"), lines=_sums(lines, "commission"))
             _check_item(order, item, lines)
 
@@ -140,7 +140,7 @@ def _check_item(order, item, lines):
     elif lines or not order.events("order.closed"):
         # A transfer does not say which of several refunds its buyer deducted.
         is_unclear = not order.is_card and len(order.events("hold.refunded")) > 1
-        unclear = sum(one.unpaid for one in order.items) if is_unclear else 0
+        unclear = sum(item.unpaid for item in order.items) if is_unclear else 0
         check(abs(item.price - item.unpaid - price) <= order.nettable + unclear)
         # A refund of what was never paid lowers the price.
         if not order.events("refund.failed", reason="cancelled"):
@@ -149,7 +149,7 @@ def _check_item(order, item, lines):
             check(late == _late_refunds_by_events(order, hold))
             if order.was_charged_back:
                 # A provider's line names no item, so a refund beside a chargeback may count as either.
-                check(0 <= late <= sum(one.refunded_late for one in order.items))
+                check(0 <= late <= sum(item.refunded_late for item in order.items))
             else:
                 check(late == item.refunded_late)
 

@@ -287,7 +287,9 @@ def _complaint(order):
 def _return(order):
     """Choose like `_complaint`, but one whole article if the item lists some."""
     item, amount = _complaint(order)
-    if articles := [one for one in item.articles if one.price <= item.kept - max(order.discount, 0)]:
+    if articles := [
+        article for article in item.articles if article.price <= item.kept - max(order.discount, 0)
+    ]:
         article = order.rng.choice(articles)
         return item, article.price, article
     return item, amount, None

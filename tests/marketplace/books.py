@@ -79,9 +79,9 @@ class Books:
         # A refund after the release is a `hold.refunded` too, but takes nothing from the hold.
         if self.find("hold.released", **hold) or self.find("order.closed", order_id=order_id):
             return 0
-        holds = [one for event in self.find("order.held", order_id=order_id) for one in event["holds"]]
+        holds = [hold for event in self.find("order.held", order_id=order_id) for hold in event["holds"]]
         return (
-            sum(one["amount"] for one in holds if one["seller_id"] == seller_id)
+            sum(hold["amount"] for hold in holds if hold["seller_id"] == seller_id)
             - self._sum("hold.refunded", **hold)
             - self._sum("hold.reduced", **hold)
             + self._sum("hold.restored", **hold)

@@ -131,7 +131,9 @@ class Case:
         sent = [notice.webhook for notice in self.notices]
         for item in self.order.items:
             item.unnamed = 0
-        is_known = any(one.names_seller for one in sent) and any(one.kind != "inquiry" for one in sent)
+        is_known = any(notice.names_seller for notice in sent) and any(
+            notice.kind != "inquiry" for notice in sent
+        )
         if self.item and self._is_only_case() and not is_known:
             self.item.unnamed = self._deducted
 
@@ -152,4 +154,7 @@ class Case:
                 yield 0 if is_in_time else notice.answered_at, end
 
     def _first_sent(self, outcomes):
-        return min((one.sent_at for one in self.notices if one.webhook.outcome in outcomes), default=math.inf)
+        return min(
+            (notice.sent_at for notice in self.notices if notice.webhook.outcome in outcomes),
+            default=math.inf,
+        )

@@ -43,7 +43,7 @@ class Http:
             query = {"cursor": cursor, "limit": 1000, **options}
             response = await self._call("GET", "events", {}, params=query)
             page = response.raise_for_status().json()
-            events = events + [Event.read(one) for one in page["events"]]
+            events = events + [Event.read(event) for event in page["events"]]
             cursor = page["next"]
             if not page["has_more"]:
                 return events, cursor
@@ -121,8 +121,8 @@ class Amqp:
 
         try:
             while True:
-                for one in await self._in_thread(take_all):
-                    self._receive(Event(one.id, one.type, one.data))
+                for received in await self._in_thread(take_all):
+                    self._receive(Event(received.id, received.type, received.data))
                 await asyncio.sleep(0.15)
         finally:
             self._thread.submit(self._client.close)

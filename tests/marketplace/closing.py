@@ -42,7 +42,9 @@ async def _settle(shop):
     await until(lambda: shop.provider.is_idle, "the provider's last report")
 
     async def is_booked():
-        states = [one["state"] for one in await read("provider", "settlements", where, "--limit=1000")]
+        states = [
+            settlement["state"] for settlement in await read("provider", "settlements", where, "--limit=1000")
+        ]
         return states == ["booked"] * shop.provider.settlements
 
     await until(is_booked, "every settlement to be booked")
@@ -55,7 +57,7 @@ async def _compare_books(shop):
     async def agree():
         facts, _ = await shop.http.read_feed(facts_only=True)
         from_feed = Books(reversed(facts))
-        differences[:] = [f"the feed of facts has `{one}`" for one in facts if "reply_only" in one.data]
+        differences[:] = [f"the feed of facts has `{event}`" for event in facts if "reply_only" in event.data]
         for row in (await shop.ask("balance.requested"))["balances"]:
             seller = shop.sellers[row["seller_id"]]
             own = shop.books.balance(seller.id)
@@ -78,7 +80,9 @@ async def _compare_feed(shop):
     async def agree():
         feed = Books((await shop.http.read_feed())[0]).events
         received = {id_: event for id_, event in shop.books.events.items() if not event.answers_query}
-        odd[:] = [str(one) for id_, one in (feed | received).items() if feed.get(id_) != received.get(id_)]
+        odd[:] = [
+            str(event) for id_, event in (feed | received).items() if feed.get(id_) != received.get(id_)
+        ]
         return not odd
 
     await until(agree, lambda: f"the feed and the {shop.terms.channel} to agree on {odd[:3]}", Promise.SHOP)

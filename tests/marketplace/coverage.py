@@ -62,7 +62,7 @@ def find_returns(world):
         for item in order.items:
             names = ["pre-order"] if order.events("postponement.accepted") else []
             for event in order.events("hold.refunded", seller_id=item.seller.id):
-                articles = [one.name for one in item.returned if one.price == event["amount"]]
+                articles = [article.name for article in item.returned if article.price == event["amount"]]
                 found |= {(name, method, event.data.get("after_release", False)) for name in names + articles}
     return found
 
@@ -74,14 +74,16 @@ def find_notices(world):
         name
         for case in (case for order in orders for case in order.cases)
         for number, notice in enumerate(case.notices)
-        for name, applies in _describe(case, notice, [one.webhook for one in case.notices[:number]]).items()
+        for name, applies in _describe(
+            case, notice, [notice.webhook for notice in case.notices[:number]]
+        ).items()
         if applies
     }
 
 
 def _describe(case, notice, sent_before):
     webhook = notice.webhook
-    sent = [one.webhook for one in case.notices]
+    sent = [notice.webhook for notice in case.notices]
     place = case.webhooks.index(webhook)
     waits = "order_id" not in notice.answer.data
     return {
@@ -89,8 +91,8 @@ def _describe(case, notice, sent_before):
         "late": notice.sent_at > webhook.occurred_at + DAY_SECONDS,
         "repeated": webhook in sent_before,
         "out of order": webhook not in sent_before
-        and any(one in sent_before for one in case.webhooks[place:]),
-        "after a missing one": any(one not in sent for one in case.webhooks[:place]),
+        and any(webhook in sent_before for webhook in case.webhooks[place:]),
+        "after a missing one": any(webhook not in sent for webhook in case.webhooks[:place]),
         "during a suspension": notice.was_suspended,
         "before its order": waits and case.item,
         "without an order": waits and not case.item,
@@ -98,5 +100,6 @@ def _describe(case, notice, sent_before):
         "after the release": notice.was_released,
         "for no seller": not case.item and not waits,
         "naming nobody": case.item and not webhook.names_seller and len(case.order.items) > 1,
-        "beside another case": case.item and any(one.item for one in case.order.cases if one is not case),
+        "beside another case": case.item
+        and any(other.item for other in case.order.cases if other is not case),
     }

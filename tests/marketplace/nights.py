@@ -44,8 +44,8 @@ class Nights:
             now > (self.midnights[-1].at if self.midnights else world.started_at) + _SHORTEST_DAY_SECONDS
         )
         providers = [shop.provider.account for shop in world.shops.values()]
-        if any(one.purpose == "recall" or (is_long and one.account in providers) for one in entries):
-            recalls = [one for one in world.bank.entries.values() if one.purpose == "recall"]
+        if any(entry.purpose == "recall" or (is_long and entry.account in providers) for entry in entries):
+            recalls = [entry for entry in world.bank.entries.values() if entry.purpose == "recall"]
             cash = (world.bank.balance, world.bank.cash_of(None))
             self.midnights.append(Midnight(now, number, *cash, self._at_risk(), recalls))
 
@@ -56,12 +56,12 @@ class Nights:
         return (
             sum(shop.provider.deducted for shop in shops)
             + sum(order.amount for shop in announced for order in shop.orders.values())
-            + sum(one.amount for one in self._world.treasury.open_entries(credits_only=True))
+            + sum(entry.amount for entry in self._world.treasury.open_entries(credits_only=True))
         )
 
     async def check(self):
         world = self._world
-        midnights = [(one.at, one.last_statement) for one in self.midnights]
+        midnights = [(midnight.at, midnight.last_statement) for midnight in self.midnights]
         if midnights:
             with world.holdfast.stretched(world.started_at, midnights) as days:
                 await asyncio.gather(*map(self._check, self.midnights, days))

@@ -105,7 +105,11 @@ class Operators:
     def open_entries(self, shop):
         """Return the shop's own transfers that operators have not booked yet."""
         entries = self._world.bank.entries.values()
-        return [one for one in entries if one.account is shop.account and one.purpose and not one.is_booked]
+        return [
+            entry
+            for entry in entries
+            if entry.account is shop.account and entry.purpose and not entry.is_booked
+        ]
 
     async def _stop(self, name, subject, covers, *arguments, run=None):
         output = await self.decide(subject, name, *arguments, run=run)
@@ -206,8 +210,8 @@ class Operators:
     async def reject_unsent_payouts(self, seller):
         """Reject all that a frozen seller has asked for, and that the bank cannot have yet."""
         where = (f"--shop={seller.shop.id}", f"--seller={seller.id}")
-        pending = [one["withdrawal"] for one in await self.read("withdrawal", "list", *where)]
-        unsent = [one["reference"] for one in await self.read("payouts", "list", *where)]
+        pending = [row["withdrawal"] for row in await self.read("withdrawal", "list", *where)]
+        unsent = [row["reference"] for row in await self.read("payouts", "list", *where)]
         for withdrawal in {*pending, *unsent}:
             command = ("withdrawal", "reject", seller.shop.id, withdrawal)
             await self.decide(seller, "rejected payout", *command, run=self.each)

@@ -36,8 +36,8 @@ class Item:
 
     @classmethod
     def of(cls, seller, *articles):
-        price = sum(one.price for one in articles)
-        fee = sum(one.commission for one in articles)
+        price = sum(article.price for article in articles)
+        fee = sum(article.commission for article in articles)
         return cls(seller, price, fee, articles)
 
     def __post_init__(self):
@@ -59,9 +59,9 @@ class Item:
         return self.less_commission(self.kept)
 
     def less_commission(self, amount):
-        if left := [one for one in self.articles if one not in self.returned]:
-            earnings = sum(one.price - one.commission for one in left)
-            return amount * Fraction(earnings, sum(one.price for one in left))
+        if left := [article for article in self.articles if article not in self.returned]:
+            earnings = sum(article.price - article.commission for article in left)
+            return amount * Fraction(earnings, sum(article.price for article in left))
         bps = self.seller.shop.terms.fee_bps
         rate = Fraction(bps, 10_000) if self.fee is None else Fraction(self.fee, self.price)
         return amount * (1 - rate)
@@ -234,7 +234,7 @@ class Order(Subject):
         if self.is_card or not funded or self.events("order.unfunded", reason="match_undone"):
             return
         entries = self.shop.world.bank.entries.values()
-        paid = sum(one.amount for one in entries if one.account is self.payer and one.amount > 0)
+        paid = sum(entry.amount for entry in entries if entry.account is self.payer and entry.amount > 0)
         credited = sum(event.data.get("credited", event["amount"]) for event in funded)
         message = f"{money(credited)} have funded the order, and its buyer has sent {money(paid)}"
         require(credited <= paid, Promise.EVERYONE, message, self)

@@ -87,7 +87,7 @@ class Plan:
     def _draw_shops(self, count):
         while True:
             drawn = [Terms.draw(self._rng) for _ in range(count)]
-            if are_varied(drawn) and all(any(map(one.needs, drawn)) for one in BEHAVIOURS):
+            if are_varied(drawn) and all(any(map(behaviour.needs, drawn)) for behaviour in BEHAVIOURS):
                 break
         return [
             ShopPlan(f"shop-{number}", self._new_prefix(), terms, self._draw_subset(terms))
@@ -111,9 +111,10 @@ class Plan:
 
     def _draw_subset(self, terms):
         return [
-            one
-            for one in BEHAVIOURS
-            if one.needs(terms) and (one.play in _UNEVENTFUL or not self.is_rough or self._rng.random() < 0.5)
+            behaviour
+            for behaviour in BEHAVIOURS
+            if behaviour.needs(terms)
+            and (behaviour.play in _UNEVENTFUL or not self.is_rough or self._rng.random() < 0.5)
         ]
 
     def _deal(self, behaviours):
@@ -122,10 +123,12 @@ class Plan:
             yield self._rng.choice([shop for shop in self.shops if behaviour.needs(shop.terms)]), behaviour
 
     def _draw(self, shop, behaviours, fits=bool):
-        candidates = [one for one in behaviours if one in shop.behaviours and fits(one)]
-        rough = [len(candidates) / 3 if one.play in _UNEVENTFUL else 1 for one in candidates]
+        candidates = [
+            behaviour for behaviour in behaviours if behaviour in shop.behaviours and fits(behaviour)
+        ]
+        rough = [len(candidates) / 3 if candidate.play in _UNEVENTFUL else 1 for candidate in candidates]
         return self._rng.choices(
-            candidates, rough if self.is_rough else [weight(one, self._mix) for one in candidates]
+            candidates, rough if self.is_rough else [weight(candidate, self._mix) for candidate in candidates]
         )[0]
 
     def _draw_sellers(self, count):
@@ -154,11 +157,13 @@ class Plan:
             )
 
         if given in AFTER_SALE:
-            payment = self._draw(shop, PAYMENTS, lambda one: go_together(one, given))
+            payment = self._draw(shop, PAYMENTS, lambda behaviour: go_together(behaviour, given))
             after_sale = given
         else:
-            payment = given or self._draw(shop, PAYMENTS, lambda one: one.method in {None, method})
-            after_sale = self._draw(shop, AFTER_SALE, lambda one: go_together(payment, one))
+            payment = given or self._draw(
+                shop, PAYMENTS, lambda behaviour: behaviour.method in {None, method}
+            )
+            after_sale = self._draw(shop, AFTER_SALE, lambda behaviour: go_together(payment, behaviour))
         sellers = rng.sample(list(shop.sellers), min(len(shop.sellers), rng.choice((1, 2, 2, 3))))
         prices = [rng.randint(12_00, 150_00) for _ in sellers]
         items = [
@@ -189,22 +194,28 @@ class Plan:
             articles = [Article("goods", goods, goods * shop.terms.fee_bps // 10_000)]
         if postage:
             articles.append(Article("postage", postage, postage))
-        return seller, price, sum(one.commission for one in articles), tuple(articles)
+        return seller, price, sum(article.commission for article in articles), tuple(articles)
 
     def _draw_incidents(self):
         for shop, incident in self._deal(INCIDENTS):
             shop.incidents.append(incident)
         for shop in self.shops:
-            for one in INCIDENTS:
-                chance = 0.3 if self.is_rough else one.ordinary / 1000
-                if one in shop.behaviours and one not in shop.incidents and self._rng.random() < chance:
-                    shop.incidents.append(one)
+            for candidate in INCIDENTS:
+                chance = 0.3 if self.is_rough else candidate.ordinary / 1000
+                if (
+                    candidate in shop.behaviours
+                    and candidate not in shop.incidents
+                    and self._rng.random() < chance
+                ):
+                    shop.incidents.append(candidate)
 
     def keep_only(self, story):
         """Leave one order; or one seller, with all their orders; or one shop."""
         for shop in self.shops:
             if shop.id != story:
-                sold = [one for one in shop.orders if story in (one.id, *(item[0] for item in one.items))]
+                sold = [
+                    order for order in shop.orders if story in (order.id, *(item[0] for item in order.items))
+                ]
                 named = {item[0] for order in sold for item in order.items} | {story}
                 shop.orders = sold
                 shop.incidents = []

@@ -107,9 +107,9 @@ def _due_now(order, item):
     if not order.events("order.held") or order.events("order.closed", expired=True):
         return 0, 0
     # All sellers share a deduction until the shop names its item.
-    before = {one: one.kept - one.deducted_for_now + one.unnamed for one in order.items}
+    before = {item: item.kept - item.deducted_for_now + item.unnamed for item in order.items}
     gross = before[item]
-    if unnamed := sum(one.unnamed for one in order.items):
+    if unnamed := sum(item.unnamed for item in order.items):
         gross -= unnamed * gross / sum(before.values())
     if not order.events("hold.released", seller_id=item.seller.id):
         return gross, 0

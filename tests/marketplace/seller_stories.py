@@ -270,7 +270,9 @@ async def _submitted(seller, withdrawal_id):
     books = seller.shop.books
 
     def submitted():
-        return {one["end_to_end_id"] for one in books.find("payout.submitted", withdrawal_id=withdrawal_id)}
+        return {
+            event["end_to_end_id"] for event in books.find("payout.submitted", withdrawal_id=withdrawal_id)
+        }
 
     await until(lambda: submitted() or books.outcome(withdrawal_id), f"the submission of {withdrawal_id}")
     return submitted()

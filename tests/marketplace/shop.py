@@ -94,13 +94,13 @@ class Shop(Subject):
         if self.books.add(event) and not event.answers_query:
             order = event.data.get("order_id")
             seller = event.data.get("seller_id")
-            subjects = [one for one in (self.orders.get(order), self.sellers.get(seller)) if one]
+            subjects = [party for party in (self.orders.get(order), self.sellers.get(seller)) if party]
             for subject in subjects or [self]:
                 subject.note(f"  -> {event}")
 
     def seal(self, event_id, data, secrets):
         inside = json.dumps({"shop_id": self.id, "event_id": event_id, **data, **secrets})
-        jwk = next(one for one in self.world.public_keys if one["use"] == "enc")
+        jwk = next(key for key in self.world.public_keys if key["use"] == "enc")
         key = OKPKey.import_key({name: jwk[name] for name in ("kty", "crv", "x")})
         header = {"alg": "ECDH-ES", "enc": "A256GCM", "kid": jwk["kid"]}
         return jwe.encrypt_compact(header, inside.encode(), key, algorithms=["ECDH-ES", "A256GCM"])

@@ -118,11 +118,11 @@ async def trades_on_after_a_large_chargeback(shop):
     orders = [other.new_order(50_00, is_card=True) for _ in range(4)]
     # A release pays its own fee, so a deposit is needed only until then.
     async with shop.world.operators.pausing_releases(shop):
-        await asyncio.gather(*(one.report() for one in orders))
-        for one in orders:
-            one.pay()
+        await asyncio.gather(*(order.report() for order in orders))
+        for card_order in orders:
+            card_order.pay()
         await shop.event("shop.deposit_needed", Promise.SHOP)
-    await asyncio.gather(*(one.released() for one in orders))
+    await asyncio.gather(*(order.released() for order in orders))
     shop.pays_deposits = True
 
 

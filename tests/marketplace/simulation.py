@@ -100,7 +100,9 @@ def describe_failures(world, options):
 def describe_decisions(world, options):
     """Yield the operators' decisions per 1,000 orders by cause, and the assumptions behind them."""
     orders = sum(len(shop.orders) for shop in world.shops.values())
-    counted = [one for one in world.operators.decisions.most_common() if one[0] not in _ONCE_PER_SHOP]
+    counted = [
+        counted for counted in world.operators.decisions.most_common() if counted[0] not in _ONCE_PER_SHOP
+    ]
     yield f"\nOperators' decisions per 1,000 orders, without opening and closing shops ({orders} orders):"
     for cause, count in (*counted, ("in all", sum(count for _, count in counted))):
         yield f"{count * 1000 / max(orders, 1):8.1f}  {cause}"
@@ -109,8 +111,8 @@ def describe_decisions(world, options):
         yield f"{incoming:8.1f}  of these for buyers' transfers (target: at most {_MOST_FOR_INCOMING_MONEY})"
         yield f"\nEvery shop has the standing rules, and {RETYPED_SHARE:.0%} of buyers retype the reference."
         yield "\nAssumed weights, per about 1,000 orders of the payment method, sellers or shops:"
-        for one in BEHAVIOURS:
-            whose = "shops" if one in INCIDENTS else one.method
-            yield f"{weight(one, options.mix):8.1f}  {one.name.replace('_', ' ')}" + (
+        for behaviour in BEHAVIOURS:
+            whose = "shops" if behaviour in INCIDENTS else behaviour.method
+            yield f"{weight(behaviour, options.mix):8.1f}  {behaviour.name.replace('_', ' ')}" + (
                 f" ({whose})" if whose else ""
             )

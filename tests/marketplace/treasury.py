@@ -75,8 +75,10 @@ class Treasury:
             await self._booked()
 
     def open_entries(self, *, credits_only=False):
-        entries = [one for one in self._world.bank.entries.values() if one.account is self._world.company]
-        return [one for one in entries if not one.is_booked and (one.amount > 0 or not credits_only)]
+        entries = [
+            entry for entry in self._world.bank.entries.values() if entry.account is self._world.company
+        ]
+        return [entry for entry in entries if not entry.is_booked and (entry.amount > 0 or not credits_only)]
 
     async def _booked(self):
         await until(lambda: not self.open_entries(), "the company's own entries to be booked")

@@ -116,9 +116,9 @@ class World:
         await asyncio.gather(*map(self._trade, shops, plan.shops))
         self.is_trading = False
         await self._finish_stories()
-        for shop, one in zip(shops, plan.shops, strict=True):
-            if one.own_story in DISRUPTIONS:
-                await self.play(shop, one.own_story(shop))
+        for shop, shop_plan in zip(shops, plan.shops, strict=True):
+            if shop_plan.own_story in DISRUPTIONS:
+                await self.play(shop, shop_plan.own_story(shop))
         self._say("the shops close")
         for shop in shops:
             self.play(shop, closing.close_shop(shop))
@@ -152,10 +152,16 @@ class World:
         stories += [self.play(shop, self._befall(shop, incident)) for incident in plan.incidents]
         if plan.own_story and plan.own_story not in DISRUPTIONS:
             stories.append(self.play(shop, plan.own_story(shop)))
-        for one in plan.orders:
-            items = [Item(shop.sellers[seller], *what) for seller, *what in one.items]
-            order = Order(None, one.id, items, is_card=one.method == "card", is_pre_order=one.is_pre_order)
-            stories.append(self.play(order, self._buy(order, one)))
+        for order_plan in plan.orders:
+            items = [Item(shop.sellers[seller], *what) for seller, *what in order_plan.items]
+            order = Order(
+                None,
+                order_plan.id,
+                items,
+                is_card=order_plan.method == "card",
+                is_pre_order=order_plan.is_pre_order,
+            )
+            stories.append(self.play(order, self._buy(order, order_plan)))
             await asyncio.sleep(0)
         await asyncio.gather(*stories)
 

@@ -54,9 +54,9 @@ def imported(tree):
     names = {}
     for node in ast.walk(tree):
         if isinstance(node, ast.ImportFrom):
-            names |= {one.asname or one.name: f"{node.module}.{one.name}" for one in node.names}
+            names |= {alias.asname or alias.name: f"{node.module}.{alias.name}" for alias in node.names}
         elif isinstance(node, ast.Import):
-            names |= {one.asname or one.name: one.name for one in node.names}
+            names |= {alias.asname or alias.name: alias.name for alias in node.names}
     return names
 
 
@@ -174,7 +174,11 @@ def test_only_entry_points_import_the_command_line():
     ids=["unmatched credit", "open transfer", "releasable hold"],
 )
 def test_a_shared_predicate_is_pasted_nowhere(pattern, homes):
-    found = {path for path, tree in sources().items() if any(re.search(pattern, one) for one in texts(tree))}
+    found = {
+        path
+        for path, tree in sources().items()
+        if any(re.search(pattern, literal) for literal in texts(tree))
+    }
     assert found == {*homes, "accounting/audit/invariants/conditions.py"}
 
 

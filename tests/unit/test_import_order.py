@@ -39,7 +39,7 @@ def test_the_exceptions_to_the_order_of_imports_only_shrink():
         ]
         for contract in LINTER["contracts"]
     }
-    assert [one for listed in exceptions.values() for one in listed if "*" in one] == []
+    assert [exception for listed in exceptions.values() for exception in listed if "*" in exception] == []
     assert {name: len(listed) for name, listed in exceptions.items() if listed} == {
         "order of the workers' folders": 13,
         "order of the escrow pool's subjects": 9,

@@ -28,7 +28,9 @@ def test_ci_runs_the_first_two_levels():
 
 @pytest.mark.parametrize("target", LEVELS)
 def test_each_suite_runs_once_and_whole(target):
-    calls = [shlex.split(one) for one in re.findall(r"bin/pytest (.*)", make("--dry-run", target))]
+    calls = [
+        shlex.split(arguments) for arguments in re.findall(r"bin/pytest (.*)", make("--dry-run", target))
+    ]
     assert sorted(call[1] for call in calls) == sorted(LEVELS[target])
     for call in calls:
         assert re.fullmatch(r"--suite \w+( --numprocesses \d --dist loadfile \S+)?", " ".join(call))
@@ -119,7 +121,7 @@ def test_make_quick_finds_tests_for_every_package():
         for file in CHECKOUT.glob(f"{top}/*/__init__.py")
     ]
     assert packages
-    assert [one for one in packages if not any(TESTS.glob(f"*/{one}/**/test_*.py"))] == []
+    assert [package for package in packages if not any(TESTS.glob(f"*/{package}/**/test_*.py"))] == []
 
 
 def test_help_lists_a_dozen_targets_and_says_where_the_others_are():

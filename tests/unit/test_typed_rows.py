@@ -30,7 +30,7 @@ def exposing_rows(scope):
                 types = [node.value]
             case _:
                 continue
-        if any(one and _UNTYPED_ROW.search(ast.unparse(one)) for one in types):
+        if any(annotation and _UNTYPED_ROW.search(ast.unparse(annotation)) for annotation in types):
             yield name
 
 

@@ -87,7 +87,7 @@ def test_each_order_keeps_its_own_protection_period(system: System) -> None:
     shop = system.a_shop("--funding", "announced", days=3)
     longer = order_data(protection_days=5)
     shorter = order_data()
-    shop.publish(shop.message(*(shop.event("order.paid", one) for one in (longer, shorter)), batch=True))
+    shop.publish(shop.message(*(shop.event("order.paid", order) for order in (longer, shorter)), batch=True))
     held_longer, released_longer = held_and_released(shop, longer)
     held_shorter, released_shorter = held_and_released(shop, shorter)
     assert (held_longer.data["protection_days"], held_shorter.data["protection_days"]) == (5, 3)

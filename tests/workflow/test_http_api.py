@@ -132,7 +132,7 @@ def test_an_order_keeps_its_derived_reference_after_a_change_of_prefix(system, a
     assert reference_of("1", "e-1") == reference_of("1") == first
     assert reference_of("2") == derive_reference("NEW", signer.id, "2")
     for invalid in ("\0", None, ["1"]):
-        assert [one["field"] for one in problem(send(invalid), 400)["errors"]] == ["order_id"]
+        assert [error["field"] for error in problem(send(invalid), 400)["errors"]] == ["order_id"]
 
 
 def test_an_order_is_answered_with_the_event_that_the_queue_and_the_feed_have(shop, signer):
@@ -167,7 +167,9 @@ def test_only_a_stored_answer_is_marked_as_replayed(shop):
     other = order | {"buyer_id": "b-2"}
     requests = [(order, key), (order, key), (order, fresh("e")), (other, key), (other, key)]
     responses = [shop.post("order.paid", *request) for request in requests]
-    assert [(one.status_code, one.headers.get("idempotent-replayed")) for one in responses] == [
+    assert [
+        (response.status_code, response.headers.get("idempotent-replayed")) for response in responses
+    ] == [
         (200, None),
         (200, "true"),
         (200, "true"),
@@ -182,14 +184,14 @@ def test_repeats_that_are_all_published_with_other_times_and_keys_are_duplicates
     order = shop.order()
     key = fresh("e")
     with running_api(system, tmp_path, api_wait_seconds=0.3) as hasty:
-        clients = [HttpShop(hasty.url, one) for one in (shop.key, add_api_key(system, signer.id)[1])]
+        clients = [HttpShop(hasty.url, api_key) for api_key in (shop.key, add_api_key(system, signer.id)[1])]
         with stalled(system.processes["payment"]):
             for client in clients * 2:
                 response = client.post("order.paid", order, key)
                 assert (response.status_code, response.headers["retry-after"]) == (202, "1")
         answers = {client.ask("order.paid", order, key).content for client in clients}
     published(system, shop)
-    assert [json.loads(one)["type"] for one in answers] == ["order.held"]
+    assert [json.loads(body)["type"] for body in answers] == ["order.held"]
     stored = sql(system, "SELECT type FROM events WHERE data ->> 'order_id' = %s", order["order_id"])
     assert stored == [("order.held",)]
 
@@ -200,7 +202,9 @@ def test_concurrent_requests_each_get_their_own_answer(shop):
         keys = [*orders, *orders]
         responses = pool.map(lambda key: shop.ask("order.paid", orders[key], key), keys)
         held = [answer(response, "order.held") for response in responses]
-    assert [(one["event_id"], one["order_id"]) for one in held] == [(k, orders[k]["order_id"]) for k in keys]
+    assert [(hold["event_id"], hold["order_id"]) for hold in held] == [
+        (k, orders[k]["order_id"]) for k in keys
+    ]
 
 
 def test_a_reused_key_or_order_id_with_other_content_conflicts(shop):
@@ -215,7 +219,9 @@ def test_a_reused_key_or_order_id_with_other_content_conflicts(shop):
         assert (refusal["event"]["type"], responses[1].content) == ("order.rejected", responses[0].content)
     other_type = shop.ask("order.cancelled", {"order_id": order["order_id"]}, key)
     assert problem(other_type, 422)["reason"] == "conflicting_duplicate"
-    assert [shop.ask("order.paid", order, one).content for one in (key, fresh("e"))] == [first.content] * 2
+    assert [shop.ask("order.paid", order, event_id).content for event_id in (key, fresh("e"))] == [
+        first.content
+    ] * 2
 
 
 def test_a_delivery_is_answered_for_all_its_holds(shop):
@@ -454,9 +460,9 @@ def test_a_signed_event_is_passed_on_byte_for_byte(system, api, shop, signer):
     assert shop.post("order.paid", event["data"], event["id"]).content == first.content
     stored = "SELECT messages FROM signed_messages JOIN inbox USING (proof_id) WHERE event_id = %s"
     [(kept,)] = sql(system, stored, event["id"])
-    assert [one.message.body for one in unpack(bytes(kept)) if one.message.webhook_id == event["id"]] == [
-        message.body
-    ]
+    assert [
+        record.message.body for record in unpack(bytes(kept)) if record.message.webhook_id == event["id"]
+    ] == [message.body]
 
 
 def test_a_signed_batch_lists_answers_and_rejections(api, shop, signer):
@@ -464,7 +470,7 @@ def test_a_signed_batch_lists_answers_and_rejections(api, shop, signer):
     events = [signer.event("order.paid", order) for order in orders]
     answer(post_signed(api, signer.message(events[0])), "order.held")
     response = post_signed(api, signer.message(*events, batch=True))
-    assert [(one["type"], one["data"]["event_id"]) for one in response.json()] == [
+    assert [(event["type"], event["data"]["event_id"]) for event in response.json()] == [
         (type_, event["id"])
         for type_, event in zip(("order.held", "order.rejected", "order.held"), events, strict=True)
     ]

@@ -152,7 +152,7 @@ def test_the_whole_path_works_with_the_least_rights(confined: tuple[System, Gate
         not (listed := system.holdfast_json("quarantine", "list", "--reason", "bad_signature")) and deadline
     ):
         deadline -= 1
-    assert [one["reason"] for one in listed] == ["bad_signature"]
+    assert [row["reason"] for row in listed] == ["bad_signature"]
     shop.close()
 
 

@@ -64,6 +64,6 @@ def test_a_dispute_freezes_is_lost_while_its_shop_is_suspended_and_ends_with_its
     wait_until(lambda: status()["disputes"][0]["state"] == "resolved", what="the freeze ends")
     wait_until(lambda: parts() == [("refunded", 0), ("released", 4_000)], what="only B is paid")
     balances = [system.balances(signer, seller) for seller in "ab"]
-    assert [(one["held"], one["available"]) for one in balances] == [(0, 0), (0, 3_600)]
+    assert [(balance["held"], balance["available"]) for balance in balances] == [(0, 0), (0, 3_600)]
     assert status()["charged_back"] == 6_000
     assert system.broken_promises() == []

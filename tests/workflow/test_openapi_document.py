@@ -147,11 +147,11 @@ def test_with_only_curl_and_the_document_a_new_shop_pays_disputes_refunds_and_re
     assert [send_example(f"/v1/{type_}") for type_ in sent] == answers
     # Of 1,000 and 250, the dispute refunds 400 and the refund 250.
     balances = curl("/v1/balance", *authorized)["data"]["balances"]
-    assert {one["seller_id"]: one["held"] for one in balances} == {"s-1": 600, "s-2": 0}
+    assert {balance["seller_id"]: balance["held"] for balance in balances} == {"s-1": 600, "s-2": 0}
 
     def refunded():
         events = curl("/v1/events", *authorized)["events"]
-        return sorted(one["data"]["amount"] for one in events if one["type"] == "hold.refunded")
+        return sorted(event["data"]["amount"] for event in events if event["type"] == "hold.refunded")
 
     wait_until(lambda: refunded() == [250, 400], what="the feed has both refunds")
     system.holdfast("audit", "--full")

@@ -63,12 +63,12 @@ def assert_withdrawals_reach_the_seller(system, http, shop, seller):
     id_, data = shop.seals(posted | {"amount": 4_000, "currency": "CNY"}, password=PASSWORD)
     http.ask("withdrawal.requested", data, id_).raise_for_status()
     ids = {
-        shop.wait_for_event("payout.settled", withdrawal_id=one).data["end_to_end_id"]
-        for one in (posted["withdrawal_id"], shop.withdraws(seller, 5_000))
+        shop.wait_for_event("payout.settled", withdrawal_id=withdrawal_id).data["end_to_end_id"]
+        for withdrawal_id in (posted["withdrawal_id"], shop.withdraws(seller, 5_000))
     }
-    paid = [one for one in system.transfers_at_bank() if one["end_to_end_id"] in ids]
-    assert {one["destination"]["iban"] for one in paid} == {ACCOUNT["iban"]}
-    assert sum(one["amount"] for one in paid) == 9_000
+    paid = [transfer for transfer in system.transfers_at_bank() if transfer["end_to_end_id"] in ids]
+    assert {transfer["destination"]["iban"] for transfer in paid} == {ACCOUNT["iban"]}
+    assert sum(transfer["amount"] for transfer in paid) == 9_000
 
 
 def test_the_thiefs_requests_lack_only_the_passkey(shops):
@@ -76,7 +76,7 @@ def test_the_thiefs_requests_lack_only_the_passkey(shops):
     for type_ in (type_ for type_, model in INBOUND.items() if "passkey_signature" in model.model_fields):
         seller = fresh("s")
         changes = guarded_changes(shop, seller, enrol(shop, seller))
-        [(_, id_, data)] = (one for one in changes if one[0] == type_)
+        [(_, id_, data)] = (change for change in changes if change[0] == type_)
         response = http.ask(type_, data, id_)
         assert response.json()["type"] == "seller.accepted", response.text
 

@@ -205,7 +205,7 @@ def test_threads_share_a_client_that_another_thread_created(shop):
     client = shop.client()
     ids = [f"o-{number}" for number in range(16)]
     with ThreadPoolExecutor(8) as threads:
-        answers = threads.map(lambda one: client.request("order.paid", shop.order(one)), ids)
+        answers = threads.map(lambda order_id: client.request("order.paid", shop.order(order_id)), ids)
         assert [answer.data["order_id"] for answer in answers] == ids
 
 

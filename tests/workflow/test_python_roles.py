@@ -51,7 +51,7 @@ def shop(system, tmp_path):
 def test_consumer_gets_every_event_and_answer_however_many_requests_came_first(shop, api):
     publisher = shop.publisher(api_url=api.url)
     order_ids = [uuid.uuid4() for _ in range(3)]
-    orders = [shop.order(one) | {"bank_reference": None} for one in order_ids]
+    orders = [shop.order(order_id) | {"bank_reference": None} for order_id in order_ids]
     publisher.publish("order.paid", orders[0], event_id=uuid.uuid4())
     answers = [publisher.request("order.paid", order) for order in orders[1:]]
     answers.append(publisher.request("order.status_requested", {"order_id": order_ids[1]}))

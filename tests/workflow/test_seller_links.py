@@ -90,7 +90,7 @@ def quarantined(system, shop, *messages):
     """Publish messages, and return the reasons for which they are all quarantined."""
     shop.amqp.publish(*messages)
     statement = "SELECT reason FROM recorded_messages WHERE body = ANY(%s)"
-    bodies = [one.body for one in messages]
+    bodies = [message.body for message in messages]
     wait_until(lambda: len(sql(system, statement, bodies)) == len(messages), what="all are quarantined")
     return {reason for (reason,) in sql(system, statement, bodies)}
 
@@ -168,7 +168,7 @@ def test_the_pages_key_signs_no_other_type_and_none_of_the_shops_ids(system, api
     messages.append(by_page(shop, "withdrawal.requested", EXAMPLES["withdrawal.requested"]))
     assert {"events.requested", "seller.link_requested"} <= set(others)
     assert quarantined(system, shop, *messages) == {"wrong_scope"}
-    assert {post_signed(api, one).status_code for one in (*messages, enrolment(shop, "s-1"))} == {403}
+    assert {post_signed(api, message).status_code for message in (*messages, enrolment(shop, "s-1"))} == {403}
 
 
 def test_a_links_expiry_applies_to_arrival_at_the_broker(system, shop):
@@ -200,7 +200,9 @@ def test_a_disabled_page_can_do_nothing_and_enabling_it_again_revives_no_link(sy
     def is_quarantined():
         sent.append(enrolment(shop, "s-1"))
         shop.amqp.publish(sent[-1])
-        return sql(system, "SELECT 1 FROM recorded_messages WHERE body = ANY(%s)", [one.body for one in sent])
+        return sql(
+            system, "SELECT 1 FROM recorded_messages WHERE body = ANY(%s)", [message.body for message in sent]
+        )
 
     wait_until(is_quarantined, what="the key is refused", poll_seconds=0.3)
     assert quarantined(system, shop, enrolment(shop, "s-1")) == {"bad_signature"}

@@ -85,9 +85,9 @@ def test_all_events_arrive_under_the_new_key_alone(system, test_servers, tmp_pat
     run(replay)
     caplog.clear()
     with _consuming(file, events):
-        wait_until(lambda: len({one.id for one in events if one.type == "hold.released"}) == 111)
+        wait_until(lambda: len({event.id for event in events if event.type == "hold.released"}) == 111)
         stored = sql(system, "SELECT CAST(event_id AS text) FROM events WHERE shop_id = %s", shop.id)
-        wait_until(lambda: {(one.id,) for one in events} == set(stored) and depth(queue) == 0)
-    assert len({one.data["order_id"] for one in events if one.type == "order.held"}) == 111
+        wait_until(lambda: {(event.id,) for event in events} == set(stored) and depth(queue) == 0)
+    assert len({event.data["order_id"] for event in events if event.type == "order.held"}) == 111
     assert "not signed" not in caplog.text
     assert [key for key in old_keys if key["x"] in file.read_text()] == []

@@ -88,7 +88,7 @@ class Auditor:
         finally:
             self._before.execute("ROLLBACK")
         found |= set(self._after.execute(_WITHOUT_ACTION, [newest[1]]))
-        found = {one for one in found if one[0] != intended}
+        found = {violation for violation in found if violation[0] != intended}
         assert not found, f"the audit fails after this command: {sorted(found)}"
         return exit_code, [row[0] for row in self._after.execute(_EXECUTED, [newest[0]])]
 
@@ -122,7 +122,7 @@ def _audit_after_each_command(request: pytest.FixtureRequest, monkeypatch: pytes
             return main(arguments)
         exit_code, executed = connect(database_url).run(lambda: main(arguments), _INTENDED.get(name))
         if executed is not None and exit_code == 0:
-            request.node.user_properties += [(_PROPERTY, one) for one in (name, *executed)]
+            request.node.user_properties += [(_PROPERTY, command_name) for command_name in (name, *executed)]
         return exit_code
 
     monkeypatch.setattr(cli, "main", audited)

@@ -245,7 +245,9 @@ _CHECKS = {
 }
 # Counted, because for EXISTS the planner expects an early row and picks nested loops. Correct books have no
 # such row, so those loops take quadratic time.
-ARE_BROKEN = "SELECT " + ", ".join(f"(SELECT count(*) > 0 FROM ({one}) AS found)" for one in _CHECKS.values())
+ARE_BROKEN = "SELECT " + ", ".join(
+    f"(SELECT count(*) > 0 FROM ({query}) AS found)" for query in _CHECKS.values()
+)
 
 
 def find_violations(engine: Engine) -> dict[str, list[Any]]:

@@ -26,7 +26,7 @@ def parts_of(provider, settlement_id, lines, *, currency="CNY", per_part=MAX_LIN
         "format": "generic",
         "settlement_id": settlement_id,
         "currency": currency,
-        "net": sum(one["net"] for one in lines),
+        "net": sum(settled["net"] for settled in lines),
         "line_count": len(lines),
         "digest": hashlib.sha256(json.dumps(lines).encode()).hexdigest(),
     }
@@ -81,7 +81,7 @@ class CardShop(HandlerShop):
 
     def settle(self, *lines):
         """Publish a settlement and pay it; return the statement entry."""
-        net = sum(one["net"] for one in lines)
+        net = sum(settled["net"] for settled in lines)
         settlement_id = self.report(*lines)
         return self.entry(net, f"PAYOUT {settlement_id}") if net else None
 
@@ -106,12 +106,12 @@ class CardShop(HandlerShop):
 
 def missing_deposit(shop):
     with shop.harness.engine.connect() as connection:
-        return sum(one.amount for one in find_missing_deposits(connection) if one.shop == shop.id)
+        return sum(deposit.amount for deposit in find_missing_deposits(connection) if deposit.shop == shop.id)
 
 
 def audit_findings(engine, audit=run_audit):
     with engine.connect().execution_options(isolation_level="REPEATABLE READ") as connection:
-        found = {one.check.name: one.examples for one in audit(connection) if not one.ok}
+        found = {finding.check.name: finding.examples for finding in audit(connection) if not finding.ok}
     # No relay runs here, and `pass_protection` backdates postings.
     found.pop("postings_are_chained_in_time", None)
     return found

@@ -23,7 +23,9 @@ def two_operator_commands():
         if kind.policy.is_queued and (approval in _LISTS or _overrides(kind, "required_approval")):
             exceptions = ("required_approval", "only_restricts", "execute_directly")
             found[name] = (
-                "CONDITIONAL" if any(_overrides(kind, one) for one in exceptions) else _LISTS[approval]
+                "CONDITIONAL"
+                if any(_overrides(kind, exception) for exception in exceptions)
+                else _LISTS[approval]
             )
         assert approval is not Approval.TWO_ABOVE_LIMIT or name in found
     return found

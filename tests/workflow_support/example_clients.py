@@ -77,7 +77,7 @@ class Client:
         # What a seller's page shows.
         exit_code, answer = self.asks("balance", shop, "s-1")
         assert (exit_code, answer["type"]) == (0, "balance.reported")
-        assert [one["available"] for one in answer["data"]["balances"]] == [0]
+        assert [balance["available"] for balance in answer["data"]["balances"]] == [0]
         self.asks("pay", shop, "o-2")
         exit_code, answer = self.asks("status", shop, "o-2")
         # Days are short here: a busy machine asks when the hold is due, or released.

@@ -28,7 +28,7 @@ class Api(Process):
         name = fresh("api")
         ports = choose_ports(folder / f"{name}.json", ["http", "metrics"])
         self.port = ports["http"]
-        self.url, self.metrics_url = (f"http://127.0.0.1:{ports[one]}" for one in ("http", "metrics"))
+        self.url, self.metrics_url = (f"http://127.0.0.1:{ports[purpose]}" for purpose in ("http", "metrics"))
         self.log_file = folder / f"{name}.log"
         secret = ("HOLDFAST_ENCRYPTION_KEY", "HOLDFAST_PASSWORD_PEPPERS", "HOLDFAST_BANK_URL")
         variables = {name: value for name, value in environment.items() if name not in secret}

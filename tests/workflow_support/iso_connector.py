@@ -226,7 +226,10 @@ class Bank(Connector):
         }
         self.kept.close()
         self.profile = self.profile.model_copy(
-            update={name: getattr(self.profile, name).model_copy(update=one) for name, one in changes.items()}
+            update={
+                name: getattr(self.profile, name).model_copy(update=update)
+                for name, update in changes.items()
+            }
         )
         self.open()
 
@@ -245,7 +248,9 @@ class Bank(Connector):
         feed = JournalFeed(self.engine)
         closed = []
         while events := feed.wait(threading.Event(), 100, 0):
-            closed += [(one.data["opening"], one.data["closing"]) for one in events if "closing" in one.data]
+            closed += [
+                (event.data["opening"], event.data["closing"]) for event in events if "closing" in event.data
+            ]
             feed.mark_published(events, "")
         return closed
 

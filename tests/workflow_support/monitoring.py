@@ -25,7 +25,7 @@ class Prometheus:
     def query(self, expression):
         """Return the labels and the value of each series."""
         found = self._get("/query", query=expression)["result"]
-        return [(one["metric"], float(one["value"][1])) for one in found]
+        return [(series["metric"], float(series["value"][1])) for series in found]
 
     def true_conditions(self):
         """Return the series that each alert's expression has now, however long it must last to fire."""
@@ -56,8 +56,11 @@ def alertmanager(folder, port):
         route["group_wait"] = "0s"
     with _receiver() as (url, received):
         config["receivers"] = [
-            {"name": one["name"], "webhook_configs": [hook | {"url": url} for hook in one["webhook_configs"]]}
-            for one in config["receivers"]
+            {
+                "name": receiver["name"],
+                "webhook_configs": [hook | {"url": url} for hook in receiver["webhook_configs"]],
+            }
+            for receiver in config["receivers"]
         ]
         options = (f"--storage.path={folder / 'silences'}", "--cluster.listen-address=")
         with _running("prometheus-alertmanager", folder, config, port, *options):

@@ -315,7 +315,7 @@ class Shop:
         outcomes = {}
         for id_ in event_ids:
             [answer] = self.wait_for_events(
-                lambda one, id_=id_: one.data.get("event_id") == id_, 1, timeout_s=timeout_s
+                lambda event, id_=id_: event.data.get("event_id") == id_, 1, timeout_s=timeout_s
             )
             outcomes[id_] = answer.data.get("reason") or answer.data["change"]
         return outcomes

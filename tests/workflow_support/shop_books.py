@@ -63,7 +63,7 @@ def _read_commissions(connection, shop):
         (seller, currency): minor for seller, currency, minor in connection.execute(_FEES, {"shop": shop})
     }
     ever = {"starts": [datetime(2000, 1, 1, tzinfo=UTC)], "end": datetime(2200, 1, 1, tzinfo=UTC)}
-    moved = {one[:2]: one.figures.fees for one in sum_sales(connection, shop, [*of_orders], **ever)}
+    moved = {sale[:2]: sale.figures.fees for sale in sum_sales(connection, shop, [*of_orders], **ever)}
     assert dict.fromkeys(of_orders, 0) | moved == of_orders, (moved, of_orders)
     return {(*key, "commission"): minor for key, minor in moved.items() if minor}
 
@@ -73,10 +73,10 @@ def assert_books_agree(engine, *shops):
     with engine.connect() as connection:
         for shop in shops or connection.scalars(text("SELECT shop_id FROM shops")).all():
             balances = {
-                (one.seller_id, one.currency, account): getattr(one, account)
-                for one in read_seller_balances(connection, shop)
+                (balance.seller_id, balance.currency, account): getattr(balance, account)
+                for balance in read_seller_balances(connection, shop)
                 for account in ACCOUNTS
-                if getattr(one, account)
+                if getattr(balance, account)
             } | _read_commissions(connection, shop)
             states = {(kind, id_): state for kind, id_, state in connection.execute(_STATES, {"shop": shop})}
             events = read_events(connection, shop)

@@ -37,7 +37,7 @@ def cache_setup_work() -> None:
         prefix = source.env_prefix.lower()
         key = (
             source.settings_cls,
-            frozenset(one for one in source.env_vars.items() if one[0].startswith(prefix)),
+            frozenset(variable for variable in source.env_vars.items() if variable[0].startswith(prefix)),
         )
         if key not in results:
             results[key] = read(source)

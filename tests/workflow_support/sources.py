@@ -35,7 +35,9 @@ def texts(tree):
     found = []
     for node in nodes:
         if isinstance(node, ast.JoinedStr):
-            found.append("".join(one.value if isinstance(one, ast.Constant) else "{}" for one in node.values))
+            found.append(
+                "".join(part.value if isinstance(part, ast.Constant) else "{}" for part in node.values)
+            )
         elif isinstance(node, ast.Constant) and isinstance(node.value, str) and id(node) not in skipped:
             found.append(node.value)
     return found

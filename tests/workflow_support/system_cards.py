@@ -27,7 +27,7 @@ class Provider:
     def settle(self, *lines):
         """Report and pay lines, each given as kind, order and gross amount; wait until they are booked."""
         settlement_id = fresh("po")
-        reported = [line(*one) for one in lines]
+        reported = [line(*fields) for fields in lines]
         [part] = parts_of(self.name, settlement_id, reported)
         self._send("provider.settled", part)
         entry = {"bank_reference": settlement_id, "amount": abs(part["net"]), "currency": part["currency"]}
@@ -37,7 +37,7 @@ class Provider:
             debit = {"booked_at": now(), "statement_line": fresh("line"), "reason": "recalled"}
             self._send("bank.debited", entry | debit)
         booked = "SELECT count(*) FROM settlement_lines WHERE line_id = ANY(%s) AND bookings > 0"
-        ids = [one["line_id"] for one in reported]
+        ids = [settled["line_id"] for settled in reported]
         wait_until(lambda: sql(self._system, booked, ids) == [(len(ids),)], what="the lines are booked")
 
     def _send(self, type_, data):

@@ -86,7 +86,7 @@ class Receiver:
     @property
     def accepted(self):
         """The accepted events, with repeats."""
-        return [one.event for one in list(self.requests) if one.status in {200, 204}]
+        return [request.event for request in list(self.requests) if request.status in {200, 204}]
 
     @property
     def accepted_ids(self):

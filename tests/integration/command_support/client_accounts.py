@@ -37,8 +37,8 @@ def an_account(holdfast: Holdfast, harness: Harness, currency: str, *more: str) 
 def safeguarded(holdfast: Holdfast, currency: str, *more: str) -> Any:
     ran = holdfast("safeguarding", "--json", *more)
     found = ran.json if isinstance(ran.json, list) else [ran.json]
-    assert ran.exit_code == (0 if all(one["ok"] for one in found) else 1), ran.err
-    return next(one for one in found if one["currency"] == currency)
+    assert ran.exit_code == (0 if all(report["ok"] for report in found) else 1), ran.err
+    return next(report for report in found if report["currency"] == currency)
 
 
 def a_day_passes(

@@ -78,9 +78,11 @@ class Bank:
         before = len(self.published)
         wait_until(lambda: self.receive() >= before + events, timeout_s=START_SECONDS)
         published = list(self.published.values())[before:]
-        self.harness.send_bank_events(*(an_event(one.source, one.type, one.data) for one in published))
+        self.harness.send_bank_events(
+            *(an_event(event.source, event.type, event.data) for event in published)
+        )
         self.harness.fire_timers("match_credits")
-        return [one.data for one in published]
+        return [event.data for event in published]
 
     def receive(self):
         """Take the waiting messages, which may be batches; return the number of distinct events so far."""

@@ -38,7 +38,11 @@ def reported(holdfast: Holdfast, bank: ListingBank) -> dict[str, str]:
     """Return what the report says of transfers of this bank; the database has had others."""
     ran = holdfast("recover", "report", "--json")
     assert ran.exit_code in {0, 1}, ran.err
-    return {one["subject"]: one["what"] for one in ran.json["decisions"] if one["subject"] in bank.amounts}
+    return {
+        decision["subject"]: decision["what"]
+        for decision in ran.json["decisions"]
+        if decision["subject"] in bank.amounts
+    }
 
 
 def forgotten_payout(

@@ -58,8 +58,8 @@ class Order:
     def sent(self) -> list[tuple[int, int]]:
         """Which credit each instruction named, by its place, and how much went; the newest credits first."""
         named = [
-            (self.lines.index(str(one.destination["statement_line"])), one.amount_minor)
-            for one in self.bank.submitted
+            (self.lines.index(str(instruction.destination["statement_line"])), instruction.amount_minor)
+            for instruction in self.bank.submitted
         ]
         # What is handed over together goes side by side.
         self.bank.submitted.clear()

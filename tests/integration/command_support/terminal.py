@@ -127,7 +127,7 @@ class Terminal:
         assert self._logins is None or current_thread() is main_thread(), "mark a race as `typed_names`"
         if self._logins is None or os.environ.get(_URL) != self._logins.owner_url or _needs_owner(arguments):
             return self._run(*arguments, stdin=stdin)
-        arguments = tuple(word for one in arguments for word in _split_name_option(one))
+        arguments = tuple(word for argument in arguments for word in _split_name_option(argument))
         maker = _name_after(arguments, "--operator", "--by") or os.environ["USER"]
         approver = _name_after(arguments, "--second-operator")
         if approver is not None and not is_same_person(maker, approver):

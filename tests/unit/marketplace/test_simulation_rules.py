@@ -18,7 +18,9 @@ from tests.marketplace.promises import Broken
 from tests.marketplace.terms import Terms
 
 ROOT = Path(__file__).parents[3]
-FILES = sorted(one for one in (ROOT / "tests/marketplace").glob("*.py") if not one.name.startswith("test_"))
+FILES = sorted(
+    source for source in (ROOT / "tests/marketplace").glob("*.py") if not source.name.startswith("test_")
+)
 PRODUCT = ("accounting", "banks", "holdfast", "infra", "ledger", "schemas", "workers", "sqlalchemy")
 OF_EVERY_COMMAND = {"--why", "--operator", "--second-operator", "--json"}
 PLAN = Plan(FIXED_SEED, FIXED_ORDERS)
@@ -51,7 +53,7 @@ def test_the_simulation_imports_no_rule_or_table(path):
 def test_every_term_is_drawn_or_excluded(command, options_of):
     group, word = command.split()
     parameters = typer.main.get_command(build_app()).commands[group].commands[word].params
-    options = {one.opts[0]: one for one in parameters if one.opts[0].startswith("--")}
+    options = {parameter.opts[0]: parameter for parameter in parameters if parameter.opts[0].startswith("--")}
     given = {option for shop in PLAN.shops for option in options_of(shop.terms)}
     drawn = {option.partition("=")[0] for option in given}
     assert drawn == options.keys() - OF_EVERY_COMMAND - EXCLUDED_OPTIONS[command].keys()
@@ -84,7 +86,7 @@ def test_the_shop_that_ci_runs_has_postage_two_rates_and_pre_orders_by_both_meth
     orders = max(PLAN.shops, key=lambda shop: len(shop.orders)).orders
     for method in ("card", "transfer"):
         own = [order for order in orders if order.method == method]
-        articles = {one.name for order in own for *_, listed in order.items for one in listed}
+        articles = {article.name for order in own for *_, listed in order.items for article in listed}
         assert articles == {"goods", "postage", "book", "toy"}
         assert any(order.is_pre_order for order in own)
 
@@ -96,10 +98,10 @@ def test_a_seller_is_due_the_price_of_each_kept_article_less_its_commission(retu
     with_postage = (Article("goods", 100_00, 10_00), Article("postage", 8_00, 8_00))
     two_rates = (Article("book", 50_00, 2_50), Article("toy", 50_00, 10_00))
     [(item, article)] = (
-        (Item.of(None, *cart), one)
+        (Item.of(None, *cart), article)
         for cart in (with_postage, two_rates)
-        for one in cart
-        if one.name == returned
+        for article in cart
+        if article.name == returned
     )
     item.returned.append(article)
     item.kept -= article.price
@@ -110,7 +112,7 @@ def test_a_story_alone_is_the_same_story():
     shop = PLAN.shops[0]
     alone = Plan(FIXED_SEED, FIXED_ORDERS)
     alone.keep_only(shop.orders[-1].id)
-    assert [(one.terms, one.orders) for one in alone.shops] == [(shop.terms, shop.orders[-1:])]
+    assert [(kept.terms, kept.orders) for kept in alone.shops] == [(shop.terms, shop.orders[-1:])]
 
 
 @pytest.mark.parametrize(
