@@ -145,7 +145,7 @@ class Databases:
 
     def drop(self, name: str) -> None:
         """Search a database for leaked secrets, then drop it."""
-        canaries.must_be_nowhere(canaries.search_database(self.url(name)))
+        canaries.record_leaks(canaries.search_database(self.url(name)))
         self._execute("DROP DATABASE IF EXISTS {} WITH (FORCE)", name)
 
     def _execute(self, statement: str, *names: str) -> None:
@@ -168,11 +168,11 @@ def _remove_run(folder: Path) -> None:
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _no_planted_secret_got_anywhere(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+def _check_for_leaked_secrets(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """Check for leaked secrets at the end of every run; see workflow_support.canaries."""
     yield
     logs = tmp_path_factory.getbasetemp().rglob("*.log")
-    canaries.must_be_nowhere([*canaries.search_files(logs), *canaries.search_metrics()])
+    canaries.record_leaks([*canaries.search_files(logs), *canaries.search_metrics()])
     assert canaries.found == [], "secrets of the tests lie readable where they must not be"
 
 
@@ -191,7 +191,7 @@ def _running(services: Services, folder: Path) -> Iterator[None]:
     start_services(services, patience_s=_TIMEOUT_SECONDS)
     try:
         yield
-        canaries.must_be_nowhere(canaries.search_files([*folder.rglob("*.log"), *folder.rglob("log/*")]))
+        canaries.record_leaks(canaries.search_files([*folder.rglob("*.log"), *folder.rglob("log/*")]))
     finally:
         services.discard()
 

@@ -1,4 +1,4 @@
-"""The tests' own check of the books stays quick on a long run's orders, and finds a single wrong hold."""
+"""The tests' ledger check stays fast with many orders, and finds a single wrong hold."""
 
 from tests.workflow_support.books import ARE_BROKEN, find_violations
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid
@@ -6,7 +6,7 @@ from tests.workflow_support.events import bank_credited, credit_data, order_data
 ORDERS = 2_000
 
 
-def test_the_check_compares_no_hold_with_every_other(clock, harness):
+def test_ledger_check_is_not_quadratic_and_finds_one_wrong_hold(clock, harness):
     shop = harness.a_shop(fee_bps=100)
     orders = [order_data() for _ in range(ORDERS)]
     harness.send_orders(*(order_paid(shop, order) for order in orders))

@@ -18,7 +18,7 @@ REJECTED = TransferAnswer(BankStatus.REJECTED, "AC04")
 NO_ANSWER = TransferAnswer(BankStatus.UNKNOWN)
 NEVER_SEEN = TransferAnswer(BankStatus.NEVER_SEEN)
 
-# Where a reader of the list of returns has come to is kept in the database, whatever bank a test opens.
+# The database keeps one cursor into the list of returns, so positions must rise across all tests' banks.
 _positions = itertools.count(1)
 
 
@@ -64,7 +64,7 @@ def _next(script: list[TransferAnswer]) -> TransferAnswer:
 
 
 class UnreliableBank:
-    """A bank whose responses depend on its current mood, and that records what it really executed."""
+    """A bank whose responses the test switches at any time, and that records what it really executed."""
 
     def __init__(self) -> None:
         self.mood = "settle"
@@ -90,10 +90,10 @@ class UnreliableBank:
     def returns_after(self, position: int, limit: int) -> Sequence[ReturnedTransfer]:
         return [entry for entry in self.returned if entry.position > position][:limit]
 
-    def decides(self, word: BankStatus) -> None:
+    def decides(self, status: BankStatus) -> None:
         """Settle or reject everything that is pending."""
         for id_ in [id_ for id_, kept in self.words.items() if kept is BankStatus.PENDING]:
-            self.words[id_] = word
+            self.words[id_] = status
 
     def sends_back(self, end_to_end_id: str) -> None:
         """Return a settled transfer."""

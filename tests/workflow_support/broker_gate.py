@@ -1,4 +1,4 @@
-"""Users of RabbitMQ with the rights that the product gives them, imported as an operator does it."""
+"""RabbitMQ users with the permissions that Holdfast defines, imported as an operator would."""
 
 import secrets
 from collections.abc import Callable
@@ -24,11 +24,11 @@ class Gate:
         self._owner = urlsplit(owner_url)
         self.owner_url = owner_url
         self.vhost = self._owner.path.removeprefix("/")
-        self._mark = secrets.token_hex(4)
+        self._suffix = secrets.token_hex(4)
         self.passwords: dict[str, str] = {}
 
     def name(self, user: BrokerUser) -> str:
-        return f"{user.name}.{self._mark}"
+        return f"{user.name}.{self._suffix}"
 
     def admit(self, *users: BrokerUser) -> None:
         for user in users:
@@ -37,14 +37,14 @@ class Gate:
 
     def load(self, definitions: dict[str, list[dict[str, Any]]]) -> None:
         for user in definitions.get("users", []):
-            user["name"] += f".{self._mark}"
+            user["name"] += f".{self._suffix}"
         for right in definitions.get("permissions", []) + definitions.get("topic_permissions", []):
-            right["user"] += f".{self._mark}"
+            right["user"] += f".{self._suffix}"
         self._broker.load(definitions)
 
     def forget(self) -> None:
         for name in self.passwords:
-            user = quote(f"{name}.{self._mark}")
+            user = quote(f"{name}.{self._suffix}")
             httpx.delete(
                 f"{self._broker.management_url}/api/users/{user}", timeout=30, trust_env=False
             ).raise_for_status()
@@ -55,7 +55,7 @@ class Gate:
 
 
 def tries(url: str, act: Callable[[Any], object]) -> bool:
-    """Do something on a channel of this user's own; tell whether RabbitMQ let it."""
+    """Run an action on a channel of this URL's user; return whether RabbitMQ allowed it."""
     connection = pika.BlockingConnection(pika.URLParameters(url))
     try:
         channel = connection.channel()

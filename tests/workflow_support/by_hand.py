@@ -1,4 +1,4 @@
-"""A connector to which operators add files by hand, and the files that they export."""
+"""A connector to which operators add bank files manually, and builders for those files."""
 
 import zipfile
 from io import BytesIO

@@ -40,7 +40,7 @@ def spellings(secret: str) -> tuple[str, ...]:
 
 
 def seen_in(text: str) -> Iterator[str]:
-    """Yield which planted secrets a text shows."""
+    """Yield the planted secrets that a text contains."""
     for secret in sorted(_planted):
         if any(spelling in text for spelling in spellings(secret)):
             yield secret
@@ -86,6 +86,6 @@ def search_metrics() -> list[str]:
     return [f"metrics: {secret}" for secret in seen_in(generate_latest().decode())]
 
 
-def must_be_nowhere(places: Iterable[str]) -> None:
-    """Record findings; they fail the run at its end."""
+def record_leaks(places: Iterable[str]) -> None:
+    """Record leaked secrets; they fail the run at its end."""
     found.extend(places)

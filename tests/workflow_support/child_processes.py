@@ -20,7 +20,7 @@ CHECKOUT = Path(__file__).parent.parent.parent
 TIMEOUT_SECONDS = 120.0
 
 
-def place_of_death(log: Path) -> Path:
+def crash_point_file(log: Path) -> Path:
     """Return the file in which a process records the failpoint at which it exits."""
     return log.with_suffix(".died-at")
 
@@ -77,7 +77,7 @@ class Child:
 
     def died_at(self) -> str:
         """Return the failpoint at which the process exited."""
-        return place_of_death(self.log).read_text()
+        return crash_point_file(self.log).read_text()
 
 
 def start_process(
@@ -90,15 +90,15 @@ def start_process(
     launcher: "Launcher | None" = None,
 ) -> Child:
     """
-    Start a process, which ends with this one at the latest.
+    Start a process, which exits no later than this one.
 
     Args:
         run: a module and its arguments, as after `python -m`; `holdfast` and a command of it; or
             `everything`, which is all workers in one process.
-        environment: variables beside those of this process, of which it gets no HOLDFAST_ one.
+        environment: variables to add to this process's own, whose HOLDFAST_ variables are not inherited.
         log: the file to which its output is added.
-        sabotage: what spoils it, see tests/crash/sabotages.py.
-        die_at: places of the code; it ends at whichever comes first.
+        sabotage: a deliberate defect, see tests/crash/sabotages.py.
+        die_at: failpoints; it exits at the first that it reaches.
         launcher: the fork server of another release.
     """
     order = {"run": list(run), "sabotage": sabotage, "die_at": list(die_at)}

@@ -178,7 +178,7 @@ def debit_data(order: dict[str, Any], **changes: Any) -> dict[str, Any]:
 def dispute_opened(
     shop: str, order: dict[str, Any], *, dispute_id: str, reason: str = "it never came", **event: Any
 ) -> InboundEvent:
-    """The buyer complains; `seller_ids` may name some of the order's sellers."""
+    """Build a buyer's dispute; `seller_ids` may limit it to some of the order's sellers."""
     data = {"dispute_id": dispute_id, "order_id": order["order_id"], "reason": reason}
     if (seller_ids := event.pop("seller_ids", None)) is not None:
         data["seller_ids"] = seller_ids
@@ -188,7 +188,7 @@ def dispute_opened(
 def dispute_resolved(
     shop: str, dispute_id: str, refunds: dict[str, int] | None = None, **event: Any
 ) -> InboundEvent:
-    """The marketplace decides: `refunds` as {seller: amount} go back to the buyer."""
+    """Build the shop's resolution; `refunds`, as {seller: amount}, go back to the buyer."""
     data = {"dispute_id": dispute_id, "refunds": _parts(refunds or {})}
     return an_event(f"/shops/{shop}", "dispute.resolved", data, **event)
 

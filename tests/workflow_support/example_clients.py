@@ -48,8 +48,8 @@ class Client:
         return ran.returncode, ran.stdout or ran.stderr
 
     def asks(self, *arguments: str) -> tuple[int, dict[str, Any]]:
-        exit_code, said = self.run(*arguments)
-        return exit_code, json.loads(said)
+        exit_code, output = self.run(*arguments)
+        return exit_code, json.loads(output)
 
     def wait_for_release(self) -> None:
         deadline = time.monotonic() + TIMEOUT_SECONDS
@@ -101,10 +101,10 @@ class Client:
         exit_code, line = self.run()
         assert exit_code != 0
         assert "withdraw" in line
-        for arguments, said in (("pay", "nokey", "o-1"), "nokey.key"), (("pay", "noshop", "o-1"), "noshop"):
-            if said == "noshop":
+        for arguments, output in (("pay", "nokey", "o-1"), "nokey.key"), (("pay", "noshop", "o-1"), "noshop"):
+            if output == "noshop":
                 self.run("keygen", "noshop.key")
             exit_code, line = self.run(*arguments)
             assert exit_code == 1, line
             assert line.strip().count("\n") == 0, line
-            assert said in line
+            assert output in line

@@ -31,7 +31,7 @@ import workers.query.monitoring.gauges  # noqa: F401
 from infra import failpoints
 from tests.crash import sabotages
 from tests.workflow_support import shortcuts
-from tests.workflow_support.child_processes import place_of_death
+from tests.workflow_support.child_processes import crash_point_file
 from workers.escrow import worker as escrow
 from workers.payment import bank_events
 from workers.payment import worker as payment
@@ -43,7 +43,7 @@ from workers.runtime.process import WorkerProcess, run_worker
 
 
 def declare_all(process: WorkerProcess) -> None:
-    """Every actor of every worker, as their own `worker.py` declares them."""
+    """Declare every worker's actors, as each `worker.py` does."""
     for worker in (payment, bank_events, escrow, payout, query, relay):
         worker.declare_actors(process)
 
@@ -51,7 +51,7 @@ def declare_all(process: WorkerProcess) -> None:
 def _loops_before_death(
     places: Collection[str], process: WorkerProcess, stopping: threading.Event
 ) -> list[threading.Thread]:
-    """Leave out the costly housekeeping of a relay's start, unless the process is to die in it."""
+    """Skip the relay's costly start-up housekeeping, unless the process is to crash in it."""
     left_out = {"stream_coverage", "tidy", "sealed"}
     if not any(place.startswith("report_disputes:") for place in places):
         left_out.add("report")
@@ -72,7 +72,7 @@ def _die_at_first(places: Collection[str], emitted: Path) -> None:
     failpoints.watch(end_there)
 
 
-def _live(order: dict[str, Any]) -> int:
+def _run_child(order: dict[str, Any]) -> int:
     """Run the requested process until it exits."""
     log = os.open(order["log"], os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
     nothing = os.open(os.devnull, os.O_RDONLY)
@@ -87,7 +87,7 @@ def _live(order: dict[str, Any]) -> int:
     if order["sabotage"] is not None:
         getattr(sabotages, order["sabotage"])()
     if order["die_at"]:
-        _die_at_first(order["die_at"], place_of_death(Path(order["log"])))
+        _die_at_first(order["die_at"], crash_point_file(Path(order["log"])))
     match order["run"]:
         case ["everything"]:
             loops = partial(_loops_before_death, order["die_at"]) if order["die_at"] else build_loops
@@ -100,7 +100,7 @@ def _live(order: dict[str, Any]) -> int:
 
 
 def _run_module(module: str, arguments: list[str]) -> int:
-    """Do as `python -m` does."""
+    """Run a module like `python -m`."""
     # Run anew, under its name as a program.
     sys.modules.pop(module, None)
     sys.argv = [module, *arguments]
@@ -119,7 +119,7 @@ def _fork(order: dict[str, Any]) -> int:
     try:
         signal.set_wakeup_fd(-1)
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-        code = _live(order)
+        code = _run_child(order)
     except BaseException:  # noqa: BLE001 - a child never returns into its parent's loop
         traceback.print_exc()
     finally:
@@ -128,8 +128,8 @@ def _fork(order: dict[str, Any]) -> int:
         os._exit(code)
 
 
-def _say(*words: object) -> None:
-    sys.stdout.write(" ".join(map(str, words)) + "\n")
+def _reply(*fields: object) -> None:
+    sys.stdout.write(" ".join(map(str, fields)) + "\n")
     sys.stdout.flush()
 
 
@@ -156,7 +156,7 @@ def serve() -> None:
     os.set_blocking(waker, False)
     signal.set_wakeup_fd(waker, warn_on_full_buffer=False)
     signal.signal(signal.SIGCHLD, lambda *_: None)
-    _say("ready")
+    _reply("ready")
     pending = b""
     while True:
         ready, _, _ = select.select([0, waking], [], [])
@@ -166,7 +166,7 @@ def serve() -> None:
             pid, status = os.waitpid(-1, os.WNOHANG)
             if pid == 0:
                 break
-            _say("ended", children.pop(pid), os.waitstatus_to_exitcode(status))
+            _reply("ended", children.pop(pid), os.waitstatus_to_exitcode(status))
         if 0 in ready:
             piece = os.read(0, 65536)
             if not piece:
@@ -176,7 +176,7 @@ def serve() -> None:
                 order = json.loads(line)
                 pid = _fork(order)
                 children[pid] = order["name"]
-                _say("started", order["name"], pid)
+                _reply("started", order["name"], pid)
     for pid in children:
         os.kill(pid, signal.SIGKILL)
 

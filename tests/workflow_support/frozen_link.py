@@ -1,4 +1,4 @@
-"""A TCP proxy whose server stops answering while the kernel goes on to accept: a machine that hangs."""
+"""A TCP proxy that simulates a hung server: connections are accepted, but nothing answers."""
 
 import contextlib
 import socket

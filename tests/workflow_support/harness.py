@@ -254,14 +254,14 @@ class Harness:
         return self._run_and_collect(lambda: self.receive_escrow_events(*events))
 
     def receive_escrow_events(self, *events: InboundEvent) -> None:
-        """Only the first step: what follows waits in `commands`."""
+        """Run only the intake handler; the commands that it emits wait in `commands`."""
         receive_escrow_events(self.transactions, events)
 
     def send_seller_requests(self, *events: InboundEvent) -> list[EmittedEvent]:
         return self._run_and_collect(lambda: self.book_seller_requests(*events))
 
     def book_seller_requests(self, *events: InboundEvent) -> None:
-        """Only the first step: the request is booked and waits for its password."""
+        """Run only the intake handler: the request is stored, and waits for its password check."""
         seller_handlers.receive_seller_events(
             self.transactions, events, opener=self.keys.opener, vault=self.vault
         )
@@ -270,7 +270,7 @@ class Harness:
         return self._run_and_collect(lambda: self.book_withdrawals(*events))
 
     def book_withdrawals(self, *events: InboundEvent) -> None:
-        """Only the first step: the request is booked and waits for its password."""
+        """Run only the intake handler: the withdrawal is stored, and waits for its password check."""
         withdrawal_handlers.receive_withdrawals(self.transactions, events, opener=self.keys.opener)
 
     def released_order(self, shop: str, **order: Any) -> dict[str, Any]:
@@ -425,7 +425,7 @@ def unfinalized(engine: Engine, oldest_code: str | None) -> Iterator[None]:
 
 
 def ask_about_ended(harness: Harness) -> None:
-    """Make status queries due for this harness's resolved transfers only; tests share the database."""
+    """Make the status queries of this harness's resolved transfers due. Other tests share the database."""
     bank: Any = harness.bank
     harness.execute(
         "UPDATE ended_instructions SET asked_at = asked_at - interval '1 day'"

@@ -17,8 +17,10 @@ class Hledger:
         (folder / "books.journal").touch()
         (folder / "examples").symlink_to(_EXAMPLES)
 
-    def run(self, *words):
-        return subprocess.check_output(["env", "LC_ALL=C.UTF-8", *words], cwd=self.folder, encoding="utf-8")
+    def run(self, *arguments):
+        return subprocess.check_output(
+            ["env", "LC_ALL=C.UTF-8", *arguments], cwd=self.folder, encoding="utf-8"
+        )
 
     def import_file(self, name, content):
         (self.folder / name).write_text(content, encoding="utf-8")
@@ -33,8 +35,9 @@ class Hledger:
 
 def as_in_hledger(trial_balance):
     """Read the CSV of a trial balance into the form of `Hledger.balances`."""
-    return {
-        (f"{row['shop']}:{row['account']}", row["currency"]): amount
-        for row in csv.DictReader(trial_balance.splitlines())
-        if (amount := Decimal(row["debit"]) - Decimal(row["credit"]))
-    }
+    balances = {}
+    for row in csv.DictReader(trial_balance.splitlines()):
+        amount = Decimal(row["debit"]) - Decimal(row["credit"])
+        if amount:
+            balances[f"{row['shop']}:{row['account']}", row["currency"]] = amount
+    return balances

@@ -62,7 +62,7 @@ def running_api(system, folder, **settings):
 
 def add_api_key(system, shop_id, *scopes, options=()):
     """Have a key generated; return its id, and the key."""
-    given = [word for scope in scopes or ("orders", "sellers") for word in ("--scope", scope)]
+    given = [argument for scope in scopes or ("orders", "sellers") for argument in ("--scope", scope)]
     printed = system.holdfast("shop", "api-key", "add", shop_id, *given, *options, "--json")
     added, _ = json.JSONDecoder().raw_decode(printed[printed.index("{") :])
     plant(added["api_key"].removeprefix(f"hf_{shop_id}_"))

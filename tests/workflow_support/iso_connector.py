@@ -58,7 +58,7 @@ TABLES = (
 
 
 class Died(BaseException):
-    """Ends what is under way as the end of the process would."""
+    """Interrupts the work in progress, as a crash of the process would."""
 
 
 def dying_at(place: str) -> Callable[[str], None]:
@@ -294,7 +294,7 @@ class BankOfFiles:
         self._book = connector.book
 
     def submit(self, instruction: TransferInstruction) -> TransferAnswer:
-        said = {
+        fields = {
             "end_to_end_id": instruction.end_to_end_id,
             "amount": instruction.amount_minor,
             "currency": instruction.currency,
@@ -302,14 +302,16 @@ class BankOfFiles:
             "destination": dict(instruction.destination),
             "from_account": instruction.from_account,
         }
-        return _word(self._book.submit(TransferRequest.model_validate_json(json.dumps(said))).answer)
+        return _transfer_answer(
+            self._book.submit(TransferRequest.model_validate_json(json.dumps(fields))).answer
+        )
 
     def find(self, end_to_end_id: str) -> TransferAnswer:
-        return _word(self._book.find(end_to_end_id))
+        return _transfer_answer(self._book.find(end_to_end_id))
 
     def returns_after(self, _position: int, _limit: int) -> Sequence[ReturnedTransfer]:
         return []
 
 
-def _word(answer: Answer) -> TransferAnswer:
+def _transfer_answer(answer: Answer) -> TransferAnswer:
     return TransferAnswer(BankStatus(str(answer["state"])), None if answer["reason"] is None else "refused")

@@ -139,18 +139,18 @@ def status_report(
 ) -> bytes:
     """Write a pain.002: a status for the file, for its part, and for each payment."""
 
-    def said(name: str, code: str) -> str:
+    def status_element(name: str, code: str) -> str:
         why = f"<StsRsnInf><Rsn><Cd>{reason}</Cd></Rsn></StsRsnInf>" if code in ("RJCT", "CANC") else ""
         return f"<{name}>{code}</{name}>{why}" if code else ""
 
     of_payments = "".join(
-        f"<TxInfAndSts><OrgnlEndToEndId>{id_}</OrgnlEndToEndId>{said('TxSts', code)}</TxInfAndSts>"
+        f"<TxInfAndSts><OrgnlEndToEndId>{id_}</OrgnlEndToEndId>{status_element('TxSts', code)}</TxInfAndSts>"
         for id_, code in payments
     )
     return (
         '<Document xmlns="urn:iso:std:iso:20022:tech:xsd:pain.002.001.10"><CstmrPmtStsRpt>'
         f"<GrpHdr><MsgId>P-1</MsgId></GrpHdr><OrgnlGrpInfAndSts><OrgnlMsgId>{message_id}</OrgnlMsgId>"
-        f"{said('GrpSts', group)}</OrgnlGrpInfAndSts><OrgnlPmtInfAndSts><OrgnlPmtInfId>{message_id}"
-        f"</OrgnlPmtInfId>{said('PmtInfSts', part)}{of_payments}</OrgnlPmtInfAndSts>"
+        f"{status_element('GrpSts', group)}</OrgnlGrpInfAndSts><OrgnlPmtInfAndSts><OrgnlPmtInfId>{message_id}"
+        f"</OrgnlPmtInfId>{status_element('PmtInfSts', part)}{of_payments}</OrgnlPmtInfAndSts>"
         "</CstmrPmtStsRpt></Document>"
     ).encode()

@@ -172,9 +172,8 @@ class Shop:
         prefix: str = "",
     ) -> None:
         """
-        `now` returns the database's time, which Holdfast signs with; for tests that step the clock.
-
-        `prefix` is what its orders' references begin with.
+        `now` returns the database's time, which Holdfast signs with; it is for tests that step the clock.
+        `prefix` starts the payment references of the shop's orders.
         """
         self.id = shop_id
         self.prefix = prefix
@@ -233,7 +232,7 @@ class Shop:
         self, outside: Mapping[str, Any], *, signed_by=None, registers=None, **secret: Any
     ) -> tuple[str, dict[str, Any]]:
         """
-        Return an event id and data whose secret only Holdfast can read.
+        Return an event id, and data whose secret is encrypted to Holdfast's public key.
 
         `signed_by` is the device with the seller's passkey, and `registers` one that creates a new passkey.
         """
@@ -323,8 +322,8 @@ class Shop:
     def wait_for_copies(self, count: int, type_: str, **data: Any) -> None:
         """Wait until a matching event has arrived `count` times, duplicates included."""
         deadline = time.monotonic() + TIMEOUT_SECONDS
-        while (heard := self.count_received(type_, **data)) < count:
-            assert time.monotonic() < deadline, f"{heard} of {count} copies of {type_} came"
+        while (copies := self.count_received(type_, **data)) < count:
+            assert time.monotonic() < deadline, f"{copies} of {count} copies of {type_} came"
             time.sleep(0.02)
 
     def count_received(self, type_: str, **data: Any) -> int:

@@ -17,9 +17,10 @@ _ACCOUNT = "CLIENTS"
 
 class Portal:
     """
-    Its days are the last few business days, because Holdfast takes no statement of a day that has not ended.
+    A client of the mock bank, whose days are the last few business days.
 
-    So it executes an upload on its own current day, whichever day the file asks for.
+    Holdfast accepts no statement of a day that has not ended. So the bank executes an upload on its own
+    current day, whichever day the file asks for.
     """
 
     def __init__(self, http, days):
@@ -67,7 +68,7 @@ class Portal:
 
 @contextmanager
 def running_portal(folder, iban, *, days):
-    """Yield a bank with this empty account. It can end so many business days before it reaches today."""
+    """Yield a bank with this empty account. It starts the given number of business days before today."""
     today = datetime.now(UTC).date()
     past = [today - timedelta(days=age) for age in range(days + 14, 0, -1)]
     business_days = [day for day in past if day.weekday() < 5 and not is_target_holiday(day)][-days:]

@@ -1,8 +1,8 @@
 """
-A primary and its streaming standby: two private PostgreSQL servers on loopback, for tests of a failover.
+A primary and its streaming standby: two private PostgreSQL servers on loopback, for failover tests.
 
-Faults are caused as they come about: SIGKILL, SIGSTOP, a server that refuses writes, a standby that receives
-nothing more, a promotion. `url` names both servers and asks for the one that takes writes.
+The faults are real: SIGKILL, SIGSTOP, a server that refuses writes, interrupted replication, a promotion.
+`url` names both servers and selects the writable one.
 """
 
 import os

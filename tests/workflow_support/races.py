@@ -17,7 +17,7 @@ TIMEOUT_SECONDS = 90.0
 
 
 def side_by_side(*acts: Callable[[], Any]) -> list[Any]:
-    """Start all at one moment, each in a thread; return their results, or raise what one raised."""
+    """Run the actions concurrently, each in a thread; return their results, or re-raise an exception."""
     barrier = threading.Barrier(len(acts))
 
     def act_at_once(act: Callable[[], Any]) -> Any:
@@ -59,11 +59,10 @@ def met_at_a_lock(
 
 def while_paused(engine: Engine, at: str, first: Callable[[], Any], second: Callable[[], Any]) -> None:
     """
-    Begin the second while the first stands in the middle of its transaction; it goes on once the second waits
-    or is done.
+    Pause `first` within its transaction, run `second`, and resume `first` once `second` blocks or ends.
 
-    `at` is the dotted name of a function that the first calls there. Whatever the second reads without
-    waiting, it reads as it was before the first.
+    `at` is the dotted name of the function at whose call `first` pauses. Whatever `second` reads without
+    blocking, it sees without the changes of `first`.
     """
     came = threading.Event()
     go_on = threading.Event()

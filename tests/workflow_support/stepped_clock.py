@@ -1,10 +1,10 @@
 """
 A test-controlled database clock that is either frozen or running, and can be stepped.
 
-The workflow reads every time by SQL, from `clock_timestamp()` or `statement_timestamp()`. In a test's
-database other functions have these names, so handlers, sweep and audit all live in the
-test's time, and the code has no seam for it that could be left open in production: sessions set their search
-path themselves. Tables' defaults keep PostgreSQL's clock; no row of the workflow depends on one.
+The workflow reads all times in SQL, from `clock_timestamp()` or `statement_timestamp()`. A test's database
+shadows these functions, so handlers, the overdue scan and the audit all use the test's time. The code thus
+needs no hook that could stay enabled in production, where sessions set their own search path. Column defaults
+keep PostgreSQL's clock; no row of the workflow depends on one.
 """
 
 from collections.abc import Iterator

@@ -1,8 +1,8 @@
 """
-Shows a run of minutes as one of many days, through a schema of views in which every time is moved.
+Present a run of minutes as many days, through a schema of views that shift every timestamp.
 
-A run cannot wait for a real midnight, and a clock that jumped by a day would end every period and time-out.
-Commands that only read take the schema for an installation. No row is changed.
+A run cannot wait for a real midnight, and a clock that jumped by a day would end every period and timeout.
+Read-only commands can use the schema like an installation. No row is changed.
 """
 
 from contextlib import contextmanager

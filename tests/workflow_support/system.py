@@ -24,7 +24,7 @@ from holdfast.launcher.catalogue import PROCESSES
 from holdfast.sandbox.ports import choose_ports
 from infra.postgres.roles import role_name
 from infra.rabbitmq.topology import ORPHANS_QUEUE, QUARANTINE_QUEUE, WORK_QUEUES
-from tests.workflow_support.canaries import must_be_nowhere, plant, seen_in
+from tests.workflow_support.canaries import plant, record_leaks, seen_in
 from tests.workflow_support.child_processes import Child, start_process
 from tests.workflow_support.outsider import Ed25519Key, HmacKey, Key, Shop, fresh
 from tests.workflow_support.passkeys import ORIGIN
@@ -47,7 +47,7 @@ def forked_command(name: str) -> list[str]:
 
 
 class Process:
-    """One process of the system: started, killed, started again."""
+    """One process of the system, which a test can start, kill and restart."""
 
     def __init__(self, name: str, command: Sequence[str], environment: dict[str, str], folder: Path) -> None:
         self.name = name
@@ -58,7 +58,7 @@ class Process:
         self._process: subprocess.Popen[bytes] | Child | None = None
 
     def use(self, **variables: str) -> None:
-        """Start with these variables from now on."""
+        """Add these environment variables to every later start."""
         self._environment |= variables
 
     def start(self) -> None:
@@ -174,7 +174,7 @@ class System:
     def start(self, *, timeout_s: float = START_SECONDS) -> None:
         """Set up broker and database as for a first deployment, then start everything."""
         self.holdfast("migrate")
-        self._log_in_as_little_as_each_may()
+        self._use_least_privilege_logins()
         self.holdfast("topology", "apply")
         public = make_signing_key(self._key_file)
         plant(self._key_file.read_text(encoding="ascii").strip())
@@ -191,10 +191,10 @@ class System:
             shop.close()
         self._shops.clear()
         codes = {name: process.stop() for name, process in self.processes.items() if process.is_running}
-        self._no_secret_waits_in_a_queue()
+        self._search_queues_for_secrets()
         return codes
 
-    def _no_secret_waits_in_a_queue(self) -> None:
+    def _search_queues_for_secrets(self) -> None:
         """Search the queues of the stopped workers and of the shops for leaked secrets."""
         connection = pika.BlockingConnection(pika.URLParameters(self.broker_url))
         try:
@@ -204,7 +204,7 @@ class System:
                 channel = connection.channel()
                 while (got := channel.basic_get(queue))[0] is not None:
                     text = f"{got[1].headers} {got[2].decode('utf-8', 'replace')}"
-                    must_be_nowhere(f"queue {queue}: {secret}" for secret in seen_in(text))
+                    record_leaks(f"queue {queue}: {secret}" for secret in seen_in(text))
                 channel.close()  # whatever was got goes back
         finally:
             connection.close()
@@ -216,7 +216,7 @@ class System:
             for login in self._logins:
                 connection.execute(f'DROP ROLE "{login}"'.encode())
 
-    def _log_in_as_little_as_each_may(self) -> None:
+    def _use_least_privilege_logins(self) -> None:
         """Give each worker and the operator a least-privilege login from now on."""
         for name in (*WORKERS, "operator"):
             login = fresh(f"hf-{name}")
@@ -294,9 +294,9 @@ class System:
 
     def broken_promises(self) -> list[dict[str, Any]]:
         """Return the violations that `holdfast audit` finds."""
-        exit_code, said = self._terminal.run(["audit", "--json"])
-        assert said.startswith("{"), said
-        emitted = json.loads(said)
+        exit_code, output = self._terminal.run(["audit", "--json"])
+        assert output.startswith("{"), output
+        emitted = json.loads(output)
         assert (exit_code == 0) == emitted["ok"]
         return [check for check in emitted["checks"] if not check["ok"]]
 
@@ -304,17 +304,17 @@ class System:
         return json.loads(self.holdfast(*arguments, "--json"))
 
     def holdfast(self, *arguments: str) -> str:
-        exit_code, said = self._terminal.run(arguments)
-        assert exit_code == 0, f"holdfast {' '.join(arguments)}: {said}"
-        return said
+        exit_code, output = self._terminal.run(arguments)
+        assert exit_code == 0, f"holdfast {' '.join(arguments)}: {output}"
+        return output
 
     def holdfast_of_the_owner(self, *commands: tuple[str, ...]) -> None:
         """Run commands with all rights in the database, as `migrate` and `recover` need them."""
         terminal = Terminal(self.environment)
         try:
             for arguments in commands:
-                exit_code, said = terminal.run(arguments)
-                assert exit_code == 0, f"holdfast {' '.join(arguments)}: {said}"
+                exit_code, output = terminal.run(arguments)
+                assert exit_code == 0, f"holdfast {' '.join(arguments)}: {output}"
         finally:
             terminal.close()
 

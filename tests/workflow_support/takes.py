@@ -1,4 +1,4 @@
-"""Operators who bank by hand, beside a connector without its threads."""
+"""Operators who download payment files for manual upload (a "take"), from a connector without its threads."""
 
 import re
 import threading
@@ -44,7 +44,7 @@ def ask(harness, operator="ada", command=None):
 
 
 def downloads(harness, sent):
-    """Return the files that a take has got, as `Download`s."""
+    """Return the `Download`s that the connector has produced for a request."""
     with harness.engine.connect() as connection:
         return [sent.open_file(connection, file) for file in sent.files(connection)]
 

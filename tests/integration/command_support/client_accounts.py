@@ -44,7 +44,7 @@ def safeguarded(holdfast: Holdfast, currency: str, *more: str) -> Any:
 def a_day_passes(
     harness: Harness, account: str, day: date, opening: int, *amounts: int, currency: str
 ) -> int:
-    """Have a bank tell a day's lines, what it takes as charges, and its statement; return what is left."""
+    """Publish a day's entries and its statement, with debits as bank charges; return the closing balance."""
     emitted = {"account": account, "statement_id": fresh("st"), "booked_at": f"{day}T12:00:00Z"}
     for amount in amounts:
         line = credit_data(order_data(splits={"s-1": abs(amount)}, currency=currency), **emitted)
@@ -67,7 +67,7 @@ def relay_looks(harness: Harness, pause_on: PausePayoutsOn = PausePayoutsOn.SHOR
 
 @pytest.fixture
 def broker_url() -> str:
-    """No command here asks a broker, so none is started."""
+    """No command here uses a broker, so none is started."""
     return "amqp://nobody@127.0.0.1/"
 
 

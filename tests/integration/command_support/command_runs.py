@@ -22,7 +22,7 @@ from tests.workflow_support.harness import Harness
 
 @dataclass(frozen=True, slots=True)
 class Ran:
-    """What one command did."""
+    """A command's exit code and output."""
 
     exit_code: int
     out: str
@@ -71,12 +71,12 @@ def books_are_right(holdfast: Holdfast) -> None:
 
 
 def outbox_mark(harness: Harness) -> int:
-    """Return the place in the outbox from which `relay_since` is to go on."""
+    """Return the outbox's current position, for `relay_since`."""
     return int(harness.value("SELECT coalesce(max(outbox_id), 0) FROM outbox"))
 
 
 def relay_since(harness: Harness, since: int) -> None:
-    """Carry out what a command of `holdfast` has left in the outbox since then, as the relay would."""
+    """Handle the outbox's undelayed commands after this position, as the relay would."""
     commands = [
         CommandRow(row.queue, row.command, row.arguments, row.delay_ms)
         for row in harness.execute(
@@ -91,7 +91,7 @@ def relay_since(harness: Harness, since: int) -> None:
 
 
 def event_types(harness: Harness, shop: str) -> list[str]:
-    """Return the types of all that a shop was told, in order."""
+    """Return the types of a shop's events, oldest first."""
     return [
         row.type
         for row in harness.execute(
@@ -101,7 +101,7 @@ def event_types(harness: Harness, shop: str) -> list[str]:
 
 
 def actions_on(harness: Harness, subject: str) -> list[tuple[str, str, str]]:
-    """Return who did what about a subject, and why, as it is on record."""
+    """Return the operator, action and reason of each logged action on a subject."""
     return [
         (row.operator, row.action, row.reason)
         for row in harness.execute(

@@ -56,7 +56,7 @@ def logins(database_url: str, engine: Engine) -> Iterator[Logins]:
 def set_up(
     request: pytest.FixtureRequest, holdfast: Terminal, database_url: str, migrated: set[str], logins: Logins
 ) -> Holdfast:
-    """Return the command on a database that has its schema and enforces logins; see `terminal.py`."""
+    """Return a function that runs commands on a migrated database that enforces logins; see `terminal.py`."""
     if database_url not in migrated:
         assert holdfast("migrate").exit_code == 0
         migrated.add(database_url)
@@ -95,7 +95,7 @@ def run(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> 
 
 @pytest.fixture
 def house(staff: House, database_url: str) -> Iterator[House]:
-    """Run the process `approvals`, too."""
+    """Return `staff`, with the `approvals` process running."""
     with approvals(database_url):
         yield staff
 
@@ -110,7 +110,7 @@ def finalized() -> set[str]:
 def staff(
     set_up: Holdfast, topology: None, database_url: str, run: Callable[..., Ran], finalized: set[str]
 ) -> Iterator[House]:
-    """Prove who acts."""
+    """Register the operators ada and ben, each with a database login, and enforce operator authentication."""
     team = Team(database_url, run)
     owner = team.owner()
     ada = team.login("ada")

@@ -13,7 +13,7 @@ WHY = ("--why", "restored to 14:05", "--operator", "ada")
 
 
 class ListingBank(UnreliableBank):
-    """A bank that lists all that it was told, as only a recovery asks."""
+    """A bank that can list all the transfers that it has received, which only a recovery needs."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -25,17 +25,17 @@ class ListingBank(UnreliableBank):
 
     def transfers_after(self, position: int, limit: int) -> list[ListedTransfer]:
         listed = [
-            ListedTransfer(number, id_, word, *self.amounts[id_])
-            for number, (id_, word) in enumerate(self.words.items(), start=1)
+            ListedTransfer(number, id_, status, *self.amounts[id_])
+            for number, (id_, status) in enumerate(self.words.items(), start=1)
         ]
         return [entry for entry in listed if entry.position > position][:limit]
 
     def close(self) -> None:
-        """Nothing is open."""
+        """There is no connection to close."""
 
 
 def reported(holdfast: Holdfast, bank: ListingBank) -> dict[str, str]:
-    """Return what the report says of transfers of this bank; the database has had others."""
+    """Return the findings of `recover report` for this bank's transfers; other tests share the database."""
     ran = holdfast("recover", "report", "--json")
     assert ran.exit_code in {0, 1}, ran.err
     return {
@@ -46,10 +46,10 @@ def reported(holdfast: Holdfast, bank: ListingBank) -> dict[str, str]:
 
 
 def forgotten_payout(
-    bank: ListingBank, shop: str, withdrawal: str, amount: int, *, word: BankStatus = BankStatus.SETTLED
+    bank: ListingBank, shop: str, withdrawal: str, amount: int, *, status: BankStatus = BankStatus.SETTLED
 ) -> str:
-    """A payout that the bank has made and of which the database knows nothing; return its id."""
+    """Add a payout that the bank has made and the database has lost; return its end-to-end id."""
     id_ = key_id("payout", shop, withdrawal).hex
-    bank.words[id_] = word
+    bank.words[id_] = status
     bank.amounts[id_] = (amount, "CNY")
     return id_

@@ -19,7 +19,7 @@ DAYS = ("2026-11-23T08:00:00Z", "2026-11-24T08:00:00Z", "2026-11-25T08:00:00Z")
 
 
 class Order:
-    """An order of 100.00 for two sellers, and the credits that came for it, a day after another."""
+    """An order of 100.00 for two sellers, and the credits that pay it on consecutive days."""
 
     def __init__(self, holdfast: Holdfast, bank: ScriptedBank, harness: Harness) -> None:
         self.holdfast = holdfast
@@ -56,11 +56,14 @@ class Order:
 
     @property
     def sent(self) -> list[tuple[int, int]]:
-        """Which credit each instruction named, by its place, and how much went; the newest credits first."""
+        """
+        Return and clear the submitted refunds, as the index of the credit and the amount, newest credit
+        first.
+        """
         named = [
             (self.lines.index(str(instruction.destination["statement_line"])), instruction.amount_minor)
             for instruction in self.bank.submitted
         ]
-        # What is handed over together goes side by side.
+        # Transfers of one batch are submitted concurrently, so their order is arbitrary.
         self.bank.submitted.clear()
         return sorted(named, reverse=True)

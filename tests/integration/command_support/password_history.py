@@ -1,4 +1,4 @@
-"""Passwords that were changed, for tests that need a history in which everything has happened."""
+"""Password changes and resets for the history that exercises every audit check."""
 
 from sqlalchemy import text
 
@@ -7,8 +7,8 @@ from tests.workflow_support.harness import Harness
 from workers.payout.passwords.reset_store import find_reset, open_reset, propose_reset
 
 
-def passwords_that_change(harness: Harness, platform: SellersPlatform) -> None:
-    """One by the old password, one by two operators; and one that may be replaced still."""
+def add_password_changes(harness: Harness, platform: SellersPlatform) -> None:
+    """Change one password with the old one, reset one through two operators, and leave a third reset open."""
     by_the_old, by_operators, open_ = (harness.a_seller(platform) for _ in range(3))
     harness.send_seller_requests(platform.changes_password(by_the_old, old=PASSWORD, new="the next one"))
     for seller in (by_operators, open_):

@@ -41,7 +41,7 @@ class Person:
 
 
 class Team:
-    """Hires people: each gets a database login, dropped at the end."""
+    """Creates a database login for each person, and drops them all at the end."""
 
     def __init__(self, database_url: str, run: Callable[..., Ran]) -> None:
         self._url = database_url
@@ -52,7 +52,7 @@ class Team:
         return Person("", str(conninfo_to_dict(self._url).get("user")), self._url, self._run)
 
     def login(self, name: str) -> Person:
-        """Give somebody a login that is no operator's yet."""
+        """Create a login that is not registered as an operator yet."""
         login = f"{name}_{secrets.token_hex(4)}"
         password = secrets.token_hex(8)
         with psycopg.connect(self._url, autocommit=True) as connection:
@@ -73,7 +73,7 @@ class Team:
 
 @contextmanager
 def approvals(database_url: str) -> Iterator[None]:
-    """Run what the process `approvals` runs, in a thread of this one."""
+    """Run the loop of the `approvals` process in a thread."""
     stopping = threading.Event()
     with database_engine(database_url) as engine:
         worker = threading.Thread(target=execute_all, args=(engine, load_settings(), stopping))
@@ -86,7 +86,7 @@ def approvals(database_url: str) -> Iterator[None]:
 
 
 def runner(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Callable[..., Ran]:
-    """Return a function that runs a command by a login."""
+    """Return a function that runs a command under the login of a database URL."""
 
     def run(url: str, *arguments: str, stdin: str = "") -> Ran:
         monkeypatch.setenv("HOLDFAST_DATABASE_URL", url)
@@ -100,7 +100,7 @@ def runner(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) 
 
 
 def two_authenticated_operators(harness: Harness) -> None:
-    """Since who acts is proven, ada has proposed a shop, and ben has agreed."""
+    """Enforce operator authentication, and record a shop that ada has proposed and ben has approved."""
     harness.execute("""
         INSERT INTO operators (name, person, login, roles, added_by)
         VALUES ('ada', 'ada', 'ada_login', '{admin}', 'owner'),
@@ -127,7 +127,7 @@ def two_authenticated_operators(harness: Harness) -> None:
 
 @dataclass(frozen=True, slots=True)
 class House:
-    """Two operators with all roles, the owner of the tables, and whoever else gets a login."""
+    """Two operators with all roles, the tables' owner, and the `Team` that creates further logins."""
 
     owner: Person
     ada: Person

@@ -15,7 +15,7 @@ from infra.crypto.destinations import destination_context
 from infra.messaging.outbox import CommandRow
 from infra.settings import PausePayoutsOn
 from schemas.outgoing import FreezeReason
-from tests.integration.command_support.password_history import passwords_that_change
+from tests.integration.command_support.password_history import add_password_changes
 from tests.integration.command_support.proven import two_authenticated_operators
 from tests.integration.workers.escrow.disputes.dispute_support import a_part_is_taken_back
 from tests.workflow_support.banks import PENDING, REJECTED, SETTLED, ScriptedBank
@@ -94,14 +94,14 @@ def _orders(harness: Harness, shop: str, announced: str) -> None:
     harness.send_orders(order_paid(shop, early))
     harness.send_bank_events(bank_debited(debit_data(order_data())))
     harness.send_bank_events(statement_closed(statement_data("ACC", "2026-11-23", 0)))
-    harness.send_orders(order_paid(announced, word_is_enough := order_data()))
-    harness.pass_protection(announced, str(word_is_enough["order_id"]))
+    harness.send_orders(order_paid(announced, unconfirmed := order_data()))
+    harness.pass_protection(announced, str(unconfirmed["order_id"]))
     harness.execute("INSERT INTO exposure_bounds VALUES (:shop, 'CNY', 1000000)", shop=announced)
     harness.fire_timers("release_hold")
 
 
-def _a_day_on_record(harness: Harness) -> None:
-    """One that is not explained: the bank has not begun where it was told to have begun."""
+def _an_unreconciled_day(harness: Harness) -> None:
+    """Record a day that does not reconcile: the statement's opening balance is not the registered one."""
     harness.execute("""
         INSERT INTO bank_accounts (bank_id, account_key, account, currency, purpose, is_iban, added_at)
         VALUES ('sim', 'KEPT', 'KEPT', 'EUR', 'clients', false, clock_timestamp())
@@ -123,7 +123,7 @@ def _recourse(harness: Harness, shop: str) -> None:
     harness.send_bank_events(bank_debited(debit_data(harness.released_order(shop, splits={"s-3": 2_000}))))
 
 
-def _money_that_differs(harness: Harness, shop: str) -> None:
+def _a_shortage_and_a_returned_credit(harness: Harness, shop: str) -> None:
     """A shop that bears a small shortage, and a credit that goes back."""
     harness.execute("INSERT INTO shop_tolerances VALUES (:shop, 'CNY', 50)", shop=shop)
     with harness.engine.begin() as connection:
@@ -199,10 +199,10 @@ def _withdrawals(engine: Engine, shop: str) -> None:
             bank.sends_back(bank.submitted[0].end_to_end_id)
             harness.handle(CommandRow("payout.bank", "collect_returns", "{}"))
             harness.seller_withdraws(platform.withdraws(seller, 1_000))
-            _came_back_with_less(harness, bank.submitted[-1].end_to_end_id)
+            _a_payout_returned_less_charges(harness, bank.submitted[-1].end_to_end_id)
             harness.seller_withdraws(platform.withdraws(seller, 9_000))
             harness.seller_withdraws(platform.withdraws(seller, 1, password=WRONG_PASSWORD))
-            _withdrawals_that_wait(harness, platform)
+            _delayed_withdrawals(harness, platform)
             for act in (partial(freeze_seller, reason=FreezeReason.REVIEW, is_silent=False), unfreeze_seller):
                 with harness.transactions.begin("freeze_seller") as work:
                     act(work, shop, seller)
@@ -211,8 +211,8 @@ def _withdrawals(engine: Engine, shop: str) -> None:
         harness.close()
 
 
-def _came_back_with_less(harness: Harness, end_to_end_id: str) -> None:
-    """The house makes good what banks kept."""
+def _a_payout_returned_less_charges(harness: Harness, end_to_end_id: str) -> None:
+    """The operating account bears the charges that the banks deducted."""
     emitted = {"bank_reference": "", "amount": 900, "currency": "CNY", "booked_at": "2026-11-23T08:00:00Z"}
     emitted |= {"statement_line": "kept", "kind": "transfer_return", "end_to_end_id": end_to_end_id}
     harness.send_bank_events(bank_credited(emitted))
@@ -220,8 +220,8 @@ def _came_back_with_less(harness: Harness, end_to_end_id: str) -> None:
         assert book_difference(work, bank_id="sim", statement_line="kept", borne_by=BorneBy.HOUSE)
 
 
-def _withdrawals_that_wait(harness: Harness, platform: SellersPlatform) -> None:
-    """One that was approved, one that was rejected, one in review, one that cools off, one that has."""
+def _delayed_withdrawals(harness: Harness, platform: SellersPlatform) -> None:
+    """Add five withdrawals: approved, rejected, in review, cooling off, and past the cooling-off."""
     careful = [harness.a_seller(platform, available=5_000) for _ in range(3)]
     harness.execute(
         "INSERT INTO withdrawal_limits (shop_id, scope, seller_id, currency, per_withdrawal_minor)"
@@ -257,8 +257,8 @@ def _withdrawals_that_wait(harness: Harness, platform: SellersPlatform) -> None:
     harness.send_seller_requests(platform.removes_destination(changed, "d-3"))
 
 
-def _money_of_the_shops_own(engine: Engine, shop: str) -> None:
-    """Fees that went, fees that came back, and fees that one name wants paid."""
+def _fee_payouts(engine: Engine, shop: str) -> None:
+    """Add three payouts of a shop's fees: paid, returned, and awaiting the second operator."""
     bank = ScriptedBank(submit=[SETTLED])
     harness = Harness(engine, bank=bank)
     harness.released_order(shop, splits={"s-9": 100_000})
@@ -289,7 +289,7 @@ def _money_of_the_shops_own(engine: Engine, shop: str) -> None:
 
 
 def _schedules(harness: Harness) -> None:
-    """One that ran and was replaced, and its successor."""
+    """Add a schedule that ran and was replaced, and its successor."""
     platform = harness.platform(harness.a_shop())
     allow_schedules(harness, platform.shop)
     seller = harness.a_seller(platform, available=1_000)
@@ -319,8 +319,8 @@ def _a_shop_that_verifies(harness: Harness) -> None:
         harness.seller_withdraws(platform.withdraws(seller, 500))
 
 
-def _what_a_restore_had_forgotten(engine: Engine, shop: str) -> None:
-    """One payout that the bank has kept, and one that came back; both advanced in part."""
+def _payouts_lost_in_restore(engine: Engine, shop: str) -> None:
+    """Import one settled payout and one returned payout, both partly advanced."""
     bank = ScriptedBank(find=[SETTLED])
     harness = Harness(engine, bank=bank)
     platform = harness.platform(shop)
@@ -392,26 +392,26 @@ def _other_safeguards(harness: Harness) -> None:
 
 @pytest.fixture(scope="module")
 def history(engine: Engine) -> Iterator[Engine]:
-    """Return a database in which everything that the audit judges has happened."""
+    """Return a database with data for every audit check."""
     harness = Harness(engine)
     shop = harness.a_shop(fee_bps=250)
     _orders(harness, shop, harness.a_shop(funding="announced"))
     _recourse(harness, shop)
     a_part_is_taken_back(harness, shop)
-    _money_that_differs(harness, shop)
+    _a_shortage_and_a_returned_credit(harness, shop)
     _credits_in_parts(harness, harness.a_shop())
     _a_shop_that_credits_a_seller(harness)
     _a_shop_that_moves_in(harness)
     _withdrawals(engine, shop)
-    passwords_that_change(harness, harness.platform(shop))
-    _money_of_the_shops_own(engine, shop)
-    _what_a_restore_had_forgotten(engine, shop)
+    add_password_changes(harness, harness.platform(shop))
+    _fee_payouts(engine, shop)
+    _payouts_lost_in_restore(engine, shop)
     _a_shop_that_closed(harness)
     _a_shop_that_verifies(harness)
     _schedules(harness)
     _a_settlement_that_waits(harness)
     _an_overpayment_that_a_rule_accepts(harness)
-    _a_day_on_record(harness)
+    _an_unreconciled_day(harness)
     harness.execute("""
         INSERT INTO forgotten (forgotten_id, forgotten_until, server, state, ended_at, ended_by)
         VALUES (gen_random_uuid(), clock_timestamp(), '{}', 'ended', clock_timestamp(), 'ada')
