@@ -61,7 +61,7 @@ def wait_until_trace_names(system, shop, cause, *what):
 
 
 @pytest.mark.release
-def test_disputes_and_refunds_that_arrived_during_downtime_beat_the_release(system):
+def test_disputes_and_refunds_that_arrived_during_downtime_prevent_the_release(system):
     shop = system.a_shop("--funding", "announced", days=7)
     orders = [an_order() for _ in range(41)]
     disputes = [shop.event("dispute.opened", dispute_of(order)) for order in orders[:20]]
@@ -80,7 +80,7 @@ def test_disputes_and_refunds_that_arrived_during_downtime_beat_the_release(syst
 
 
 @pytest.mark.release
-def test_a_consumer_that_hangs_with_a_dispute_is_not_overtaken(system):
+def test_release_waits_for_a_dispute_stuck_in_a_hanging_consumer(system):
     shop = system.a_shop("--funding", "announced")
     order = an_order()
     resolved = an_order()
@@ -115,7 +115,7 @@ def test_a_consumer_that_hangs_with_a_dispute_is_not_overtaken(system):
     )
 
 
-def test_a_refund_waits_for_its_order_and_only_then_is_an_order_unknown(system):
+def test_refund_waits_for_queued_orders_before_being_rejected_as_unknown_order(system):
     shop = system.a_shop("--funding", "announced")
     known = an_order()
     late = an_order()
@@ -139,7 +139,7 @@ def test_a_refund_waits_for_its_order_and_only_then_is_an_order_unknown(system):
 
 
 @pytest.mark.release
-def test_a_failing_dispute_holds_up_only_its_own_order_and_a_forgery_none(system):
+def test_failing_dispute_blocks_its_order_but_a_forged_dispute_does_not(system):
     shop = system.a_shop("--funding", "announced")
     order = an_order()
     other = an_order()
@@ -165,7 +165,7 @@ def test_a_failing_dispute_holds_up_only_its_own_order_and_a_forgery_none(system
 
 
 @pytest.mark.release
-def test_a_dead_letter_holds_up_its_order_until_it_is_discarded(system):
+def test_dead_lettered_dispute_blocks_the_release_until_it_is_discarded(system):
     shop = system.a_shop("--funding", "announced")
     order = an_order()
     message = shop.message(event := shop.event("dispute.opened", dispute_of(order)))
@@ -234,7 +234,7 @@ def answer_to(shop, event_id):
 
 
 @pytest.mark.release
-def test_a_resolution_does_not_release_what_an_earlier_refund_asks_for(system):
+def test_dispute_resolution_releases_nothing_while_an_earlier_refund_is_queued(system):
     shop = system.a_shop("--funding", "announced")
     order = an_order()
     dispute = dispute_of(order)
@@ -304,7 +304,7 @@ def wait_until_due(shop):
 
 
 @pytest.mark.release
-def test_a_dispute_that_fails_on_a_locked_inbox_still_blocks_its_order(system):
+def test_dispute_that_fails_on_a_locked_inbox_still_blocks_the_release(system):
     shop = system.a_shop("--funding", "announced")
     with psycopg.connect(system.environment["HOLDFAST_DATABASE_URL"]) as vacuum:
         with stopped(system, "escrow"):
@@ -318,7 +318,7 @@ def test_a_dispute_that_fails_on_a_locked_inbox_still_blocks_its_order(system):
 
 
 @pytest.mark.release
-def test_a_failed_dispute_stays_in_its_queue_while_it_cannot_be_recorded(system):
+def test_failed_dispute_stays_queued_while_its_failure_cannot_be_recorded(system):
     shop = system.a_shop("--funding", "announced")
     tables = ("inbox", "pending_events")
     escrow = system.processes["escrow"]
@@ -341,7 +341,7 @@ def test_a_failed_dispute_stays_in_its_queue_while_it_cannot_be_recorded(system)
 
 
 @pytest.mark.release
-def test_an_expired_key_verifies_what_arrived_before_its_expiry_and_nothing_later(system):
+def test_expired_key_verifies_only_messages_that_arrived_before_its_expiry(system):
     shop = system.a_shop("--funding", "announced")
     [(key_id,)] = sql(system, "SELECT key_id FROM sender_keys WHERE sender_id = %s", shop.id)
     with stopped(system, "escrow"):
@@ -359,7 +359,7 @@ def test_an_expired_key_verifies_what_arrived_before_its_expiry_and_nothing_late
     assert shop.count_received("hold.released") == 0
 
 
-def test_every_dispute_lost_in_a_restore_beats_the_release(system):
+def test_disputes_lost_in_a_restore_are_replayed_before_the_release(system):
     shop = system.a_shop("--funding", "announced")
     orders = [an_order() for _ in range(3)]
     lost = [shop.message(shop.event("dispute.opened", dispute_of(order))) for order in orders]

@@ -35,8 +35,8 @@ def shop(system: System) -> Shop:
 
 
 @pytest.fixture(autouse=True)
-def _every_worker_lives_on(system: System, shop: Shop) -> Iterator[None]:
-    """The same processes as before, and the next good order is held."""
+def _assert_workers_survive(system: System, shop: Shop) -> Iterator[None]:
+    """After each test, assert that no process has restarted and that a valid order is still held."""
     before = {name: process.pid for name, process in system.processes.items()}
     yield
     order = order_data()
@@ -57,7 +57,7 @@ def an_order(shop: Shop, **attributes: Any) -> Message:
 
 
 def raw(shop: Shop, body: bytes, *, content_type: str | None = SINGLE, key: str = "order.paid") -> Message:
-    """Whatever bytes, truly signed by the shop."""
+    """Return a message with an arbitrary body and the shop's valid signature."""
     return Message(body, key, signed(shop.key, fresh("e"), body), content_type)
 
 
@@ -76,7 +76,7 @@ def re_signed(shop: Shop, *, at: int) -> Message:
 
 
 def dramatiq_envelope(shop: Shop) -> Message:
-    """What stock Dramatiq would run: an actor of ours, named by whoever can publish."""
+    """Return a message that stock Dramatiq would run: any publisher could name one of our actors in it."""
     envelope = {
         "queue_name": "escrow.release",
         "actor_name": "release_hold",
@@ -90,7 +90,7 @@ def dramatiq_envelope(shop: Shop) -> Message:
 
 
 QUARANTINED: dict[str, tuple[str, Spoil]] = {
-    # Nobody proven.
+    # No authenticated sender.
     "no headers": ("bad_signature", lambda s: replace(an_order(s), headers={})),
     "no signature": ("bad_signature", lambda s: with_headers(an_order(s), webhook_signature=None)),
     "signature of a stranger": (
@@ -202,21 +202,21 @@ def test_unauthentic_message_is_quarantined_whole_with_the_reason(
 ) -> None:
     reason, spoil = QUARANTINED[name]
     message = spoil(shop)
-    heard = {event.id for event in shop.received}
+    received_ids = {event.id for event in shop.received}
     shop.publish(message)
     assert recorded(system, message.body) == ("quarantine", reason)
     shop.listen()
-    assert {event.id for event in shop.received} == heard, "there is nobody proven to reply to"
+    assert {event.id for event in shop.received} == received_ids, "there is nobody proven to reply to"
 
 
-def test_an_oversized_body_is_quarantined_as_its_head_and_hash(system: System, shop: Shop) -> None:
+def test_oversized_body_is_quarantined_truncated_with_its_hash(system: System, shop: Shop) -> None:
     body = b'"' + b"x" * 2 * 1024 * 1024 + b'"'
     shop.publish(raw(shop, body))
     kept = truncated_body(body, size=len(body), sha256=hashlib.sha256(body).hexdigest())
     assert recorded(system, kept) == ("quarantine", "body_too_large")
 
 
-def test_an_oversized_event_is_rejected_and_the_rest_of_its_batch_is_held(shop: Shop) -> None:
+def test_oversized_event_is_rejected_without_affecting_its_batch(shop: Shop) -> None:
     large = order_data()
     good = order_data()
     events = (
@@ -229,7 +229,7 @@ def test_an_oversized_event_is_rejected_and_the_rest_of_its_batch_is_held(shop: 
     assert "at most 65536" in rejected.data["detail"]
 
 
-def test_a_key_without_the_scope_signs_nothing_of_that_kind(system: System) -> None:
+def test_order_signed_by_a_key_without_the_scope_is_quarantined(system: System) -> None:
     shop = system.a_shop()
     narrow = Ed25519Key()
     system.holdfast("shop", "key", "add", shop.id, "--scope", "sellers", "--ed25519", narrow.public)
@@ -301,7 +301,7 @@ def test_authentic_data_that_breaks_the_schema_is_rejected_with_the_field(shop: 
     assert where in emitted.data["detail"]
 
 
-def test_a_key_twice_within_data_is_rejected(shop: Shop) -> None:
+def test_event_with_a_duplicate_json_key_is_rejected(shop: Shop) -> None:
     order = order_data()
     event = shop.event("order.paid", order)
     body = json.dumps(event).replace('"buyer_id": "b-1"', '"buyer_id": "b-1", "buyer_id": "b-2"').encode()
@@ -324,15 +324,17 @@ SELLER_EVENTS = {
 @pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("type_", SELLER_EVENTS)
 @pytest.mark.parametrize("sealed", [..., 5, "", "not a token", "a.b.c.d.e", "x" * 20_000])
-def test_a_seal_that_can_not_be_opened_is_answered(shop: Shop, type_: str, sealed: object) -> None:
+def test_seller_request_with_an_undecryptable_secret_is_rejected(
+    shop: Shop, type_: str, sealed: object
+) -> None:
     rejection, data = SELLER_EVENTS[type_]
     event_id = shop.send_event(type_, data if sealed is ... else {**data, "sealed": sealed})
     emitted = shop.wait_for_event(rejection, event_id=event_id)
-    # Of a request that is valid but for its seal, the seller is looked for first.
+    # If only the sealed secret is invalid, the seller is looked up first.
     assert emitted.data["reason"] in {"invalid_data", "unknown_seller"}
 
 
-def test_a_banks_event_with_bad_data_is_quarantined_since_banks_get_no_reply(system: System) -> None:
+def test_bank_event_with_invalid_data_is_quarantined(system: System) -> None:
     bank = system.bank_key
     event = {
         "specversion": "1.0",
@@ -349,8 +351,8 @@ def test_a_banks_event_with_bad_data_is_quarantined_since_banks_get_no_reply(sys
 
 
 @pytest.mark.parametrize("queue", ["escrow.release", "escrow.hold", "payout.bank", "payout.password"])
-def test_a_forged_command_can_do_nothing_and_ends_as_a_dead_letter(system: System, queue: str) -> None:
-    """A stranger with a broker login, writing straight into a queue of ours."""
+def test_forged_internal_command_is_dead_lettered(system: System, queue: str) -> None:
+    """Someone with a broker login publishes directly to an internal queue."""
     body = json.dumps({"nonsense": fresh("x"), "hold_ids": [base64.b64encode(b"x").decode()]}).encode()
     outside = Amqp(system.broker_url)
     outside.publish(

@@ -1,4 +1,4 @@
-"""Processes die and the broker goes away in the middle of everything: nothing is lost, nothing is early."""
+"""Workers are killed and the broker restarts under load: no event is lost and no hold is released early."""
 
 import threading
 import time
@@ -26,7 +26,7 @@ def publish_in_batches(shop: Shop, orders: list[dict[str, Any]], size: int = 10)
         shop.publish(shop.message(*events, batch=True))
 
 
-def all_released_once_and_in_time(shop: Shop, count: int) -> None:
+def assert_released_once_and_not_early(shop: Shop, count: int) -> None:
     held = shop.wait_for_events(lambda event: event.type == "order.held", count, timeout_s=60)
     released = shop.wait_for_events(lambda event: event.type == "hold.released", count, timeout_s=60)
     assert len(held) == count, "each under one id, however often it came"
@@ -38,7 +38,7 @@ def all_released_once_and_in_time(shop: Shop, count: int) -> None:
 
 @pytest.mark.release
 @pytest.mark.parametrize("victim", ["payment", "escrow", "payout", "relay"])
-def test_a_worker_killed_in_the_middle_loses_and_doubles_nothing(system: System, victim: str) -> None:
+def test_worker_killed_under_load_loses_and_duplicates_nothing(system: System, victim: str) -> None:
     shop = system.a_shop()
     orders = orders_of(200)
     process = system.processes[victim]
@@ -50,7 +50,7 @@ def test_a_worker_killed_in_the_middle_loses_and_doubles_nothing(system: System,
     for seller in SELLERS:
         shop.enrols(seller)
     process.start()
-    all_released_once_and_in_time(shop, len(orders))
+    assert_released_once_and_not_early(shop, len(orders))
     shop.wait_for_events(lambda event: event.type == "seller.accepted", len(SELLERS))
     # And once more while money leaves.
     withdrawals = {shop.withdraws(seller, 30_000) for seller in SELLERS}
@@ -76,8 +76,8 @@ def test_a_worker_killed_in_the_middle_loses_and_doubles_nothing(system: System,
 
 
 @pytest.mark.release
-def test_every_worker_killed_while_holds_wait_changes_nothing(system: System) -> None:
-    """The release waits in the broker's lane, not in a worker."""
+def test_holds_are_released_once_after_all_workers_are_killed(system: System) -> None:
+    """The release timers are in the broker's delay queues, not in a worker's memory."""
     shop = system.a_shop("--funding", "announced")
     orders = orders_of(50)
     publish_in_batches(shop, orders)
@@ -87,14 +87,14 @@ def test_every_worker_killed_while_holds_wait_changes_nothing(system: System) ->
         process.kill()
     for process in workers:
         process.start()
-    all_released_once_and_in_time(shop, len(orders))
+    assert_released_once_and_not_early(shop, len(orders))
     for process in workers:
         process.wait_until_ready()
 
 
 @pytest.fixture
 def own_broker(tmp_path: Path) -> Iterator[PrivateRabbitMQ]:
-    """A broker of this test's own, since others could not bear its restart."""
+    """A private broker, because a restart of the shared one would break other tests."""
     broker = PrivateRabbitMQ(tmp_path / "rabbitmq")
     broker.start()
     try:
@@ -107,7 +107,7 @@ def own_broker(tmp_path: Path) -> Iterator[PrivateRabbitMQ]:
 
 
 @pytest.mark.release
-def test_a_broker_restart_while_holds_wait_changes_nothing(
+def test_holds_are_released_once_after_a_broker_restart(
     own_broker: PrivateRabbitMQ, databases: Any, migrated_template: str, tmp_path: Path
 ) -> None:
     name = databases.create(template=migrated_template)
@@ -122,7 +122,7 @@ def test_a_broker_restart_while_holds_wait_changes_nothing(
         own_broker.start()
         own_broker.wait_until_ready()
         _until_connected(shop.reconnect)
-        all_released_once_and_in_time(shop, len(orders))
+        assert_released_once_and_not_early(shop, len(orders))
         assert system.broken_promises() == []
         assert all(process.is_running for process in system.processes.values())
         assert set(system.stop().values()) == {0}

@@ -1,4 +1,4 @@
-"""The database's clock goes an hour back: right orders are quarantined, and a replay brings them back."""
+"""The database's clock steps back an hour: valid orders are quarantined, and a replay recovers them."""
 
 import json
 from collections.abc import Callable, Iterator
@@ -20,15 +20,15 @@ HOUR = 3_600
 
 @pytest.fixture
 def clock(databases: Any, migrated_template: str) -> Iterator[tuple[str, SteppedClock]]:
-    """A database, and the hands of its clock, which every worker reads."""
+    """A database's URL and the control of its clock, which every worker reads."""
     name = databases.create(template=migrated_template)
     url = databases.url(name)
-    with stepped_clock(url) as hands:
+    with stepped_clock(url) as database_clock:
         with psycopg.connect(url, autocommit=True) as connection:
             connection.execute("GRANT USAGE ON SCHEMA stepped TO PUBLIC")
             connection.execute("GRANT SELECT ON stepped.hands TO PUBLIC")
-        hands.run()
-        yield url, hands
+        database_clock.run()
+        yield url, database_clock
     databases.drop(name)
 
 
@@ -54,10 +54,10 @@ def reasons(system: System) -> set[str]:
     return {record["reason"] for record in system.holdfast_json("quarantine", "list")}
 
 
-def test_what_was_quarantined_while_the_clock_was_an_hour_back_is_brought_back_by_a_replay(
+def test_orders_quarantined_while_the_clock_was_behind_are_held_after_replay(
     system: System, clock: tuple[str, SteppedClock]
 ) -> None:
-    url, hands = clock
+    url, database_clock = clock
     first = system.a_shop()
     old = system.a_shop()
     young = system.a_shop()
@@ -69,21 +69,21 @@ def test_what_was_quarantined_while_the_clock_was_an_hour_back_is_brought_back_b
     for shop in (first, old):
         shop.wait_for_event("order.held", order_id=an_order_of(shop))
 
-    hands.step(-HOUR)
-    # A step is a look by which the worker notices. What this shop is told is an hour old: it does not listen.
+    database_clock.step(-HOUR)
+    # Any transaction makes the worker notice. The answer's signature is an hour old, so it is not read.
     an_order_of(first)
     eventually(lambda: "clock_off" in system.processes["payment"].log, "the worker sees the clock")
     orders = [(old, an_order_of(old)), (young, an_order_of(young))]
-    # A young key is not good yet; an old one is, and what it signed comes from the future.
+    # A new key is not valid yet. An old one is, but its signature's timestamp is in the future.
     eventually(
         lambda: reasons(system) == {"bad_signature", "stale_timestamp"}, "both orders are in quarantine"
     )
-    _, said = system._terminal.run(["doctor", "--json"])
-    [found] = [check for check in json.loads(said)["checks"] if check["name"] == "clock"]
+    _, output = system._terminal.run(["doctor", "--json"])
+    [found] = [check for check in json.loads(output)["checks"] if check["name"] == "clock"]
     assert not found["ok"]
     assert "ahead of the database" in found["detail"]
 
-    hands.step(HOUR)
+    database_clock.step(HOUR)
     eventually(lambda: "clock_agrees" in system.processes["payment"].log, "the worker sees the clock")
     for reason in ("bad_signature", "stale_timestamp"):
         system.holdfast("quarantine", "replay", "--reason", reason, "--why", "the clock was behind")

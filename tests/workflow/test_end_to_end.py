@@ -69,7 +69,7 @@ def test_a_batch_of_orders_under_one_signature_is_held_and_released(system: Syst
     assert system.balances(shop, "s-2")["available"] == 256 * 300
 
 
-def test_a_bad_event_in_a_batch_harms_no_other(system: System) -> None:
+def test_invalid_event_is_rejected_and_the_rest_of_its_batch_held(system: System) -> None:
     shop = system.a_shop()
     good = [order_data() for _ in range(3)]
     bad = order_data() | {"amount": 1}
@@ -113,7 +113,7 @@ def test_unconfirmed_order_is_not_released_until_the_bank_confirms(system: Syste
     shop.wait_for_event("hold.released", order_id=unpaid["order_id"])
 
 
-def test_a_message_sent_again_gets_the_first_answer_under_its_first_id(system: System) -> None:
+def test_resent_order_gets_the_original_answer_with_the_same_id(system: System) -> None:
     shop = system.a_shop("--funding", "announced")
     order = order_data()
     message = shop.message(shop.event("order.paid", order))
@@ -139,7 +139,7 @@ def test_same_order_with_different_content_is_refused(system: System) -> None:
     )
 
 
-def test_one_shops_key_speaks_for_no_other_shop(system: System) -> None:
+def test_order_signed_with_another_shops_key_is_not_held(system: System) -> None:
     shop = system.a_shop()
     other = system.a_shop()
     order = order_data()
@@ -152,8 +152,8 @@ def test_one_shops_key_speaks_for_no_other_shop(system: System) -> None:
     assert other.count_received("order.held") == 0
 
 
-def test_several_signatures_side_by_side_need_one_that_is_valid(system: System) -> None:
-    """So that a key can be changed without a gap."""
+def test_message_with_several_signatures_is_accepted_if_one_is_valid(system: System) -> None:
+    """This lets a shop rotate its key without downtime."""
     shop = system.a_shop()
     stranger = system.a_shop()
     order = order_data()
@@ -179,7 +179,7 @@ def test_unknown_attributes_and_white_space_do_not_matter(system: System) -> Non
     assert {e.id for e in shop.received if e.type == "order.held"} == {first.id}
 
 
-def test_whatever_the_bank_does_the_money_is_in_one_place(system: System) -> None:
+def test_seller_balance_is_correct_after_each_bank_outcome_of_a_payout(system: System) -> None:
     outcomes = {
         "settle": ("payout.settled", {"available": 6_000, "paid_out": 4_000}),
         "reject": ("payout.failed", {"available": 10_000, "paid_out": 0}),
@@ -198,15 +198,14 @@ def test_whatever_the_bank_does_the_money_is_in_one_place(system: System) -> Non
     asked = {
         behaviour: shop.withdraws(behaviour, 4_000, destination_id=f"d-{behaviour}") for behaviour in outcomes
     }
-    for behaviour, (last_word, money) in outcomes.items():
-        last = shop.wait_for_event(last_word, withdrawal_id=asked[behaviour])
+    for behaviour, (final_event_type, money) in outcomes.items():
+        last = shop.wait_for_event(final_event_type, withdrawal_id=asked[behaviour])
         assert system.balances(shop, behaviour) == {"held": 0, "in_payout": 0, **money}
         made = 0 if behaviour == "reject" else 1
         assert system.accepted_by_bank(last.data["end_to_end_id"]) == made
 
 
-def test_a_batch_of_two_types_or_sources_is_no_batch(system: System) -> None:
-    """Its neighbours in the queue are not harmed."""
+def test_batch_of_mixed_event_types_does_not_block_the_next_message(system: System) -> None:
     shop = system.a_shop()
     order = order_data()
     mixed = shop.message(

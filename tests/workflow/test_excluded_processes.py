@@ -43,7 +43,9 @@ def change(database_url):
     [NEWER, "UPDATE alembic_version SET version_num = '0058'", "ALTER TABLE deployment RENAME TO moved"],
     ids=["expanded", "restored from an old backup", "unreadable"],
 )
-def test_only_an_exclusion_stops_a_process(change, database_url, monkeypatch, problem):
+def test_schema_check_stops_a_process_only_when_its_release_is_excluded(
+    change, database_url, monkeypatch, problem
+):
     monkeypatch.setattr(runner, "_EXCLUSION_SECONDS", 0.01)
     process = runner.Runner("test")
     looks = threading.Semaphore(0)
@@ -61,7 +63,9 @@ def test_only_an_exclusion_stops_a_process(change, database_url, monkeypatch, pr
 
 
 @pytest.mark.release
-def test_each_kind_of_process_exits_2(change, database_url, broker_url, tmp_path):
+def test_every_process_type_exits_2_once_a_newer_release_is_finalized(
+    change, database_url, broker_url, tmp_path
+):
     environment = {
         "HOLDFAST_DATABASE_URL": database_url,
         "HOLDFAST_BROKER_URL": broker_url,

@@ -28,14 +28,14 @@ def reason_for(system: System, body: bytes) -> str:
     return wait_until(lambda: sql(system, query, body), "it is quarantined", timeout_s=TIMEOUT_SECONDS)[0][0]
 
 
-def test_the_key_of_one_shop_signs_no_order_of_another(system: System, shop: Shop) -> None:
+def test_order_signed_with_another_shops_key_is_quarantined(system: System, shop: Shop) -> None:
     thief = system.a_shop()
     message = thief.message(shop.event("order.paid", order_data()))
     thief.publish(message)
     assert reason_for(system, message.body) == "bad_signature"
 
 
-def test_a_signature_moved_under_another_id_is_refused(system: System, shop: Shop) -> None:
+def test_signature_reused_with_another_id_is_refused(system: System, shop: Shop) -> None:
     message = shop.message(shop.event("order.paid", order_data()))
     moved = replace(message, headers=message.headers | {"webhook-id": "another"})
     shop.publish(moved)
@@ -48,7 +48,7 @@ def test_a_signature_moved_under_another_id_is_refused(system: System, shop: Sho
     assert reason_for(system, relabelled.body) == "bad_signature"
 
 
-def test_a_body_signed_under_an_id_that_is_not_the_events_is_refused(system: System, shop: Shop) -> None:
+def test_webhook_id_that_differs_from_the_event_id_is_refused(system: System, shop: Shop) -> None:
     message = shop.message(shop.event("order.paid", order_data()))
     other = replace(message, headers=signed(shop.key, "not-the-events-id", message.body))
     shop.publish(other)
@@ -64,8 +64,10 @@ def test_a_replay_after_the_window_is_refused(system: System, shop: Shop) -> Non
     assert reason_for(system, stale.body) == "stale_timestamp"
 
 
-def test_quarantine_goes_by_whom_a_signature_or_the_broker_proves(system: System, shop: Shop) -> None:
-    """On a real broker, which checks `user_id`; a body's claim and headers of ours prove nothing."""
+def test_quarantine_records_only_a_sender_authenticated_by_signature_or_broker(
+    system: System, shop: Shop
+) -> None:
+    """The broker validates `user_id`. A sender named in the body or in Holdfast's own headers is ignored."""
     month_ago = int(time.time()) - 30 * 86_400 - 60
     message = shop.message(shop.event("order.paid", order_data()))
     stale = replace(
@@ -88,7 +90,7 @@ def test_quarantine_goes_by_whom_a_signature_or_the_broker_proves(system: System
 
 @pytest.mark.parametrize("queue", ["payment.bank", "payout.withdrawal", "escrow.dispute", "payout.seller"])
 def test_a_replay_on_another_queue_has_no_second_effect(system: System, shop: Shop, queue: str) -> None:
-    """Written past the exchange, under its own routing key or the queue's."""
+    """The copy bypasses the exchange and is published directly to the queue."""
     order = order_data()
     message = shop.message(shop.event("order.paid", order))
     shop.publish(message)
@@ -102,7 +104,7 @@ def test_a_replay_on_another_queue_has_no_second_effect(system: System, shop: Sh
     assert shop.count_distinct_received("order.held", order_id=order["order_id"]) == 1
 
 
-def test_one_event_taken_out_of_a_signed_batch_is_not_signed(system: System, shop: Shop) -> None:
+def test_event_extracted_from_a_signed_batch_fails_verification(system: System, shop: Shop) -> None:
     batch = shop.message(*(shop.event("order.paid", order_data()) for _ in range(2)), batch=True)
     assert batch.content_type == BATCH
     first = json.loads(batch.body)[0]
@@ -111,7 +113,7 @@ def test_one_event_taken_out_of_a_signed_batch_is_not_signed(system: System, sho
     assert reason_for(system, body) == "bad_signature"
 
 
-def test_a_revocation_is_in_effect_on_a_busy_worker_within_a_second(system: System) -> None:
+def test_busy_worker_refuses_a_revoked_key_within_a_second(system: System) -> None:
     shop = system.a_shop()
     [key] = system.holdfast_json("shop", "key", "list", shop.id)
     accepted = []
@@ -123,14 +125,14 @@ def test_a_revocation_is_in_effect_on_a_busy_worker_within_a_second(system: Syst
     system.holdfast("shop", "key", "revoke", shop.id, key["key_id"])
     revoked = time.monotonic()
     while time.monotonic() < revoked + REVOKED_EVERYWHERE_SECONDS:
-        shop.send_event("order.paid", order_data())  # whatever becomes of these
+        shop.send_event("order.paid", order_data())  # these may be accepted or refused
         time.sleep(0.02)
     late = [shop.message(shop.event("order.paid", order_data())) for _ in range(20)]
     shop.publish(*late)
     assert {reason_for(system, message.body) for message in late} == {"bad_signature"}
 
 
-def test_a_suspension_is_in_effect_within_a_second_and_a_resumption_too(system: System) -> None:
+def test_suspending_and_resuming_a_shop_take_effect_within_a_second(system: System) -> None:
     shop = system.a_shop()
     before = order_data()
     shop.send_event("order.paid", before)
@@ -147,7 +149,7 @@ def test_a_suspension_is_in_effect_within_a_second_and_a_resumption_too(system: 
     shop.wait_for_event("order.held", order_id=taken["order_id"])
 
 
-def test_a_short_list_of_bad_signatures_is_refused_cleanly(system: System, shop: Shop) -> None:
+def test_messages_with_malformed_signature_headers_are_quarantined(system: System, shop: Shop) -> None:
     good = shop.message(shop.event("order.paid", order_data()))
     value = good.headers["webhook-signature"]
     raw = base64.b64decode(value.split(",")[1])
@@ -171,7 +173,7 @@ def test_a_short_list_of_bad_signatures_is_refused_cleanly(system: System, shop:
         sent.append(replace(message, headers=message.headers | {"webhook-signature": header}))
     shop.publish(*sent)
     assert {reason_for(system, message.body) for message in sent} == {"bad_signature"}
-    # And one right one among them is enough.
+    # One valid signature among invalid ones is enough.
     last = shop.message(shop.event("order.paid", order := order_data()))
     among = f"v9,AAAA v1,{base64.b64encode(bytes(32)).decode()}  {last.headers['webhook-signature']}"
     shop.publish(replace(last, headers=last.headers | {"webhook-signature": among}))

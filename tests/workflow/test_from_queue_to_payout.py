@@ -5,7 +5,7 @@ from datetime import datetime
 from tests.workflow_support.outsider import order_data
 
 
-def test_an_order_sent_by_queue_is_held_and_paid_to_its_seller_once(system):
+def test_order_sent_by_queue_is_held_and_paid_out_once(system):
     shop = system.a_shop("--fee-bps", "1000", days=3)
     shop.enrols("s-1")
     shop.wait_for_event("seller.accepted", seller_id="s-1")

@@ -40,7 +40,7 @@ def test_worker_reports_liveness_and_readiness_and_refuses_a_used_port(
     assert process.stop() == 0
 
 
-def test_relay_is_ready_after_a_checkpoint_and_exports_the_age_of_the_replay_stream(
+def test_relay_is_ready_after_a_checkpoint_and_exports_replay_stream_age(
     system: System, tmp_path: Path
 ) -> None:
     port = choose_ports(tmp_path / "ports.json", ["health"])["health"]

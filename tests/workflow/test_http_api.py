@@ -66,7 +66,10 @@ def answer(response, type_):
 
 
 def published(system, shop):
-    """Return what workers have received from shops or quarantined, once a later order is held."""
+    """
+    Return the messages that workers have received from shops or quarantined. It first waits until a later
+    order is held, so that none is still in flight.
+    """
     answer(shop.ask("order.paid", shop.order(), fresh("last")), "order.held")
     seen = sql(system, "SELECT event_id FROM inbox WHERE source ~ '^/shops/' AND event_id !~ '^last-'")
     return set(seen), sql(system, "SELECT count(*) FROM recorded_messages")
@@ -135,7 +138,7 @@ def test_an_order_keeps_its_derived_reference_after_a_change_of_prefix(system, a
         assert [error["field"] for error in problem(send(invalid), 400)["errors"]] == ["order_id"]
 
 
-def test_an_order_is_answered_with_the_event_that_the_queue_and_the_feed_have(shop, signer):
+def test_order_response_equals_the_event_in_the_queue_and_feed(shop, signer):
     order = shop.order()
     key = fresh("e")
     response = shop.ask("order.paid", order, key)
@@ -178,9 +181,7 @@ def test_only_a_stored_answer_is_marked_as_replayed(shop):
     ]
 
 
-def test_repeats_that_are_all_published_with_other_times_and_keys_are_duplicates(
-    system, shop, signer, tmp_path
-):
+def test_retries_with_different_timestamps_and_api_keys_hold_an_order_once(system, shop, signer, tmp_path):
     order = shop.order()
     key = fresh("e")
     with running_api(system, tmp_path, api_wait_seconds=0.3) as hasty:
@@ -224,7 +225,7 @@ def test_a_reused_key_or_order_id_with_other_content_conflicts(shop):
     ] * 2
 
 
-def test_a_delivery_is_answered_for_all_its_holds(shop):
+def test_order_delivered_response_lists_every_scheduled_hold(shop):
     order = shop.order(splits={"s-1": 100, "s-2": 200, "s-3": 300})
     key = fresh("e")
     shop.ask("order.paid", order)
@@ -241,7 +242,7 @@ def test_a_delivery_is_answered_for_all_its_holds(shop):
     assert problem(unknown, 422)["reason"] == "unknown_seller"
 
 
-def test_a_seller_withdraws_and_a_pending_answer_stays_the_first(system, api):
+def test_repeated_withdrawal_gets_its_original_pending_response_after_approval(system, api):
     shop, signer = an_http_shop(system, api, "--funding", "announced", days=3)
     system.holdfast("shop", "limits", signer.id, "--per-withdrawal", "5.00 CNY")
     key, data = signer.seals(
@@ -277,7 +278,7 @@ def test_a_seller_withdraws_and_a_pending_answer_stays_the_first(system, api):
     assert answer(shop.get("statement", seller_id="s-1", **period), "statement.reported")["closing"] == 0
 
 
-def test_a_seller_event_that_an_earlier_release_stored_is_found(system, shop, signer):
+def test_repeated_seller_event_gets_the_response_stored_by_an_earlier_release(system, shop, signer):
     key, data = signer.seals({"seller_id": fresh("s")}, password=PASSWORD, new_password=PASSWORD)
     first = shop.ask("seller.password_changed", data, key)
     move = "UPDATE inbox SET source = %s WHERE event_id = %s"
@@ -317,7 +318,7 @@ def test_a_posted_query_is_answered_until_its_answer_expires(system, shop):
 # --- authentication ---
 
 
-def test_a_key_that_is_not_a_registered_api_key_opens_nothing(system, api, shop, signer):
+def test_unregistered_api_key_gets_401_on_every_route(system, api, shop, signer):
     _, other = an_http_shop(system, api)
     seed = shop.key.removeprefix(f"hf_{signer.id}_")
     signing_seed = base64.b64encode(signer.key._private.private_bytes_raw()).decode()
@@ -342,7 +343,7 @@ def test_a_key_that_is_not_a_registered_api_key_opens_nothing(system, api, shop,
 
 @pytest.mark.matrix(keep=1)
 @pytest.mark.parametrize("scope", ["orders", "sellers"])
-def test_a_key_reaches_only_its_scope(system, api, scope):
+def test_api_key_gets_403_outside_its_scope(system, api, scope):
     signer = system.a_shop()
     client = HttpShop(api.url, add_api_key(system, signer.id, scope)[1])
     for needed, response in every_request(client):
@@ -350,7 +351,7 @@ def test_a_key_reaches_only_its_scope(system, api, scope):
 
 
 @pytest.mark.parametrize("ending", ["revoked", "expired"])
-def test_an_ended_key_gets_no_read_and_no_stored_answer(system, api, shop, signer, ending):
+def test_revoked_or_expired_key_gets_401_even_for_a_stored_response(system, api, shop, signer, ending):
     key_id, key = add_api_key(system, signer.id)
     client = HttpShop(api.url, key)
     order = shop.order()
@@ -374,7 +375,7 @@ def test_an_ended_key_gets_no_read_and_no_stored_answer(system, api, shop, signe
     assert {response.status_code for _, response in every_request(client)} == {401}
 
 
-def test_a_shop_sees_nothing_of_another(system, api, shop):
+def test_shop_cannot_read_another_shops_data(system, api, shop):
     order = shop.order(splits={(seller := fresh("s")): 100})
     key = fresh("e")
     held = shop.ask("order.paid", order, key)
@@ -388,7 +389,7 @@ def test_a_shop_sees_nothing_of_another(system, api, shop):
     assert problem(other.ask("order.paid", order, key), 422)["event"]["id"] != held.json()["id"]
 
 
-def test_a_shop_that_generated_its_key_with_openssl_or_a_key_file_is_admitted(system, api, signer):
+def test_api_key_generated_by_the_shop_is_accepted_once_registered(system, api, signer):
     private = Ed25519PrivateKey.generate()
     options = ("--scope", "orders", "--ed25519", Ed25519Key(private).public)
     client = HttpShop(api.url, f"hf_{signer.id}_{base64.b64encode(private.private_bytes_raw()).decode()}")
@@ -444,7 +445,7 @@ def test_invalid_requests_are_explained_and_not_published(system, shop):
     assert published(system, shop) == before
 
 
-def test_a_body_from_a_file_with_a_byte_order_mark_and_line_breaks_is_read(shop):
+def test_body_with_a_byte_order_mark_and_crlf_is_accepted(shop):
     body = json.dumps(shop.order(), indent=2).replace("\n", "\r\n").encode("utf-8-sig") + b"\r\n"
     headers = {"Content-Type": "Application/JSON; charset=utf-8", "Idempotency-Key": fresh("e")}
     answer(shop.http.post("/v1/order.paid", content=body, headers=headers), "order.held")
@@ -476,7 +477,7 @@ def test_a_signed_batch_lists_answers_and_rejections(api, shop, signer):
     ]
 
 
-def test_a_signed_event_needs_a_fresh_signature_by_a_key_with_the_scope(system, api, shop, signer):
+def test_signed_event_needs_a_recent_valid_signature_with_the_right_scope(system, api, shop, signer):
     event = signer.event("order.paid", shop.order())
     answer(post_signed(api, signer.message(event)), "order.held")
     sellers_key = Ed25519Key()
@@ -519,7 +520,7 @@ def test_a_signed_event_needs_a_fresh_signature_by_a_key_with_the_scope(system, 
 # --- limits and outages ---
 
 
-def test_a_shop_above_its_rate_is_told_when_to_return_and_others_continue(system, api, shop, tmp_path):
+def test_rate_limited_shop_gets_retry_after_and_other_shops_are_unaffected(system, api, shop, tmp_path):
     other, _ = an_http_shop(system, api)
     with running_api(system, tmp_path, api_requests_per_minute=3, questions_per_minute=1) as strict:
         client = HttpShop(strict.url, shop.key)
@@ -530,7 +531,7 @@ def test_a_shop_above_its_rate_is_told_when_to_return_and_others_continue(system
         assert HttpShop(strict.url, other.key).get("events").status_code == 200
 
 
-def test_without_a_confirm_the_request_is_refused_and_reads_continue(system, shop, tmp_path):
+def test_broker_outage_gives_503_for_writes_while_reads_continue(system, shop, tmp_path):
     closed = choose_ports(tmp_path / "closed.json", ["amqp"])["amqp"]
     settings = {"broker_url": f"amqp://a:b@127.0.0.1:{closed}/", "publish_timeout_seconds": 0.3}
     with running_api(system, tmp_path, **settings) as cut_off:
@@ -572,7 +573,7 @@ async def post_raw(api, shop, order):
 
 
 @pytest.mark.release
-def test_a_thousand_waiting_requests_take_little_memory_and_leave_room_for_other_shops(system, api, tmp_path):
+def test_thousand_waiting_requests_use_little_memory_and_block_no_other_shop(system, api, tmp_path):
     _allow_open_files(4_000)
     (busy, _) = an_http_shop(system, api)
     (other, _) = an_http_shop(system, api)
@@ -601,7 +602,7 @@ def test_a_thousand_waiting_requests_take_little_memory_and_leave_room_for_other
 # --- the process ---
 
 
-def test_it_serves_tls_and_shares_its_port_with_a_copy(system, shop, tmp_path):
+def test_two_api_processes_serve_tls_on_one_port(system, shop, tmp_path):
     certificate, key = a_certificate(tmp_path).values()
     tls = {"api_tls_certificate": certificate, "api_tls_key": key}
     with (
@@ -613,13 +614,13 @@ def test_it_serves_tls_and_shares_its_port_with_a_copy(system, shop, tmp_path):
     assert response.json() == system.holdfast_json("keys", "public")
 
 
-def test_only_its_proxy_may_connect(system, tmp_path):
+def test_api_refuses_clients_other_than_its_configured_proxies(system, tmp_path):
     for proxies, status in (("192.0.2.1", 403), ("192.0.2.1,127.0.0.0/8", 200)):
         with running_api(system, tmp_path, api_proxies=proxies) as proxied:
             assert httpx.get(f"{proxied.url}/v1/keys", trust_env=False).status_code == status
 
 
-def test_it_refuses_to_take_keys_over_an_unencrypted_network(system, tmp_path):
+def test_api_refuses_to_start_on_a_network_address_without_tls(system, tmp_path):
     exposed = Api(system.environment, tmp_path, api_address="192.0.2.1")
     exposed.start()
     assert exposed.ends_by_itself() == 2

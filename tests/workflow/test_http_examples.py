@@ -1,4 +1,4 @@
-"""The examples that need only HTTP: the TypeScript shop, and the way to seal for curl."""
+"""The examples that need only HTTP: the TypeScript shop, and encrypting a seller's secrets for curl."""
 
 import json
 import os
@@ -85,7 +85,7 @@ def test_the_typescript_shop_compiles_strictly_and_goes_from_order_to_payout(sys
     ]
 
 
-def test_a_body_from_the_sealing_example_enrols_a_seller(system, api, tmp_path):
+def test_request_encrypted_by_the_sealing_example_enrols_a_seller(system, api, tmp_path):
     shop, signer = an_http_shop(system, api)
     (tmp_path / "holdfast-keys.json").write_text(shop.get("keys").text)
     account = {"type": "iban", "iban": "DE89370400440532013000", "holder_name": "Seller One"}

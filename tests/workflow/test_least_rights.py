@@ -1,4 +1,4 @@
-"""The whole path with every process and the shop logged in to RabbitMQ as themselves."""
+"""The order lifecycle with a least-privilege RabbitMQ user for every process and for the shop."""
 
 import time
 from collections.abc import Callable, Iterator
@@ -23,7 +23,7 @@ TIMEOUT_SECONDS = 30.0
 
 
 @pytest.fixture(scope="module")
-def confined(
+def least_privilege_system(
     test_servers: Any,
     make_vhost: Callable[[], str],
     databases: Any,
@@ -54,8 +54,8 @@ def confined(
         gate.forget()
 
 
-def test_deliveries_late_refunds_and_cancellations_work_with_the_least_rights(confined):
-    system, gate = confined
+def test_deliveries_late_refunds_and_cancellations_work_with_least_privilege(least_privilege_system):
+    system, gate = least_privilege_system
     known = system.a_shop("--period-starts", "delivery", "--delivery-days", "90", "--refund-days", "3650")
     system.holdfast("shop", "update", known.id, "--postpone-days", "730")
     user = access.shop_user(known.id, {"orders"})
@@ -85,8 +85,8 @@ def test_deliveries_late_refunds_and_cancellations_work_with_the_least_rights(co
     shop.close()
 
 
-def test_notices_work_with_the_least_rights(confined):
-    system, gate = confined
+def test_card_notices_work_with_least_privilege(least_privilege_system):
+    system, gate = least_privilege_system
     known = system.a_shop()
     user = access.shop_user(known.id, {"orders"})
     gate.admit(user)
@@ -116,8 +116,8 @@ def test_notices_work_with_the_least_rights(confined):
     shop.close()
 
 
-def test_the_whole_path_works_with_the_least_rights(confined: tuple[System, Gate]) -> None:
-    system, gate = confined
+def test_order_lifecycle_works_with_least_privilege(least_privilege_system: tuple[System, Gate]) -> None:
+    system, gate = least_privilege_system
     known = system.a_shop()
     user = access.shop_user(known.id, {"orders", "sellers"})
     gate.admit(user)
@@ -157,11 +157,11 @@ def test_the_whole_path_works_with_the_least_rights(confined: tuple[System, Gate
 
 
 @pytest.mark.parametrize("header", ["CC", "BCC"])
-def test_a_copy_in_a_queue_that_takes_other_events_is_quarantined_without_a_try(
-    confined: tuple[System, Gate], header: str
+def test_message_copied_to_a_wrong_queue_is_quarantined_without_retries(
+    least_privilege_system: tuple[System, Gate], header: str
 ) -> None:
-    """RabbitMQ copies a message to any keys of these headers, 3.10 also to forbidden ones."""
-    system, gate = confined
+    """RabbitMQ copies a message to the routing keys in its CC or BCC header; 3.10 even to forbidden ones."""
+    system, gate = least_privilege_system
     known = system.a_shop()
     user = access.shop_user(known.id, {"orders"})
     gate.admit(user)

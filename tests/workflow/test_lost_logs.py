@@ -15,7 +15,7 @@ pytestmark = pytest.mark.release
 WORKERS = ("payment", "escrow", "relay", "bank")
 
 
-class Unheard(Process):
+class ProcessWithLostLog(Process):
     """A process whose standard error is what the test gives it."""
 
     stderr = 2
@@ -48,13 +48,13 @@ def lost_stderr(request: pytest.FixtureRequest) -> Iterator[int]:
 
 
 @pytest.fixture
-def unheard(system: System, tmp_path: Path, lost_stderr: int) -> Iterator[list[Unheard]]:
-    """In the place of the system's own processes, which come back afterwards."""
+def replaced_workers(system: System, tmp_path: Path, lost_stderr: int) -> Iterator[list[ProcessWithLostLog]]:
+    """Replace the system's workers by ones whose log is not read, and restore them afterwards."""
     instead = []
     for name in WORKERS:
         process = system.processes[name]
         process.stop()
-        instead.append(Unheard(name, process._command, process._environment, tmp_path))
+        instead.append(ProcessWithLostLog(name, process._command, process._environment, tmp_path))
         instead[-1].stderr = lost_stderr
     try:
         for process in instead:
@@ -72,8 +72,8 @@ def unheard(system: System, tmp_path: Path, lost_stderr: int) -> Iterator[list[U
             system.processes[name].wait_until_ready()
 
 
-def test_workers_hold_and_release_while_nobody_takes_their_log_lines(
-    system: System, unheard: list[Unheard]
+def test_workers_hold_and_release_orders_while_their_stderr_is_not_read(
+    system: System, replaced_workers: list[ProcessWithLostLog]
 ) -> None:
     """The bank's feed, the relay and the workers all log at their start, and at their end."""
     shop = system.a_shop("--funding", "announced")
@@ -86,4 +86,4 @@ def test_workers_hold_and_release_while_nobody_takes_their_log_lines(
     system.buyers_pay(*orders)
     shop.wait_for_events(lambda event: event.type == "order.held", len(orders), timeout_s=60)
     shop.wait_for_events(lambda event: event.type == "hold.released", len(orders), timeout_s=60)
-    assert [process.stop() for process in unheard] == [0] * len(unheard)
+    assert [process.stop() for process in replaced_workers] == [0] * len(replaced_workers)

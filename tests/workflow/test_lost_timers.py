@@ -56,7 +56,7 @@ def failing_at_first(system, shop, types):
 
 
 @pytest.mark.release
-def test_events_are_answered_and_money_arrives_late_but_once(system):
+def test_orders_are_released_and_paid_once_when_all_timers_are_lost(system):
     shop = system.a_shop("--period-starts", "funding", days=7)
     orders = [order_data(splits={"s": 1_000}) for _ in range(ORDERS)]
     disputes = [dispute_of(order) for order in orders[:DISPUTED]]
@@ -94,7 +94,7 @@ def test_events_are_answered_and_money_arrives_late_but_once(system):
 
 
 @pytest.mark.release
-def test_a_transfer_that_arrives_after_the_first_date_can_still_be_disputed(system):
+def test_order_funded_after_its_earliest_release_date_can_still_be_disputed(system):
     shop = system.a_shop("--period-starts", "funding", days=7)
     order = order_data(splits={"s": 1_000})
     shop.send_event("order.paid", order)

@@ -51,7 +51,7 @@ def examples_in(part):
         yield from examples_in(child)
 
 
-def test_it_is_valid_and_has_every_event_with_an_example(document):
+def test_document_is_valid_and_has_every_event_with_an_example(document):
     OpenAPIV31SpecValidator(document).validate()
     of_shops = {f"/v1/{type_}" for type_, model in INBOUND.items() if model.SCOPE is not None}
     assert {path for path in document["paths"] if path.removeprefix("/v1/") in INBOUND} == of_shops
@@ -119,9 +119,7 @@ def test_a_generated_client_pays_and_reads(system, api, document, tmp_path):
     assert printed.split() == ["OrderHeldEvent", "10000", "held", "EventPage"]
 
 
-def test_with_only_curl_and_the_document_a_new_shop_pays_disputes_refunds_and_reads_a_balance(
-    system, api, tmp_path
-):
+def test_documented_examples_pay_dispute_and_refund_an_order_with_curl(system, api, tmp_path):
     def curl(path, *options):
         return json.loads(
             run("curl", "--silent", "--fail-with-body", *options, api.url + path, folder=tmp_path)

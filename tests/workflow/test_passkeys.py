@@ -18,7 +18,7 @@ from tests.workflow_support.passkeys import Device
 
 
 class WatchedDevice(Device):
-    """Its registration travels sealed, and must appear in no table, queue, log or metric."""
+    """A device whose registration is sent encrypted, and must appear in no table, queue, log or metric."""
 
     def register(self, event_id):
         registration = super().register(event_id)
@@ -71,7 +71,7 @@ def assert_withdrawals_reach_the_seller(system, http, shop, seller):
     assert sum(transfer["amount"] for transfer in paid) == 9_000
 
 
-def test_the_thiefs_requests_lack_only_the_passkey(shops):
+def test_thiefs_requests_are_accepted_when_signed_with_the_sellers_passkey(shops):
     http, shop = shops
     for type_ in (type_ for type_, model in INBOUND.items() if "passkey_signature" in model.model_fields):
         seller = fresh("s")
@@ -81,7 +81,7 @@ def test_the_thiefs_requests_lack_only_the_passkey(shops):
         assert response.json()["type"] == "seller.accepted", response.text
 
 
-def test_a_thief_changes_nothing_and_can_only_pay_the_seller(system, shops):
+def test_thief_without_the_passkey_can_only_withdraw_to_the_sellers_account(system, shops):
     http, shop = shops
     add_account(shop, "robbed", enrol(shop, "robbed"))
     assert_every_change_fails(http, shop, "robbed", copier_of_last_signature(shop))
@@ -108,7 +108,7 @@ def test_a_cancelled_reset_leaves_the_passkey_in_force(system, shops):
     add_account(shop, "reset", device)
 
 
-def test_malformed_signatures_and_registrations_are_answered(shops):
+def test_malformed_signatures_and_registrations_are_rejected(shops):
     _, shop = shops
     device = enrol(shop, seller := fresh("s"))
 

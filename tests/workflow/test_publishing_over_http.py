@@ -73,7 +73,7 @@ def count_holds(system, orders, state):
 
 @pytest.mark.matrix(keep=1)
 @pytest.mark.parametrize("backlog", [60, 1_000])
-def test_a_dispute_behind_orders_freezes_its_money_while_the_payment_worker_is_stopped(
+def test_dispute_behind_an_order_backlog_freezes_its_hold_without_waiting(
     system, shop, publisher, engine, backlog
 ):
     disputed = an_order(shop)
@@ -93,7 +93,7 @@ def test_a_dispute_behind_orders_freezes_its_money_while_the_payment_worker_is_s
     wait_until(lambda: count_holds(system, orders, "held") == backlog, "all orders are booked")
 
 
-def test_a_rejection_is_not_raised_and_a_repeat_brings_the_answer_again(shop, publisher):
+def test_rejection_arrives_as_an_event_for_each_publish_without_raising(shop, publisher):
     dispute = {"dispute_id": fresh("x"), "order_id": fresh("o"), "reason": "It came broken."}
     event_id = fresh("e")
     for copies in (1, 2):
@@ -101,7 +101,7 @@ def test_a_rejection_is_not_raised_and_a_repeat_brings_the_answer_again(shop, pu
         shop.wait_for_copies(copies, "dispute.rejected", event_id=event_id)
 
 
-def test_invalid_data_is_the_answer_in_the_outbox_and_an_unknown_key_is_refused(
+def test_outbox_records_invalid_data_and_an_unknown_key_is_refused(
     shop, shop_file, publisher, engine, tmp_path
 ):
     order = an_order(shop) | {"currency": "EURO"}
@@ -122,7 +122,7 @@ def test_invalid_data_is_the_answer_in_the_outbox_and_an_unknown_key_is_refused(
         other.publish("order.paid", an_order(shop))
 
 
-def test_a_route_with_an_api_key_honours_the_preference_among_others(system, api, shop):
+def test_respond_async_is_honoured_among_other_prefer_values(system, api, shop):
     client = HttpShop(api.url, add_api_key(system, shop.id)[1])
     order = an_order(shop)
     for preference, status in [
@@ -154,7 +154,7 @@ def test_dispute_with_an_unusable_reason_freezes_its_money_once(system, api, sho
 
 
 @pytest.mark.parametrize(("offset_seconds", "direction"), [(600, "ahead"), (-600, "old")])
-def test_refusal_of_a_wrong_clock_names_the_clock_and_no_key(
+def test_clock_skew_error_blames_the_clock_and_not_the_key(
     shop, publisher, monkeypatch, offset_seconds, direction
 ):
     wrong_clock = SimpleNamespace(time=lambda: time.time() + offset_seconds)

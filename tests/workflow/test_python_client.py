@@ -65,7 +65,7 @@ def cable(system):
         yield cable
 
 
-def test_seller_is_paid_through_a_broker_user_with_a_shops_rights(system, shop, test_servers):
+def test_seller_is_paid_using_only_a_shops_broker_permissions(system, shop, test_servers):
     gate = Gate(test_servers.rabbitmq, system.broker_url)
     user = shop_user(shop.id, {"orders", "sellers"})
     gate.admit(user)
@@ -106,7 +106,7 @@ def test_reused_id_with_other_content_does_not_get_the_stored_answer(shop):
         client.request("order.paid", shop.order(amount=2000), event_id="e-1")
 
 
-def test_reused_id_does_not_get_an_answer_that_is_still_on_its_way_for_other_content(shop):
+def test_reused_id_is_rejected_while_the_original_answer_is_in_flight(shop):
     client = shop.client()
     first = shop.order()
     client.request("order.paid", first, event_id="e-1")
@@ -118,7 +118,7 @@ def test_reused_id_does_not_get_an_answer_that_is_still_on_its_way_for_other_con
         other.wait(other.publish("order.paid", shop.order("o-2"), event_id="e-1"))
 
 
-def test_store_without_the_optional_method_works(shop):
+def test_client_works_with_a_store_that_lacks_add_request(shop):
     class Minimal(SqliteStore):
         add_request = None
 
@@ -126,7 +126,7 @@ def test_store_without_the_optional_method_works(shop):
         assert shop.client(store=store).request("order.paid", shop.order()).type == "order.held"
 
 
-def test_answer_that_another_client_received_is_found_and_an_interrupted_event_is_repeated(shop):
+def test_wait_finds_another_clients_answer_and_unhandled_events_are_redelivered(shop):
     sender = shop.client()
     other = shop.client()
     event_id = sender.publish("order.paid", shop.order())
@@ -163,7 +163,7 @@ def test_unverified_message_is_kept_until_the_keys_file_is_replaced(shop):
     assert client.wait(event_id).type == "order.held"
 
 
-def test_hmac_secret_signs(shop):
+def test_order_signed_with_an_hmac_secret_is_held(shop):
     secret = "whsec_" + base64.b64encode(secrets.token_bytes(32)).decode()
     (shop.folder / "hmac").write_text(secret)
     shop.add_key("--hmac-file", str(shop.folder / "hmac"))
@@ -181,7 +181,7 @@ def test_client_reconnects_after_cuts_and_an_outage(system, shop, cable):
 
 
 @pytest.mark.release
-def test_outage_and_silence_name_the_event_and_are_no_rejection(system, shop, cable):
+def test_timeout_and_outage_raise_distinct_errors_with_the_event_id(system, shop, cable):
     client = shop.client(cable.url(system.broker_url), timeout_seconds=0.2)
     with pytest.raises(NoAnswer) as silence:
         client.wait("never-sent")
@@ -259,7 +259,7 @@ def test_ordinary_spellings_are_normalized_before_sealing_and_hashing(shop):
 
 
 @pytest.mark.release
-def test_after_a_change_of_prefix_a_repeat_keeps_its_reference_and_a_rejected_order_does_not(system, shop):
+def test_prefix_change_keeps_only_the_references_of_accepted_orders(system, shop):
     prefix = f"N{shop.id[1:]}"
     old = shop.client(reference_prefix=shop.id)
     new = shop.client(reference_prefix=prefix)
@@ -273,7 +273,7 @@ def test_after_a_change_of_prefix_a_repeat_keeps_its_reference_and_a_rejected_or
     assert new.request("order.paid", second).type == "order.held"
 
 
-def test_a_seller_link_opens_the_page_and_its_token_is_stored_nowhere(system, shop):
+def test_seller_link_opens_the_page_and_its_token_is_never_stored(system, shop):
     client = shop.client()
     places = {"page_url": "https://pay.example.com/", "return_url": "https://a.example"}
     with pytest.raises(Rejected, match="page_disabled"):

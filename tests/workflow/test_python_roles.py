@@ -48,7 +48,7 @@ def shop(system, tmp_path):
         yield Shop(system, tmp_path, leaving)
 
 
-def test_consumer_gets_every_event_and_answer_however_many_requests_came_first(shop, api):
+def test_consumer_also_receives_the_answers_that_request_already_returned(shop, api):
     publisher = shop.publisher(api_url=api.url)
     order_ids = [uuid.uuid4() for _ in range(3)]
     orders = [shop.order(order_id) | {"bank_reference": None} for order_id in order_ids]
@@ -66,7 +66,7 @@ def test_consumer_gets_every_event_and_answer_however_many_requests_came_first(s
     shop.consume_until(is_complete)
 
 
-def test_request_reports_each_outcome(shop, api):
+def test_request_returns_the_answer_or_raises_the_matching_error(shop, api):
     publisher = shop.publisher(api_url=api.url)
     order = shop.order()
     held = publisher.request("order.paid", order, event_id="e-1")
@@ -84,7 +84,7 @@ def test_request_reports_each_outcome(shop, api):
 
 
 @pytest.mark.parametrize(("scope", "reason"), [("orders", "bad_signature"), ("sellers", "wrong_scope")])
-def test_only_request_reports_an_unusable_key_and_a_new_key_gets_the_answer(system, shop, api, scope, reason):
+def test_unusable_key_makes_request_raise_but_not_publish(system, shop, api, scope, reason):
     file = shop.folder / "old.key"
     order = shop.order()
     key = system.holdfast_json(
@@ -102,7 +102,7 @@ def test_only_request_reports_an_unusable_key_and_a_new_key_gets_the_answer(syst
     assert new.request("order.paid", order, event_id="e-1").type == "order.held"
 
 
-def test_publisher_seals_and_makes_links_from_asyncio(system, shop, api):
+def test_async_methods_publish_encrypt_secrets_and_create_seller_links(system, shop, api):
     page_key = generate_key(shop.folder / "page.key")
     system.holdfast("shop", "page", "enable", shop.id, "--name", "Acme", "--ed25519", page_key)
     seller = {"seller_id": 7, "destination_id": 1}
@@ -126,7 +126,7 @@ def test_forked_worker_uses_a_publisher_that_its_parent_is_using(shop, api):
     shop.run_program(python_blocks(README)[0] + _FORKING_SERVER, api_url=api.url)
 
 
-def test_python_in_the_clients_readme_and_the_page_on_scheduled_payouts_runs(system, shop, api):
+def test_python_examples_in_client_readme_and_scheduled_payouts_guide_run(system, shop, api):
     system.holdfast("shop", "add", shop.id, "--scheduled-payouts")
     page_key = generate_key(shop.folder / "page.key")
     system.holdfast("shop", "page", "enable", shop.id, "--name", "Acme", "--ed25519", page_key)

@@ -25,12 +25,12 @@ from tests.workflow_support.frozen_link import FrozenLink
 from tests.workflow_support.system import Process, System
 
 AT_ONCE_SECONDS = 1.0
-# On a machine that does much else one answer of many may be late; what waits for a server takes longer.
+# On a busy machine a single answer may be this late; one that waited for a server would take longer.
 _LATE_SECONDS = 4.0
 
 
 class Health:
-    """What one escrow worker says of itself, and how long it took to say so at most."""
+    """A client of one escrow worker's health endpoints, which records their response times."""
 
     def __init__(self, port: int) -> None:
         # Made once: that takes longer than an answer.
@@ -43,14 +43,14 @@ class Health:
         self._seconds.append(time.monotonic() - began)
         return answer.status_code, answer.text.strip()
 
-    def must_say(self, words: str) -> None:
-        """It becomes unready with these words, stays live, and never takes its time."""
+    def must_become_unready(self, reason: str) -> None:
+        """Wait until `/readyz` fails with this reason; `/livez` must pass, and both must be prompt."""
 
-        def says() -> bool:
+        def is_unready() -> bool:
             status, text = self.ask("/readyz")
-            return status == 503 and words in text
+            return status == 503 and reason in text
 
-        wait_until(says, f"/readyz says {words!r}", log=lambda: self.ask("/readyz"), timeout_s=90)
+        wait_until(is_unready, f"/readyz says {reason!r}", log=lambda: self.ask("/readyz"), timeout_s=90)
         assert self.ask("/livez") == (200, "ok"), "starting it again would not help"
         self._must_have_answered_at_once()
 
@@ -105,7 +105,7 @@ def broker(test_servers: Any) -> PrivateRabbitMQ:
 
 @pytest.mark.release
 @pytest.mark.parametrize(
-    ("variable", "words"),
+    ("variable", "reason"),
     [
         # "has not answered for 6 s" comes first only if the check still found a session in the pool.
         ("HOLDFAST_DATABASE_URL", "the database cannot be read (ConnectionTimeout)"),
@@ -114,12 +114,12 @@ def broker(test_servers: Any) -> PrivateRabbitMQ:
     ids=["database", "broker"],
 )
 def test_readyz_answers_within_a_second_while_a_server_hangs(
-    health: Health, links: dict[str, FrozenLink], variable: str, words: str
+    health: Health, links: dict[str, FrozenLink], variable: str, reason: str
 ) -> None:
     health.must_become_ready()
     links[variable].freeze()
     try:
-        health.must_say(words)
+        health.must_become_unready(reason)
     finally:
         links[variable].thaw()
     health.must_become_ready()
@@ -127,7 +127,7 @@ def test_readyz_answers_within_a_second_while_a_server_hangs(
 
 @pytest.mark.release
 @pytest.mark.parametrize(
-    ("alarm", "words"),
+    ("alarm", "reason"),
     [(memory_alarm, "low on memory"), (disk_alarm, "low on disk")],
     ids=["memory", "disk"],
 )
@@ -135,25 +135,25 @@ def test_readyz_reports_a_broker_alarm_that_blocks_publishers(
     health: Health,
     broker: PrivateRabbitMQ,
     alarm: Callable[[PrivateRabbitMQ], AbstractContextManager[None]],
-    words: str,
+    reason: str,
 ) -> None:
-    """Also where nothing is published: shops are blocked, too, so nothing comes in."""
+    """Even an idle worker must report it: shops are blocked too, so the worker has nothing to publish."""
     health.must_become_ready()
     with alarm(broker):
-        health.must_say(words)
+        health.must_become_unready(reason)
     health.must_become_ready()
 
 
 def test_readyz_says_that_the_database_is_read_only(health: Health, system: System) -> None:
     health.must_become_ready()
     with read_only_database(system.environment["HOLDFAST_DATABASE_URL"]):
-        health.must_say("the database is read-only")
+        health.must_become_unready("the database is read-only")
     health.must_become_ready()
 
 
 @pytest.mark.release
 def test_readyz_says_that_commits_wait_for_a_standby(health: Health, system: System) -> None:
-    """Reads go on, so only the commits of those who write show it."""
+    """Reads still succeed, so only a waiting commit reveals the fault."""
     health.must_become_ready()
     server_url = system.environment["HOLDFAST_DATABASE_URL"]
     with dead_synchronous_standby(server_url):
@@ -161,13 +161,13 @@ def test_readyz_says_that_commits_wait_for_a_standby(health: Health, system: Sys
         writing.execute("SELECT pg_logical_emit_message(true, 'a test', '')")
         committing = threading.Thread(target=writing.commit)
         committing.start()
-        health.must_say("wait for a synchronous standby")
+        health.must_become_unready("wait for a synchronous standby")
     committing.join(30)
     writing.close()
     health.must_become_ready()
 
 
-def test_a_worker_that_waits_for_its_database_says_so_from_the_start(system: System, tmp_path: Path) -> None:
+def test_readyz_reports_an_unreachable_database_during_start_up(system: System, tmp_path: Path) -> None:
     link = FrozenLink(system.environment["HOLDFAST_DATABASE_URL"])
     link.freeze()
     port = choose_ports(tmp_path / "ports.json", ["health"])["health"]
@@ -184,7 +184,7 @@ def test_a_worker_that_waits_for_its_database_says_so_from_the_start(system: Sys
                 return False
 
         wait_until(listens, timeout_s=90)
-        health.must_say("the database")
+        health.must_become_unready("the database")
         link.thaw()
         health.must_become_ready()
     finally:

@@ -1,4 +1,4 @@
-"""A message that failed once is tried again after seconds, as if it had come only now."""
+"""A message that failed once is retried after a delay, and handled like a new one."""
 
 from contextlib import closing
 
@@ -12,8 +12,8 @@ from tests.workflow_support.outsider import order_data
 from tests.workflow_support.system import System
 
 
-def test_an_order_that_is_tried_a_second_time_after_any_seconds_is_held(system: System) -> None:
-    """After 3, 6 or 9 s it came from another exchange of ours, and was quarantined for its routing key."""
+def test_retried_order_is_held_whatever_the_retry_delay(system: System) -> None:
+    """A delay of 3, 6 or 9 s ends in another internal exchange, which the routing key check must accept."""
     shop = system.a_shop()
     orders = {seconds: order_data() for seconds in range(1, 10)}
     bodies = []

@@ -1,4 +1,4 @@
-"""A pool grows and shrinks while work comes in: nothing is lost, nothing is done twice, all end well."""
+"""Worker pools scale up and down under load: nothing is lost or done twice, and all exit cleanly."""
 
 import sys
 import threading
@@ -27,7 +27,7 @@ class Pool:
         self.exit_codes: list[int] = []
 
     def grow(self, to: int) -> None:
-        """Start processes beside the one that the system has, until there are so many."""
+        """Start processes beside the system's own until the pool has this size."""
         self._added += [self._process(number) for number in range(2, to + 1)]
         for process in self._added:
             process.start()
@@ -37,7 +37,7 @@ class Pool:
             process.wait_until_ready()
 
     def shrink_to_the_newest(self) -> None:
-        """Tell all but the newest to stop, the oldest first: who remains has seen only a part."""
+        """Stop all but the newest process, oldest first, so the survivor has seen only part of the work."""
         *old, newest = [self._system.processes[self._name], *self._added]
         for process in old:
             self.exit_codes.append(process.stop())
@@ -63,7 +63,7 @@ class Pool:
 
 
 class Load:
-    """What is done over and over, in a thread of its own, until it is enough."""
+    """Repeats an action in a thread until it is stopped."""
 
     def __init__(self, act: Callable[[], None], *, pause_seconds: float) -> None:
         self._act = act
@@ -83,7 +83,7 @@ class Load:
             while not self._enough.is_set():
                 self._act()
                 self._enough.wait(self._pause_seconds)
-        except BaseException as error:  # noqa: BLE001 - told to the test, which has a thread of its own
+        except BaseException as error:  # noqa: BLE001 - reported by `stop`, in the test's thread
             self._failure = error
 
 
@@ -106,7 +106,7 @@ def pool_of(system: System, tmp_path: Path) -> Iterator[Callable[[str], Pool]]:
         yield make
 
 
-def test_pools_grow_to_four_and_shrink_to_one_while_work_comes_in(
+def test_scaling_pools_under_load_loses_and_duplicates_no_order(
     system: System, pool_of: Callable[[str], Pool]
 ) -> None:
     shop = system.a_shop("--funding", "announced")

@@ -107,7 +107,7 @@ def test_only_the_hash_of_a_links_token_is_sent_and_stored(system, shop):
     assert token_of(ask(shop.http, "s-1")) != token_of(response)
 
 
-def test_a_repeat_gets_the_same_link_and_nobody_else_does(system, api, shop):
+def test_repeated_request_gets_the_same_link_only_with_the_same_key(system, api, shop):
     key = fresh("link")
     first = ask(shop.http, "s-1", key)
     assert ask(shop.http, "s-1", key).json() == first.json()
@@ -143,14 +143,14 @@ def test_a_link_needs_a_key_of_scope_sellers(system, api, shop):
     problem(httpx.post(f"{api.url}/v1/seller-links", json={}, trust_env=False), 401)
 
 
-def test_the_pages_key_enrols_only_a_seller_with_a_link(shop):
+def test_page_key_enrols_only_a_seller_who_has_a_link(shop):
     seller = fresh("s")
     assert send(shop, enrolment(shop, seller)) == ("seller.rejected", "no_link")
     token_of(ask(shop.http, seller))
     assert send(shop, enrolment(shop, seller)) == ("seller.accepted", None)
 
 
-def test_the_pages_key_signs_no_other_type_and_none_of_the_shops_ids(system, api, shop):
+def test_page_key_is_refused_for_other_event_types_and_shop_ids(system, api, shop):
     token_of(ask(shop.http, "s-1"))
     of_the_page = {
         "seller.enrolled",
@@ -189,7 +189,7 @@ def test_a_links_expiry_applies_to_arrival_at_the_broker(system, shop):
     assert send(shop, late) == ("seller.rejected", "no_link")
 
 
-def test_a_disabled_page_can_do_nothing_and_enabling_it_again_revives_no_link(system, api):
+def test_disabling_the_page_revokes_its_key_and_permanently_invalidates_links(system, api):
     shop = a_shop_with_a_page(system, api)
     token_of(ask(shop.http, "s-1"))
     system.holdfast("shop", "page", "disable", shop.id)

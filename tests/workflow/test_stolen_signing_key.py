@@ -43,7 +43,7 @@ def _commands(shop_id, vhost):
 
 @pytest.mark.release
 @pytest.mark.timeout(600)
-def test_all_events_arrive_under_the_new_key_alone(system, test_servers, tmp_path, caplog):
+def test_all_events_are_redelivered_signed_only_with_the_new_key(system, test_servers, tmp_path, caplog):
     def run(command):
         line, _, output = command.partition(" > ")
         program, *arguments = shlex.split(line)

@@ -1,4 +1,4 @@
-"""A dispute that is sent in time finds the money held, whatever keeps it from its queue or its handler."""
+"""A dispute that is sent in time prevents the release, even if it is delayed on the way to its handler."""
 
 from contextlib import closing
 from dataclasses import replace
@@ -22,7 +22,7 @@ def two_held_orders(system):
     return shop, *orders, datetime.fromisoformat(shop.wait_for_event("order.held").data["release_at"])
 
 
-def only_this_one_is_released(shop, kept):
+def assert_only_undisputed_order_released(shop, kept):
     shop.wait_for_event("dispute.accepted")
     shop.wait_for_event("hold.frozen")
     shop.wait_for_event("hold.released", order_id=kept["order_id"])
@@ -48,7 +48,7 @@ def test_a_suspended_shops_dispute_freezes_the_hold(system):
 
 @pytest.mark.matrix(keep=1)
 @pytest.mark.parametrize("missing", ["queue", "binding"])
-def test_an_unrouted_dispute_blocks_its_order_and_is_published_again(system, missing):
+def test_unroutable_dispute_blocks_the_release_and_is_republished(system, missing):
     shop, disputed, kept, release_at = two_held_orders(system)
     try:
         with closing(pika.BlockingConnection(pika.URLParameters(system.broker_url))) as connection:
@@ -66,7 +66,7 @@ def test_an_unrouted_dispute_blocks_its_order_and_is_published_again(system, mis
             shop.wait_for_event("hold.released", order_id=kept["order_id"])
     finally:
         system.holdfast("topology", "apply")
-    only_this_one_is_released(shop, kept)
+    assert_only_undisputed_order_released(shop, kept)
     states = "SELECT reason, state FROM recorded_messages WHERE sender = %s"
     wait_until(
         lambda: sql(system, states, f"shops/{shop.id}") == [("unrouted", "replayed")], what="it is closed"

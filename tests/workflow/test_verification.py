@@ -15,7 +15,7 @@ pytestmark = pytest.mark.release
 VERDICT = "seller.verification_changed"
 
 
-def test_a_seller_is_paid_only_between_two_verdicts(system, tmp_path):
+def test_seller_can_withdraw_only_while_verified(system, tmp_path):
     with ExitStack() as leaving:
         shop = Shop(system, tmp_path, leaving)
         system.holdfast("shop", "add", shop.id, "--verification", "required")

@@ -1,4 +1,4 @@
-"""On real services: a withdrawal waits in a delay lane, two operators decide, and a flood holds up nobody."""
+"""On real services: a withdrawal's cooling-off, approval by two operators, and floods of password checks."""
 
 import statistics
 import time
@@ -23,7 +23,7 @@ THREADS = 2
 
 
 def length_of_a_flood(seconds: float) -> int:
-    """Return how many checks take so long here; each costs what a wrong password costs."""
+    """Return how many password checks last as long as a flood should on this machine."""
     defaults = {
         name: Settings.model_fields[f"argon2_{name}"].default for name in ("iterations", "parallelism")
     }
@@ -35,7 +35,7 @@ def length_of_a_flood(seconds: float) -> int:
 
 
 def a_seller(system: System, shop: Shop, amount: int = 10_000) -> str:
-    """Enrol a seller to whom so much was released."""
+    """Enrol a seller with an available balance."""
     seller = fresh("s")
     order = order_data(splits={seller: amount})
     # Before the order: a seller for whom money is held already would have to cool off.
@@ -62,7 +62,7 @@ def long_cooling_off(system: System) -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("long_cooling_off")
-def test_a_new_destination_cools_off_in_the_broker_and_then_pays_by_itself(system: System) -> None:
+def test_withdrawal_to_a_new_account_is_paid_automatically_after_cooling_off(system: System) -> None:
     shop = system.a_shop("--funding", "announced")
     seller = a_seller(system, shop)
     shop.wait_for_event("seller.accepted", event_id=shop.enrols(seller, destination_id="d-2"))
@@ -78,13 +78,13 @@ def test_a_new_destination_cools_off_in_the_broker_and_then_pays_by_itself(syste
     assert system.accepted_by_bank(settled.data["end_to_end_id"]) == 1
 
 
-def test_over_a_limit_two_operators_decide_and_the_relay_does_the_rest(system: System) -> None:
+def test_withdrawal_over_the_limit_is_paid_after_two_operators_approve(system: System) -> None:
     shop = system.a_shop("--funding", "announced")
     seller = a_seller(system, shop)
     system.holdfast("shop", "limits", shop.id, "--currency", "CNY", "--per-day", "5000")
     approved, rejected = (shop.withdraws(seller, amount) for amount in (5_001, 4_999))
     shop.wait_for_event("withdrawal.pending", withdrawal_id=approved, reason="over_limit")
-    # Below it, and not touched by the one that waits for people.
+    # This one is below the limit, and the one in review does not delay it.
     shop.wait_for_event("payout.settled", withdrawal_id=rejected)
     for name in ("ada", "bob"):
         system.holdfast(
@@ -95,7 +95,7 @@ def test_over_a_limit_two_operators_decide_and_the_relay_does_the_rest(system: S
     assert system.balances(shop, seller)["paid_out"] == 10_000
 
 
-def test_a_flood_of_password_checks_does_not_hold_up_others(system: System) -> None:
+def test_flood_of_password_checks_does_not_delay_other_shops(system: System) -> None:
     """A seller of another shop is paid while the flood is still being checked."""
     flooding, other = (system.a_shop("--funding", "announced") for _ in range(2))
     seller = a_seller(system, other)

@@ -37,8 +37,8 @@ def port(tmp_path: Path) -> int:
 
 
 @pytest.fixture
-def behind(system: System, tmp_path: Path, port: int) -> Iterator[Process]:
-    """The only payment worker there is."""
+def worker_with_slow_clock(system: System, tmp_path: Path, port: int) -> Iterator[Process]:
+    """Replace the system's only payment worker by one whose clock is ten minutes behind."""
     usual = system.processes["payment"]
     assert usual.stop() == 0
     environment = system.environment | {"HOLDFAST_METRICS_PORT": str(port)}
@@ -51,10 +51,10 @@ def behind(system: System, tmp_path: Path, port: int) -> Iterator[Process]:
     usual.wait_until_ready()
 
 
-def test_a_worker_ten_minutes_behind_takes_every_right_order_and_is_not_ready(
-    system: System, behind: Process, port: int
+def test_worker_with_a_slow_clock_accepts_valid_orders_but_reports_unready(
+    system: System, worker_with_slow_clock: Process, port: int
 ) -> None:
-    """It quarantined 20 of 20 as `stale_timestamp`, with everybody content."""
+    """By the worker's own clock, all 20 orders would be quarantined as `stale_timestamp`."""
     shop = system.a_shop()
     orders = [order_data() for _ in range(20)]
     for order in orders:
@@ -73,4 +73,4 @@ def test_a_worker_ten_minutes_behind_takes_every_right_order_and_is_not_ready(
     )
     metrics = httpx.get(f"http://127.0.0.1:{port}/metrics").text
     assert "holdfast_clock_agrees 0.0" in metrics
-    assert "clock_off" in behind.log
+    assert "clock_off" in worker_with_slow_clock.log
