@@ -12,8 +12,8 @@ from tests.workflow_support.outsider import Ed25519Key
 
 
 @dataclass(slots=True)
-class BankAtEdge:
-    """The simulated bank, as its own process and one for all sites; its key signs statement lines."""
+class ExternalBank:
+    """The simulated bank: one separate process for all sites. Its key signs statement entries."""
 
     folder: Path
     broker_url: str

@@ -11,14 +11,14 @@ from tests.workflow_support.system import Terminal
 ORDERS = 60
 
 
-class Place:
-    """A site on servers that a test breaks, and what became of its orders."""
+class FaultySite:
+    """A site whose servers a test breaks; sends orders and checks their outcome."""
 
     def __init__(self, site: Site) -> None:
         self.site = site
 
     def orders(self, count: int) -> list[str]:
-        """Publish so many orders, each confirmed by the broker; return their ids."""
+        """Publish `count` orders, each confirmed by the broker; return their ids."""
         orders = [order_data(splits={fresh("s"): 10_000}) for _ in range(count)]
         shop = self.site.shop
         shop.publish(*[shop.message(shop.event("order.paid", order)) for order in orders])
@@ -35,44 +35,48 @@ class Place:
             poll_seconds=0.1,
         )
 
-    def nothing_was_blamed_on_a_message(self) -> None:
+    def assert_no_message_failed(self) -> None:
         assert self.site.logged("message_failed") == [], "no attempt was burnt"
         assert self.site.value("SELECT count(*) FROM recorded_messages") == 0, "nothing was dead-lettered"
 
 
-def begin(place: Place, **settings: str) -> tuple[Child, list[str]]:
-    """Start the workers and have them at work; return the process, and what was ordered."""
-    child = place.site.start(**settings)
-    place.site.wait_until_ready()
-    orders = place.orders(ORDERS)
-    wait_until(lambda: place.held(orders) > 0, what="the work has begun", log=place.site.read_log)
+def start_under_load(faulty_site: FaultySite, **settings: str) -> tuple[Child, list[str]]:
+    """Start the workers and wait until they are processing orders; return the process and the order ids."""
+    child = faulty_site.site.start(**settings)
+    faulty_site.site.wait_until_ready()
+    orders = faulty_site.orders(ORDERS)
+    wait_until(lambda: faulty_site.held(orders) > 0, what="the work has begun", log=faulty_site.site.read_log)
     return child, orders
 
 
-def end(place: Place, child: Child, orders: list[str]) -> None:
-    """Everything that was ordered is held, and nobody was blamed."""
-    # Whoever looks from here must not look at a server that was left.
-    place.site.engine.dispose()
-    place.wait_until_held(orders)
-    place.nothing_was_blamed_on_a_message()
+def assert_recovered(faulty_site: FaultySite, child: Child, orders: list[str]) -> None:
+    """Assert that every order is held, no message has failed, and the process has resumed its work."""
+    # The test's own pooled connections may still point to the old primary.
+    faulty_site.site.engine.dispose()
+    faulty_site.wait_until_held(orders)
+    faulty_site.assert_no_message_failed()
     assert not child.ended.done(), "it waited, and did not die of it"
     wait_until(
-        lambda: len(place.site.logged("work_resumed")) == len(place.site.logged("work_suspended")),
+        lambda: (
+            len(faulty_site.site.logged("work_resumed")) == len(faulty_site.site.logged("work_suspended"))
+        ),
         what="the process works again",
-        log=place.site.read_log,
+        log=faulty_site.site.read_log,
     )
-    place.site.check_audit()
+    faulty_site.site.check_audit()
 
 
-def diagnose(place: Place) -> dict[str, dict[str, Any]]:
-    """Return what `holdfast doctor` says, by the name of the line."""
-    terminal = Terminal(place.site.environment | {"HOLDFAST_DATABASE_URL": place.site.database_url})
+def diagnose(faulty_site: FaultySite) -> dict[str, dict[str, Any]]:
+    """Return the checks of `holdfast doctor`, by name."""
+    terminal = Terminal(
+        faulty_site.site.environment | {"HOLDFAST_DATABASE_URL": faulty_site.site.database_url}
+    )
     try:
-        _, said = terminal.run(["doctor", "--json"])
+        _, output = terminal.run(["doctor", "--json"])
     finally:
         terminal.close()
-    return {check["name"]: check for check in json.loads(said)["checks"]}
+    return {check["name"]: check for check in json.loads(output)["checks"]}
 
 
-def causes(place: Place) -> set[str]:
-    return {str(line["cause"]) for line in place.site.logged("work_suspended")}
+def causes(faulty_site: FaultySite) -> set[str]:
+    return {str(line["cause"]) for line in faulty_site.site.logged("work_suspended")}

@@ -1,8 +1,8 @@
 """
 All crash scenarios, each from the first message to the expected final state.
 
-A scenario does not know where the process will die: it speaks and waits, as shops do. `begin` starts the
-process that is going to die; what a scenario does before that is the past that the place needs.
+A scenario does not know where the process will crash: it sends events and waits, as shops do. `begin` starts
+the process that will crash; anything before that call prepares the state that the failpoint needs.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -15,12 +15,12 @@ from tests.crash.card_scenarios import (
 )
 from tests.crash.crash_sites import DAY_SECONDS, LONG_DAY_SECONDS, Begin, Site
 from tests.crash.credit_scenarios import (
-    a_credit_of_nobody_goes_back,
     a_providers_settlement_funds_an_order,
     a_second_reference_funds_an_order,
-    a_small_shortage_is_the_shops,
     an_order_that_two_credits_pay_is_refunded,
+    an_unmatched_credit_is_returned,
     standing_rules_return_a_surplus_and_cancel_an_order,
+    the_shop_bears_a_small_shortage,
 )
 from tests.crash.message_scenarios import (
     a_platform_sends_queries,
@@ -31,13 +31,13 @@ from tests.crash.order_scenarios import (
     a_buyer_gets_the_money_back,
     a_timer_was_lost,
     an_order_is_held_funded_and_released,
-    the_bank_takes_a_credit_back,
-    what_was_committed_is_left_over,
+    the_bank_reverses_a_credit,
+    the_relay_publishes_a_dead_workers_outbox,
 )
 from tests.crash.webhook_scenarios import a_shop_gets_webhooks
 from tests.crash.withdrawal_scenarios import (
     a_passkey_is_replaced,
-    a_payout_comes_back,
+    a_payout_is_returned,
     a_schedule_runs,
     a_seller_is_verified,
     a_seller_withdraws,
@@ -47,9 +47,9 @@ from tests.crash.withdrawal_scenarios import (
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """`steps` are those all of whose places it visits; `others` the places outside of steps."""
+    """It visits every failpoint of the steps in `transactions`, and the failpoints `others` outside steps."""
 
-    tell: Callable[[Site, Begin], None]
+    play: Callable[[Site, Begin], None]
     transactions: tuple[str, ...]
     others: tuple[str, ...] = ()
     day_seconds: int = DAY_SECONDS
@@ -73,7 +73,7 @@ SCENARIOS = (
             "batch: acknowledged",
         ),
     ),
-    Scenario(what_was_committed_is_left_over, (), ("relay: leased",)),
+    Scenario(the_relay_publishes_a_dead_workers_outbox, (), ("relay: leased",)),
     Scenario(a_timer_was_lost, ("sweep",), day_seconds=LONG_DAY_SECONDS),
     Scenario(
         lost_messages_are_replayed,
@@ -99,12 +99,12 @@ SCENARIOS = (
         ),
     ),
     # Reporting is among the first things that a process does, so a slow machine needs a scenario with time.
-    # A bank is asked again only where its first answer was booked, so not beside the deaths of sending.
+    # A status query needs the bank's first answer booked, so it cannot share a run with crashes of sending.
     Scenario(a_withdrawal_has_cooled_off, ("resume_withdrawals", "report_disputes", "ask_transfer")),
     Scenario(a_schedule_runs, ("decide_runs",)),
     Scenario(a_seller_is_verified, ("receive_verdicts",)),
     Scenario(
-        a_payout_comes_back,
+        a_payout_is_returned,
         ("ask_for_returns", "read_returns", "book_returns", "book_lines"),
         ("returns: bank answered",),
     ),
@@ -116,15 +116,15 @@ SCENARIOS = (
     ),
     Scenario(a_buyer_gets_the_money_back, ("ask_refund",), day_seconds=LONG_DAY_SECONDS),
     Scenario(
-        a_credit_of_nobody_goes_back,
+        an_unmatched_credit_is_returned,
         ("send_credit_back", "book_credit_return"),
         ("credit return: before bank", "credit return: bank answered"),
     ),
-    Scenario(a_credit_of_nobody_goes_back, ("ask_credit_return",)),
+    Scenario(an_unmatched_credit_is_returned, ("ask_credit_return",)),
     Scenario(an_order_that_two_credits_pay_is_refunded, ("split_refund",), day_seconds=LONG_DAY_SECONDS),
     Scenario(a_second_reference_funds_an_order, ("match_other_references",)),
     # A shop bears what its fees can cover, and has some where money was released.
-    Scenario(a_small_shortage_is_the_shops, ("accept_shortages",)),
+    Scenario(the_shop_bears_a_small_shortage, ("accept_shortages",)),
     Scenario(standing_rules_return_a_surplus_and_cancel_an_order, ("return_due_credits", "expire_orders")),
     Scenario(a_providers_settlement_funds_an_order, ("apply_settlements",)),
     Scenario(
@@ -133,7 +133,7 @@ SCENARIOS = (
     ),
     Scenario(a_refund_completes_a_short_capture, ("rebook_orders",), day_seconds=LONG_DAY_SECONDS),
     Scenario(notices_freeze_one_seller_until_the_chargeback, ("receive_notices", "update_cases")),
-    Scenario(the_bank_takes_a_credit_back, ("settle_claims",)),
+    Scenario(the_bank_reverses_a_credit, ("settle_claims",)),
     Scenario(a_platform_sends_queries, ("answer_questions",)),
     Scenario(
         a_shop_gets_webhooks,
@@ -165,7 +165,7 @@ VARIANTS = (
 
 @dataclass(frozen=True, slots=True)
 class CrashCase:
-    """A scenario during which the process dies at each of some places."""
+    """One run of a scenario, in which the process crashes at each of `points`."""
 
     name: str
     scenario: Scenario
@@ -173,7 +173,7 @@ class CrashCase:
 
 
 def crash_cases_of(scenario: Scenario, places_of_a_step: Sequence[str]) -> Iterator[CrashCase]:
-    """Yield one for each place that every step has; the places outside of steps are spread over them."""
+    """Yield a case for each failpoint that all steps share, and spread the other failpoints over them."""
     for number, place in enumerate(places_of_a_step):
         points = {f"{name}: {place}" for name in scenario.transactions}
         points.update(scenario.others[number :: len(places_of_a_step)])

@@ -24,7 +24,7 @@ from infra.rabbitmq import declaring, topology
 from infra.rabbitmq.messages import dead_letter_queue
 from infra.rabbitmq.probes import PROBE_TYPE
 from ledger.accounts import SELLER_KINDS
-from tests.crash.bank_at_edge import BankAtEdge
+from tests.crash.bank_at_edge import ExternalBank
 from tests.workflow_support.books import balance, find_violations
 from tests.workflow_support.child_processes import TIMEOUT_SECONDS, Child, start_process, wait_until
 from tests.workflow_support.harness import ENCRYPTION_KEY, database_engine
@@ -40,10 +40,10 @@ DAY_SECONDS = 1
 # For what must happen while money is held: no machine is so slow that a period of such days ends by itself.
 LONG_DAY_SECONDS = 3_600
 FEE_BPS = 250
-RICH_SELLERS = 64
-RICHES = 100_000
+FUNDED_SELLERS = 64
+FUNDED_GROSS = 100_000
 NET = 9_750  # of 10,000, after the shop's fee
-RICH = RICHES * NET // 10_000
+FUNDED_NET = FUNDED_GROSS * NET // 10_000
 
 EVERYTHING = ("everything",)
 
@@ -76,7 +76,7 @@ class Site:
         broker_url: str,
         database_url: str,
         engine: Engine,
-        bank: BankAtEdge,
+        bank: ExternalBank,
         folder: Path,
         day_seconds: int,
         clock: SteppedClock | None,
@@ -104,7 +104,7 @@ class Site:
         self._starting_again = ThreadPoolExecutor(1, "start-again")
         self.shop = self._set_up()
         self._bank_line = Amqp(broker_url)
-        self._rich = (f"rich-{number}" for number in range(RICH_SELLERS))
+        self._funded_sellers = (f"rich-{number}" for number in range(FUNDED_SELLERS))
 
     def _set_up(self) -> Shop:
         declaring.apply(self.broker_url, self.day_seconds)
@@ -156,7 +156,10 @@ class Site:
         run: Sequence[str] = EVERYTHING,
         **settings: str,
     ) -> Child:
-        """Start the process, or a spoiled one (sabotages.py); settings as `sweep_seconds="3600"`."""
+        """
+        Start the process, optionally with a defect from sabotages.py; settings look like
+        `sweep_seconds="3600"`.
+        """
         self._ready.unlink(missing_ok=True)
         environment = self.environment | {f"HOLDFAST_{k.upper()}": value for k, value in settings.items()}
         if crash_at is not None:
@@ -166,9 +169,10 @@ class Site:
 
     def start_to_die(self, left: set[str], run: Sequence[str] = EVERYTHING) -> Future[None]:
         """
-        Let the process die at each of these places, in whatever order it comes to them; then it lives.
+        Crash and restart the process at each failpoint in `left`, in the order that it reaches them.
 
-        Each place is taken out of `left` when it has died there. One that is killed is not started again.
+        A failpoint is removed from `left` once the process has crashed there. A killed process is not
+        restarted.
         """
         return self._starting_again.submit(self._die_at_each, self.start(die_at=left, run=run), left, run)
 
@@ -210,34 +214,34 @@ class Site:
     # The outside.
 
     def reconnect(self) -> None:
-        """Let the outside connect to a broker that was away."""
+        """Reconnect the external clients after a broker outage."""
         self.shop.reconnect()
         self._bank_line = Amqp(self.broker_url)
 
-    def run(self, *words: str) -> None:
+    def run(self, *arguments: str) -> None:
         """Run an operator's command, which must succeed."""
         terminal = Terminal(self.environment | {"USER": "ada"})
         try:
-            exit_code, said = terminal.run(words)
+            exit_code, output = terminal.run(arguments)
         finally:
             terminal.close()
-        assert exit_code == 0, said
+        assert exit_code == 0, output
 
-    def a_rich_seller(self) -> str:
-        """Return a seller to whom `RICHES` was released, and who has not enrolled yet."""
-        return next(self._rich)
+    def a_funded_seller(self) -> str:
+        """Return a seller to whom `FUNDED_GROSS` was released, and who has not enrolled yet."""
+        return next(self._funded_sellers)
 
-    def makes_sellers_rich(self) -> None:
-        order = order_data(splits={f"rich-{number}": RICHES for number in range(RICH_SELLERS)})
+    def fund_sellers(self) -> None:
+        order = order_data(splits={f"rich-{number}": FUNDED_GROSS for number in range(FUNDED_SELLERS)})
         self.shop.send_event("order.paid", order)
         self.credits(order)
-        self.shop.wait_for_events(lambda event: event.type == "hold.released", RICH_SELLERS)
+        self.shop.wait_for_events(lambda event: event.type == "hold.released", FUNDED_SELLERS)
 
     def credits(self, order: Mapping[str, Any]) -> None:
         self.send_bank_events("bank.credited", order)
 
     def send_bank_events(self, type_: str, order: Mapping[str, Any], **more: Any) -> None:
-        """Publish a signed line of the bank's statement, twice: banks repeat themselves too."""
+        """Publish a signed statement entry twice, since banks send duplicates too."""
         data = {name: order[name] for name in ("bank_reference", "amount", "currency")}
         data |= {"booked_at": now(), "statement_line": fresh("line"), **more}
         self.send_bank_event(type_, data)
@@ -295,7 +299,7 @@ class Site:
             connection.execute(text(statement), values)
 
     def let_days_pass(self, days: int) -> None:
-        """Put the database's clock on; while no process works, or alarms would ring early to it."""
+        """Advance the database's clock. No process may be running, or its timers would fire early."""
         assert self._clock is not None, "this site goes with PostgreSQL's own clock"
         self._clock.step(days * self.day_seconds)
         # As if a relay had run meanwhile: an outage of that length would delay every release by a day.
@@ -305,7 +309,7 @@ class Site:
         )
 
     def balance(self, seller: str) -> dict[str, int]:
-        """Return what is the seller's, by account; the shop's side of the same postings is left out."""
+        """Return the seller's balances by account, without the shop's side of the same postings."""
         accounts = balance(self.engine, self.shop.id, seller)
         return {account: minor for account, minor in accounts.items() if account in SELLER_KINDS}
 
@@ -317,7 +321,7 @@ class Site:
         )
 
     def wait_until_idle(self) -> None:
-        """Wait until nothing is on its way, then check every promise there is."""
+        """Wait until no work is in flight, then check every invariant."""
         queues = [
             *topology.WORK_QUEUES,
             *map(dead_letter_queue, topology.WORK_QUEUES),
@@ -333,7 +337,7 @@ class Site:
             return not left
 
         wait_until(empty, what="queues are empty", log=lambda: f"{left}\n{self.read_log()}")
-        self._hear_everything()
+        self._assert_all_events_delivered()
         self.check_audit()
 
     def check_audit(self) -> None:
@@ -342,8 +346,8 @@ class Site:
         assert [finding for finding in broken if not self.excused.issuperset(finding.examples)] == []
         assert find_violations(self.engine) == {}
 
-    def _hear_everything(self) -> None:
-        """Every event was delivered at least once under its id, and nothing that is not in the books."""
+    def _assert_all_events_delivered(self) -> None:
+        """Assert that the shop has received every stored event at least once, and no other."""
 
         def ids() -> set[str]:
             return {
@@ -351,12 +355,12 @@ class Site:
                 for row in self.rows("SELECT event_id FROM events WHERE shop_id = :shop", shop=self.shop.id)
             }
 
-        def all_heard() -> bool:
+        def has_received_all() -> bool:
             while self.shop.listen():
                 pass
             return ids() <= {event.id for event in self.shop.received}
 
-        wait_until(all_heard, what="the shop heard every event")
+        wait_until(has_received_all, what="the shop heard every event")
         assert {event.id for event in self.shop.received} <= ids()
 
     def left_in(self, queue: str) -> int:
@@ -394,12 +398,12 @@ def open_site(
     *,
     broker_url: str,
     database_url: str,
-    bank: BankAtEdge,
+    bank: ExternalBank,
     folder: Path,
     sellers: bool = True,
     day_seconds: int = DAY_SECONDS,
 ) -> Iterator[Site]:
-    """Set up a site; some sellers have money that they can withdraw, unless days are too long to wait for."""
+    """Set up a site and fund some sellers, unless its protection days are too long to wait for."""
     folder.mkdir()
     with ExitStack() as leaving:
         clock = None
@@ -419,7 +423,7 @@ def open_site(
         leaving.callback(site.close)
         if sellers and clock is None:
             site.start()
-            site.makes_sellers_rich()
+            site.fund_sellers()
             site.kill()
         yield site
 

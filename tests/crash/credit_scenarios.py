@@ -11,23 +11,23 @@ from tests.workflow_support.outsider import fresh, now, order_data
 _TWO = ("--why", "the payer wrote", "--operator", "ada", "--second-operator", "grace")
 
 
-def a_credit_of_nobody_goes_back(site: Site, begin: Begin) -> None:
-    """To whoever paid it, once, though the bank takes its time."""
-    nobodys = order_data(splits={fresh("s"): 10_000})
-    site.bank.behaves("late", f"return {nobodys['bank_reference']}")
+def an_unmatched_credit_is_returned(site: Site, begin: Begin) -> None:
+    """The credit is returned to its payer exactly once, although the bank settles late."""
+    unmatched = order_data(splits={fresh("s"): 10_000})
+    site.bank.behaves("late", f"return {unmatched['bank_reference']}")
     site.start()
-    [line] = _credited(site, nobodys, 10_000)
+    [line] = _credited(site, unmatched, 10_000)
     site.wait_for_empty_outbox()
     site.kill()
     begin()
     _decide(site, "return", "sim", line)
     _wait_for_returns(site, [line])
     site.wait_until_idle()
-    _went_back_once(site, [line])
+    _assert_returned_once(site, [line])
 
 
 def an_order_that_two_credits_pay_is_refunded(site: Site, begin: Begin) -> None:
-    """Each credit goes back by itself, and the refund is settled when both are there."""
+    """Each credit is returned by its own transfer, and the refund is settled when both are."""
     shop = site.shop
     seller = fresh("s")
     order = order_data(splits={seller: 10_000})
@@ -49,7 +49,7 @@ def an_order_that_two_credits_pay_is_refunded(site: Site, begin: Begin) -> None:
     shop.wait_for_event("refund.settled", refund_id=refund["refund_id"])
     site.wait_until_idle()
     assert site.balance(seller) == {}
-    _went_back_once(site, lines)
+    _assert_returned_once(site, lines)
 
 
 def a_second_reference_funds_an_order(site: Site, begin: Begin) -> None:
@@ -69,8 +69,8 @@ def a_second_reference_funds_an_order(site: Site, begin: Begin) -> None:
     assert site.value(funded, **order) == 10_000
 
 
-def a_small_shortage_is_the_shops(site: Site, begin: Begin) -> None:
-    """Accepted by itself within the shop's tolerance, and borne once."""
+def the_shop_bears_a_small_shortage(site: Site, begin: Begin) -> None:
+    """A shortage within the shop's tolerance is accepted automatically, and booked once."""
     shop = site.shop
     seller = fresh("s")
     order = order_data(splits={seller: 10_000})
@@ -108,7 +108,7 @@ def standing_rules_return_a_surplus_and_cancel_an_order(site: Site, begin: Begin
     assert shop.wait_for_event("order.closed", order_id=unpaid["order_id"]).data["expired"]
     _wait_for_returns(site, lines)
     site.wait_until_idle()
-    _went_back_once(site, lines)
+    _assert_returned_once(site, lines)
     off = ("--no-accept-overpayments", "--return-after-days=0", "--unpaid-days=0")
     site.run("shop", "add", shop.id, *off, "--operator", "ada")
 
@@ -151,7 +151,7 @@ def a_providers_settlement_funds_an_order(site: Site, begin: Begin) -> None:
 
 
 def _credited(site: Site, order: dict[str, Any], *amounts: int) -> list[str]:
-    """Let the bank credit an order's reference, and return the lines once they are in the books."""
+    """Have the bank credit an order's reference; return the statement entries once they are booked."""
     lines = [fresh("line") for _ in amounts]
     for line, amount in zip(lines, amounts, strict=True):
         site.send_bank_events("bank.credited", order | {"amount": amount}, statement_line=line)
@@ -169,8 +169,8 @@ def _credited(site: Site, order: dict[str, Any], *amounts: int) -> list[str]:
     return lines
 
 
-def _decide(site: Site, *words: str) -> None:
-    site.run("suspense", *words, *_TWO)
+def _decide(site: Site, *arguments: str) -> None:
+    site.run("suspense", *arguments, *_TWO)
 
 
 def _returns(site: Site, lines: list[str]) -> list[Any]:
@@ -191,7 +191,7 @@ def _wait_for_returns(site: Site, lines: list[str]) -> None:
     )
 
 
-def _went_back_once(site: Site, lines: list[str]) -> None:
+def _assert_returned_once(site: Site, lines: list[str]) -> None:
     returns = _returns(site, lines)
     assert [row.state for row in returns] == ["settled"] * len(lines)
     for row in returns:

@@ -5,17 +5,17 @@ from typing import Any
 from sqlalchemy import text
 
 from infra.rabbitmq.topology import WORK_QUEUES
-from tests.crash.crash_sites import NET, RICH, Begin, Site, random_bytes_text
-from tests.crash.outcomes import heard, paid_once
+from tests.crash.crash_sites import FUNDED_NET, NET, Begin, Site, random_bytes_text
+from tests.crash.outcomes import assert_paid_once, received_events
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import Ed25519Key, Message, fresh, order_data, signed
 from workers.recovery.replay.store import ask_for_replay
 
 
 def lost_messages_are_replayed(site: Site, begin: Begin) -> None:
-    """No row tells of it and no queue holds it; the stream does, and whoever reads it dies."""
+    """The messages are in no table or queue, only in the replay stream, whose reader crashes."""
     shop = site.shop
-    seller = site.a_rich_seller()
+    seller = site.a_funded_seller()
     other = fresh("s")
     destination = fresh("d")
     enrolled = shop.enrols(seller, destination_id=destination)
@@ -40,27 +40,27 @@ def lost_messages_are_replayed(site: Site, begin: Begin) -> None:
     )
     site.wait_until_idle()
     assert site.balance(other) == {"available": NET}
-    assert site.balance(seller) == {"available": RICH - 4_000}
-    paid_once(site, withdrawal, settled)
+    assert site.balance(seller) == {"available": FUNDED_NET - 4_000}
+    assert_paid_once(site, withdrawal, settled)
 
 
 def a_platform_sends_queries(site: Site, begin: Begin) -> None:
-    """Asked twice while nobody answers: told once, under one id, what is there."""
+    """A balance query that is sent twice gets one answer, under one id, with the right balance."""
     begin()
-    seller = site.a_rich_seller()
+    seller = site.a_funded_seller()
     message = site.shop.message(
         site.shop.event("balance.requested", {"request_id": fresh("q"), "seller_id": seller})
     )
     site.shop.publish(message, message)
     emitted = site.shop.wait_for_event("balance.reported", event_id=message.headers["webhook-id"])
     site.wait_until_idle()
-    assert [balance["available"] for balance in emitted.data["balances"]] == [RICH]
-    answers = heard(site, "balance.reported", event_id=emitted.data["event_id"])
+    assert [balance["available"] for balance in emitted.data["balances"]] == [FUNDED_NET]
+    answers = received_events(site, "balance.reported", event_id=emitted.data["event_id"])
     assert {event.id for event in answers} == {emitted.id}
 
 
 def unauthenticated_and_malformed_messages(site: Site, begin: Begin) -> None:
-    """A forged order, one of a type that nobody knows and a poisoned command: each kept exactly once."""
+    """A forged order, an event of an unknown type and a poison command are each recorded exactly once."""
     begin()
     shop = site.shop
     order = order_data()

@@ -11,7 +11,7 @@ STEP = CHECKOUT / "accounting" / "journal" / "unit_of_work.py"
 
 @dataclass(slots=True)
 class NamedPoints:
-    """What the code names: steps, the places in every step, and places outside of steps."""
+    """The names in the source: steps, the failpoints of every step, and those outside steps."""
 
     steps: list[str] = field(default_factory=list)
     places_of_a_step: list[str] = field(default_factory=list)
@@ -51,7 +51,7 @@ def _is_failpoint(call: ast.Call) -> bool:
 
 
 def _begins_step(call: ast.Call) -> bool:
-    """`transactions.run()`, or `.begin()` of anything but an engine or a connection."""
+    """Whether this calls `transactions.run()`, or `.begin()` of anything but an engine or a connection."""
     if ast.unparse(call.func).endswith("transactions.run"):
         return True
     if not (isinstance(call.func, ast.Attribute) and call.func.attr == "begin"):

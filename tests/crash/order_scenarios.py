@@ -5,13 +5,13 @@ from typing import Any
 from infra.failpoints import CRASH_EXIT_CODE
 from infra.rabbitmq.delay_lanes import period_lanes
 from tests.crash.crash_sites import NET, Begin, Site
-from tests.crash.outcomes import heard
+from tests.crash.outcomes import received_events
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import fresh, order_data
 
 
 def an_order_is_held_funded_and_released(site: Site, begin: Begin) -> None:
-    """Said twice, said differently, paid before it was announced: held once and released once."""
+    """Each order is held and released once, despite duplicates, a conflict and an early credit."""
     begin()
     shop = site.shop
     seller = fresh("s")
@@ -39,11 +39,11 @@ def an_order_is_held_funded_and_released(site: Site, begin: Begin) -> None:
     assert site.balance(seller) == {"available": 2 * NET}
     assert site.value("SELECT count(*) FROM holds WHERE seller_id = :seller", seller=seller) == 2
     for order in (first, second):
-        answers = heard(site, "order.held", order_id=order["order_id"])
+        answers = received_events(site, "order.held", order_id=order["order_id"])
         assert len({event.id for event in answers}) == 1, "one answer, however often it is told"
 
 
-def what_was_committed_is_left_over(site: Site, begin: Begin) -> None:
+def the_relay_publishes_a_dead_workers_outbox(site: Site, begin: Begin) -> None:
     """A process died after its commit, before it published anything; now its successor dies too."""
     dead = site.start(crash_at="receive_orders: committed")
     seller = fresh("s")
@@ -66,7 +66,7 @@ def what_was_committed_is_left_over(site: Site, begin: Begin) -> None:
 
 
 def a_timer_was_lost(site: Site, begin: Begin) -> None:
-    """The broker lost the delayed message; the row is still there, and the sweep reads rows."""
+    """The broker lost the delayed message; the overdue scan still finds the hold in the database."""
     site.start(sweep_seconds="3600")
     seller = fresh("s")
     order = order_data(splits={seller: 10_000})
@@ -81,7 +81,7 @@ def a_timer_was_lost(site: Site, begin: Begin) -> None:
     assert site.value(
         "SELECT release_at < clock_timestamp() FROM holds WHERE order_id = :order", order=order["order_id"]
     )
-    assert heard(site, "hold.released", order_id=order["order_id"]) == []
+    assert received_events(site, "hold.released", order_id=order["order_id"]) == []
     begin()
     site.shop.wait_for_event("hold.released", order_id=order["order_id"])
     site.wait_until_idle()
@@ -131,8 +131,8 @@ def a_buyer_gets_the_money_back(site: Site, begin: Begin) -> None:
         assert site.bank.journal(row.end_to_end_id, "transfer_accepted") == 1
 
 
-def the_bank_takes_a_credit_back(site: Site, begin: Begin) -> None:
-    """All of one, a part of another: what was released by then is claimed from the seller, once."""
+def the_bank_reverses_a_credit(site: Site, begin: Begin) -> None:
+    """One credit is reversed in full and one in part; released money is clawed back from the seller once."""
     site.start()
     shop = site.shop
     seller = fresh("s")

@@ -6,8 +6,8 @@ from tests.crash.crash_sites import Site
 from tests.workflow_support.outsider import Received
 
 
-def paid_once(site: Site, withdrawal: str, settled: Received) -> None:
-    """One instruction for the withdrawal, and the bank made it once."""
+def assert_paid_once(site: Site, withdrawal: str, settled: Received) -> None:
+    """Assert that the withdrawal has one transfer, which the bank has made once."""
     transfers = site.rows(
         "SELECT t.end_to_end_id FROM transfers AS t JOIN withdrawals AS w USING (payout_id)"
         " WHERE w.withdrawal_id = :withdrawal",
@@ -17,7 +17,7 @@ def paid_once(site: Site, withdrawal: str, settled: Received) -> None:
     assert site.bank.journal(settled.data["end_to_end_id"], "transfer_accepted") == 1
 
 
-def heard(site: Site, type_: str, **data: Any) -> list[Received]:
+def received_events(site: Site, type_: str, **data: Any) -> list[Received]:
     site.shop.count_received(type_)
     return [
         event

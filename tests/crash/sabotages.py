@@ -17,18 +17,18 @@ TIMEOUT_SECONDS = 20.0
 
 
 def acknowledge_before_commit() -> None:
-    """The broker forgets a message before its work is done; for a process that is only born to die."""
+    """Acknowledge each message before handling it. Never undone, so only for a process that will crash."""
     attempt = BatchRunner._attempt
     flush = Session._flush
     flushed = threading.Event()
 
-    def flush_and_tell(session: Session, *, patient: bool = True) -> None:
+    def flush_and_signal(session: Session, *, patient: bool = True) -> None:
         flush(session, patient=patient)
-        tell_when_sent(session)
+        signal_when_sent(session)
 
-    def tell_when_sent(session: Session) -> None:
+    def signal_when_sent(session: Session) -> None:
         if session._connection._get_write_buffer_size():
-            session._loop.call_later(0.01, lambda: tell_when_sent(session))
+            session._loop.call_later(0.01, lambda: signal_when_sent(session))
         else:
             flushed.set()
 
@@ -43,12 +43,12 @@ def acknowledge_before_commit() -> None:
 
         return attempt(runner, handle_late, batch, positions, patient=patient)
 
-    Session._flush = flush_and_tell  # type: ignore[method-assign]  # that is the sabotage
+    Session._flush = flush_and_signal  # type: ignore[method-assign]  # that is the sabotage
     BatchRunner._attempt = attempt_late  # type: ignore[method-assign]  # that is the sabotage
 
 
 class CarelessPublisher(Publisher):
-    """Takes everything that it has sent for delivered."""
+    """Reports every message as confirmed, whatever the broker answers."""
 
     def publish(
         self, messages: Sequence[Outgoing], *, timeout_s: float = 10.0, counted: bool = True
@@ -59,7 +59,7 @@ class CarelessPublisher(Publisher):
 
 @contextmanager
 def without_row_locks(engine: Engine, table: str) -> Iterator[None]:
-    """Every statement of this engine that locks rows of a table only reads them."""
+    """Remove the locking clause from this engine's statements that read the table."""
 
     def rewrite(
         _connection: Any, _cursor: Any, statement: str, parameters: Any, *_rest: Any

@@ -13,8 +13,8 @@ import psycopg
 import pytest
 
 from infra.postgres.migrate import migrate
-from tests.crash.bank_at_edge import BankAtEdge
-from tests.crash.crash_places import Place, begin, causes, diagnose, end
+from tests.crash.bank_at_edge import ExternalBank
+from tests.crash.crash_places import FaultySite, assert_recovered, causes, diagnose, start_under_load
 from tests.crash.crash_sites import open_site
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import fresh
@@ -29,7 +29,7 @@ pytestmark = [pytest.mark.release, pytest.mark.timeout(600)]
 
 
 class SmallDisk:
-    """A file system of one database; where nobody may mount one, its server says that it is full."""
+    """A file system for one database. Without the right to mount one, the server fakes the error."""
 
     def __init__(self, server: Member) -> None:
         # PostgreSQL asks access(2), so each folder above has to be open to the server's user.
@@ -106,14 +106,14 @@ def disk(server: Member) -> Iterator[SmallDisk]:
     disk.close()
 
 
-def test_a_disk_that_is_full_for_a_while_costs_no_order(
+def test_no_order_is_lost_while_the_database_disk_is_full(
     server: Member, disk: SmallDisk, make_vhost: Callable[[], str], tmp_path: Path
 ) -> None:
     name = fresh("holdfast").replace("-", "_")
     disk.create_database(name)
     migrate(server.url(name))
-    # Nothing is paid out here, and the bank is away.
-    bank = BankAtEdge(tmp_path, "", url="http://127.0.0.1:9")
+    # Nothing is paid out here, and the bank is unavailable.
+    bank = ExternalBank(tmp_path, "", url="http://127.0.0.1:9")
     with open_site(
         broker_url=make_vhost(),
         database_url=server.url(name),
@@ -121,17 +121,17 @@ def test_a_disk_that_is_full_for_a_while_costs_no_order(
         folder=tmp_path / "site",
         sellers=False,
     ) as site:
-        place = Place(site)
-        child, before = begin(place)
+        faulty_site = FaultySite(site)
+        child, before = start_under_load(faulty_site)
         with disk.full(name):
-            during = place.orders(ORDERS)
-            wait_until(lambda: _is_full(place), what="the disk is full", log=site.read_log)
-            found: dict[str, Any] = diagnose(place)["writes"]
+            during = faulty_site.orders(ORDERS)
+            wait_until(lambda: _is_full(faulty_site), what="the disk is full", log=site.read_log)
+            found: dict[str, Any] = diagnose(faulty_site)["writes"]
             assert not found["ok"]
             assert "No space left on device" in found["detail"]
-        after = place.orders(10)
-        end(place, child, [*before, *during, *after])
+        after = faulty_site.orders(10)
+        assert_recovered(faulty_site, child, [*before, *during, *after])
 
 
-def _is_full(place: Place) -> bool:
-    return any(cause.startswith("53100") for cause in causes(place))
+def _is_full(faulty_site: FaultySite) -> bool:
+    return any(cause.startswith("53100") for cause in causes(faulty_site))

@@ -159,7 +159,7 @@ def back_up(bank):
 
 @pytest.mark.parametrize("loses_done", [False, True], ids=["", "and the folder done is lost"])
 @pytest.mark.parametrize("step", STEPS[:-1])
-def test_added_statement_is_booked_once_after_a_restore_to_before_a_step(story, step, loses_done):
+def test_added_statement_is_booked_once_after_a_restore_to_any_step(story, step, loses_done):
     position = STEPS.index(step)
     story.take(STEPS[:position])
     restore = back_up(story.bank)
@@ -177,7 +177,7 @@ def test_added_statement_is_booked_once_after_a_restore_to_before_a_step(story, 
     assert story.lines() == published
 
 
-def test_restore_to_before_the_rows_were_deleted_books_nothing_more(story):
+def test_restoring_a_processed_files_deleted_rows_books_nothing_twice(story):
     story.take(STEPS[:-1])
     restore = back_up(story.bank)
     story.delete()

@@ -70,7 +70,7 @@ def check_outcome(system, shop, answers, *, orders):
 
 @pytest.mark.matrix(keep=1)
 @pytest.mark.parametrize("point", POINTS)
-def test_a_request_that_is_repeated_after_a_crash_takes_effect_once(system, api, point):
+def test_request_repeated_after_a_crash_takes_effect_once(system, api, point):
     shop, _ = an_http_shop(system, api)
     order = shop.order()
     answers = []
@@ -86,13 +86,13 @@ def test_a_request_that_is_repeated_after_a_crash_takes_effect_once(system, api,
 
 
 @pytest.mark.release
-def test_kills_under_load_lose_and_double_nothing(system, api):
+def test_killing_the_api_under_load_loses_and_duplicates_no_request(system, api):
     shop, _ = an_http_shop(system, api)
     answers = []
     interrupted = []
     is_over = []
 
-    def insist(type_, data):
+    def retry_until_answered(type_, data):
         key = fresh("e")
         deadline = time.monotonic() + TIMEOUT_SECONDS
         while time.monotonic() < deadline:
@@ -105,8 +105,8 @@ def test_kills_under_load_lose_and_double_nothing(system, api):
     def trade():
         while not is_over:
             order = shop.order()
-            answers.append(insist("order.paid", order))
-            answers.append(insist("refund.requested", a_refund(order)))
+            answers.append(retry_until_answered("order.paid", order))
+            answers.append(retry_until_answered("refund.requested", a_refund(order)))
 
     with ThreadPoolExecutor(8) as pool:
         callers = [pool.submit(trade) for _ in range(8)]

@@ -1,10 +1,10 @@
 """
 Kill and restart the process at every failpoint: nothing is lost or done twice.
 
-The places are read from the code: a new step has its deaths at once, and a test fails until a scenario visits
-it. Each scenario is told for each of the places that every step has, and the process dies there in every
-step on the way. CI has the runs with a death after a commit or outside of steps; `make test-long` has the
-others. Several sites work side by side, because much of the time is waiting for protection periods.
+The failpoints are read from the source, so a test fails until a scenario visits each new step. A scenario
+runs once for each failpoint that all steps share, and the process crashes there in every step on the way. CI
+has the runs that crash after a commit or outside steps; `make test-long` has the others. Several sites run in
+parallel, because much of the time is spent waiting for protection periods.
 """
 
 import threading
@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-from tests.crash.bank_at_edge import BankAtEdge
+from tests.crash.bank_at_edge import ExternalBank
 from tests.crash.crash_scenarios import (
     SCENARIOS,
     VARIANTS,
@@ -31,14 +31,14 @@ from tests.crash.crash_sites import Site, open_site
 from tests.crash.named_points import read_named_points
 
 SITES = 4
-# After so long a place that is left gets another telling.
+# The scenario is played again if a failpoint is not reached within this time.
 BY_ITSELF_SECONDS = 10
 POINTS = read_named_points()
 PAIRED = [case for scenario in SCENARIOS for case in paired_cases_of(scenario, POINTS.places_of_a_step)]
 SEPARATE = [case for scenario in SCENARIOS for case in crash_cases_of(scenario, POINTS.places_of_a_step)]
 CRASH_CASES = {case.name: case for case in (*PAIRED, *SEPARATE)}
 CRASH_CASES |= {
-    f"{variant.tell.__name__}: {case.name}": case
+    f"{variant.play.__name__}: {case.name}": case
     for variant in VARIANTS
     for case in crash_cases_of(variant, POINTS.places_of_a_step)
 }
@@ -49,7 +49,7 @@ IN_CI = [case for case in PAIRED if not case.points.isdisjoint(POINTS.others)]
 IN_CI += [case for case in SEPARATE if case.points & COMMITTED.difference(*(run.points for run in IN_CI))]
 
 
-def test_every_step_and_every_point_has_a_name_of_its_own() -> None:
+def test_every_step_and_failpoint_has_a_unique_literal_name() -> None:
     assert POINTS.nameless == [], "begin() and failpoint() need a literal name, or no test can find the place"
     assert sorted(POINTS.steps) == sorted(set(POINTS.steps))
     assert sorted(POINTS.others) == sorted(set(POINTS.others))
@@ -57,11 +57,11 @@ def test_every_step_and_every_point_has_a_name_of_its_own() -> None:
 
 
 @pytest.mark.parametrize("cases", [PAIRED, SEPARATE], ids=["paired", "separate"])
-def test_every_point_of_the_code_is_visited_once_and_no_point_is_imagined(cases) -> None:
+def test_crash_cases_cover_each_failpoint_in_the_source_exactly_once(cases) -> None:
     assert Counter(point for case in cases for point in case.points) == Counter(POINTS.all)
 
 
-def test_ci_has_a_death_after_every_commit_outside_of_steps_and_at_every_place_of_some_steps() -> None:
+def test_ci_crashes_after_every_commit_and_at_every_failpoint_outside_steps() -> None:
     points = {point for case in IN_CI for point in case.points}
     assert points >= COMMITTED | set(POINTS.others)
     for step in ("release_hold", "send_transfer"):
@@ -77,7 +77,7 @@ class Sites:
         self._free: defaultdict[int, SimpleQueue[Site]] = defaultdict(SimpleQueue)
 
     def crash(self, crash_case: CrashCase) -> None:
-        """Let the process die at each of the tale's places while its scenario is told."""
+        """Play the case's scenario until the process has crashed at each of its failpoints."""
         free = self._free[crash_case.scenario.day_seconds]
         try:
             site = free.get_nowait()
@@ -85,27 +85,27 @@ class Sites:
             site = self._open_one(crash_case.scenario.day_seconds)
         left = set(crash_case.points)
         while left:
-            _tell_once(site, crash_case.scenario, left)
+            _play_once(site, crash_case.scenario, left)
         free.put(site)
 
 
-def _tell_once(site: Site, scenario: Scenario, left: set[str]) -> None:
+def _play_once(site: Site, scenario: Scenario, left: set[str]) -> None:
     """
-    Tell a scenario and take the places of its deaths out of `left`; one at least, or it fails.
+    Play a scenario and remove the failpoints that it reached from `left`; fail if it reached none.
 
-    A death in one thread can end another between two places, and the work then goes a way that leads past
-    the second: a transfer that is settled when it is sent again is never asked for. Such a place is left.
+    A crash in one thread can interrupt another between two failpoints, and the recovery may then bypass the
+    second: a transfer that is settled when it is resent is never queried. Such a failpoint stays in `left`.
     """
     before = len(left)
     dying: list[Future[None]] = []
     unchecked: set[str] = set()
     try:
-        scenario.tell(site, lambda *run: dying.append(site.start_to_die(left, *run)))
+        scenario.play(site, lambda *run: dying.append(site.start_to_die(left, *run)))
         [died] = dying
         if not died.done():
-            # To some places it comes by itself, however little there is to do.
+            # Even an idle process reaches some failpoints.
             wait(dying, timeout=BY_ITSELF_SECONDS if len(left) < before else None)
-            # A death during the last look does not count: nobody would see what comes of it.
+            # A crash during the final check does not count, because nothing would verify its outcome.
             unchecked = set(left)
             site.wait_until_idle()
     finally:
@@ -126,7 +126,7 @@ def runs(
     migrated_template: str,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Iterator[Mapping[str, Future[None]]]:
-    """Tell all that were asked for; each test says how its own has ended."""
+    """Run all selected crash cases in parallel; each test then reports the result of its own."""
     folder = tmp_path_factory.mktemp("crash")
     asked = [
         item.callspec.params["name"]
@@ -134,14 +134,14 @@ def runs(
         if isinstance(item, pytest.Function) and item.path == request.path and "runs" in item.fixturenames
     ]
     with ExitStack() as leaving:
-        bank = BankAtEdge(folder, make_vhost())
+        bank = ExternalBank(folder, make_vhost())
         leaving.callback(bank.stop)
         bank.start()
 
         one_at_a_time = threading.Lock()
 
         def open_one(day_seconds: int) -> Site:
-            # Neither a template database nor the broker's own console takes two at once.
+            # Neither copying a template database nor the broker's CLI works concurrently.
             with one_at_a_time:
                 broker_url = make_vhost()
                 database = databases.create(template=migrated_template)

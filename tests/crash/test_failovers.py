@@ -1,8 +1,8 @@
 """
-The primary dies, hangs, turns read-only or loses a right while workers work and orders come in.
+The primary dies, hangs, turns read-only or loses a privilege while workers process orders.
 
-Two real servers, whose URL names both; a process with all workers. Every order is held once, no attempt is
-counted against any, and nothing waits for people.
+Two real servers share one multi-host URL, and one process runs all workers. Every order is held once, no
+message uses up a retry, and nothing needs an operator.
 """
 
 import urllib.error
@@ -15,8 +15,8 @@ import pytest
 from holdfast.sandbox.ports import choose_ports
 from infra.postgres.migrate import migrate
 from infra.postgres.roles import grant_roles, role_name
-from tests.crash.bank_at_edge import BankAtEdge
-from tests.crash.crash_places import ORDERS, Place, begin, causes, diagnose, end
+from tests.crash.bank_at_edge import ExternalBank
+from tests.crash.crash_places import ORDERS, FaultySite, assert_recovered, causes, diagnose, start_under_load
 from tests.crash.crash_sites import open_site
 from tests.workflow_support.child_processes import Child, wait_until
 from tests.workflow_support.outsider import fresh
@@ -45,12 +45,12 @@ def pair(started_pair: PostgresPair) -> PostgresPair:
 
 
 @pytest.fixture
-def place(pair: PostgresPair, make_vhost: Callable[[], str], tmp_path: Path) -> Iterator[Place]:
+def faulty_site(pair: PostgresPair, make_vhost: Callable[[], str], tmp_path: Path) -> Iterator[FaultySite]:
     name = fresh("holdfast").replace("-", "_")
     pair.primary.create_database(name)
     migrate(pair.primary.url(name))
-    # Nothing is paid out here, and the bank is away.
-    bank = BankAtEdge(tmp_path, "", url="http://127.0.0.1:9")
+    # Nothing is paid out here, and the bank is unavailable.
+    bank = ExternalBank(tmp_path, "", url="http://127.0.0.1:9")
     with open_site(
         broker_url=make_vhost(),
         database_url=pair.url(name),
@@ -58,101 +58,103 @@ def place(pair: PostgresPair, make_vhost: Callable[[], str], tmp_path: Path) -> 
         folder=tmp_path / "site",
         sellers=False,
     ) as site:
-        yield Place(site)
+        yield FaultySite(site)
 
 
-def doctor_finds_the_primary(place: Place) -> None:
-    """`holdfast doctor` finds the server that takes writes, and nothing wrong with writing there."""
+def doctor_finds_the_primary(faulty_site: FaultySite) -> None:
+    """Assert that `holdfast doctor` finds the writable server, and no problem with writing to it."""
     # A frozen host takes half of the time that `doctor` gives itself, and a busy machine may take the rest.
     for _ in range(3):
-        found = diagnose(place)
+        found = diagnose(faulty_site)
         if not any(found[name]["detail"].startswith("no answer within") for name in ("database", "writes")):
             break
     assert found["database"]["ok"], found["database"]
     assert found["writes"]["ok"], found["writes"]
 
 
-def test_a_primary_that_is_killed_costs_no_order_when_its_standby_is_promoted(
-    place: Place, pair: PostgresPair
-) -> None:
-    child, before = begin(place)
+def test_failover_from_a_killed_primary_loses_no_order(faulty_site: FaultySite, pair: PostgresPair) -> None:
+    child, before = start_under_load(faulty_site)
     pair.kill_primary()
-    during = place.orders(ORDERS)
-    found = diagnose(place)["database"]
+    during = faulty_site.orders(ORDERS)
+    found = diagnose(faulty_site)["database"]
     assert not found["ok"]
     assert all(str(member.port) in found["detail"] for member in (pair.primary, pair.standby)), found
     pair.promote()
-    after = place.orders(ORDERS)
-    end(place, child, [*before, *during, *after])
-    doctor_finds_the_primary(place)
+    after = faulty_site.orders(ORDERS)
+    assert_recovered(faulty_site, child, [*before, *during, *after])
+    doctor_finds_the_primary(faulty_site)
 
 
 @pytest.mark.release
 def test_temporarily_read_only_primary_is_reported_as_an_outage(
-    place: Place, pair: PostgresPair, tmp_path: Path
+    faulty_site: FaultySite, pair: PostgresPair, tmp_path: Path
 ) -> None:
     port = choose_ports(tmp_path / "ports.json", ["metrics"])["metrics"]
-    child, before = begin(place, metrics_port=str(port))
-    wait_until(lambda: ask(port, "/readyz")[0] == 200, what="ready", log=place.site.read_log)
+    child, before = start_under_load(faulty_site, metrics_port=str(port))
+    wait_until(lambda: ask(port, "/readyz")[0] == 200, what="ready", log=faulty_site.site.read_log)
     with pair.read_only():
-        during = place.orders(ORDERS)
-        wait_until(lambda: ask(port, "/readyz")[0] == 503, what="not ready", log=place.site.read_log)
+        during = faulty_site.orders(ORDERS)
+        wait_until(lambda: ask(port, "/readyz")[0] == 503, what="not ready", log=faulty_site.site.read_log)
         wait_until(lambda: "25006" in ask(port, "/readyz")[1], what="it says why")
         wait_until(lambda: "holdfast_database_available 0.0" in ask(port, "/metrics")[1])
         assert ask(port, "/livez")[0] == 200, "starting it again would not help"
-    after = place.orders(ORDERS)
-    end(place, child, [*before, *during, *after])
-    assert "25006 ReadOnlySqlTransaction: the server is read-only" in causes(place)
-    wait_until(lambda: ask(port, "/readyz")[0] == 200, what="ready again", log=place.site.read_log)
+    after = faulty_site.orders(ORDERS)
+    assert_recovered(faulty_site, child, [*before, *during, *after])
+    assert "25006 ReadOnlySqlTransaction: the server is read-only" in causes(faulty_site)
+    wait_until(lambda: ask(port, "/readyz")[0] == 200, what="ready again", log=faulty_site.site.read_log)
 
 
 @pytest.mark.release
-def test_a_switch_over_whose_old_primary_stays_up_costs_no_order(place: Place, pair: PostgresPair) -> None:
-    """Its sessions go on, and say 25006 to every write for ever: they must not be used again."""
-    child, before = begin(place)
+def test_switchover_with_the_old_primary_still_running_loses_no_order(
+    faulty_site: FaultySite, pair: PostgresPair
+) -> None:
+    """The old primary's sessions stay open and fail every write with 25006, so workers must discard them."""
+    child, before = start_under_load(faulty_site)
     pair.switch_over()
-    after = place.orders(ORDERS)
-    end(place, child, [*before, *after])
-    doctor_finds_the_primary(place)
+    after = faulty_site.orders(ORDERS)
+    assert_recovered(faulty_site, child, [*before, *after])
+    doctor_finds_the_primary(faulty_site)
 
 
 @pytest.mark.release
-def test_a_primary_that_is_frozen_is_left_for_the_promoted_standby(place: Place, pair: PostgresPair) -> None:
-    """Nobody fences it: its kernel takes connections and bytes, and it comes first in the URL."""
-    child, before = begin(place, **SHORT_STATEMENTS)
+def test_workers_move_from_a_frozen_primary_to_the_promoted_standby(
+    faulty_site: FaultySite, pair: PostgresPair
+) -> None:
+    """The primary is not fenced: its kernel still accepts connections, and it comes first in the URL."""
+    child, before = start_under_load(faulty_site, **SHORT_STATEMENTS)
     frozen = pair.primary
-    place.site.engine.dispose()
+    faulty_site.site.engine.dispose()
     pair.freeze(frozen)
-    during = place.orders(ORDERS)
+    during = faulty_site.orders(ORDERS)
     try:
-        found = diagnose(place)["database"]
+        found = diagnose(faulty_site)["database"]
         assert not found["ok"]
         pair.promote()
-        after = place.orders(ORDERS)
-        end(place, child, [*before, *during, *after])
-        doctor_finds_the_primary(place)
+        after = faulty_site.orders(ORDERS)
+        assert_recovered(faulty_site, child, [*before, *during, *after])
+        doctor_finds_the_primary(faulty_site)
     finally:
         pair.thaw(frozen)
 
 
 @pytest.mark.release
-def test_a_right_that_is_missing_on_one_table_for_a_while_costs_no_order(place: Place) -> None:
-    site = place.site
-    child, before = begin_as_a_plain_user(place)
+def test_temporarily_missing_table_privilege_loses_no_order(faulty_site: FaultySite) -> None:
+    site = faulty_site.site
+    child, before = begin_as_a_plain_user(faulty_site)
     wait_until(lambda: bool(site.logged("messages_postponed")), what="it waits", log=site.read_log)
-    assert place.held(before) == 0
-    found = diagnose(place)["rights"]
+    assert faulty_site.held(before) == 0
+    found = diagnose(faulty_site)["rights"]
     assert found["ok"] is False
     assert found["detail"] == f"{role_name('escrow')}: INSERT on holds: missing"
     site.change(f"GRANT INSERT ON holds TO {role_name('escrow')}")
-    end(place, child, before)
+    assert_recovered(faulty_site, child, before)
     lacks = "42501 InsufficientPrivilege: this login lacks a required privilege"
-    assert f"{lacks} (permission denied for table holds)" in causes(place)
+    assert f"{lacks} (permission denied for table holds)" in causes(faulty_site)
 
 
-def begin_as_a_plain_user(place: Place) -> tuple[Child, list[str]]:
+def begin_as_a_plain_user(faulty_site: FaultySite) -> tuple[Child, list[str]]:
     """Have the workers log in as members of their groups, of which one lacks a right on `holds`."""
-    site = place.site
+    site = faulty_site.site
     site.change("""
         DO $$ BEGIN CREATE ROLE plain LOGIN PASSWORD 'of-a-test';
         EXCEPTION WHEN duplicate_object THEN NULL; END $$
@@ -165,7 +167,7 @@ def begin_as_a_plain_user(place: Place) -> tuple[Child, list[str]]:
     site.environment["HOLDFAST_DATABASE_URL"] = f"postgresql://plain:of-a-test@{url.rpartition('@')[2]}"
     child = site.start()
     site.wait_until_ready()
-    return child, place.orders(ORDERS)
+    return child, faulty_site.orders(ORDERS)
 
 
 def ask(port: int, path: str) -> tuple[int, str]:

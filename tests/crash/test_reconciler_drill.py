@@ -19,7 +19,7 @@ from holdfast.sandbox.ports import choose_ports
 from infra.rabbitmq import topology
 from infra.rabbitmq.delay_lanes import BASE, RUNGS, ladder_lane, period_lanes
 from infra.settings import Settings
-from tests.crash.bank_at_edge import BankAtEdge
+from tests.crash.bank_at_edge import ExternalBank
 from tests.crash.crash_sites import Site, open_site
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import fresh, order_data
@@ -39,8 +39,8 @@ def site(
     make_vhost: Callable[[], str], databases: Any, migrated_template: str, tmp_path: Path
 ) -> Iterator[Site]:
     name = databases.create(template=migrated_template)
-    # Nothing is paid out here, and the bank is away.
-    bank = BankAtEdge(tmp_path, "", url="http://127.0.0.1:9")
+    # Nothing is paid out here, and the bank is unavailable.
+    bank = ExternalBank(tmp_path, "", url="http://127.0.0.1:9")
     with open_site(
         broker_url=make_vhost(),
         database_url=databases.url(name),
@@ -53,8 +53,8 @@ def site(
     databases.drop(name)
 
 
-def everything_that_can_be_lost() -> list[str]:
-    """All lanes, and all queues that only we write to; what shops and banks said is theirs to repeat."""
+def recoverable_queues() -> list[str]:
+    """Return all delay queues and internal queues. Shops and banks must resend their own lost messages."""
     ladder = [ladder_lane(rung, digit) for rung in range(RUNGS) for digit in range(1, BASE)]
     internal = [queue for queue, event_types in topology.WORK_QUEUES.items() if not event_types]
     return [lane.queue_name for lane in (*ladder, *period_lanes(DAY_SECONDS))] + internal
@@ -67,9 +67,7 @@ def swept(port: int, what: str) -> float:
 
 
 @pytest.mark.timeout(900)
-def test_with_every_lane_emptied_all_holds_are_released_within_a_minute_of_their_time(
-    site: Site, tmp_path: Path
-) -> None:
+def test_holds_are_released_within_a_minute_despite_purged_delay_queues(site: Site, tmp_path: Path) -> None:
     port = choose_ports(tmp_path / "metrics-ports.json", ["metrics"])["metrics"]
     orders = [
         order_data(
@@ -94,11 +92,11 @@ def test_with_every_lane_emptied_all_holds_are_released_within_a_minute_of_their
         what="all are held, and their alarms are set",
         log=site.read_log,
     )
-    site.purge(*everything_that_can_be_lost())
+    site.purge(*recoverable_queues())
     assert site.value("SELECT count(*) FROM holds WHERE state = 'held'") == count, "none was due before"
 
     def all_are_released() -> bool:
-        # A shop reads its events as they come, and believes no old signature.
+        # A shop reads its events as they come, and rejects old signatures.
         while site.shop.listen():
             pass
         return bool(site.value("SELECT count(*) FROM holds WHERE state = 'released'") == count)

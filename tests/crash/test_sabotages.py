@@ -1,7 +1,7 @@
 """
 Remove each safeguard in turn and verify that its check fails.
 
-Every sabotage has its control: the same happens to the code as it is, and the same check is content.
+Every sabotage has a control case, in which the unchanged code passes the same check.
 """
 
 from collections.abc import Callable, Iterator
@@ -19,7 +19,7 @@ from infra.keys.own import ensure_own_keys
 from infra.messaging.outbox_publisher import OutboxPublisher
 from infra.rabbitmq import declaring, topology
 from infra.rabbitmq.publisher import Publisher
-from tests.crash.bank_at_edge import BankAtEdge
+from tests.crash.bank_at_edge import ExternalBank
 from tests.crash.crash_sites import Site, open_site
 from tests.crash.sabotages import CarelessPublisher, without_row_locks, without_unique_keys
 from tests.workflow_support.events import bank_credited, credit_data, order_data, order_paid, refund_requested
@@ -32,22 +32,22 @@ from workers.payout.passwords import store as payout_store
 
 
 @pytest.fixture
-def scratch(databases: Any, migrated_template: str) -> Iterator[str]:
-    """A database that a test may spoil."""
+def scratch_database_url(databases: Any, migrated_template: str) -> Iterator[str]:
+    """A database whose schema a test may damage."""
     name = databases.create(template=migrated_template)
     yield databases.url(name)
     databases.drop(name)
 
 
 @pytest.fixture
-def harness(scratch: str) -> Iterator[Harness]:
-    with database_engine(scratch) as engine:
+def harness(scratch_database_url: str) -> Iterator[Harness]:
+    with database_engine(scratch_database_url) as engine:
         harness = Harness(engine)
         yield harness
         harness.close()
 
 
-def noticed(engine: Engine) -> set[str]:
+def audit_violations(engine: Engine) -> set[str]:
     """Return the names of the invariants that the audit finds broken; no relay keeps the chain here."""
     with engine.connect().execution_options(isolation_level="REPEATABLE READ") as connection:
         broken = {finding.check.name for finding in run_audit(connection) if not finding.ok}
@@ -58,28 +58,31 @@ def noticed(engine: Engine) -> set[str]:
 
 
 @pytest.mark.parametrize("sabotaged", [False, True])
-def test_the_audit_notices_that_the_key_of_payments_is_gone(harness: Harness, sabotaged: bool) -> None:  # noqa: FBT001 - a parameter of the test
+def test_audit_detects_a_duplicate_payment_when_unique_keys_are_dropped(
+    harness: Harness,
+    sabotaged: bool,  # noqa: FBT001 - a parameter of the test
+) -> None:
     if sabotaged:
         harness.execute(without_unique_keys("payments"))
     shop = harness.a_shop()
     order = order_data()
     harness.send_orders(order_paid(shop, order))
     harness.send_orders(order_paid(shop, order))
-    assert ("one_effect_per_business_key" in noticed(harness.engine)) == sabotaged
+    assert ("one_effect_per_business_key" in audit_violations(harness.engine)) == sabotaged
     if not sabotaged:
-        assert noticed(harness.engine) == set()
+        assert audit_violations(harness.engine) == set()
 
 
 # --- the row lock ---------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("sabotaged", [False, True])
-def test_a_race_without_the_lock_on_holds_is_lost_and_seen(
+def test_release_racing_a_refund_without_row_locks_is_detected(
     harness: Harness,
-    scratch: str,
+    scratch_database_url: str,
     sabotaged: bool,  # noqa: FBT001
 ) -> None:
-    """A release and a refund of the same money, both of which have read it before either acts."""
+    """Both transactions read the hold before either changes it."""
     shop = harness.a_shop()
     order = order_data()
     harness.send_orders(order_paid(shop, order))
@@ -89,7 +92,7 @@ def test_a_race_without_the_lock_on_holds_is_lost_and_seen(
     refund = refund_requested(shop, order, {"s-1": 10_000})
     failures: list[Exception] = []
 
-    def daring(act: Callable[[], None]) -> Callable[[], None]:
+    def recording_failures(act: Callable[[], None]) -> Callable[[], None]:
         def run() -> None:
             try:
                 act()
@@ -101,16 +104,16 @@ def test_a_race_without_the_lock_on_holds_is_lost_and_seen(
     spoiled: AbstractContextManager[None] = (
         without_row_locks(harness.engine, "holds") if sabotaged else nullcontext()
     )
-    with spoiled, database_engine(scratch) as unspoiled:
+    with spoiled, database_engine(scratch_database_url) as unspoiled:
         met_at_a_lock(
             unspoiled,
             "SELECT 1 FROM holds WHERE order_id = :order FOR UPDATE",
-            daring(lambda: harness.release(hold_id)),
-            daring(lambda: harness.receive_escrow_events(refund)),
+            recording_failures(lambda: harness.release(hold_id)),
+            recording_failures(lambda: harness.receive_escrow_events(refund)),
             order=order["order_id"],
         )
         harness.run()
-    assert bool(failures or noticed(harness.engine)) == sabotaged
+    assert bool(failures or audit_violations(harness.engine)) == sabotaged
 
 
 # --- the acknowledgement --------------------------------------------------------------------------
@@ -118,14 +121,14 @@ def test_a_race_without_the_lock_on_holds_is_lost_and_seen(
 
 @pytest.fixture
 def site(
-    make_vhost: Callable[[], str], scratch: str, tmp_path_factory: pytest.TempPathFactory
+    make_vhost: Callable[[], str], scratch_database_url: str, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Site]:
     folder = tmp_path_factory.mktemp("sabotage")
     # Nothing is paid out here.
-    bank = BankAtEdge(folder, "", url="http://127.0.0.1:9")
+    bank = ExternalBank(folder, "", url="http://127.0.0.1:9")
     with open_site(
         broker_url=make_vhost(),
-        database_url=scratch,
+        database_url=scratch_database_url,
         bank=bank,
         folder=Path(folder, "site"),
         sellers=False,
@@ -151,7 +154,7 @@ def test_an_order_acknowledged_before_its_commit_is_counted_as_lost(
 def test_an_event_published_without_confirm_is_counted_as_lost(
     harness: Harness, broker_url: str, publisher_class: type[Publisher], lost: int
 ) -> None:
-    """The shop's queue is not there: the broker says so, to those who listen."""
+    """The shop's queue is missing, which only a publisher that checks the broker's answer notices."""
     declaring.apply(broker_url, DAY_SECONDS)
     shop = harness.a_shop(state="suspended")
     with harness.engine.begin() as connection:
@@ -186,13 +189,13 @@ class PowerCut(BaseException):
 
 
 @pytest.mark.parametrize(("sabotaged", "free_guesses"), [(False, 0), (True, 1)])
-def test_a_guess_that_is_counted_only_after_its_check_is_seen_to_be_free(
+def test_password_guess_escapes_the_count_only_if_counted_after_its_check(
     harness: Harness,
     monkeypatch: pytest.MonkeyPatch,
     sabotaged: bool,  # noqa: FBT001 - a parameter of the test
     free_guesses: int,
 ) -> None:
-    """Whoever can make the process die after each check could guess for ever."""
+    """An attacker who could crash the process after each check would have unlimited guesses."""
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=1_000)
     check = password_handlers._check

@@ -17,8 +17,8 @@ from holdfast.sandbox.services import services_in, start_services
 from infra.postgres.migrate import migrate
 from infra.rabbitmq import topology
 from infra.settings import Settings
-from tests.crash.bank_at_edge import BankAtEdge
-from tests.crash.crash_places import Place
+from tests.crash.bank_at_edge import ExternalBank
+from tests.crash.crash_places import FaultySite
 from tests.crash.crash_sites import open_site
 from tests.workflow_support import broker_nodes
 from tests.workflow_support.child_processes import wait_until
@@ -44,14 +44,14 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[PrivateP
 
 
 @pytest.fixture
-def place(servers: tuple[PrivatePostgres, PrivateRabbitMQ], tmp_path: Path) -> Iterator[Place]:
+def faulty_site(servers: tuple[PrivatePostgres, PrivateRabbitMQ], tmp_path: Path) -> Iterator[FaultySite]:
     database, broker = servers
     name = fresh("holdfast").replace("-", "_")
     database.create_database(name)
     migrate(database.url(name))
     broker_nodes.add_vhost(broker, name)
-    # Nothing is paid out here, and the bank is away.
-    bank = BankAtEdge(tmp_path, "", url="http://127.0.0.1:9")
+    # Nothing is paid out here, and the bank is unavailable.
+    bank = ExternalBank(tmp_path, "", url="http://127.0.0.1:9")
     with open_site(
         broker_url=broker.url(name),
         database_url=database.url(name),
@@ -59,79 +59,79 @@ def place(servers: tuple[PrivatePostgres, PrivateRabbitMQ], tmp_path: Path) -> I
         folder=tmp_path / "site",
         sellers=False,
     ) as site:
-        yield Place(site)
+        yield FaultySite(site)
 
 
 def _alternate(lines: list[dict[str, Any]], first: str, second: str) -> bool:
-    """One line for each change of state: never the same twice in a row."""
+    """The log has one line for each change of state, and never the same one twice in a row."""
     names = [line["event"] for line in lines]
     return names == [first, second] * (len(names) // 2)
 
 
 def test_messages_wait_during_a_database_outage_and_work_resumes(
-    place: Place, servers: tuple[PrivatePostgres, PrivateRabbitMQ]
+    faulty_site: FaultySite, servers: tuple[PrivatePostgres, PrivateRabbitMQ]
 ) -> None:
-    site = place.site
+    site = faulty_site.site
     database = servers[0]
     child = site.start()
     site.wait_until_ready()
-    before = place.orders(ORDERS)
-    wait_until(lambda: place.held(before) > 0, what="the work has begun")
+    before = faulty_site.orders(ORDERS)
+    wait_until(lambda: faulty_site.held(before) > 0, what="the work has begun")
     site.engine.dispose()
     database.stop()
-    during = place.orders(ORDERS)
+    during = faulty_site.orders(ORDERS)
     wait_until(lambda: bool(site.logged("work_suspended")), what="it noticed", log=site.read_log)
     database.start()
     database.wait_until_ready()
     site.engine.dispose()
-    place.wait_until_held([*before, *during])
+    faulty_site.wait_until_held([*before, *during])
     wait_until(lambda: len(site.logged("work_resumed")) == len(site.logged("work_suspended")), what="resumed")
     assert not child.ended.done(), "it waited, and did not die of it"
     assert _alternate(site.logged("work_suspended", "work_resumed"), "work_suspended", "work_resumed")
     for loop in {line["loop"] for line in site.logged("loop_failing")} - {"returns"}:
         lines = [line for line in site.logged("loop_failing", "loop_recovered") if line["loop"] == loop]
         assert len(lines) <= 2, f"one line when it starts, one when it ends: {lines}"
-    place.nothing_was_blamed_on_a_message()
+    faulty_site.assert_no_message_failed()
     site.check_audit()
 
 
 def test_confirmed_messages_are_processed_after_a_broker_outage(
-    place: Place, servers: tuple[PrivatePostgres, PrivateRabbitMQ]
+    faulty_site: FaultySite, servers: tuple[PrivatePostgres, PrivateRabbitMQ]
 ) -> None:
-    site = place.site
+    site = faulty_site.site
     broker = servers[1]
     child = site.start()
     site.wait_until_ready()
-    before = place.orders(ORDERS)
-    wait_until(lambda: place.held(before) > 0, what="the work has begun")
+    before = faulty_site.orders(ORDERS)
+    wait_until(lambda: faulty_site.held(before) > 0, what="the work has begun")
     broker.stop()
     wait_until(lambda: bool(site.logged("consumer_connection_lost")), what="it noticed")
     broker.start()
     broker.wait_until_ready()
     site.reconnect()
-    after = place.orders(10)
-    place.wait_until_held([*before, *after])
+    after = faulty_site.orders(10)
+    faulty_site.wait_until_held([*before, *after])
     for order in (before[0], before[-1], after[-1]):
         site.shop.wait_for_event("order.held", order_id=order)
     assert not child.ended.done(), "it waited, and did not die of it"
     lost = [line["queue"] for line in site.logged("consumer_connection_lost")]
     assert len(lost) == len(set(lost)), "one line for each connection, however often it tries"
-    place.nothing_was_blamed_on_a_message()
+    faulty_site.assert_no_message_failed()
     site.check_audit()
 
 
-def test_sigterm_under_load_ends_well_and_loses_nothing(place: Place) -> None:
-    site = place.site
+def test_sigterm_under_load_exits_cleanly_and_loses_no_order(faulty_site: FaultySite) -> None:
+    site = faulty_site.site
     child = site.start()
     site.wait_until_ready()
-    orders = place.orders(3 * ORDERS)
-    wait_until(lambda: place.held(orders) > 0, what="the work has begun", poll_seconds=0.005)
+    orders = faulty_site.orders(3 * ORDERS)
+    wait_until(lambda: faulty_site.held(orders) > 0, what="the work has begun", poll_seconds=0.005)
     began = time.monotonic()
     assert child.terminate() == 0
     assert time.monotonic() - began < Settings.model_fields["drain_seconds"].default + CLOSING_SECONDS
     taken = site.value("SELECT count(*) FROM payments")
     assert taken + site.left_in(topology.PAYMENT_INTAKE) == len(orders), "each is in one place"
     site.start()
-    place.wait_until_held(orders)
-    place.nothing_was_blamed_on_a_message()
+    faulty_site.wait_until_held(orders)
+    faulty_site.assert_no_message_failed()
     site.wait_until_idle()

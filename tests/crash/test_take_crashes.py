@@ -1,4 +1,4 @@
-"""The connector's process, with its own role, is killed at each step of a take: a payment is in one file."""
+"""The connector is killed at each step of `bank files take`; each payment is still in exactly one file."""
 
 import pytest
 
@@ -21,7 +21,9 @@ __all__ = ["connector", "engine", "environment", "harness", "make_harness", "run
 
 
 @pytest.mark.parametrize("place", TAKE_PLACES)
-def test_a_connector_killed_during_a_take_gives_a_payment_out_once(running, connector, harness, place):
+def test_connector_killed_during_a_manual_download_exports_each_payment_once(
+    running, connector, harness, place
+):
     (running.folder / "bank.toml").write_text(PROFILE_BY_HAND)
     connector.execute("DELETE FROM connector.calendars")
     running.start(**{CRASH_AT_VARIABLE: place})

@@ -1,7 +1,7 @@
 """Crash scenarios for withdrawals: payout, scheduled payout, cooling-off and returned payout."""
 
-from tests.crash.crash_sites import RICH, Begin, Site
-from tests.crash.outcomes import heard, paid_once
+from tests.crash.crash_sites import FUNDED_NET, Begin, Site
+from tests.crash.outcomes import assert_paid_once, received_events
 from tests.workflow_support.child_processes import wait_until
 from tests.workflow_support.outsider import fresh, now
 from tests.workflow_support.passkeys import Device
@@ -9,10 +9,10 @@ from tests.workflow_support.schedules import a_run, set_schedule
 
 
 def a_seller_withdraws(site: Site, begin: Begin) -> None:
-    """Enrolled, mistyped once, paid out by a bank that takes its time: paid exactly once."""
+    """A seller enrols, mistypes the password once, and is paid exactly once by a bank that settles late."""
     begin()
     shop = site.shop
-    seller = site.a_rich_seller()
+    seller = site.a_funded_seller()
     destination = fresh("d")
     site.bank.behaves("late", destination)
     enrolled = shop.enrols(seller, destination_id=destination)
@@ -29,8 +29,8 @@ def a_seller_withdraws(site: Site, begin: Begin) -> None:
     shop.wait_for_event("withdrawal.accepted", withdrawal_id=right)
     settled = shop.wait_for_event("payout.settled", withdrawal_id=right)
     site.wait_until_idle()
-    assert site.balance(seller) == {"available": RICH - 4_000}
-    paid_once(site, right, settled)
+    assert site.balance(seller) == {"available": FUNDED_NET - 4_000}
+    assert_paid_once(site, right, settled)
 
 
 def a_passkey_is_replaced(site: Site, begin: Begin) -> None:
@@ -59,7 +59,7 @@ def a_passkey_is_replaced(site: Site, begin: Begin) -> None:
 def a_schedule_runs(site: Site, begin: Begin) -> None:
     """Two schedulers send one run: it is paid once, without a password attempt."""
     shop = site.shop
-    seller = site.a_rich_seller()
+    seller = site.a_funded_seller()
     destination = fresh("d")
     begin()
     shop.wait_for_event("seller.accepted", event_id=shop.enrols(seller, destination_id=destination))
@@ -69,8 +69,8 @@ def a_schedule_runs(site: Site, begin: Begin) -> None:
         shop.send_event(run.type, run.data)
     settled = shop.wait_for_event("payout.settled", withdrawal_id=run.data["withdrawal_id"])
     site.wait_until_idle()
-    assert site.balance(seller) == {"available": RICH - 4_000}
-    paid_once(site, run.data["withdrawal_id"], settled)
+    assert site.balance(seller) == {"available": FUNDED_NET - 4_000}
+    assert_paid_once(site, run.data["withdrawal_id"], settled)
 
 
 def a_seller_is_verified(site: Site, begin: Begin) -> None:
@@ -89,21 +89,21 @@ def a_seller_is_verified(site: Site, begin: Begin) -> None:
 
 
 def a_withdrawal_has_cooled_off(site: Site, begin: Begin) -> None:
-    """To a new destination it waits with its money set aside; when its time has come it is paid, once."""
-    # Else it is a day of the site, which is over in a moment.
+    """A withdrawal to a new account waits with its money reserved, and is paid once after the cooling-off."""
+    # The default is one of the site's days, which is over in a moment.
     site.start(cooling_off_seconds="86400")
     shop = site.shop
-    seller = site.a_rich_seller()
+    seller = site.a_funded_seller()
     destination = fresh("d")
     for destination_id in (fresh("d"), destination):
         shop.wait_for_event("seller.accepted", event_id=shop.enrols(seller, destination_id=destination_id))
     site.bank.behaves("late", destination)
     withdrawal = shop.withdraws(seller, 4_000, destination_id=destination)
     shop.wait_for_event("withdrawal.pending", withdrawal_id=withdrawal, reason="cooling_off")
-    assert site.balance(seller) == {"available": RICH - 4_000, "in_payout": 4_000}
+    assert site.balance(seller) == {"available": FUNDED_NET - 4_000, "in_payout": 4_000}
     site.wait_for_empty_outbox()
     site.kill()
-    # Its alarm would ring in 24 hours; the sweep reads rows.
+    # Its timer would fire in 24 hours, so the overdue scan must find it.
     site.excused.add(f"withdrawal.pending of {shop.id}/{withdrawal}")
     site.change(
         "UPDATE withdrawals SET pending_until = clock_timestamp() WHERE withdrawal_id = :w", w=withdrawal
@@ -112,15 +112,15 @@ def a_withdrawal_has_cooled_off(site: Site, begin: Begin) -> None:
     shop.wait_for_event("withdrawal.accepted", withdrawal_id=withdrawal)
     settled = shop.wait_for_event("payout.settled", withdrawal_id=withdrawal)
     site.wait_until_idle()
-    assert site.balance(seller) == {"available": RICH - 4_000}
-    paid_once(site, withdrawal, settled)
+    assert site.balance(seller) == {"available": FUNDED_NET - 4_000}
+    assert_paid_once(site, withdrawal, settled)
 
 
-def a_payout_comes_back(site: Site, begin: Begin) -> None:
+def a_payout_is_returned(site: Site, begin: Begin) -> None:
     # Nobody asks for returns until the process that is going to die does.
     site.start(bank_poll_seconds="3600")
     shop = site.shop
-    seller = site.a_rich_seller()
+    seller = site.a_funded_seller()
     destination = fresh("d")
     site.bank.behaves("return_after_settling", destination)
     shop.wait_for_event("seller.accepted", event_id=shop.enrols(seller, destination_id=destination))
@@ -140,7 +140,7 @@ def a_payout_comes_back(site: Site, begin: Begin) -> None:
     )
     returned = shop.wait_for_event("payout.returned", withdrawal_id=withdrawal)
     site.wait_until_idle()
-    assert site.balance(seller) == {"available": RICH}, "back in available, never in held"
-    assert len(heard(site, "payout.returned", withdrawal_id=withdrawal)) >= 1
+    assert site.balance(seller) == {"available": FUNDED_NET}, "back in available, never in held"
+    assert len(received_events(site, "payout.returned", withdrawal_id=withdrawal)) >= 1
     assert returned.data["amount"] == 4_000
-    paid_once(site, withdrawal, settled)
+    assert_paid_once(site, withdrawal, settled)
