@@ -7,7 +7,7 @@ from enum import StrEnum
 
 
 class Fate(StrEnum):
-    """Where an event may end. Every confirmed one is in exactly one of these."""
+    """The possible outcomes of an event. Every confirmed event has exactly one."""
 
     APPLIED = "applied"
     REJECTED = "rejected"
@@ -38,11 +38,11 @@ class Release:
 @dataclass(frozen=True, slots=True)
 class Findings:
     """
-    What was found out when everything had come to rest.
+    The final state of a run, collected once the system is idle.
 
-    `effects` counts, per business key and kind, how often something that may happen once has happened;
-    `events_written` are the answers that are committed, `events_received` those that reached the shop, with
-    the moment at which each came about. `forgotten` are the stretches of time that a database has forgotten.
+    `effects` counts, by business key and kind, each effect that may happen only once. `events_written` are
+    the committed answers, and `events_received` those that reached the shop, with the time at which each
+    occurred. `loss_windows` are the periods whose commits a failover lost.
     """
 
     fates: Mapping[Fate, Collection[str]]
@@ -50,8 +50,8 @@ class Findings:
     releases: Sequence[Release]
     events_written: Collection[str] = frozenset()
     events_received: Mapping[str, datetime] = field(default_factory=dict)
-    forgotten: Sequence[tuple[datetime, datetime]] = ()
-    # Sentences of the audit, of the second accountant and of the comparison with the bank.
+    loss_windows: Sequence[tuple[datetime, datetime]] = ()
+    # Findings of the audit, of the independent ledger check and of the comparison with the bank.
     contradictions: Sequence[str] = ()
 
 
@@ -63,7 +63,7 @@ class Account:
     sent: int = 0
     confirmed: int = 0
     by_fate: dict[Fate, int] = field(default_factory=dict)
-    forgotten: int = 0
+    lost_in_failover: int = 0
     lost: list[str] = field(default_factory=list)
     duplicated: list[str] = field(default_factory=list)
     early: list[str] = field(default_factory=list)
@@ -72,24 +72,24 @@ class Account:
 
     @property
     def ok(self) -> bool:
-        """Nothing lost, nothing twice, nothing early; and nothing else that contradicts the books."""
+        """Whether nothing was lost, duplicated or released early, and nothing contradicts the ledger."""
         return not (self.lost or self.duplicated or self.early or self.wrong_outcomes or self.contradictions)
 
 
-def account_for(said: Sequence[SentMessage], found: Findings) -> Account:
+def account_for(sent_events: Sequence[SentMessage], found: Findings) -> Account:
     """
-    Say what became of every event that was said.
+    Determine the outcome of every event that was sent.
 
-    Lost is a confirmed event without a fate, and a committed answer that the shop never heard. Duplicated is
-    an event with two fates, an effect that happened twice, and an answer that nobody committed. An event
-    that was never confirmed may have arrived or not; what it then did counts like any other.
+    Lost: a confirmed event without a fate, or a committed answer that the shop never received. Duplicated: an
+    event with two fates, an effect that happened twice, or an answer that was never committed. An unconfirmed
+    event may or may not have arrived; if it did, its effects are checked like any other's.
 
-    After a loss this alone may differ: an answer of the stretch of time that is forgotten was heard, and is
-    no longer in the books under the same id. What it told of has happened again, or was never told twice.
+    Data loss allows one exception: an answer from a loss window may have been received and yet not be stored
+    under the same id. Its effect has then been redone, or was never reported twice.
     """
     account = Account(contradictions=list(found.contradictions))
     account.by_fate = dict.fromkeys(Fate, 0)
-    for message in said:
+    for message in sent_events:
         fates = [fate for fate in Fate if message.event_id in found.fates.get(fate, ())]
         account.attempted += 1
         account.sent += message.attempts
@@ -110,8 +110,8 @@ def account_for(said: Sequence[SentMessage], found: Findings) -> Account:
         f"answer {event_id} was committed and never received"
         for event_id in sorted(set(found.events_written) - set(found.events_received))
     ]
-    vanished = vanished_answers(found.events_received, found.events_written, found.forgotten)
-    account.forgotten = len(vanished)
+    vanished = vanished_answers(found.events_received, found.events_written, found.loss_windows)
+    account.lost_in_failover = len(vanished)
     account.duplicated += [
         f"answer {event_id} was received and is not stored"
         for event_id in sorted(set(found.events_received) - set(found.events_written) - vanished)
@@ -128,23 +128,25 @@ def account_for(said: Sequence[SentMessage], found: Findings) -> Account:
 
 
 def vanished_answers(
-    heard: Mapping[str, datetime], written: Collection[str], forgotten: Sequence[tuple[datetime, datetime]]
+    received_events: Mapping[str, datetime],
+    written: Collection[str],
+    loss_windows: Sequence[tuple[datetime, datetime]],
 ) -> set[str]:
-    """Return the answers that were heard, are in no table, and came about in a time that is forgotten."""
+    """Return the answers that were received, are not stored, and occurred within a loss window."""
     return {
         event_id
-        for event_id, at in heard.items()
-        if event_id not in written and any(since <= at <= until for since, until in forgotten)
+        for event_id, at in received_events.items()
+        if event_id not in written and any(since <= at <= until for since, until in loss_windows)
     }
 
 
 def summary(account: Account) -> str:
-    """Return the figures, one a line; what is wrong follows, item by item, the first twenty of each."""
+    """Format the counts, one a line, followed by the first twenty problems of each kind."""
     figures: dict[str, int] = {
         "attempted": account.attempted,
         "confirmed": account.confirmed,
         **{fate.value: count for fate, count in account.by_fate.items()},
-        "lost in failover": account.forgotten,
+        "lost in failover": account.lost_in_failover,
         "lost": len(account.lost),
         "duplicated": len(account.duplicated),
         "early": len(account.early),

@@ -84,12 +84,12 @@ def _is_commit_statement(statement: bytes) -> bool:
 
 class Cable:
     """
-    Between clients and a server with several addresses, the first reachable of which is taken in turn.
+    A proxy between clients and a server with several addresses, of which it uses the reachable ones in turn.
 
     Args:
-        targets: where the server is now; asked at each connection.
+        targets: returns the server's current addresses; called for each connection.
         draw: decides where in a chunk it is cut, and on which side of a COMMIT.
-        database: whether PostgreSQL is spoken here.
+        database: whether the connections use PostgreSQL's protocol.
     """
 
     def __init__(
@@ -110,7 +110,7 @@ class Cable:
         threading.Thread(target=self._accept, daemon=True).start()
 
     def url(self, url: str) -> str:
-        """Return a URL of the server's that leads through this cable."""
+        """Rewrite a URL of the server so that it leads through this proxy."""
         parts = urlsplit(url)
         host, port = self._address
         return parts._replace(netloc=f"{parts.netloc.rpartition('@')[0]}@{host}:{port}").geturl()
@@ -165,14 +165,14 @@ class Cable:
             return self._draw.randrange(1, size)
 
     def takes_commit(self) -> bool | None:
-        """Return whether the server hears the COMMIT that is being cut, or None to let it pass."""
+        """Return whether the COMMIT that is being cut reaches the server, or None if none is to be cut."""
         with self._lock:
             if not self._commits_to_cut:
                 return None
             self._commits_to_cut -= 1
-            heard = self._draw.random() < 0.7
-            self.cuts["after COMMIT" if heard else "within COMMIT"] += 1
-            return heard
+            is_delivered = self._draw.random() < 0.7
+            self.cuts["after COMMIT" if is_delivered else "within COMMIT"] += 1
+            return is_delivered
 
     def forget(self, link: "_Link") -> None:
         with self._lock:
@@ -248,12 +248,15 @@ class _Link:
             self.close()
 
     def _cut_commit(self, data: bytes) -> bool:
-        """Whether this was a COMMIT to cut: the server gets it whole and nobody its answer, or a part."""
+        """
+        Cut at a COMMIT if one is due, and return whether it was: the server gets all or part of it, and the
+        client no answer.
+        """
         end = self._spotter.feed(data) if self._spotter is not None else None
-        heard = self._cable.takes_commit() if end is not None else None
-        if heard is None:
+        is_delivered = self._cable.takes_commit() if end is not None else None
+        if is_delivered is None:
             return False
-        if not heard:
+        if not is_delivered:
             assert end is not None
             self._far.sendall(data[: max(0, end - 1)])
             self.close()

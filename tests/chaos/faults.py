@@ -25,20 +25,25 @@ _MERCY = 5
 # A data loss that begins this soon after a restart of the broker must be reported with a gap.
 _STILL_SUSPECT = timedelta(seconds=20)
 
-Tell = Callable[[str], None]
+PrintLine = Callable[[str], None]
 
 
 class Faults:
     """The faults of one run. Workers are killed in between and beside them, by a thread of their own."""
 
     def __init__(
-        self, world: World, drivers: Sequence[ShopDriver], draw: random.Random, note: Tell, tell: Tell
+        self,
+        world: World,
+        drivers: Sequence[ShopDriver],
+        draw: random.Random,
+        note: PrintLine,
+        print_line: PrintLine,
     ) -> None:
         self._drivers = {driver.shop.id: driver for driver in drivers}
         self._world = world
         self._draw = draw
         self._note = note
-        self._tell = tell
+        self._print_line = print_line
         self._restarted_at: datetime | None = None
         self.all: dict[str, Callable[[], None]] = {
             "PostgreSQL killed with -9": self._kill_database,
@@ -72,17 +77,17 @@ class Faults:
                 self._pause(0.5, 1.5)
 
     def kill_workers(self, stopping: threading.Event, *, every_seconds: float) -> None:
-        """Kill a worker that is drawn, again and again."""
+        """Keep killing randomly chosen workers."""
         draw = random.Random(self._draw.random())
         while not stopping.wait(self._pause_between_kills(draw, every_seconds)):
             # One at work rather than one that is only starting; on a slow machine that is what most do.
             name = draw.choice(self._world.workers_at_work or self._world.workers)
-            self._tell(f"{name} killed with -9")
+            self._print_line(f"{name} killed with -9")
             self._world.kill(name)
 
     def _pause_between_kills(self, draw: random.Random, seconds: float) -> float:
         # A replay waits for its password checks, so workers must live long enough to finish some.
-        return draw.uniform(0.5, 1.5) * seconds * (_MERCY if self._world.forgetful.is_set() else 1)
+        return draw.uniform(0.5, 1.5) * seconds * (_MERCY if self._world.data_loss_possible.is_set() else 1)
 
     def _pause(self, shortest: float, longest: float) -> None:
         time.sleep(self._draw.uniform(shortest, longest))
@@ -112,30 +117,30 @@ class Faults:
 
     def _fail_over_lagging(self) -> None:
         world = self._world
-        world.forgetful.set()
+        world.data_loss_possible.set()
         try:
             # Whoever is just about to contradict itself has done so.
             self._pause(1, 2)
             world.cut_off_standby()
             self._pause(3, 6)
-            world.wait_for_lost_mark()
+            world.wait_for_unreplicated_checkpoints()
             world.fail_over_lagging()
-            self._tell(ReplayRecovery(world.system).recover(then=self._resend))
+            self._print_line(ReplayRecovery(world.system).recover(then=self._resend))
             world.pair.rebuild_standby()
         finally:
-            world.forgetful.clear()
+            world.data_loss_possible.clear()
 
     def _resend(self, gap: tuple[datetime, datetime] | None) -> None:
         """Have senders resend the withdrawals that a replay withheld, and all that it may have missed."""
         world = self._world
         world.find_unprocessed()
-        cut_off_at, _ = world.forgotten[-1]
+        cut_off_at, _ = world.loss_windows[-1]
         if self._restarted_at is not None and cut_off_at < self._restarted_at + _STILL_SUSPECT:
             assert gap is not None, "the broker has just restarted, but no gap is reported"
             assert gap[0] < self._restarted_at < gap[1], f"the restart is not within the gap {gap}"
         if gap is None:
             return
-        self._tell(f"senders republish a possible gap of {(gap[1] - gap[0]).total_seconds():.0f} s")
+        self._print_line(f"senders republish a possible gap of {(gap[1] - gap[0]).total_seconds():.0f} s")
         self._ask_bank("POST", "/statement/again")
         for driver in self._drivers.values():
             driver.to_republish.append(gap)
@@ -225,7 +230,7 @@ class Faults:
             holds = self._world.find_holds_due_soon()
             for shop_id, order_id, release_at in holds:
                 self._drivers[shop_id].to_dispute.append((order_id, release_at))
-            self._tell(f"{len(holds)} held orders are disputed")
+            self._print_line(f"{len(holds)} held orders are disputed")
             waits = [(release_at - datetime.now(UTC)).total_seconds() for _, _, release_at in holds]
             time.sleep(max([0, *waits]) + 1)
         return len(holds)

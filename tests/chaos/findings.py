@@ -1,7 +1,7 @@
 """
 Collect the final state after a run from the tables, the queues, the bank and the shops.
 
-Plain SQL beside the product's own code, and the diary of each shop beside the tables.
+It uses plain SQL instead of the product's code, and compares the tables with each shop's own record.
 """
 
 import json
@@ -23,7 +23,7 @@ from tests.chaos.load import ShopDriver
 from tests.workflow_support.books import find_violations
 from tests.workflow_support.system import DAY_SECONDS
 
-# What may be told once of each thing; how the thing is named in the event.
+# Events that may occur only once for each subject, and how the event names that subject.
 _ONCE = {
     "order.held": "order_id",
     "order.funded": "order_id",
@@ -58,7 +58,7 @@ QUEUES = (
 
 
 class Inspector:
-    """Looks at everything; changes nothing, but for reading queues out at the very end."""
+    """Reads the system's state. Its only side effect is to drain the queues at the very end."""
 
     interruptions = (pika.exceptions.AMQPError, OSError, OperationalError, httpx.HTTPError)
 
@@ -78,7 +78,7 @@ class Inspector:
         self._drivers = drivers
 
     def still_to_do(self) -> dict[str, int]:
-        """Return what has not come to its end yet, by name; empty when all is at rest."""
+        """Return the unfinished work by name; empty when the system is idle."""
         with self._engine.connect() as connection:
             left = {
                 name: int(connection.execute(text(count)).scalar_one()) for name, count in _UNFINISHED.items()
@@ -86,11 +86,13 @@ class Inspector:
             fates = self._fates(connection)
             for driver in self._drivers:
                 written = self._written(connection, driver)
-                left[f"{driver.shop.id}: answers not received"] = len(written - set(driver.load_record.heard))
+                left[f"{driver.shop.id}: answers not received"] = len(
+                    written - set(driver.load_record.received_events)
+                )
                 known = {event_id for fate in fates.values() for event_id in fate}
                 left[f"{driver.shop.id}: confirmed events without an outcome"] = sum(
                     message.confirmed > 0 and message.event_id not in known
-                    for message in driver.load_record.said.values()
+                    for message in driver.load_record.sent_events.values()
                 )
         left |= {f"messages in {queue}": count for queue, count in self._depths().items()}
         left["credits not published by the bank"] = int(self._bank("/journal/counts")["unpublished"])
@@ -102,17 +104,19 @@ class Inspector:
         return f"at the bank, minor units: credited {totals['credited']}, paid out {totals['settled']}"
 
     def find(
-        self, contradictions: Iterable[str], forgotten: Sequence[tuple[datetime, datetime]] = ()
+        self, contradictions: Iterable[str], loss_windows: Sequence[tuple[datetime, datetime]] = ()
     ) -> Findings:
-        """Return all that is there to be accounted for. The workers must have stopped."""
-        heard = {
-            event_id: at for driver in self._drivers for event_id, at in driver.load_record.came_about.items()
+        """Collect the final state for the accounting. The workers must have stopped."""
+        received_events = {
+            event_id: at
+            for driver in self._drivers
+            for event_id, at in driver.load_record.occurred_at.items()
         }
         with self._engine.connect() as connection:
             fates = self._fates(connection)
             fates[Fate.QUEUED] = self._queued()
             written = {e for driver in self._drivers for e in self._written(connection, driver)}
-            effects = self._effects(connection, vanished_answers(heard, written, forgotten))
+            effects = self._effects(connection, vanished_answers(received_events, written, loss_windows))
             releases = self._releases(connection)
             ledger = {
                 row.currency: int(row.minor)
@@ -128,8 +132,8 @@ class Inspector:
             effects=effects,
             releases=releases,
             events_written=written,
-            events_received=heard,
-            forgotten=forgotten,
+            events_received=received_events,
+            loss_windows=loss_windows,
             contradictions=[*contradictions, *self._compare_with_the_bank(ledger), *self._audit_twice()],
         )
 
@@ -164,7 +168,7 @@ class Inspector:
     def _effects(self, connection: Any, vanished: set[str]) -> Counter[str]:
         effects: Counter[str] = Counter()
         for driver in self._drivers:
-            for event in driver.load_record.heard.values():
+            for event in driver.load_record.received_events.values():
                 if event.type in _ONCE and event.id not in vanished:
                     effects[f"{event.type} of {driver.shop.id}/{event.data[_ONCE[event.type]]}"] += 1
             # Forgotten or not: an order has the same holds for ever.
@@ -181,7 +185,7 @@ class Inspector:
         return effects
 
     def _releases(self, connection: Any) -> list[Release]:
-        """By the row's own time, and by the shop's watch, which knows nothing of ours."""
+        """Return each release twice: with its stored due time, and with one from the shop's clock."""
         releases = [
             Release(str(row.hold_id), row.release_at, row.released_at)
             for row in connection.execute(
@@ -189,10 +193,10 @@ class Inspector:
             )
         ]
         for driver in self._drivers:
-            for event in list(driver.load_record.heard.values()):
+            for event in list(driver.load_record.received_events.values()):
                 if event.type == "hold.released":
                     order = driver.load_record.orders[event.data["order_id"]]
-                    not_before = order.said_at + timedelta(seconds=order.days * self._day_seconds)
+                    not_before = order.reported_at + timedelta(seconds=order.days * self._day_seconds)
                     released_at = datetime.fromisoformat(event.data["released_at"])
                     releases.append(Release(event.data["hold_id"], not_before, released_at))
         return releases

@@ -33,7 +33,12 @@ class HttpShopDriver(ShopDriver):
         system = world.system
         shop = world.system.a_shop()
         super().__init__(
-            shop, "", draw, default_days=3, is_consistent=world.forgetful.is_set, withheld=world.withheld
+            shop,
+            "",
+            draw,
+            default_days=3,
+            is_consistent=world.data_loss_possible.is_set,
+            withheld=world.withheld,
         )
         self._api_urls = world.api_urls
         self._receiver = Receiver()
@@ -69,7 +74,7 @@ class HttpShopDriver(ShopDriver):
     def _transmit(self, message: Message, event_ids: list[str], *, gives_up: bool = False) -> None:
         """Post the event's data to any copy of the API until one confirms it."""
         event = json.loads(message.body)
-        sent = self.load_record.said[event["id"]]
+        sent = self.load_record.sent_events[event["id"]]
         while True:
             sent_at = datetime.now(UTC)
             status = HTTPStatus.SERVICE_UNAVAILABLE

@@ -43,7 +43,7 @@ _REJECTED = frozenset({Fate.REJECTED})
 _QUARANTINED = frozenset({Fate.QUARANTINED})
 _JUDGED = _APPLIED | _REJECTED
 
-# How often what is said, of a hundred.
+# The share of each kind of message, in percent.
 _WEIGHTS = {
     "order": 34,
     "batch": 22,
@@ -55,7 +55,7 @@ _WEIGHTS = {
     "invalid": 4,
 }
 
-# A line that breaks looks like any of these to py-amqp; a nack is the broker's own word for not now.
+# py-amqp reports a broken connection as any of these; a nack means that the broker wants a retry.
 _BROKEN = (OSError, ValueError, amqp.exceptions.AMQPError, amqp.exceptions.MessageNacked)
 
 
@@ -63,24 +63,24 @@ _BROKEN = (OSError, ValueError, amqp.exceptions.AMQPError, amqp.exceptions.Messa
 class _Order:
     data: dict[str, Any]
     days: int
-    said_at: datetime
+    reported_at: datetime
 
 
 @dataclass(slots=True)
 class LoadRecord:
-    """All that a shop has said and heard; the only witness besides Holdfast's own books."""
+    """Everything that a shop has sent and received: the only record independent of Holdfast's tables."""
 
-    said: dict[str, SentMessage] = field(default_factory=dict)
+    sent_events: dict[str, SentMessage] = field(default_factory=dict)
     orders: dict[str, _Order] = field(default_factory=dict)
-    heard: dict[str, Received] = field(default_factory=dict)
-    # When it came about, by the event's own time; and by order each different set of holds that was told.
-    came_about: dict[str, datetime] = field(default_factory=dict)
+    received_events: dict[str, Received] = field(default_factory=dict)
+    # Each received event's own timestamp; and for each order, every distinct set of holds that was reported.
+    occurred_at: dict[str, datetime] = field(default_factory=dict)
     holds: dict[str, set[tuple[str, ...]]] = field(default_factory=dict)
     unsigned: int = 0
 
 
 class ShopDriver:
-    """One shop's side: a thread that speaks, a thread that listens, and a seller's platform beside it."""
+    """One shop and its sellers' platform, with a sending thread and a receiving thread."""
 
     WEIGHTS: tuple[tuple[str, int], ...] = tuple(_WEIGHTS.items())
 
@@ -141,10 +141,12 @@ class ShopDriver:
                 password=PASSWORD,
                 destination=destination,
             )
-            self._say(self.shop.event("seller.enrolled", data, event_id=event_id), may_become=_APPLIED)
+            self._send_events(
+                self.shop.event("seller.enrolled", data, event_id=event_id), may_become=_APPLIED
+            )
 
-    def speak(self, rate: float, stopping: threading.Event) -> None:
-        """Say something so many times a second until told to stop."""
+    def send_load(self, rate: float, stopping: threading.Event) -> None:
+        """Send random events, `rate` times a second, until `stopping` is set."""
         names, weights = zip(*self.WEIGHTS, strict=True)
         due = time.monotonic()
         while not stopping.is_set():
@@ -162,7 +164,7 @@ class ShopDriver:
         self._hang_up()
 
     def listen(self, stopping: threading.Event) -> None:
-        """Read the shop's queue until told to stop, acknowledging what is noted."""
+        """Record and acknowledge the events in the shop's queue until `stopping` is set."""
         while not stopping.is_set():
             with contextlib.suppress(*_BROKEN):
                 line = Amqp(self._url)
@@ -187,13 +189,13 @@ class ShopDriver:
         message.channel.basic_ack(message.delivery_tag)
 
     def _note_event(self, event: dict[str, Any]) -> None:
-        self.load_record.heard[event["id"]] = Received(event["id"], event["type"], event["data"])
-        self.load_record.came_about[event["id"]] = datetime.fromisoformat(event["time"])
+        self.load_record.received_events[event["id"]] = Received(event["id"], event["type"], event["data"])
+        self.load_record.occurred_at[event["id"]] = datetime.fromisoformat(event["time"])
         if event["type"] == "order.held":
             holds = tuple(sorted(hold["hold_id"] for hold in event["data"]["holds"]))
             self.load_record.holds.setdefault(event["data"]["order_id"], set()).add(holds)
 
-    # What is said.
+    # The kinds of message.
 
     def _an_order(self) -> dict[str, Any]:
         paid_to = self._draw.sample(self.sellers, self._draw.choice([1, 1, 1, 2, 3]))
@@ -206,12 +208,12 @@ class ShopDriver:
 
     def _send_order(self) -> None:
         order = self._an_order()
-        self._say(self.shop.event("order.paid", order), may_become=_APPLIED, credit=[order])
+        self._send_events(self.shop.event("order.paid", order), may_become=_APPLIED, credit=[order])
 
     def _send_batch(self) -> None:
         orders = [self._an_order() for _ in range(self._draw.randint(*_BATCH))]
         events = [self.shop.event("order.paid", order) for order in orders]
-        self._say(*events, may_become=_APPLIED, batch=True, credit=orders)
+        self._send_events(*events, may_become=_APPLIED, batch=True, credit=orders)
 
     def _resend(self) -> None:
         if self._sent:
@@ -238,14 +240,18 @@ class ShopDriver:
     def _contradict(self) -> None:
         if self._is_consistent():
             return
-        held = [event for event in list(self.load_record.heard.values())[-50:] if event.type == "order.held"]
+        held = [
+            event
+            for event in list(self.load_record.received_events.values())[-50:]
+            if event.type == "order.held"
+        ]
         if not held:
             return
         order = self.load_record.orders[self._draw.choice(held).data["order_id"]].data
         other = {**order, "buyer_id": "somebody-else"}
         event = self.shop.event("order.paid", other)
         self._contradictions.add(event["id"])
-        self._say(event, may_become=_REJECTED)
+        self._send_events(event, may_become=_REJECTED)
 
     def _dispute(self, order_id: str, release_at: datetime) -> None:
         data = {"dispute_id": fresh("dispute"), "order_id": order_id, "reason": "it never came"}
@@ -253,7 +259,7 @@ class ShopDriver:
         self._record_sent([event["id"]], _JUDGED)
         self._transmit(self.shop.message(event), [event["id"]])
         if datetime.now(UTC) < release_at:
-            self.load_record.said[event["id"]].may_become = _APPLIED
+            self.load_record.sent_events[event["id"]].may_become = _APPLIED
 
     def _withdraw(self) -> None:
         seller = self._draw.choice(self.sellers)
@@ -266,7 +272,7 @@ class ShopDriver:
             "destination_id": f"d-{seller}",
         }
         event_id, data = self.shop.seals(outside, password="not this one" if mistyped else PASSWORD)
-        self._say(
+        self._send_events(
             self.shop.event("withdrawal.requested", data, event_id=event_id),
             may_become=_REJECTED if mistyped or outside["amount"] == 10**12 else _JUDGED,
         )
@@ -289,11 +295,11 @@ class ShopDriver:
     def _send_malformed(self) -> None:
         order = order_data()
         order["amount"] += 1
-        self._say(self.shop.event("order.paid", order), may_become=_REJECTED)
+        self._send_events(self.shop.event("order.paid", order), may_become=_REJECTED)
 
-    # How it is said.
+    # Sending.
 
-    def _say(
+    def _send_events(
         self,
         *events: dict[str, Any],
         may_become: frozenset[Fate],
@@ -312,14 +318,14 @@ class ShopDriver:
 
     def _record_sent(self, event_ids: list[str], may_become: frozenset[Fate]) -> None:
         for event_id in event_ids:
-            self.load_record.said[event_id] = SentMessage(event_id, may_become)
+            self.load_record.sent_events[event_id] = SentMessage(event_id, may_become)
 
     def _transmit(self, message: Message, event_ids: list[str], *, gives_up: bool = False) -> None:
         """Publish until the broker has confirmed it, as a shop must; some give up after the first failure."""
         while True:
             sent_at = datetime.now(UTC)
             for event_id in event_ids:
-                self.load_record.said[event_id].attempts += 1
+                self.load_record.sent_events[event_id].attempts += 1
             try:
                 if self._line is None:
                     self._line = Amqp(self._url)
@@ -341,7 +347,7 @@ class ShopDriver:
                 time.sleep(_PAUSE_SECONDS)
             else:
                 for event_id in event_ids:
-                    self.load_record.said[event_id].confirmed += 1
+                    self.load_record.sent_events[event_id].confirmed += 1
                 self._confirmed.append((sent_at, datetime.now(UTC), message, event_ids))
                 return
 

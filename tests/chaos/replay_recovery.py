@@ -19,7 +19,7 @@ _REPLAY_SECONDS = 900
 
 
 class ReplayRecovery:
-    """One operator, and a second one where that is asked for."""
+    """Acts as one operator, and as a second one where a command needs approval."""
 
     def __init__(self, system: System) -> None:
         self._terminal = Terminal(system.environment)
@@ -55,10 +55,10 @@ class ReplayRecovery:
         return f"replayed after {replayed - began:.0f} s, payouts resumed by {names}"
 
     def _report(self) -> dict[str, Any] | None:
-        """Return what `recover report` says; None while it can't, as where the bank is on its way up."""
-        _, said = self._terminal.run(["recover", "report", "--json"])
+        """Return the output of `recover report`; None while it fails, such as while the bank is starting."""
+        _, output = self._terminal.run(["recover", "report", "--json"])
         try:
-            emitted: dict[str, Any] = json.loads(said)
+            emitted: dict[str, Any] = json.loads(output)
         except ValueError:
             return None
         return emitted
@@ -105,9 +105,9 @@ class ReplayRecovery:
 
     def _resume_payouts(self) -> str:
         resume = ["recover", "resume", "--operator", "ada", "--why", "replayed"]
-        exit_code, said = self._terminal.run(resume)
+        exit_code, output = self._terminal.run(resume)
         if exit_code == 0:
-            return "the relay" if "nothing is changed" in said else "one operator"
-        exit_code, said = self._terminal.run([*resume, "--second-operator", "ben"])
-        assert exit_code == 0, said
+            return "the relay" if "nothing is changed" in output else "one operator"
+        exit_code, output = self._terminal.run([*resume, "--second-operator", "ben"])
+        assert exit_code == 0, output
         return "two operators"

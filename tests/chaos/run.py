@@ -26,12 +26,12 @@ _LOOK_SECONDS = 0.5
 # The audit check that is expected to fail from a data loss until payouts resume.
 _FORGOTTEN = "nothing_is_forgotten"
 
-Tell = Callable[[str], None]
+PrintLine = Callable[[str], None]
 
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """What a run is made of; the same seed draws the same load and the same faults."""
+    """The parameters of a run; the same seed gives the same load and the same faults."""
 
     seed: int
     seconds: float
@@ -45,7 +45,7 @@ class Options:
 
 @dataclass(slots=True)
 class Report:
-    """What a run found; `text` is for people."""
+    """A run's findings; `text` formats them for the terminal."""
 
     account: Account
     audits: int
@@ -58,7 +58,7 @@ class Report:
 
     @property
     def ok(self) -> bool:
-        """Whether nothing contradicts the promises, of a run in which there was something of every kind."""
+        """Whether nothing is wrong, an audit ran, and events were applied, rejected and quarantined."""
         had_all = all(self.account.by_fate[fate] for fate in (Fate.APPLIED, Fate.REJECTED, Fate.QUARANTINED))
         return self.account.ok and had_all and self.audits > 0
 
@@ -82,11 +82,11 @@ class Report:
 
 
 class Audits:
-    """`holdfast audit` again and again while everything breaks."""
+    """Runs `holdfast audit` repeatedly while faults are injected."""
 
-    def __init__(self, terminal: Terminal, forgetful: threading.Event) -> None:
+    def __init__(self, terminal: Terminal, data_loss_possible: threading.Event) -> None:
         self._terminal = terminal
-        self._forgetful = forgetful
+        self._forgetful = data_loss_possible
         self.done = 0
         self.without_database = 0
         self.violations: list[str] = []
@@ -97,9 +97,9 @@ class Audits:
 
     def audit(self) -> None:
         may_have_forgotten = self._forgetful.is_set()
-        exit_code, said = self._terminal.run(["audit", "--json"])
+        exit_code, output = self._terminal.run(["audit", "--json"])
         try:
-            emitted = json.loads(said)
+            emitted = json.loads(output)
         except ValueError:
             # One line that says why; the only good reason is that there is no database to ask.
             self.without_database += 1
@@ -111,31 +111,31 @@ class Audits:
             self.violations.append(f"`holdfast audit` exited {exit_code}: {sorted(broken)}")
 
 
-def run(options: Options, folder: Path, tell: Tell) -> Report:
+def run(options: Options, folder: Path, print_line: PrintLine) -> Report:
     """Run in a folder of its own, and stop everything afterwards."""
     draw = random.Random(options.seed)
     began = time.monotonic()
 
-    def tell_with_time(line: str) -> None:
-        tell(f"{time.monotonic() - began:6.1f} s  {line}")
+    def print_with_time(line: str) -> None:
+        print_line(f"{time.monotonic() - began:6.1f} s  {line}")
 
     world = World(folder, random.Random(draw.random()), options.copies)
     try:
-        tell_with_time(
+        print_with_time(
             f"seed {options.seed}: starting three nodes of RabbitMQ {dict(versions())['RabbitMQ']}"
         )
         world.start()
-        return _Run(options, world, draw, tell_with_time).execute()
+        return _Run(options, world, draw, print_with_time).execute()
     finally:
         world.stop()
 
 
 class _Run:
-    def __init__(self, options: Options, world: World, draw: random.Random, tell: Tell) -> None:
+    def __init__(self, options: Options, world: World, draw: random.Random, print_line: PrintLine) -> None:
         self._options = options
         self._world = world
         self._draw = draw
-        self._tell = tell
+        self._print_line = print_line
         self._faults: Counter[str] = Counter()
         self._drivers = [
             ShopDriver(
@@ -143,7 +143,7 @@ class _Run:
                 world.outside_url,
                 random.Random(draw.random()),
                 default_days=3,
-                is_consistent=world.forgetful.is_set,
+                is_consistent=world.data_loss_possible.is_set,
                 withheld=world.withheld,
             )
             for shop in (
@@ -154,9 +154,9 @@ class _Run:
         self._http_shop = HttpShopDriver(world, random.Random(draw.random()))
         self._drivers.append(self._http_shop)
         for driver in self._drivers:
-            # A line of its own, which breaks unseen; what is said here goes over the speaker's.
+            # This connection would break unnoticed; the driver sends over its own.
             driver.shop.close()
-        self._audits = Audits(Terminal(world.system.environment), world.forgetful)
+        self._audits = Audits(Terminal(world.system.environment), world.data_loss_possible)
 
     def execute(self) -> Report:
         with contextlib.ExitStack() as beside:
@@ -164,14 +164,14 @@ class _Run:
                 beside.enter_context(_in_thread(driver.listen))
             with _in_thread(self._audits.repeat):
                 self._break_everything()
-                self._tell("faults are over")
+                self._print_line("faults are over")
                 self._world.wait_until_healthy()
             with database_engine(self._world.postgres.url(DATABASE)) as engine:
                 inspector = Inspector(
                     engine, self._world.system.broker_url, self._world.system.bank_url, self._drivers
                 )
                 contradictions = [
-                    f"unfinished: {count} {name}" for name, count in self._wait_for_rest(inspector).items()
+                    f"unfinished: {count} {name}" for name, count in self._wait_until_idle(inspector).items()
                 ]
                 self._audits.audit()
                 contradictions += self._audits.violations + self._http_shop.unexpected
@@ -181,10 +181,14 @@ class _Run:
                     if driver.load_record.unsigned
                 ]
                 for name in self._world.workers:
-                    self._world.hold_back(name)
+                    self._world.stop_permanently(name)
                 account = account_for(
-                    [message for driver in self._drivers for message in driver.load_record.said.values()],
-                    inspector.find(contradictions, self._world.forgotten),
+                    [
+                        message
+                        for driver in self._drivers
+                        for message in driver.load_record.sent_events.values()
+                    ],
+                    inspector.find(contradictions, self._world.loss_windows),
                 )
                 return Report(
                     account=account,
@@ -198,9 +202,13 @@ class _Run:
                 )
 
     def _break_everything(self) -> None:
-        self._tell("load begins")
+        self._print_line("load begins")
         faults = Faults(
-            world=self._world, drivers=self._drivers, draw=self._draw, note=self._note, tell=self._tell
+            world=self._world,
+            drivers=self._drivers,
+            draw=self._draw,
+            note=self._note,
+            print_line=self._print_line,
         )
         buyers = Buyers(self._drivers, self._world.system.bank_url)
         with contextlib.ExitStack() as beside:
@@ -210,7 +218,7 @@ class _Run:
             for driver in self._drivers:
                 beside.enter_context(
                     _in_thread(
-                        lambda stopping, driver=driver: driver.speak(
+                        lambda stopping, driver=driver: driver.send_load(
                             self._options.rate / len(self._drivers), stopping
                         )
                     )
@@ -219,7 +227,7 @@ class _Run:
             timer = threading.Timer(self._options.seconds, over.set)
             timer.start()
             beside.callback(timer.cancel)
-            # The load ends after the faults have: what is in hand is still said, on cables that are whole.
+            # The load ends after the faults, so that pending messages are sent over intact connections.
             beside.callback(self._world.wait_until_healthy)
             with _in_thread(
                 lambda stopping: faults.kill_workers(
@@ -230,9 +238,9 @@ class _Run:
 
     def _note(self, line: str) -> None:
         self._faults[line] += 1
-        self._tell(line)
+        self._print_line(line)
 
-    def _wait_for_rest(self, inspector: Inspector) -> dict[str, int]:
+    def _wait_until_idle(self, inspector: Inspector) -> dict[str, int]:
         deadline = time.monotonic() + self._options.settle_seconds
         left: dict[str, int] = {"nothing was looked at": 1}
         while left and time.monotonic() < deadline:
@@ -240,13 +248,13 @@ class _Run:
             # A node that has just come back may still close a connection.
             with contextlib.suppress(*inspector.interruptions):
                 left = inspector.still_to_do()
-        self._tell("all work is finished" if not left else f"UNFINISHED: {left}")
+        self._print_line("all work is finished" if not left else f"UNFINISHED: {left}")
         return left
 
 
 @contextmanager
 def _in_thread(act: Callable[[threading.Event], None]) -> Iterator[None]:
-    """Let something run beside the block, and raise what it raised."""
+    """Run a function in a thread during the block, and re-raise its exception."""
     stopping = threading.Event()
     failures: list[BaseException] = []
 

@@ -50,10 +50,10 @@ def _address(url: str) -> Address:
 
 
 class World:
-    """All that runs; `system` drives it, the cables break it."""
+    """All servers and processes. `system` controls them, and the cables break their connections."""
 
     def __init__(self, folder: Path, draw: random.Random, copies: dict[str, int]) -> None:
-        """Describe it; nothing runs before `start`."""
+        """Configure everything; nothing runs before `start`."""
         self.cluster = RabbitMQCluster(folder / "rabbitmq", size=NODES)
         self.pair = PostgresPair(folder / "postgres")
         self.broker_cable = Cable(self._broker_addresses, draw)
@@ -70,13 +70,13 @@ class World:
         self.api_urls: list[str] = []
         self.ended: list[tuple[str, int]] = []
         self._held_back: set[str] = set()
-        # From before the standby is cut off until payouts go on: no shop contradicts itself meanwhile, since
-        # of two stories the database may have forgotten the first.
-        self.forgetful = threading.Event()
+        # From before the standby is cut off until payouts resume. No shop sends conflicting events
+        # meanwhile, since the database may have lost the first of the two.
+        self.data_loss_possible = threading.Event()
         # Withdrawals that a replay has withheld; their shops resend them.
         self.withheld: set[str] = set()
-        # Each stretch of time of which a promoted standby had received nothing.
-        self.forgotten: list[tuple[datetime, datetime]] = []
+        # The periods whose commits a promoted standby had not received.
+        self.loss_windows: list[tuple[datetime, datetime]] = []
 
     def start(self) -> None:
         """Start servers, set them up as for a first deployment, and start the workers."""
@@ -127,7 +127,7 @@ class World:
 
     @property
     def cables(self) -> tuple[Cable, ...]:
-        """Those that are cut."""
+        """The proxies whose connections faults may cut."""
         return self.broker_cable, self.database_cable, self.outside_cable
 
     @property
@@ -179,8 +179,8 @@ class World:
                 WHERE state = 'held' AND release_at > clock_timestamp() + interval '1 second' LIMIT 20
             """).fetchall()
 
-    def hold_back(self, name: str) -> None:
-        """Stop a worker for good, in good order."""
+    def stop_permanently(self, name: str) -> None:
+        """Stop a worker gracefully, and do not restart it."""
         self._held_back.add(name)
         process = self.system.processes[name]
         if process.is_running:
@@ -207,25 +207,25 @@ class World:
         self.pair.fail_over()
 
     def cut_off_standby(self) -> None:
-        """Let the standby lag; what is committed from now on is forgotten with the next failover."""
+        """Let the standby lag, so that the next failover loses all commits from now on."""
         self.pair.wait_until_caught_up()
         self._cut_off_at = datetime.now(UTC)
         self.pair.cut_off_standby()
 
-    def wait_for_lost_mark(self) -> None:
-        """Wait for marks that the standby lacks: without a running relay, a loss cannot be detected."""
+    def wait_for_unreplicated_checkpoints(self) -> None:
+        """Wait for checkpoints that the standby lacks: without a running relay, a loss cannot be detected."""
 
-        def has_marks() -> bool:
+        def has_checkpoints() -> bool:
             with psycopg.connect(self.postgres.url(DATABASE)) as connection:
                 query = "SELECT count(*) FROM high_water_marks WHERE at > %s + interval '1 second'"
-                # A mark reaches the broker after its commit, so the newest one does not count.
+                # A checkpoint reaches the broker after its commit, so the newest one does not count.
                 return connection.execute(query, [self._cut_off_at]).fetchone()[0] > 2
 
-        eventually(has_marks, "a relay writes marks", poll_seconds=0.5)
+        eventually(has_checkpoints, "a relay writes marks", poll_seconds=0.5)
 
     def fail_over_lagging(self) -> None:
         self.fail_over()
-        self.forgotten.append((self._cut_off_at, datetime.now(UTC)))
+        self.loss_windows.append((self._cut_off_at, datetime.now(UTC)))
 
     def wait_until_healthy(self) -> None:
         """Heal everything: servers up, cables plugged, processes running."""
@@ -248,7 +248,7 @@ class World:
                 leaving.callback(self._system.close)
 
     def _keep_running(self) -> None:
-        """Start again what has ended, and note what has ended without being killed."""
+        """Restart processes that have exited, and record those that exited without being killed."""
         ended: dict[str, float] = {}
         counted: Counter[str] = Counter()
         while not self._stopping.wait(_WATCH_SECONDS):

@@ -58,10 +58,10 @@ class Faults:
         )
 
     def none(self) -> None:
-        """Only measure."""
+        """Inject no fault, to measure the baseline."""
 
     def kill_leader(self) -> None:
-        """The leader dies with commits that no standby has. Nobody may have seen their effects."""
+        """Kill the leader with commits that no standby has; their effects must not have been seen."""
         leader = self._database.leader
         leader.stall_replication()
         time.sleep(_WITHOUT_REPLICATION_SECONDS)
@@ -108,7 +108,10 @@ class Faults:
         node.wait_until_ready()
 
     def partition_broker_node(self) -> None:
-        """The same for a node that stays up. A consumer that reconnects to it must take no new lease."""
+        """
+        Like `kill_broker_node`, but the node stays up. A consumer that reconnects to it must take no new
+        lease.
+        """
         # Consumers have moved to this node while the others were down.
         with self._deployment.partitioned(self._deployment.broker.nodes[0]):
             cut_at = time.time()

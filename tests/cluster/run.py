@@ -93,7 +93,8 @@ class _Run:
         self._enrol_sellers()
         buyers = _Threads(Buyers(self._drivers, self._system.bank_url).pay)
         shops = _Threads(
-            partial(self._steady.speak, _ORDERS_PER_SECOND), partial(self._mixed.speak, _MESSAGES_PER_SECOND)
+            partial(self._steady.send_load, _ORDERS_PER_SECOND),
+            partial(self._mixed.send_load, _MESSAGES_PER_SECOND),
         )
         self._say("waiting for the first protection period to end")
         self._faults.wait_for_service(timeout_s=_PROTECTION_SECONDS + _SETTLE_SECONDS)
@@ -127,7 +128,9 @@ class _Run:
         for driver in self._drivers:
             driver.enrol_sellers()
         wait_until(
-            lambda: all(len(driver.load_record.heard) == len(driver.sellers) for driver in self._drivers),
+            lambda: all(
+                len(driver.load_record.received_events) == len(driver.sellers) for driver in self._drivers
+            ),
             what="the sellers are enrolled",
         )
 
@@ -199,7 +202,7 @@ class _Run:
             for driver in self._drivers
             if driver.load_record.unsigned
         ]
-        sent = [event for driver in self._drivers for event in driver.load_record.said.values()]
+        sent = [event for driver in self._drivers for event in driver.load_record.sent_events.values()]
         return account_for(sent, inspector.find(self._problems))
 
     def _find_stalls(self) -> dict[str, int]:

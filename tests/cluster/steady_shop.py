@@ -27,14 +27,14 @@ class SteadyShop(ShopDriver):
         # Each release pays for at most one small withdrawal.
         self._released_to: list[str] = []
 
-    def speak(self, rate: float, stopping: threading.Event) -> None:
+    def send_load(self, rate: float, stopping: threading.Event) -> None:
         """Send `rate` orders a second, with queries and withdrawals in between."""
         for number in itertools.count():
             if stopping.wait(1 / rate):
                 break
             order = self._an_order()
             self.waits.start(Step.ORDER, order["order_id"], time.time())
-            self._say(self.shop.event("order.paid", order), may_become=_APPLIED, credit=[order])
+            self._send_events(self.shop.event("order.paid", order), may_become=_APPLIED, credit=[order])
             if number % _ORDERS_PER_QUERY == 0:
                 self._query()
             if number % _ORDERS_PER_WITHDRAWAL == 0 and self._released_to:
@@ -44,7 +44,7 @@ class SteadyShop(ShopDriver):
     def _query(self) -> None:
         data = {"request_id": fresh("q"), "seller_id": self.sellers[0]}
         self.waits.start(Step.QUERY, data["request_id"], time.time())
-        self._say(self.shop.event("balance.requested", data), may_become=_APPLIED)
+        self._send_events(self.shop.event("balance.requested", data), may_become=_APPLIED)
 
     def _withdraw_from(self, seller: str) -> None:
         request = {
@@ -56,7 +56,9 @@ class SteadyShop(ShopDriver):
         }
         event_id, data = self.shop.seals(request, password=PASSWORD)
         self.waits.start(Step.PAYOUT, request["withdrawal_id"], time.time())
-        self._say(self.shop.event("withdrawal.requested", data, event_id=event_id), may_become=_APPLIED)
+        self._send_events(
+            self.shop.event("withdrawal.requested", data, event_id=event_id), may_become=_APPLIED
+        )
 
     def _transmit(self, message: Message, event_ids: list[str], **_: bool) -> None:
         """Never give up: an event that did not arrive would count as an endless pause."""
@@ -65,7 +67,7 @@ class SteadyShop(ShopDriver):
     def _note(self, message: amqp.Message) -> None:
         body = json.loads(message.body)
         for event in body if message.properties["content_type"] == BATCH else [body]:
-            if event["id"] not in self.load_record.heard:
+            if event["id"] not in self.load_record.received_events:
                 self._time(event["type"], event["data"])
         super()._note(message)
 

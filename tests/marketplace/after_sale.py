@@ -24,20 +24,20 @@ async def keeps_everything(order):
 @AFTER_SALE.add(50)
 async def returns_an_item(order):
     await _within_the_period(order)
-    await take_back(order, *_return(order))
+    await refund_if_possible(order, *_return(order))
 
 
 @AFTER_SALE.add(15)
 async def returns_an_item_after_the_release(order):
     await order.released()
     await days(order.rng.uniform(0, 4))
-    await take_back(order, *_return(order))
+    await refund_if_possible(order, *_return(order))
 
 
 @AFTER_SALE.add(1, method="transfer", after=(*_ONE_CREDIT, paying.pays_in_parts, paying.pays_short))
 async def has_a_refund_bounce(order):
     order.buyer.fates.append(order.rng.choice(("rejected", "returned")))
-    if await take_back(order, *_return(order)):
+    if await refund_if_possible(order, *_return(order)):
         await until(lambda: not order.buyer.fates, "the refund in a payment file")
         await order.shop.event("refund.failed", order_id=order.id)
 
@@ -45,7 +45,7 @@ async def has_a_refund_bounce(order):
 @AFTER_SALE.add(1, method="card")
 async def has_a_card_refund_fail(order):
     item, amount, article = _return(order)
-    is_declared = await take_back(order, item, amount, article)
+    is_declared = await refund_if_possible(order, item, amount, article)
     await days(order.rng.uniform(1, 3))
     if order.has_notices:
         order.cases[-1].reverse("refund")
@@ -124,7 +124,7 @@ async def charges_back_and_loses_on_appeal(order):
 async def returns_one_item_and_charges_back_another(order):
     async def returns(item, amount):
         await days(order.rng.uniform(0, 2 * order.protection_days))
-        await take_back(order, item, amount)
+        await refund_if_possible(order, item, amount)
 
     async def disputes(item, amount):
         await days(order.rng.uniform(0, 2 * order.protection_days))
@@ -138,7 +138,7 @@ async def returns_one_item_and_charges_back_another(order):
 async def is_refunded_and_charges_back_too(order):
     item, _ = _complaint(order)
     amount = item.kept
-    await take_back(order, item, amount)
+    await refund_if_possible(order, item, amount)
     await order.released()
     await charge_back_a_refunded_item(order, item, amount)
 
@@ -156,7 +156,7 @@ async def is_refunded_and_recalls_too(order):
     await order.funded()
     await _within_the_period(order)
     item, amount = _complaint(order)
-    if await take_back(order, item, amount):
+    if await refund_if_possible(order, item, amount):
         # The recall stops the refund, unless the bank has it already.
         order.possible_gain = amount
     await days(order.rng.uniform(0, 2))
@@ -174,7 +174,7 @@ async def recalls_the_transfer_and_pays_again(order):
     await order.funded(times=2)
 
 
-async def take_back(order, item, amount, article=None):
+async def refund_if_possible(order, item, amount, article=None):
     """Refund goods if that is still possible, and return whether it was."""
     is_accepted = await _request_refund(order, item, amount, article)
     if is_accepted:

@@ -37,9 +37,9 @@ class Notice:
 
 class Case:
     """
-    The truth about one refund or dispute. The shop sees only single webhooks, and remembers none.
+    The true state of one refund or dispute. The shop sees only single webhooks, and stores none.
 
-    It has no `item` if it takes nothing more from a seller: the shop's own refund, or that of a surplus.
+    It has no `item` if it costs no seller anything more: the shop's own refund, or the refund of a surplus.
     """
 
     def __init__(self, order, amount, item=None, *, reference=None):
@@ -125,7 +125,7 @@ class Case:
         return [case for case in self.order.cases if case.reference == self.order.card_reference] == [self]
 
     def _update_unnamed(self):
-        """All sellers share an order's only case until notices have said that it takes money, and whose."""
+        """All sellers share an order's only case until notices report that it costs money, and whose."""
         if self.reference != self.order.card_reference:
             return
         sent = [notice.webhook for notice in self.notices]

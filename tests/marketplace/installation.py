@@ -65,7 +65,7 @@ _SETTINGS = {
     "HOLDFAST_SWEEP_SECONDS": 2,
     # A minute here is weeks of trading.
     "HOLDFAST_QUESTIONS_PER_MINUTE": 60_000,
-    # Sellers enter thousands of passwords here.
+    # Sellers enter thousands of passcommand_line here.
     "HOLDFAST_ARGON2_MEMORY_KIB": 64,
     # The logs of a failed run are searched by field.
     "HOLDFAST_LOG_FORMAT": "json",
@@ -140,7 +140,7 @@ class Holdfast:
 
     @contextmanager
     def stretched(self, started_at, midnights):
-        """Yield the days that end at these midnights; the login `stretched` reads the run as those days."""
+        """Yield the days that end at these midnights; the login `stretched` sees the run as those days."""
         owner = self.owner_environment()
         self._logins["stretched"] = owner | {"HOLDFAST_DATABASE_SCHEMA": SCHEMA}
         with stretched_days(owner["HOLDFAST_DATABASE_URL"], started_at, midnights) as days:
@@ -152,8 +152,8 @@ class Holdfast:
 
     async def run(self, *arguments, login="first", as_json=True):
         """Run `holdfast ARGUMENTS` with an operator's login."""
-        words = [*map(str, arguments), *(["--json"] if as_json else [])]
-        return await asyncio.wrap_future(self._terminals.submit(_run, self._logins[login], words))
+        command_line = [*map(str, arguments), *(["--json"] if as_json else [])]
+        return await asyncio.wrap_future(self._terminals.submit(_run, self._logins[login], command_line))
 
     def delete_queue(self, name):
         broker = outsider.Amqp(self._installation.broker_url)
@@ -169,13 +169,13 @@ class Holdfast:
         server.wait_until_ready(timeout_s=240)
 
 
-def _run(environment, words):
+def _run(environment, command_line):
     os.environ.clear()
     os.environ.update(environment)
     silence_logs()
     with tempfile.TemporaryFile("w+") as errors, redirect_stdout(io.StringIO()) as printed:
         os.dup2(errors.fileno(), sys.stderr.fileno())
-        ended = run_command(words)
+        ended = run_command(command_line)
         errors.seek(0)
         error = ended.message or errors.read().strip()
     text = printed.getvalue()

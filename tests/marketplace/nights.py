@@ -37,7 +37,7 @@ class Nights:
         self.midnights = []
 
     def statement_closed(self, number, entries):
-        """End the day when money has been taken from the account: that is what the morning's work changes."""
+        """End the day after a debit, because that is what the next morning's bookings change."""
         world = self._world
         now = time.time()
         is_long = (

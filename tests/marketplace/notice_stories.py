@@ -124,6 +124,6 @@ async def refunds_a_payment_that_has_no_order(order, _a, _b):
 @_story
 async def has_a_refunded_item_charged_back(order, a, _b):
     await order.sell()
-    is_declared = await after_sale.take_back(order, a, a.price)
+    is_declared = await after_sale.refund_if_possible(order, a, a.price)
     require(not is_declared, Promise.SHOP, "a refund was accepted after the release", order)
     await after_sale.charge_back_a_refunded_item(order, a, a.price)

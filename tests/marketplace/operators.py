@@ -1,4 +1,4 @@
-"""Two operators with their own logins: their commands, and the stops that they rely on."""
+"""Two operators with their own logins: their commands, and the freezes and pauses that they rely on."""
 
 import asyncio
 import math
@@ -74,7 +74,7 @@ class Operators:
         return output
 
     async def each(self, *arguments):
-        """Run a command that both operators must give."""
+        """Run a command that each of the two operators must submit."""
         await self.read(*arguments, _WHY)
         return await self.read(*arguments, _WHY, login="second")
 

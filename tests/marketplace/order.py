@@ -250,12 +250,14 @@ class Order(Subject):
         return 1 + self.changes
 
     def sellers_error(self):
-        return "; ".join(
-            f"{item.seller.id} has {money(earned)} of {self.id}, and should have {money(item.due)}"
-            for item in self.items
-            for earned in [self.shop.books.earned(order_id=self.id, seller_id=item.seller.id)]
-            if abs(earned - item.due) > self.roundings
-        )
+        errors = []
+        for item in self.items:
+            earned = self.shop.books.earned(order_id=self.id, seller_id=item.seller.id)
+            if abs(earned - item.due) > self.roundings:
+                errors.append(
+                    f"{item.seller.id} has {money(earned)} of {self.id}, and should have {money(item.due)}"
+                )
+        return "; ".join(errors)
 
     def buyers_error(self):
         paid = -self.buyer.received

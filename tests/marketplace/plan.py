@@ -55,10 +55,11 @@ class ShopPlan:
 
 class Plan:
     """
-    In the rough mix every behaviour is dealt once, and then each shop draws evenly from its own subset.
+    The shops and stories of one run.
 
-    In the ordinary mix all shops draw from all behaviours, at their assumed rates, and have the standing
-    rules and a tolerance. In the rough mix two in five have the rules. One shop in five requires passkeys.
+    The rough mix assigns every behaviour once, and then each shop draws evenly from its own subset. Two shops
+    in five have standing rules. In the ordinary mix all shops draw from all behaviours at their assumed
+    rates, and have standing rules and a tolerance. One shop in five requires passkeys.
     """
 
     def __init__(self, seed, orders, mix="rough"):

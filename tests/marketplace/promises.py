@@ -1,4 +1,4 @@
-"""The six promises, and the record from which a broken one is explained."""
+"""The six guarantees ("promises") that the simulation checks, and the log that explains a violation."""
 
 import time
 from enum import Enum

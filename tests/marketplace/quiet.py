@@ -1,8 +1,8 @@
 """
-Quiet moments: buyers pause, and everyone's money must come to what the facts so far give.
+Quiet moments: buyers pause, and every balance must match what has happened so far.
 
-Disputes and debts stay open meanwhile. Banks, providers and operators work on, so a wait for cover ends with
-the shop's deposit.
+Disputes and debts stay open meanwhile. Banks, providers and operators keep working, so anything that waits
+for the shop's funds continues once its deposit arrives.
 """
 
 import asyncio
@@ -34,7 +34,7 @@ class QuietMoments:
         self._due = math.inf
 
     async def passed(self):
-        """Keep a story as it is until a quiet moment has checked it."""
+        """Pause a story until a quiet moment has checked its current state."""
         self._due = min(self._due, time.monotonic() + DAY_SECONDS)
         await self._next.wait()
 

@@ -62,7 +62,7 @@ class Runbook:
             self._take(self._world.treasury.resume_payouts, kind)
 
     def _take(self, step, key, *arguments):
-        """Work on a case, unless that is under way. A refused step is repeated while it is listed."""
+        """Start work on a case unless it has begun. A refused command is retried while the case is listed."""
 
         async def work_on_it():
             with suppress(Refused):

@@ -133,7 +133,7 @@ async def advances_a_refund(shop):
     await seller.set_schedule(seller.destination)
     await shop.event("payout.settled", seller_id=seller.id)
     await until(lambda: not shop.world.operators.open_entries(shop), "the deposit to be booked")
-    is_refunded = await after_sale.take_back(order, order.items[0], 100_00)
+    is_refunded = await after_sale.refund_if_possible(order, order.items[0], 100_00)
     require(is_refunded, Promise.BUYER, "the shop could not advance a refund within its limit", order)
     await order.ends()
 
@@ -145,7 +145,7 @@ async def pays_for_a_voucher(shop):
     order = Order(seller, f"{seller.id}-o", [item := Item(seller, 70_00, fee=0)], is_card=False)
     await order.report()
     order.pay()
-    await after_sale.take_back(order, item, 35_00)
+    await after_sale.refund_if_possible(order, item, 35_00)
     released = await shop.event("hold.released", order_id=order.id)
     await credit(seller, 20_00 * released["amount"] // 70_00)
     seller.extra = 90_00 * item.kept // 70_00 - item.due
@@ -255,7 +255,7 @@ async def has_released_card_sales_refunded_and_charged_back(shop):
     seller = await _new_seller(shop)
     returned, disputed = (seller.new_order(100_00, is_card=True) for _ in range(2))
     await asyncio.gather(returned.sell(), disputed.sell())
-    is_accepted = await after_sale.take_back(returned, returned.items[0], 30_00)
+    is_accepted = await after_sale.refund_if_possible(returned, returned.items[0], 30_00)
     require(not is_accepted, Promise.SHOP, "a refund was accepted after the release", returned)
     await after_sale.charge_back(disputed, disputed.items[0], 40_00, is_upheld=True)
     await asyncio.gather(returned.ends(), disputed.ends())
@@ -279,7 +279,7 @@ async def loses_a_dispute_about_a_refunded_item(shop):
     shop.provider.charge_back(order, 60_00)
     item.deducted_for_now = 60_00
     await shop.world.quiet.passed()
-    await after_sale.take_back(order, item, 30_00)
+    await after_sale.refund_if_possible(order, item, 30_00)
     item.deducted_for_now = 30_00
     order.discount = 30_00
     await shop.world.quiet.passed()
@@ -367,7 +367,7 @@ def _new_order(seller, articles, **kind):
 
 
 async def _return_article(order, article):
-    is_refunded = await after_sale.take_back(order, order.items[0], article.price, article)
+    is_refunded = await after_sale.refund_if_possible(order, order.items[0], article.price, article)
     require(is_refunded, Promise.BUYER, f"the refund of the {article.name} was rejected", order)
 
 

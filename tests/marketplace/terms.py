@@ -86,7 +86,7 @@ class Terms:
         )
 
     def with_standing_rules(self, rng):
-        """Orders get longer than a slow machine needs to pay them; a shop of its own lets one expire."""
+        """Leave a slow machine time to pay each order; a dedicated shop's story covers expiry."""
         returns = {"return_after_days": rng.choice((1, 2)), "return_limit": 50_000_00}
         return replace(self, accept_overpayments=True, unpaid_days=90, **returns)
 

@@ -26,7 +26,7 @@ def assert_promises_kept(world, options):
         pytest.fail("\n".join(describe_failures(world, options)), pytrace=False)
 
 
-def test_the_busiest_shop_alone_keeps_all_six_promises():
+def test_simulating_the_busiest_shop_violates_no_product_guarantee():
     busiest = max(Plan(FIXED_SEED, FIXED_ORDERS).shops, key=lambda shop: len(shop.orders))
     assert {order.method for order in busiest.orders} == {"card", "transfer"}
     options = Options(FIXED_SEED, FIXED_ORDERS, story=busiest.id)
@@ -44,7 +44,7 @@ def world():
 
 
 @pytest.mark.release
-def test_a_rough_marketplace_keeps_all_six_promises(world):
+def test_simulating_every_buyer_and_seller_behaviour_violates_no_product_guarantee(world):
     assert_promises_kept(world, OPTIONS)
     assert world.sent == INBOUND.keys() - EXCLUDED_EVENTS.keys(), "send it in a story, or exclude it"
     assert find_returns(world) == REQUIRED_RETURNS
@@ -70,12 +70,12 @@ def assert_grows_at_most(pairs, *, times, plus):
 
 
 @pytest.mark.release
-def test_finished_history_adds_no_periodic_work(work):
+def test_periodic_jobs_do_not_scale_with_finished_history(work):
     assert_grows_at_most(work["periodic"], times=2, plus=100)
 
 
 @pytest.mark.release
-def test_finished_history_adds_no_work_to_a_page_or_report(work):
+def test_pages_and_reports_do_not_scale_with_finished_history(work):
     # A page that finds more may read more: the first 50 of a finished state, or a seller's latest records.
     same = {
         name: (young, old)
@@ -91,5 +91,5 @@ def test_finished_history_adds_no_work_to_a_page_or_report(work):
 
 
 @pytest.mark.release
-def test_a_full_check_is_linear(work):
+def test_full_checks_read_rows_in_proportion_to_history(work):
     assert_grows_at_most(work["full_checks"], times=20, plus=10_000)

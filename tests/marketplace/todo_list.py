@@ -43,11 +43,12 @@ class TodoList:
     async def kinds(self):
         """Return the title of each item, by its kind or by the screen that it links to."""
         links = (await self._page("/")).xpath("//ul[@class='tasks']/li/div/a")
-        return {
-            dict(parse_qsl(url.query)).get("kind", url.path): link.text
-            for link in links
-            for url in [urlsplit(link.get("href"))]
-        }
+        titles = {}
+        for link in links:
+            url = urlsplit(link.get("href"))
+            kind = dict(parse_qsl(url.query)).get("kind", url.path)
+            titles[kind] = link.text
+        return titles
 
     async def cases(self, kind):
         return [_read_case(row) for row in (await self._page("/todo", kind=kind)).xpath("//tbody/tr")]

@@ -70,13 +70,13 @@ class World:
     def play(self, subject, story):
         """Start a story. If it breaks a promise, the others go on."""
 
-        async def told():
+        async def play_and_record():
             try:
                 await story
             except Broken as broken:
                 self.fail(broken, subject)
 
-        return self._keep(self._stories, told())
+        return self._keep(self._stories, play_and_record())
 
     def start(self, routine):
         """Start a party's routine, which ends with the run."""

@@ -9,14 +9,14 @@ import pytest
 from tests.chaos.accounting import Account, Fate, Findings, Release, SentMessage, account_for, summary
 
 NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)
-JUDGED = frozenset({Fate.APPLIED, Fate.REJECTED})
+APPLIED_OR_REJECTED = frozenset({Fate.APPLIED, Fate.REJECTED})
 
-SAID = [
-    SentMessage("order", JUDGED, attempts=2, confirmed=2),
-    SentMessage("refused", JUDGED, attempts=1, confirmed=1),
+SENT = [
+    SentMessage("order", APPLIED_OR_REJECTED, attempts=2, confirmed=2),
+    SentMessage("refused", APPLIED_OR_REJECTED, attempts=1, confirmed=1),
     SentMessage("forged", frozenset({Fate.QUARANTINED}), attempts=1, confirmed=1),
-    SentMessage("waiting", JUDGED, attempts=1, confirmed=1),
-    SentMessage("unheard", JUDGED, attempts=3, confirmed=0),
+    SentMessage("waiting", APPLIED_OR_REJECTED, attempts=1, confirmed=1),
+    SentMessage("unheard", APPLIED_OR_REJECTED, attempts=3, confirmed=0),
 ]
 FOUND = Findings(
     fates={
@@ -33,16 +33,16 @@ FOUND = Findings(
 SECOND = timedelta(seconds=1)
 
 
-def test_a_run_in_which_everything_has_one_fate_is_green() -> None:
-    account = account_for(SAID, FOUND)
+def test_run_passes_when_every_confirmed_event_has_one_outcome() -> None:
+    account = account_for(SENT, FOUND)
     assert account.ok
     assert (account.attempted, account.sent, account.confirmed) == (5, 8, 4)
     assert account.by_fate == dict.fromkeys(Fate, 1)
     assert account.confirmed == sum(account.by_fate.values())
 
 
-def test_an_event_that_was_never_confirmed_may_have_arrived_all_the_same() -> None:
-    account = account_for(SAID, replace(FOUND, fates={**FOUND.fates, Fate.APPLIED: {"order", "unheard"}}))
+def test_run_passes_when_an_unconfirmed_event_was_applied() -> None:
+    account = account_for(SENT, replace(FOUND, fates={**FOUND.fates, Fate.APPLIED: {"order", "unheard"}}))
     assert account.ok
     assert account.confirmed == 4
 
@@ -51,11 +51,11 @@ def test_answer_from_a_data_loss_window_may_be_missing_from_the_ledger() -> None
     found = replace(
         FOUND,
         events_received={**FOUND.events_received, "a-3": NOON},
-        forgotten=[(NOON - 2 * SECOND, NOON - SECOND), (NOON, NOON + SECOND)],
+        loss_windows=[(NOON - 2 * SECOND, NOON - SECOND), (NOON, NOON + SECOND)],
     )
-    account = account_for(SAID, found)
+    account = account_for(SENT, found)
     assert account.ok
-    assert account.forgotten == 1
+    assert account.lost_in_failover == 1
 
 
 def _lost(account: Account) -> list[str]:
@@ -98,7 +98,7 @@ def _contradictions(account: Account) -> list[str]:
             replace(
                 FOUND,
                 events_received={**FOUND.events_received, "a-3": NOON + SECOND},
-                forgotten=[(NOON - SECOND, NOON)],
+                loss_windows=[(NOON - SECOND, NOON)],
             ),
             _duplicated,
             id="never committed, after what is forgotten",
@@ -118,10 +118,10 @@ def _contradictions(account: Account) -> list[str]:
         ),
     ],
 )
-def test_one_thing_wrong_turns_the_run_red_and_is_counted(
+def test_single_defect_fails_the_run_and_is_counted_in_its_category(
     spoiled: Findings, count: Callable[[Account], list[str]]
 ) -> None:
-    account = account_for(SAID, spoiled)
+    account = account_for(SENT, spoiled)
     assert not account.ok
     [item] = count(account)
     assert item in summary(account)

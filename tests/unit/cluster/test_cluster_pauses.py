@@ -10,7 +10,7 @@ def served_at(waits, moment):
         waits.end(step, f"at {moment}", moment + 0.5)
 
 
-def test_service_needs_every_step_to_succeed_after_the_fault():
+def test_recovery_requires_every_step_to_succeed_after_the_fault():
     waits = Waits()
     served_at(waits, 5)
     assert waits.behind(10) == set(Step)
@@ -22,14 +22,14 @@ def test_service_needs_every_step_to_succeed_after_the_fault():
     assert waits.behind(10) == set()
 
 
-def test_new_answers_do_not_hide_an_older_event_without_one():
+def test_step_is_behind_while_an_older_event_is_unanswered():
     waits = Waits()
     waits.start(Step.RELEASE, "h-1", 9)
     served_at(waits, 13)
     assert waits.behind(10) == {Step.RELEASE}
 
 
-def test_a_wait_counts_in_full_for_the_period_in_which_it_ends():
+def test_wait_is_attributed_entirely_to_the_period_in_which_it_ends():
     waits = Waits()
     waits.end(Step.RELEASE, "h-1", 30)
     waits.start(Step.RELEASE, "h-1", 8)

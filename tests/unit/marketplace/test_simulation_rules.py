@@ -40,7 +40,7 @@ def imports_of(path):
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.name)
-def test_the_simulation_imports_no_rule_or_table(path):
+def test_simulation_imports_no_business_logic_or_database_code(path):
     allowed = ("holdfast.sandbox.", "holdfast.cli.") if path.name == "installation.py" else ()
     product = {name for name in imports_of(path) if name.partition(".")[0] in PRODUCT}
     assert {name for name in product if not name.startswith(allowed)} == set()
@@ -50,7 +50,7 @@ def test_the_simulation_imports_no_rule_or_table(path):
 @pytest.mark.parametrize(
     ("command", "options_of"), [("shop add", Terms.shop_options), ("seller limits", Terms.seller_options)]
 )
-def test_every_term_is_drawn_or_excluded(command, options_of):
+def test_every_shop_option_is_simulated_or_explicitly_excluded(command, options_of):
     group, word = command.split()
     parameters = typer.main.get_command(build_app()).commands[group].commands[word].params
     options = {parameter.opts[0]: parameter for parameter in parameters if parameter.opts[0].startswith("--")}
@@ -65,13 +65,13 @@ def test_every_term_is_drawn_or_excluded(command, options_of):
     assert choices <= given
 
 
-def test_every_inbound_event_is_in_a_story_or_excluded():
+def test_every_inbound_event_is_simulated_or_explicitly_excluded():
     """The fixed seed's test checks that each is really sent."""
     source = "".join(path.read_text() for path in FILES if path.name != "coverage.py")
     assert {type_ for type_ in INBOUND if f'"{type_}"' not in source} == EXCLUDED_EVENTS.keys()
 
 
-def test_the_fixed_seed_plays_every_story_on_every_channel_and_report_format():
+def test_fixed_seed_covers_every_story_channel_and_report_format():
     orders = [order for shop in PLAN.shops for order in shop.orders]
     played = {story for order in orders for story in (order.payment, order.after_sale)}
     played |= {story for shop in PLAN.shops for story in (*shop.sellers.values(), *shop.incidents)}
@@ -82,7 +82,7 @@ def test_the_fixed_seed_plays_every_story_on_every_channel_and_report_format():
     assert {terms.notice_share for terms in trading} == {0, 0.5, 1}
 
 
-def test_the_shop_that_ci_runs_has_postage_two_rates_and_pre_orders_by_both_methods():
+def test_ci_shop_covers_postage_two_commission_rates_and_pre_orders():
     orders = max(PLAN.shops, key=lambda shop: len(shop.orders)).orders
     for method in ("card", "transfer"):
         own = [order for order in orders if order.method == method]
@@ -94,7 +94,7 @@ def test_the_shop_that_ci_runs_has_postage_two_rates_and_pre_orders_by_both_meth
 @pytest.mark.parametrize(
     ("returned", "due"), [("goods", 0), ("postage", 90_00), ("toy", 47_50), ("book", 40_00)]
 )
-def test_a_seller_is_due_the_price_of_each_kept_article_less_its_commission(returned, due):
+def test_seller_is_due_each_kept_articles_price_less_commission(returned, due):
     with_postage = (Article("goods", 100_00, 10_00), Article("postage", 8_00, 8_00))
     two_rates = (Article("book", 50_00, 2_50), Article("toy", 50_00, 10_00))
     [(item, article)] = (
@@ -108,7 +108,7 @@ def test_a_seller_is_due_the_price_of_each_kept_article_less_its_commission(retu
     assert item.due == due
 
 
-def test_a_story_alone_is_the_same_story():
+def test_selecting_one_order_keeps_its_plan_and_shop_terms():
     shop = PLAN.shops[0]
     alone = Plan(FIXED_SEED, FIXED_ORDERS)
     alone.keep_only(shop.orders[-1].id)
@@ -118,7 +118,7 @@ def test_a_story_alone_is_the_same_story():
 @pytest.mark.parametrize(
     ("uploaded_at", "file", "caught"), [(10.01, "F2", []), (9, "F0", ["e-1"]), (11, "F1", ["e-1"])]
 )
-def test_a_stop_is_judged_by_the_time_of_the_upload(uploaded_at, file, caught):
+def test_payment_uploaded_during_a_payout_stop_is_a_violation(uploaded_at, file, caught):
     stop = Stop("freeze", None, bool, since=10, under_way={"F1"}, caught=caught, end=20)
     with pytest.raises(Broken):
         stop.check(
@@ -132,7 +132,7 @@ def test_a_stop_is_judged_by_the_time_of_the_upload(uploaded_at, file, caught):
         )
 
 
-def test_an_upload_that_is_under_way_may_end_after_a_stop():
+def test_upload_begun_before_a_payout_stop_is_no_violation():
     stop = Stop("freeze", None, bool, since=10, under_way={"F1"})
     stop.check(
         Payment(
@@ -145,7 +145,7 @@ def test_an_upload_that_is_under_way_may_end_after_a_stop():
     )
 
 
-def test_the_unreferenced_mix_omits_many_more_references():
+def test_unreferenced_mix_omits_more_payment_references_than_the_ordinary_mix():
     def omitted(mix):
         orders = [order for shop in Plan(1, 3_000, mix).shops for order in shop.orders]
         return sum(order.payment.name == "leaves_out_the_reference" for order in orders)
