@@ -95,14 +95,14 @@ def has_sql(tree):
     return uses_core or any(_STATEMENT.search(text) for text in texts(tree))
 
 
-def test_each_table_has_one_owner():
+def test_each_table_has_one_owning_package():
     assert sorted(table for owned in OWNERS.values() for table in owned.split()) == sorted(
         tables.metadata.tables
     )
     assert [package for package in OWNERS if not (ROOT / package).is_dir()] == []
 
 
-def test_a_table_is_written_only_by_its_owner():
+def test_table_is_written_only_by_its_owning_package():
     assert foreign_writes(sources()) == FOREIGN_WRITES
 
 
@@ -127,7 +127,7 @@ def test_sql_is_only_in_stores_the_audit_the_read_model_and_infra():
     assert sorted(path for path in elsewhere if has_sql(sources()[path])) == []
 
 
-def test_sql_is_recognised_as_text_and_as_core():
+def test_sql_detector_recognises_raw_text_and_sqlalchemy_core():
     assert has_sql(ast.parse('connection.exec_driver_sql("SELECT 1")'))
     assert has_sql(ast.parse("from sqlalchemy import select"))
     assert not has_sql(ast.parse('"""SELECT in a docstring."""\nfrom sqlalchemy import Connection'))
@@ -173,7 +173,7 @@ def test_only_entry_points_import_the_command_line():
     ],
     ids=["unmatched credit", "open transfer", "releasable hold"],
 )
-def test_a_shared_predicate_is_pasted_nowhere(pattern, homes):
+def test_shared_sql_predicate_is_not_copied_to_other_modules(pattern, homes):
     found = {
         path
         for path, tree in sources().items()
@@ -182,7 +182,7 @@ def test_a_shared_predicate_is_pasted_nowhere(pattern, homes):
     assert found == {*homes, "accounting/audit/invariants/conditions.py"}
 
 
-def test_a_shared_fact_is_spelled_only_in_its_home_and_the_audit():
+def test_shared_sql_expressions_are_defined_only_in_facts_and_the_audit():
     spelled = re.compile(
         r"coalesce\(\S*open_minor,|amount_minor - \S*refunded_minor|funded_at IS (NOT )?NULL"
     )

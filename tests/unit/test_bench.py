@@ -33,7 +33,7 @@ def test_holdfast_and_the_baseline_alternate_for_three_rounds():
     ]
 
 
-def test_the_headline_states_the_median_and_range_of_each_rounds_own_ratio():
+def test_headline_states_the_median_and_range_of_per_round_ratios():
     # The ratios are 20, 8 and 9. Their mean is 12.3, and the ratio of the median rates is 8.
     summary = describe_rounds([Round(1200, 60), Round(400, 50), Round(360, 40)])
     assert "**400 orders a second**" in summary
@@ -52,7 +52,7 @@ for rounds in ([report.Round(512, 50)], []):
 
 
 @pytest.mark.system
-def test_the_results_give_the_headlines_workload_one_rate():
+def test_results_table_gives_no_second_rate_for_the_headline_workload():
     printed = subprocess.check_output([sys.executable, "-c", _REPORT], cwd=CHECKOUT / "bench", text=True)
     with_rounds, without_rounds, _ = printed.split("\0")
     assert "| Holdfast | 1 | interleaved | 4,680 |  | see the rounds | 855 |" in with_rounds
@@ -60,13 +60,13 @@ def test_the_results_give_the_headlines_workload_one_rate():
     assert "| Holdfast | 1 | interleaved | 4,680 | 10 | 468 | 855 |" in without_rounds
 
 
-def test_a_change_of_the_machines_speed_between_rounds_cancels_out():
+def test_ratio_is_unaffected_by_machine_speed_changing_between_rounds():
     mean, interval = ratio_of([8, 80, 24], [10, 100, 30])
     assert [mean, *interval] == pytest.approx([0.8] * 3)
 
 
 @pytest.mark.parametrize("rounds", [2, 3, 8, 12])
-def test_the_interval_holds_the_true_ratio_in_95_of_100_runs(rounds):
+def test_confidence_interval_covers_the_true_ratio_in_95_percent_of_runs(rounds):
     noise = random.Random(rounds).lognormvariate  # noqa: S311 - repeatable noise
     hits = 0
     for _ in range(2000):
@@ -76,12 +76,12 @@ def test_the_interval_holds_the_true_ratio_in_95_of_100_runs(rounds):
     assert hits / 2000 == pytest.approx(0.95, abs=0.015)
 
 
-def test_one_round_has_no_interval_and_a_zero_has_no_ratio():
+def test_single_round_has_no_interval_and_zero_rate_has_no_ratio():
     assert ratio_of([3], [2]) == (pytest.approx(1.5), None)
     assert ratio_of([0], [2]) is ratio_of([2], [0]) is None
 
 
-def test_each_step_starts_with_the_other_commit_in_its_next_round():
+def test_compared_commits_alternate_which_runs_first_in_each_round():
     clock = iter(range(8))
 
     def side():
@@ -109,7 +109,7 @@ def proxied(round_trip_ms):
 
 
 @pytest.mark.system
-def test_the_proxy_delays_both_directions_and_counts_only_waits_for_a_reply():
+def test_latency_proxy_delays_both_directions_and_counts_round_trips():
     with proxied(round_trip_ms=40) as (proxy, client, server):
         for sender in (client, server, client, client, client, server, server):
             began = time.monotonic()

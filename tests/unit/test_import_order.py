@@ -30,7 +30,7 @@ def frees_operator_commands(ignored, pool):
     return re.fullmatch(rf"{pool}\.(\*\*\.commands|[\w.]+_commands) -> {pool}\.\*\*", ignored)
 
 
-def test_the_exceptions_to_the_order_of_imports_only_shrink():
+def test_import_contract_exceptions_do_not_increase():
     exceptions = {
         contract["name"]: [
             ignored
@@ -48,13 +48,13 @@ def test_the_exceptions_to_the_order_of_imports_only_shrink():
 
 
 @pytest.mark.parametrize("pool", POOLS)
-def test_a_pools_docstring_lists_its_subjects_in_the_order_of_imports(pool):
+def test_pool_docstring_lists_its_subpackages_in_layer_order(pool):
     table = import_module(pool).__doc__.partition("Subjects, lowest first.")[2].split("\n\n")[1]
     assert [row.split()[0] for row in table.splitlines()] == ORDERS[pool]["layers"][::-1]
 
 
 @pytest.mark.system
-def test_the_linter_rejects_an_upward_import_and_a_subject_without_a_place(tmp_path):
+def test_linter_rejects_an_upward_import_and_a_module_without_a_layer(tmp_path):
     shutil.copy(ROOT / "pyproject.toml", tmp_path)
     for package in LINTER["root_packages"]:
         shutil.copytree(ROOT / package, tmp_path / package, ignore=shutil.ignore_patterns("__pycache__"))

@@ -66,7 +66,7 @@ def test_no_secret_is_in_the_repository() -> None:
         "HOLDFAST_ENCRYPTION_KEY=" + "A" * 43 + "=",
     ],
 )
-def test_the_search_for_secrets_finds_one(leak: str) -> None:
+def test_secret_scanner_detects_a_planted_secret(leak: str) -> None:
     assert len(secrets_in(f"text {leak} text")) == 1
 
 
@@ -80,7 +80,7 @@ def _parameters(group: Any, path: str = "holdfast") -> Iterator[tuple[str, Any]]
 
 
 def test_no_option_of_any_command_takes_a_secret() -> None:
-    """What names a secret must name a file (or take a public key)."""
+    """An option whose name suggests a secret must take a file (or a public key)."""
     suspicious = re.compile(r"password|secret|pepper|token|private|hmac|encryption", re.IGNORECASE)
     taken = {
         f"{command} {option}"

@@ -16,7 +16,7 @@ _PHRASE = re.compile(r"[A-Za-z]{2} | [A-Za-z]{2}")
 
 
 def is_flag(expression):
-    """Whether its form or its name shows that it is true or false."""
+    """Whether an expression's form or name shows that it is a boolean."""
     match expression:
         case ast.Compare() | ast.UnaryOp(op=ast.Not()):
             return True
@@ -32,7 +32,7 @@ def is_flag(expression):
 
 
 def is_phrase(expression):
-    """Whether it is a text with words. Nobody repeats those, so their factor is a flag, whatever its name."""
+    """Whether it is a string of words, which is only ever multiplied by a boolean."""
     match expression:
         case ast.Constant(str(text)):
             return _PHRASE.search(text) is not None
@@ -66,7 +66,7 @@ def find_tricks(tree):
             yield place.lineno, trick
 
 
-def test_the_engine_has_no_trick_that_saves_lines():
+def test_engine_source_has_no_banned_line_saving_idiom():
     found = [
         f"{path}:{line}: {trick}" for path, tree in sources().items() for line, trick in find_tricks(tree)
     ]
@@ -93,7 +93,7 @@ def test_the_engine_has_no_trick_that_saves_lines():
         ("""f"{'USER@' * has_login}HOST" """, TIMES_A_FLAG),
     ],
 )
-def test_a_trick_is_found(source, trick):
+def test_checker_flags_each_banned_idiom(source, trick):
     assert list(find_tricks(ast.parse(source))) == [(1, trick)]
 
 
@@ -111,5 +111,5 @@ def test_a_trick_is_found(source, trick):
         "for session in [*sessions]: ...",
     ],
 )
-def test_plain_code_passes(source):
+def test_checker_accepts_plain_code(source):
     assert list(find_tricks(ast.parse(source))) == []

@@ -21,7 +21,7 @@ def test_help_of_a_subprocess_has_no_colours():
 
 
 @pytest.mark.system
-def test_both_hold_where_colours_are_forced():
+def test_help_stays_plain_when_the_environment_forces_colours():
     forced = dict.fromkeys(("GITHUB_ACTIONS", "FORCE_COLOR", "PY_COLORS", "TTY_COMPATIBLE"), "1")
     ran = subprocess.run(
         [sys.executable, "-m", "pytest", "--color=no", "-pno:cacheprovider", __file__, "-k", "no_colours"],

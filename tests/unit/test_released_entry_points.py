@@ -21,7 +21,7 @@ def run(module, *arguments, monkeypatch):
     return ended.value.code
 
 
-def test_old_name_of_the_simulated_bank_makes_the_same_key(tmp_path, monkeypatch, capsys):
+def test_old_module_of_the_simulated_bank_generates_the_same_key(tmp_path, monkeypatch, capsys):
     for module in ("infra.local.bank", "banks.simulated"):
         assert run(module, "keygen", str(tmp_path / "bank.key"), monkeypatch=monkeypatch) == 0
     old, new = capsys.readouterr().out.split()
@@ -38,12 +38,12 @@ def test_old_name_of_the_simulated_bank_makes_the_same_key(tmp_path, monkeypatch
         ("sandbox.demo", "--bank-files"),
     ],
 )
-def test_old_names_of_the_sandbox_reach_its_parsers(module, option, monkeypatch, capsys):
+def test_old_sandbox_modules_still_parse_their_arguments(module, option, monkeypatch, capsys):
     assert run(module, "--help", monkeypatch=monkeypatch) == 0
     assert option in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("module", ["infra.local.dependencies", "infra.observability.prometheus_rules"])
-def test_old_names_of_the_tools_forward_to_them(module):
+def test_old_tool_modules_forward_to_the_current_ones(module):
     assert f'"tools.{module.rpartition(".")[2]}"' in Path(find_spec(module).origin).read_text()
     assert find_spec(f"tools.{module.rpartition('.')[2]}")

@@ -22,7 +22,7 @@ def draw(decorate=lambda test: test):
     return drawn
 
 
-def test_a_property_draws_the_same_examples_again():
+def test_hypothesis_draws_the_same_examples_in_every_run():
     assert draw() == draw()
 
 

@@ -28,7 +28,7 @@ def test_derived_references_never_change(derive):
     assert {derive(prefix, "acme", "o-1") for prefix in ("", "NINECHARS", "AC-ME")} == {None}
 
 
-def test_both_refuse_the_same_unencoded_passwords():
+def test_client_and_server_detect_unencoded_url_passwords_with_one_pattern():
     assert client_urls._HOST_AFTER_AUTHORITY == urls._HOST_AFTER_AUTHORITY
 
 
@@ -40,7 +40,7 @@ def filled(schema, definitions, value):
 
 
 @pytest.mark.parametrize("model", [model for model in INBOUND.values() if model.SCOPE])
-def test_every_field_is_normalized_alike(model):
+def test_client_and_api_normalize_every_field_identically(model):
     schema, definitions = schema_of(model, refuse_unknown=True, refer_to="")
     unset = dict.fromkeys(schema["properties"].keys() - set(schema["required"]))
     for value in (17, 17.0, True, "eur", "u\u017fd", "2026-11-23T08:00:00+0100", "two\r\nlines"):

@@ -15,7 +15,7 @@ _RELEASED = "infra/postgres/migrations/versions/"
 
 
 def _sources() -> dict[str, str]:
-    """The text of each Python file under version control that a change may cut."""
+    """Return the text of each tracked Python file, except released ones that must not change."""
     listed = subprocess.run(
         ["git", "ls-files", "-z", "*.py"], cwd=CHECKOUT, capture_output=True, text=True, check=True
     ).stdout
@@ -24,7 +24,7 @@ def _sources() -> dict[str, str]:
 
 
 def _long_nodes(parent: ast.AST) -> Iterator[ast.AST]:
-    """All below it but the statements that are short enough for a function: nothing long is inside them."""
+    """Yield a node's descendants, skipping statements that are too short to contain a long function."""
     for node in ast.iter_child_nodes(parent):
         if (
             not isinstance(node, ast.stmt)
@@ -48,7 +48,7 @@ def test_no_function_has_sixty_lines() -> None:
     assert long == set()
 
 
-def test_one_line_too_many_is_seen() -> None:
+def test_function_one_line_over_the_limit_is_reported() -> None:
     body = "    pass\n" * (MOST_LINES_OF_A_FUNCTION - 1)
     assert _long_functions(f"def fits():\n{body}async def too_long():\n{body}    pass\n") == ["too_long"]
     method = "class Outer:\n  def inner():\n"

@@ -21,13 +21,13 @@ def make(*arguments):
     return subprocess.check_output(["make", "--no-print-directory", *arguments], cwd=CHECKOUT, text=True)
 
 
-def test_ci_runs_the_first_two_levels():
+def test_ci_runs_make_test_and_make_test_system():
     targets = re.findall(r"^make (.+)$", (CHECKOUT / ".ci/run").read_text(), flags=re.MULTILINE)
     assert targets == ["test", "test-system"]
 
 
 @pytest.mark.parametrize("target", LEVELS)
-def test_each_suite_runs_once_and_whole(target):
+def test_make_target_runs_each_of_its_suites_once_and_unfiltered(target):
     calls = [
         shlex.split(arguments) for arguments in re.findall(r"bin/pytest (.*)", make("--dry-run", target))
     ]
@@ -77,13 +77,13 @@ def test_each_test_runs_in_one_suite_whatever_its_markers(new_tests, file, plain
     assert found == [[plain], [system], [release], [release]]
 
 
-def test_a_marker_that_would_hide_a_unit_test_from_every_suite_is_refused(new_tests):
+def test_marker_that_hides_a_test_from_every_suite_is_refused(new_tests):
     with pytest.raises(pytest.UsageError, match=r"No suite would run test_new\.py"):
         list(suites_that_run(new_tests / "unit/test_new.py", ["system"], text="from cases import SLOW"))
 
 
 @pytest.mark.system
-def test_a_matrix_keeps_its_first_and_last_case_and_evenly_spaced_ones_between(tmp_path):
+def test_matrix_marker_keeps_first_last_and_evenly_spaced_cases(tmp_path):
     (tmp_path / "test_cases.py").write_text(
         "import pytest\n"
         + "".join(
@@ -124,7 +124,7 @@ def test_make_quick_finds_tests_for_every_package():
     assert [package for package in packages if not any(TESTS.glob(f"*/{package}/**/test_*.py"))] == []
 
 
-def test_help_lists_a_dozen_targets_and_says_where_the_others_are():
+def test_make_help_lists_twelve_targets_and_points_to_help_all():
     shown = make("help")
     listed = " ".join(re.findall(r"^  make (\S+)", shown, flags=re.MULTILINE))
     assert listed == "demo up test status down demo-bank clean check quick one docs contract"
@@ -133,7 +133,7 @@ def test_help_lists_a_dozen_targets_and_says_where_the_others_are():
     assert make() == shown
 
 
-def test_help_all_lists_every_described_target_and_starts_with_the_first_steps():
+def test_make_help_all_lists_every_described_target_in_order():
     described = re.findall(r"^(\S+):.*## ", (CHECKOUT / "Makefile").read_text(), flags=re.MULTILINE)
     assert re.findall(r"^  make (\S+)", make("help-all"), flags=re.MULTILINE) == described
     assert described[:3] == ["demo", "up", "test"]
@@ -151,7 +151,7 @@ def test_no_other_file_imports_a_test_file():
     assert found == []
 
 
-def test_the_suite_that_checks_for_unaudited_commands_has_the_tests_of_commands():
+def test_command_tests_all_run_in_the_suite_that_checks_audit_coverage():
     files = list(TESTS.glob("integration/holdfast/approvals/test_*.py"))
     runs_commands = re.compile(r"cli\.main\(|\bset_up\(").search
     files += [file for file in TESTS.glob("integration/**/test_*.py") if runs_commands(file.read_text())]
@@ -160,7 +160,7 @@ def test_the_suite_that_checks_for_unaudited_commands_has_the_tests_of_commands(
     assert {suite_of(file) for file in files} == {audited_commands.SUITE}
 
 
-def test_a_sandbox_s_variables_are_ignored_and_the_caller_s_are_kept(tmp_path):
+def test_sandbox_environment_variables_are_removed_and_the_callers_kept(tmp_path):
     (tmp_path / "postgres").mkdir()
     (tmp_path / "postgres/ports.json").write_text(json.dumps({"postgres": 54_321}))
     given = {"HOLDFAST_BROKER_URL": "amqp://ada@127.0.0.1:5672/tests"}

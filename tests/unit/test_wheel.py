@@ -49,7 +49,7 @@ def test_wheel_has_every_file_of_its_packages(files):
     assert tracked - files == set()
 
 
-def test_wheel_has_the_released_forwarders(files):
+def test_wheel_has_the_compatibility_modules_of_earlier_releases(files):
     assert files >= {
         "ops/approvals/worker.py",
         "ops/cli.py",
@@ -60,7 +60,7 @@ def test_wheel_has_the_released_forwarders(files):
     assert {name.split("/")[0] for name in files} == PACKAGES | {"ops"}
 
 
-def test_wheel_overwrites_no_file_of_a_distribution_with_the_same_top_level_name(files):
+def test_wheel_overwrites_no_file_of_other_distributions(files):
     inside = {(name.split("/")[0], name.split("/")[1].split(".")[0]) for name in files}
     assert {top for top, name in inside if name == "__init__"} == {"holdfast"}
     assert inside & {(top, name) for top, names in OF_OTHERS.items() for name in names.split()} == set()
@@ -72,7 +72,7 @@ def test_clients_wheel_has_one_typed_package(tmp_path):
     assert "holdfast_client/py.typed" in files
 
 
-def test_psycopg_bounds_are_those_of_the_start_up_check():
+def test_psycopg_version_bounds_match_the_start_up_check():
     project = tomllib.loads((CHECKOUT / "pyproject.toml").read_text())["project"]
     bounds = f">={client_deadlines.OLDEST_VERSION},<{client_deadlines.FIRST_UNTRIED_VERSION}"
     assert f"psycopg[binary]{bounds}" in project["dependencies"]
