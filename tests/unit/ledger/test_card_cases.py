@@ -1,4 +1,4 @@
-"""Sellers bear their own cases, by plain arithmetic, whatever else happens to the order."""
+"""Each seller bears the refunds and disputes of their own items, whatever else happens to the order."""
 
 import random
 from collections import Counter
@@ -43,7 +43,7 @@ def kept(cases, *, refunds=0, chargebacks=0, declared=None, surplus=0):
     return {id_: room - borne[id_] for id_, room in rooms.items()}, position.excess_minor
 
 
-def test_each_seller_bears_their_standing_cases_once_all_lines_are_booked():
+def test_each_seller_bears_their_own_losses_once_all_lines_are_booked():
     for seed in range(2_000):
         chance = random.Random(seed)  # noqa: S311
         cases = []
@@ -69,7 +69,7 @@ def test_each_seller_bears_their_standing_cases_once_all_lines_are_booked():
         left = {id_: minor - declared[id_] - lost[id_] for id_, minor in SPLITS.items()}
         expected = (
             {id_: max(0, minor) for id_, minor in left.items()},
-            -sum(min(0, one) for one in left.values()),
+            -sum(min(0, amount) for amount in left.values()),
         )
         found = kept(
             cases, refunds=lines["refund"], chargebacks=lines["dispute"], declared=declared, surplus=surplus
@@ -94,7 +94,7 @@ REFUND_B = a_case(2, "refund refunded", 40_00, B=40_00)
         ([a_case(1, "dispute lost", 63_50, A=60_00)], {"chargebacks": 63_50, "surplus": 3_50}, 0, 40_00),
     ],
 )
-def test_a_seller_bears_no_other_sellers_line_meanwhile(cases, lines, a, b):
+def test_seller_bears_no_other_sellers_line_while_lines_are_outstanding(cases, lines, a, b):
     assert kept(cases, **lines) == ({"A": a, "B": b, "C": 25_00}, 0)
 
 

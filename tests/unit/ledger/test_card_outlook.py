@@ -1,4 +1,4 @@
-"""What the buyer still pays for a cart of A 60.00 and B 40.00."""
+"""How much the buyer will finally pay each seller, for a cart of A 60.00 and B 40.00."""
 
 import pytest
 
@@ -37,7 +37,9 @@ def kept(cases, *, paid=100, refunds=0, chargebacks=0, won=0, failed=0, **of_sho
         refund_reversed_minor=failed,
         cases=tuple(cases),
     )
-    outlook = Outlook(rooms, *(dict(zip("AB", one, strict=True)) for one in (requested, resolved)), {})
+    outlook = Outlook(
+        rooms, *(dict(zip("AB", amounts, strict=True)) for amounts in (requested, resolved)), {}
+    )
     return tuple(decide_kept(totals, outlook).values())
 
 
@@ -117,5 +119,5 @@ STORIES = {
 
 
 @pytest.mark.parametrize(("cases", "books", "expected"), STORIES.values(), ids=STORIES)
-def test_the_answer_does_not_wait_for_the_report(cases, books, expected):
-    assert [kept(cases, **one) for one in books] == [expected] * len(books)
+def test_kept_amounts_are_the_same_before_and_after_the_providers_report(cases, books, expected):
+    assert [kept(cases, **booked) for booked in books] == [expected] * len(books)

@@ -20,7 +20,8 @@ from tests.unit.ledger.card_cart import Cart
 AMOUNT = 5
 
 
-def test_sellers_bear_the_larger_sum_and_every_cent_of_the_lines_has_one_place():
+def test_sellers_bear_the_larger_of_declared_and_deducted_for_all_totals():
+    """Every cent of the provider's lines is also accounted for exactly once."""
     for paid, declared, deducted, reimbursed in itertools.product(range(9), range(6), range(12), range(6)):
         if declared + reimbursed > AMOUNT:
             continue
@@ -50,7 +51,7 @@ def test_a_cancelled_order_is_never_funded():
     assert (position.credited_minor, position.surplus_minor) == (0, 3)
 
 
-def test_a_seller_whom_no_share_names_bears_only_what_exceeds_all_shares():
+def test_unnamed_seller_bears_only_the_loss_beyond_all_assigned_shares():
     for declared, deducted, standing, withdrawn in itertools.product(range(7), range(20), range(9), range(4)):
         rooms = {"a": 6 - declared, "b": 4}
         totals = Totals(10, 10, declared, deducted, shares=(Share("a", rooms["a"], standing, withdrawn),))
@@ -101,7 +102,7 @@ def outcome(**facts):
         (110_00, 0, 15_00, 95_00, 0, 0),  # the buyer's surplus goes first
     ],
 )
-def test_sellers_bear_what_the_buyer_got_back_once(
+def test_sellers_bear_the_amount_returned_to_the_buyer_once(
     *, paid, declared, deducted, sellers_keep, reserved, shop_bears
 ):
     position = decide_position(Totals(100_00, paid, declared, deducted))
@@ -110,7 +111,7 @@ def test_sellers_bear_what_the_buyer_got_back_once(
     assert position.excess_minor == shop_bears
 
 
-def test_a_refund_does_not_make_up_for_a_short_payment_while_old_workers_may_run():
+def test_refund_does_not_complete_a_short_payment_until_the_upgrade_is_finalized():
     assert not Totals(100_00, 60_00, 40_00, 0, may_be_short=False).is_paid
 
 
@@ -142,7 +143,7 @@ def test_an_assigned_loss_falls_on_its_sellers_first(facts, deducted, expected):
         ({"refunded_by_a": 30_00}, 100_00, (0, 30_00, 30_00)),
     ],
 )
-def test_an_open_dispute_covers_up_to_its_sellers_split(facts, deducted, expected):
+def test_disputed_seller_bears_deductions_first_up_to_their_split(facts, deducted, expected):
     assert outcome(a={"disputed": 60_00}, deducted=deducted, **facts) == expected
 
 
@@ -159,7 +160,7 @@ def test_disputed_sellers_share_in_proportion_to_what_they_have_left(facts):
     assert outcome(b={"disputed": 40_00}, deducted=60_00, **facts) == (20_00, 20_00, 0)
 
 
-def test_a_lost_dispute_covers_only_its_resolution():
+def test_lost_dispute_charges_its_seller_only_the_resolved_amount():
     assert outcome(refunded_by_a=20_00, deducted=30_00) == (35_00, 35_00, 0)
 
 
@@ -175,7 +176,7 @@ def test_a_lost_dispute_covers_only_its_resolution():
         (70_00, 10_00, (54_00, 36_00, 0)),
     ],
 )
-def test_a_won_dispute_covers_its_chargeback_until_the_reversal(reversals, deducted, expected):
+def test_won_disputes_seller_bears_its_chargeback_until_the_reversal(reversals, deducted, expected):
     assert outcome(a={"won": [(60_00, 60_00)]}, reversals=reversals, deducted=deducted) == expected
 
 
@@ -191,7 +192,9 @@ def test_a_won_dispute_covers_its_chargeback_until_the_reversal(reversals, deduc
         ({"b": {"won": [(40_00, 40_00)]}}, 65_00, 25_00, 65_00),  # B's reversal comes first
     ],
 )
-def test_a_won_dispute_awaits_what_no_other_dispute_explains(facts, unexplained, awaited, reversed_by):
+def test_won_dispute_expects_a_reversal_of_otherwise_unexplained_chargebacks(
+    facts, unexplained, awaited, reversed_by
+):
     totals, _ = cart(a={"disputed": 60_00}, deducted=unexplained, **facts)
     assert divide_awaited(totals, ["A"], unexplained) == {"A": (awaited, reversed_by)}
 
@@ -207,7 +210,9 @@ def test_a_won_dispute_awaits_what_no_other_dispute_explains(facts, unexplained,
         (CaseOutcome.LOST, 20_00, {}, 50_00, 30_00),
     ],
 )
-def test_a_won_dispute_awaits_nothing_that_a_case_explains(outcome, amount, shares, charged_back, awaited):
+def test_won_dispute_expects_no_reversal_of_another_cases_chargeback(
+    outcome, amount, shares, charged_back, awaited
+):
     totals, _ = cart(a={"disputed": 60_00}, b={"standing": 0}, deducted=charged_back)
     case = Case(
         case_id="dp",
@@ -221,12 +226,12 @@ def test_a_won_dispute_awaits_nothing_that_a_case_explains(outcome, amount, shar
     assert divide_awaited(totals, ["A"], charged_back) == {"A": (awaited, awaited)}
 
 
-def test_sellers_of_one_won_dispute_await_its_reversal_in_turn():
+def test_reversal_of_one_won_dispute_is_allocated_to_its_sellers_in_turn():
     totals, _ = cart(a={"disputed": 60_00}, b={"disputed": 40_00}, deducted=50_00)
     assert divide_awaited(totals, ["A", "B"], 50_00) == {"A": (30_00, 30_00), "B": (20_00, 50_00)}
 
 
-def test_an_operators_clawback_does_not_move_an_assigned_loss_to_another_seller():
+def test_operators_clawback_does_not_move_an_assigned_loss_to_another_seller():
     totals, rooms = cart(a={"standing": 60_00}, deducted=60_00)
     assert divide_chargeback(totals, decide_position(totals), rooms | {"A": 45_00}) == {"A": 45_00, "B": 0}
 
@@ -240,7 +245,7 @@ def test_an_operators_clawback_does_not_move_an_assigned_loss_to_another_seller(
         (48_00, [10_00, 32_00, 6_00], [10_00, 24_00, 0]),
     ],
 )
-def test_named_sellers_bear_the_shops_part_until_it_is_booked(chargeback, meanwhile, afterwards):
+def test_assigned_sellers_bear_the_shops_part_until_it_is_booked(chargeback, meanwhile, afterwards):
     """A and B have shares of 30.00 each, but a refund of 20.00 has left A only 10.00."""
     rooms = {"A": 10_00, "B": 40_00, "C": 30_00}
     shares = (share("A", 10_00, standing=30_00), share("B", 40_00, standing=30_00))
@@ -251,7 +256,7 @@ def test_named_sellers_bear_the_shops_part_until_it_is_booked(chargeback, meanwh
     assert list(divide_chargeback(totals, decide_position(totals), rooms).values()) == afterwards
 
 
-def test_what_the_shop_bears_for_one_seller_does_not_reach_a_later_share():
+def test_excess_borne_by_the_shop_is_not_charged_to_another_seller():
     """The standing shares explain all 40.00, half each. A has only 10.00, so the shop bears 10.00."""
     rooms = {"A": 10_00, "B": 40_00, "C": 30_00}
     shares = (

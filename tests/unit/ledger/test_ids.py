@@ -31,7 +31,7 @@ def _as_version_8(raw: bytes) -> int:
     return int.from_bytes(octets, "big")
 
 
-def test_a_derived_id_is_the_same_whenever_it_is_derived() -> None:
+def test_derived_ids_keep_their_known_values() -> None:
     assert derive_id("hold:s-1", PAYMENT) == HOLD
     assert ids.hold_scheduled_id(HOLD) == UUID("01a2076b-447b-8199-ae34-82b46f704ee8")
     assert ids.period_started_id(HOLD, MOMENT) == UUID("01a2076b-447b-8f8a-9032-dddae05ced53")
@@ -51,7 +51,9 @@ def test_the_id_of_a_business_key_never_changes() -> None:
 
 
 @given(kinds, kinds, parents, parents)
-def test_another_kind_or_parent_is_another_id(kind: str, other: str, parent: UUID, stranger: UUID) -> None:
+def test_different_kind_or_parent_gives_a_different_id(
+    kind: str, other: str, parent: UUID, stranger: UUID
+) -> None:
     if kind != other:
         assert derive_id(kind, parent) != derive_id(other, parent)
     if parent != stranger:
@@ -59,14 +61,14 @@ def test_another_kind_or_parent_is_another_id(kind: str, other: str, parent: UUI
 
 
 @given(kinds, parents)
-def test_a_derived_id_is_a_uuid_v8_beside_its_parent(kind: str, parent: UUID) -> None:
+def test_derived_id_is_a_uuid_v8_with_its_parents_time_prefix(kind: str, parent: UUID) -> None:
     child = derive_id(kind, parent)
     assert (child.version, child.variant) == (8, "specified in RFC 4122")
     assert child.bytes[:6] == parent.bytes[:6], "the time prefix keeps the rows of one payment together"
 
 
 @given(kinds, st.lists(st.tuples(st.tuples(kinds, kinds), st.datetimes(timezones=st.just(UTC)))))
-def test_an_id_of_a_key_and_its_moment_is_the_same_whenever_it_is_made(
+def test_id_from_key_and_time_is_deterministic(
     kind: str, given: list[tuple[tuple[str, str], datetime]]
 ) -> None:
     assert dated_key_ids("payment", [("acme", "o-1")], [MOMENT]) == [PAYMENT]
@@ -81,7 +83,7 @@ def test_id_derived_from_key_and_time_sorts_by_that_time() -> None:
     assert int.from_bytes(id_.bytes[:6], "big") == int(moment.timestamp() * 1000)
 
 
-def test_new_ids_are_uuid_v7_of_this_moment_and_never_repeat() -> None:
+def test_new_ids_are_unique_uuid_v7_with_the_current_time() -> None:
     before = time.time_ns() // 1_000_000
     made = [new_id() for _ in range(1_000)]
     after = time.time_ns() // 1_000_000
@@ -90,7 +92,7 @@ def test_new_ids_are_uuid_v7_of_this_moment_and_never_repeat() -> None:
     assert len(set(made)) == len(made)
 
 
-def test_an_id_is_a_uuid_like_any_other() -> None:
+def test_generated_id_behaves_like_a_standard_uuid() -> None:
     for made in (new_id(), key_id("order", "a"), derive_id("held", UUID(int=1))):
         usual = UUID(str(made))
         assert (made, hash(made), repr(made), made.is_safe) == (
@@ -102,14 +104,14 @@ def test_an_id_is_a_uuid_like_any_other() -> None:
         assert copy.deepcopy(made) == usual
 
 
-def test_a_batch_of_new_ids_has_as_many_as_were_asked_for() -> None:
+def test_batch_of_new_ids_has_the_requested_number_of_unique_ids() -> None:
     made = new_ids(1_000)
     assert {id_.version for id_ in made} == {7}
     assert len(set(made)) == 1_000
 
 
 @given(st.lists(st.tuples(kinds, parents)), st.lists(st.tuples(kinds, kinds)))
-def test_what_is_derived_for_a_batch_is_what_each_would_get_alone(
+def test_batch_derivation_gives_the_same_ids_as_single_derivation(
     derived: list[tuple[str, UUID]], keys: list[tuple[str, str]]
 ) -> None:
     assert derive_ids([kind for kind, _ in derived], [parent for _, parent in derived]) == [
@@ -119,8 +121,8 @@ def test_what_is_derived_for_a_batch_is_what_each_would_get_alone(
 
 
 @given(kinds, parents, st.tuples(kinds, kinds))
-def test_ids_are_those_that_lie_in_databases_already(kind: str, parent: UUID, parts: tuple[str, str]) -> None:
-    """By UUID's own constructor, from the rule as it is written down."""
+def test_ids_match_the_documented_hash_rule(kind: str, parent: UUID, parts: tuple[str, str]) -> None:
+    """Existing databases hold such ids. The expected values are built with UUID's own constructor."""
     hashed = sha256(kind.encode() + b"|" + parent.bytes).digest()
     assert derive_id(kind, parent) == UUID(int=_as_version_8(parent.bytes[:6] + hashed[:10]))
     assert key_id(kind, *parts) == UUID(

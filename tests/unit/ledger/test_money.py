@@ -35,7 +35,7 @@ def test_a_fee_is_never_more_than_the_amount(amount: int, bps: int) -> None:
         (10**15, 1, 10**11),
     ],
 )
-def test_fees_at_the_edges_of_rounding(amount: int, bps: int, fee: int) -> None:
+def test_fee_rounds_half_to_even_at_the_boundaries(amount: int, bps: int, fee: int) -> None:
     assert fee_minor(amount, bps) == fee
 
 
@@ -54,14 +54,14 @@ def test_amounts_are_shown_with_their_currencys_digits(minor: int, digits: int, 
     assert format_minor(minor, digits) == shown
 
 
-def test_the_largest_remainder_gets_the_last_unit_and_the_first_of_equal_ones() -> None:
+def test_last_unit_goes_to_the_largest_remainder_or_the_first_tie() -> None:
     assert share_out(100, [100, 200]) == [33, 67]
     assert share_out(1, [50, 50]) == [1, 0]
     assert share_out(300, [100, 200]) == [100, 200]
 
 
 @given(st.lists(st.integers(1, 10**15), min_size=1, max_size=64), st.data())
-def test_nothing_is_lost_and_no_part_gets_more_than_it_had(parts: list[int], data: st.DataObject) -> None:
+def test_shares_add_up_and_none_exceeds_its_part(parts: list[int], data: st.DataObject) -> None:
     came_back = data.draw(st.integers(1, sum(parts)))
     shares = share_out(came_back, parts)
     assert sum(shares) == came_back

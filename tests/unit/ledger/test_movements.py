@@ -27,7 +27,7 @@ def test_every_posting_affecting_a_seller_is_reported_with_its_effect(kind: Post
         ([(K.PAYOUT_RESERVED, 50)], [(M.WITHDRAWN, -50)]),
     ],
 )
-def test_postings_of_one_cause_are_one_story(
+def test_postings_of_one_cause_combine_into_statement_movements(
     postings: list[tuple[PostingKind, int]], emitted: list[tuple[MovementKind, int]]
 ) -> None:
     assert find_movements(postings) == emitted

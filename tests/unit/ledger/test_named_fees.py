@@ -126,14 +126,14 @@ def test_seller_and_shop_end_with_the_same_money_in_any_order(history):
     kept = [item for at, item in enumerate(items) if at not in refunded]
     price = sum(price for price, _ in kept)
     fee = sum(fee for _, fee in kept)
-    seller, shop = play(Commission(sum(one for one, _ in items), 0, sum(one for _, one in items)), steps)
+    seller, shop = play(Commission(sum(part for part, _ in items), 0, sum(fee for _, fee in items)), steps)
     assert seller + shop == price - others
     assert abs(shop - Fraction(fee * (price - others), price or 1)) <= 1
     assert min(seller, shop) >= 0
 
 
 @given(histories(), st.integers(0, 10_000))
-def test_fees_that_do_not_fit_the_split_give_the_same_money_in_any_order(history, bps):
+def test_inconsistent_named_fees_give_the_same_balances_in_any_order(history, bps):
     items, _, _, steps = history
     split = Commission(sum(price for price, _ in items), bps)
     undone = {step[1] for step in steps if step[0] == "undo"}
@@ -150,7 +150,7 @@ def test_a_manual_clawback_does_not_change_a_named_fee():
     assert share.with_refund(80_00, 8_00).fee_in(80_00) == 10_00
 
 
-def test_a_portion_of_a_refund_has_that_portion_of_its_fee():
+def test_part_of_a_refund_has_a_proportional_part_of_its_fee():
     assert fee_of_portion(20_00, amount_minor=50_00, named_fee_minor=5_00) == 2_00
     assert fee_of_portion(2, amount_minor=3, named_fee_minor=1) == 0
     assert fee_of_portion(20_00, amount_minor=50_00, named_fee_minor=None) is None

@@ -22,12 +22,12 @@ ANNA = [
 
 
 @pytest.mark.parametrize("name", ANNA)
-def test_however_anna_writes_her_name_she_is_one_person(name: str) -> None:
+def test_spelling_variants_of_a_name_are_the_same_person(name: str) -> None:
     assert is_same_person("anna", name)
 
 
 @pytest.mark.parametrize(
-    ("one", "other"),
+    ("name", "other"),
     [
         ("Zoë", "ZOE\u0308"),
         ("Groß", "GROSS"),
@@ -37,17 +37,19 @@ def test_however_anna_writes_her_name_she_is_one_person(name: str) -> None:
         ("\u0345\u0301", "\u0301\u0345"),  # case folding undoes the order of marks
     ],
 )
-def test_unicode_composition_case_and_spaces_are_ignored_in_names(one: str, other: str) -> None:
-    assert is_same_person(one, other)
+def test_unicode_composition_case_and_spaces_are_ignored_in_names(name: str, other: str) -> None:
+    assert is_same_person(name, other)
 
 
-@pytest.mark.parametrize(("one", "other"), [("anna", "hanna"), ("anna", "ann a"), ("zoë", "zoe"), ("a", "á")])
-def test_other_letters_are_another_person(one: str, other: str) -> None:
-    assert not is_same_person(one, other)
+@pytest.mark.parametrize(
+    ("name", "other"), [("anna", "hanna"), ("anna", "ann a"), ("zoë", "zoe"), ("a", "á")]
+)
+def test_names_with_different_letters_are_different_people(name: str, other: str) -> None:
+    assert not is_same_person(name, other)
 
 
 @pytest.mark.parametrize("name", ["", " ", "\n\t", "\u200b", "\u00a0\ufeff", "\x00\x1b"])
-def test_a_name_that_shows_nothing_names_nobody(name: str) -> None:
+def test_invisible_name_normalizes_to_the_empty_string(name: str) -> None:
     assert person(name) == ""
 
 

@@ -31,7 +31,7 @@ from workers.payout.transfers.decisions import (
             ),
             100,
             50,
-        ),  # 120 are there; which of both is the shop's choice
+        ),  # 120 are payable in all; the shop chooses the account
         (
             PlatformBalance(
                 fees_minor=100, recovered_minor=50, charged_back_minor=0, owed_minor=70, lost_minor=0
@@ -52,10 +52,10 @@ from workers.payout.transfers.decisions import (
             ),
             0,
             0,
-        ),  # released without a credit: others' money stands in for it
+        ),  # released without a credit: other sellers' money covers it
     ],
 )
-def test_a_shop_gets_no_more_than_leaves_everybody_else_covered(
+def test_payable_balance_leaves_sellers_and_buyers_covered(
     own: PlatformBalance, fees: int, recovered: int
 ) -> None:
     assert own.payable_minor(TransferSource.FEES) == fees
@@ -80,7 +80,7 @@ def balance(**amounts):
         ({"reserve": 600_00}, 0),
     ],
 )
-def test_fees_are_payable_except_for_what_is_missing_or_owed_to_others(deductions, payable):
+def test_payable_fees_exclude_losses_reserves_and_money_owed_to_others(deductions, payable):
     assert balance(fees=500_00, **deductions).payable_minor(TransferSource.FEES) == payable
 
 
@@ -95,7 +95,7 @@ def test_fees_are_payable_except_for_what_is_missing_or_owed_to_others(deduction
         ({"reimbursed": 30_00}, 0),
     ],
 )
-def test_the_deficit_is_what_has_left_the_bank_beyond_the_platform_balance(amounts, deficit):
+def test_deficit_is_the_cash_outflow_beyond_the_platform_balance(amounts, deficit):
     assert balance(fees=10_00, **amounts).deficit_minor == deficit
 
 
@@ -110,7 +110,7 @@ def test_the_deficit_is_what_has_left_the_bank_beyond_the_platform_balance(amoun
         ({"fees": -10_00}, 0, 40_00),
     ],
 )
-def test_losses_reduce_what_a_shop_owns_but_debts_and_reserves_do_not(amounts, fees, recovered):
+def test_losses_reduce_the_shops_own_balance_unlike_debts_and_reserves(amounts, fees, recovered):
     shop = balance(recovered=50_00, **amounts)
     assert shop.own_minor(TransferSource.FEES) == fees
     assert shop.own_minor(TransferSource.RECOVERED) == recovered

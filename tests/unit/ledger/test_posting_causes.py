@@ -1,4 +1,4 @@
-"""Every kind of posting says what it is for, so no report has to guess."""
+"""Every kind of posting declares its purpose and causes, so that no report has to guess."""
 
 from accounting.journal.causes import LOOKED_UP
 from ledger.accounts import AccountKind
@@ -16,19 +16,19 @@ def test_every_kind_of_cause_has_a_lookup():
     assert {*CauseKind} == LOOKED_UP, "add it to accounting/journal/causes.py"
 
 
-def test_sellers_totals_can_find_the_hold_of_each_posting_that_changes_one():
+def test_seller_totals_can_trace_each_hold_changing_posting_to_its_hold():
     followed = {CauseKind.HOLD, CauseKind.DEDUCTION, CauseKind.REFUND_PART, CauseKind.CARD_ADJUSTMENT}
     for kind in find_kinds(InTotals.HOLD_CHANGE):
         assert {*PURPOSE_OF[kind].causes} <= followed, f"seller_movements.sql cannot follow {kind}"
 
 
-def test_what_changes_a_sellers_balance_is_in_the_totals_unless_it_is_a_payout_or_moves_cash():
+def test_seller_totals_include_every_balance_change_except_payouts_and_cash():
     for kind in find_kinds(InTotals.UNUSED):
         is_payment = moves_cash(kind) or AccountKind.IN_PAYOUT in ACCOUNTS_OF[kind]
         assert is_payment or not effect_of(kind, 1), kind
 
 
-def test_kinds_are_found_by_their_part_in_the_totals_and_by_cause():
+def test_posting_kinds_are_filtered_by_role_in_totals_and_by_cause():
     assert find_kinds(InTotals.CARRY_OVER) == [PostingKind.CARRIED_OVER]
     assert find_kinds(InTotals.HOLD_CHANGE, CauseKind.HOLD) == [PostingKind.RELEASED, PostingKind.FEE_TAKEN]
     assert find_kinds(InTotals.CARRY_OVER, CauseKind.HOLD) == []

@@ -31,18 +31,18 @@ def test_every_kind_of_posting_has_two_different_accounts(kind: PostingKind) -> 
 
 
 @pytest.mark.parametrize("kind", PostingKind)
-def test_a_posting_id_follows_from_its_kind_and_cause_alone(kind: PostingKind) -> None:
+def test_posting_id_depends_only_on_kind_and_cause(kind: PostingKind) -> None:
     assert a_posting(kind).posting_id == a_posting(kind, amount_minor=2).posting_id
     assert a_posting(kind).posting_id != a_posting(kind, cause_id=UUID(int=2)).posting_id
 
 
 @pytest.mark.parametrize("amount", [0, -1, MAX_AMOUNT_MINOR + 1, True, 1.0, "1", None])
-def test_no_other_amount_than_an_integer_in_range_is_posted(amount: object) -> None:
+def test_amount_must_be_an_integer_in_range(amount: object) -> None:
     with pytest.raises(InvalidPosting):
         a_posting(amount_minor=amount)
 
 
-def test_a_changed_copy_is_checked_like_any_posting() -> None:
+def test_modified_copy_of_a_posting_is_validated() -> None:
     posting = a_posting()
     assert replace(posting, amount_minor=2) == a_posting(amount_minor=2)
     assert copy.deepcopy(posting) == posting
@@ -53,12 +53,12 @@ def test_a_changed_copy_is_checked_like_any_posting() -> None:
 
 
 @pytest.mark.parametrize("amount", [1, MAX_AMOUNT_MINOR])
-def test_both_ends_of_the_range_are_posted(amount: int) -> None:
+def test_smallest_and_largest_amounts_are_accepted(amount: int) -> None:
     assert a_posting(amount_minor=amount).amount_minor == amount
 
 
 @pytest.mark.parametrize("kind", PostingKind)
-def test_money_of_a_seller_names_the_seller(kind: PostingKind) -> None:
+def test_seller_id_is_required_exactly_for_postings_on_seller_accounts(kind: PostingKind) -> None:
     if SELLER_KINDS & set(ACCOUNTS_OF[kind]):
         with pytest.raises(InvalidPosting, match="needs a seller"):
             a_posting(kind, seller_id="")

@@ -22,7 +22,7 @@ def test_blanks_and_ascii_case_are_ignored(text: str, compared: str) -> None:
 @pytest.mark.parametrize(
     ("reference", "part"), [("RF18ACME1", "ACME1"), ("RFXACME", "RFXACME"), ("RF1", "RF1"), ("ACME", "ACME")]
 )
-def test_a_prefix_begins_behind_the_check_digits(reference: str, part: str) -> None:
+def test_identifying_part_of_a_reference_skips_the_rf_check_digits(reference: str, part: str) -> None:
     assert identifying_part(reference) == part
 
 
@@ -43,7 +43,7 @@ def test_a_prefix_begins_behind_the_check_digits(reference: str, part: str) -> N
         ("Ü", False),
     ],
 )
-def test_what_can_be_a_prefix(text: str, right: bool) -> None:  # noqa: FBT001
+def test_prefix_is_up_to_twelve_uppercase_characters_without_rf_check_digits(text: str, right: bool) -> None:  # noqa: FBT001
     assert is_prefix(text) is right
 
 

@@ -37,7 +37,7 @@ def is_chain(statements):
 
 
 @given(BALANCES, st.data(), st.sampled_from(["previous close", "registered", "nothing", "missing day"]))
-def test_a_shuffled_day_is_one_chain_to_the_banks_closing_balance(balances, data, known):
+def test_shuffled_statements_are_chained_to_the_banks_closing_balance(balances, data, known):
     shuffled = data.draw(st.permutations(day_through(*balances)))
     if known == "registered":
         ordered = in_order(shuffled, opening_minor=balances[0], opening_day=FRIDAY)
@@ -64,7 +64,7 @@ def test_no_statement_is_lost_from_a_day_with_gaps(statements):
     assert sorted(in_order(statements), key=id) == sorted(statements, key=id)
 
 
-def test_a_day_with_a_gap_follows_its_balances_from_the_previous_close():
+def test_day_with_a_gap_is_ordered_from_the_previous_closing_balance():
     friday = Statement(0, 5, FRIDAY)
     first, second = day_through(5, 9, 2)
     after_gap = Statement(7, 8)
@@ -72,21 +72,21 @@ def test_a_day_with_a_gap_follows_its_balances_from_the_previous_close():
         assert in_order([friday, *arrived]) == [friday, first, second, after_gap]
 
 
-def test_a_skipped_number_is_a_gap_although_the_balances_chain_backwards():
+def test_skipped_sequence_number_is_a_gap_although_the_balances_chain_backwards():
     friday = Statement(0, 0, FRIDAY)
     numbered = [Statement(0, 200, sequence=5), Statement(50, 0, sequence=7)]
     assert in_order([friday, *numbered]) == [friday, *numbered]
 
 
 @pytest.mark.parametrize("numbers", [(1, 2), (1, 1), (1, 7), (1, None)])
-def test_balances_decide_against_the_numbers_of_downloads(numbers):
+def test_balances_take_precedence_over_sequence_numbers(numbers):
     second = Statement(100, 1000, sequence=numbers[0])
     first = Statement(0, 100, sequence=numbers[1])
     assert in_order([second, first]) == [first, second]
 
 
 @pytest.mark.parametrize(("opening_day", "closing_minor"), [(17, 100), (18, 0), (20, 0), (21, 100)], ids=str)
-def test_the_registered_balance_starts_only_the_first_day_after_it(opening_day, closing_minor):
+def test_registered_opening_balance_applies_only_to_the_first_day_after_it(opening_day, closing_minor):
     statements = [Statement(7, 7, FRIDAY), *day_through(100, 0, 100)]
     ordered = in_order(statements, opening_minor=0, opening_day=date(2026, 12, opening_day))
     assert ordered[-1].closing_minor == closing_minor

@@ -3,5 +3,5 @@
 from ledger.states import SENT_STATES
 
 
-def test_the_bank_may_have_an_open_transfer_as_soon_as_sending_begins():
+def test_sending_submitted_and_unknown_transfers_count_as_sent():
     assert sorted(SENT_STATES) == ["sending", "submitted", "unknown"]

@@ -45,7 +45,7 @@ def test_hold_reports_missing_conditions_before_remaining_time(
     assert why_hold_waits(backing, hold) is why
 
 
-def test_time_is_the_last_of_several_reasons_reported() -> None:
+def test_protection_period_is_reported_only_without_another_reason() -> None:
     assert first_of([Why.PERIOD, None, Why.DISPUTED, Why.PEOPLE]) is Why.DISPUTED
     assert first_of([None]) is None
 
@@ -61,7 +61,7 @@ def test_time_is_the_last_of_several_reasons_reported() -> None:
         ([CANCELLED, CANCELLED], OrderState.CANCELLED),
     ],
 )
-def test_an_order_has_come_as_far_as_its_holds(holds: list[HoldState], state: OrderState) -> None:
+def test_order_state_is_derived_from_its_holds(holds: list[HoldState], state: OrderState) -> None:
     assert judge_order(holds, is_rejected=False) is state
     assert judge_order(holds, is_rejected=True) is OrderState.REJECTED
 
@@ -98,6 +98,8 @@ def test_an_order_has_come_as_far_as_its_holds(holds: list[HoldState], state: Or
         ),
     ],
 )
-def test_withdrawal_shows_which_stage_it_is_in(facts: WithdrawalFacts, state: str, why: str | None) -> None:
+def test_withdrawal_reports_its_state_and_reason_for_waiting(
+    facts: WithdrawalFacts, state: str, why: str | None
+) -> None:
     assert judge_withdrawal(facts) == state
     assert why_withdrawal_waits(facts) == why

@@ -26,7 +26,7 @@ def settings(**given: Any) -> Settings:
     )
 
 
-def test_production_needs_a_pepper_and_says_so() -> None:
+def test_production_start_without_a_pepper_fails_and_names_the_variable() -> None:
     process: Any = SimpleNamespace(
         settings=settings().model_copy(update={"environment": Environment.PRODUCTION}), vault=None
     )
@@ -53,7 +53,7 @@ def test_peppers_and_old_keys_are_read_and_never_shown() -> None:
         ("HOLDFAST_PASSWORD_THREADS", "0"),
     ],
 )
-def test_a_wrong_value_stops_the_start_with_the_variables_name_and_without_the_secret(
+def test_invalid_setting_error_names_the_variable_and_hides_the_value(
     monkeypatch: pytest.MonkeyPatch, variable: str, value: str
 ) -> None:
     monkeypatch.setenv("HOLDFAST_BROKER_URL", "amqp://rabbit.example.com/")

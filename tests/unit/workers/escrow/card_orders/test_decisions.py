@@ -9,7 +9,7 @@ SPLITS = {"A": 60_00, "B": 40_00}
 
 
 @pytest.mark.parametrize("shares", [{}, {"A": 1}, {"A": 60_00, "B": 40_00}])
-def test_each_seller_may_be_assigned_up_to_their_split(shares):
+def test_loss_share_may_reach_each_sellers_whole_split(shares):
     assert refuse_loss(shares, SPLITS, other_losses=0) is None
 
 

@@ -1,4 +1,4 @@
-"""A list of balances is read as spreadsheets save it, and anything doubtful is refused with its line."""
+"""A balance list is read in spreadsheets' formats; a doubtful row is refused with its line number."""
 
 import pytest
 
@@ -21,7 +21,7 @@ HEADER = "seller_id;amount;currency\n"
     ],
     ids=["plain", "thousands", "semicolons", "other columns in UTF-16", "symbols in Windows-1252", "formula"],
 )
-def test_a_list_is_read_as_spreadsheets_save_it(content):
+def test_balance_list_is_read_in_common_spreadsheet_formats(content):
     balances = read_balances(content)
     assert (balances.amounts_minor, balances.currency) == ({"007": 123_450, "s 2": 300}, "EUR")
 
@@ -125,7 +125,7 @@ def test_amounts_are_in_the_major_units_of_their_currency(currency, cell, minor)
         ("", "lists no seller"),
     ],
 )
-def test_a_doubtful_row_is_refused_with_its_line(rows, problem):
+def test_doubtful_row_is_refused_with_its_line_number(rows, problem):
     with pytest.raises(BadBalanceFile, match=problem):
         read_balances(f"{HEADER}{rows}".encode())
 
@@ -147,12 +147,12 @@ def test_a_file_without_the_three_columns_is_refused(content, problem):
         read_balances(content)
 
 
-def test_an_export_with_three_decimals_is_still_read_where_commas_usually_group():
+def test_export_with_three_decimals_is_read_where_commas_usually_separate_thousands():
     balances = read_balances(f"{HEADER}a;980,000;JPY\nb;1.250,000;JPY".encode())
     assert balances.amounts_minor == {"a": 980, "b": 1_250}
 
 
-def test_lakhs_show_that_a_comma_separates_thousands():
+def test_lakh_grouping_identifies_the_comma_as_thousands_separator():
     balances = read_balances(f"{HEADER}a;1,250;INR\nb;1,25,000;INR\nc;1.25;INR".encode())
     assert balances.amounts_minor == {"a": 125_000, "b": 12_500_000, "c": 125}
 
@@ -190,7 +190,8 @@ def test_the_refusal_of_a_file_in_gbk_names_the_encoding(text, problem):
         read_balances(text.encode("gbk"))
 
 
-def test_a_decimal_comma_in_rupees_that_0_9_accepted_is_still_read():
+def test_rupee_amount_with_a_decimal_comma_is_still_read():
+    """Release 0.9 accepted it."""
     assert read_balances(f"{HEADER}a;1,25;INR\nb;INR 2,50;INR".encode()).amounts_minor == {"a": 125, "b": 250}
 
 
@@ -205,11 +206,12 @@ def test_the_first_twenty_bad_lines_are_reported_together():
     with pytest.raises(BadBalanceFile) as refusal:
         read_balances(f"{HEADER}{rows}".encode())
     *first, rest = refusal.value.args
-    assert [int(one.split()[1].rstrip(":")) for one in first] == [2, 3, *range(5, 23)]
+    assert [int(message.split()[1].rstrip(":")) for message in first] == [2, 3, *range(5, 23)]
     assert rest == "and 3 more"
 
 
-def test_doubtful_ids_that_0_8_accepted_are_still_read():
+def test_suspicious_seller_ids_are_still_read():
+    """Release 0.8 accepted them."""
     balances = read_balances(f"{HEADER}1001.0;1;EUR\n#N/A;2;EUR\nTotal;3;EUR".encode())
     assert balances.amounts_minor == {"1001.0": 100, "#N/A": 200, "Total": 300}
 

@@ -20,12 +20,12 @@ def doubts(*listed, known=()):
         ("total row", ["Total", "Grand Total", "SUMME:"]),
     ],
 )
-def test_a_damaged_id_is_doubtful_unless_holdfast_knows_it(cause, ids):
+def test_id_mangled_by_a_spreadsheet_is_flagged_unless_already_known(cause, ids):
     assert [id_ for id_, found in doubts(*ids).items() if cause in found] == ids
     assert doubts(*ids, known=ids) == {}
 
 
-def test_ordinary_ids_are_not_doubtful():
+def test_ordinary_ids_are_not_flagged():
     assert doubts("s-1", "1001", "0123", "0", "#1001", "12e5", "maria-01", "total-care", "2026-0001") == {}
 
 
@@ -40,15 +40,15 @@ def test_ordinary_ids_are_not_doubtful():
         (["a1"], ["0a1"], []),
     ],
 )
-def test_an_id_is_doubtful_if_holdfast_knows_it_only_with_other_leading_zeros(listed, known, doubtful):
+def test_id_differing_from_a_known_one_by_leading_zeros_is_flagged(listed, known, doubtful):
     assert [*doubts(*listed, known=known)] == doubtful
 
 
 @pytest.mark.parametrize(("others", "doubtful"), [("abcd", []), ("abcde", ["everyone"])])
-def test_the_sum_of_five_or_more_other_rows_is_doubtful_under_any_name(others, doubtful):
+def test_row_equal_to_the_sum_of_five_others_is_flagged_as_total(others, doubtful):
     amounts = dict.fromkeys(others, 100) | {"everyone": 100 * len(others)}
     assert [*find_doubts(amounts, known=set(), similar=set())] == doubtful
 
 
-def test_an_earlier_wave_shows_lost_zeros_but_not_in_its_own_ids():
+def test_ids_of_an_earlier_import_reveal_lost_leading_zeros():
     assert [*find_doubts({"123": 1, "0124": 2}, known=set(), similar={"0123", "0124"})] == ["123"]

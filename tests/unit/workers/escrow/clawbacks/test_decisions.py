@@ -11,33 +11,35 @@ from workers.escrow.clawbacks.decisions import ReleasedShare, spread
 places = st.lists(st.integers(0, 10**12), max_size=5)
 
 
-def test_a_part_is_off_open_holds_then_refunds_then_what_was_released() -> None:
+def test_reversal_reduces_open_holds_then_refunds_then_released_money() -> None:
     assert spread(4_000, [6_000, 4_000], [500], [9_000]) == [[2_400, 1_600], [0], [0]]
     assert spread(10_700, [6_000, 4_000], [500], [9_000]) == [[6_000, 4_000], [500], [200]]
     assert spread(99, [], [], [10]) == [[], [], [10]]
 
 
 @given(st.integers(0, 10**13), places, places, places)
-def test_nothing_gives_more_than_it_has_and_only_what_nobody_has_is_lost(
+def test_reversal_shares_add_up_and_never_exceed_their_source(
     missing: int, holds: list[int], refunds: list[int], released: list[int]
 ) -> None:
     groups = [holds, refunds, released]
     shares = spread(missing, *groups)
     assert all(
         0 <= s <= g
-        for one, group in zip(shares, groups, strict=True)
-        for s, g in zip(one, group, strict=True)
+        for group_shares, group in zip(shares, groups, strict=True)
+        for s, g in zip(group_shares, group, strict=True)
     )
     assert sum(map(sum, shares)) == min(missing, sum(map(sum, groups)))
 
 
 @pytest.mark.parametrize(("share", "fee"), [(4_000, 100), (10_000, 250), (1, 0)])
-def test_the_fee_that_stays_is_that_of_the_rest(share: int, fee: int) -> None:
+def test_reversed_share_includes_its_proportional_fee(share: int, fee: int) -> None:
     assert ReleasedShare(9_750, 250, Commission(10_000, 250)).fee_in(share) == fee
 
 
 @given(st.integers(1, 10**12), st.integers(0, 10_000), st.data())
-def test_the_fee_and_the_seller_give_a_share_together(amount: int, bps: int, data: st.DataObject) -> None:
+def test_reversed_share_is_split_within_the_remaining_fee_and_seller_amount(
+    amount: int, bps: int, data: st.DataObject
+) -> None:
     fee_left = fee_minor(amount, bps)
     left = data.draw(st.integers(0, amount - fee_left))
     if not left + fee_left:
@@ -49,9 +51,7 @@ def test_the_fee_and_the_seller_give_a_share_together(amount: int, bps: int, dat
 
 
 @pytest.mark.parametrize(("share", "fee"), [(30_00, 3_00), (55_00, 5_50), (58_00, 8_00), (60_00, 10_00)])
-def test_after_a_manual_clawback_the_fee_gives_its_rate_or_what_the_seller_lacks(
-    share: int, fee: int
-) -> None:
+def test_after_a_manual_clawback_the_fee_also_covers_the_sellers_shortfall(share: int, fee: int) -> None:
     assert ReleasedShare(50_00, 10_00, Commission(100_00, 1_000), manual_minor=40_00).fee_in(share) == fee
 
 

@@ -19,7 +19,7 @@ def balance(*, fees=0, recovered=0, owed=0, charged_back=0, reserve=0):
     ("fees", "from_fees", "from_recovered"),
     [(80_00, 50_00, 0), (50_00, 50_00, 0), (20_00, 20_00, 30_00), (0, 0, 50_00), (-10_00, 0, 50_00)],
 )
-def test_cash_comes_from_fees_before_recovered_money(fees, from_fees, from_recovered):
+def test_seller_credit_is_paid_from_fees_before_recovered_money(fees, from_fees, from_recovered):
     parts = decide_credit(50_00, balance(fees=fees, recovered=100_00), owed_minor=0)
     assert parts == CreditParts(from_fees, from_recovered, debt_minor=0)
 
@@ -40,19 +40,19 @@ def test_a_forgiven_debt_comes_from_recovered_money_first(recovered, charged_bac
     assert decide_credit(30_00, shop, owed_minor=30_00) == CreditParts(from_fees, from_recovered, 30_00)
 
 
-def test_only_what_exceeds_the_sellers_debt_must_be_payable():
+def test_only_the_credit_beyond_the_sellers_debt_needs_payable_funds():
     shop = balance(fees=20_00, recovered=30_00, owed=30_00)
     assert decide_credit(50_00, shop, owed_minor=30_00) == CreditParts(20_00, 30_00, debt_minor=30_00)
     assert decide_credit(50_01, shop, owed_minor=30_00) is None
 
 
-def test_a_shop_with_nothing_payable_can_forgive_a_debt_but_give_no_cash():
+def test_shop_without_payable_funds_can_forgive_debt_but_not_pay_cash():
     shop = balance(recovered=30_00, owed=30_00, reserve=5_00)
     assert decide_credit(10_00, shop, owed_minor=30_00) == CreditParts(0, 10_00, debt_minor=10_00)
     assert decide_credit(30_01, shop, owed_minor=30_00) is None
 
 
-def test_a_credit_reduces_both_accounts_and_the_debt():
+def test_seller_credit_reduces_fees_recovered_money_and_debt():
     before = balance(fees=100_00, recovered=70_00, owed=35_00)
     after = balance(fees=80_00, recovered=40_00, owed=5_00)
     assert CreditParts(20_00, 30_00, debt_minor=30_00).deduct_from(before) == after
@@ -70,14 +70,14 @@ def test_a_credit_reduces_both_accounts_and_the_debt():
         (balance(fees=-10_00, recovered=30_00), 0, 0, 20_00),
     ],
 )
-def test_operators_first_spend_recovered_money_beyond_chargebacks_and_debts(
+def test_operators_credit_spends_uncommitted_recovered_money_first(
     shop, seller_owes, from_fees, from_recovered
 ):
     parts = decide_credit(20_00, shop, owed_minor=seller_owes, by_operators=True)
     assert parts == CreditParts(from_fees, from_recovered, seller_owes)
 
 
-def test_moving_money_between_sellers_leaves_the_payable_fees_as_they_were():
+def test_moving_money_between_sellers_leaves_payable_fees_unchanged():
     for fees, recovered, owed, charged_back, moved in itertools.product(range(5), repeat=5):
         terms = {"fees": fees, "owed": owed, "charged_back": charged_back}
         before = balance(recovered=charged_back + recovered, **terms)

@@ -66,13 +66,13 @@ def test_a_dispute_freezes_open_holds_only(state: HoldState) -> None:
         assert decision.reason is Reason.NOT_REFUNDABLE
 
 
-def test_a_dispute_of_some_sellers_leaves_the_others_alone() -> None:
+def test_dispute_naming_some_sellers_freezes_only_their_holds() -> None:
     first = a_hold(seller="a")
     second = a_hold(seller="b")
     assert decide_dispute([first, second], ["b"]) == Freeze((second,))
 
 
-def test_a_dispute_takes_the_open_holds_among_closed_ones() -> None:
+def test_dispute_freezes_the_open_holds_and_skips_the_closed_ones() -> None:
     closed = a_hold(HoldState.RELEASED, seller="a")
     open_ = a_hold(seller="b")
     assert decide_dispute([closed, open_], None) == Freeze((open_,))
@@ -80,7 +80,7 @@ def test_a_dispute_takes_the_open_holds_among_closed_ones() -> None:
     assert isinstance(decide_dispute([closed, open_], ["a"]), Refused)
 
 
-def test_an_unknown_seller_spoils_the_whole_dispute() -> None:
+def test_dispute_naming_an_unknown_seller_is_refused_entirely() -> None:
     decision = decide_dispute([a_hold(HoldState.RELEASED)], ["s-1", "stranger"])
     assert isinstance(decision, Refused)
     assert decision.reason is Reason.UNKNOWN_SELLER
@@ -101,7 +101,7 @@ def test_an_unknown_seller_spoils_the_whole_dispute() -> None:
         (HoldState.REFUNDED, 100, 1, False),
     ],
 )
-def test_a_refund_takes_up_to_what_is_still_held(
+def test_refund_is_limited_to_the_amount_still_held(
     state: HoldState, refunded: int, asked: int, *, fits: bool
 ) -> None:
     hold = a_hold(state, refunded=refunded)
@@ -121,25 +121,25 @@ def test_a_refund_is_all_or_nothing() -> None:
     assert sum(part.amount_minor for part in fits.parts) == 101
 
 
-def test_an_unknown_seller_comes_before_what_is_not_refundable() -> None:
+def test_unknown_seller_is_reported_before_not_refundable() -> None:
     decision = decide_refund([a_hold(HoldState.RELEASED)], {"s-1": 1, "stranger": 1})
     assert isinstance(decision, Refused)
     assert decision.reason is Reason.UNKNOWN_SELLER
 
 
-def test_giving_nothing_back_is_no_refusal() -> None:
+def test_empty_refund_is_not_refused() -> None:
     assert decide_refund([a_hold(HoldState.REFUNDED, refunded=100)], {}) == GiveBack(())
 
 
 @pytest.mark.parametrize("state", sorted(OPEN))
-def test_a_hold_that_a_refund_empties_is_refunded(state: HoldState) -> None:
+def test_fully_refunded_hold_gets_the_refunded_state(state: HoldState) -> None:
     hold = a_hold(state, refunded=40)
     assert give_back(RefundOf(hold, 60)).state is HoldState.REFUNDED
     rest = give_back(RefundOf(hold, 59))
     assert (rest.state, rest.remaining_minor) == (state, 1)
 
 
-def test_a_hold_thaws_with_its_last_dispute() -> None:
+def test_hold_is_unfrozen_when_its_last_dispute_ends() -> None:
     first = uuid4()
     second = uuid4()
     hold = freeze(freeze(a_hold(), first), second)
@@ -149,7 +149,7 @@ def test_a_hold_thaws_with_its_last_dispute() -> None:
     assert unfreeze(hold, second).state is HoldState.HELD
 
 
-def test_a_refunded_hold_never_thaws() -> None:
+def test_refunded_hold_stays_refunded_when_its_dispute_ends() -> None:
     dispute = uuid4()
     emptied = give_back(RefundOf(freeze(a_hold(), dispute), 100))
     assert unfreeze(emptied, dispute).state is HoldState.REFUNDED
@@ -182,7 +182,7 @@ def reason_of(decision):
     return decision.reason if isinstance(decision, Refused) else None
 
 
-def test_only_a_card_dispute_includes_a_hold_that_a_chargeback_has_emptied():
+def test_only_a_card_dispute_freezes_a_fully_charged_back_hold():
     holds = [HELD, REFUNDED, CHARGED_BACK, replace(RELEASED, refunded_minor=1, taken_back_minor=1)]
     assert decide_dispute(holds, None, is_card=True) == Freeze((HELD, CHARGED_BACK))
     assert decide_dispute(holds, None) == Freeze((HELD,))
@@ -208,7 +208,7 @@ def test_a_card_resolution_refunds_what_is_left_and_reports_the_excess(asked, re
 
 
 @pytest.mark.parametrize(("named", "limit"), [(None, 30_00), ([], 60_00)], ids=["transfer", "card"])
-def test_a_resolution_is_limited_to_what_is_held_or_for_a_card_to_the_split(named, limit):
+def test_resolution_is_limited_to_the_held_amount_or_the_card_split(named, limit):
     hold = a_hold(HoldState.FROZEN, amount=60_00, refunded=30_00)
     within, _ = decide_resolution([hold], {hold.hold_id}, named, {"s-1": limit})
     beyond, _ = decide_resolution([hold], {hold.hold_id}, named, {"s-1": limit + 1})
@@ -234,7 +234,7 @@ def late_refund(amount=30_00, *, hold=RELEASED, is_funded=True, asked_at=IN_TIME
     return decide_late_refund(hold, share, amount, is_funded=is_funded, asked_at=asked_at)
 
 
-def test_a_part_that_is_less_than_was_asked_has_its_portion_of_the_fee():
+def test_reduced_refund_gets_a_proportional_part_of_its_named_fee():
     parts = tuple(RefundOf(a_hold(seller=seller), 30) for seller in "abc")
     named = name_fees(GiveBack(parts), {"a": 30, "b": 60, "c": 30}, {"a": 0, "b": 6})
     assert [part.named_fee_minor for part in named.parts] == [0, 3, None]
@@ -243,7 +243,7 @@ def test_a_part_that_is_less_than_was_asked_has_its_portion_of_the_fee():
 @pytest.mark.parametrize(
     ("amount", "from_seller", "from_fee"), [(30_00, 27_00, 3_00), (100_00, 90_00, 10_00), (1, 1, 0)]
 )
-def test_a_refund_after_release_comes_from_seller_and_fee_in_proportion(amount, from_seller, from_fee):
+def test_late_refund_is_taken_from_seller_and_fee_in_proportion(amount, from_seller, from_fee):
     part = late_refund(amount)
     assert part.seller_minor == from_seller
     assert part.fee_minor == from_fee
@@ -260,11 +260,11 @@ def test_a_refund_after_release_comes_from_seller_and_fee_in_proportion(amount, 
         {"hold": replace(RELEASED, refundable_until=None), "asked_at": None},
     ],
 )
-def test_a_refund_after_release_must_be_allowed_timely_funded_and_within_the_sale(facts):
+def test_late_refund_must_be_enabled_timely_funded_and_within_the_sale(facts):
     assert reason_of(late_refund(**facts)) is Reason.NOT_REFUNDABLE
 
 
-def test_the_deadline_does_not_apply_to_a_refund_that_the_bank_has_paid():
+def test_refund_deadline_does_not_apply_if_the_bank_already_paid():
     assert late_refund(asked_at=None) == RefundOf(RELEASED, 30_00, fee_minor=3_00)
 
 
@@ -296,7 +296,7 @@ def test_the_shop_advances_what_the_seller_lacks(available, cover, returned_fees
         (7_00, RefundCover(3_00, 19_99, 500_00), "does not cover the advance"),
     ],
 )
-def test_a_refund_after_release_is_refused_if_one_cent_is_not_covered(available, cover, detail):
+def test_late_refund_is_refused_if_one_cent_is_not_covered(available, cover, detail):
     refusal = decide_cover([late_refund(30_00)], {"released": available}, cover)
     assert refusal.reason is Reason.INSUFFICIENT_FUNDS
     assert refusal.detail.endswith(detail)
@@ -333,7 +333,7 @@ def test_a_delivery_omits_holds_that_can_never_be_released(sellers, delivered):
         ([CANCELLED], None, Reason.ALREADY_RESOLVED),
     ],
 )
-def test_a_delivery_needs_known_sellers_and_something_to_deliver(holds, sellers, reason):
+def test_delivery_is_refused_for_unknown_sellers_or_closed_holds(holds, sellers, reason):
     assert reason_of(decide_delivery(holds, sellers)) is reason
 
 
@@ -349,7 +349,7 @@ def test_a_delivery_needs_known_sellers_and_something_to_deliver(holds, sellers,
         ([RELEASED], {"has_unpaid_refund": True}, False, True),
     ],
 )
-def test_an_unpaid_order_can_be_cancelled_but_after_a_release_only_by_operators(
+def test_unpaid_order_can_be_cancelled_but_only_by_operators_once_released(
     holds, facts, shop_may, operators_may
 ):
     unpaid = OrderMoney(

@@ -60,23 +60,23 @@ def a_payment(**changes: Any) -> Payment:
 
 
 def decide(hold: Hold, now: datetime) -> ReleaseDecision:
-    """With a second clock that agrees."""
+    """Decide the release, with a second clock that agrees with the database's."""
     return decide_release(hold, now=now, confirmed_until=now + timedelta(seconds=30))
 
 
 def test_a_hold_stays_held_one_microsecond_before_it_is_due() -> None:
-    """The protection period is a promise: early by any amount is early."""
+    """The buyer is promised the whole protection period."""
     hold = a_hold(release_at=NOON)
     assert decide(hold, NOON - timedelta(microseconds=1)) == Wait(HOLD_ID, until=NOON)
 
 
 @pytest.mark.parametrize("late", [timedelta(0), timedelta(microseconds=1), timedelta(days=400)])
-def test_a_hold_is_released_from_its_moment_on(late: timedelta) -> None:
+def test_hold_is_released_at_or_after_its_due_time(late: timedelta) -> None:
     hold = a_hold()
     assert decide(hold, NOON + late) == Release(hold, fee_minor=250)
 
 
-def test_a_hold_that_is_due_by_the_databases_clock_alone_waits() -> None:
+def test_hold_due_only_by_the_database_clock_is_not_released() -> None:
     """A clock that is an hour ahead would pay out an hour early."""
     hold = a_hold()
     late = NOON + timedelta(hours=1)
@@ -85,7 +85,7 @@ def test_a_hold_that_is_due_by_the_databases_clock_alone_waits() -> None:
     assert decide_release(hold, now=late, confirmed_until=early) == AwaitClock(HOLD_ID)
 
 
-def test_a_hold_that_is_due_by_another_clock_alone_waits_for_its_moment() -> None:
+def test_hold_due_only_by_the_second_clock_is_not_released() -> None:
     hold = a_hold(release_at=NOON)
     early = NOON - timedelta(microseconds=1)
     late = NOON + timedelta(hours=1)
@@ -94,7 +94,7 @@ def test_a_hold_that_is_due_by_another_clock_alone_waits_for_its_moment() -> Non
 
 @pytest.mark.parametrize("state", [HoldState.RELEASED, HoldState.FROZEN, HoldState.REFUNDED])
 @pytest.mark.parametrize("offset", [timedelta(days=-1), timedelta(0), timedelta(days=1)])
-def test_what_is_not_held_is_left_alone_at_any_time(state: HoldState, offset: timedelta) -> None:
+def test_released_frozen_or_refunded_hold_is_never_released(state: HoldState, offset: timedelta) -> None:
     assert decide(a_hold(state=state), NOON + offset) == NoAction(HOLD_ID)
 
 
@@ -109,7 +109,7 @@ def test_what_is_not_held_is_left_alone_at_any_time(state: HoldState, offset: ti
         (Funding.ANNOUNCED, False, True, False),
     ],
 )
-def test_what_a_release_needs_of_the_bank(
+def test_release_needs_a_credit_or_announced_funding_without_a_chargeback(
     *, funding: Funding, funded: bool, charged_back: bool, goes: bool
 ) -> None:
     hold = a_hold(funding=funding, funded=funded, charged_back=charged_back)
@@ -117,8 +117,8 @@ def test_what_a_release_needs_of_the_bank(
     assert isinstance(decision, Release if goes else AwaitCredit)
 
 
-def test_during_replay_a_hold_waits_until_its_own_time_is_reached() -> None:
-    """A dispute that the database forgot came before the release, and has to come before it again."""
+def test_hold_waits_until_the_replay_reaches_its_due_time() -> None:
+    """A dispute that the restore lost arrived before the release, so it must be replayed before it."""
     now = NOON + timedelta(minutes=10)
     again = NOON + timedelta(minutes=11)
 
@@ -131,7 +131,7 @@ def test_during_replay_a_hold_waits_until_its_own_time_is_reached() -> None:
 
 
 @given(st.integers(0, 10**15), st.integers(0, 10_000))
-def test_what_the_seller_gets_and_the_fee_make_the_whole(remaining: int, bps: int) -> None:
+def test_sellers_amount_and_fee_add_up_to_the_hold(remaining: int, bps: int) -> None:
     decision = decide(a_hold(remaining_minor=remaining, commission=Commission(10**15, bps)), NOON)
     assert isinstance(decision, Release)
     assert decision.seller_minor + decision.fee_minor == remaining
@@ -139,8 +139,8 @@ def test_what_the_seller_gets_and_the_fee_make_the_whole(remaining: int, bps: in
 
 
 @pytest.mark.parametrize("days", [3, 4, 5, 6, 7])
-def test_the_period_is_whole_days_of_the_stored_length(days: int) -> None:
-    """Also over a change of summer time: 86,400 seconds, whatever a calendar says."""
+def test_protection_period_is_whole_days_of_86400_seconds(days: int) -> None:
+    """This also holds across a change to or from daylight saving time."""
     before_change = datetime(2026, 10, 24, 12, tzinfo=UTC)
     (holds,) = decide_holds([a_payment(protection_days=days)], now=before_change, day_seconds=86_400)
     assert len(holds) == 2
@@ -149,26 +149,26 @@ def test_the_period_is_whole_days_of_the_stored_length(days: int) -> None:
         assert hold.release_at - hold.held_at == timedelta(seconds=days * 86_400)
 
 
-def test_each_seller_gets_a_hold_and_the_holds_make_the_payment() -> None:
+def test_each_seller_of_a_payment_gets_a_hold_for_their_split() -> None:
     (holds,) = decide_holds([a_payment()], now=NOON, day_seconds=86_400)
     assert [(hold.seller_id, hold.amount_minor) for hold in holds] == [("s-1", 700), ("s-2", 300)]
     assert len({hold.hold_id for hold in holds}) == 2
 
 
-def test_deciding_again_later_names_the_same_holds() -> None:
+def test_deciding_again_later_gives_the_same_hold_ids() -> None:
     (first,) = decide_holds([a_payment()], now=NOON, day_seconds=86_400)
     (again,) = decide_holds([a_payment()], now=NOON + timedelta(hours=1), day_seconds=86_400)
     assert [hold.hold_id for hold in first] == [hold.hold_id for hold in again]
 
 
-def test_payments_that_are_decided_together_get_what_each_would_get_alone() -> None:
+def test_batched_payments_get_the_same_holds_as_single_ones() -> None:
     payments = [
         a_payment(protection_days=3),
         a_payment(payment_id=UUID(int=8), protection_days=7, parts=()),
         a_payment(payment_id=UUID(int=9), protection_days=7),
     ]
     together = decide_holds(payments, now=NOON, day_seconds=86_400)
-    assert together == [decide_holds([one], now=NOON, day_seconds=86_400)[0] for one in payments]
+    assert together == [decide_holds([payment], now=NOON, day_seconds=86_400)[0] for payment in payments]
     assert [len(holds) for holds in together] == [2, 0, 2]
 
 

@@ -46,7 +46,7 @@ def decide(hold, hour, **facts):
     return decide_release(hold, now=at(hour), confirmed_until=at(hour), **facts)
 
 
-def test_a_hold_that_came_due_in_an_outage_is_released_when_the_wait_ends():
+def test_hold_due_during_an_outage_is_released_when_the_delay_ends():
     hold = replace(DUE_AT_11, delayed_until=at(14))
     assert decide(hold, 13) == Wait(ID, until=at(14))
     assert decide(hold, 14) == Release(hold, fee_minor=2_00)
@@ -55,7 +55,7 @@ def test_a_hold_that_came_due_in_an_outage_is_released_when_the_wait_ends():
 @pytest.mark.parametrize(
     "hold", [replace(DUE_AT_11, release_at=at(12)), replace(DUE_AT_11, delayed_until=at(12))]
 )
-def test_a_hold_waits_until_the_api_check_has_passed_its_due_time(hold):
+def test_hold_waits_until_an_api_check_covers_its_due_time(hold):
     assert decide(hold, 14, api_decided_until=at(12)) == Wait(ID, until=at(14) + timedelta(seconds=1))
     assert decide(hold, 14, api_decided_until=at(13)) == Release(hold, fee_minor=2_00)
 
@@ -63,7 +63,7 @@ def test_a_hold_waits_until_the_api_check_has_passed_its_due_time(hold):
 @pytest.mark.parametrize(
     ("hour", "expected"), [(10, Wait(ID, at(11))), (11, NoAction(ID)), (12, NoAction(ID))]
 )
-def test_a_paused_hold_keeps_its_timer_until_due_and_is_not_released(hour, expected):
+def test_paused_hold_keeps_its_timer_and_is_not_released(hour, expected):
     assert decide(replace(DUE_AT_11, is_paused=True), hour) == expected
 
 

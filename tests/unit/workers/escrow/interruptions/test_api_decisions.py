@@ -1,4 +1,4 @@
-"""Which checks of the API make an outage, and from when. Times are seconds after noon."""
+"""Which API health checks amount to an outage, and from when. Times are seconds after noon."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -22,7 +22,7 @@ def failure(second, *, took=0):
 
 
 def evaluate(checks, *, lost_until=None):
-    """Return how far the checks have decided, and the end of each outage by its start."""
+    """Return until when the API's state is known, and each outage's end by its start."""
     state = None
     outages = {}
     for check in checks:
@@ -32,11 +32,11 @@ def evaluate(checks, *, lost_until=None):
     return state.decided_until, outages
 
 
-def test_a_slow_success_decides_only_until_its_start():
+def test_slow_successful_check_confirms_availability_only_until_its_start():
     assert evaluate([success(0, took=4)]) == (at(0), {})
 
 
-def test_nine_seconds_of_failure_stay_undecided():
+def test_nine_seconds_of_failure_are_not_yet_an_outage():
     assert evaluate([success(0), failure(1), failure(9)]) == (at(0), {})
 
 
@@ -62,7 +62,7 @@ def test_one_relay_that_always_fails_causes_no_outage():
     assert evaluate(checks) == (at(29), {})
 
 
-def test_a_late_success_does_not_undo_a_decision():
+def test_late_result_of_an_older_check_changes_nothing():
     assert evaluate([success(3), success(0, took=4)]) == (at(3), {})
 
 
@@ -71,11 +71,11 @@ def test_an_api_that_never_answered_is_down_from_the_first_check():
 
 
 @pytest.mark.parametrize("second", [-3_600, 3_600], ids=["long ago", "clock was ahead"])
-def test_a_check_from_another_time_does_not_start_an_outage(second):
+def test_check_with_a_distant_timestamp_does_not_date_the_outage(second):
     assert evaluate([success(second), failure(0), failure(10)]) == (at(10), {at(0): at(10)})
 
 
-def test_an_outage_in_a_backup_does_not_grow_over_the_time_since():
+def test_outage_restored_from_a_backup_does_not_extend_to_the_present():
     checks = [success(0), failure(10), failure(3_600), failure(3_610)]
     assert evaluate(checks) == (at(3_610), {at(0): at(10), at(3_600): at(3_610)})
 
@@ -90,11 +90,11 @@ def test_an_outage_after_a_quick_failover_starts_after_the_lost_period():
     [(success(25), 25), (success(60), 8), (failure(60), 8), (success(6), 8)],
     ids=["relay restarts", "reboot", "reboot without the API", "clock steps back"],
 )
-def test_a_failure_that_the_checks_leave_undecided_is_an_outage(next_check, outage_end):
+def test_short_failure_becomes_an_outage_if_the_checks_are_interrupted(next_check, outage_end):
     _, outages = evaluate([success(0), failure(1), failure(8), next_check])
     assert outages == {at(0): at(outage_end)}
 
 
-def test_an_undecided_failure_in_a_backup_delays_no_replay():
+def test_short_failure_restored_from_a_backup_is_no_outage():
     restored = ApiState(checked_at=at(8), decided_until=at(0), problem="status 502")
     assert evaluate_check(restored, success(3_600), lost_until=at(60)).outages == ()

@@ -1,7 +1,7 @@
 """
-Random cases on a cart of A 60.00 and B 40.00, with every notice but only some of their lines.
+Random cases on a cart of A 60.00 and B 40.00, with every notice but only some of their settlement lines.
 
-What each seller must end with is plain arithmetic. The freezes and `kept` must not wait for the report.
+Plain arithmetic gives each seller's final amount. The freezes and `kept` must not wait for the report.
 """
 
 import random
@@ -103,7 +103,9 @@ class Story:
     def frozen(self, totals):
         freezing = find_freezing(totals, self.outlook, self.declared)
         return {
-            id_ for one in freezing for id_ in find_exposed_sellers(one, CART, self.replaced.get(one.case_id))
+            id_
+            for case in freezing
+            for id_ in find_exposed_sellers(case, CART, self.replaced.get(case.case_id))
         }
 
     def kept(self, totals):
@@ -116,16 +118,19 @@ def stories():
     return [Story(chance) for _ in range(1_000)]
 
 
-def test_with_all_lines_each_seller_bears_their_own_and_nothing_is_frozen(stories):
+def test_once_all_lines_are_booked_sellers_bear_their_own_losses_unfrozen(stories):
     for story in stories:
         totals = story.totals(story.lines)
         found = story.has(totals), story.kept(totals), story.frozen(totals)
         assert found == (story.ends_with, story.ends_with, set()), vars(story)
 
 
-def test_while_lines_are_missing_a_named_seller_neither_ships_nor_gets_their_share(stories):
+def test_seller_with_missing_lines_is_frozen_or_already_charged(stories):
+    """`kept` has its final value throughout, so the shop knows what not to ship."""
     for story in (story for story in stories if story.named and not story.named & story.declared):
-        for lines in (one for size in range(len(story.lines)) for one in combinations(story.lines, size)):
+        for lines in (
+            subset for size in range(len(story.lines)) for subset in combinations(story.lines, size)
+        ):
             totals = story.totals(lines)
             assert story.kept(totals) == story.ends_with, (vars(story), lines)
             for id_ in CART.keys() - story.frozen(totals):

@@ -1,4 +1,4 @@
-"""What a case's notices add up to, and when it freezes. The cart is A 60.00 and B 40.00."""
+"""How card refund and dispute notices combine, and when they freeze. The cart is A 60.00 and B 40.00."""
 
 from datetime import UTC, datetime, timedelta
 from itertools import permutations
@@ -60,8 +60,8 @@ def case_of(*notices):
         ([("refund failed", 0), ("refund refunded", 1)], "refund refunded"),
     ],
 )
-def test_the_latest_outcome_counts_in_any_order(notices, state):
-    for sequence in permutations(notice(*one) for one in notices):
+def test_latest_outcome_applies_in_any_order_of_notices(notices, state):
+    for sequence in permutations(notice(*fields) for fields in notices):
         case = case_of(*sequence)
         assert f"{case.kind} {case.outcome}" == state
 
@@ -85,7 +85,7 @@ def test_the_latest_outcome_counts_in_any_order(notices, state):
         ([notice("dispute open")], {}, "AB"),
     ],
 )  # fmt: skip
-def test_sellers_stay_until_others_are_named_and_their_shares_follow_the_amount(notices, shares, exposed):
+def test_later_notice_without_sellers_keeps_them_and_rescales_their_shares(notices, shares, exposed):
     case = case_of(*notices)
     assert dict(case.shares) == shares
     assert find_exposed_sellers(case, CART) == set(exposed)
@@ -143,7 +143,7 @@ WON = notice("dispute won", 0, 60_00, case="won")
         ([LATER], totals(paid=60_00, declared=40_00), "later"),
     ],
 )
-def test_a_case_freezes_while_it_is_open_or_lacks_its_line(notices, booked, frozen):
+def test_case_freezes_holds_while_open_or_its_line_is_unbooked(notices, booked, frozen):
     cases = decide_cases(notices, CART, "EUR")
     requested = {"A": 0, "B": booked.declared_minor + booked.reimbursed_minor}
     outlook = Outlook({"A": 60_00, "B": 40_00 - requested["B"]}, requested, {"A": 0, "B": 0}, {})
@@ -153,7 +153,7 @@ def test_a_case_freezes_while_it_is_open_or_lacks_its_line(notices, booked, froz
     assert [case.case_id for case in freezing] == frozen.split()
 
 
-def test_the_order_of_notices_with_the_same_sellers_changes_nothing():
+def test_order_of_notices_naming_the_same_sellers_does_not_matter():
     notices = notice("dispute open", 0, 30_00, A=30_00), notice("dispute lost", 1, 60_00, A=30_00)
     assert case_of(*notices) == case_of(*notices[::-1])
 
@@ -161,11 +161,11 @@ def test_the_order_of_notices_with_the_same_sellers_changes_nothing():
 @pytest.mark.parametrize(
     ("other", "began"), [("dp_1", True), ("dp_1-2", True), ("dp_12", False), ("dp", False)]
 )
-def test_a_case_is_recognized_in_the_ids_of_other_events(other, began):
+def test_case_id_is_recognized_in_the_ids_of_other_events(other, began):
     assert began_with_other_events("dp_1", [other]) is began
 
 
-def test_a_notice_is_refused_only_for_its_provider_its_time_or_their_number():
+def test_notice_is_refused_for_unknown_provider_future_time_or_too_many():
     def refusal(ahead_s=300, *, known=True, others=MAX_NOTICES_PER_PAYMENT - 1):
         at = NOON + timedelta(seconds=ahead_s)
         refused = refuse_notice(at, now=NOON, is_provider_known=known, other_notices=others)

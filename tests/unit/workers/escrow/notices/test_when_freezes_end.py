@@ -1,7 +1,7 @@
 """
-Rough histories on a cart of A 60.00 and B 40.00, with every notice and any of their lines booked so far.
+Irregular histories of a cart of A 60.00 and B 40.00, with every notice and any subset of lines booked.
 
-A seller has more to bear if the lines that are still to come leave them less than they have now.
+A seller has a loss outstanding if the lines that are still to come will reduce their balance.
 """
 
 import random
@@ -162,7 +162,7 @@ def draw_history(chance):
 
 
 @pytest.mark.parametrize("count", [200, pytest.param(5_000, marks=pytest.mark.release)])
-def test_no_freeze_ends_sooner_than_in_0_10_1_while_its_sellers_have_more_to_bear(count):
+def test_no_freeze_ends_earlier_than_in_0_10_1_with_losses_outstanding(count):
     chance = random.Random(count)  # noqa: S311
     ended_sooner = 0
     for history in filterfalse(is_ambiguous, (draw_history(chance) for _ in range(count))):
@@ -177,7 +177,7 @@ def test_no_freeze_ends_sooner_than_in_0_10_1_while_its_sellers_have_more_to_bea
 @pytest.mark.parametrize("incident", INCIDENTS)
 @pytest.mark.parametrize("is_named", [True, False])
 @pytest.mark.parametrize("is_alone", [True, False])
-def test_with_all_its_lines_an_incident_freezes_nothing_and_kept_is_true(incident, is_named, is_alone):
+def test_fully_booked_incident_freezes_nothing_and_kept_equals_the_balances(incident, is_named, is_alone):
     history = History().add(incident, "A", 30_00, is_named=is_named, returned=10_00)
     if not is_alone:
         history.add("complaint refunded", "B", 20_00)
@@ -186,24 +186,24 @@ def test_with_all_its_lines_an_incident_freezes_nothing_and_kept_is_true(inciden
     assert history.kept(totals) == history.has(totals)
 
 
-def test_both_stay_frozen_if_a_declared_chargeback_has_taken_the_other_sellers_line():
+def test_both_sellers_stay_frozen_if_a_chargeback_absorbs_the_others_line():
     history = History().add("complaint charged back", "A", 30_00).add("dashboard refund", "B", 20_00)
     assert history.frozen(history.after()) == {"A", "B"}
     assert history.has(history.after()) == {"A": 10_00, "B": 40_00}
 
 
-def test_a_dispute_that_is_reversed_in_full_awaits_its_second_chargeback():
+def test_fully_reversed_lost_dispute_stays_frozen_until_its_second_chargeback():
     history = History().add("second chargeback", "A", 60_00)
     assert history.frozen(history.after(2)) == {"A"}
     assert history.kept(history.after(2)) == {"A": 0, "B": 40_00}
 
 
-def test_a_full_reversal_is_not_taken_for_that_of_a_won_dispute_and_a_return():
+def test_full_reversal_is_not_mistaken_for_a_win_plus_a_return():
     history = History().add("won", "B", 20_00).add("second chargeback", "A", 30_00)
     assert history.frozen(history.after(1, 2)) == {"A"}
 
 
-def test_a_return_ends_no_freeze_if_it_may_be_another_sellers():
+def test_partial_return_ends_no_freeze_if_it_may_be_another_sellers():
     history = History().add("partly returned", "A", 60_00, returned=20_00).add("lost", "B", 40_00)
     assert history.frozen(history.after()) == {"B"}
     assert history.kept(history.after()) == {"A": 0, "B": 0}
@@ -211,43 +211,43 @@ def test_a_return_ends_no_freeze_if_it_may_be_another_sellers():
 
 @pytest.mark.parametrize("incident", ["requested refund", "requested refund without a notice"])
 @pytest.mark.parametrize("is_named", [True, False])
-def test_a_chargeback_that_a_requested_refund_has_absorbed_ends_no_freeze(incident, is_named):
+def test_chargeback_absorbed_by_a_requested_refund_ends_no_freeze(incident, is_named):
     history = History().add(incident, "A", 40_00).add("lost", "B", 40_00, is_named=is_named)
     assert "B" in history.frozen(history.after(0, 1))
     assert "B" in history.frozen(history.after(1, 0))
 
 
-def test_a_resolution_does_not_pass_for_the_dispute_while_a_request_awaits_its_line():
+def test_resolutions_line_ends_no_dispute_freeze_while_a_refund_is_unbooked():
     history = History().add("requested refund without a notice", "A", 60_00)
     history.add("lost", "B", 10_00, is_named=False).add("complaint refunded", "B", 10_00)
     assert "B" in history.frozen(history.after(0, 1, 0))
 
 
 @pytest.mark.parametrize(("resolved", "disputed", "is_named"), [(20_00, 30_00, True), (30_00, 10_00, False)])
-def test_a_resolution_does_not_pass_for_a_dispute_of_another_amount(resolved, disputed, is_named):
+def test_resolutions_line_is_not_mistaken_for_a_dispute_of_another_amount(resolved, disputed, is_named):
     history = History().add("complaint refunded without a notice", "A", resolved)
     history.add("lost", "A", disputed, is_named=is_named)
     assert "A" in history.frozen(history.after(0, 1))
 
 
-def test_a_chargeback_of_the_whole_order_leaves_no_freeze_beside_a_resolution():
+def test_full_chargeback_leaves_no_freeze_even_with_a_resolution():
     history = History().add("lost", "A", 100_00, is_named=False)
     history.resolved["A"] = 60_00
     assert history.frozen(history.after()) == set()
 
 
-def test_a_chargeback_in_another_currency_does_not_pass_for_an_awaited_refund():
+def test_chargeback_in_another_currency_is_not_mistaken_for_an_awaited_refund():
     history = History().add("lost in another currency", "A", 20_00).add("complaint refunded", "B", 30_00)
     assert history.frozen(history.after(1, 0)) == {"A"}
 
 
-def test_a_resolutions_refund_does_not_pass_for_a_second_chargeback():
+def test_resolutions_refund_is_not_mistaken_for_a_second_chargeback():
     history = History().add("complaint refunded without a notice", "A", 30_00)
     history.add("second chargeback", "A", 10_00, is_named=False)
     assert history.frozen(history.after(1, 2)) == {"A", "B"}
 
 
-def test_kept_counts_a_return_only_when_the_freeze_ends():
+def test_kept_amount_includes_a_partial_return_only_after_the_freeze_ends():
     history = History().add("requested refund", "B", 10_00).add("partly returned", "A", 60_00, returned=20_00)
     assert history.frozen(history.after(0, 2)) == {"A"}
     assert history.kept(history.after(0, 2))["A"] == 0
@@ -255,7 +255,7 @@ def test_kept_counts_a_return_only_when_the_freeze_ends():
     assert history.kept(history.after())["A"] == 20_00
 
 
-def test_a_return_counts_for_nothing_while_its_dispute_is_open():
+def test_partial_return_is_ignored_while_its_dispute_is_open():
     history = History().add("partly returned", "A", 60_00, returned=20_00)
     history.cases = [
         Case(
@@ -271,13 +271,13 @@ def test_a_return_counts_for_nothing_while_its_dispute_is_open():
     assert history.kept(history.after())["A"] == 0
 
 
-def test_the_reversal_of_a_won_dispute_is_no_part_of_a_return():
+def test_won_disputes_reversal_is_not_counted_as_a_partial_return():
     history = History().add("won", "A", 10_00).add("partly returned", "A", 50_00, returned=20_00)
     assert history.frozen(history.after()) == set()
     assert history.kept(history.after())["A"] == 30_00
 
 
-def test_a_request_that_a_smaller_capture_has_paid_awaits_no_line():
+def test_refund_covered_by_a_smaller_capture_awaits_no_line():
     history = History().add("partly returned", "A", 60_00, returned=20_00)
     history.requested["B"] = 20_00
     totals = structs.replace(history.after(), paid_minor=80_00)
@@ -285,7 +285,7 @@ def test_a_request_that_a_smaller_capture_has_paid_awaits_no_line():
     assert history.kept(totals) == {"A": 20_00, "B": 20_00}
 
 
-def test_nobody_is_fully_charged_while_a_chargeback_is_missing():
+def test_no_seller_is_fully_charged_while_a_chargeback_line_is_missing():
     history = History().add("requested refund", "A", 60_00).add("lost", "B", 40_00)
     assert find_fully_charged_sellers(history.after(1, 0), history.outlook) == set()
     assert find_fully_charged_sellers(history.after(), history.outlook) == {"A", "B"}

@@ -9,12 +9,12 @@ from workers.refusals import Refused
 
 @pytest.mark.parametrize("asked", [None, 3, 4, 5, 6, 7])
 @pytest.mark.parametrize("agreed", [3, 7])
-def test_the_orders_own_period_wins_over_the_shops(agreed: int, asked: int | None) -> None:
+def test_orders_protection_period_overrides_the_shops(agreed: int, asked: int | None) -> None:
     decision = decide_payment(shop_active=True, shop_protection_days=agreed, requested_protection_days=asked)
     assert decision == Accepted(agreed if asked is None else asked)
 
 
-def test_a_suspended_shop_is_refused_whatever_it_asks() -> None:
+def test_suspended_shops_order_is_refused() -> None:
     decision = decide_payment(shop_active=False, shop_protection_days=3, requested_protection_days=5)
     assert isinstance(decision, Refused)
     assert decision.reason is Reason.SHOP_SUSPENDED
@@ -34,7 +34,9 @@ def test_a_suspended_shop_is_refused_whatever_it_asks() -> None:
         ("", [], False, True, "it is blank"),
     ],
 )
-def test_a_reference_must_lead_the_credit_to_its_shop(reference, prefixes, is_another_shops, in_grace, error):
+def test_reference_needs_the_shops_own_prefix_and_not_another_shops(
+    reference, prefixes, is_another_shops, in_grace, error
+):
     found = find_reference_error(
         reference, own_prefixes=prefixes, is_another_shops=is_another_shops, in_grace=in_grace
     )

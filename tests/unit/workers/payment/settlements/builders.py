@@ -80,7 +80,13 @@ def card_order(*applied, amount=100_00, declared=0, reimbursed=0, **totals):
         taken_from_refunds_minor=0,
         applied=(),
     )
-    return booked(order, applied, add_lines(order.totals, [(one.kind, one.gross_minor) for one in applied]))
+    return booked(
+        order,
+        applied,
+        add_lines(
+            order.totals, [(provider_line.kind, provider_line.gross_minor) for provider_line in applied]
+        ),
+    )
 
 
 def paid_order(*applied, **terms):
@@ -90,5 +96,8 @@ def paid_order(*applied, **terms):
 
 def booked(order, lines, totals):
     """The order as it is read back after these lines are booked."""
-    applied = (*order.applied, *((one.line_id, one.kind, one.gross_minor) for one in lines))
+    applied = (
+        *order.applied,
+        *((provider_line.line_id, provider_line.kind, provider_line.gross_minor) for provider_line in lines),
+    )
     return structs.replace(order, totals=totals, position=decide_position(totals), applied=applied)

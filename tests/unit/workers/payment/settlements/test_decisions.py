@@ -76,15 +76,15 @@ def entry(wording="", amount=98_00, payer=None, **fields):
 
 def paid_by(waiting, entries, providers=(STRIPE,), account_of=None, expected_by=()):
     """Return the bank entry of each matched settlement, having checked that the amounts add up."""
-    unnamed = {one.entry_id: UnnamedCredit(account_of, expected_by) for one in entries}
+    unnamed = {entry.entry_id: UnnamedCredit(account_of, expected_by) for entry in entries}
     paid = {}
     for match in decide_matches(waiting, entries, providers, unnamed):
-        assert sum(one.net_minor for one in match.settlements) == (
+        assert sum(settlement.net_minor for settlement in match.settlements) == (
             match.entry.amount_minor if match.entry else 0
         )
-        for one in match.settlements:
-            assert one.settlement_id not in paid
-            paid[one.settlement_id] = match.entry
+        for settlement in match.settlements:
+            assert settlement.settlement_id not in paid
+            paid[settlement.settlement_id] = match.entry
     return paid
 
 
@@ -100,7 +100,7 @@ def paid_by(waiting, entries, providers=(STRIPE,), account_of=None, expected_by=
         entry(TEXT, booked_at=NOW - 14 * DAY),
     ],
 )
-def test_a_credit_matches_by_amount_and_id_account_or_text(credit):
+def test_credit_matches_a_settlement_by_amount_plus_id_account_or_text(credit):
     assert paid_by([settlement()], [credit]) == {"po_1": credit}
 
 
@@ -120,11 +120,11 @@ def test_a_credit_matches_by_amount_and_id_account_or_text(credit):
         entry(TEXT, booked_at=NOW - timedelta(days=14, seconds=1)),
     ],
 )
-def test_any_other_credit_stays_in_suspense(credit, payer_account):
+def test_credit_without_matching_evidence_pays_no_settlement(credit, payer_account):
     assert paid_by([settlement(payer_account=payer_account)], [credit]) == {}
 
 
-def test_the_text_does_not_count_if_the_credit_quotes_an_order():
+def test_statement_text_is_ignored_if_the_credit_quotes_an_order():
     assert decide_matches([settlement()], [entry(TEXT)], [STRIPE], unnamed={}) == []
 
 
@@ -139,19 +139,21 @@ def test_the_text_does_not_count_if_the_credit_quotes_an_order():
         (TEXT, "acme", ["acme"], False),
     ],
 )
-def test_the_text_counts_only_if_nobody_else_may_be_meant(other_shops_text, account_of, expected_by, matches):
+def test_statement_text_matches_only_if_no_other_owner_is_possible(
+    other_shops_text, account_of, expected_by, matches
+):
     providers = [STRIPE, replace(STRIPE, **OTHER_SHOP, statement_text=other_shops_text)]
     assert bool(paid_by([settlement()], [entry(TEXT)], providers, account_of, expected_by)) is matches
 
 
 @pytest.mark.parametrize(("payer_account", "matches"), [(None, True), (ACCOUNT, False)])
-def test_on_the_shops_account_the_text_counts_unless_the_payer_is_wrong(payer_account, matches):
+def test_statement_text_matches_on_the_shops_account_unless_the_payer_differs(payer_account, matches):
     waiting = settlement(payer_account=payer_account)
     credit = entry(TEXT, payer="ELSEWHERE")
     assert bool(paid_by([waiting], [credit], account_of="acme")) is matches
 
 
-def test_another_shops_equal_payout_blocks_the_text_until_it_registers_a_different_one():
+def test_another_shops_equal_payout_blocks_text_matching_until_its_text_differs():
     waiting = [settlement(), settlement("po_2", **OTHER_SHOP)]
     credit = entry(TEXT)
     adyen = replace(STRIPE, **OTHER_SHOP, statement_text="ADYEN")
@@ -159,7 +161,7 @@ def test_another_shops_equal_payout_blocks_the_text_until_it_registers_a_differe
     assert paid_by(waiting, [credit], [STRIPE, adyen]) == {"po_1": credit}
 
 
-def test_two_shops_that_are_paid_from_one_account_need_an_id():
+def test_shops_paid_from_one_account_need_a_settlement_id_to_match():
     waiting = [settlement(), settlement("po_2", **OTHER_SHOP)]
     plain = entry(payer=ACCOUNT)
     named = entry("po_2", payer=ACCOUNT)
@@ -168,7 +170,7 @@ def test_two_shops_that_are_paid_from_one_account_need_an_id():
     assert paid_by(waiting, [named, plain]) == {"po_1": plain, "po_2": named}
 
 
-def test_equal_payouts_are_matched_by_age_once_there_are_as_many_credits():
+def test_equal_payouts_are_matched_by_age_once_all_credits_have_arrived():
     waiting = [settlement("po_1", 50_00), settlement("po_2", 50_00)]
     later = entry(TEXT, 50_00, booked_at=NOW + DAY)
     earlier = entry(TEXT, 50_00)
@@ -225,7 +227,7 @@ def test_a_negative_settlement_is_debited_or_deducted_from_a_payout(nets, bank_s
         settlement("po_2", -10_00),
     ],
 )
-def test_a_negative_settlement_is_carried_only_into_a_payout_of_the_same_provider_and_bank(later):
+def test_negative_settlement_is_carried_only_within_one_provider_and_bank(later):
     assert ways_to_pay(later, [settlement(net=-40_00), later]) == {later.net_minor: (later,)}
 
 
@@ -239,9 +241,11 @@ def by_id(orders):
 def cover_for(lines, deposit):
     """The shop's balances once the bank has paid the net sum of these lines."""
     cash = sum(
-        one.gross_minor for one in lines if one.state is not LineState.APPLIED and not one.is_suspended
+        provider_line.gross_minor
+        for provider_line in lines
+        if provider_line.state is not LineState.APPLIED and not provider_line.is_suspended
     )
-    return Cover(cash - sum(one.open_fee_minor for one in lines), deposit, deposit)
+    return Cover(cash - sum(provider_line.open_fee_minor for provider_line in lines), deposit, deposit)
 
 
 def next_step(lines, *orders, deposit=0, only=None):
@@ -258,12 +262,12 @@ def changed(plan):
     ("deposit", "funded", "deposit_left", "in_clearing"),
     [(10_00, 2, 6_00, 0), (4_00, 2, 0, 0), (3_99, 1, 1_99, 98_00), (1_99, 0, 1_99, 196_00)],
 )
-def test_orders_are_funded_as_far_as_the_deposit_covers_their_fees(
+def test_orders_are_funded_only_while_the_deposit_covers_their_fees(
     deposit, funded, deposit_left, in_clearing
 ):
     orders = [card_order(), card_order()]
     plan, cover = next_step(
-        [payment(100_00, fee=2_00, order=one) for one in orders], *orders, deposit=deposit
+        [payment(100_00, fee=2_00, order=order) for order in orders], *orders, deposit=deposit
     )
     assert changed(plan) == orders[:funded]
     assert cover == Cover(in_clearing, deposit_left, deposit_left)
@@ -278,7 +282,7 @@ def test_a_small_order_does_not_overtake_an_earlier_large_one():
     assert changed(plan) == [large]
 
 
-def test_a_chargeback_is_booked_first_and_does_not_wait_for_its_fee():
+def test_chargeback_is_booked_first_without_waiting_for_its_fee():
     new = card_order()
     old = paid_order()
     plan, _ = next_step([payment(100_00, order=new), chargeback(40_00, fee=15_00, order=old)], new, old)
@@ -286,7 +290,7 @@ def test_a_chargeback_is_booked_first_and_does_not_wait_for_its_fee():
     assert plan.fees == []
 
 
-def test_a_deduction_beyond_its_order_waits_for_the_shop_and_then_frees_other_orders():
+def test_deduction_beyond_its_order_blocks_other_orders_until_the_deposit_covers_it():
     new = card_order()
     old = paid_order(refund(30_00), declared=30_00)
     lines = [payment(100_00, order=new), chargeback(100_00, order=old)]
@@ -326,7 +330,7 @@ def test_a_returned_fee_pays_for_another_fee():
         ([refund(12_00, is_for_shop=True), line(LineKind.OTHER, 5_00, is_for_shop=True)], 3_00, 3_00),
     ],
 )
-def test_reserves_and_the_shops_lines_change_its_deposit_of_ten(lines, balance, payable):
+def test_reserves_and_shop_lines_change_the_platform_and_payable_balances(lines, balance, payable):
     order = card_order()
     plan, cover = next_step([*lines, payment(100_00, order=order)], order, deposit=10_00)
     assert len(plan.of_shop) == len(lines)
@@ -349,7 +353,7 @@ def test_the_deposit_covers_a_refund_in_review(deposit, is_funded):
     assert bool(plan.orders) == is_funded
 
 
-def test_a_positive_line_that_matches_no_order_goes_to_suspense_and_stops_only_itself():
+def test_unmatched_positive_line_goes_to_suspense_without_blocking_others():
     order = card_order()
     unknown = [payment(20_00), payment(30_00, order=card_order()), line(LineKind.OTHER, 5_00, order=order)]
     first = payment(100_00, order=order)
@@ -367,7 +371,9 @@ def test_a_positive_line_that_matches_no_order_goes_to_suspense_and_stops_only_i
     ids=["already there", "nothing after its fee", "the provider kept the cash"],
 )
 def test_a_line_without_cash_in_clearing_does_not_move_to_suspense(lines):
-    assert not next_step([structs.replace(one, state=LineState.REVIEW) for one in lines], deposit=50_00)[0]
+    assert not next_step(
+        [structs.replace(provider_line, state=LineState.REVIEW) for provider_line in lines], deposit=50_00
+    )[0]
 
 
 def test_a_line_leaves_review_before_it_funds_its_late_order():
@@ -376,7 +382,7 @@ def test_a_line_leaves_review_before_it_funds_its_late_order():
     assert next_step([early], order)[0] == Plan(to_waiting=[early])
 
 
-def test_a_refunded_charge_without_an_order_cancels_out_in_a_step_of_its_own():
+def test_charge_and_refund_without_an_order_cancel_out_in_a_separate_step():
     order = card_order()
     pair = [payment(20_00, reference="pi_1"), refund(20_00, reference="pi_1")]
     assert next_step([*pair, payment(100_00, order=order)], order)[0] == Plan(cancelling=pair)
@@ -392,15 +398,15 @@ def test_a_refunded_charge_without_an_order_cancels_out_in_a_step_of_its_own():
         [payment(20_00), refund(20_00)],
     ],
 )
-def test_other_opposite_lines_need_review(lines):
+def test_opposite_lines_that_do_not_pair_exactly_need_review(lines):
     plan, _ = next_step(lines)
     assert (plan.cancelling, plan.to_review) == ([], lines)
 
 
-def test_a_step_can_be_limited_to_some_orders():
+def test_booking_step_can_be_limited_to_given_orders():
     orders = [card_order(), card_order()]
     plan, cover = next_step(
-        [payment(100_00, order=one) for one in orders], *orders, only={orders[1].payment_id}
+        [payment(100_00, order=order) for order in orders], *orders, only={orders[1].payment_id}
     )
     assert changed(plan) == orders[1:]
     assert cover.clearing_minor == 100_00
@@ -408,16 +414,16 @@ def test_a_step_can_be_limited_to_some_orders():
 
 @pytest.mark.parametrize(("new_order", "kind"), [(card_order, payment), (paid_order, chargeback)])
 @pytest.mark.parametrize(("count", "in_first_step"), [(3, 2), (12, 4)])
-def test_a_step_takes_a_full_batch_or_a_third_of_the_orders(
+def test_booking_step_covers_a_minimum_batch_or_a_third_of_orders(
     monkeypatch, new_order, kind, count, in_first_step
 ):
     monkeypatch.setattr(decisions, "_MIN_ORDERS_AT_ONCE", 2)
     orders = [new_order() for _ in range(count)]
-    plan, _ = next_step([kind(100_00, order=one) for one in orders], *orders)
+    plan, _ = next_step([kind(100_00, order=order) for order in orders], *orders)
     assert changed(plan) == orders[:in_first_step]
 
 
-def test_the_excess_leaves_out_fees_and_what_another_order_will_return():
+def test_excess_deductions_exclude_fees_and_other_orders_reversals():
     new = card_order()
     old = paid_order(refund(30_00))
     won = paid_order(chargeback(120_00))
@@ -437,10 +443,12 @@ def test_the_excess_leaves_out_fees_and_what_another_order_will_return():
     ("fee", "shop_before", "is_funded", "shop_after"),
     [(1_00, 0, True, 4_00), (1_00, -20_00, True, -16_00), (5_00, 0, True, 0), (5_01, 0, False, 0)],
 )
-def test_a_due_order_pays_its_fee_from_its_commission_of_five(fee, shop_before, is_funded, shop_after):
+def test_due_order_is_funded_if_its_commission_covers_the_provider_fee(
+    fee, shop_before, is_funded, shop_after
+):
     not_due = card_order(amount=50_00)
     due = card_order(amount=50_00)
-    lines = [payment(50_00, fee=fee, order=one) for one in (not_due, due)]
+    lines = [payment(50_00, fee=fee, order=order) for order in (not_due, due)]
     cover = cover_for(lines, shop_before)
     changes = decide_by_commission(lines, by_id([not_due, due]), cover, {due.payment_id: 5_00})
     assert [change.order for change in changes] == ([due] if is_funded else [])
@@ -462,6 +470,6 @@ def test_a_due_order_pays_its_fee_from_its_commission_of_five(fee, shop_before, 
     ],
     ids=["chargeback", "excess", "already funded", "funded before", "rule of 0.3.1", "another line is first"],
 )
-def test_commission_pays_only_for_a_first_funding_in_full(order, lines):
-    lines = [structs.replace(one, payment_id=order.payment_id) for one in lines]
+def test_commission_covers_the_fee_only_for_a_first_full_funding(order, lines):
+    lines = [structs.replace(provider_line, payment_id=order.payment_id) for provider_line in lines]
     assert decide_by_commission(lines, by_id([order]), cover_for(lines, 0), {order.payment_id: 5_00}) == []

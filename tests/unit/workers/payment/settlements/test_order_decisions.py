@@ -76,7 +76,7 @@ def reasons(order, *lines):
         (0, [chargeback(40_00), chargeback_reversal(15_00)], Balances(sellers=75_00)),
     ],
 )
-def test_sellers_bear_the_larger_of_declared_and_deducted_in_any_order(declared, lines, expected):
+def test_sellers_bear_the_larger_of_declared_refunds_and_provider_deductions(declared, lines, expected):
     for arrival in itertools.permutations([payment(100_00), *lines]):
         for reports in ([arrival], [[line] for line in arrival]):
             order, review = apply(card_order(declared=declared), *reports)
@@ -98,7 +98,7 @@ def test_sellers_bear_the_larger_of_declared_and_deducted_in_any_order(declared,
         (0, [payment(100_00), capture_reversal(100_00), payment(100_00)], Balances(sellers=100_00)),
     ],
 )
-def test_a_missing_part_counts_as_deducted_and_a_surplus_is_the_buyers(declared, lines, expected):
+def test_underpayment_counts_as_a_deduction_and_overpayment_as_buyer_surplus(declared, lines, expected):
     for arrival in itertools.permutations(lines):
         order, review = apply(card_order(declared=declared), *([line] for line in arrival))
         assert balances(order) == expected
@@ -120,7 +120,7 @@ def split(kind, total):
         split(chargeback_reversal, 50_00),
     ).flatmap(lambda parts: st.permutations(list(itertools.chain(*parts))))
 )
-def test_any_split_in_any_order_gives_the_same_balances(lines):
+def test_splitting_and_reordering_lines_gives_the_same_balances(lines):
     order, review = apply(card_order(declared=30_00), *([line] for line in lines))
     assert balances(order) == Balances(sellers=30_00)
     assert review == []
@@ -165,7 +165,7 @@ def test_only_chargeback_reversals_count_towards_won_disputes():
         (card_order(is_cancelled=True), payment(100_00), "cancelled"),
     ],
 )
-def test_a_line_that_leaves_the_order_unfunded_changes_nothing(order, line, cause):
+def test_line_that_leaves_the_order_unfunded_goes_to_review(order, line, cause):
     assert apply(order, [line]) == (order, [line])
     assert cause in reasons(order, line)[0]
 
@@ -176,7 +176,7 @@ def test_lines_that_cancel_out_need_no_review_and_fund_nothing(order):
     assert (after.position, review) == (Position(), [])
 
 
-def test_a_reversed_capture_unfunds_the_order_and_the_rest_can_be_refunded():
+def test_reversed_capture_unfunds_the_order_and_the_remainder_is_refundable():
     order, review = apply(paid_order(), [capture_reversal(40_00)])
     assert order.is_paid is False
     assert order.position == Position(rest_minor=60_00)
@@ -211,7 +211,7 @@ def test_reversals_total_at_most_the_lines_that_they_reverse(original, reversal)
     assert "reverses more" in reasons(order, reversal(70_01))[0]
 
 
-def test_a_reversal_of_another_kind_stops_only_itself():
+def test_reversal_of_the_wrong_kind_goes_to_review_without_blocking_others():
     wrong = chargeback_reversal(30_00)
     order, review = apply(card_order(), [wrong, refund(30_00), payment(100_00)])
     assert balances(order) == Balances(sellers=70_00)
@@ -229,7 +229,9 @@ def test_a_reversal_of_another_kind_stops_only_itself():
         (3, 2, 60_00, []),
     ],
 )
-def test_a_line_id_counts_again_only_after_its_reversal(chargebacks, reversals, sellers_keep, in_review):
+def test_repeated_line_id_is_booked_again_only_after_its_reversal(
+    chargebacks, reversals, sellers_keep, in_review
+):
     lines = [chargeback(40_00, line_id="dp_1") for _ in range(chargebacks)]
     lines += [chargeback_reversal(40_00, line_id="dp_1") for _ in range(reversals)]
     for reports in ([lines], [[line] for line in lines]):
@@ -263,7 +265,7 @@ def test_a_duplicate_reversal_does_not_reverse_another_chargeback():
         (85_00, 20_00, refund(5_01), True, 50_00),
     ],
 )
-def test_sellers_do_not_pay_twice_for_a_refund_that_the_shop_paid_another_way(
+def test_sellers_are_not_charged_twice_for_a_manually_paid_refund(
     paid, declared, line, needs_review, sellers_keep
 ):
     order, review = apply(card_order(payment(paid), declared=declared, reimbursed=30_00), [line])
@@ -286,11 +288,11 @@ def test_sellers_do_not_pay_twice_for_a_refund_that_the_shop_paid_another_way(
         (paid_order(is_cancelled=True), False, 0),
     ],
 )
-def test_a_paid_orders_chargeback_is_what_no_request_explains(order, is_paid, charged_back):
+def test_chargeback_amount_is_the_deductions_beyond_declared_refunds(order, is_paid, charged_back):
     assert (order.is_paid, order.chargeback_minor) == (is_paid, charged_back)
 
 
-def test_a_short_payment_is_not_paid_until_the_refund_that_completes_it_is_booked():
+def test_underpaid_order_is_unpaid_until_its_completing_refund_is_booked():
     short = paid_order(capture_reversal(40_00))
     order = structs.replace(short, totals=structs.replace(short.totals, declared_minor=40_00))
     assert order.is_paid is False
@@ -321,13 +323,13 @@ def test_a_loss_counts_as_a_refund_only_without_a_chargeback(lines, counts_as_re
         ({"A": 20_00, "B": 30_00}, Balances(sellers=50_00, reserved=20_00)),
     ],
 )
-def test_a_request_after_its_line_gives_the_same_balances_as_before_it(requested, expected):
+def test_refund_request_gives_the_same_balances_before_or_after_its_line(requested, expected):
     late = paid_order(refund(30_00)).with_refund(requested)
     early = paid_order(refund(30_00), declared=sum(requested.values()))
     assert balances(late) == balances(early) == expected
 
 
-def test_a_request_reduces_only_the_named_sellers_split():
+def test_refund_request_reduces_only_the_named_sellers_split():
     cart = paid_order(refund(30_00), shares=(Share("A", 60_00, 0, 0), Share("B", 40_00, 0, 0)))
     assert [share.room_minor for share in cart.with_refund({"B": 30_00}).totals.shares] == [60_00, 10_00]
 
@@ -351,7 +353,7 @@ def test_a_refund_line_is_unrequested_if_it_costs_the_sellers_more(order, line, 
 
 
 def paired(order, credited, **open_refunds):
-    """The order as that release booked it, with its open refunds by name."""
+    """The order as the legacy line-pairing rule booked it, with its open refunds by name."""
     return structs.replace(
         order, follows_totals=False, position=Position(credited), refunds=tuple(open_refunds.items())
     )
@@ -372,7 +374,7 @@ def paired(order, credited, **open_refunds):
         ),
     ],
 )
-def test_pairing_applies_lines_one_by_one(order, lines, credited_after_each):
+def test_legacy_pairing_rule_applies_lines_one_by_one(order, lines, credited_after_each):
     change, review = change_order(order, lines)
     assert ([effect.credited_minor for effect in change.effects], review) == (credited_after_each, [])
 
@@ -395,7 +397,7 @@ def test_pairing_applies_lines_one_by_one(order, lines, credited_after_each):
         (paired(paid_order(refund(40_00)), 60_00), refund_reversal(40_00)),
     ],
 )
-def test_pairing_leaves_a_line_that_does_not_match_for_review(order, line):
+def test_legacy_pairing_rule_leaves_an_unmatched_line_for_review(order, line):
     change, [(left, reason)] = change_order(order, [line])
     assert (change.effects, left) == ((), line)
     assert ("cancelled" if order.totals.is_cancelled else "previous release's rule") in reason
@@ -412,7 +414,7 @@ def test_pairing_leaves_a_line_that_does_not_match_for_review(order, line):
         ([30_00, 30_00], ["first"], 70_00, 1),
     ],
 )
-def test_pairing_settles_the_request_of_the_same_amount_or_all_of_them(
+def test_legacy_pairing_rule_settles_the_equal_request_or_all_requests(
     amounts, settled, credited, unrequested
 ):
     order = paired(paid_order(declared=70_00), 100_00, first=30_00, second=20_00, third=20_00)
@@ -435,7 +437,7 @@ def test_pairing_settles_the_request_of_the_same_amount_or_all_of_them(
         (paid_order(refund(30_00), declared=50_00), 70_00, 30_00, 50_00, 50_00),
     ],
 )
-def test_the_overcharge_makes_the_sellers_whole(
+def test_overcharge_is_exactly_what_the_legacy_rule_took_twice(
     order, credited, taken_from_refunds, sellers_have, sellers_should_have
 ):
     order = structs.replace(paired(order, credited), taken_from_refunds_minor=taken_from_refunds)

@@ -68,25 +68,25 @@ def test_a_credit_confirms_the_payment_of_its_reference_amount_and_currency() ->
         a_credit(1, currency="EUR"),
     ],
 )
-def test_a_credit_that_differs_in_anything_confirms_nothing(credit: OpenCredit) -> None:
+def test_credit_with_another_reference_amount_or_currency_confirms_nothing(credit: OpenCredit) -> None:
     assert pairs([credit], [a_payment(9)]) == []
 
 
-def test_of_two_credits_for_one_payment_the_first_confirms_it() -> None:
+def test_first_of_two_credits_confirms_the_payment() -> None:
     assert pairs([a_credit(2), a_credit(1)], [a_payment(9)]) == [(1, 9)]
 
 
-def test_a_credit_for_which_two_shops_wait_is_nobodys() -> None:
+def test_credit_matching_orders_of_two_shops_confirms_neither() -> None:
     assert pairs([a_credit(1)], [a_payment(8, shop="acme"), a_payment(9, shop="other")]) == []
 
 
-def test_no_number_of_credits_matches_a_reference_of_several_shops() -> None:
+def test_reference_shared_by_two_shops_matches_nothing_even_with_two_credits() -> None:
     payments = [a_payment(9, shop="other"), a_payment(8, shop="acme")]
     assert pairs([a_credit(2), a_credit(1)], payments) == []
 
 
 @given(st.lists(st.tuples(_few, _few), max_size=8), st.lists(st.tuples(_few, _few), max_size=8))
-def test_whatever_comes_no_credit_and_no_payment_is_used_twice_and_the_order_does_not_matter(
+def test_matching_is_one_to_one_and_independent_of_input_order(
     arrived: list[tuple[int, int]], waiting: list[tuple[int, int]]
 ) -> None:
     credits_ = [a_credit(n, f"R{ref}", 100 + amount) for n, (ref, amount) in enumerate(arrived)]
@@ -98,7 +98,7 @@ def test_whatever_comes_no_credit_and_no_payment_is_used_twice_and_the_order_doe
     for credit, payment in found:
         assert arrived[credit] == waiting[payment]
     assert sorted(pairs(credits_[::-1], payments[::-1])) == sorted(found)
-    # Nobody is confirmed by half: of those who wait for the same, all are or none.
+    # Payments that await the same reference and amount are confirmed all together or not at all.
     confirmed = {payment for _, payment in found}
     in_groups = sorted(range(len(waiting)), key=waiting.__getitem__)
     for _, group in itertools.groupby(in_groups, waiting.__getitem__):
@@ -140,13 +140,13 @@ def taken(debits: list[OpenDebit], credits_: list[ReversibleCredit]) -> list[tup
     ]
 
 
-def test_a_debit_takes_a_part_of_the_credit_that_it_names_and_no_more_than_is_left() -> None:
+def test_debit_naming_a_credit_reverses_at_most_its_remainder() -> None:
     debits = [a_debit(1, 40, named="line-9"), a_debit(2, 61, named="line-9"), a_debit(3, 60, named="line-9")]
     assert taken(debits, [reversible(9, 100, pays=5)]) == [(1, 9), (3, 9)]
     assert taken(debits[:1], [reversible(9, 100, pays=5, parted=False)]) == []
 
 
-def test_a_debit_without_a_name_takes_all_that_is_left_of_one_credit_or_nothing() -> None:
+def test_debit_naming_no_credit_reverses_only_an_unambiguous_equal_one() -> None:
     assert taken([a_debit(1, 40)], [reversible(9, 100, pays=5)]) == []
     assert taken([a_debit(1, 60)], [reversible(9, 60, pays=5)]) == [(1, 9)]
     assert taken([a_debit(1, 60)], [reversible(8, 60, pays=5), reversible(9, 60, pays=6)]) == []
@@ -155,7 +155,7 @@ def test_a_debit_without_a_name_takes_all_that_is_left_of_one_credit_or_nothing(
     assert taken([a_debit(1, 60, account="B")], both) == [(1, 9)]
 
 
-def test_a_shop_bears_what_is_within_its_tolerance_and_of_several_credits_the_least() -> None:
+def test_smallest_shortage_within_the_shops_tolerance_is_accepted() -> None:
     tolerances = {("acme", "CNY"): 3}
     credits_ = [a_credit(number, amount=amount) for number, amount in ((1, 96), (2, 97), (3, 98), (4, 101))]
     [match] = decide_shortages(credits_, [a_payment(9)], tolerances)
@@ -190,12 +190,12 @@ def test_a_credit_funds_only_its_own_shops_order(owner, accepts_unassigned, is_u
     )
 
 
-def test_an_unassigned_credit_funds_the_order_that_assigned_credits_leave():
+def test_unattributed_credit_funds_the_order_left_over_by_attributed_credits():
     payments = [a_payment(8, shop="acme"), a_payment(9, shop="other")]
     assert pairs([a_credit(1), credit_of("acme", 2)], payments) == [(2, 8), (1, 9)]
 
 
-def test_one_credit_does_not_choose_between_two_equal_orders():
+def test_credit_matching_two_equal_orders_confirms_neither():
     assert pairs([credit_of("acme", 1)], [a_payment(8), a_payment(9)]) == []
 
 
@@ -291,12 +291,12 @@ def test_chargebacks_take_the_surplus_before_the_order(amounts, from_surplus, or
 
 
 @pytest.mark.parametrize(("debited", "left", "surplus_left"), [(4_00, 106_00, 6_00), (15_00, 95_00, 0)])
-def test_a_credit_keeps_what_was_not_reversed(debited, left, surplus_left):
+def test_chargeback_reduces_the_surplus_before_the_order(debited, left, surplus_left):
     after = left_after(OVERPAID, reversal_of(a_debit(1, debited), OVERPAID, 10_00))
     assert (after.credit.amount_minor, after.surplus_minor) == (left, surplus_left)
 
 
-def test_an_order_keeps_only_what_is_still_at_the_bank():
+def test_remaining_amount_excludes_reversals_and_the_accepted_shortage():
     # The buyer paid 98.50. The bank has reversed 30.00, and now reverses another 20.00.
     order = replace(FUNDED, missing_minor=30_00, short_minor=1_50)
     reversals = decide_reversals([a_debit(2, 20_00, named="line-1")], [reversible(1, 68_50, pays=9)])
@@ -317,11 +317,11 @@ REPAYMENT = replace(reversible(4, 70_00), is_repayment=True)
         ((REPAYMENT, reversible(5, 30_00)), 40_00, [10_00, 30_00]),
     ],
 )
-def test_a_split_credit_is_reversed_from_suspense_first_and_then_in_proportion(parts, debited, shares):
+def test_split_credit_is_reversed_from_suspense_first_and_then_proportionally(parts, debited, shares):
     assert share_reversal(debited, parts) == shares
 
 
-def test_the_shares_of_a_reversal_add_up_and_none_exceeds_its_part():
+def test_reversal_shares_add_up_and_none_exceeds_its_part():
     parts = [reversible(1, 7, pays=7), reversible(2, 11, pays=8), reversible(3, 1, pays=9), reversible(4, 5)]
     for debited in range(1, 25):
         shares = share_reversal(debited, parts)
@@ -344,12 +344,12 @@ def test_a_reversal_reports_whether_its_credit_repaid_a_debt(credit, restores_de
 
 
 @pytest.mark.parametrize("used", [REPAYMENT, replace(reversible(6, 120_00), parts=SPLIT)])
-def test_a_second_payment_is_reversed_before_a_repayment_or_a_split_credit(used):
+def test_debit_prefers_an_unmatched_credit_to_a_repayment_or_split_credit(used):
     amount = used.credit.amount_minor
     assert taken([a_debit(1, amount)], [used, reversible(9, amount)]) == [(1, 9)]
 
 
-def test_a_debit_that_names_the_credit_goes_before_one_that_does_not():
+def test_debit_naming_the_credit_is_matched_before_an_unnamed_one():
     assert taken([a_debit(1, 100), a_debit(2, 100, named="line-9")], [reversible(9, 100, pays=5)]) == [(2, 9)]
 
 

@@ -18,18 +18,21 @@ from workers.payment.statement_entries.decisions import (
 
 def lines_executed(decide, size):
     references = [f"R{number}" for number in range(size)]
-    credits_ = [OpenCredit(uuid4(), one, 100, "EUR", freed_from=frozenset({uuid4()})) for one in references]
+    credits_ = [
+        OpenCredit(uuid4(), reference, 100, "EUR", freed_from=frozenset({uuid4()}))
+        for reference in references
+    ]
     payments = [
         UnfundedPayment(
             payment_id=uuid4(),
             shop_id="shop",
-            order_id=one,
-            reference=one,
+            order_id=reference,
+            reference=reference,
             amount_minor=100,
             currency="EUR",
             order_minor=100,
         )
-        for one in references
+        for reference in references
     ]
     lines = 0
 
@@ -57,24 +60,24 @@ def chargebacks(credits_, _payments):
     reversible = [
         ReversibleCredit(
             bank_id="sim",
-            statement_line=f"line-{one.reference}",
+            statement_line=f"line-{credit.reference}",
             account=None,
-            credit=one,
+            credit=credit,
             payment_id=uuid4(),
         )
-        for one in credits_
+        for credit in credits_
     ]
     debits = [
         OpenDebit(
             debit_id=uuid4(),
             bank_id="sim",
-            reference=one.reference,
+            reference=credit.reference,
             amount_minor=100,
             currency="EUR",
             reason="MD06",
             booked_at=datetime.now(UTC),
         )
-        for one in credits_
+        for credit in credits_
     ]
     debits[::2] = [replace(debit, takes_back=f"line-{debit.reference}") for debit in debits[::2]]
     return decisions.decide_reversals(debits, reversible)

@@ -61,7 +61,7 @@ def test_a_mistyped_national_number_is_refused(destination, field):
         (account("US", "021000021", "12345", account_type="savings"), "account_type"),
     ],
 )
-def test_newer_fields_are_refused_until_the_upgrade_is_finalized(destination, field):
+def test_bic_and_account_type_are_refused_until_the_upgrade_is_finalized(destination, field):
     assert refused_field(destination, is_finalized=False) == field
     assert refused_field(destination, is_finalized=True) is None
 
@@ -84,10 +84,10 @@ def test_an_account_is_recognised_however_it_is_written(destination, number):
 
 
 @pytest.mark.parametrize("reason", ["AC04", "AC07", "AC04 Account closed"])
-def test_two_bank_codes_close_an_account(reason):
+def test_reason_codes_ac04_and_ac07_mean_a_closed_account(reason):
     assert is_closed_account(reason)
 
 
 @pytest.mark.parametrize("reason", [None, "", "AC01", "AC06 Account blocked", "AC041", "MS03 not AC04"])
-def test_other_failures_leave_an_account_open(reason):
+def test_other_reason_codes_do_not_mean_a_closed_account(reason):
     assert not is_closed_account(reason)

@@ -15,7 +15,7 @@ def obstacles(*balances, unfinished_payouts=0, is_frozen=False, is_recovering=Fa
     return find_obstacles(OpenBusiness(balances, unfinished_payouts, is_frozen, is_recovering))
 
 
-def test_a_seller_who_never_sold_or_was_paid_in_full_can_be_erased():
+def test_seller_who_never_sold_or_was_fully_paid_can_be_erased():
     assert obstacles() == []
     assert obstacles(balance("EUR", paid_out=900_00)) == []
 
@@ -29,7 +29,7 @@ def test_a_seller_who_never_sold_or_was_paid_in_full_can_be_erased():
         ("owed", "0.01 EUR is owed by the seller"),
     ],
 )
-def test_one_cent_prevents_an_erasure(account, obstacle):
+def test_balance_of_one_cent_prevents_an_erasure(account, obstacle):
     assert obstacles(balance("EUR", **{account: 1})) == [obstacle]
 
 

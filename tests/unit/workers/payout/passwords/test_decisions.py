@@ -57,24 +57,24 @@ def test_first_refusal_in_contract_order_is_reported(wrong: tuple[bool, ...]) ->
     )
     expected = next((reason for reason, is_wrong in zip(_REFUSALS, wrong, strict=True) if is_wrong), None)
     if expected is Reason.UNKNOWN_SELLER and not bad_seal:
-        expected = None  # told after the same work as a wrong password
+        expected = None  # reported after the same work as a wrong password
     assert reason_of(decision) is expected
     assert isinstance(decision, Proceed) == (expected is None)
 
 
 @pytest.mark.parametrize("failures", range(20))
-def test_each_attempt_counts_and_the_fifth_tenth_and_fifteenth_lock(failures: int) -> None:
+def test_fifth_tenth_and_fifteenth_failed_attempts_lock_the_seller(failures: int) -> None:
     made = failures + 1
     assert count(failures) == Count(made, _LOCK_AT.get(made), locked_for_good=made >= 15)
 
 
-def test_no_guess_is_taken_while_locked_to_the_last_microsecond() -> None:
+def test_attempts_are_refused_until_the_last_microsecond_of_a_lockout() -> None:
     assert reason_of(count(5, until=NOON + MICROSECOND)) is Reason.LOCKED
     assert isinstance(count(5, until=NOON), Count)
     assert reason_of(count(15, until=NOON, for_good=True)) is Reason.LOCKED
 
 
-def test_a_lock_that_is_over_is_not_renewed_by_the_next_attempt() -> None:
+def test_expired_lockout_is_not_renewed_by_the_next_attempt() -> None:
     over = NOON - timedelta(hours=1)
     assert count(5, until=over) == Count(6, over, locked_for_good=False)
 
@@ -86,7 +86,7 @@ def test_each_lockout_is_labelled_with_its_duration():
 
 @pytest.mark.parametrize("destination_known", [True, False])
 @pytest.mark.parametrize("locked", [True, False])
-def test_an_erasure_is_reported_before_an_unknown_destination_or_a_lockout(destination_known, locked):
+def test_erased_seller_is_reported_before_unknown_destination_or_lockout(destination_known, locked):
     decision = decide_request(
         shop_active=True,
         seller_known=True,
@@ -107,7 +107,7 @@ def test_a_seller_may_enrol_again_only_before_the_reset_expires(until, allowed):
 
 
 @pytest.mark.parametrize(("of_seller", "of_shop"), [(0, 0), (2, 49)])
-def test_resets_are_accepted_up_to_the_sellers_third_and_the_shops_fiftieth(of_seller, of_shop):
+def test_resets_are_limited_to_three_per_seller_and_fifty_per_shop(of_seller, of_shop):
     recent = RecentRequests(has_open=False, of_seller=of_seller, of_shop=of_shop)
     assert refuse_reset_request(recent, shop_active=True, seller_known=True) is None
 
@@ -120,7 +120,7 @@ def test_resets_are_accepted_up_to_the_sellers_third_and_the_shops_fiftieth(of_s
         (RecentRequests(has_open=False, of_seller=0, of_shop=50), "50 resets in a day"),
     ],
 )
-def test_one_reset_too_many_is_refused_with_its_limit(recent, text):
+def test_reset_request_over_a_limit_is_refused_and_names_the_limit(recent, text):
     refusal = refuse_reset_request(recent, shop_active=True, seller_known=True)
     assert refusal.reason is Reason.TOO_MANY
     assert text in refusal.detail

@@ -1,4 +1,4 @@
-"""A refund goes back to those who paid the order, and nobody gets more than they paid."""
+"""A refund goes back to the order's payers, and no payer gets more than they paid."""
 
 from collections import Counter
 from itertools import product
@@ -35,12 +35,12 @@ def test_a_credit_that_was_returned_in_full_gets_no_empty_transfer():
     assert returns(20_00, 0, 30_00) == [(SECOND, 20_00)]
 
 
-def test_two_refunds_pay_each_payer_the_same_as_one_for_their_sum():
+def test_two_refunds_pay_each_payer_the_same_as_one_combined_refund():
     paid = {FIRST: 3, SECOND: 1, THIRD: 4}
-    for one, other in product(range(10), repeat=2):
-        received = Counter(dict(returns(one, *paid.values())))
+    for first, other in product(range(10), repeat=2):
+        received = Counter(dict(returns(first, *paid.values())))
         received.update(dict(returns(other, *(paid[credit] - received[credit] for credit in paid))))
-        assert received == dict(returns(one + other, *paid.values()))
+        assert received == dict(returns(first + other, *paid.values()))
 
 
 @pytest.mark.parametrize(
@@ -54,7 +54,7 @@ def test_two_refunds_pay_each_payer_the_same_as_one_for_their_sum():
         (120_00, [70_00, 0, 30_00]),
     ],
 )
-def test_each_part_is_used_up_before_the_next(amount, taken):
+def test_deduction_uses_up_each_part_before_the_next(amount, taken):
     assert take_in_order(amount, [70_00, 0, 30_00]) == taken
 
 

@@ -40,8 +40,8 @@ def test_the_nearest_due_dates_are_those_of_the_calendar(interval, day):
     recurrence = Recurrence(interval, day)
     expected = paydays(interval, day)
     for on in DAYS[40:-40]:
-        assert recurrence.last_until(on) == max(one for one in expected if one <= on)
-        assert recurrence.first_from(on) == min(one for one in expected if one >= on)
+        assert recurrence.last_until(on) == max(due_day for due_day in expected if due_day <= on)
+        assert recurrence.first_from(on) == min(due_day for due_day in expected if due_day >= on)
 
 
 def test_the_id_of_a_run_never_changes():
@@ -53,7 +53,7 @@ def test_the_id_of_a_run_never_changes():
 
 
 def january(day):
-    """The Mondays are the 4th, 11th, 18th and 25th."""
+    """Return a date in January 2027, whose Mondays are the 4th, 11th, 18th and 25th."""
     return date(2027, 1, day)
 
 
@@ -76,7 +76,7 @@ def validate(schedule=MONDAYS, *, due=11, signed=11, **changed):
 
 
 @pytest.mark.parametrize("instant", ["2027-01-05T00:30+01:00", "2027-01-03T19:00-05:00"])
-def test_days_are_utc_days(instant):
+def test_schedule_days_are_counted_in_utc(instant):
     assert utc_date(datetime.fromisoformat(instant)) == january(4)
 
 
@@ -106,7 +106,7 @@ def test_the_next_payday_is_neither_past_nor_already_paid(today, payday):
         pytest.param(19, 18, id="two missed days give one run"),
     ],
 )
-def test_a_run_has_the_latest_due_date(signed, due):
+def test_late_run_gets_the_latest_due_date(signed, due):
     assert MONDAYS.open_due_date(january(signed)) == january(due)
     assert validate(due=due, signed=signed) == january(due)
 

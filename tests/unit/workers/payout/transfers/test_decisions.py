@@ -30,7 +30,7 @@ from workers.payout.transfers.decisions import (
 )
 
 _S = TransferState
-_W = BankStatus
+_B = BankStatus
 _P = PostingKind
 
 
@@ -42,35 +42,35 @@ _FAILED = "payout.failed"
 _RETURNED = "payout.returned"
 
 
-# What the bank's status makes of a transfer; what is not here changes nothing.
+# How each bank status changes a transfer; combinations that are not listed change nothing.
 _CHANGES = {
     **{
         (state, status): change
         for state in (_S.READY, _S.SENDING, _S.UNKNOWN)
         for status, change in {
-            _W.PENDING: (_S.SUBMITTED, (), (_SUBMITTED,)),
-            _W.SETTLED: (_S.SETTLED, (_P.PAYOUT_SETTLED,), (_SUBMITTED, _SETTLED)),
+            _B.PENDING: (_S.SUBMITTED, (), (_SUBMITTED,)),
+            _B.SETTLED: (_S.SETTLED, (_P.PAYOUT_SETTLED,), (_SUBMITTED, _SETTLED)),
         }.items()
     },
-    (_S.SUBMITTED, _W.SETTLED): (_S.SETTLED, (_P.PAYOUT_SETTLED,), (_SETTLED,)),
-    **{(state, _W.REJECTED): (_S.FAILED, (_P.PAYOUT_FAILED,), (_FAILED,)) for state in OPEN_STATES},
+    (_S.SUBMITTED, _B.SETTLED): (_S.SETTLED, (_P.PAYOUT_SETTLED,), (_SETTLED,)),
+    **{(state, _B.REJECTED): (_S.FAILED, (_P.PAYOUT_FAILED,), (_FAILED,)) for state in OPEN_STATES},
     **{
-        (state, _W.RETURNED): (
+        (state, _B.RETURNED): (
             _S.RETURNED,
             (_P.PAYOUT_SETTLED, _P.PAYOUT_RETURNED),
             (_SUBMITTED, _SETTLED, _RETURNED),
         )
         for state in OPEN_STATES
     },
-    (_S.SENDING, _W.UNKNOWN): (_S.UNKNOWN, (), ()),
-    (_S.SENDING, _W.NEVER_SEEN): (_S.UNKNOWN, (), ()),
-    (_S.SENDING, _W.REFUSED): (_S.UNKNOWN, (), ()),
-    (_S.SETTLED, _W.RETURNED): (_S.RETURNED, (_P.PAYOUT_RETURNED,), (_RETURNED,)),
+    (_S.SENDING, _B.UNKNOWN): (_S.UNKNOWN, (), ()),
+    (_S.SENDING, _B.NEVER_SEEN): (_S.UNKNOWN, (), ()),
+    (_S.SENDING, _B.REFUSED): (_S.UNKNOWN, (), ()),
+    (_S.SETTLED, _B.RETURNED): (_S.RETURNED, (_P.PAYOUT_RETURNED,), (_RETURNED,)),
 }
 
 
 @pytest.mark.parametrize("state", TransferState)
-def test_every_bank_status_in_every_state(state: TransferState) -> None:
+def test_each_bank_status_causes_the_expected_change_in_each_state(state: TransferState) -> None:
     for status in BankStatus:
         change = decide_transfer(state, TransferAnswer(status))
         expected = _CHANGES.get((state, status))
@@ -84,23 +84,23 @@ def test_only_another_final_status_contradicts_the_first() -> None:
         for state, status in itertools.product(TransferState, BankStatus)
         if contradicts(state, TransferAnswer(status))
     } == {
-        (_S.FAILED, _W.SETTLED),
-        (_S.FAILED, _W.RETURNED),
-        (_S.SETTLED, _W.REJECTED),
-        (_S.RETURNED, _W.REJECTED),
+        (_S.FAILED, _B.SETTLED),
+        (_S.FAILED, _B.RETURNED),
+        (_S.SETTLED, _B.REJECTED),
+        (_S.RETURNED, _B.REJECTED),
     }
 
 
 @pytest.mark.parametrize(
     "status", [BankStatus.UNKNOWN, BankStatus.NEVER_SEEN, BankStatus.REFUSED, BankStatus.PENDING]
 )
-def test_silence_moves_no_money(status: BankStatus) -> None:
+def test_non_final_bank_status_moves_no_money(status: BankStatus) -> None:
     for state in TransferState:
         change = decide_transfer(state, TransferAnswer(status))
         assert change is None or change.postings == (), state
 
 
-def test_any_sequence_of_bank_statuses_leaves_the_money_in_one_place() -> None:
+def test_any_sequence_of_bank_statuses_leaves_the_money_in_one_account() -> None:
     for statuses in itertools.product(BankStatus, repeat=3):
         _ends_in_one_place(statuses)
 
@@ -125,7 +125,7 @@ def _ends_in_one_place(statuses: tuple[BankStatus, ...]) -> None:
     assert accounts == {"in_payout": 0, "available": 0, "bank_cash": 0} | {where: 1}, statuses
 
 
-def test_the_bank_is_asked_soon_at_first_and_never_less_than_hourly() -> None:
+def test_status_query_delay_grows_from_a_second_to_an_hour() -> None:
     delays = [check_delay_ms(tries) for tries in range(1_000)]
     assert delays == sorted(delays)
     assert (delays[0], delays[-1]) == (1_000, 3_600_000)
@@ -134,38 +134,40 @@ def test_the_bank_is_asked_soon_at_first_and_never_less_than_hourly() -> None:
 @pytest.mark.parametrize(
     ("answer", "differs"),
     [
-        (TransferAnswer(_W.SETTLED), False),
-        (TransferAnswer(_W.SETTLED, None, 1041, "EUR"), False),
-        (TransferAnswer(_W.SETTLED, None, 1031, "EUR"), True),
-        (TransferAnswer(_W.SETTLED, None, 0, "EUR"), True),
-        (TransferAnswer(_W.SETTLED, None, 1041, "USD"), True),
+        (TransferAnswer(_B.SETTLED), False),
+        (TransferAnswer(_B.SETTLED, None, 1041, "EUR"), False),
+        (TransferAnswer(_B.SETTLED, None, 1031, "EUR"), True),
+        (TransferAnswer(_B.SETTLED, None, 0, "EUR"), True),
+        (TransferAnswer(_B.SETTLED, None, 1041, "USD"), True),
         (
             TransferAnswer(
-                status=_W.RETURNED, reason="AC04", amount_minor=None, currency=None, returned_minor=1
+                status=_B.RETURNED, reason="AC04", amount_minor=None, currency=None, returned_minor=1
             ),
             False,
         ),
         (
             TransferAnswer(
-                status=_W.RETURNED, reason="AC04", amount_minor=1041, currency="EUR", returned_minor=1041
+                status=_B.RETURNED, reason="AC04", amount_minor=1041, currency="EUR", returned_minor=1041
             ),
             False,
         ),
         (
             TransferAnswer(
-                status=_W.RETURNED, reason="AC04", amount_minor=None, currency=None, returned_minor=1042
+                status=_B.RETURNED, reason="AC04", amount_minor=None, currency=None, returned_minor=1042
             ),
             True,
         ),
         (
             TransferAnswer(
-                status=_W.RETURNED, reason="AC04", amount_minor=None, currency=None, returned_minor=0
+                status=_B.RETURNED, reason="AC04", amount_minor=None, currency=None, returned_minor=0
             ),
             True,
         ),
     ],
 )
-def test_only_the_money_of_the_instruction_is_its_answer(answer: TransferAnswer, *, differs: bool) -> None:
+def test_response_with_another_amount_or_currency_mismatches_the_transfer(
+    answer: TransferAnswer, *, differs: bool
+) -> None:
     assert mismatches_transfer(answer, amount_minor=1041, currency="EUR") is differs
 
 
@@ -182,10 +184,10 @@ MINUTE = timedelta(minutes=1)
         (NOON + MINUTE, NOON + MINUTE + timedelta(microseconds=1), AfterRefusal.NOT_EXECUTED),
     ],
 )
-def test_a_refusal_is_final_once_the_bank_has_twice_never_seen_it_late_enough(
+def test_refusal_is_final_after_two_late_never_seen_responses(
     never_seen_at: datetime | None, asked_at: datetime, means: AfterRefusal
 ) -> None:
-    """Two questions at the same moment are one; a copy that is still on its way would make both wrong."""
+    """Two simultaneous queries count as one, and a submission still in transit would make both wrong."""
     assert (
         decide_never_seen(refused_at=NOON, never_seen_at=never_seen_at, asked_at=asked_at, arrival=MINUTE)
         is means
@@ -260,7 +262,7 @@ def balances_after(source, *postings):
 
 
 @pytest.mark.parametrize("source", TransferSource)
-def test_a_payout_is_paid_or_goes_back_to_the_balance_that_it_came_from(source):
+def test_payout_is_either_paid_or_restored_to_its_source_balance(source):
     assert balances_after(source, _P.PAYOUT_SETTLED) == {"bank_cash": 100_00}
     assert balances_after(source, _P.PAYOUT_FAILED) == {OWN_ACCOUNT[source]: 100_00}
     assert balances_after(source, _P.PAYOUT_SETTLED, _P.PAYOUT_RETURNED) == {OWN_ACCOUNT[source]: 100_00}
@@ -276,13 +278,13 @@ RESOLVED = {
 @pytest.mark.parametrize(
     ("verdict", "status", "is_paid"),
     [
-        (EndVerdict.NOT_MADE, _W.SETTLED, True),
-        (EndVerdict.NOT_MADE, _W.RETURNED, False),
-        (EndVerdict.MADE, _W.REJECTED, False),
-        (EndVerdict.MADE, _W.RETURNED, False),
+        (EndVerdict.NOT_MADE, _B.SETTLED, True),
+        (EndVerdict.NOT_MADE, _B.RETURNED, False),
+        (EndVerdict.MADE, _B.REJECTED, False),
+        (EndVerdict.MADE, _B.RETURNED, False),
     ],
 )
-def test_the_bank_corrects_a_manual_resolution_once(source, verdict, status, is_paid):
+def test_contrary_bank_status_corrects_a_manual_resolution_once(source, verdict, status, is_paid):
     state, booked = RESOLVED[verdict]
     change = decide_late(verdict, state, TransferAnswer(status))
     account = "bank_cash" if is_paid else OWN_ACCOUNT[source]
@@ -294,11 +296,11 @@ def test_the_bank_corrects_a_manual_resolution_once(source, verdict, status, is_
 
 
 @pytest.mark.parametrize(
-    ("verdict", "agreement"), [(EndVerdict.MADE, _W.SETTLED), (EndVerdict.NOT_MADE, _W.REJECTED)]
+    ("verdict", "agreement"), [(EndVerdict.MADE, _B.SETTLED), (EndVerdict.NOT_MADE, _B.REJECTED)]
 )
-def test_a_manual_resolution_stands_if_the_bank_agrees_or_has_no_final_status(verdict, agreement):
+def test_agreeing_or_non_final_bank_status_leaves_a_manual_resolution_unchanged(verdict, agreement):
     state, _ = RESOLVED[verdict]
-    for status in (agreement, _W.PENDING, _W.UNKNOWN, _W.NEVER_SEEN, _W.REFUSED):
+    for status in (agreement, _B.PENDING, _B.UNKNOWN, _B.NEVER_SEEN, _B.REFUSED):
         assert decide_late(verdict, state, TransferAnswer(status)) is None, status
 
 
@@ -326,8 +328,6 @@ DAY = timedelta(days=1)
         (_S.RETURNED, True, 9 * DAY, NotResolvable.ENDED),
     ],
 )
-def test_operators_resolve_a_transfer_only_after_a_day_without_a_reliable_status(
-    state, is_doubted, waited, obstacle
-):
+def test_manual_resolution_requires_a_day_without_a_reliable_status(state, is_doubted, waited, obstacle):
     found = decide_resolution(state, is_doubted=is_doubted, waiting_since=NOON, now=NOON + waited, bound=DAY)
     assert found is obstacle

@@ -8,7 +8,7 @@ from workers.payout.verification.name_matching import is_same_name
 
 
 @pytest.mark.parametrize(
-    ("one", "other"),
+    ("name", "other"),
     [
         ("Zoë Müller", "MULLER, Zoe"),
         ("Søren Łukasz Weiß", "soren lukasz WEISS"),
@@ -44,13 +44,13 @@ from workers.payout.verification.name_matching import is_same_name
         ("Sean O Brien", "Sean O'Brien"),
     ],
 )
-def test_these_are_one_name(one, other):
-    assert is_same_name(one, other)
-    assert is_same_name(other, one)
+def test_spelling_variants_of_a_name_match(name, other):
+    assert is_same_name(name, other)
+    assert is_same_name(other, name)
 
 
 @pytest.mark.parametrize(
-    ("one", "other"),
+    ("name", "other"),
     [
         ("Ada Seller", "Ada Seller Trading"),
         ("Ada Seller", "A. Seller"),
@@ -84,12 +84,12 @@ def test_these_are_one_name(one, other):
         ("...", "-"),
     ],
 )
-def test_these_are_not(one, other):
-    assert not is_same_name(one, other)
-    assert not is_same_name(other, one)
+def test_different_names_do_not_match(name, other):
+    assert not is_same_name(name, other)
+    assert not is_same_name(other, name)
 
 
-def test_a_name_of_many_words_is_compared_without_trying_every_grouping():
+def test_long_name_is_compared_without_trying_every_word_grouping():
     assert is_same_name("ab cd " * 23, "cd ab " * 23)
     assert not is_same_name("ab cd " * 23, "abcd " * 23)
 
@@ -99,7 +99,7 @@ _WORDS = st.lists(st.text("abcde", min_size=2, max_size=3), min_size=1, max_size
 
 
 @given(_WORDS, _WORDS, st.sampled_from([" ", ", ", " - ", ". "]), st.data())
-def test_names_are_equal_exactly_if_their_words_are(words, others, separator, drawn):
+def test_names_match_exactly_if_they_have_the_same_words(words, others, separator, drawn):
     others = drawn.draw(st.permutations(drawn.draw(st.sampled_from([words, others]))))
     written = separator.join(others).upper().replace("E", "É")
     assert is_same_name(" ".join(words), written) == (sorted(words) == sorted(others))

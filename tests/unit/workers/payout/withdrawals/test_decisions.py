@@ -1,4 +1,4 @@
-"""What becomes of a withdrawal whose password was checked."""
+"""How a withdrawal is decided after its password check."""
 
 from datetime import UTC, datetime, timedelta
 from itertools import product
@@ -56,11 +56,13 @@ def reason_of(decision: object) -> Reason | None:
         (True, 1, 0, Reason.INSUFFICIENT_FUNDS),
         (True, 10**15, 10**30, None),
         (False, 1, 1, Reason.WRONG_PASSWORD),
-        # Whoever guesses learns nothing about the balance.
+        # A wrong password reveals nothing about the balance.
         (False, 2, 1, Reason.WRONG_PASSWORD),
     ],
 )
-def test_who_may_withdraw(*, password_ok: bool, amount: int, available: int, reason: Reason | None) -> None:
+def test_withdrawal_needs_the_right_password_and_enough_funds(
+    *, password_ok: bool, amount: int, available: int, reason: Reason | None
+) -> None:
     decision = decide_withdrawal(
         password_ok=password_ok,
         amount_minor=amount,
@@ -71,7 +73,7 @@ def test_who_may_withdraw(*, password_ok: bool, amount: int, available: int, rea
     )
     assert reason_of(decision) is reason
     assert isinstance(decision, Reserve) == (reason is None)
-    # What would have to wait gets the same refusal.
+    # A withdrawal that would have to wait gets the same refusal.
     waiting = decide_withdrawal(
         password_ok=password_ok,
         amount_minor=amount,
@@ -104,7 +106,7 @@ def test_a_withdrawal_waits_until_the_last_microsecond_of_its_cooling_off() -> N
     assert decide_resumption(reason=Reason.COOLING_OFF, until=NOON, in_review=False, now=NOON) == Reserve()
 
 
-def test_manual_review_never_continues_automatically() -> None:
+def test_withdrawal_in_manual_review_never_resumes_automatically() -> None:
     for reason, until, in_review in (
         (Reason.OVER_LIMIT, None, False),
         (Reason.OVER_LIMIT, NOON, False),
@@ -116,7 +118,7 @@ def test_manual_review_never_continues_automatically() -> None:
         assert decision == AwaitReview()
 
 
-def test_only_a_change_after_the_first_enrolment_cools_off_and_the_last_one_counts() -> None:
+def test_cooling_off_starts_at_the_latest_change_after_the_first_enrolment() -> None:
     day = timedelta(days=1)
     hour = timedelta(hours=1)
 
@@ -149,7 +151,7 @@ def test_only_a_change_after_the_first_enrolment_cools_off_and_the_last_one_coun
         (Limits(0, 0, 0), Usage(), 1, Limit.PER_WITHDRAWAL),
     ],
 )
-def test_a_limit_is_what_may_go_and_not_one_unit_more(
+def test_limit_allows_its_exact_amount_and_not_one_unit_more(
     limits: Limits, usage: Usage, amount: int, over: Limit | None
 ) -> None:
     assert find_exceeded(limits, usage, amount) is over
@@ -162,12 +164,12 @@ def test_a_limit_is_what_may_go_and_not_one_unit_more(
         (Proposal(ReviewVerdict.APPROVE, "ada"), ReviewVerdict.APPROVE, "bob", ReviewStep.DECIDED),
         (Proposal(ReviewVerdict.REJECT, "ada"), ReviewVerdict.REJECT, "bob", ReviewStep.DECIDED),
         (Proposal(ReviewVerdict.APPROVE, "ada"), ReviewVerdict.APPROVE, " ADA ", ReviewStep.ALREADY_PROPOSED),
-        # Whoever disagrees starts anew: no verdict is ever reached by one operator.
+        # An operator who disagrees starts a new proposal: one operator never decides alone.
         (Proposal(ReviewVerdict.APPROVE, "ada"), ReviewVerdict.REJECT, "bob", ReviewStep.PROPOSED),
         (Proposal(ReviewVerdict.REJECT, "ada"), ReviewVerdict.APPROVE, "ada", ReviewStep.PROPOSED),
     ],
 )
-def test_two_different_operators_decide(
+def test_review_is_decided_only_by_two_different_operators_who_agree(
     before: Proposal | None, verdict: ReviewVerdict, by: str, step: ReviewStep
 ) -> None:
     assert decide_review(before, verdict=verdict, by=by) is step
@@ -182,13 +184,13 @@ def test_two_different_operators_decide(
         (None, None, NOON, Reason.COOLING_OFF),
     ],
 )
-def test_first_of_several_reasons_is_reported(
+def test_pending_withdrawal_reports_the_first_of_several_reasons(
     over_limit: Limit | None, freeze: Freeze | None, until: datetime, reason: Reason
 ) -> None:
     assert KeepPending(over_limit, until, freeze).reason is reason
 
 
-def test_what_waited_for_the_end_of_a_freeze_goes_on_or_cools_off() -> None:
+def test_unfrozen_withdrawal_resumes_unless_cooling_off_or_in_review() -> None:
     def resumed(until: datetime | None, *, in_review: bool = False) -> object:
         return decide_resumption(
             reason=Reason.UNDER_REVIEW, until=until, in_review=in_review, now=NOON, is_unfrozen=True
@@ -250,7 +252,7 @@ def test_everything_but_the_holdback_can_be_withdrawn(available, holdback, most)
         (9_99, {"available": 5_00, "is_unverified": True, "password_ok": False}, Reason.WRONG_PASSWORD),
     ],
 )
-def test_refusals_come_in_the_order_of_the_contract(amount, facts, reason):
+def test_refusal_reasons_are_checked_in_contract_order(amount, facts, reason):
     assert reason_of(withdraw(amount, conditions=Conditions(minimum_minor=10_00), **facts)) is reason
 
 
@@ -278,7 +280,7 @@ def test_a_review_or_freeze_holds_a_withdrawal_and_keeps_its_cooling_off(facts, 
         assert (pending.reason, pending.review_cause, pending.until) == (shop_sees, operators_see, until)
 
 
-def test_each_withdrawal_counts_towards_the_day_and_the_hour():
+def test_each_withdrawal_counts_towards_the_daily_and_hourly_usage():
     assert Usage().with_one_more(60_00).with_one_more(15_00) == Usage(day_minor=75_00, hour_count=2)
 
 
@@ -310,7 +312,7 @@ DAILY = Limits(per_day_minor=1000_00)
         (1500_00, -200_00, 0),  # operators have approved a withdrawal over the limit
     ],
 )
-def test_a_scheduled_run_is_cut_only_if_it_exceeds_a_whole_day(run, left_today, paid):
+def test_scheduled_run_is_reduced_only_if_it_exceeds_the_whole_daily_limit(run, left_today, paid):
     """The amounts are those of "Withdrawal limits" in docs/shops/scheduled-payouts.md."""
     assert plan_amount(run, [(DAILY, Usage(day_minor=1000_00 - left_today))]) == paid
 
@@ -328,7 +330,7 @@ def test_a_scheduled_run_is_cut_only_if_it_exceeds_a_whole_day(run, left_today, 
         (Limits(per_hour_count=2), Usage(hour_count=2), 0, 0),
     ],
 )
-def test_a_scheduled_run_keeps_both_the_sellers_and_the_shops_limits(limits, usage, used_by_shop, paid):
+def test_scheduled_run_respects_both_seller_and_shop_limits(limits, usage, used_by_shop, paid):
     seller = (limits, usage)
     shop = (DAILY, Usage(day_minor=used_by_shop))
     assert plan_amount(800_00, [seller, shop]) == plan_amount(800_00, [shop, seller]) == paid
@@ -367,27 +369,25 @@ ASK_THE_BANK = SetAside(None, RecoveryState.UNASKED)
         (50_00, 0, Reserve()),
     ],
 )
-def test_the_bank_is_asked_if_a_lost_decision_depended_on_a_release(
-    at_restore_point, released_since, decision
-):
+def test_bank_is_queried_if_a_lost_decision_depended_on_a_release(at_restore_point, released_since, decision):
     """See "Withdrawals that raced a release" in docs/operate/replay.md."""
     impact = DataLossImpact(may_be_decided=True, released_minor=released_since)
     assert withdraw_50_after_restore(impact, available=at_restore_point + released_since) == decision
 
 
-def test_a_new_withdrawal_does_not_take_the_money_of_one_that_is_set_aside():
+def test_new_withdrawal_competing_with_a_set_aside_one_needs_a_bank_query():
     assert withdraw_50_after_restore(DataLossImpact(has_rival=True), available=100_00) == ASK_THE_BANK
 
 
 @pytest.mark.parametrize("state", [None, RecoveryState.CLEARED])
-def test_the_balance_decides_a_withdrawal_that_no_data_loss_affects(state):
+def test_withdrawal_unaffected_by_data_loss_is_decided_by_the_balance(state):
     impact = DataLossImpact(state)
     assert withdraw_50_after_restore(impact, available=50_00) == Reserve()
     assert reason_of(withdraw_50_after_restore(impact, available=49_99)) is Reason.INSUFFICIENT_FUNDS
 
 
 @pytest.mark.parametrize("state", [RecoveryState.PAID, RecoveryState.FUNDED])
-def test_a_withdrawal_that_the_bank_paid_waits_until_its_money_is_released_again(state):
+def test_withdrawal_already_paid_by_the_bank_waits_for_its_funds_release(state):
     impact = DataLossImpact(state)
     assert withdraw_50_after_restore(impact, available=0) == SetAside(state, RecoveryState.PAID)
     assert withdraw_50_after_restore(impact, available=100_00) == Reserve()
@@ -395,7 +395,7 @@ def test_a_withdrawal_that_the_bank_paid_waits_until_its_money_is_released_again
 
 @pytest.mark.parametrize("state", [RecoveryState.UNASKED, RecoveryState.UNPAID])
 @pytest.mark.parametrize("available", [0, 100_00])
-def test_a_withdrawal_not_known_to_be_paid_stays_set_aside_whatever_the_balance(state, available):
+def test_withdrawal_not_known_as_paid_stays_set_aside_at_any_balance(state, available):
     assert withdraw_50_after_restore(DataLossImpact(state), available=available) == SetAside(state, state)
 
 

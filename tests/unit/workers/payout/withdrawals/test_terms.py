@@ -48,5 +48,5 @@ def test_a_sellers_own_values_replace_the_shops_even_if_they_are_zero():
         ),
     ],
 )
-def test_raising_one_value_does_not_hide_lowering_another(old, new, is_lower):
+def test_lowered_term_is_detected_even_if_another_is_raised(old, new, is_lower):
     assert lowers_holdback(old, new) is is_lower

@@ -18,7 +18,7 @@ DAILY = Limits(per_day_minor=100)
         (Limits(per_hour_count=3), Usage(0, 1), [1, 2, 3], [3]),
     ],
 )
-def test_a_sellers_limits_count_the_batch_so_far(limits, usage, amounts, left_out):
+def test_sellers_limits_include_earlier_withdrawals_of_the_batch(limits, usage, amounts, left_out):
     candidates = [
         Candidate(
             withdrawal_id=f"w-{amount}",
@@ -33,7 +33,7 @@ def test_a_sellers_limits_count_the_batch_so_far(limits, usage, amounts, left_ou
     assert find_exclusions(candidates) == {f"w-{amount}": ["seller_limit"] for amount in left_out}
 
 
-def test_another_seller_and_a_withdrawal_that_is_left_out_use_up_nothing():
+def test_other_sellers_and_excluded_withdrawals_use_none_of_a_sellers_limit():
     candidates = [
         Candidate(
             withdrawal_id="w-1",

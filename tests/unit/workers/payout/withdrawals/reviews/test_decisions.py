@@ -1,4 +1,4 @@
-"""No stored cause hides a warning, and no warning expires while its withdrawal waits."""
+"""The stored review cause hides no other warning, and no warning expires while its withdrawal waits."""
 
 from dataclasses import MISSING, fields, replace
 from datetime import UTC, datetime, timedelta
@@ -65,8 +65,8 @@ def facts(**given):
     return replace(WITHOUT_WARNINGS, **given)
 
 
-def test_no_fact_has_a_default():
-    """A fact that its reader forgets would otherwise mean "no warning"."""
+def test_review_facts_have_no_default_values():
+    """A fact that the query omits would otherwise mean "no warning"."""
     optional = [
         fact.name
         for fact in fields(ReviewFacts)
@@ -76,11 +76,11 @@ def test_no_fact_has_a_default():
 
 
 def causes(*arguments):
-    return {one.cause for one in find_warnings(*arguments)}
+    return {warning.cause for warning in find_warnings(*arguments)}
 
 
 @pytest.mark.parametrize("stored", STORED)
-def test_the_stored_cause_hides_nothing(stored):
+def test_stored_review_cause_hides_no_other_warning(stored):
     for cause, given in FACTS.items():
         assert causes(facts(stored_cause=stored, **given)) == {stored, cause}
     checks = AccountChecks(is_name_mismatch=True, is_refused=True, shared_with=["bob"])
@@ -88,7 +88,7 @@ def test_the_stored_cause_hides_nothing(stored):
     assert found == {stored, "name_mismatch", "account_refused", "shared_account"}
 
 
-def test_every_cause_arises_has_a_message_and_survives_the_action_log():
+def test_every_review_cause_has_a_message_and_a_parseable_label():
     assert {*FACTS, *STORED, "shared_account"} == set(Cause)
     for cause in Cause:
         for warning in (ReviewWarning(cause), ReviewWarning(cause, "a (b), c")):
@@ -100,27 +100,29 @@ def test_every_cause_arises_has_a_message_and_survives_the_action_log():
 @pytest.mark.parametrize(
     ("days_ago", "waited_days", "is_shown"), [(29, 0, True), (30, 0, False), (40, 41, True), (40, 39, False)]
 )
-def test_a_recent_event_is_of_the_last_30_days_or_of_the_wait(cause, days_ago, waited_days, is_shown):
+def test_warning_shows_events_from_the_last_30_days_or_since_the_request(
+    cause, days_ago, waited_days, is_shown
+):
     given = dict.fromkeys(FACTS[cause], NOW - timedelta(days=days_ago))
     found = causes(facts(requested_at=NOW - timedelta(days=waited_days), **given))
     assert found == ({cause} if is_shown else set())
 
 
-def test_a_second_password_change_voids_a_proposal_but_a_limit_or_a_stop_does_not():
+def test_second_password_change_voids_a_proposal_unlike_a_limit_or_freeze():
     seen = find_warnings(facts(password_replaced_at=NOW - timedelta(hours=1)))
     later = facts(**FACTS["password_changed"], **FACTS["seller_limit"], **FACTS["frozen"])
     assert find_unseen(seen, seen) == []
-    assert [one.label for one in find_unseen(find_warnings(later), seen)] == [
+    assert [warning.label for warning in find_unseen(find_warnings(later), seen)] == [
         "password_changed (2027-03-01 00:00:00 UTC)"
     ]
 
 
-def test_many_sellers_of_one_account_are_counted():
+def test_shared_account_warning_lists_ten_sellers_and_counts_the_others():
     [warning] = find_warnings(facts(), AccountChecks(shared_with="abcdefghijkl"))
     assert warning.detail == "a, b, c, d, e, f, g, h, i, j and 2 more"
 
 
-def test_a_batch_approves_only_limits_and_what_it_mentions():
+def test_batch_approves_only_exceeded_limits_and_warnings_that_it_displays():
     approved = {cause for cause in Cause if not find_reasons("ann", facts(), [ReviewWarning(cause)], None)}
     limits = {"per_withdrawal", "per_day", "per_hour", "shop_limit"}
     assert approved == limits | {"password_reset", "shared_account", "key_revoked"}
