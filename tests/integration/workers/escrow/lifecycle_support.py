@@ -18,7 +18,7 @@ from workers.shops.terms.commands import AddShop
 
 @pytest.fixture(scope="module")
 def clock(database_url):
-    """It stands years ahead, so that the audit, which goes by the real time, finds nothing overdue."""
+    """Set years ahead, so that the audit, which uses the real time, finds nothing overdue."""
     with stepped_clock(database_url) as clock:
         clock.set(datetime.now(UTC).replace(hour=12, microsecond=0) + timedelta(days=3_000))
         yield clock

@@ -15,7 +15,7 @@ from tests.workflow_support.shop_books import assert_books_agree
 __all__ = ["history"]
 
 
-def test_every_transaction_that_moves_a_sellers_balance_emits_an_event_about_the_seller(history):
+def test_every_change_to_a_sellers_balance_emits_an_event_about_them(history):
     with history.connect() as connection:
         kinds = connection.execute(
             text("""
@@ -33,7 +33,7 @@ def test_every_transaction_that_moves_a_sellers_balance_emits_an_event_about_the
     assert [kind for kind, has_event in kinds if not has_event] == []
 
 
-def test_the_guides_books_follow_everything_that_the_audit_judges(history):
+def test_books_kept_from_events_match_the_ledger_for_a_full_history(history):
     assert_books_agree(history)
 
 
@@ -46,7 +46,7 @@ def test_a_payout_beyond_the_balance_reports_the_new_debt(harness):
         work = UnitOfWork(connection, now := datetime.now(UTC), confirmed_until=now)
         debit_late_payouts(work, [(new_id(), key, 130, None)])
         reserve_with_advance(work, new_id(), key, 150)
-    assert [(one.type, json.loads(one.data)) for one in work.events] == [
+    assert [(event.type, json.loads(event.data)) for event in work.events] == [
         ("seller.debt_incurred", {"seller_id": "s", "amount": 30, "owed": 30, "currency": "CNY"}),
         ("seller.debt_incurred", {"seller_id": "s", "amount": 50, "owed": 80, "currency": "CNY"}),
     ]

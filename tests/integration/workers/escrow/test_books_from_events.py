@@ -57,7 +57,7 @@ def balances(harness, shop, seller):
     }
 
 
-def test_a_refund_after_release_with_an_advance_and_each_way_to_repay_it(harness, shop):
+def test_events_track_an_advanced_refund_and_each_kind_of_repayment(harness, shop):
     platform = harness.platform(shop)
     seller = harness.a_seller(platform)
     harness.released_order(shop, splits={"other": 100_000})
@@ -83,7 +83,7 @@ def test_a_refund_after_release_with_an_advance_and_each_way_to_repay_it(harness
     assert balances(harness, shop, seller) == {"paid_out": 500, "available": 6_000}
 
 
-def test_an_order_that_is_charged_back_and_paid_again_twice(harness, shop):
+def test_events_track_repeated_chargebacks_and_repayments(harness, shop):
     order = harness.released_order(shop)
     for _ in range(2):
         harness.send_bank_events(bank_debited(debit_data(order)))
@@ -92,7 +92,7 @@ def test_an_order_that_is_charged_back_and_paid_again_twice(harness, shop):
         assert balances(harness, shop, "s-1") == {"available": 9_000}
 
 
-def test_a_loss_that_is_assigned_and_withdrawn(harness):
+def test_events_track_a_loss_that_is_assigned_and_withdrawn(harness):
     cards = CardShop(harness, fee_bps=1_000)
     cards.deposit(10_000)
     released, held = (cards.order(splits={"a": 6_000, "b": 4_000}) for _ in range(2))
@@ -107,11 +107,11 @@ def test_a_loss_that_is_assigned_and_withdrawn(harness):
     for order in (released, held):
         cards.withdraw(order, "dp")
     assert_books_agree(harness.engine, cards.id)
-    changes = [one.data["change"] for one in harness.emitted if one.type == "loss.accepted"]
+    changes = [event.data["change"] for event in harness.emitted if event.type == "loss.accepted"]
     assert changes == ["assigned", "assigned", "withdrawn", "withdrawn"]
 
 
-def test_notices_that_freeze_and_move_a_chargeback(harness):
+def test_events_track_a_chargeback_that_notices_move_between_sellers(harness):
     cards = CardShop(harness, fee_bps=1_000)
     cards.deposit(10_000)
     orders = released, _held = [cards.order(splits={"a": 6_000, "b": 4_000}) for _ in range(2)]
@@ -131,7 +131,7 @@ def test_notices_that_freeze_and_move_a_chargeback(harness):
             assert balances(harness, cards.id, seller) == {"held": held, "available": available}
 
 
-def test_a_dispute_ahead_of_its_order_and_a_refused_resolution_decide_nothing(harness, shop):
+def test_early_dispute_and_refused_resolution_are_reply_only_events(harness, shop):
     order = order_data()
     [refused] = harness.send_buyer_requests(early := dispute_opened(shop, order, dispute_id="d"))
     harness.send_orders(order_paid(shop, order))
@@ -142,9 +142,9 @@ def test_a_dispute_ahead_of_its_order_and_a_refused_resolution_decide_nothing(ha
     harness.send_buyer_requests(dispute_resolved(shop, "d", {"s-1": 4_000}))
     assert balances(harness, shop, "s-1") == {"held": 6_000}
     answers = dict.fromkeys(
-        one.data.get("change") or (one.data["reason"], one.data["reply_only"])
-        for one in harness.emitted
-        if one.type.startswith("dispute.")
+        event.data.get("change") or (event.data["reason"], event.data["reply_only"])
+        for event in harness.emitted
+        if event.type.startswith("dispute.")
     )
     assert list(answers) == [("unknown_order", True), "opened", ("not_refundable", True), "resolved"]
 
@@ -163,7 +163,7 @@ def test_a_cancelled_order_holds_nothing_and_cannot_be_sent_again(harness, shop)
     assert balances(harness, shop, "s-1") == {}
 
 
-def test_a_withdrawal_sent_under_several_keys_is_one_fact_in_the_feed(harness, shop):
+def test_repeated_withdrawal_appears_once_in_the_facts_only_feed(harness, shop):
     platform = harness.platform(shop)
     seller = harness.a_seller(platform, available=1_000)
     for amount in (600, 600, 600, 601, 0):
@@ -177,7 +177,7 @@ def test_a_withdrawal_sent_under_several_keys_is_one_fact_in_the_feed(harness, s
         while has_more:
             with harness.engine.begin() as connection:
                 page = read_page(connection, shop, FeedQuery(cursor=cursor, limit=1, **query))
-            types += [one.type for one in page.events if one.type.startswith("withdrawal.")]
+            types += [event.type for event in page.events if event.type.startswith("withdrawal.")]
             cursor = page.next
             has_more = page.has_more
         return sorted(types)
@@ -187,16 +187,16 @@ def test_a_withdrawal_sent_under_several_keys_is_one_fact_in_the_feed(harness, s
     assert feed(facts_only="true") == ["withdrawal.accepted"]
 
 
-def test_sequence_follows_the_order_of_changes_and_not_the_start_of_transactions(harness, shop):
+def test_event_sequence_follows_change_order_and_not_transaction_start(harness, shop):
     with harness.transactions.begin() as began_first:
         with harness.transactions.begin() as work:
             work.emit(new_id(), shop, SellerFrozen(seller_id="s", reason="review"))
         began_first.emit(new_id(), shop, SellerUnfrozen(seller_id="s", reason="review"))
-    frozen, unfrozen = (one.data["sequence"] for one in harness.emitted[-2:])
+    frozen, unfrozen = (event.data["sequence"] for event in harness.emitted[-2:])
     assert frozen < unfrozen < 2**53
 
 
-def test_the_example_adds_what_the_guides_table_says():
+def test_example_code_matches_the_table_in_the_guide():
     values = {"amount": 1, "fee": 10, "debt_paid": 100, "taken": 1_000, "sent": 10_000}
     values |= {"fee_returned": 100_000, "fee_restored": 1_000_000}
     section = GUIDE.read_text(encoding="utf-8").partition("# Keep your own books")[2].partition("No other")[0]

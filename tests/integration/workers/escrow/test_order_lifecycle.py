@@ -22,11 +22,11 @@ from tests.integration.workers.escrow.disputes.dispute_support import (
     disputed,
     held_order,
     is_funded,
+    only_event,
     owed_by,
     refund_state,
     resolved,
     state_of,
-    the,
     types,
 )
 from tests.integration.workers.escrow.lifecycle_support import (
@@ -125,7 +125,10 @@ def test_a_splits_fee_replaces_the_rate_and_shrinks_with_refunds(
     if refunded:
         refund(harness, shop, order, refunded)
     released = passes(harness, clock, 3 * DAY)
-    assert {one.data["seller_id"]: one.data["fee"] for one in released} == {SELLER: charged, "other": 25}
+    assert {event.data["seller_id"]: event.data["fee"] for event in released} == {
+        SELLER: charged,
+        "other": 25,
+    }
 
 
 def test_a_partial_chargeback_returns_its_share_of_a_splits_fee(harness, clock):
@@ -136,14 +139,16 @@ def test_a_partial_chargeback_returns_its_share_of_a_splits_fee(harness, clock):
         "SELECT statement_line FROM bank_credits WHERE bank_reference = :r", r=order["bank_reference"]
     )
     assert (
-        the(charged_back(harness, order, amount=3_000, takes_back=line), "seller.debited").data["amount"]
+        only_event(charged_back(harness, order, amount=3_000, takes_back=line), "seller.debited").data[
+            "amount"
+        ]
         == 2_700
     )
     change = "UPDATE holds SET split_fee_minor = 901 WHERE shop_id = :shop"
     assert noticed_by(harness, change, shop=shop) == {"holds_are_splits", "fees_are_of_the_terms"}
 
 
-def test_nothing_new_is_accepted_while_older_workers_may_run(harness):
+def test_new_order_features_are_refused_until_the_upgrade_is_finalized(harness):
     shop = a_shop(harness)
     unpaid = held_order(harness, shop, funded=False)
     order = order_data()
@@ -164,7 +169,7 @@ def test_nothing_new_is_accepted_while_older_workers_may_run(harness):
 def test_the_period_starts_at_each_sellers_first_delivery(harness, clock):
     shop = a_shop(harness, period_starts="delivery")
     order = held_order(harness, shop, splits={SELLER: 100, "slow": 200})
-    assert release_at(the(harness.emitted, "order.held")) == now(harness) + timedelta(days=33)
+    assert release_at(only_event(harness.emitted, "order.held")) == now(harness) + timedelta(days=33)
     assert timeline(harness, shop, order)["due for slow"].endswith("if no delivery is reported")
     assert passes(harness, clock, 10 * DAY) == []
     [scheduled] = harness.send_buyer_requests(order_delivered(shop, order, SELLER))
@@ -173,37 +178,42 @@ def test_the_period_starts_at_each_sellers_first_delivery(harness, clock):
     assert passes(harness, clock, 3 * DAY - 1) == []
     again = order_delivered(shop, order)
     emitted = harness.send_buyer_requests(again)
-    assert {release_at(one) for one in emitted if one.data["seller_id"] == SELLER} == {release_at(scheduled)}
-    assert [one.data["seller_id"] for one in emitted if "asked_again_by" in one.data] == [SELLER]
-    assert [one.data["seller_id"] for one in passes(harness, clock, 1)] == [SELLER]
-    assert {one.event_id for one in harness.send_buyer_requests(again)} == {one.event_id for one in emitted}
-    assert [one.data["seller_id"] for one in passes(harness, clock, 3 * DAY - 1)] == ["slow"]
+    assert {release_at(event) for event in emitted if event.data["seller_id"] == SELLER} == {
+        release_at(scheduled)
+    }
+    assert [event.data["seller_id"] for event in emitted if "asked_again_by" in event.data] == [SELLER]
+    assert [event.data["seller_id"] for event in passes(harness, clock, 1)] == [SELLER]
+    assert {event.event_id for event in harness.send_buyer_requests(again)} == {
+        event.event_id for event in emitted
+    }
+    assert [event.data["seller_id"] for event in passes(harness, clock, 3 * DAY - 1)] == ["slow"]
     assert {"delivered by slow", "order.delivered arrived", "emitted hold.scheduled"} <= set(
         timeline(harness, shop, order)
     )
 
 
-def test_without_a_delivery_the_period_starts_after_the_days_agreed_at_the_hold(harness, clock):
+def test_without_a_delivery_the_period_starts_after_the_agreed_delivery_days(harness, clock):
     shop = a_shop(harness, period_starts="delivery", delivery_days=90)
     order = held_order(harness, shop)
-    latest = release_at(the(harness.emitted, "order.held"))
+    latest = release_at(only_event(harness.emitted, "order.held"))
     change_terms(harness, shop, period_starts="payment")
     for _ in range(3):
         assert [timer.delay_ms for timer in harness.delayed] == [MAX_DELAY_MS]
         assert passes(harness, clock, 30 * DAY) == []
     assert passes(harness, clock, DAY) == []
     assert (
-        release_at(the(harness.send_buyer_requests(order_delivered(shop, order)), "hold.scheduled")) == latest
+        release_at(only_event(harness.send_buyer_requests(order_delivered(shop, order)), "hold.scheduled"))
+        == latest
     )
     assert types(passes(harness, clock, 2 * DAY)) == ["hold.released"]
 
 
-def test_a_delivery_does_not_move_a_period_that_started_at_payment(harness, clock):
+def test_delivery_does_not_move_a_period_that_started_at_payment(harness, clock):
     shop = a_shop(harness)
     order = held_order(harness, shop)
     clock.step(DAY)
     [scheduled] = harness.send_buyer_requests(order_delivered(shop, order))
-    assert release_at(scheduled) == release_at(the(harness.emitted, "order.held"))
+    assert release_at(scheduled) == release_at(only_event(harness.emitted, "order.held"))
 
 
 def test_disputes_and_refunds_work_before_delivery(harness, clock):
@@ -215,10 +225,10 @@ def test_disputes_and_refunds_work_before_delivery(harness, clock):
     dispute_id = disputed(harness, shop, order)
     harness.send_buyer_requests(order_delivered(shop, order))
     assert passes(harness, clock, 3 * DAY) == []
-    assert the(resolved(harness, shop, dispute_id), "hold.released").data["amount"] == 9_000
+    assert only_event(resolved(harness, shop, dispute_id), "hold.released").data["amount"] == 9_000
 
 
-def test_a_delivery_counts_for_a_hold_that_a_chargeback_has_emptied(harness, clock):
+def test_delivery_is_recorded_for_a_fully_charged_back_hold(harness, clock):
     shop = a_shop(harness, period_starts="delivery")
     order = order_data()
     credit = credit_data(order)
@@ -229,7 +239,7 @@ def test_a_delivery_counts_for_a_hold_that_a_chargeback_has_emptied(harness, clo
     assert state_of(harness, order) == "refunded"
     assert types(harness.send_buyer_requests(order_delivered(shop, order))) == ["hold.scheduled"]
     harness.send_bank_events(bank_credited(credit_data(order, amount=6_000)))
-    assert the(passes(harness, clock, 3 * DAY), "hold.released").data["amount"] == 6_000
+    assert only_event(passes(harness, clock, 3 * DAY), "hold.released").data["amount"] == 6_000
 
 
 def test_a_delivery_is_rejected_with_its_reason(harness):
@@ -248,7 +258,7 @@ def test_a_delivery_is_rejected_with_its_reason(harness):
     assert types(harness.send_buyer_requests(order_delivered(shop, order))) == ["hold.scheduled"]
 
 
-def test_the_database_starts_the_period_itself_and_only_once(harness, clock):
+def test_database_sets_the_delivery_time_itself_and_only_once(harness, clock):
     shop = a_shop(harness, period_starts="delivery")
     order = held_order(harness, shop)
     clock.step(5 * DAY)
@@ -274,7 +284,7 @@ def test_the_database_starts_the_period_itself_and_only_once(harness, clock):
 @pytest.mark.parametrize(
     ("build", "answer"), [(order_delivered, "hold.scheduled"), (order_cancelled, "order.closed")]
 )
-def test_an_update_that_overtakes_its_order_waits_for_it(harness, build, answer):
+def test_delivery_or_cancellation_arriving_before_its_order_waits_for_it(harness, build, answer):
     shop = a_shop(harness, period_starts="delivery")
     order = order_data()
     event = build(shop, order)
@@ -301,7 +311,7 @@ def test_a_late_refund_takes_the_sellers_part_and_the_fee_once(harness, clock):
     event = refund_requested(shop, order, {SELLER: 4_000})
     emitted = harness.send_buyer_requests(event)
     assert types(emitted) == ["hold.refunded", "refund.accepted", "refund.settled", "seller.debited"]
-    assert the(emitted, "seller.debited").data == {
+    assert only_event(emitted, "seller.debited").data == {
         "seller_id": SELLER,
         "amount": 3_900,
         "taken": 3_900,
@@ -321,13 +331,13 @@ def test_a_late_refund_takes_the_sellers_part_and_the_fee_once(harness, clock):
     assert "booked refund_recovered" in timeline(harness, shop, order)
     released(harness, clock, shop)
     assert refusal(refund(harness, shop, order, 6_001)) == ("refund.rejected", "not_refundable")
-    assert the(refund(harness, shop, order, 6_000), "seller.debited").data["amount"] == 5_850
+    assert only_event(refund(harness, shop, order, 6_000), "seller.debited").data["amount"] == 5_850
     assert refusal(refund(harness, shop, order, 1)) == ("refund.rejected", "not_refundable")
     change = "UPDATE holds SET refund_days = 1 WHERE shop_id = :shop"
     assert noticed_by(harness, change, shop=shop) == {"claims_add_up", "fees_are_of_the_terms"}
 
 
-def test_the_refund_period_is_fixed_at_the_hold_and_counts_from_the_release(harness, clock):
+def test_refund_period_is_fixed_when_held_and_counts_from_the_release(harness, clock):
     shop = a_shop(harness)
     without = held_order(harness, shop)
     change_terms(harness, shop, refund_days=2)
@@ -341,7 +351,7 @@ def test_the_refund_period_is_fixed_at_the_hold_and_counts_from_the_release(harn
     assert refusal(refund(harness, shop, order, 1)) == ("refund.rejected", "not_refundable")
 
 
-def test_the_audit_also_evaluates_a_late_refund_at_its_arrival(harness, clock, monkeypatch):
+def test_audit_checks_a_late_refunds_deadline_against_its_arrival_time(harness, clock, monkeypatch):
     shop = a_shop(harness, refund_days=1)
     order = released(harness, clock, shop)
     event = refund_requested(shop, order, {SELLER: 100})
@@ -355,7 +365,7 @@ def test_the_audit_also_evaluates_a_late_refund_at_its_arrival(harness, clock, m
     assert noticed_by(harness, too_late) == {"claims_add_up"}
 
 
-def test_a_late_refund_that_a_restore_lost_is_booked_after_its_period(harness, clock):
+def test_late_refund_lost_in_a_restore_is_booked_despite_the_deadline(harness, clock):
     shop = a_shop(harness, refund_days=1)
     order = released(harness, clock, shop)
     asked_at = now(harness)
@@ -418,9 +428,9 @@ def test_late_refunds_in_one_batch_do_not_spend_a_balance_twice(harness, clock):
     asked = [(first, 6_000), (second, 6_000), (first, 4_000), (second, 1)]
     events = [refund_requested(shop, order, {SELLER: amount}) for order, amount in asked]
     answers = {
-        one.data["event_id"]: one.data.get("reason")
-        for one in harness.send_buyer_requests(*events)
-        if one.type in {"refund.accepted", "refund.rejected"}
+        event.data["event_id"]: event.data.get("reason")
+        for event in harness.send_buyer_requests(*events)
+        if event.type in {"refund.accepted", "refund.rejected"}
     }
     assert [answers[event.envelope.id] for event in events] == [None, "insufficient_funds"] * 2
     assert available(harness, shop) == 0
@@ -438,7 +448,7 @@ def test_a_late_refund_needs_a_credit_and_payable_fees(harness, clock):
     assert "refund.settled" in types(refund(harness, shop, order, 4_000))
 
 
-def test_one_refund_takes_held_and_released_money_or_nothing(harness, clock):
+def test_refund_of_held_and_released_money_is_all_or_nothing(harness, clock):
     shop = a_shop(harness, refund_days=14)
     order = held_order(harness, shop, splits={SELLER: 100, "frozen": 200})
     disputed(harness, shop, order, seller_ids=["frozen"])
@@ -452,7 +462,7 @@ def test_one_refund_takes_held_and_released_money_or_nothing(harness, clock):
     assert harness.bank.submitted[-1].amount_minor == 150
 
 
-def test_refunds_clawbacks_and_chargebacks_share_what_the_seller_received(harness, clock):
+def test_refunds_clawbacks_and_chargebacks_together_cannot_exceed_the_sale(harness, clock):
     shop = a_shop(harness, fee_bps=1_000, refund_days=14)
     _ = held_order(harness, shop)
     order = released(harness, clock, shop)
@@ -462,16 +472,16 @@ def test_refunds_clawbacks_and_chargebacks_share_what_the_seller_received(harnes
         execute(harness, AddClawback(amount=7_201, **clawback))
     execute(harness, AddClawback(amount=3_000, **clawback))
     assert refusal(refund(harness, shop, order, 5_001)) == ("refund.rejected", "not_refundable")
-    assert the(refund(harness, shop, order, 1_000), "seller.debited").data["amount"] == 900
+    assert only_event(refund(harness, shop, order, 1_000), "seller.debited").data["amount"] == 900
     # The buyer still pays 70.00, of which the shop has 7.00 and the operators have taken 30.00.
-    assert the(charged_back(harness, order), "seller.debited").data["amount"] == 3_300
+    assert only_event(charged_back(harness, order), "seller.debited").data["amount"] == 3_300
     assert available(harness, shop) == 9_000
     assert refusal(refund(harness, shop, order, 1)) == ("refund.rejected", "not_refundable")
     credited_again(harness, order)
     assert available(harness, shop) == 12_300
 
 
-def test_a_chargeback_that_races_a_late_refund_takes_only_the_rest_and_stops_it(harness, clock):
+def test_chargeback_racing_a_late_refund_takes_the_remainder_and_holds_the_refund(harness, clock):
     shop = a_shop(harness, refund_days=14)
     order = released(harness, clock, shop)
     refund_id = fresh("r")
@@ -493,7 +503,7 @@ def test_a_chargeback_that_races_a_late_refund_takes_only_the_rest_and_stops_it(
     assert available(harness, shop) == 6_000
 
 
-def test_a_withdrawal_that_races_a_late_refund_finds_the_money_gone(harness, clock):
+def test_withdrawal_racing_a_late_refund_is_rejected_for_insufficient_funds(harness, clock):
     shop = a_shop(harness, refund_days=14)
     sellers = harness.platform(shop)
     seller = harness.a_seller(sellers)
@@ -505,7 +515,7 @@ def test_a_withdrawal_that_races_a_late_refund_finds_the_money_gone(harness, clo
         lambda: harness.seller_withdraws(sellers.withdraws(seller, 10_000)),
     )
     harness.run()
-    assert the(harness.emitted, "withdrawal.rejected").data["reason"] == "insufficient_funds"
+    assert only_event(harness.emitted, "withdrawal.rejected").data["reason"] == "insufficient_funds"
     assert available(harness, shop, seller) == 6_000
 
 
@@ -524,7 +534,7 @@ def test_a_cancellation_ends_holds_refunds_and_disputes(harness, clock):
     event = order_cancelled(shop, order)
     emitted = harness.send_buyer_requests(event, dispute_resolved(shop, dispute_id))
     assert types(emitted) == ["dispute.rejected", "order.closed"]
-    closed = the(emitted, "order.closed")
+    closed = only_event(emitted, "order.closed")
     assert harness.send_buyer_requests(event) == [closed]
     assert closed in harness.send_buyer_requests(order_cancelled(shop, order))
     assert passes(harness, clock, 3 * DAY) == []
@@ -538,13 +548,13 @@ def test_a_cancellation_ends_holds_refunds_and_disputes(harness, clock):
     open_ = "SELECT account FROM balance_lines WHERE shop_id = :s GROUP BY 1 HAVING sum(net_minor) <> 0"
     assert harness.execute(open_, s=shop) == []
     assert platform(harness, shop).lost_minor == 0
-    assert [client_money(harness, one) for one in (day, now(harness).date())] == [before, before]
+    assert [client_money(harness, date) for date in (day, now(harness).date())] == [before, before]
     lines = timeline(harness, shop, order)
     assert {"order cancelled", "order.cancelled arrived", f"refund {refund_id} cancelled"} <= set(lines)
     assert f"due for {SELLER}" not in lines
     with harness.engine.connect() as connection:
         listed = [*ORDERS.read(connection, ListFilter(shop, state=OrderState.CANCELLED), ByOrderId())]
-    assert [one.order_id for one in listed] == [order["order_id"]]
+    assert [row.order_id for row in listed] == [order["order_id"]]
     assert refusal(refund(harness, shop, order, 1)) == ("refund.rejected", "not_refundable")
     assert refusal(harness.send_buyer_requests(order_delivered(shop, order)))[1] == "already_resolved"
     change = "UPDATE payments SET cancelled_at = NULL WHERE shop_id = :shop"
@@ -591,7 +601,7 @@ def test_an_order_whose_money_has_moved_cannot_be_cancelled(harness, clock):
         assert refusal(emitted) == ("cancellation.rejected", "already_resolved")
 
 
-def test_a_cancellation_waits_for_earlier_credits_and_a_release_waits_for_it(harness, clock):
+def test_cancellation_waits_for_earlier_credits_and_blocks_the_release_meanwhile(harness, clock):
     shop = a_shop(harness, funding="announced")
     order = held_order(harness, shop, funded=False)
     event = order_cancelled(shop, order)
@@ -603,7 +613,7 @@ def test_a_cancellation_waits_for_earlier_credits_and_a_release_waits_for_it(har
     assert refusal(harness.send_buyer_requests(event)) == ("cancellation.rejected", "already_resolved")
 
 
-def test_a_release_that_races_a_cancellation_wins_or_does_nothing(harness, clock):
+def test_release_racing_a_cancellation_has_one_winner(harness, clock):
     shop = a_shop(harness, funding="announced")
     first, second = (held_order(harness, shop, funded=False) for _ in range(2))
     clock.step(3 * DAY)

@@ -16,8 +16,8 @@ from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
     disputed,
     held_order,
+    only_event,
     resolved,
-    the,
     types,
 )
 from tests.integration.workers.escrow.lifecycle_support import (
@@ -70,21 +70,21 @@ def due(event):
 
 def postponed(harness, shop, order, days, *sellers):
     event = order_postponed(shop, order, in_days(harness, days), *sellers)
-    return due(the(harness.send_buyer_requests(event), "postponement.accepted"))
+    return due(only_event(harness.send_buyer_requests(event), "postponement.accepted"))
 
 
 def released(harness, clock, seconds):
-    return [one.data["seller_id"] for one in passes(harness, clock, seconds)]
+    return [event.data["seller_id"] for event in passes(harness, clock, seconds)]
 
 
-def ended(harness, shop, **which):
+def end_postponements(harness, shop, **which):
     result = execute(harness, EndPostponement(shop=shop, why="stolen key", **which))
     # The column's default is PostgreSQL's own clock.
     harness.execute("UPDATE operator_actions SET acted_at = clock_timestamp() WHERE subject = :s", s=shop)
     return result
 
 
-def fails(harness, event):
+def mark_failed(harness, event):
     with harness.engine.begin() as connection:
         record_failure(connection, [event])
 
@@ -120,7 +120,9 @@ def test_the_buyer_of_a_pre_order_can_dispute_it_at_delivery(harness, clock, sho
     assert postponed(harness, shop, order, 70, SELLER) == {SELLER: in_days(harness, 73)}
     assert released(harness, clock, 33 * DAY) == ["in stock"]
     assert released(harness, clock, 27 * DAY) == []
-    scheduled = the(harness.send_buyer_requests(order_delivered(shop, order, SELLER)), "hold.scheduled")
+    scheduled = only_event(
+        harness.send_buyer_requests(order_delivered(shop, order, SELLER)), "hold.scheduled"
+    )
     assert release_at(scheduled) == in_days(harness, 3)
     assert released(harness, clock, 3 * DAY - 1) == []
     assert "refund.settled" in types(
@@ -131,11 +133,13 @@ def test_the_buyer_of_a_pre_order_can_dispute_it_at_delivery(harness, clock, sho
     assert "emitted postponement.accepted" in timeline(harness, shop, order)
 
 
-def test_the_latest_date_counts_in_every_order_and_repeats_change_nothing(harness, clock, shop):
+def test_latest_postponement_applies_in_any_order_and_repeats_change_nothing(harness, clock, shop):
     for days in permutations((10, 50, 60)):
         order = held_order(harness, shop)
-        events = [order_postponed(shop, order, in_days(harness, one)) for one in days]
-        answers = [the(harness.send_buyer_requests(one), "postponement.accepted") for one in events]
+        events = [order_postponed(shop, order, in_days(harness, delay)) for delay in days]
+        answers = [
+            only_event(harness.send_buyer_requests(event), "postponement.accepted") for event in events
+        ]
         assert due(answers[-1]) == {SELLER: in_days(harness, 63)}
         assert harness.send_buyer_requests(events[0]) == answers[:1]
     assert released(harness, clock, 63 * DAY - 1) == []
@@ -143,7 +147,7 @@ def test_the_latest_date_counts_in_every_order_and_repeats_change_nothing(harnes
 
 
 @pytest.mark.parametrize("delivered_on", [35, 41])
-def test_a_period_that_began_by_default_starts_again_at_the_delivery(harness, clock, shop, delivered_on):
+def test_postponement_restarts_a_period_that_began_without_a_delivery(harness, clock, shop, delivered_on):
     order = held_order(harness, shop)
     assert released(harness, clock, 32 * DAY) == []
     assert postponed(harness, shop, order, 8) == {SELLER: in_days(harness, 11)}
@@ -153,16 +157,17 @@ def test_a_period_that_began_by_default_starts_again_at_the_delivery(harness, cl
     assert released(harness, clock, 1) == [SELLER]
 
 
-def test_a_delivery_after_the_release_keeps_its_answer(harness, clock, shop):
+def test_delivery_after_the_release_reports_the_unchanged_release_time(harness, clock, shop):
     order = held_order(harness, shop)
     latest = postponed(harness, shop, order, 40)[SELLER]
     assert released(harness, clock, 43 * DAY) == [SELLER]
     assert (
-        release_at(the(harness.send_buyer_requests(order_delivered(shop, order)), "hold.scheduled")) == latest
+        release_at(only_event(harness.send_buyer_requests(order_delivered(shop, order)), "hold.scheduled"))
+        == latest
     )
 
 
-def test_a_due_hold_that_waited_for_its_credit_is_released_at_the_new_time(harness, clock, shop):
+def test_postponement_applies_to_a_due_hold_that_awaits_its_credit(harness, clock, shop):
     order = held_order(harness, shop, funded=False)
     assert released(harness, clock, 34 * DAY) == []
     postponed(harness, shop, order, 10)
@@ -199,17 +204,19 @@ def test_a_postponement_is_rejected_with_its_reason(harness, clock, shop):
         (order_postponed(shop, order, soon, SELLER, "nobody"), "unknown_seller"),
         (order_postponed(shop, order, in_days(harness, 120) + timedelta(seconds=1)), "over_limit"),
         *(
-            (order_postponed(shop, one, soon), "already_resolved")
-            for one in (paid_out, delivered, refunded, cancelled)
+            (order_postponed(shop, each_order, soon), "already_resolved")
+            for each_order in (paid_out, delivered, refunded, cancelled)
         ),
         (order_postponed(from_payment, held_order(harness, from_payment), soon), "invalid_data"),
         (order_postponed(without_term, held_order(harness, without_term), soon), "over_limit"),
     ):
-        assert the(harness.send_buyer_requests(event), "postponement.rejected").data["reason"] == reason
+        assert (
+            only_event(harness.send_buyer_requests(event), "postponement.rejected").data["reason"] == reason
+        )
     assert postponed(harness, shop, order, 120) == {SELLER: in_days(harness, 123)}
 
 
-def test_the_term_waits_for_the_upgrade_and_then_applies_to_held_money(harness):
+def test_postponement_option_needs_a_finalized_upgrade_and_applies_to_existing_holds(harness):
     shop = a_shop(harness, period_starts="delivery")
     order = held_order(harness, shop)
     with unfinalized(harness.engine, "0143"), pytest.raises(CommandFailed, match="migrate --finalize"):
@@ -218,7 +225,7 @@ def test_the_term_waits_for_the_upgrade_and_then_applies_to_held_money(harness):
     assert postponed(harness, shop, order, 40) == {SELLER: in_days(harness, 43)}
 
 
-def test_a_late_delivery_waits_for_a_postponement_that_arrived_before_it(harness, clock, shop):
+def test_late_delivery_waits_for_an_earlier_postponement(harness, clock, shop):
     order = held_order(harness, shop)
     clock.step(32 * DAY)
     postponement = order_postponed(shop, order, in_days(harness, 5))
@@ -227,26 +234,30 @@ def test_a_late_delivery_waits_for_a_postponement_that_arrived_before_it(harness
     assert harness.send_buyer_requests(delivery) == []
     harness.processed_until = None
     harness.send_buyer_requests(postponement)
-    assert release_at(the(harness.send_buyer_requests(delivery), "hold.scheduled")) == in_days(harness, 3)
+    assert release_at(only_event(harness.send_buyer_requests(delivery), "hold.scheduled")) == in_days(
+        harness, 3
+    )
 
 
-def test_a_late_delivery_waits_for_a_failed_postponement_but_for_no_other_event(harness, clock, shop):
+def test_late_delivery_waits_for_a_failed_postponement_and_no_other_event(harness, clock, shop):
     order = held_order(harness, shop)
     other = held_order(harness, shop)
     clock.step(32 * DAY)
     postponement = order_postponed(shop, order, in_days(harness, 5))
     delivery = order_delivered(shop, order)
     refund = refund_requested(shop, other, {SELLER: 100})
-    fails(harness, refund)
-    fails(harness, postponement)
+    mark_failed(harness, refund)
+    mark_failed(harness, postponement)
     assert types(harness.send_buyer_requests(order_delivered(shop, other))) == ["hold.scheduled"]
     assert harness.send_buyer_requests(delivery) == []
     harness.send_buyer_requests(postponement)
-    assert release_at(the(harness.send_buyer_requests(delivery), "hold.scheduled")) == in_days(harness, 3)
+    assert release_at(only_event(harness.send_buyer_requests(delivery), "hold.scheduled")) == in_days(
+        harness, 3
+    )
     harness.send_buyer_requests(refund)
 
 
-def test_a_replayed_late_delivery_does_not_wait_for_an_event_that_awaits_the_replay(harness, clock, shop):
+def test_replayed_late_delivery_does_not_wait_for_a_deferred_cancellation(harness, clock, shop):
     order = held_order(harness, shop)
     clock.step(32 * DAY)
     cancellation = order_cancelled(shop, order)
@@ -257,7 +268,7 @@ def test_a_replayed_late_delivery_does_not_wait_for_an_event_that_awaits_the_rep
     assert types(harness.send_buyer_requests(cancellation)) == ["cancellation.rejected"]
 
 
-def test_a_replayed_postponement_takes_effect_if_the_restore_may_have_lost_its_term(harness, clock):
+def test_replayed_postponement_is_accepted_if_the_shops_option_may_be_lost(harness, clock):
     shop = a_shop(harness, period_starts="delivery")
     for lost_actions, answer in (
         ([{"action": "shop_terms_changed", "subject": shop}], "postponement.accepted"),
@@ -272,19 +283,19 @@ def test_a_replayed_postponement_takes_effect_if_the_restore_may_have_lost_its_t
             assert types(harness.send_buyer_requests(replayed(lost))) == [answer]
 
 
-def test_a_rejection_after_a_restore_is_no_duplicate_of_the_lost_acceptance(harness, shop):
+def test_rejection_after_a_restore_gets_another_id_than_the_lost_acceptance(harness, shop):
     event = order_postponed(shop, held_order(harness, shop), in_days(harness, 100))
     with suppress(InterruptedError), harness.transactions.begin("lost") as work:
         receive_round(work, [event])
         [accepted] = work.events
         raise InterruptedError
     change_terms(harness, shop, postpone_days=0)
-    rejected = the(harness.send_buyer_requests(event), "postponement.rejected")
+    rejected = only_event(harness.send_buyer_requests(event), "postponement.rejected")
     assert accepted.type == "postponement.accepted"
     assert rejected.event_id != accepted.event_id
 
 
-def test_a_postponed_hold_is_not_released_while_its_delivery_has_failed(harness, clock, shop):
+def test_postponed_hold_is_not_released_while_its_delivery_event_has_failed(harness, clock, shop):
     order = held_order(harness, shop)
     ordinary = held_order(harness, shop, splits={"ordinary": 100})
     postponed(harness, shop, order, 40)
@@ -292,9 +303,9 @@ def test_a_postponed_hold_is_not_released_while_its_delivery_has_failed(harness,
     without_effect = order_delivered(shop, ordinary)
     clock.step(29 * DAY)
     change_terms(harness, shop, postpone_days=0)
-    fails(harness, without_effect)
+    mark_failed(harness, without_effect)
     assert released(harness, clock, 13 * DAY) == ["ordinary"]
-    fails(harness, delivery)
+    mark_failed(harness, delivery)
     assert released(harness, clock, DAY) == []
     with harness.backlog(ESCROW_DISPUTE):
         harness.send_buyer_requests(delivery, without_effect)
@@ -314,29 +325,33 @@ def test_a_release_does_not_overtake_a_delivery_that_awaited_its_postponement(ha
     harness.processed_until = in_days(harness, 1)
     assert types(harness.send_buyer_requests(postponement)) == ["postponement.accepted"]
     assert released(harness, clock, 0) == []
-    assert release_at(the(harness.send_buyer_requests(delivery), "hold.scheduled")) == in_days(harness, 3)
+    assert release_at(only_event(harness.send_buyer_requests(delivery), "hold.scheduled")) == in_days(
+        harness, 3
+    )
 
 
 @pytest.mark.parametrize(("ended_on", "released_on"), [(5, 33), (50, 53)])
-def test_the_buyer_keeps_a_full_period_when_operators_end_it(harness, clock, shop, ended_on, released_on):
+def test_buyer_keeps_a_full_period_when_operators_end_a_postponement(
+    harness, clock, shop, ended_on, released_on
+):
     order = held_order(harness, shop)
     other = held_order(harness, shop)
     event = order_postponed(shop, order, in_days(harness, 120))
     harness.send_buyer_requests(event)
     postponed(harness, shop, other, 120)
     assert released(harness, clock, ended_on * DAY) == []
-    ended(harness, shop, order=order["order_id"])
-    assert due(the(harness.emitted, "postponement.ended")) == {
+    end_postponements(harness, shop, order=order["order_id"])
+    assert due(only_event(harness.emitted, "postponement.ended")) == {
         SELLER: in_days(harness, released_on - ended_on)
     }
     harness.send_buyer_requests(event)
     with pytest.raises(CommandFailed, match="no running postponement"):
-        ended(harness, shop, order=order["order_id"])
+        end_postponements(harness, shop, order=order["order_id"])
     assert released(harness, clock, (released_on - ended_on) * DAY - 1) == []
     assert released(harness, clock, 1) == [SELLER]
 
 
-def test_operators_end_what_a_thief_postponed_and_leave_earlier_pre_orders(harness, clock, shop, monkeypatch):
+def test_operators_end_postponements_since_a_theft_and_keep_earlier_ones(harness, clock, shop, monkeypatch):
     monkeypatch.setattr(commands, "MAX_ORDERS", 2)
     honest, *locked = (held_order(harness, shop, splits={f"s-{n}": 100, f"t-{n}": 100}) for n in range(4))
     postponed(harness, shop, honest, 100)
@@ -344,15 +359,15 @@ def test_operators_end_what_a_thief_postponed_and_leave_earlier_pre_orders(harne
     theft = now(harness)
     for order in locked:
         postponed(harness, shop, order, 100)
-    assert "run it again" in ended(harness, shop, since=theft).warning
-    assert ended(harness, shop, since=theft).warning is None
+    assert "run it again" in end_postponements(harness, shop, since=theft).warning
+    assert end_postponements(harness, shop, since=theft).warning is None
     assert postponed(harness, shop, locked[0], 50, "s-1") == {"s-1": in_days(harness, 53)}
     assert sorted(released(harness, clock, 32 * DAY)) == ["s-2", "s-3", "t-1", "t-2", "t-3"]
     with pytest.raises(BadUsage, match="either --order or --since"):
-        ended(harness, shop)
+        end_postponements(harness, shop)
 
 
-def test_no_writer_can_backdate_the_end_of_a_postponement(harness, clock, shop):
+def test_sql_update_cannot_backdate_the_end_of_a_postponement(harness, clock, shop):
     order = held_order(harness, shop)
     postponed(harness, shop, order, 100)
     clock.step(50 * DAY)
@@ -380,18 +395,20 @@ def test_the_audit_notices_a_deadline_that_no_event_reported(harness, shop):
     assert noticed(50, earlier) == {"events_have_their_rows"}
 
 
-def test_the_audit_accepts_no_ending_but_the_holds_own(harness, clock, shop):
+def test_audit_reports_a_postponement_ended_without_its_own_event(harness, clock, shop):
     order = held_order(harness, shop)
     other = held_order(harness, shop)
-    for one in (order, other):
-        postponed(harness, shop, one, 100)
+    for each_order in (order, other):
+        postponed(harness, shop, each_order, 100)
     clock.step(50 * DAY)
-    ended(harness, shop, order=other["order_id"])
+    end_postponements(harness, shop, order=other["order_id"])
     erased = """
         UPDATE holds SET release_at = held_at + interval '792 hours', postponed_until = NULL,
                          postponed_by = ARRAY[hold_id]
         WHERE (shop_id, order_id) = (:shop, :order)
     """
     assert noticed_by(harness, "SELECT 1") == set()
-    found = [noticed_by(harness, erased, shop=shop, order=one["order_id"]) for one in (order, other)]
+    found = [
+        noticed_by(harness, erased, shop=shop, order=each_order["order_id"]) for each_order in (order, other)
+    ]
     assert found == [{"events_have_their_rows"}] * 2

@@ -57,14 +57,14 @@ class Shop(CardShop):
         """Send one batch, and return each event's rejection reason; None if it is accepted."""
         emitted = self.harness.send_buyer_requests(*events)
         self.harness.fire_timers("check_refund")
-        return [self.answer(one, emitted) for one in events]
+        return [self.answer(event, emitted) for event in events]
 
     def answer(self, request, emitted=None):
         [reason] = {
-            one.data.get("reason")
-            for one in emitted or self.harness.emitted
-            if one.type.endswith((".accepted", ".rejected"))
-            and one.data.get("asked_again_by", one.data["event_id"]) == request.envelope.id
+            answer.data.get("reason")
+            for answer in emitted or self.harness.emitted
+            if answer.type.endswith((".accepted", ".rejected"))
+            and answer.data.get("asked_again_by", answer.data["event_id"]) == request.envelope.id
         }
         return reason
 
@@ -95,7 +95,7 @@ def sold_and_paid_out(shop, seller="a", amount=10_000):
         (7_000, 7_000, None),
     ],
 )
-def test_a_refund_is_advanced_within_the_limit_and_the_platform_balance(shop, limit, deposit, reason):
+def test_refund_is_advanced_within_the_limit_and_the_platform_balance(shop, limit, deposit, reason):
     Shop(shop.harness, shop.currency).deposit(100_000)
     shop.allow(refund_advance=limit)
     shop.deposit(deposit)
@@ -103,14 +103,14 @@ def test_a_refund_is_advanced_within_the_limit_and_the_platform_balance(shop, li
     shop.pay_out("a", 7_000)
     assert shop.ask(shop.refund(order, a=10_000)) == [reason]
     assert shop.surplus() == 0
-    paid = [one.amount_minor for one in shop.harness.bank.submitted]
+    paid = [transfer.amount_minor for transfer in shop.harness.bank.submitted]
     assert (paid, shop.has("a")) == (([7_000], 2_000) if reason else ([7_000, 10_000], -7_000))
     if not reason:
         shop.sell(a=10_000)
         assert shop.balances() == {"bank_cash": -10_000, "available": 2_000, "fees": 8_000}
 
 
-def test_only_what_is_still_owed_for_advances_counts_against_the_limit(shop):
+def test_only_outstanding_advances_count_against_the_limit(shop):
     shop.allow(refund_advance=9_000)
     shop.deposit(100_000)
     first = sold_and_paid_out(shop)
@@ -126,7 +126,7 @@ def test_only_what_is_still_owed_for_advances_counts_against_the_limit(shop):
     assert shop.has("b") == -9_000
 
 
-def test_refunds_in_one_batch_share_the_sellers_balance_and_the_shops(shop):
+def test_refunds_in_one_batch_share_the_seller_and_platform_balances(shop):
     shop.allow(refund_advance=100_000)
     shop.deposit(3_000)
     orders = [shop.sell(a=10_000) for _ in range(3)]
@@ -139,7 +139,7 @@ def test_refunds_in_one_batch_share_the_sellers_balance_and_the_shops(shop):
     assert shop.surplus() == 0
 
 
-def test_a_card_refund_is_advanced_beside_a_chargeback_that_it_takes_over(shop):
+def test_card_refund_is_advanced_and_absorbs_an_earlier_deduction(shop):
     shop.allow(refund_advance=10_000)
     shop.deposit(10_000)
     order = shop.order(splits={"a": 6_000, "b": 4_000})
@@ -163,19 +163,21 @@ def test_a_card_refund_is_advanced_beside_a_chargeback_that_it_takes_over(shop):
     ],
     ids=str,
 )
-def test_two_at_once_cannot_spend_the_same_money_or_limit(shop, kinds, bound):
+def test_concurrent_refunds_and_credits_cannot_spend_the_same_balance_or_limit(shop, kinds, bound):
     limit = 9_000 if bound == "limit" else 100_000
     shop.allow(refund_advance=limit, credit_limit=limit)
     shop.deposit(100_000 if bound == "limit" else 9_000)
-    requests = [
-        shop.refund(order, **{seller: 10_000}) if kind == "refund" else shop.credit(seller, 9_000)
-        for kind, seller in zip(kinds, "ab", strict=True)
-        for order in (sold_and_paid_out(shop, seller),)
-    ]
+    requests = []
+    for kind, seller in zip(kinds, "ab", strict=True):
+        order = sold_and_paid_out(shop, seller)
+        if kind == "refund":
+            requests.append(shop.refund(order, **{seller: 10_000}))
+        else:
+            requests.append(shop.credit(seller, 9_000))
     acts = [partial(shop.harness.receive_escrow_events, request) for request in requests]
     while_paused(shop.harness.engine, "accounting.journal.unit_of_work.write_events", *acts)
     shop.harness.run()
-    assert [shop.answer(one) is None for one in requests] == [True, False]
+    assert [shop.answer(request) is None for request in requests] == [True, False]
     assert shop.has("b") == 0
     assert shop.surplus() == 0
 
@@ -202,11 +204,11 @@ def test_one_credit_sent_twice_at_once_is_paid_once(shop):
     requests = [shop.credit("a", 1_000, credit_id="c-1") for _ in range(2)]
     acts = [partial(shop.harness.receive_escrow_events, request) for request in requests]
     while_paused(shop.harness.engine, "accounting.journal.unit_of_work.write_events", *acts)
-    assert [shop.answer(one) for one in requests] == [None, None]
+    assert [shop.answer(request) for request in requests] == [None, None]
     assert shop.has("a") == 1_000
 
 
-def test_the_limit_is_for_a_day_and_not_for_operators(shop):
+def test_credit_limit_is_daily_and_does_not_apply_to_operators(shop):
     shop.allow(credit_limit=1_000)
     shop.deposit(10_000)
     given = {"shop": shop.id, "seller": "a", "credit": "c-1", "currency": shop.currency, "why": "x"}
@@ -228,7 +230,7 @@ def test_the_limit_is_for_a_day_and_not_for_operators(shop):
     assert shop.has("b") == 1_400
 
 
-def test_replayed_credits_count_on_their_own_days_and_new_ones_wait(shop):
+def test_replayed_credits_use_their_own_days_limit_and_new_ones_wait(shop):
     harness = shop.harness
     shop.allow(credit_limit=1_000)
     shop.deposit(10_000)
@@ -253,7 +255,7 @@ def test_replayed_credits_count_on_their_own_days_and_new_ones_wait(shop):
     assert shop.has("b") == 1_000
 
 
-def test_a_replay_first_releases_the_holds_whose_commission_a_credit_may_need(shop):
+def test_replay_first_releases_holds_whose_commission_a_credit_may_need(shop):
     harness = shop.harness
     order = shop.order(splits={"b": 10_000})
     shop.settle(line("payment", order))
@@ -272,7 +274,7 @@ def test_a_replay_first_releases_the_holds_whose_commission_a_credit_may_need(sh
     shop.release(order)
 
 
-def test_a_credit_needs_an_active_shop_and_a_seller_who_can_be_paid(shop):
+def test_seller_credit_needs_an_active_shop_and_a_known_unerased_seller(shop):
     shop.allow(credit_limit=10_000)
     shop.deposit(10_000)
     shop.order(splits={"unenrolled": 100})
@@ -295,7 +297,7 @@ def test_a_credit_waits_for_an_earlier_chargeback(shop):
     assert shop.ask(request) == ["insufficient_funds"]
 
 
-def test_a_debt_is_forgiven_without_cover_but_not_a_cent_more(shop):
+def test_shop_without_funds_can_forgive_exactly_the_sellers_debt(shop):
     shop.allow(credit_limit=100_000)
     order = sold_and_paid_out(shop)
     shop.harness.send_bank_events(bank_debited(debit_data(order)))
@@ -310,7 +312,7 @@ def test_a_debt_is_forgiven_without_cover_but_not_a_cent_more(shop):
     assert shop.surplus() == 0
 
 
-def test_forgiving_a_clawback_leaves_no_balance_and_cannot_be_paid_again(shop):
+def test_forgiven_clawback_leaves_no_balance_and_cannot_be_undone(shop):
     named = {"shop": shop.id, "seller": "a", "currency": shop.currency, "amount": 700, "why": "x"}
     shop.command(AddClawback(**named, name="k-1"))
     shop.command(CreditSeller(**named, credit="c-1"))
@@ -319,7 +321,7 @@ def test_forgiving_a_clawback_leaves_no_balance_and_cannot_be_paid_again(shop):
         shop.command(UndoClawback(shop=shop.id, claim="k-1", why="x"))
 
 
-def test_a_clawback_whose_money_went_to_another_seller_is_repaid_by_a_credit(shop):
+def test_clawback_already_spent_on_another_seller_is_repaid_by_a_credit(shop):
     shop.sell(a=10_000)
     named = {"shop": shop.id, "currency": shop.currency, "why": "x"}
     shop.command(AddClawback(**named, seller="a", amount=700, name="k-1"))
@@ -352,24 +354,24 @@ def test_a_refused_shortage_names_the_deposit_that_covers_it(shop, harness):
 def books_from_events(shop):
     """Return seller a's available balance and debt as a shop computes them."""
     books = Counter()
-    for one in {
-        one.event_id: one for one in shop.harness.emitted if one.data.get("seller_id") == "a"
+    for emitted in {
+        emitted.event_id: emitted for emitted in shop.harness.emitted if emitted.data.get("seller_id") == "a"
     }.values():
-        data = one.data
-        if one.type in {"hold.released", "credit.accepted"}:
+        data = emitted.data
+        if emitted.type in {"hold.released", "credit.accepted"}:
             books["available"] += data["amount"]
-        elif one.type == "withdrawal.accepted":
+        elif emitted.type == "withdrawal.accepted":
             books["available"] -= data["amount"]
-        elif one.type == "seller.debited":
+        elif emitted.type == "seller.debited":
             books.update(available=-data["taken"], owed=data["amount"] - data["taken"])
-        elif one.type == "seller.debt_paid":
+        elif emitted.type == "seller.debt_paid":
             books.update(available=0 if "order_id" in data else -data["amount"], owed=-data["amount"])
     return books["available"], books["owed"]
 
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("steps", list(itertools.permutations(["refund", "credit", "sale"])), ids="-".join)
-def test_an_advance_a_credit_and_a_sale_end_the_same_in_any_order(shop, steps):
+def test_advance_credit_and_sale_give_the_same_balances_in_any_order(shop, steps):
     shop.allow(refund_advance=9_000, credit_limit=5_000)
     shop.deposit(14_000)
     order = sold_and_paid_out(shop)
@@ -411,7 +413,8 @@ def test_a_credit_adds_to_a_partly_refunded_sale(shop):
         (0, 10_000, 0, 0),
     ],
 )
-def test_the_label_of_the_guide_with_a_refund_before_or_after_the_release(shop, before, after, kept, fee):
+def test_split_fee_shrinks_equally_with_refunds_before_and_after_release(shop, before, after, kept, fee):
+    """The amounts are those of the guide's shipping label example."""
     order = shop.order_data(10_000) | {"splits": [{"seller_id": "a", "amount": 10_000, "fee": 1_400}]}
     shop.harness.send_orders(order_paid(shop.id, order))
     shop.settle(line("payment", order))
@@ -420,15 +423,15 @@ def test_the_label_of_the_guide_with_a_refund_before_or_after_the_release(shop, 
     shop.release(order)
     if after:
         assert shop.ask(shop.refund(order, a=after)) == [None]
-    own = [one for one in shop.harness.emitted if one.data.get("order_id") == order["order_id"]]
-    taken = sum(one.data["fee"] for one in own if one.type == "hold.released")
-    returned = sum(one.data["fee_returned"] for one in own if one.type == "seller.debited")
+    own = [event for event in shop.harness.emitted if event.data.get("order_id") == order["order_id"]]
+    taken = sum(event.data["fee"] for event in own if event.type == "hold.released")
+    returned = sum(event.data["fee_returned"] for event in own if event.type == "seller.debited")
     assert shop.has("a") == kept
     assert shop.balances().get("fees", 0) == fee
     assert taken - returned == fee
 
 
-def test_the_escrow_worker_has_the_rights(shop, database_url):
+def test_escrow_role_has_the_grants_for_advances_and_credits(shop, database_url):
     shop.allow(refund_advance=10_000, credit_limit=10_000)
     shop.deposit(20_000)
     order = sold_and_paid_out(shop)
@@ -436,7 +439,9 @@ def test_the_escrow_worker_has_the_rights(shop, database_url):
         grant_roles(connection)
     with database_engine(database_url) as engine, closing(Harness(engine)) as restricted:
         event.listen(
-            engine, "begin", lambda one: one.exec_driver_sql(f"SET LOCAL ROLE {role_name('escrow')}")
+            engine,
+            "begin",
+            lambda connection: connection.exec_driver_sql(f"SET LOCAL ROLE {role_name('escrow')}"),
         )
         restricted.receive_escrow_events(shop.refund(order, a=10_000))
         restricted.receive_escrow_events(shop.credit("a", 10_000), shop.credit("a", 1))

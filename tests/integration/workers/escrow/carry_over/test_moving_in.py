@@ -1,4 +1,4 @@
-"""`holdfast shop carry-over` gives one credit to sellers; the books are right after each step."""
+"""`holdfast shop carry-over` divides one bank credit among sellers; the books agree after each step."""
 
 import csv
 from concurrent.futures import ThreadPoolExecutor
@@ -58,7 +58,7 @@ class MovingShop(HandlerShop):
         period = {"start": start, "end": end, "after": (start, UUID(int=0)), "limit": 10}
         with self.harness.engine.connect() as connection:
             found = read_movements(connection, self.id, seller, self.currency, **period)
-        return [(one.kind, one.amount_minor) for one in found]
+        return [(balance.kind, balance.amount_minor) for balance in found]
 
 
 @pytest.fixture
@@ -69,7 +69,7 @@ def shop(set_up, make_harness):
     assert_books_agree(shop.harness.engine, shop.id)
 
 
-def test_sellers_get_their_balances_once_and_the_shop_nothing(set_up, shop, tmp_path):
+def test_carry_over_credits_each_seller_once_and_the_shop_nothing(set_up, shop, tmp_path):
     entry = shop.entry(130_050, "MOVE IN")
     file = tmp_path / "balances.csv"
     file.write_text(shop.list_of(ann="1.200,50", bob="100"))
@@ -85,18 +85,18 @@ def test_sellers_get_their_balances_once_and_the_shop_nothing(set_up, shop, tmp_
     with pytest.raises(CommandFailed, match="carry_over"):
         shop.command(ReturnCredit(bank="sim", line=entry, why="x"))
     assert shop.balances() == {"available": 130_050, "bank_cash": -130_050}
-    told = {
+    credited = {
         seller: (row.data["amount"], row.data["carried_over"])
         for seller, row in shop.events("credit.accepted").items()
     }
-    assert told == {"ann": (120_050, True), "bob": (10_000, True)}
+    assert credited == {"ann": (120_050, True), "bob": (10_000, True)}
     with shop.harness.engine.connect() as connection:
-        assert "MOVE IN" not in {one.bank_reference for one in find_open_credits(connection)}
+        assert "MOVE IN" not in {credit.bank_reference for credit in find_open_credits(connection)}
     books_are_right(set_up)
 
 
 @pytest.mark.parametrize("enrols_first", [False, True])
-def test_a_seller_is_paid_after_the_cooling_off_of_their_enrolment(shop, enrols_first):
+def test_carried_over_seller_is_paid_after_the_enrolments_cooling_off(shop, enrols_first):
     steps = [lambda: shop.carry_over(shop.entry(10_000), bob="100"), lambda: shop.enrol("bob")]
     for step in reversed(steps) if enrols_first else steps:
         step()
@@ -104,10 +104,10 @@ def test_a_seller_is_paid_after_the_cooling_off_of_their_enrolment(shop, enrols_
     assert shop.harness.bank.submitted == []
     shop.harness.end_cooling_off(id_)
     shop.harness.fire_timers()
-    assert [one.amount_minor for one in shop.harness.bank.submitted] == [10_000]
+    assert [transfer.amount_minor for transfer in shop.harness.bank.submitted] == [10_000]
 
 
-def test_it_repays_a_debt_first_and_is_reported_apart_from_sales_and_credits(set_up, shop):
+def test_carry_over_repays_debt_first_and_is_reported_separately(set_up, shop):
     shop.sell(ann=1_000, bob=1_000)
     shop.claw_back("ann", 3_900)
     shop.claw_back("bob", 3_900)
@@ -143,7 +143,7 @@ def test_a_wrong_amount_is_corrected_with_a_clawback_and_a_credit(shop):
     assert shop.balances() == {"available": 10_000, "bank_cash": -10_000}
 
 
-def test_a_credit_that_does_not_fit_or_may_be_somebody_elses_is_refused(shop):
+def test_credit_with_a_wrong_amount_or_another_possible_owner_is_refused(shop):
     other = HandlerShop(shop.harness, prefix="THEIRS")
     unpaid = shop.order(bank_reference="INV-4711")
     paid = shop.order()
@@ -181,7 +181,7 @@ def test_a_credit_that_does_not_fit_or_may_be_somebody_elses_is_refused(shop):
     assert shop.has("ann") == 5_000
 
 
-def test_an_erased_seller_is_refused_with_their_line(shop):
+def test_erased_seller_in_the_list_is_refused_with_the_line_number(shop):
     shop.enrol("bob")
     shop.command(EraseSeller(shop=shop.id, seller="bob", why="x"))
     with pytest.raises(CommandFailed, match=r"erased sellers \(bob in line 3\)"):
@@ -189,7 +189,7 @@ def test_an_erased_seller_is_refused_with_their_line(shop):
     assert shop.has("ann") == 0
 
 
-def test_a_list_is_checked_before_the_transfer(set_up, shop, tmp_path):
+def test_check_command_reports_doubtful_rows_before_any_transfer(set_up, shop, tmp_path):
     shop.order(splits={"0123": 100, "00124": 100, "1000": 100})
     shop.enrol("0007", "gone")
     shop.command(EraseSeller(shop=shop.id, seller="gone", why="x"))
@@ -203,7 +203,7 @@ def test_a_list_is_checked_before_the_transfer(set_up, shop, tmp_path):
 
     damaged = check("123", "124", "7", "500", "9", "1000", options=["--json"])
     assert (damaged.exit_code, damaged.json["known"], damaged.json["amount"]) == (1, 1, 900)
-    assert {one["seller"]: one["line"] for one in damaged.json["doubtful"]} == {
+    assert {row["seller"]: row["line"] for row in damaged.json["doubtful"]} == {
         "123": 2,
         "124": 3,
         "7": 4,
@@ -229,7 +229,7 @@ def test_a_list_is_checked_before_the_transfer(set_up, shop, tmp_path):
     assert bad.out == ""
 
 
-def test_a_total_row_is_named_and_a_balance_of_zero_is_not_booked(shop):
+def test_total_row_is_refused_and_a_zero_balance_is_skipped(shop):
     entry = shop.entry(300)
     with pytest.raises(CommandFailed, match="line 4 looks like a total row"):
         shop.carry_over(entry, ann="1", bob="2", everyone="3")
@@ -237,13 +237,13 @@ def test_a_total_row_is_named_and_a_balance_of_zero_is_not_booked(shop):
     assert shop.events("credit.accepted").keys() == {"ann", "bob"}
 
 
-def test_it_waits_until_the_database_is_finalized(shop):
+def test_carry_over_is_refused_until_the_upgrade_is_finalized(shop):
     entry = shop.entry(100)
     with unfinalized(shop.harness.engine, "0125"), pytest.raises(CommandFailed, match="migrate --finalize"):
         shop.carry_over(entry, ann="1")
 
 
-def test_production_needs_a_daily_limit_for_the_whole_shop_in_that_currency(shop):
+def test_carry_over_in_production_needs_a_shop_wide_daily_limit(shop):
     entry = shop.entry(100)
 
     def carry_over_with(scope, currency, column):
@@ -278,7 +278,7 @@ def run_within(shop, connection, command):
     return command.run(session, within=connection)
 
 
-def test_a_carry_over_that_was_lost_is_repeated_under_the_same_ids(shop):
+def test_lost_carry_over_is_repeated_under_the_same_ids(shop):
     command = shop.carrying(shop.entry(300), ann="1", bob="2")
     ids = f"""
         SELECT event_id, data ->> 'credit_id' FROM events WHERE shop_id = '{shop.id}'
@@ -303,27 +303,27 @@ def test_a_credit_id_that_the_shop_has_used_is_refused(shop):
         shop.command(command)
 
 
-def test_two_at_once_book_it_once(shop):
+def test_concurrent_carry_overs_book_once(shop):
     command = shop.carrying(shop.entry(300), ann="1", bob="2")
     with ThreadPoolExecutor(2) as pool:
         results = [*pool.map(execute, [shop.harness] * 2, [command] * 2)]
-    assert sorted(one.data["again"] for one in results) == [False, True]
+    assert sorted(result.data["again"] for result in results) == [False, True]
     assert shop.has("ann") == 100
     assert shop.has("bob") == 200
 
 
 @pytest.mark.parametrize(("currency", "days"), [("SEK", -2), ("DKK", 0), ("PLN", 1)])
-def test_the_money_is_safeguarded_on_every_day_and_its_reversal_is_a_shortfall(set_up, shop, currency, days):
+def test_carried_over_money_is_safeguarded_and_its_reversal_is_a_shortfall(set_up, shop, currency, days):
     """The bank's day is before, on or after the day of the carry-over."""
     shop.currency = currency
     day = today() + timedelta(days)
     account = an_account(set_up, shop.harness, currency)
 
     def bank_day(day, opening, amount, **more):
-        told = {"account": account, "statement_id": fresh("st")}
-        entry = shop.entry(amount, f"MOVE {day}", booked_at=f"{day}T12:00:00Z", **told, **more)
+        on_statement = {"account": account, "statement_id": fresh("st")}
+        entry = shop.entry(amount, f"MOVE {day}", booked_at=f"{day}T12:00:00Z", **on_statement, **more)
         closed = statement_data(account, str(day), opening, amount, currency=currency)
-        shop.harness.send_bank_events(statement_closed(closed | told))
+        shop.harness.send_bank_events(statement_closed(closed | on_statement))
         return entry
 
     def surplus(day):

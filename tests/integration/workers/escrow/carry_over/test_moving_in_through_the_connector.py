@@ -1,4 +1,4 @@
-"""5,000 sellers move in with a transfer that the connector reads; every set of books agrees at each step."""
+"""5,000 sellers are carried over with one transfer that the connector reads; all books agree at each step."""
 
 import pytest
 
@@ -22,7 +22,7 @@ def harness(make_harness):
     return make_harness(ScriptedBank(submit=[SETTLED]))
 
 
-def test_five_thousand_sellers_move_in_and_one_is_paid(set_up, harness, bank, tmp_path):
+def test_five_thousand_sellers_are_carried_over_and_one_is_paid(set_up, harness, bank, tmp_path):
     shop = HandlerShop(harness, currency="EUR")
     file = tmp_path / "balances.csv"
     owed = {f"s-{number}": 37 * number for number in range(1, 5_001)}
@@ -52,5 +52,5 @@ def test_five_thousand_sellers_move_in_and_one_is_paid(set_up, harness, bank, tm
     )
     harness.end_cooling_off(withdrawal)
     harness.fire_timers()
-    assert [one.amount_minor for one in harness.bank.submitted] == [3_700]
+    assert [transfer.amount_minor for transfer in harness.bank.submitted] == [3_700]
     all_agree(available=total - 3_700, bank_cash=3_700 - total)

@@ -7,15 +7,15 @@ from tests.integration.workers.escrow.disputes.dispute_support import (
     charged_back,
     credited_again,
     disputed,
-    due,
     held_order,
     hold_that_is,
     is_funded,
+    make_due,
+    only_event,
     owed_by,
     released_now,
     resolved,
     state_of,
-    the,
     types,
 )
 from tests.workflow_support.books import balance
@@ -38,8 +38,10 @@ def payment_id(harness: Harness, order: dict[str, object]) -> object:
 
 
 @pytest.mark.parametrize("funding", ["confirmed", "announced"])
-def test_a_held_hold_waits_for_the_credit_again_whatever_the_policy(harness: Harness, funding: str) -> None:
-    """`announced` takes the shop's word for money that may come; here the bank says that it has gone."""
+def test_charged_back_hold_is_not_released_under_either_funding_policy(
+    harness: Harness, funding: str
+) -> None:
+    """`announced` trusts the shop that money will arrive; here the bank has reported its reversal."""
     shop = harness.a_shop(funding=funding)
     order = held_order(harness, shop)
     assert types(charged_back(harness, order)) == ["order.unfunded"]
@@ -75,18 +77,18 @@ def test_a_due_hold_is_released_with_the_new_credit(harness: Harness) -> None:
     assert types(credited_again(harness, order)) == ["hold.released", "order.funded"]
 
 
-def test_a_frozen_hold_that_was_charged_back_waits_for_both(harness: Harness) -> None:
+def test_frozen_charged_back_hold_needs_both_resolution_and_new_credit(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     dispute_id = disputed(harness, shop, order)
     charged_back(harness, order)
-    due(harness, shop, order)
+    make_due(harness, shop, order)
     assert types(resolved(harness, shop, dispute_id)) == ["dispute.accepted", "hold.unfrozen"]
     assert state_of(harness, order) == "held"
     assert types(credited_again(harness, order)) == ["hold.released", "order.funded"]
 
 
-def test_released_money_is_clawed_back_from_its_seller_with_the_fee_returned(harness: Harness) -> None:
+def test_chargeback_claws_back_released_money_and_returns_the_fee(harness: Harness) -> None:
     shop = harness.a_shop(fee_bps=250)
     order, _ = hold_that_is(harness, shop, "released")
     charged_back(harness, order)
@@ -102,7 +104,7 @@ def test_released_money_is_clawed_back_from_its_seller_with_the_fee_returned(har
     assert state_of(harness, order) == "released"
 
 
-def test_released_and_withdrawn_money_is_owed_and_paid_off_by_later_releases(harness: Harness) -> None:
+def test_chargeback_of_withdrawn_money_is_a_debt_repaid_by_later_releases(harness: Harness) -> None:
     shop = harness.a_shop()
     platform = harness.platform(shop)
     seller = harness.a_seller(platform)
@@ -115,7 +117,7 @@ def test_released_and_withdrawn_money_is_owed_and_paid_off_by_later_releases(har
     assert balance(harness.engine, shop, seller)["available"] == 1_000
 
 
-def test_only_what_was_released_is_clawed_back_of_a_partly_refunded_hold(harness: Harness) -> None:
+def test_chargeback_of_a_partly_refunded_hold_claws_back_only_the_release(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     harness.send_buyer_requests(refund_requested(shop, order, {SELLER: 4_000}))
@@ -124,7 +126,7 @@ def test_only_what_was_released_is_clawed_back_of_a_partly_refunded_hold(harness
     assert harness.value("SELECT amount_minor FROM claims WHERE shop_id = :shop", shop=shop) == 6_000
 
 
-def test_only_released_sellers_of_an_order_are_clawed_back_from(harness: Harness) -> None:
+def test_chargeback_claws_back_only_from_sellers_already_released(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop, splits={"a": 6_000, "b": 4_000})
     disputed(harness, shop, order, seller_ids=["b"])
@@ -136,11 +138,13 @@ def test_only_released_sellers_of_an_order_are_clawed_back_from(harness: Harness
 
 
 @pytest.mark.parametrize(("amount", "fee_bps"), [(1, 5_001), (10_000, 10_000)])
-def test_a_fee_that_took_all_is_returned_alone_each_time(harness: Harness, amount: int, fee_bps: int) -> None:
-    """The seller got nothing and owes nothing; a claim of 0 still says what became of the fee."""
+def test_chargeback_with_a_100_percent_fee_takes_only_the_fee(
+    harness: Harness, amount: int, fee_bps: int
+) -> None:
+    """The seller got nothing and owes nothing; a clawback of 0 still records the returned fee."""
     shop = harness.a_shop(fee_bps=fee_bps)
     order = held_order(harness, shop, splits={SELLER: amount})
-    emitted = the(released_now(harness, shop, order), "hold.released")
+    emitted = only_event(released_now(harness, shop, order), "hold.released")
     assert (emitted.data["amount"], emitted.data["fee"]) == (0, amount)
     for times in (1, 2):
         charged_back(harness, order)
@@ -163,7 +167,7 @@ def _of_shop_and_seller(harness: Harness, shop: str, *accounts: str) -> tuple[in
 
 
 def test_new_credit_reverses_the_clawback(harness: Harness) -> None:
-    """The seller earned it, and the bank says again that the buyer paid."""
+    """The seller earned the money, and the bank has confirmed the buyer's payment again."""
     shop = harness.a_shop(fee_bps=250)
     order, _ = hold_that_is(harness, shop, "released")
     before = balance(harness.engine, shop, SELLER)["available"]
@@ -188,7 +192,7 @@ def test_reversed_clawback_first_pays_the_sellers_debt(harness: Harness) -> None
     assert balance(harness.engine, shop, seller)["available"] == 2_000
 
 
-def test_a_credit_that_comes_and_goes_is_claimed_once_each_time(harness: Harness) -> None:
+def test_each_repeated_chargeback_is_clawed_back_once(harness: Harness) -> None:
     shop = harness.a_shop(fee_bps=100)
     order, _ = hold_that_is(harness, shop, "released")
     for _ in range(3):
@@ -211,7 +215,7 @@ def test_settling_clawbacks_again_changes_nothing(harness: Harness) -> None:
     assert balance(harness.engine, shop, SELLER)["available"] == 10_000
 
 
-def test_command_after_the_new_credit_claws_back_nothing(harness: Harness) -> None:
+def test_clawback_command_delivered_after_the_new_credit_does_nothing(harness: Harness) -> None:
     shop = harness.a_shop()
     order, _ = hold_that_is(harness, shop, "released")
     payment.receive_bank_events(harness.transactions, [bank_debited(debit_data(order))])
@@ -244,7 +248,7 @@ def test_overdue_scan_finds_clawbacks_whose_command_was_lost(harness: Harness) -
     assert swept("funded_at") == 0
 
 
-def test_overdue_scan_reaches_lost_clawbacks_of_any_age_a_few_at_a_time(harness, monkeypatch):
+def test_overdue_scan_finds_lost_clawbacks_of_any_age_in_small_batches(harness, monkeypatch):
     monkeypatch.setattr("workers.relay.store.OLD_ROWS_PER_SCAN", 1)
     shop = harness.a_shop()
     orders = [hold_that_is(harness, shop, "released")[0] for _ in range(5)]
@@ -268,13 +272,13 @@ def test_overdue_scan_reaches_lost_clawbacks_of_any_age_a_few_at_a_time(harness,
     assert [*scans_after_losing(lambda order: bank_credited(credit_data(order)))] == [20_000, 40_000, 50_000]
 
 
-def test_a_refund_asked_for_after_a_chargeback_waits_for_the_new_credit(harness: Harness) -> None:
+def test_refund_requested_after_a_chargeback_waits_for_the_new_credit(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     charged_back(harness, order)
     emitted = harness.send_buyer_requests(refund_requested(shop, order, {SELLER: 10_000}))
     assert types(emitted) == ["hold.refunded", "refund.accepted"]
-    assert the(credited_again(harness, order), "refund.settled").data["order_id"] == order["order_id"]
+    assert only_event(credited_again(harness, order), "refund.settled").data["order_id"] == order["order_id"]
 
 
 @pytest.mark.parametrize("state", ["released", "refunded"])
@@ -283,14 +287,14 @@ def test_timer_after_a_chargeback_leaves_a_closed_hold_alone(harness: Harness, s
     order, _ = hold_that_is(harness, shop, state)
     charged_back(harness, order)
     harness.emitted.clear()
-    due(harness, shop, order)
+    make_due(harness, shop, order)
     harness.release(harness.value("SELECT hold_id FROM holds WHERE order_id = :o", o=order["order_id"]))
     assert harness.emitted == []
     assert state_of(harness, order) == state
 
 
 @pytest.mark.parametrize("state", ["held", "frozen", "released", "refunded"])
-def test_a_credit_that_comes_late_changes_no_closed_hold(harness: Harness, state: str) -> None:
+def test_late_credit_does_not_change_a_holds_state(harness: Harness, state: str) -> None:
     """Under `announced` a hold may be released before its credit; the credit then only confirms it."""
     shop = harness.a_shop(funding="announced")
     order, _ = hold_that_is(harness, shop, state, funded=False)

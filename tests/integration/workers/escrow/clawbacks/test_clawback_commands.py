@@ -108,7 +108,7 @@ def test_repeated_command_claws_back_nothing_more(set_up: Holdfast, harness: Har
     assert len(done) == 2
 
 
-def test_name_identifies_one_clawback(set_up: Holdfast, harness: Harness) -> None:
+def test_reused_clawback_name_with_another_amount_is_refused(set_up: Holdfast, harness: Harness) -> None:
     shop, seller = a_seller_with(harness, 10_000)
     assert claw_back(set_up, shop, seller, 1_000, "--id", "c-1").exit_code == 0
     other = claw_back(set_up, shop, seller, 1_001, "--id", "c-1")
@@ -117,7 +117,7 @@ def test_name_identifies_one_clawback(set_up: Holdfast, harness: Harness) -> Non
     assert balances(set_up, shop, seller)["available"] == 9_000
 
 
-def test_only_currencies_of_the_seller_are_clawed_back(set_up: Holdfast, harness: Harness) -> None:
+def test_clawback_in_a_currency_the_seller_never_had_is_refused(set_up: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop()
     seller = harness.a_seller(harness.platform(shop))
     order = harness.released_order(shop, splits={seller: 10_000})
@@ -128,7 +128,7 @@ def test_only_currencies_of_the_seller_are_clawed_back(set_up: Holdfast, harness
     assert balances(set_up, shop, seller) == {"available": 10_000, "owed": 0}
 
 
-def test_a_seller_who_never_enrolled_but_has_money_owes_it_too(set_up: Holdfast, harness: Harness) -> None:
+def test_unenrolled_seller_with_a_balance_can_be_clawed_back(set_up: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop()
     seller = fresh("seller")
     harness.released_order(shop, splits={seller: 5_000})
@@ -156,13 +156,13 @@ def test_large_clawback_needs_two_different_operators(set_up: Holdfast, harness:
     assert claw_back(set_up, shop, seller, 200_000, *named, "--second-operator", "grace").exit_code == 0
 
 
-def test_clawbacks_are_listed_and_undone_by_two(set_up: Holdfast, harness: Harness) -> None:
+def test_clawback_is_listed_and_undone_by_two_operators(set_up: Holdfast, harness: Harness) -> None:
     shop, seller = a_seller_with(harness, 1_000)
     claw_back(set_up, shop, seller, 4_000, "--id", "c-1")
     undo = ("claim", "undo", "--shop", shop, "c-1", *WHY)
     assert set_up(*undo).exit_code == 2
     assert balances(set_up, shop, seller) == {"available": 0, "owed": 3_000}
-    assert [one["id"] for one in set_up("claim", "list", "--shop", shop, "--json").json] == ["c-1"]
+    assert [clawback["id"] for clawback in set_up("claim", "list", "--shop", shop, "--json").json] == ["c-1"]
     assert set_up(*undo, "--second-operator", "grace").exit_code == 0
     assert balances(set_up, shop, seller) == {"available": 1_000, "owed": 0}
     assert set_up(*undo, "--second-operator", "grace", "--json").json["again"] is True
@@ -232,7 +232,7 @@ def test_clawback_of_a_charged_back_order_is_refused(set_up: Holdfast, harness: 
 
 
 def test_clawback_from_an_older_release_can_still_be_undone(set_up: Holdfast, harness: Harness) -> None:
-    """It has no name and no order; its id is what names it."""
+    """It has no name and no order, so only its id identifies it."""
     shop, seller = a_seller_with(harness, 10_000)
     made = claw_back(set_up, shop, seller, 1_000, "--id", "c-1", "--json").json
     with harness.engine.begin() as connection:

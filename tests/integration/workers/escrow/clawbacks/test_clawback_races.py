@@ -1,7 +1,7 @@
 """
-A seller's first clawback races with money for the same seller: the money pays the debt.
+A seller's first clawback races with incoming money for the same seller, which must pay the debt.
 
-Neither side finds a debt to lock at first, and a lock on nothing locks nothing.
+At first neither transaction finds a debt row, so locking that row would not serialise them.
 """
 
 from collections.abc import Callable
@@ -26,7 +26,7 @@ AMOUNT = 10_000
 
 
 def claw_back(harness: Harness, shop: str, seller: str) -> Act:
-    """An operator's claim of all that the seller ever had."""
+    """Return a function that books an operator's clawback of all that the seller has earned."""
     made = Clawback(
         claim_id=uuid4(),
         shop_id=shop,
@@ -51,15 +51,15 @@ def hold_of(harness: Harness, order: dict[str, Any]) -> UUID:
 
 
 def in_this_order(harness: Harness, shop: str, *acts: Act) -> None:
-    """Let each come up to the lock of the seller's balance, or to the lock of the one before it."""
+    """Start the actions in order, each blocked at the seller's balance lock or behind the previous one."""
     with ThreadPoolExecutor(len(acts)) as pool:
         with locked(harness.engine, "SELECT 1 FROM available_balances WHERE shop_id = :s FOR UPDATE", s=shop):
             started = []
             for number, act in enumerate(acts, 1):
                 started.append(pool.submit(act))
                 wait_for_waiters(harness.engine, number)
-        for one in started:
-            one.result(TIMEOUT_SECONDS)
+        for future in started:
+            future.result(TIMEOUT_SECONDS)
     harness.run()
 
 
@@ -67,10 +67,10 @@ def in_this_order(harness: Harness, shop: str, *acts: Act) -> None:
 @pytest.mark.parametrize("taking", ["a claim", "a charge-back"])
 @pytest.mark.parametrize("coming", ["a release", "a payout that failed", "a payout that was returned"])
 @pytest.mark.parametrize("first", ["the claim", "the money"])
-def test_money_racing_a_first_clawback_pays_it(
+def test_incoming_money_racing_a_first_clawback_pays_the_debt(
     make_harness: Callable[[ScriptedBank], Harness], taking: str, coming: str, first: str
 ) -> None:
-    """Both committed, a seller owed 10,000 and could withdraw 10,000."""
+    """Without the lock both would commit, and the seller would owe 10,000 and could withdraw 10,000."""
     bank = ScriptedBank(submit=[SETTLED if "returned" in coming else PENDING], find=[REJECTED])
     harness = make_harness(bank)
     platform = harness.platform(harness.a_shop())

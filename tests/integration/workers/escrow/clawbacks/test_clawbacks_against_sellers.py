@@ -9,9 +9,9 @@ from sqlalchemy.exc import IntegrityError
 from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
     held_order,
+    only_event,
     owed_by,
     released_now,
-    the,
 )
 from tests.workflow_support.banks import PENDING, REJECTED, SETTLED, ScriptedBank
 from tests.workflow_support.books import balance
@@ -76,18 +76,18 @@ def test_clawback_against_an_empty_balance_is_owed_in_full(harness: Harness) -> 
     assert owed_by(harness, shop, "newcomer") == 7_000
 
 
-def test_later_releases_pay_off_what_is_owed_first(harness: Harness) -> None:
+def test_later_releases_pay_off_the_debt_first(harness: Harness) -> None:
     shop = a_shop_where(harness, released=1_000)
     claw_back(harness, a_clawback(shop, 6_000))
     for released, left, withdrawable in ((2_000, 3_000, 0), (2_000, 1_000, 0), (2_000, 0, 1_000)):
-        emitted = the(
+        emitted = only_event(
             released_now(harness, shop, held_order(harness, shop, splits={SELLER: released})), "hold.released"
         )
         debt_paid = released - withdrawable
         assert (emitted.data["amount"], emitted.data["debt_paid"]) == (withdrawable, debt_paid)
         assert owed_by(harness, shop) == left
         assert available(harness, shop) == withdrawable
-    emitted = the(released_now(harness, shop, held_order(harness, shop)), "hold.released")
+    emitted = only_event(released_now(harness, shop, held_order(harness, shop)), "hold.released")
     assert "debt_paid" not in emitted.data, "nothing was owed any more"
 
 
@@ -101,7 +101,7 @@ def test_releases_of_one_batch_pay_one_debt_once(harness: Harness) -> None:
     assert available(harness, shop) == 4_000
 
 
-def test_the_fee_goes_before_the_debt(harness: Harness) -> None:
+def test_fee_is_deducted_before_a_release_repays_debt(harness: Harness) -> None:
     shop = harness.a_shop(fee_bps=1_000)
     claw_back(harness, a_clawback(shop, 20_000))
     released_now(harness, shop, held_order(harness, shop))
@@ -109,7 +109,7 @@ def test_the_fee_goes_before_the_debt(harness: Harness) -> None:
     assert balance(harness.engine, shop, SELLER)["fees"] == 1_000
 
 
-def test_a_release_that_the_fee_takes_whole_pays_nothing_off(harness: Harness) -> None:
+def test_release_with_a_100_percent_fee_repays_no_debt(harness: Harness) -> None:
     shop = harness.a_shop(fee_bps=10_000)
     claw_back(harness, a_clawback(shop, 5_000))
     released_now(harness, shop, held_order(harness, shop))
@@ -128,7 +128,7 @@ def test_clawbacks_on_one_seller_in_one_transaction_share_the_balance(harness: H
     assert sorted(taken) == [2_000, 4_000, 4_000]
 
 
-def test_clawbacks_one_after_the_other_add_up(harness: Harness) -> None:
+def test_successive_clawbacks_add_up(harness: Harness) -> None:
     shop = a_shop_where(harness, released=5_000)
     for _ in range(3):
         claw_back(harness, a_clawback(shop, 3_000))
@@ -152,7 +152,7 @@ def test_clawback_touches_no_other_seller_shop_or_currency(harness: Harness) -> 
     assert available(harness, shop) == 10_500
 
 
-def test_a_seller_can_withdraw_only_what_a_clawback_leaves(harness: Harness) -> None:
+def test_seller_can_withdraw_only_the_balance_left_after_a_clawback(harness: Harness) -> None:
     shop = harness.a_shop()
     platform = harness.platform(shop)
     seller = harness.a_seller(platform, available=10_000)
@@ -163,7 +163,7 @@ def test_a_seller_can_withdraw_only_what_a_clawback_leaves(harness: Harness) -> 
     assert "withdrawal.accepted" in [event.type for event in emitted]
 
 
-def test_money_on_its_way_to_the_seller_is_not_called_back(harness: Harness) -> None:
+def test_clawback_does_not_recall_a_withdrawal_in_progress(harness: Harness) -> None:
     shop = harness.a_shop()
     platform = harness.platform(shop)
     seller = harness.a_seller(platform, available=10_000)
@@ -191,10 +191,10 @@ def test_the_database_itself_refuses_a_negative_debt(harness: Harness, change: s
 @pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("how", ["refused", "returned", "rejected in review"])
 @pytest.mark.parametrize(("clawed_back", "left"), [(4_000, (6_000, 0)), (15_000, (0, 5_000))])
-def test_money_of_a_payout_that_comes_back_pays_debts_first(
+def test_failed_or_returned_payout_pays_debts_first(
     make_harness: Callable[[ScriptedBank], Harness], how: str, clawed_back: int, left: tuple[int, int]
 ) -> None:
-    """Else whoever fears a claim could have everything sent where it can't arrive, and withdraw it again."""
+    """Otherwise a seller could avoid a clawback by paying out to a bad account and withdrawing again."""
     bank = ScriptedBank(submit=[PENDING if how == "refused" else SETTLED], find=[REJECTED])
     harness = make_harness(bank)
     platform = harness.platform(harness.a_shop())

@@ -110,7 +110,7 @@ def test_seller_and_shop_end_with_the_same_money_in_any_order(harness, by_card, 
 
 
 @pytest.mark.parametrize("by_card", [False, True])
-def test_the_commission_pays_what_the_clawback_leaves_the_seller_short_of(harness, by_card):
+def test_commission_covers_the_sellers_shortfall_caused_by_a_manual_clawback(harness, by_card):
     """The seller has 50.00 left of the order, and would bear 52.20. Undoing returns only the clawback."""
     shop = new_shop(harness, by_card=by_card)
     order = released_order(shop)
@@ -126,7 +126,7 @@ def test_the_commission_pays_what_the_clawback_leaves_the_seller_short_of(harnes
 
 @pytest.mark.release
 @pytest.mark.parametrize("by_card", [False, True])
-def test_a_clawback_that_covers_a_chargeback_stays(harness, by_card):
+def test_clawback_that_covers_a_chargeback_cannot_be_undone(harness, by_card):
     shop = new_shop(harness, by_card=by_card)
     order = released_order(shop)
     claw_back(shop, order, 40_00)
@@ -138,7 +138,7 @@ def test_a_clawback_that_covers_a_chargeback_stays(harness, by_card):
     assert_all_agree(shop)
 
 
-def test_the_commission_does_not_pay_for_a_seller_who_has_withdrawn(harness):
+def test_commission_does_not_cover_a_shortfall_caused_by_a_withdrawal(harness):
     shop = new_shop(harness, by_card=False)
     order = released_order(shop)
     claw_back(shop, order, 40_00)
@@ -182,7 +182,7 @@ UPGRADES = {
 
 @pytest.mark.release
 @pytest.mark.parametrize("history", UPGRADES)
-def test_a_division_of_0_10_1_stays_until_it_is_reversed(harness, monkeypatch, history):
+def test_fee_split_booked_by_0_10_1_is_kept_until_reversed(harness, monkeypatch, history):
     """That release took 7.00 of the commission for 30.00."""
     by_card, booked, later, ends_with = UPGRADES[history]
     shop = new_shop(harness, by_card=by_card)

@@ -30,7 +30,7 @@ BY_ADA, BY_GRACE = (("--why", "ticket 1", "--operator", name) for name in ("ada"
 
 
 class Shop(CardShop):
-    """A shop without commission. Ann has moved in with 300.00, and Bob with 40.00."""
+    """A shop without commission. Ann's carried-over balance is 300.00, and Bob's 40.00."""
 
     def __init__(self, holdfast, harness, currency, folder):
         self.holdfast = holdfast
@@ -105,7 +105,7 @@ def open_shop(set_up, make_harness, tmp_path):
     return lambda currency, **bank: Shop(set_up, make_harness(ScriptedBank(**bank)), currency, tmp_path)
 
 
-def test_moving_money_between_sellers_leaves_the_card_deposit(open_shop):
+def test_moving_money_between_sellers_does_not_spend_the_card_deposit(open_shop):
     shop = open_shop("SEK")
     shop.deposit(10_00)
     shop.claw_back("ann", "20.00")
@@ -120,7 +120,7 @@ def test_moving_money_between_sellers_leaves_the_card_deposit(open_shop):
     shop.assert_all_agree(ann=("0.00", "20.00", "0.00"), bob=("0.00", "0.00", "20.00"))
 
 
-def test_a_refusal_names_the_account_that_is_short(open_shop):
+def test_refusal_names_the_account_with_insufficient_funds(open_shop):
     shop = open_shop("NOK")
     shop.deposit(10_00)
     shop.claw_back("ann", "20.00")
@@ -137,7 +137,7 @@ def test_a_refusal_names_the_account_that_is_short(open_shop):
     ("currency", "paid_from"),
     [pytest.param("DKK", "the shop's account", marks=pytest.mark.release), ("PLN", "client money")],
 )
-def test_a_seller_who_is_paid_by_hand_is_paid_once(open_shop, currency, paid_from):
+def test_manually_paid_seller_cannot_withdraw_the_money_again(open_shop, currency, paid_from):
     shop = open_shop(currency)
     harness = shop.harness
     totals = {"ann": ("0.00", "300.00", "0.00"), "bob": ("0.00", "0.00", "0.00")}
@@ -151,7 +151,7 @@ def test_a_seller_who_is_paid_by_hand_is_paid_once(open_shop, currency, paid_fro
     for _ in range(2):
         shop.claw_back("ann", "300.00")
     shop.run("seller", "unfreeze", shop.id, "ann", *BY_TWO)
-    assert [one.data.get("reason") for one in shop.withdraw_all()[1]] == ["insufficient_funds"]
+    assert [event.data.get("reason") for event in shop.withdraw_all()[1]] == ["insufficient_funds"]
     if paid_from == "client money":
         debit = shop.entry(-300_00, "ANN BY HAND", kind="other")
         assert shop.close_day() == -300_00
@@ -172,13 +172,17 @@ def test_a_seller_who_is_paid_by_hand_is_paid_once(open_shop, currency, paid_fro
 @pytest.mark.parametrize(
     ("currency", "status", "available"), [("CHF", SETTLED, 0), ("CZK", NEVER_SEEN, 300_00)]
 )
-def test_what_the_bank_may_have_is_not_available_to_pay_by_hand(open_shop, currency, status, available):
+def test_rejected_payout_is_unavailable_until_the_bank_confirms_it_is_unpaid(
+    open_shop, currency, status, available
+):
     shop = open_shop(currency, submit=[NO_ANSWER], find=[status])
     withdrawal, _ = shop.withdraw_all()
     shop.harness.end_cooling_off(withdrawal)
     shop.harness.fire_timers()
     frozen = shop.run("seller", "freeze", shop.id, "ann", "--reason", "review", *BY_ADA, "--json").json
-    assert frozen["may_be_at_bank"] == [one.end_to_end_id for one in shop.harness.bank.submitted] != []
+    assert (
+        frozen["may_be_at_bank"] == [transfer.end_to_end_id for transfer in shop.harness.bank.submitted] != []
+    )
     for operator in (BY_ADA, BY_GRACE):
         shop.run("withdrawal", "reject", shop.id, withdrawal, "--amount-only", *operator)
     assert shop.has("ann") == 0

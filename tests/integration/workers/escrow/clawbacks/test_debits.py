@@ -44,7 +44,7 @@ def refusals(harness: Harness, line: str) -> list[str]:
 
 
 def test_bank_can_reverse_only_its_own_credits(harness: Harness) -> None:
-    """The money lies at the other bank, which has said nothing; this debit waits for a credit of its own."""
+    """The credit is at another bank, so this debit waits for a credit at its own bank."""
     shop = harness.a_shop()
     order = held_order(harness, shop)
     harness.send_bank_events(bank_debited(debit_data(order), bank="other-bank"))
@@ -52,7 +52,7 @@ def test_bank_can_reverse_only_its_own_credits(harness: Harness) -> None:
     sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _queue: 0)
     assert "match_credits" not in {row.command for row in harness.commands}
     harness.run()
-    # The order's own credit stands when the other bank's comes late and is taken back at once.
+    # The other bank's late credit cancels its debit, and the order's own credit remains.
     harness.send_bank_events(bank_credited(credit_data(order), bank="other-bank"))
     assert is_funded(harness, order)
     assert types(released_now(harness, shop, order)) == ["hold.released"]
@@ -62,7 +62,7 @@ def test_bank_can_reverse_only_its_own_credits(harness: Harness) -> None:
     )
 
 
-def test_reversed_credit_leaves_suspense(harness: Harness) -> None:
+def test_reversed_unmatched_credit_is_removed_from_suspense(harness: Harness) -> None:
     order = order_data()
     before = house_suspense(harness)
     harness.send_bank_events(bank_credited(credit_data(order)))
@@ -73,7 +73,7 @@ def test_reversed_credit_leaves_suspense(harness: Harness) -> None:
     assert not is_funded(harness, order)
 
 
-def test_a_debit_before_its_credit_is_made_good_by_the_credit(harness: Harness) -> None:
+def test_debit_arriving_before_its_credit_cancels_that_credit(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop, funded=False)
     before = house_suspense(harness)
@@ -86,10 +86,10 @@ def test_a_debit_before_its_credit_is_made_good_by_the_credit(harness: Harness) 
 
 
 @pytest.mark.parametrize("comes_again", [True, False])
-def test_a_debit_and_the_credit_that_makes_it_good_may_be_booked_at_one_moment(
+def test_audit_counts_chargebacks_and_new_credits_regardless_of_their_timestamps(
     harness: Harness, *, comes_again: bool
 ) -> None:
-    """The clock may have been set back between them: the audit counts them, whatever their order."""
+    """The clock may have been set back between a debit and the new credit."""
     shop = harness.a_shop()
     order = held_order(harness, shop)
     if comes_again:
@@ -130,14 +130,14 @@ def test_a_debit_and_its_credit_in_one_batch_cancel_out(harness: Harness) -> Non
     assert types(emitted) in ([], ["order.funded", "order.unfunded"])
 
 
-def test_a_debit_that_nobody_knows_is_owed_by_suspense(harness: Harness) -> None:
+def test_unmatched_debit_is_booked_to_suspense(harness: Harness) -> None:
     before = house_suspense(harness)
     charged_back(harness, order_data())
     assert house_suspense(harness) == before - 10_000
 
 
 @pytest.mark.parametrize("change", [{"amount": 9_999}, {"currency": "EUR"}, {"bank_reference": "ELSE"}])
-def test_a_debit_of_something_else_leaves_the_order_alone(
+def test_debit_with_another_amount_currency_or_reference_leaves_the_order_funded(
     harness: Harness, change: dict[str, object]
 ) -> None:
     shop = harness.a_shop()
@@ -146,7 +146,7 @@ def test_a_debit_of_something_else_leaves_the_order_alone(
     assert is_funded(harness, order)
 
 
-def test_a_buyer_who_paid_twice_gets_the_second_payment_back(harness: Harness) -> None:
+def test_debit_reverses_a_duplicate_payment_and_leaves_the_order_funded(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     before = house_suspense(harness)
@@ -156,7 +156,7 @@ def test_a_buyer_who_paid_twice_gets_the_second_payment_back(harness: Harness) -
     assert house_suspense(harness) == before
 
 
-def test_the_same_debit_again_changes_nothing(harness: Harness) -> None:
+def test_duplicate_debit_changes_nothing(harness: Harness) -> None:
     shop = harness.a_shop()
     order, _ = hold_that_is(harness, shop, "released")
     debit = debit_data(order)
@@ -169,7 +169,7 @@ def test_the_same_debit_again_changes_nothing(harness: Harness) -> None:
     assert balance(harness.engine, shop, SELLER)["available"] == 10_000
 
 
-def test_a_known_debit_line_with_other_content_is_kept_for_the_operator(harness: Harness) -> None:
+def test_known_debit_id_with_other_content_is_recorded_as_a_conflict(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     other = held_order(harness, shop)

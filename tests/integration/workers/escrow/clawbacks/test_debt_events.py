@@ -9,8 +9,8 @@ from tests.integration.workers.escrow.disputes.dispute_support import (
     credited_again,
     held_order,
     hold_that_is,
+    only_event,
     released_now,
-    the,
     types,
 )
 from tests.workflow_support.banks import SETTLED, ScriptedBank
@@ -20,8 +20,8 @@ from tests.workflow_support.harness import EmittedEvent, Harness
 from workers.escrow.clawbacks.commands import AddClawback, UndoClawback
 
 
-def said(emitted: list[EmittedEvent], type_: str, *fields: str) -> tuple[Any, ...]:
-    data = the(emitted, type_).data
+def fields_of(emitted: list[EmittedEvent], type_: str, *fields: str) -> tuple[Any, ...]:
+    data = only_event(emitted, type_).data
     return tuple(data.get(field) for field in fields)
 
 
@@ -39,10 +39,10 @@ def test_order_with_a_reversed_credit_is_unfunded(harness: Harness) -> None:
     emitted = charged_back(harness, order)
     assert types(emitted) == ["order.unfunded"]
     fields = ("order_id", "amount", "remaining", "currency", "reason")
-    assert said(emitted, "order.unfunded", *fields) == (order["order_id"], 10_000, 0, "CNY", "MD06")
+    assert fields_of(emitted, "order.unfunded", *fields) == (order["order_id"], 10_000, 0, "CNY", "MD06")
 
 
-def test_a_chargeback_of_released_money_debits_its_seller_and_a_new_credit_reverses_it(
+def test_chargeback_and_new_credit_emit_seller_debited_and_debit_reversed(
     harness: Harness,
 ) -> None:
     shop = harness.a_shop(fee_bps=250)
@@ -51,49 +51,57 @@ def test_a_chargeback_of_released_money_debits_its_seller_and_a_new_credit_rever
     assert types(emitted) == ["order.unfunded", "seller.debited"]
     fields = ("seller_id", "amount", "taken", "owed", "currency", "cause", "order_id")
     debited = (SELLER, 9_750, 9_750, 0, "CNY", "chargeback", order["order_id"])
-    assert said(emitted, "seller.debited", *fields) == debited
+    assert fields_of(emitted, "seller.debited", *fields) == debited
     emitted = credited_again(harness, order)
     assert types(emitted) == ["order.funded", "seller.debit_reversed"]
     fields = ("seller_id", "amount", "owed", "currency", "order_id")
-    assert said(emitted, "seller.debit_reversed", *fields) == (SELLER, 9_750, 0, "CNY", order["order_id"])
+    assert fields_of(emitted, "seller.debit_reversed", *fields) == (
+        SELLER,
+        9_750,
+        0,
+        "CNY",
+        order["order_id"],
+    )
 
 
-def test_a_fee_that_took_all_debits_nobody(harness: Harness) -> None:
+def test_chargeback_with_a_100_percent_fee_reports_a_zero_debit(harness: Harness) -> None:
     shop = harness.a_shop(fee_bps=10_000)
     order = held_order(harness, shop)
     released_now(harness, shop, order)
-    assert said(charged_back(harness, order), "seller.debited", "amount", "fee_returned") == (0, 10_000)
+    assert fields_of(charged_back(harness, order), "seller.debited", "amount", "fee_returned") == (0, 10_000)
     emitted = credited_again(harness, order)
-    assert said(emitted, "seller.debit_reversed", "amount", "fee_restored") == (0, 10_000)
+    assert fields_of(emitted, "seller.debit_reversed", "amount", "fee_restored") == (0, 10_000)
 
 
 def test_debt_events_are_emitted_on_creation_and_repayment(harness: Harness) -> None:
     shop = harness.a_shop()
     released_now(harness, shop, held_order(harness, shop, splits={SELLER: 1_000}))
     emitted = clawed_back(harness, shop, 6_000)
-    assert said(emitted, "seller.debited", "amount", "taken", "owed", "cause") == (
+    assert fields_of(emitted, "seller.debited", "amount", "taken", "owed", "cause") == (
         6_000,
         1_000,
         5_000,
         "claim",
     )
-    assert "order_id" not in the(emitted, "seller.debited").data
+    assert "order_id" not in only_event(emitted, "seller.debited").data
     order = held_order(harness, shop, splits={SELLER: 2_000})
     emitted = released_now(harness, shop, order)
-    assert said(emitted, "seller.debt_paid", "amount", "owed", "order_id") == (
+    assert fields_of(emitted, "seller.debt_paid", "amount", "owed", "order_id") == (
         2_000,
         3_000,
         order["order_id"],
     )
-    assert said(emitted, "hold.released", "amount", "fee", "debt_paid") == (0, 0, 2_000)
+    assert fields_of(emitted, "hold.released", "amount", "fee", "debt_paid") == (0, 0, 2_000)
     emitted = released_now(harness, shop, held_order(harness, shop, splits={SELLER: 9_000}))
-    assert said(emitted, "seller.debt_paid", "amount", "owed") == (3_000, 0)
-    assert said(emitted, "hold.released", "amount", "fee", "debt_paid") == (6_000, 0, 3_000)
+    assert fields_of(emitted, "seller.debt_paid", "amount", "owed") == (3_000, 0)
+    assert fields_of(emitted, "hold.released", "amount", "fee", "debt_paid") == (6_000, 0, 3_000)
     emitted = released_now(harness, shop, held_order(harness, shop, splits={SELLER: 500}))
     assert types(emitted) == ["hold.released"]
 
 
-def test_returned_payout_reports_what_it_paid(make_harness: Callable[[ScriptedBank], Harness]) -> None:
+def test_returned_payout_emits_debt_paid_for_the_debt_it_repays(
+    make_harness: Callable[[ScriptedBank], Harness],
+) -> None:
     bank = ScriptedBank(submit=[SETTLED])
     harness = make_harness(bank)
     platform = harness.platform(harness.a_shop())
@@ -105,7 +113,7 @@ def test_returned_payout_reports_what_it_paid(make_harness: Callable[[ScriptedBa
     harness.collect_returns()
     emitted = harness.emitted[before:]
     assert types(emitted) == ["payout.returned", "seller.debt_paid"]
-    assert said(emitted, "seller.debt_paid", "seller_id", "amount", "owed") == (seller, 4_000, 0)
+    assert fields_of(emitted, "seller.debt_paid", "seller_id", "amount", "owed") == (seller, 4_000, 0)
 
 
 def test_undone_clawback_is_reported_as_reversed(harness: Harness) -> None:
@@ -115,13 +123,13 @@ def test_undone_clawback_is_reported_as_reversed(harness: Harness) -> None:
     clawed_back(harness, shop, 500, name="c-2")
     before = len(harness.emitted)
     execute(harness, UndoClawback(shop=shop, why="w", claim="c-1"))
-    assert said(harness.emitted[before:], "seller.debit_reversed", "amount", "owed") == (4_000, 0)
+    assert fields_of(harness.emitted[before:], "seller.debit_reversed", "amount", "owed") == (4_000, 0)
 
 
-def test_a_chargeback_takes_what_operators_have_not_clawed_back(harness: Harness) -> None:
+def test_chargeback_debits_only_the_amount_not_already_clawed_back(harness: Harness) -> None:
     shop = harness.a_shop(fee_bps=250)
     order, _ = hold_that_is(harness, shop, "released")
     clawed_back(harness, shop, 4_000, order=order["order_id"])
     emitted = charged_back(harness, order)
-    assert said(emitted, "seller.debited", "amount", "taken", "owed") == (5_750, 5_750, 0)
-    assert said(credited_again(harness, order), "seller.debit_reversed", "amount", "owed") == (5_750, 0)
+    assert fields_of(emitted, "seller.debited", "amount", "taken", "owed") == (5_750, 5_750, 0)
+    assert fields_of(credited_again(harness, order), "seller.debit_reversed", "amount", "owed") == (5_750, 0)

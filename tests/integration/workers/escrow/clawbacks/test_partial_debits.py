@@ -8,15 +8,15 @@ from accounting.errors import CommandFailed
 from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
     comes_again,
-    due,
     held_order,
     is_funded,
+    make_due,
+    only_event,
     owed_by,
     paid_order,
     released_now,
     state_of,
     taken,
-    the,
     types,
 )
 from tests.workflow_support.banks import PENDING, REJECTED, SETTLED, ScriptedBank
@@ -39,25 +39,27 @@ from workers.payout.refunds.commands import retry_refund
 from workers.relay.reconciler import sweep
 
 
-def test_partial_debit_reduces_open_holds_and_the_rest_is_released_with_its_fee(harness: Harness) -> None:
+def test_partial_debit_reduces_open_holds_and_the_remainder_is_released(harness: Harness) -> None:
     shop = harness.a_shop(fee_bps=250)
     order, line = paid_order(harness, shop, splits={"a": 6_000, "b": 4_000})
-    emitted = the(taken(harness, order, line, 4_001), "order.unfunded").data
+    emitted = only_event(taken(harness, order, line, 4_001), "order.unfunded").data
     assert (emitted["amount"], emitted["remaining"]) == (4_001, 5_999)
     assert is_funded(harness, order)
     released = {event.data["seller_id"]: event.data for event in released_now(harness, shop, order)}
     # By largest remainder: 2400.6 and 1600.4.
-    assert {seller: (one["taken_back"], one["amount"], one["fee"]) for seller, one in released.items()} == {
+    assert {
+        seller: (event["taken_back"], event["amount"], event["fee"]) for seller, event in released.items()
+    } == {
         "a": (2_401, 3_509, 90),
         "b": (1_600, 2_340, 60),
     }
 
 
-def test_the_shop_learns_what_each_hold_loses_and_regains(harness: Harness) -> None:
+def test_hold_reduced_and_restored_events_report_each_sellers_amount(harness: Harness) -> None:
     def changes(emitted, type_):
         data = [event.data for event in emitted if event.type == type_]
-        assert {(one["order_id"], one["currency"]) for one in data} == {(order["order_id"], "CNY")}
-        return sorted((one["seller_id"], one["amount"]) for one in data)
+        assert {(event["order_id"], event["currency"]) for event in data} == {(order["order_id"], "CNY")}
+        return sorted((event["seller_id"], event["amount"]) for event in data)
 
     order, line = paid_order(harness, harness.a_shop(), splits={"a": 6_000, "b": 4_000})
     assert changes(taken(harness, order, line, 4_001), "hold.reduced") == [("a", 2_401), ("b", 1_600)]
@@ -66,7 +68,7 @@ def test_the_shop_learns_what_each_hold_loses_and_regains(harness: Harness) -> N
     assert restored == [("a", 600), ("a", 2_401), ("b", 400), ("b", 1_600)]
 
 
-def test_a_part_that_comes_again_before_the_release_is_back_on_its_hold(harness: Harness) -> None:
+def test_reversed_part_repaid_before_the_release_restores_the_hold(harness: Harness) -> None:
     shop = harness.a_shop()
     order, line = paid_order(harness, shop)
     taken(harness, order, line, 4_000)
@@ -74,28 +76,28 @@ def test_a_part_that_comes_again_before_the_release_is_back_on_its_hold(harness:
     assert types(comes_again(harness, order, 4_000)) == ["order.payment_differs"]
     emitted = comes_again(harness, order, 5_000)
     assert types(emitted) == ["hold.restored", "hold.restored", "order.funded"]
-    released = the(released_now(harness, shop, order), "hold.released").data
+    released = only_event(released_now(harness, shop, order), "hold.released").data
     assert released["amount"] == 10_000
     assert "taken_back" not in released
     assert balance(harness.engine, shop) == {"bank_cash": -10_000, "received": 10_000}
 
 
-def test_a_part_that_comes_again_after_the_release_is_withdrawable(harness: Harness) -> None:
+def test_reversed_part_repaid_after_the_release_is_withdrawable(harness: Harness) -> None:
     shop = harness.a_shop(fee_bps=250)
     order, line = paid_order(harness, shop)
     taken(harness, order, line, 4_000)
     released_now(harness, shop, order)
     assert balance(harness.engine, shop, SELLER)["available"] == 5_850
-    emitted = the(comes_again(harness, order, 4_000), "seller.debit_reversed").data
+    emitted = only_event(comes_again(harness, order, 4_000), "seller.debit_reversed").data
     assert (emitted["amount"], emitted["owed"]) == (3_900, 0)
     assert balance(harness.engine, shop, SELLER)["available"] == 9_750
 
 
-def test_a_part_of_released_money_is_clawed_back_with_its_fee_and_returned(harness: Harness) -> None:
+def test_partial_debit_after_release_is_clawed_back_and_restored_on_repayment(harness: Harness) -> None:
     shop = harness.a_shop(fee_bps=250)
     order, line = paid_order(harness, shop)
     released_now(harness, shop, order)
-    emitted = the(taken(harness, order, line, 4_000), "seller.debited").data
+    emitted = only_event(taken(harness, order, line, 4_000), "seller.debited").data
     assert (emitted["amount"], emitted["taken"], emitted["cause"]) == (3_900, 3_900, "chargeback")
     taken(harness, order, line, 1_000)
     assert balance(harness.engine, shop, SELLER)["available"] == 4_875
@@ -103,8 +105,8 @@ def test_a_part_of_released_money_is_clawed_back_with_its_fee_and_returned(harne
     assert balance(harness.engine, shop, SELLER)["available"] == 9_750
 
 
-def test_partial_clawback_is_not_reversed_while_the_bank_has_the_money(harness: Harness) -> None:
-    """Of a seller from whom operators have claimed all, the charge-back takes nothing more."""
+def test_manual_clawback_cannot_be_undone_while_it_covers_a_partial_debit(harness: Harness) -> None:
+    """Operators have clawed back everything, so the chargeback takes nothing more from the seller."""
     shop = harness.a_shop()
     order, line = paid_order(harness, shop)
     released_now(harness, shop, order)
@@ -123,11 +125,11 @@ def test_partial_clawback_is_not_reversed_while_the_bank_has_the_money(harness: 
     assert balance(harness.engine, shop, SELLER)["available"] == 10_000
 
 
-def test_when_nothing_is_left_the_order_waits_for_a_credit_of_the_whole(harness: Harness) -> None:
+def test_fully_reversed_order_needs_a_new_credit_of_the_whole_amount(harness: Harness) -> None:
     shop = harness.a_shop()
     order, line = paid_order(harness, shop, splits={"a": 6_000, "b": 4_000})
     taken(harness, order, line, 4_000)
-    assert the(taken(harness, order, line, 6_000), "order.unfunded").data["remaining"] == 0
+    assert only_event(taken(harness, order, line, 6_000), "order.unfunded").data["remaining"] == 0
     assert not is_funded(harness, order)
     assert released_now(harness, shop, order) == []
     assert types(comes_again(harness, order, 6_000)) == ["order.payment_differs"]
@@ -142,7 +144,7 @@ def test_when_nothing_is_left_the_order_waits_for_a_credit_of_the_whole(harness:
 
 
 def test_partial_debit_reduces_an_unsubmitted_refund_then_is_the_shops_loss(make_harness: Any) -> None:
-    """The buyer has had the part from the own bank, and must not get it from us as well."""
+    """The buyer's bank has already repaid that part, so the refund must not pay it again."""
     bank = ScriptedBank(submit=[PENDING, SETTLED], find=[SETTLED])
     harness: Harness = make_harness(bank)
     shop = harness.a_shop()
@@ -155,20 +157,20 @@ def test_partial_debit_reduces_an_unsubmitted_refund_then_is_the_shops_loss(make
     harness.handle(*sent)
     assert bank.submitted == [], "nothing goes out while nobody has said what the part is off"
     harness.run()
-    assert [one.amount_minor for one in bank.submitted] == [6_000]
+    assert [transfer.amount_minor for transfer in bank.submitted] == [6_000]
     harness.fire_timers("check_refund")
-    # All that is left is with the buyer already.
+    # The remainder has already been refunded to the buyer.
     taken(harness, order, line, 1_000)
     assert harness.value("SELECT count(*) FROM claims WHERE shop_id = :s", s=shop) == 0
     assert balance(harness.engine, shop)["incoming"] == -5_000
-    # The bank gives back what it took: the buyer lacks that part, which operators send anew.
+    # The bank repays the reversed part. The buyer is owed it again, and operators resend it.
     comes_again(harness, order, 5_000)
     refund = harness.execute("SELECT state, open_minor FROM refunds WHERE shop_id = :s", s=shop)
     assert [tuple(row) for row in refund] == [("failed", 4_000)]
 
 
-def test_clawbacks_remain_while_a_refund_is_pending_and_a_part_is_missing(make_harness: Any) -> None:
-    """Given back now they would be claimed anew later, from a seller who has withdrawn the money."""
+def test_clawbacks_remain_while_a_refund_is_pending_and_money_is_missing(make_harness: Any) -> None:
+    """If reversed early, they would be repeated later against a seller who may have withdrawn the money."""
     harness: Harness = make_harness(ScriptedBank(submit=[PENDING], find=[PENDING]))
     shop = harness.a_shop()
     order, line = paid_order(harness, shop, splits={"a": 6_000, "b": 4_000})
@@ -178,7 +180,7 @@ def test_clawbacks_remain_while_a_refund_is_pending_and_a_part_is_missing(make_h
     taken(harness, order, line, 3_000)
     harness.handle(*sent)
     harness.run()
-    # The refund is at the bank, so this is claimed.
+    # The refund is at the bank, so this part is clawed back.
     taken(harness, order, line, 2_000)
     assert balance(harness.engine, shop, "b")["available"] == 2_000
     again = fresh("line")
@@ -192,13 +194,14 @@ def test_clawbacks_remain_while_a_refund_is_pending_and_a_part_is_missing(make_h
 
 
 @pytest.mark.parametrize(("refunded", "clawed_back"), [(6_000, 0), (2_000, 1_000)])
-def test_no_seller_pays_for_what_a_retried_refund_would_have_sent_twice(
+def test_retried_refund_omits_the_reversed_part_and_repays_the_seller(
     make_harness: Any, refunded: int, clawed_back: int
 ) -> None:
     """
-    The bank took 30.00 while it had the refund, so a released seller gave them back; then the refund failed.
+    The bank reverses 30.00 while the refund is in flight, so they are clawed back from a released seller.
+    Then the refund fails.
 
-    The buyer has these 30.00: the retry sends the rest, and the seller has them again as far as that reaches.
+    The buyer already has these 30.00. The retry sends that much less, and the seller gets the difference.
     """
     bank = ScriptedBank(submit=[PENDING, SETTLED], find=[REJECTED])
     harness: Harness = make_harness(bank)
@@ -214,11 +217,13 @@ def test_no_seller_pays_for_what_a_retried_refund_would_have_sent_twice(
     with harness.transactions.begin("retry") as work:
         retry_refund(work, shop_id=shop, origin="refund", refund_id=refund_id)
     harness.run()
-    assert [one.amount_minor for one in bank.submitted][1:] == ([refunded - 3_000] if not clawed_back else [])
+    assert [transfer.amount_minor for transfer in bank.submitted][1:] == (
+        [refunded - 3_000] if not clawed_back else []
+    )
     assert balance(harness.engine, shop, "b")["available"] == available - clawed_back
 
 
-def test_a_debit_that_could_be_of_an_order_holds_it_back_until_somebody_knows(harness: Harness) -> None:
+def test_ambiguous_debit_blocks_the_order_until_its_credit_is_identified(harness: Harness) -> None:
     shop = harness.a_shop()
     order, line = paid_order(harness, shop)
     other = held_order(harness, shop)
@@ -230,13 +235,13 @@ def test_a_debit_that_could_be_of_an_order_holds_it_back_until_somebody_knows(ha
         "refund.accepted",
     ]
     assert types(released_now(harness, shop, other)) == ["hold.released"]
-    # The bank says later which credit it was: nothing is booked twice, and the rest goes on.
+    # The bank later names the credit: nothing is booked twice, and the remainder is released.
     emitted = harness.send_bank_events(bank_debited(debit | {"takes_back": line}))
     assert types(emitted) == ["hold.reduced", "hold.released", "order.unfunded", "refund.settled"]
-    assert the(emitted, "hold.released").data["amount"] == 5_900
+    assert only_event(emitted, "hold.released").data["amount"] == 5_900
 
 
-def test_debit_marked_as_reversing_nothing_stays_so_when_repeated(harness: Harness) -> None:
+def test_debit_decided_as_no_reversal_is_not_rematched_when_repeated(harness: Harness) -> None:
     shop = harness.a_shop()
     order, line = paid_order(harness, shop)
     debit = debit_data(order, amount=4_000, statement_line=fresh("debit"))
@@ -246,20 +251,20 @@ def test_debit_marked_as_reversing_nothing_stays_so_when_repeated(harness: Harne
     )
     with harness.transactions.begin("decide") as work:
         decide_debit(work, bank_id=bank, statement_line=debit["statement_line"], takes_back=None)
-    # Of the credit is left now what the debit is over.
+    # This leaves a remainder of the credit that equals the first debit.
     taken(harness, order, line, 6_000)
     assert types(harness.send_bank_events(bank_debited(debit | {"text": "as in the day's statement"}))) == []
     assert is_funded(harness, order)
 
 
-def test_partial_debit_whose_command_was_lost_is_applied_by_the_overdue_scan(harness: Harness) -> None:
+def test_overdue_scan_applies_a_partial_debit_whose_command_was_lost(harness: Harness) -> None:
     shop = harness.a_shop()
     order, line = paid_order(harness, shop)
     payment.receive_bank_events(
         harness.transactions, [bank_debited(debit_data(order, amount=4_000, takes_back=line))]
     )
     harness.commands.clear()
-    due(harness, shop, order)
+    make_due(harness, shop, order)
     harness.fire_timers()
     assert state_of(harness, order) == "held", "it is not known yet how much of it is left"
     harness.execute(
@@ -282,13 +287,13 @@ def test_partial_debit_whose_command_was_lost_is_applied_by_the_overdue_scan(har
     assert owed_by(harness, shop) == 0
 
 
-def test_a_part_beside_a_release_or_a_refund_is_taken_once(harness: Harness) -> None:
-    """Whoever locks the hold first, the seller ends up with the rest, and no cent is there twice."""
+def test_partial_debit_racing_a_release_or_refund_is_deducted_once(harness: Harness) -> None:
+    """Whichever transaction locks the hold first, the seller gets exactly the remainder."""
     shop = harness.a_shop(fee_bps=250)
     for beside in ("a release", "a refund"):
         order, line = paid_order(harness, shop)
         before = balance(harness.engine, shop, SELLER).get("available", 0)
-        due(harness, shop, order)
+        make_due(harness, shop, order)
         payment.receive_bank_events(
             harness.transactions, [bank_debited(debit_data(order, amount=4_000, takes_back=line))]
         )

@@ -54,7 +54,9 @@ class Shop(CardShop):
         return self.order(amount, provider=None, provider_reference=None, **changes)
 
     def order_data(self, amount=10_000, **changes):
-        return {name: one for name, one in super().order_data(amount, **changes).items() if one is not None}
+        return {
+            name: value for name, value in super().order_data(amount, **changes).items() if value is not None
+        }
 
     def sold(self, amount=20_000, **changes):
         self.release(order := self.paid(amount, **changes))
@@ -98,7 +100,7 @@ def new_shop(clock, database_url):
     ("withdrawn", "withdrawn_next_morning", "released_next_morning", "shortfall"),
     [(0, 0, 0, 0), (5_000, 0, 0, 5_000), (0, 18_000, 0, 18_000), (15_000, 0, 30_000, 15_000)],
 )
-def test_a_seller_bears_a_reversal_up_to_what_they_had_on_its_day(  # noqa: PLR0917
+def test_safeguarding_covers_a_reversal_from_the_sellers_balance_of_that_day(  # noqa: PLR0917
     new_shop, is_card, withdrawn, withdrawn_next_morning, released_next_morning, shortfall
 ):
     shop = new_shop()
@@ -115,7 +117,7 @@ def test_a_seller_bears_a_reversal_up_to_what_they_had_on_its_day(  # noqa: PLR0
     assert shop.checked(today()).difference_minor == (0 if later else -shortfall)
 
 
-def test_a_sellers_balance_counts_once_for_all_reversals(new_shop):
+def test_sellers_balance_covers_several_reversals_only_once(new_shop):
     shop = new_shop()
     sales = [shop.sold(), shop.sold(), shop.sold(is_card=True)]
     later = shop.paid(90_000)
@@ -148,7 +150,7 @@ def test_one_clawback_for_two_days_is_divided_between_them(new_shop):
     assert shop.figures() == (0, {"available": 13_500, "shops": 1_500})
 
 
-def test_a_seller_bears_a_reversal_that_operators_have_matched(new_shop):
+def test_manually_matched_reversal_is_covered_by_the_sellers_balance(new_shop):
     shop = new_shop()
     sale = shop.sold()
     shop.morning()
@@ -160,7 +162,7 @@ def test_a_seller_bears_a_reversal_that_operators_have_matched(new_shop):
     assert shop.figures() == (0, {})
 
 
-def test_a_seller_bears_the_reversal_of_an_overpayment(new_shop):
+def test_reversal_of_an_overpayment_is_covered_by_the_sellers_balance(new_shop):
     shop = new_shop()
     order = shop.transfer_order(20_000)
     credit = shop.entry(21_000, order["bank_reference"])
@@ -199,7 +201,7 @@ def test_a_later_reversal_does_not_cover_a_release_before_the_credit(new_shop):
     assert shop.figures() == (-18_000, {"available": 18_000})
 
 
-def test_a_day_is_not_recorded_while_a_clawback_waits_in_the_queue(new_shop):
+def test_day_is_not_recorded_while_a_clawback_is_queued(new_shop):
     def is_due():
         with shop.harness.engine.begin() as connection:
             close_statements(connection)

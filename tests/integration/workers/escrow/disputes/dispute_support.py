@@ -24,7 +24,7 @@ def types(emitted: Iterable[EmittedEvent]) -> list[str]:
     return sorted(event.type for event in emitted)
 
 
-def the(emitted: Iterable[EmittedEvent], type_: str) -> EmittedEvent:
+def only_event(emitted: Iterable[EmittedEvent], type_: str) -> EmittedEvent:
     """Return the one event of this type."""
     [found] = [event for event in emitted if event.type == type_]
     return found
@@ -78,13 +78,13 @@ def disputed(harness: Harness, shop: str, order: dict[str, Any], **dispute: Any)
     return dispute_id
 
 
-def due(harness: Harness, shop: str, order: dict[str, Any]) -> None:
-    """Let the protection period pass; no alarm has rung yet."""
+def make_due(harness: Harness, shop: str, order: dict[str, Any]) -> None:
+    """Let the protection period pass, without firing the timer."""
     harness.pass_protection(shop, order["order_id"])
 
 
 def released_now(harness: Harness, shop: str, order: dict[str, Any]) -> list[EmittedEvent]:
-    due(harness, shop, order)
+    make_due(harness, shop, order)
     return harness.fire_timers("release_hold")
 
 
@@ -100,9 +100,9 @@ def hold_that_is(
     harness: Harness, shop: str, state: str, *, funded: bool = True
 ) -> tuple[dict[str, Any], str]:
     """
-    Bring a hold into a state; return its order and a dispute of it, if one can be open.
+    Bring a hold into a state; return its order and the id of its open dispute, if it has one.
 
-    A refunded hold had a dispute that is open still: it was refunded while it was frozen.
+    A refunded hold still has an open dispute, because it was refunded while frozen.
     """
     order = held_order(harness, shop, funded=funded)
     dispute_id = ""
@@ -124,7 +124,7 @@ def resolved(
 
 
 def a_part_is_taken_back(harness: Harness, shop: str) -> None:
-    """Take a part of a credit back that lies on a registered account of the house."""
+    """Reverse a part of a credit on a registered bank account."""
     harness.execute("""
         INSERT INTO bank_accounts (bank_id, account_key, account, currency, purpose, is_iban)
         VALUES ('sim', 'ACC', 'acc', 'CNY', 'clients', false)

@@ -17,8 +17,8 @@ from sqlalchemy.exc import OperationalError
 from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
     disputed,
-    due,
     held_order,
+    make_due,
     owed_by,
     refund_state,
     refunded_of,
@@ -57,8 +57,8 @@ Race = Callable[..., None]
 _THE_HOLD = "SELECT 1 FROM holds WHERE order_id = :order FOR UPDATE"
 
 
-def tried_again(act: Act) -> Act:
-    """What the broker does with a message whose transaction was refused: the same again, alone."""
+def with_retry(act: Act) -> Act:
+    """Retry the action once after a failed transaction, as the broker redelivers its message."""
 
     def try_twice() -> Any:
         try:
@@ -71,10 +71,10 @@ def tried_again(act: Act) -> Act:
 
 @pytest.fixture(params=["at the hold's lock", "at once", "at once, the other way round"])
 def race(request: pytest.FixtureRequest, harness: Harness) -> Race:
-    """Return a function that runs acts on one order's hold against each other, then what follows."""
+    """Return a function that races actions on one order's hold, and then handles the resulting commands."""
 
     def run(order: dict[str, Any], *acts: Act) -> None:
-        runners = [tried_again(act) for act in acts]
+        runners = [with_retry(act) for act in acts]
         if request.param == "at the hold's lock":
             met_at_a_lock(harness.engine, _THE_HOLD, *runners, order=order["order_id"])
         elif request.param == "at once":
@@ -91,15 +91,15 @@ def hold_id_of(harness: Harness, order: dict[str, Any]) -> Any:
 
 
 def a_due_order(harness: Harness, shop: str) -> tuple[dict[str, Any], Act]:
-    """An order whose alarm rings in the race."""
+    """Return a due order, and the action that releases it."""
     order = held_order(harness, shop)
-    due(harness, shop, order)
+    make_due(harness, shop, order)
     hold_id = hold_id_of(harness, order)
     harness.emitted.clear()
     return order, lambda: harness.release(hold_id)
 
 
-def test_a_freeze_beside_a_release_has_one_winner(harness: Harness, race: Race) -> None:
+def test_freeze_racing_a_release_has_one_winner(harness: Harness, race: Race) -> None:
     shop = harness.a_shop()
     order, release = a_due_order(harness, shop)
     dispute = dispute_opened(shop, order, dispute_id=fresh("d"))
@@ -110,7 +110,7 @@ def test_a_freeze_beside_a_release_has_one_winner(harness: Harness, race: Race) 
     )
 
 
-def test_a_full_refund_beside_a_release_has_one_winner(harness: Harness, race: Race) -> None:
+def test_full_refund_racing_a_release_has_one_winner(harness: Harness, race: Race) -> None:
     shop = harness.a_shop()
     order, release = a_due_order(harness, shop)
     refund = refund_requested(shop, order, {SELLER: 10_000})
@@ -121,7 +121,7 @@ def test_a_full_refund_beside_a_release_has_one_winner(harness: Harness, race: R
     )
 
 
-def test_a_partial_refund_beside_a_release_shares_no_cent(harness: Harness, race: Race) -> None:
+def test_partial_refund_racing_a_release_pays_each_cent_once(harness: Harness, race: Race) -> None:
     shop = harness.a_shop()
     order, release = a_due_order(harness, shop)
     refund = refund_requested(shop, order, {SELLER: 4_000})
@@ -131,7 +131,7 @@ def test_a_partial_refund_beside_a_release_shares_no_cent(harness: Harness, race
     assert (available, refunded_of(harness, order)) in ((10_000, 0), (6_000, 4_000))
 
 
-def test_two_refunds_that_are_too_much_together_have_one_winner(harness: Harness, race: Race) -> None:
+def test_concurrent_refunds_exceeding_the_hold_have_one_winner(harness: Harness, race: Race) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     harness.emitted.clear()
@@ -141,7 +141,7 @@ def test_two_refunds_that_are_too_much_together_have_one_winner(harness: Harness
     assert refunded_of(harness, order) == 6_000
 
 
-def test_two_refunds_that_fit_together_both_win(harness: Harness, race: Race) -> None:
+def test_concurrent_refunds_within_the_hold_both_succeed(harness: Harness, race: Race) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     asked = [refund_requested(shop, order, {SELLER: 5_000}) for _ in range(2)]
@@ -150,7 +150,7 @@ def test_two_refunds_that_fit_together_both_win(harness: Harness, race: Race) ->
 
 
 def first_answers(harness: Harness, type_: str) -> set[UUID]:
-    """Return ids, without those of copies for the event that asked the same."""
+    """Return the ids of the answers, without the copies sent for repeated requests."""
     return {
         emitted.event_id
         for emitted in harness.emitted
@@ -185,7 +185,7 @@ def test_the_same_dispute_at_two_workers_is_opened_once(harness: Harness, race: 
     )
 
 
-def test_a_refund_beside_a_resolution_for_the_buyer_gives_back_each_cent_once(
+def test_refund_racing_a_resolution_for_the_buyer_refunds_each_cent_once(
     harness: Harness, race: Race
 ) -> None:
     shop = harness.a_shop()
@@ -205,7 +205,7 @@ def test_timer_racing_a_resolution_for_the_seller_releases_once(harness: Harness
     shop = harness.a_shop()
     order = held_order(harness, shop)
     dispute_id = disputed(harness, shop, order)
-    due(harness, shop, order)
+    make_due(harness, shop, order)
     hold_id = hold_id_of(harness, order)
     resolution = dispute_resolved(shop, dispute_id)
     race(order, lambda: harness.release(hold_id), lambda: harness.receive_escrow_events(resolution))
@@ -213,7 +213,7 @@ def test_timer_racing_a_resolution_for_the_seller_releases_once(harness: Harness
     assert types(harness.emitted).count("hold.released") == 1
 
 
-def test_two_different_resolutions_have_one_winner(harness: Harness) -> None:
+def test_concurrent_conflicting_resolutions_have_one_winner(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     dispute_id = disputed(harness, shop, order)
@@ -231,7 +231,7 @@ def test_two_different_resolutions_have_one_winner(harness: Harness) -> None:
     ]
 
 
-def test_a_release_that_waited_while_the_bank_took_the_credit_back_lets_nothing_go(harness: Harness) -> None:
+def test_release_blocked_on_a_lock_sees_a_chargeback_and_releases_nothing(harness: Harness) -> None:
     shop = harness.a_shop()
     order, release = a_due_order(harness, shop)
     debit = bank_debited(debit_data(order))
@@ -261,7 +261,7 @@ def test_chargeback_racing_a_release_either_holds_or_claws_back(harness: Harness
 
 
 def test_clawback_of_a_chargeback_sees_a_release_in_progress(harness: Harness) -> None:
-    """The release had read the bank's word before the bank took it back; the claim waits for its lock."""
+    """The release has read the order as funded before the chargeback; the clawback waits for its lock."""
     shop = harness.a_shop()
     harness.released_order(shop)
     order, release = a_due_order(harness, shop)
@@ -273,7 +273,7 @@ def test_clawback_of_a_chargeback_sees_a_release_in_progress(harness: Harness) -
             payment.receive_bank_events(harness.transactions, [debit])
             claiming.append(pool.submit(harness.run))
 
-        # Sellers' balances come last in a release: held up there, it has decided and has its hold's lock.
+        # A release locks the seller's balance last, so there it has already decided and locked its hold.
         met_at_a_lock(
             harness.engine,
             "SELECT 1 FROM available_balances WHERE shop_id = :shop FOR UPDATE",
@@ -287,7 +287,7 @@ def test_clawback_of_a_chargeback_sees_a_release_in_progress(harness: Harness) -
 
 
 @pytest.mark.parametrize("turn", range(4))
-def test_a_credit_beside_a_refund_leaves_no_refund_waiting(harness: Harness, turn: int) -> None:
+def test_refund_racing_the_orders_credit_is_settled(harness: Harness, turn: int) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop, funded=False)
     refund_id = fresh("r")
@@ -308,7 +308,7 @@ def test_a_credit_beside_a_refund_leaves_no_refund_waiting(harness: Harness, tur
 
 
 @pytest.mark.parametrize("turn", range(4))
-def test_a_chargeback_beside_a_refund_leaves_it_waiting(harness: Harness, turn: int) -> None:
+def test_refund_racing_a_chargeback_is_not_sent(harness: Harness, turn: int) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     refund_id = fresh("r")
@@ -329,20 +329,20 @@ def test_a_chargeback_beside_a_refund_leaves_it_waiting(harness: Harness, turn: 
 
 
 @pytest.mark.parametrize("turn", range(4))
-def test_clawback_racing_a_release_adds_up(harness: Harness, turn: int) -> None:
+def test_clawback_racing_a_release_gives_the_right_net_balance(harness: Harness, turn: int) -> None:
     shop = harness.a_shop()
     released_now(harness, shop, held_order(harness, shop, splits={SELLER: 1_000}))
     _, release = a_due_order(harness, shop)
-    acts = [release, lambda: a_clawback_is_made(harness, shop, 4_000)]
-    side_by_side(*[tried_again(act) for act in (acts if turn % 2 else reversed(acts))])
+    acts = [release, lambda: book_clawback(harness, shop, 4_000)]
+    side_by_side(*[with_retry(act) for act in (acts if turn % 2 else reversed(acts))])
     withdrawable = balance(harness.engine, shop, SELLER).get("available", 0)
     assert withdrawable - owed_by(harness, shop) == 7_000
 
 
-def test_clawbacks_beside_each_other_take_each_cent_once(harness: Harness) -> None:
+def test_concurrent_clawbacks_take_each_cent_once(harness: Harness) -> None:
     shop = harness.a_shop()
     released_now(harness, shop, held_order(harness, shop))
-    side_by_side(*[tried_again(lambda: a_clawback_is_made(harness, shop, 4_000)) for _ in range(4)])
+    side_by_side(*[with_retry(lambda: book_clawback(harness, shop, 4_000)) for _ in range(4)])
     assert balance(harness.engine, shop, SELLER).get("available", 0) == 0
     assert owed_by(harness, shop) == 6_000
 
@@ -354,14 +354,14 @@ def test_clawback_racing_a_withdrawal_never_overdraws(harness: Harness) -> None:
     asked = platform.withdraws(seller, 8_000)
     side_by_side(
         lambda: harness.seller_withdraws(asked),
-        lambda: a_clawback_is_made(harness, shop, 8_000, seller=seller),
+        lambda: book_clawback(harness, shop, 8_000, seller=seller),
     )
     harness.run()
     left = balance(harness.engine, shop, seller).get("available", 0)
     assert (left, owed_by(harness, shop, seller)) in ((2_000, 0), (0, 6_000))
 
 
-def a_clawback_is_made(harness: Harness, shop: str, amount: int, *, seller: str = SELLER) -> None:
+def book_clawback(harness: Harness, shop: str, amount: int, *, seller: str = SELLER) -> None:
     with harness.transactions.begin("make_claims") as work:
         make_clawbacks(
             work,
@@ -380,7 +380,7 @@ def a_clawback_is_made(harness: Harness, shop: str, amount: int, *, seller: str 
         )
 
 
-def test_a_batch_that_waits_in_its_second_round_holds_no_lock_of_its_first(harness: Harness) -> None:
+def test_batch_waiting_for_a_payment_lock_holds_no_earlier_hold_lock(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop, funded=False)
     batch = (refund_requested(shop, order, {SELLER: 1_000}), order_cancelled(shop, order))

@@ -6,14 +6,14 @@ from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
     dispute_state,
     disputed,
-    due,
     held_order,
     hold_that_is,
+    make_due,
+    only_event,
     refunded_of,
     released_now,
     resolved,
     state_of,
-    the,
     types,
 )
 from tests.workflow_support.events import (
@@ -52,17 +52,17 @@ def test_a_dispute_freezes_only_the_sellers_that_it_names(harness: Harness) -> N
     assert [state_of(harness, order, seller) for seller in TWO_SELLERS] == ["released", "frozen"]
 
 
-def test_a_dispute_freezes_what_is_left_when_another_seller_was_released(harness: Harness) -> None:
+def test_dispute_freezes_the_remaining_hold_after_another_sellers_release(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop, splits=TWO_SELLERS)
     disputed(harness, shop, order, seller_ids=["b"])
     released_now(harness, shop, order)
     emitted = harness.send_buyer_requests(dispute_opened(shop, order, dispute_id=fresh("d")))
-    assert the(emitted, "hold.frozen").data["seller_id"] == "b"
+    assert only_event(emitted, "hold.frozen").data["seller_id"] == "b"
     assert [state_of(harness, order, seller) for seller in TWO_SELLERS] == ["released", "frozen"]
 
 
-def test_a_dispute_of_an_unconfirmed_order_freezes_it_too(harness: Harness) -> None:
+def test_dispute_freezes_an_unfunded_order(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop, funded=False)
     disputed(harness, shop, order)
@@ -77,7 +77,7 @@ def test_a_dispute_of_an_unknown_order_is_refused(harness: Harness) -> None:
     assert (emitted.type, emitted.data["reason"]) == ("dispute.rejected", "unknown_order")
 
 
-def test_an_order_of_another_shop_is_unknown(harness: Harness) -> None:
+def test_dispute_of_another_shops_order_is_refused_as_unknown(harness: Harness) -> None:
     order = held_order(harness, harness.a_shop())
     [emitted] = harness.send_buyer_requests(dispute_opened(harness.a_shop(), order, dispute_id=fresh("d")))
     assert emitted.data["reason"] == "unknown_order"
@@ -95,7 +95,7 @@ def test_a_dispute_that_names_an_unknown_seller_freezes_nothing(harness: Harness
 
 
 @pytest.mark.parametrize("state", ["released", "refunded"])
-def test_a_dispute_of_money_that_is_no_longer_held_is_not_refundable(harness: Harness, state: str) -> None:
+def test_dispute_of_a_released_or_refunded_hold_is_refused(harness: Harness, state: str) -> None:
     shop = harness.a_shop()
     order, _ = hold_that_is(harness, shop, state)
     [emitted] = harness.send_buyer_requests(dispute_opened(shop, order, dispute_id=fresh("d")))
@@ -103,7 +103,7 @@ def test_a_dispute_of_money_that_is_no_longer_held_is_not_refundable(harness: Ha
     assert state_of(harness, order) == state
 
 
-def test_a_repeated_dispute_gets_its_first_answer_under_its_first_id(harness: Harness) -> None:
+def test_repeated_dispute_gets_its_first_answer_with_the_same_event_id(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     dispute_id = fresh("d")
@@ -113,7 +113,7 @@ def test_a_repeated_dispute_gets_its_first_answer_under_its_first_id(harness: Ha
         dispute_opened(shop, order, dispute_id=dispute_id, event_id=event_id)
     )
     same_content = harness.send_buyer_requests(dispute_opened(shop, order, dispute_id=dispute_id))
-    assert same_event == same_content[:1] == [the(first, "dispute.accepted")]
+    assert same_event == same_content[:1] == [only_event(first, "dispute.accepted")]
     assert "asked_again_by" in same_content[1].data
 
 
@@ -148,7 +148,7 @@ def test_a_suspended_shops_dispute_stops_the_release(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     emitted = harness.send_buyer_requests(dispute_opened(shop, order, dispute_id=fresh("d"), active=False))
-    assert sorted(one.type for one in emitted) == ["dispute.accepted", "hold.frozen"]
+    assert sorted(event.type for event in emitted) == ["dispute.accepted", "hold.frozen"]
     harness.pass_protection(shop, order["order_id"])
     harness.fire_timers()
     assert state_of(harness, order) == "frozen"
@@ -162,7 +162,7 @@ def test_a_suspended_shops_dispute_waits_for_its_queued_order(harness: Harness) 
     harness.execute("DELETE FROM pending_events WHERE event_id = :id", id=dispute.envelope.id)
 
 
-def test_a_dispute_of_an_order_that_is_not_held_yet_is_tried_again(harness: Harness) -> None:
+def test_dispute_of_an_order_not_yet_held_is_retried(harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data()
     payment.receive_orders(harness.transactions, [order_paid(shop, order)])
@@ -181,7 +181,7 @@ def test_timer_leaves_a_frozen_hold_alone(harness: Harness, when: str) -> None:
     if when == "charged back":
         harness.send_bank_events(bank_credited(credit_data(order)))
     if when != "early":
-        due(harness, shop, order)
+        make_due(harness, shop, order)
     assert harness.fire_timers("release_hold") == []
     assert state_of(harness, order) == "frozen"
     assert [row for row in harness.delayed if row.command == "release_hold"] == []
@@ -191,7 +191,7 @@ def test_a_credit_leaves_a_frozen_hold_frozen(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop, funded=False)
     disputed(harness, shop, order)
-    due(harness, shop, order)
+    make_due(harness, shop, order)
     assert types(harness.send_bank_events(bank_credited(credit_data(order)))) == ["order.funded"]
     assert state_of(harness, order) == "frozen"
 
@@ -201,13 +201,13 @@ def test_a_hold_with_two_disputes_stays_frozen_until_both_have_ended(harness: Ha
     order = held_order(harness, shop)
     first = disputed(harness, shop, order)
     second = disputed(harness, shop, order)
-    due(harness, shop, order)
+    make_due(harness, shop, order)
     assert types(resolved(harness, shop, first)) == ["dispute.accepted"]
     assert state_of(harness, order) == "frozen"
     assert types(resolved(harness, shop, second)) == ["dispute.accepted", "hold.released", "hold.unfrozen"]
 
 
-def test_a_whole_quarrel_in_one_batch_is_handled_in_its_order(harness: Harness) -> None:
+def test_dispute_refund_and_resolution_in_one_batch_are_handled_in_order(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     dispute_id = fresh("d")
@@ -224,7 +224,7 @@ def test_a_whole_quarrel_in_one_batch_is_handled_in_its_order(harness: Harness) 
     assert refunded_of(harness, order) == 3_000
 
 
-def test_a_bad_dispute_never_harms_its_neighbours(harness: Harness) -> None:
+def test_invalid_dispute_does_not_affect_the_others_in_its_batch(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     emitted = harness.send_buyer_requests(
@@ -235,7 +235,7 @@ def test_a_bad_dispute_never_harms_its_neighbours(harness: Harness) -> None:
     assert types(emitted) == ["dispute.accepted", "dispute.rejected", "dispute.rejected", "hold.frozen"]
 
 
-def test_data_that_breaks_the_schema_is_refused_by_name(harness: Harness) -> None:
+def test_schema_violation_is_rejected_with_the_dispute_id(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     [emitted] = harness.send_buyer_requests(dispute_opened(shop, order, dispute_id="d-odd", reason=""))

@@ -1,4 +1,4 @@
-"""A refund names its commission: the seller gets the price of what was kept, less its commission."""
+"""A refund can name its commission: the seller gets the kept items' price, less their commission."""
 
 import itertools
 import random
@@ -68,9 +68,9 @@ def sequences(facts, *, by_card):
     asked = [part[0] if isinstance(part, tuple) else part for kind, part in facts if kind == "request"]
     lines = [("refund", minor) for minor in asked if by_card]
     return [
-        one
-        for one in itertools.permutations([*facts, *lines, RELEASE])
-        if WON not in one or one.index(BACK) < one.index(WON)
+        sequence
+        for sequence in itertools.permutations([*facts, *lines, RELEASE])
+        if WON not in sequence or sequence.index(BACK) < sequence.index(WON)
     ]
 
 
@@ -79,9 +79,13 @@ def statement(shop, seller_id):
     ever = {"start": datetime(2000, 1, 1, tzinfo=UTC), "end": datetime(2200, 1, 1, tzinfo=UTC)}
     with shop.harness.engine.connect() as connection:
         page = read_statement_page(connection, shop.id, seller_id, shop.currency, **ever, after=None, size=50)
-    lines = [one for one, _ in page.lines]
-    assert [one.figures.net for one in lines] == [one.amount_minor for one in lines]
-    return sum(one.amount_minor for one in lines), sum(one.figures.fees for one in lines)
+    lines = [provider_line for provider_line, _ in page.lines]
+    assert [provider_line.figures.net for provider_line in lines] == [
+        provider_line.amount_minor for provider_line in lines
+    ]
+    return sum(provider_line.amount_minor for provider_line in lines), sum(
+        provider_line.figures.fees for provider_line in lines
+    )
 
 
 @pytest.mark.timeout(900)
@@ -94,7 +98,7 @@ def test_seller_and_shop_end_with_the_same_money_in_any_order(harness, by_card, 
     runs = []
     for story, (_, facts, *_) in STORIES.items():
         found = sequences(facts, by_card=by_card)
-        runs += [(story, one) for one in chance.sample(found, min(most, len(found)))]
+        runs += [(story, sequence) for sequence in chance.sample(found, min(most, len(found)))]
     orders = sell(shop, *(STORIES[story][0] for story, _ in runs))
     play(shop, [(order, facts) for order, (_, facts) in zip(orders, runs, strict=True)])
 
@@ -111,35 +115,36 @@ def test_seller_and_shop_end_with_the_same_money_in_any_order(harness, by_card, 
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("released_at", range(4))
-def test_a_cancelled_refund_takes_its_fee_with_it(harness, released_at):
+def test_cancelling_a_refund_also_cancels_its_named_fee(harness, released_at):
     """The provider pays a rebate of 27.00, and nothing or half of the postage."""
     shop = new_shop(harness, by_card=True, deposit=100_00)
     unpaid, half_paid = orders = sell(shop, PARCEL, PARCEL)
 
     def request_postage():
         harness.send_buyer_requests(
-            *(refund(shop, one, POSTAGE, refund_id=one["order_id"]) for one in orders)
+            *(refund(shop, order, POSTAGE, refund_id=order["order_id"]) for order in orders)
         )
         move(shop, [("refund", unpaid, 27_00), ("refund", half_paid, 31_00)])
 
     steps = [
-        lambda: harness.send_buyer_requests(*(refund(shop, one, 27_00) for one in orders)),
+        lambda: harness.send_buyer_requests(*(refund(shop, order, 27_00) for order in orders)),
         request_postage,
         lambda: [
-            shop.command(CancelRefund(shop=shop.id, refund=one["order_id"], why="unpaid")) for one in orders
+            shop.command(CancelRefund(shop=shop.id, refund=order["order_id"], why="unpaid"))
+            for order in orders
         ],
     ]
     steps.insert(released_at, lambda: shop.release(*orders))
     for step in steps:
         step()
     # 81.00 of 108.00 with 18.00, and 77.00 of 104.00 with 14.00.
-    assert [shop.has(one["order_id"]) for one in orders] == [81_00 - 13_50, 77_00 - 10_37]
+    assert [shop.has(order["order_id"]) for order in orders] == [81_00 - 13_50, 77_00 - 10_37]
     assert shop.surplus() == 0
     assert_all_agree(shop)
 
 
 @pytest.mark.parametrize("by_card", [False, True])
-def test_a_resolution_names_its_fee(harness, by_card):
+def test_resolution_returns_the_fee_that_it_names(harness, by_card):
     shop = new_shop(harness, by_card=by_card)
     [order] = sell(shop, PARCEL)
     harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1"))
@@ -150,7 +155,7 @@ def test_a_resolution_names_its_fee(harness, by_card):
     assert_all_agree(shop)
 
 
-def test_a_card_resolution_beyond_the_sellers_rest_is_audited_with_its_fee(harness):
+def test_card_resolution_with_a_fee_beyond_the_remaining_hold_passes_the_audit(harness):
     shop = new_shop(harness, by_card=True)
     orders = sell(shop, PAIR, PAIR)
     for order, refunded in zip(orders, (30_00, 100_00), strict=True):
@@ -181,7 +186,7 @@ def test_the_shop_returns_a_fee_only_from_its_payable_balance(harness, line_firs
     assert_all_agree(shop)
 
 
-def test_a_refund_without_a_fee_cannot_spend_the_commission_that_its_chargeback_takes_again(harness):
+def test_refund_is_refused_if_its_chargeback_needs_the_same_commission(harness):
     """A pays 20 % and B nothing. The refund costs the shop 6.00 more, and the remaining chargeback 0.67."""
     shop = new_shop(harness, by_card=True)
     order = shop.order_data(splits={"a": 100_00, "b": 100_00})
@@ -195,7 +200,7 @@ def test_a_refund_without_a_fee_cannot_spend_the_commission_that_its_chargeback_
     assert payable(shop) == 6_00
     answers = harness.send_buyer_requests(refund_requested(shop.id, order, {"a": 80_00}))
     assert shop.surplus() == 0
-    assert [one.data.get("reason") for one in answers] == ["insufficient_funds"]
+    assert [answer.data.get("reason") for answer in answers] == ["insufficient_funds"]
     shop.deposit(67)
     harness.send_buyer_requests(refund_requested(shop.id, order, {"a": 80_00}))
     assert shop.has("a") == 13_34
@@ -205,7 +210,7 @@ def test_a_refund_without_a_fee_cannot_spend_the_commission_that_its_chargeback_
     assert_all_agree(shop)
 
 
-def test_a_seller_who_has_withdrawn_need_not_pay_for_the_postage(harness):
+def test_postage_refund_from_the_fee_does_not_debit_the_seller(harness):
     shop = new_shop(harness, by_card=False)
     [order] = sell(shop, PARCEL)
     seller = order["order_id"]
@@ -237,7 +242,7 @@ def test_a_won_chargeback_pays_the_sellers_debt_with_the_corrected_amount(harnes
         )
     )
     move(shop, [("chargeback_reversal", order, 50_00)])
-    debits = [(one["amount"], one.get("fee_returned")) for one in emitted(shop, "seller.debited")]
+    debits = [(event["amount"], event.get("fee_returned")) for event in emitted(shop, "seller.debited")]
     assert debits == [(41_67, 8_33), (3_33, 4_67), (15_00, None)]
     [back] = emitted(shop, "seller.debit_reversed")
     assert (back["amount"], back["fee_restored"], back["debt_paid"]) == (45_00, 5_00, 10_00)
@@ -246,7 +251,7 @@ def test_a_won_chargeback_pays_the_sellers_debt_with_the_corrected_amount(harnes
     assert_all_agree(shop)
 
 
-def test_a_capture_without_the_postage_leaves_the_seller_the_goods(harness):
+def test_capture_without_the_postage_pays_the_seller_for_the_goods(harness):
     shop = new_shop(harness, by_card=True)
     order = shop.order_data(108_00)
     order["splits"][0]["fee"] = 18_00
@@ -273,7 +278,9 @@ def test_the_audit_notices_a_changed_fee(harness):
             for change in changes:
                 connection.execute(text(f"UPDATE {change} WHERE seller_id = :id"), {"id": order["order_id"]})
             return {
-                one.check.name for one in run_audit(connection) if not one.ok and "named" in one.check.name
+                finding.check.name
+                for finding in run_audit(connection)
+                if not finding.ok and "named" in finding.check.name
             }
 
     assert noticed() == set()
@@ -284,7 +291,7 @@ def test_the_audit_notices_a_changed_fee(harness):
     }
 
 
-def test_a_fee_waits_for_the_upgrade_and_keeps_its_ids(harness):
+def test_named_fee_is_refused_until_finalized_without_consuming_the_id(harness):
     shop = new_shop(harness, by_card=False)
     [order] = sell(shop, (*PARCEL, DEAR))
     harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1"))
@@ -297,7 +304,7 @@ def test_a_fee_waits_for_the_upgrade_and_keeps_its_ids(harness):
         return harness.send_buyer_requests(*events)
 
     with unfinalized(harness.engine, "0138"):
-        refusals = {(one.type, one.data["reason"], one.data["detail"]) for one in ask()}
+        refusals = {(answer.type, answer.data["reason"], answer.data["detail"]) for answer in ask()}
     why = "invalid_data", "refunds: `fee` is not supported until Holdfast's upgrade is finalized"
     assert refusals == {("refund.rejected", *why), ("dispute.rejected", *why)}
     ask()
@@ -306,7 +313,7 @@ def test_a_fee_waits_for_the_upgrade_and_keeps_its_ids(harness):
     assert_all_agree(shop)
 
 
-def test_operators_name_the_fee_for_a_shop_that_is_gone(harness):
+def test_operators_can_name_the_fee_for_a_closed_shop(harness):
     shop = new_shop(harness, by_card=False)
     [order] = sell(shop, (*PARCEL, DEAR))
     id_ = order["order_id"]
@@ -323,7 +330,7 @@ def test_operators_name_the_fee_for_a_shop_that_is_gone(harness):
     assert shop.has(id_) == 90_00
 
 
-def test_an_imported_refund_with_its_fee_is_the_shops_request(harness):
+def test_imported_refund_with_a_fee_matches_the_shops_repeated_request(harness):
     shop = new_shop(harness, by_card=False)
     [order] = sell(shop, PARCEL)
     id_ = order["order_id"]
@@ -345,6 +352,6 @@ def test_an_imported_refund_with_its_fee_is_the_shops_request(harness):
     with harness.transactions.begin("import") as work:
         assert adopt_refund(work, lost)
     answers = harness.send_buyer_requests(refund(shop, order, POSTAGE, refund_id="r-1"))
-    assert "refund.rejected" not in {one.type for one in answers}
+    assert "refund.rejected" not in {answer.type for answer in answers}
     shop.release(order)
     assert shop.has(id_) == 90_00

@@ -54,8 +54,8 @@ def shop(harness):
 
 def cancels(harness, shop, order):
     [answer] = {
-        (one.type, one.data.get("reason"))
-        for one in harness.send_buyer_requests(order_cancelled(shop, order))
+        (event.type, event.data.get("reason"))
+        for event in harness.send_buyer_requests(order_cancelled(shop, order))
     }
     return answer[1] or answer[0]
 
@@ -88,7 +88,7 @@ def outcome(harness, shop, order):
 
 
 @pytest.mark.parametrize("parts", [[10_000], [3_000, 7_000]], ids=["at once", "in parts"])
-def test_the_shop_cancels_a_recalled_order_and_a_later_credit_stays_in_suspense(harness, shop, parts):
+def test_credit_after_cancelling_a_recalled_order_does_not_fund_it(harness, shop, parts):
     order = held_order(harness, shop)
     disputed(harness, shop, order)
     for part in parts:
@@ -125,7 +125,7 @@ def test_only_a_refund_that_was_paid_is_the_shops_loss(harness, shop, retried, l
 
 @pytest.mark.parametrize("bank", [ScriptedBank(submit=[REJECTED])], ids=["rejecting"])
 @pytest.mark.parametrize("steps", list(permutations(["release", "recall", "retry"])), ids="-".join)
-def test_a_cancelled_order_waits_for_nothing_although_its_refund_was_retried(harness, shop, steps):
+def test_cancellation_clears_a_recalled_order_even_after_a_refund_retry(harness, shop, steps):
     refund = refunds(harness, shop, order := held_order(harness, shop))
     for step in steps:
         if step == "release":
@@ -141,7 +141,7 @@ def test_a_cancelled_order_waits_for_nothing_although_its_refund_was_retried(har
 
 
 @pytest.mark.parametrize("bank", [ScriptedBank(submit=[PENDING], find=[SETTLED])])
-def test_a_refund_at_the_bank_is_awaited_and_one_that_comes_back_later_ends_too(harness, shop):
+def test_cancellation_waits_for_a_pending_refund_and_covers_its_later_return(harness, shop):
     refunds(harness, shop, order := held_order(harness, shop))
     charged_back(harness, order)
     assert cancels(harness, shop, order) == "already_resolved"
@@ -154,7 +154,7 @@ def test_a_refund_at_the_bank_is_awaited_and_one_that_comes_back_later_ends_too(
     assert outcome(harness, shop, order) == ("cancelled", None, 0, 0)
 
 
-def test_only_operators_cancel_the_rest_of_a_partly_released_order(harness, shop):
+def test_only_operators_can_cancel_a_partly_released_order(harness, shop):
     order = held_order(harness, shop, splits={SELLER: 6_000, "fast": 4_000})
     disputed(harness, shop, order, seller_ids=[SELLER])
     released_now(harness, shop, order)
@@ -171,14 +171,14 @@ def test_only_operators_cancel_the_rest_of_a_partly_released_order(harness, shop
         assert find_remaining(connection, shop) == []
 
 
-def test_an_order_with_nothing_left_to_end_is_not_cancelled(harness, shop):
+def test_fully_released_order_cannot_be_cancelled(harness, shop):
     released_now(harness, shop, order := held_order(harness, shop))
     charged_back(harness, order)
     with pytest.raises(CommandFailed, match="is released"):
         operators_cancel(harness, shop, order)
 
 
-def test_an_order_whose_match_was_undone_is_cancelled_once_its_credit_is_returned(harness, shop):
+def test_unmatched_order_can_be_cancelled_once_its_credit_is_returned(harness, shop):
     entry = {
         "bank": "sim",
         "line": entry_of(harness, order := held_order(harness, shop)),
@@ -193,7 +193,7 @@ def test_an_order_whose_match_was_undone_is_cancelled_once_its_credit_is_returne
 
 
 @pytest.mark.parametrize("how", ["capture_reversal", "settlement", "chargeback"])
-def test_a_card_order_is_cancelled_unless_a_chargeback_has_ended_it(harness, how):
+def test_reversed_card_order_can_be_cancelled_unless_it_was_charged_back(harness, how):
     cards = CardShop(harness)
     entry = cards.settle(line("payment", order := cards.order()))
     if how == "settlement":
@@ -205,7 +205,7 @@ def test_a_card_order_is_cancelled_unless_a_chargeback_has_ended_it(harness, how
     assert (answer, *outcome(harness, cards.id, order)) == (*expected, None, 0, 0)
 
 
-def test_a_recalled_order_waits_while_older_workers_may_run(harness, shop):
+def test_recalled_order_cannot_be_cancelled_until_the_upgrade_is_finalized(harness, shop):
     charged_back(harness, order := held_order(harness, shop))
     with unfinalized(harness.engine, "0090"):
         assert cancels(harness, shop, order) == "invalid_data"

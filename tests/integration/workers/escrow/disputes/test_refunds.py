@@ -6,14 +6,14 @@ from msgspec import structs
 from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
     disputed,
-    due,
     held_order,
     hold_that_is,
+    make_due,
+    only_event,
     refund_state,
     refunded_of,
     released_now,
     state_of,
-    the,
     types,
 )
 from tests.workflow_support.books import balance
@@ -42,8 +42,8 @@ def test_a_full_refund_empties_the_hold(harness: Harness, state: str) -> None:
     )
     assert types(emitted) == ["hold.refunded", "refund.accepted", "refund.settled"]
     assert (
-        the(emitted, "hold.refunded").data["amount"],
-        the(emitted, "hold.refunded").data["refund_id"],
+        only_event(emitted, "hold.refunded").data["amount"],
+        only_event(emitted, "hold.refunded").data["refund_id"],
     ) == (
         10_000,
         refund_id,
@@ -53,7 +53,7 @@ def test_a_full_refund_empties_the_hold(harness: Harness, state: str) -> None:
 
 
 @pytest.mark.parametrize("state", ["held", "frozen"])
-def test_a_partial_refund_leaves_the_hold_as_it_is_with_the_rest(harness: Harness, state: str) -> None:
+def test_partial_refund_reduces_the_hold_and_keeps_its_state(harness: Harness, state: str) -> None:
     shop = harness.a_shop()
     order, _ = hold_that_is(harness, shop, state)
     harness.send_buyer_requests(refund_requested(shop, order, {SELLER: 3_000}))
@@ -62,14 +62,14 @@ def test_a_partial_refund_leaves_the_hold_as_it_is_with_the_rest(harness: Harnes
     assert balance(harness.engine, shop, SELLER)["held"] == 7_000
 
 
-def test_what_was_not_refunded_is_released_at_its_time(harness: Harness) -> None:
+def test_unrefunded_remainder_is_released_when_due(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     harness.send_buyer_requests(refund_requested(shop, order, {SELLER: 3_000}))
-    assert the(released_now(harness, shop, order), "hold.released").data["amount"] == 7_000
+    assert only_event(released_now(harness, shop, order), "hold.released").data["amount"] == 7_000
 
 
-def test_several_refunds_add_up_to_the_whole_and_no_further(harness: Harness) -> None:
+def test_several_refunds_cannot_exceed_the_hold_together(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     for amount in (3_333, 3_333):
@@ -92,9 +92,7 @@ def test_a_refund_of_more_than_is_held_is_refused(harness: Harness, state: str) 
 
 @pytest.mark.parametrize("amount", [1, 10_000, 10_001])
 @pytest.mark.parametrize("state", ["released", "refunded"])
-def test_a_refund_of_money_that_is_no_longer_held_is_not_refundable(
-    harness: Harness, state: str, amount: int
-) -> None:
+def test_refund_of_a_released_or_refunded_hold_is_refused(harness: Harness, state: str, amount: int) -> None:
     shop = harness.a_shop()
     order, _ = hold_that_is(harness, shop, state)
     before = balance(harness.engine, shop, SELLER)
@@ -129,7 +127,7 @@ def test_a_refund_of_an_unknown_order_is_refused(harness: Harness) -> None:
     assert (emitted.type, emitted.data["reason"]) == ("refund.rejected", "unknown_order")
 
 
-def test_a_suspended_shop_refunds_nothing(harness: Harness) -> None:
+def test_suspended_shops_refund_is_rejected(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     [emitted] = harness.send_buyer_requests(refund_requested(shop, order, {SELLER: 1}, active=False))
@@ -137,7 +135,7 @@ def test_a_suspended_shop_refunds_nothing(harness: Harness) -> None:
     assert refunded_of(harness, order) == 0
 
 
-def test_a_refund_of_an_order_that_is_not_held_yet_is_tried_again(harness: Harness) -> None:
+def test_refund_of_an_order_not_yet_held_is_retried(harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data()
     payment.receive_orders(harness.transactions, [order_paid(shop, order)])
@@ -162,7 +160,7 @@ def test_a_repeated_refund_gets_its_first_answer_and_moves_nothing(harness: Harn
     same_content = harness.send_buyer_requests(
         refund_requested(shop, order, {SELLER: 4_000}, refund_id=refund_id)
     )
-    assert same_event == same_content[:1] == [the(first, "refund.accepted")]
+    assert same_event == same_content[:1] == [only_event(first, "refund.accepted")]
     assert refunded_of(harness, order) == 4_000
 
 
@@ -190,7 +188,7 @@ def test_a_known_refund_id_with_other_content_is_a_conflict(harness: Harness) ->
     assert refunded_of(harness, order) == 1
 
 
-def test_refunds_of_one_order_in_one_batch_see_each_other(harness: Harness) -> None:
+def test_refunds_in_one_batch_cannot_exceed_the_hold_together(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     emitted = harness.send_buyer_requests(
@@ -201,7 +199,7 @@ def test_refunds_of_one_order_in_one_batch_see_each_other(harness: Harness) -> N
     assert refunded_of(harness, order) == 8_000
 
 
-def test_a_refund_and_a_dispute_of_one_id_are_two_things(harness: Harness) -> None:
+def test_refund_may_have_the_same_id_as_a_dispute(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     dispute_id = disputed(harness, shop, order)
@@ -211,7 +209,7 @@ def test_a_refund_and_a_dispute_of_one_id_are_two_things(harness: Harness) -> No
 
 @pytest.mark.parametrize("funding", ["confirmed", "announced"])
 def test_a_refund_of_an_unconfirmed_order_waits_for_the_credit(harness: Harness, funding: str) -> None:
-    """Money that never came can't be sent back, whatever the shop's word is worth for releases."""
+    """Money that has not arrived cannot be refunded, even if the shop's funding policy is `announced`."""
     shop = harness.a_shop(funding=funding)
     order = held_order(harness, shop, funded=False)
     refund_id = fresh("r")
@@ -229,11 +227,11 @@ def test_a_refund_of_an_unconfirmed_order_waits_for_the_credit(harness: Harness,
 @pytest.mark.parametrize("when", ["early", "due", "unfunded"])
 @pytest.mark.parametrize("state", ["released", "refunded"])
 def test_timer_leaves_a_closed_hold_alone(harness: Harness, state: str, when: str) -> None:
-    """A released hold's alarm is late or a second one: it was not released before its time."""
+    """A timer for a released hold is late or a duplicate, because no hold is released early."""
     shop = harness.a_shop(funding="announced")
     order, _ = hold_that_is(harness, shop, state, funded=when != "unfunded")
     if when != "early" and state == "refunded":
-        due(harness, shop, order)
+        make_due(harness, shop, order)
     before = balance(harness.engine, shop, SELLER)
     [hold] = harness.execute("SELECT hold_id FROM holds WHERE order_id = :order", order=order["order_id"])
     harness.release(hold.hold_id)
@@ -243,7 +241,7 @@ def test_timer_leaves_a_closed_hold_alone(harness: Harness, state: str, when: st
 
 
 @pytest.mark.parametrize("state", ["held", "frozen", "released", "refunded"])
-def test_holding_again_changes_nothing_in_any_state(harness: Harness, state: str) -> None:
+def test_repeated_hold_command_changes_nothing_in_any_state(harness: Harness, state: str) -> None:
     shop = harness.a_shop()
     order, _ = hold_that_is(harness, shop, state)
     before = balance(harness.engine, shop, SELLER)
@@ -255,8 +253,8 @@ def test_holding_again_changes_nothing_in_any_state(harness: Harness, state: str
 
 
 @pytest.mark.parametrize("state", ["held", "frozen", "released", "refunded"])
-def test_suspending_the_shop_leaves_what_it_has_asked_for(harness: Harness, state: str) -> None:
-    """Its sellers and buyers keep what they were promised: a hold goes on, a decided one stays."""
+def test_suspending_a_shop_does_not_affect_its_existing_holds(harness: Harness, state: str) -> None:
+    """Its sellers and buyers keep what they were promised: an open hold is still released."""
     shop = harness.a_shop()
     order, _ = hold_that_is(harness, shop, state)
     harness.execute("UPDATE shops SET state = 'suspended' WHERE shop_id = :shop", shop=shop)
@@ -268,7 +266,7 @@ def test_suspending_the_shop_leaves_what_it_has_asked_for(harness: Harness, stat
         assert state_of(harness, order) == state
 
 
-def test_a_new_refund_of_an_unknown_order_waits_for_a_replay_and_a_replayed_one_does_not(harness):
+def test_unknown_orders_refund_waits_for_the_replay_unless_itself_replayed(harness):
     shop = harness.a_shop()
     event = refund_requested(shop, order_data(), {SELLER: 10_000})
     harness.execute(

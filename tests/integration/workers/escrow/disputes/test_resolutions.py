@@ -1,4 +1,4 @@
-"""Resolutions of disputes: whose money it is, and what becomes of the holds that were frozen."""
+"""How a dispute's resolution divides the money, and what happens to the frozen holds."""
 
 import pytest
 
@@ -6,15 +6,15 @@ from tests.integration.workers.escrow.disputes.dispute_support import (
     SELLER,
     dispute_state,
     disputed,
-    due,
     held_order,
     hold_that_is,
+    make_due,
+    only_event,
     refund_state,
     refunded_of,
     released_now,
     resolved,
     state_of,
-    the,
     types,
 )
 from tests.workflow_support.books import balance
@@ -30,22 +30,22 @@ from tests.workflow_support.harness import DAY_SECONDS, Harness
 TWO_SELLERS = {"a": 6_000, "b": 4_000}
 
 
-def test_a_dispute_won_by_the_seller_before_its_time_releases_at_its_time(harness: Harness) -> None:
+def test_dispute_won_by_the_seller_early_is_released_when_due(harness: Harness) -> None:
     shop = harness.a_shop(protection_days=3)
     order = held_order(harness, shop)
     dispute_id = disputed(harness, shop, order)
     harness.fire_timers()
     emitted = resolved(harness, shop, dispute_id)
     assert types(emitted) == ["dispute.accepted", "hold.unfrozen"]
-    assert the(emitted, "hold.unfrozen").data["amount"] == 10_000
-    [alarm] = [row for row in harness.delayed if row.command == "release_hold"]
-    assert 3 * DAY_SECONDS * 1000 - 60_000 < alarm.delay_ms <= 3 * DAY_SECONDS * 1000
+    assert only_event(emitted, "hold.unfrozen").data["amount"] == 10_000
+    [timer] = [row for row in harness.delayed if row.command == "release_hold"]
+    assert 3 * DAY_SECONDS * 1000 - 60_000 < timer.delay_ms <= 3 * DAY_SECONDS * 1000
     assert harness.fire_timers("release_hold") == []
     assert state_of(harness, order) == "held"
     assert types(released_now(harness, shop, order)) == ["hold.released"]
 
 
-def test_a_dispute_won_by_the_seller_after_its_time_releases_now(harness: Harness) -> None:
+def test_dispute_won_by_the_seller_after_the_due_time_releases_immediately(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     dispute_id = disputed(harness, shop, order)
@@ -58,11 +58,11 @@ def test_a_dispute_won_by_the_seller_after_its_time_releases_now(harness: Harnes
     assert balance(harness.engine, shop, SELLER)["available"] == 10_000
 
 
-def test_a_freed_hold_still_waits_for_the_credit(harness: Harness) -> None:
+def test_unfrozen_hold_still_waits_for_the_credit(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop, funded=False)
     dispute_id = disputed(harness, shop, order)
-    due(harness, shop, order)
+    make_due(harness, shop, order)
     assert types(resolved(harness, shop, dispute_id)) == ["dispute.accepted", "hold.unfrozen"]
     assert state_of(harness, order) == "held"
     assert types(harness.send_bank_events(bank_credited(credit_data(order)))) == [
@@ -71,20 +71,20 @@ def test_a_freed_hold_still_waits_for_the_credit(harness: Harness) -> None:
     ]
 
 
-def test_a_dispute_won_by_the_buyer_gives_all_of_it_back(harness: Harness) -> None:
+def test_dispute_won_by_the_buyer_is_refunded_in_full(harness: Harness) -> None:
     shop = harness.a_shop(fee_bps=500)
     order = held_order(harness, shop)
     dispute_id = disputed(harness, shop, order)
     emitted = resolved(harness, shop, dispute_id, {SELLER: 10_000})
     assert types(emitted) == ["dispute.accepted", "hold.refunded", "refund.settled"]
-    assert the(emitted, "hold.refunded").data["dispute_id"] == dispute_id
+    assert only_event(emitted, "hold.refunded").data["dispute_id"] == dispute_id
     assert state_of(harness, order) == "refunded"
     assert refund_state(harness, dispute_id) == "settled"
-    # The buyer got it from where it had come to: no fee, nothing left, and nothing for the seller.
+    # The whole payment went back to the buyer: no fee, and nothing for the seller.
     assert balance(harness.engine, shop, SELLER) == {"received": -10_000, "bank_cash": 10_000}
 
 
-def test_a_dispute_decided_in_parts_gives_back_a_part_and_releases_the_rest(harness: Harness) -> None:
+def test_split_resolution_refunds_a_part_and_releases_the_remainder(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     dispute_id = disputed(harness, shop, order)
@@ -97,13 +97,15 @@ def test_a_dispute_decided_in_parts_gives_back_a_part_and_releases_the_rest(harn
         "hold.unfrozen",
         "refund.settled",
     ]
-    assert the(emitted, "hold.refunded").data["amount"] == 3_000
+    assert only_event(emitted, "hold.refunded").data["amount"] == 3_000
     assert (
-        the(emitted, "hold.released").data["amount"] == the(emitted, "hold.unfrozen").data["amount"] == 7_000
+        only_event(emitted, "hold.released").data["amount"]
+        == only_event(emitted, "hold.unfrozen").data["amount"]
+        == 7_000
     )
 
 
-def test_a_resolution_decides_each_seller_for_itself(harness: Harness) -> None:
+def test_resolution_decides_each_sellers_hold_separately(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop, splits=TWO_SELLERS)
     dispute_id = disputed(harness, shop, order)
@@ -135,7 +137,7 @@ def test_a_refused_resolution_leaves_its_dispute_open(
     assert types(resolved(harness, shop, dispute_id)) == ["dispute.accepted", "hold.unfrozen"]
 
 
-def test_a_resolution_reaches_only_the_sellers_of_its_dispute(harness: Harness) -> None:
+def test_resolution_cannot_refund_a_seller_outside_its_dispute(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop, splits=TWO_SELLERS)
     dispute_id = disputed(harness, shop, order, seller_ids=["b"])
@@ -170,8 +172,8 @@ def test_a_resolution_of_an_unknown_dispute_is_refused(harness: Harness) -> None
     assert refunded_of(harness, order) == 0
 
 
-def test_a_resolution_that_came_before_its_dispute_can_be_sent_again(harness: Harness) -> None:
-    """No order among messages is promised, so an early resolution must not spoil the dispute's id."""
+def test_resolution_that_arrived_before_its_dispute_can_be_resent(harness: Harness) -> None:
+    """Message order is not guaranteed, so an early resolution must not use up the dispute's id."""
     shop = harness.a_shop()
     order = held_order(harness, shop)
     dispute_id = fresh("d")
@@ -185,7 +187,7 @@ def test_a_repeated_resolution_gets_its_first_answer_and_moves_nothing(harness: 
     order = held_order(harness, shop)
     dispute_id = disputed(harness, shop, order)
     event = dispute_resolved(shop, dispute_id, {SELLER: 4_000})
-    first = the(harness.send_buyer_requests(event), "dispute.accepted")
+    first = only_event(harness.send_buyer_requests(event), "dispute.accepted")
     assert harness.send_buyer_requests(event) == [first]
     assert resolved(harness, shop, dispute_id, {SELLER: 4_000})[:1] == [first]
     assert refunded_of(harness, order) == 4_000
@@ -211,8 +213,8 @@ def test_a_dispute_that_was_refused_cannot_be_resolved(harness: Harness) -> None
     assert (emitted.type, emitted.data["reason"]) == ("dispute.rejected", "already_resolved")
 
 
-def test_a_suspended_shop_resolves_nothing_until_it_is_active_again(harness: Harness) -> None:
-    """Whoever may have its keys must not be able to send money, to the buyer or to the seller."""
+def test_suspended_shops_resolution_is_rejected_until_it_is_active_again(harness: Harness) -> None:
+    """Its keys may be stolen, so they must not move money to the buyer or to the seller."""
     shop = harness.a_shop()
     order = held_order(harness, shop)
     dispute_id = disputed(harness, shop, order)
@@ -224,7 +226,7 @@ def test_a_suspended_shop_resolves_nothing_until_it_is_active_again(harness: Har
     assert "dispute.accepted" in types(resolved(harness, shop, dispute_id))
 
 
-def test_two_disputes_share_what_is_held(harness: Harness) -> None:
+def test_resolutions_of_two_disputes_cannot_exceed_the_hold_together(harness: Harness) -> None:
     shop = harness.a_shop()
     order = held_order(harness, shop)
     first = disputed(harness, shop, order)
@@ -241,7 +243,7 @@ def test_two_disputes_share_what_is_held(harness: Harness) -> None:
     ("refunds", "answer"),
     [({}, "dispute.accepted"), ({SELLER: 1}, "dispute.rejected"), ({SELLER: 10_000}, "dispute.rejected")],
 )
-def test_a_dispute_about_a_hold_that_was_refunded_meanwhile_has_nothing_left_to_give(
+def test_resolution_cannot_refund_a_hold_that_is_already_refunded(
     harness: Harness, refunds: dict[str, int], answer: str
 ) -> None:
     shop = harness.a_shop()

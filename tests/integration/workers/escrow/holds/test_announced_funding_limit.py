@@ -20,7 +20,7 @@ from workers.escrow.clawbacks.commands import AddClawback
 from workers.escrow.holds.exposure_store import count_released_without_credit, find_exposed
 from workers.relay.reconciler import sweep
 
-BOUND = 1_000
+EXPOSURE_LIMIT = 1_000
 
 
 @pytest.fixture
@@ -29,13 +29,13 @@ def shop(harness: Harness) -> str:
     harness.execute(
         "INSERT INTO exposure_bounds (shop_id, currency, bound_minor) VALUES (:shop, 'CNY', :bound)",
         shop=shop,
-        bound=BOUND,
+        bound=EXPOSURE_LIMIT,
     )
     return shop
 
 
 def due_orders(harness: Harness, shop: str, *amounts: int) -> list[dict[str, Any]]:
-    """Book an order for each amount, whose times have come one after the other."""
+    """Book a due order for each amount, with due times in that order."""
     orders = [order_data(splits={f"s-{number}": amount}) for number, amount in enumerate(amounts)]
     for number, order in enumerate(orders):
         harness.send_orders(order_paid(shop, order))
@@ -58,38 +58,38 @@ def exposed(harness: Harness, shop: str) -> int:
         return find_exposed(connection, [shop]).get((shop, "CNY"), 0)
 
 
-def look_again(harness: Harness) -> None:
+def run_overdue_scan(harness: Harness) -> None:
     sweep(harness.transactions, grace_seconds=15, queue_depth=lambda _queue: 0)
     harness.run()
 
 
-def test_first_that_does_not_fit_blocks_the_others_until_there_is_headroom(
+def test_first_hold_over_the_limit_blocks_later_ones_until_headroom_returns(
     harness: Harness, shop: str
 ) -> None:
     first, second, _third = due_orders(harness, shop, 600, 500, 100)
     harness.fire_timers("release_hold")
     assert released(harness, shop) == [600]
     assert exposed(harness, shop) == 600
-    look_again(harness)
+    run_overdue_scan(harness)
     assert released(harness, shop) == [600], "nothing has freed any room"
-    # Its own credit lets a hold go whatever the bound; that of a released one makes room for others.
+    # A hold's own credit releases it despite the limit; a released hold's credit frees headroom.
     harness.send_bank_events(bank_credited(credit_data(second)))
     assert released(harness, shop) == [600, 500]
     assert exposed(harness, shop) == 600
-    look_again(harness)
+    run_overdue_scan(harness)
     assert released(harness, shop) == [600, 500, 100]
     assert exposed(harness, shop) == 700
     harness.send_bank_events(bank_credited(credit_data(first)))
     assert exposed(harness, shop) == 100
 
 
-def test_a_currency_without_a_limit_has_0_for_a_shop_with_any_limit(harness: Harness, shop: str) -> None:
+def test_currency_without_a_limit_gets_zero_if_another_currency_has_one(harness: Harness, shop: str) -> None:
     paid, unpaid = (order_data(splits={"s-1": amount}, currency="USD") for amount in (5, 9_000_000))
     for order in (paid, unpaid):
         harness.send_orders(order_paid(shop, order))
         harness.pass_protection(shop, order["order_id"])
     harness.fire_timers("release_hold")
-    look_again(harness)
+    run_overdue_scan(harness)
     assert released(harness, shop) == []
     harness.send_bank_events(bank_credited(credit_data(paid)))
     assert released(harness, shop) == [5]
@@ -97,7 +97,7 @@ def test_a_currency_without_a_limit_has_0_for_a_shop_with_any_limit(harness: Har
         "INSERT INTO exposure_bounds (shop_id, currency, bound_minor) VALUES (:shop, 'USD', 9000000)",
         shop=shop,
     )
-    look_again(harness)
+    run_overdue_scan(harness)
     assert released(harness, shop) == [5, 9_000_000]
 
 
@@ -114,7 +114,7 @@ def test_recovered_clawback_frees_headroom(harness: Harness, shop: str) -> None:
     assert released(harness, shop) == [900, 800]
 
 
-def test_releases_beside_each_other_keep_to_the_bound_together(harness: Harness, shop: str) -> None:
+def test_concurrent_releases_cannot_exceed_the_limit_together(harness: Harness, shop: str) -> None:
     due_orders(harness, shop, 600, 600, 600)
     holds = [row.hold_id for row in harness.execute("SELECT hold_id FROM holds WHERE shop_id = :s", s=shop)]
     side_by_side(*[lambda id_=hold_id: harness.release(id_) for hold_id in holds])
@@ -136,12 +136,12 @@ def test_a_clawback_ends_the_alert_on_a_release_without_a_credit(harness, shop):
     assert count() == before - 1
 
 
-def test_waiting_for_a_credit_is_no_release_lag(harness, shop):
-    order = order_data(splits={"s-0": BOUND + 1})
+def test_time_waiting_for_a_credit_is_not_counted_as_release_lag(harness, shop):
+    order = order_data(splits={"s-0": EXPOSURE_LIMIT + 1})
     harness.send_orders(order_paid(shop, order))
     harness.pass_protection(shop, order["order_id"], but_for="-2 days")
     harness.fire_timers("release_hold")
     before = REGISTRY.get_sample_value("holdfast_release_lag_seconds_sum")
     harness.send_bank_events(bank_credited(credit_data(order)))
-    assert released(harness, shop) == [BOUND + 1]
+    assert released(harness, shop) == [EXPOSURE_LIMIT + 1]
     assert REGISTRY.get_sample_value("holdfast_release_lag_seconds_sum") - before < 86_400

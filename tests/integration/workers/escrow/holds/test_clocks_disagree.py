@@ -1,4 +1,4 @@
-"""The database's clock steps: no hold is released early, nothing waits longer than it must."""
+"""When the database's clock jumps, no hold is released early and nothing waits longer than necessary."""
 
 import re
 from collections.abc import Iterator
@@ -31,29 +31,29 @@ HOUR = 3_600
 
 
 @pytest.fixture(scope="module")
-def hands(database_url: str) -> Iterator[SteppedClock]:
-    with stepped_clock(database_url) as hands:
-        yield hands
+def installed_clock(database_url: str) -> Iterator[SteppedClock]:
+    with stepped_clock(database_url) as installed_clock:
+        yield installed_clock
 
 
 @pytest.fixture(scope="module")
-def engine(database_url: str, hands: SteppedClock) -> Iterator[Engine]:
-    """Opened after the clock was put in."""
-    assert hands
+def engine(database_url: str, installed_clock: SteppedClock) -> Iterator[Engine]:
+    """Connect after the stepped clock is installed."""
+    assert installed_clock
     with database_engine(database_url) as engine:
         yield engine
 
 
 @pytest.fixture
-def clock(hands: SteppedClock) -> SteppedClock:
-    """At the present time, until a test steps it; it stands still, so that one statement sees one moment."""
-    hands.set(datetime.now(UTC))
-    return hands
+def clock(installed_clock: SteppedClock) -> SteppedClock:
+    """Set to the present and frozen until a test steps it, so that one statement sees one time."""
+    installed_clock.set(datetime.now(UTC))
+    return installed_clock
 
 
 @pytest.fixture
 def harness(engine: Engine, clock: SteppedClock) -> Iterator[Harness]:
-    """With the bound that workers have."""
+    """Use the workers' tolerance for clock offsets."""
     assert clock
     harness = Harness(engine, clock_max_offset_seconds=30)
     yield harness
@@ -86,55 +86,53 @@ def move_earlier(harness: Harness, hold_id: Any, by: str) -> None:
     )
 
 
-def ring(harness: Harness, hold_id: Any) -> str:
+def fire_release_timer(harness: Harness, hold_id: Any) -> str:
     handlers.release_hold(harness.transactions, [ReleaseHold(hold_ids=(hold_id,))])
     return str(harness.value("SELECT state FROM holds WHERE hold_id = :id", id=hold_id))
 
 
-def test_no_hold_is_released_early_by_a_database_whose_clock_is_an_hour_ahead(
+def test_hold_is_not_released_early_when_the_database_clock_is_ahead(
     harness: Harness, clock: SteppedClock
 ) -> None:
     hold_id = a_hold_that_is_due_in_half_an_hour(harness)
     before = HOLDS_AWAITING_CLOCK._value.get()
     clock.step(HOUR)
-    assert ring(harness, hold_id) == "held"
-    [alarm] = harness.delayed
-    assert (alarm.command, alarm.delay_ms) == ("release_hold", 60_000), "it rings again"
+    assert fire_release_timer(harness, hold_id) == "held"
+    [timer] = harness.delayed
+    assert (timer.command, timer.delay_ms) == ("release_hold", 60_000), "it rings again"
     assert HOLDS_AWAITING_CLOCK._value.get() == before + 1
     # The test's clock stands still while this machine's goes on.
     assert harness.clock.problem is not None
     assert re.fullmatch(r"this machine's clock is 3[56]\d\d s behind the database's", harness.clock.problem)
 
 
-def test_a_hold_is_released_at_its_moment_once_the_clock_is_right_again(
-    harness: Harness, clock: SteppedClock
-) -> None:
+def test_hold_is_released_on_time_once_the_clock_is_corrected(harness: Harness, clock: SteppedClock) -> None:
     hold_id = a_hold_that_is_due_in_half_an_hour(harness)
     clock.step(HOUR)
-    ring(harness, hold_id)
+    fire_release_timer(harness, hold_id)
     clock.step(-HOUR)
     harness.delayed.clear()
-    assert ring(harness, hold_id) == "held"
-    [alarm] = harness.delayed
-    assert timedelta(minutes=29) < timedelta(milliseconds=alarm.delay_ms) <= timedelta(minutes=30)
+    assert fire_release_timer(harness, hold_id) == "held"
+    [timer] = harness.delayed
+    assert timedelta(minutes=29) < timedelta(milliseconds=timer.delay_ms) <= timedelta(minutes=30)
     move_earlier(harness, hold_id, "30 minutes")
-    assert ring(harness, hold_id) == "released"
+    assert fire_release_timer(harness, hold_id) == "released"
 
 
-def test_a_hold_that_is_due_by_both_clocks_is_released_though_they_disagree(
+def test_hold_due_by_both_clocks_is_released_although_they_disagree(
     harness: Harness, clock: SteppedClock
 ) -> None:
     hold_id = a_hold_that_is_due_in_half_an_hour(harness)
     move_earlier(harness, hold_id, "1 hour")
     clock.step(HOUR)
-    assert ring(harness, hold_id) == "released"
+    assert fire_release_timer(harness, hold_id) == "released"
 
 
-def test_a_withdrawal_that_cools_off_is_not_let_go_by_a_database_whose_clock_is_ahead(
+def test_cooling_off_does_not_end_early_when_the_database_clock_is_ahead(
     harness: Harness, clock: SteppedClock
 ) -> None:
-    """Two days ahead, whoever has just taken over a seller's account would be paid at once."""
-    # A change at the very moment of the enrolment would be none.
+    """With the clock two days ahead, a thief who has just taken over an account would be paid at once."""
+    # A password change at the very moment of the enrolment would start no cooling-off.
     clock.run()
     platform = harness.platform(harness.a_shop())
     seller, emitted = a_cooling_withdrawal(harness, platform)
@@ -156,12 +154,12 @@ def test_a_withdrawal_that_cools_off_is_not_let_go_by_a_database_whose_clock_is_
     assert withdrawal_answers(harness.emitted)[-2:] == [ACCEPTED, ACCEPTED]
 
 
-def test_overdue_scan_finds_a_hold_whose_timer_was_recorded_by_a_fast_clock(
+def test_overdue_scan_finds_a_hold_whose_timer_a_fast_clock_set(
     harness: Harness, clock: SteppedClock
 ) -> None:
     hold_id = a_hold_that_is_due_in_half_an_hour(harness)
     clock.step(HOUR)
-    ring(harness, hold_id)
+    fire_release_timer(harness, hold_id)
     with harness.engine.begin() as connection:
         overdue = find_overdue_holds(connection, grace_seconds=15, limit=10)
     assert hold_id not in overdue, "its alarm will ring again"
@@ -171,17 +169,17 @@ def test_overdue_scan_finds_a_hold_whose_timer_was_recorded_by_a_fast_clock(
         assert hold_id in find_overdue_holds(connection, grace_seconds=15, limit=10)
 
 
-def test_an_outbox_row_whose_next_try_was_set_by_a_clock_that_was_ahead_is_tried_at_once(
+def test_outbox_retry_scheduled_by_a_fast_clock_is_brought_forward(
     harness: Harness, clock: SteppedClock
 ) -> None:
-    """They were not tried for 58 minutes, and the gauge of the oldest said -3476 s."""
+    """Otherwise the rows would wait for an hour, and the gauge of the oldest row's age would be negative."""
     harness.execute("DELETE FROM outbox")
     clock.step(HOUR)
     a_hold_that_is_due_in_half_an_hour(harness)
     clock.step(-HOUR)
     with harness.engine.begin() as connection:
         gauges = {family.name: family.samples for family in read_gauges(connection)}
-    assert [one.value for one in gauges["holdfast_outbox_oldest_seconds"]] == [0.0]
+    assert [sample.value for sample in gauges["holdfast_outbox_oldest_seconds"]] == [0.0]
     waiting = harness.value("SELECT count(*) FROM outbox WHERE published_at IS NULL")
     with harness.engine.begin() as connection:
         assert bring_near(connection, longest_seconds=MAX_BACK_OFF_SECONDS, limit=1_000) == waiting > 0
@@ -192,7 +190,9 @@ def test_an_outbox_row_whose_next_try_was_set_by_a_clock_that_was_ahead_is_tried
     assert len(leased) == waiting
 
 
-def test_a_row_that_waits_its_longest_back_off_is_left_to_wait(harness: Harness, clock: SteppedClock) -> None:
+def test_outbox_row_at_the_longest_back_off_is_not_brought_forward(
+    harness: Harness, clock: SteppedClock
+) -> None:
     assert clock
     a_hold_that_is_due_in_half_an_hour(harness)
     harness.execute(

@@ -75,7 +75,7 @@ CASES = [
 ]
 
 
-def test_a_query_reads_the_commission_and_rounds_it_up(engine):
+def test_sql_reads_the_same_commission_and_rounds_it_up(engine):
     with engine.connect() as connection:
         for commission, refunded, excess in CASES:
             hold = asdict(commission) | {"refunded_minor": refunded}
@@ -86,6 +86,6 @@ def test_a_query_reads_the_commission_and_rounds_it_up(engine):
             assert ceiling == commission.on(commission.amount_minor - refunded) + excess, hold
 
 
-def test_the_cases_use_every_field():
+def test_sample_cases_vary_every_commission_field():
     for name in Commission.__struct_fields__:
         assert len({getattr(commission, name) for commission, _, _ in CASES}) > 1, name

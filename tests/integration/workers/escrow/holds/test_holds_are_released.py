@@ -48,8 +48,8 @@ def sets_one_timer_for_the_end(harness: Harness, shop: str) -> Iterator[None]:
 def test_timer_is_set_for_the_end_of_the_period(harness: Harness, days: int) -> None:
     shop = harness.a_shop()
     order = a_held_order(harness, shop, protection_days=days)
-    [alarm] = [row for row in harness.delayed if row.command == "release_hold"]
-    assert (alarm.queue, alarm.delay_ms) == ("escrow.release", days * DAY_SECONDS * 1000)
+    [timer] = [row for row in harness.delayed if row.command == "release_hold"]
+    assert (timer.queue, timer.delay_ms) == ("escrow.release", days * DAY_SECONDS * 1000)
     [hold] = harness.execute(
         "SELECT held_at, release_at FROM holds WHERE order_id = :order", order=order["order_id"]
     )
@@ -79,10 +79,10 @@ def test_duplicate_timer_changes_nothing(harness: Harness) -> None:
     shop = harness.a_shop()
     order = a_held_order(harness, shop)
     harness.pass_protection(shop, order["order_id"])
-    alarms = [row for row in harness.delayed if row.command == "release_hold"]
+    timers = [row for row in harness.delayed if row.command == "release_hold"]
     harness.fire_timers("release_hold")
     emitted = len(harness.emitted)
-    harness.handle(*alarms, *alarms)
+    harness.handle(*timers, *timers)
     assert len(harness.emitted) == emitted
     assert balance(harness.engine, shop, "s-1")["available"] == 10_000
 
@@ -121,7 +121,7 @@ def test_the_database_itself_refuses_to_shorten_a_period(harness: Harness, chang
         harness.execute(f"UPDATE holds SET {change} WHERE order_id = :order", order=order["order_id"])
 
 
-def test_an_unconfirmed_hold_waits_past_its_time_and_goes_with_the_credit(harness: Harness) -> None:
+def test_due_unfunded_hold_is_released_when_the_credit_arrives(harness: Harness) -> None:
     shop = harness.a_shop(funding="confirmed")
     order = a_held_order(harness, shop, funded=False)
     harness.pass_protection(shop, order["order_id"])
@@ -140,7 +140,7 @@ def test_announced_funding_needs_no_bank_credit(harness: Harness) -> None:
 
 
 @pytest.mark.parametrize(("agreed", "emitted"), [("announced", ["hold.released"]), ("confirmed", [])])
-def test_a_hold_keeps_the_funding_policy_that_was_agreed_when_it_was_held(
+def test_hold_keeps_the_funding_policy_in_force_when_it_was_created(
     harness: Harness, agreed: str, emitted: list[str]
 ) -> None:
     shop = harness.a_shop(funding=agreed)
@@ -151,7 +151,7 @@ def test_a_hold_keeps_the_funding_policy_that_was_agreed_when_it_was_held(
     assert [event.type for event in harness.fire_timers("release_hold")] == emitted
 
 
-def test_a_hold_of_a_release_before_goes_by_its_shops_terms(harness: Harness) -> None:
+def test_hold_from_an_older_version_uses_its_shops_funding_policy(harness: Harness) -> None:
     shop = harness.a_shop(funding="announced")
     order = a_held_order(harness, shop, funded=False)
     harness.execute("UPDATE holds SET funding = NULL WHERE order_id = :order", order=order["order_id"])
@@ -160,8 +160,8 @@ def test_a_hold_of_a_release_before_goes_by_its_shops_terms(harness: Harness) ->
 
 
 @pytest.mark.system
-def test_a_credit_just_before_the_end_calls_the_hold_a_second_time(harness: Harness) -> None:
-    """The alarm that rings while the credit commits may not see it yet."""
+def test_credit_just_before_the_due_time_sets_a_second_timer(harness: Harness) -> None:
+    """A timer that fires while the credit commits may not see the credit."""
     shop = harness.a_shop()
     order = a_held_order(harness, shop, funded=False)
     harness.pass_protection(shop, order["order_id"], but_for="30 seconds")
@@ -170,35 +170,35 @@ def test_a_credit_just_before_the_end_calls_the_hold_a_second_time(harness: Harn
         harness.send_bank_events(bank_credited(credit_data(order)))
 
 
-def test_holding_the_same_payment_twice_is_one_hold(harness: Harness) -> None:
+def test_repeated_hold_command_creates_no_second_hold(harness: Harness) -> None:
     shop = harness.a_shop()
     a_held_order(harness, shop)
     [row] = harness.execute("SELECT payment_id FROM payments WHERE shop_id = :shop", shop=shop)
-    alarms = len(harness.delayed)
+    timers = len(harness.delayed)
     with harness.transactions.begin() as work:
         work.command("escrow.hold", HoldFunds(payment_ids=(row.payment_id,)))
     harness.run()
-    assert len(harness.delayed) == alarms
+    assert len(harness.delayed) == timers
     assert balance(harness.engine, shop, "s-1") == {"held": 10_000, "received": -10_000}
 
 
-def test_one_timer_message_carries_all_holds_of_a_batch_with_one_period(harness: Harness) -> None:
+def test_batch_sets_one_timer_per_protection_period(harness: Harness) -> None:
     shop = harness.a_shop()
     harness.send_orders(*[order_paid(shop, order_data(protection_days=days)) for days in [3, 5, 3, 5, 3]])
-    alarms = [row for row in harness.delayed if row.command == "release_hold"]
-    assert sorted(row.delay_ms // (DAY_SECONDS * 1000) for row in alarms) == [3, 5]
+    timers = [row for row in harness.delayed if row.command == "release_hold"]
+    assert sorted(row.delay_ms // (DAY_SECONDS * 1000) for row in timers) == [3, 5]
 
 
-def test_release_beside_release_releases_once(harness: Harness) -> None:
+def test_concurrent_timers_release_each_hold_once(harness: Harness) -> None:
     shop = harness.a_shop()
     orders = [a_held_order(harness, shop) for _ in range(5)]
     for order in orders:
         harness.pass_protection(shop, order["order_id"])
-    alarms = [row for row in harness.delayed if row.command == "release_hold"]
+    timers = [row for row in harness.delayed if row.command == "release_hold"]
     met_at_a_lock(
         harness.engine,
         "SELECT 1 FROM holds WHERE shop_id = :shop FOR UPDATE",
-        *[lambda: harness.handle(*alarms) for _ in range(4)],
+        *[lambda: harness.handle(*timers) for _ in range(4)],
         shop=shop,
     )
     released = [emitted for emitted in harness.emitted if emitted.type == "hold.released"]
@@ -206,7 +206,7 @@ def test_release_beside_release_releases_once(harness: Harness) -> None:
     assert balance(harness.engine, shop, "s-1") == {"available": 50_000, "received": -50_000}
 
 
-def test_releases_of_the_same_sellers_in_other_orders_do_not_deadlock(harness: Harness) -> None:
+def test_concurrent_releases_with_sellers_in_opposite_order_do_not_deadlock(harness: Harness) -> None:
     shop = harness.a_shop()
     sellers = [f"s-{n}" for n in range(6)]
     orders = [
@@ -215,21 +215,21 @@ def test_releases_of_the_same_sellers_in_other_orders_do_not_deadlock(harness: H
     ]
     for order in orders:
         harness.pass_protection(shop, order["order_id"])
-    alarms = [row for row in harness.delayed if row.command == "release_hold"]
-    side_by_side(*[lambda row=row: harness.handle(row) for row in alarms])
+    timers = [row for row in harness.delayed if row.command == "release_hold"]
+    side_by_side(*[lambda row=row: harness.handle(row) for row in timers])
     assert balance(harness.engine, shop, "s-0")["available"] == 800
 
 
 def test_bank_credit_racing_the_timer_releases_exactly_once(harness: Harness) -> None:
-    """Whichever is first: the alarm sees the credit, or the credit calls again."""
+    """Either the timer sees the credit, or the credit requests the release again."""
     for _ in range(5):
         shop = harness.a_shop()
         order = a_held_order(harness, shop, funded=False)
         harness.pass_protection(shop, order["order_id"])
-        alarms = [row for row in harness.delayed if row.command == "release_hold"]
+        timers = [row for row in harness.delayed if row.command == "release_hold"]
         harness.delayed.clear()
         side_by_side(
-            lambda alarms=alarms: harness.handle(*alarms),
+            lambda timers=timers: harness.handle(*timers),
             lambda order=order: harness.send_bank_events(bank_credited(credit_data(order))),
         )
         harness.run()
@@ -240,19 +240,19 @@ def test_credit_releases_the_hold_if_the_timer_fires_during_its_commit(harness: 
     shop = harness.a_shop()
     order = a_held_order(harness, shop, funded=False)
     harness.pass_protection(shop, order["order_id"])
-    alarms = [row for row in harness.delayed if row.command == "release_hold"]
+    timers = [row for row in harness.delayed if row.command == "release_hold"]
     [emitted] = met_at_a_lock(
         harness.engine,
-        # The credit has done all but to write what follows and commit.
+        # The credit blocks just before it writes its follow-up commands and commits.
         "LOCK TABLE outbox IN SHARE MODE",
         lambda: harness.send_bank_events(bank_credited(credit_data(order))),
-        meanwhile=lambda: harness.handle(*alarms),
+        meanwhile=lambda: harness.handle(*timers),
     )
     assert [event.type for event in emitted] == ["order.funded", "hold.released"]
     assert balance(harness.engine, shop, "s-1") == {"available": 10_000, "received": -10_000}
 
 
-def test_release_times_come_from_the_database(harness: Harness) -> None:
+def test_release_time_comes_from_the_database_clock(harness: Harness) -> None:
     shop = harness.a_shop()
     order = a_held_order(harness, shop)
     harness.pass_protection(shop, order["order_id"])

@@ -1,4 +1,4 @@
-"""No hold is released while its shop cannot object, nor until its retries have had time to arrive."""
+"""No hold is released while its shop cannot send a dispute, nor until the shop's retries can have arrived."""
 
 from datetime import UTC, datetime, timedelta
 from itertools import count
@@ -77,7 +77,7 @@ class Day:
 
     def gauge(self, name):
         with self.harness.engine.connect() as connection:
-            return next(one for one in read_gauges(connection) if one.name == name).samples[0].value
+            return next(gauge for gauge in read_gauges(connection) if gauge.name == name).samples[0].value
 
 
 @pytest.fixture
@@ -99,7 +99,7 @@ def day(harness, clock):
         ([(10, 12), (12.5, 12.6)], 11, 14),
     ],
 )
-def test_a_hold_waits_as_long_again_as_the_outage_lasted(day, outages, due, released):
+def test_outage_delays_a_release_by_its_own_duration_after_it_ends(day, outages, due, released):
     order = day.order_due(due)
     for outage in outages:
         day.outage(*outage)
@@ -124,14 +124,14 @@ def test_a_hold_that_was_due_before_the_outage_does_not_wait(day):
     assert day.state_at(day.at(12), order) == "released"
 
 
-def test_an_outage_recorded_while_the_clock_was_a_year_ahead_stops_nothing(day):
+def test_outage_recorded_by_a_clock_a_year_ahead_delays_no_release(day):
     order = day.order_due(11)
     day.outage(10, 24 * 365)
     assert day.is_released_at(11, order)
     day.harness.execute("DELETE FROM outages WHERE started_at = :at", at=day.at(10))
 
 
-def test_a_retry_that_is_still_queued_when_the_wait_ends_beats_the_release(day, harness):
+def test_dispute_still_queued_when_the_delay_ends_prevents_the_release(day, harness):
     order = day.order_due(11)
     day.outage(10, 12)
     day.go_to(14)
@@ -143,7 +143,7 @@ def test_a_retry_that_is_still_queued_when_the_wait_ends_beats_the_release(day, 
     assert state_of(harness, order) == "frozen"
 
 
-def test_the_wait_is_reported_as_part_of_the_period_and_is_no_lag(day, harness):
+def test_outage_delay_is_reported_as_protection_period_and_not_as_lag(day, harness):
     order = day.order_due(11)
     day.outage(10, 12)
     day.go_to(13)
@@ -160,7 +160,7 @@ def test_the_wait_is_reported_as_part_of_the_period_and_is_no_lag(day, harness):
     assert REGISTRY.get_sample_value("holdfast_release_lag_seconds_sum") - lag == pytest.approx(360)
 
 
-def test_a_pause_stops_one_shops_releases_until_as_long_after_its_end(day, harness):
+def test_pause_delays_only_its_shops_releases_for_twice_its_duration(day, harness):
     others = day.order_due(11, harness.a_shop())
     order = day.order_due(11)
     later = day.order_due(15)
@@ -169,8 +169,8 @@ def test_a_pause_stops_one_shops_releases_until_as_long_after_its_end(day, harne
     execute(harness, PauseReleases(shop=day.shop, why="its site is down"))
     assert day.is_released_at(11, others)
     harness.send_bank_events(bank_credited(credit_data(unpaid)))
-    assert [day.state_at(day.at(12), one) for one in (order, unpaid)] == ["held", "held"]
-    assert [day.status(one) for one in (order, later)] == [
+    assert [day.state_at(day.at(12), each_order) for each_order in (order, unpaid)] == ["held", "held"]
+    assert [day.status(each_order) for each_order in (order, later)] == [
         (Why.PERIOD, Delay("pause", None)),
         (Why.PERIOD, None),
     ]
@@ -183,7 +183,7 @@ def test_a_pause_stops_one_shops_releases_until_as_long_after_its_end(day, harne
     assert day.is_released_at(15, later)
 
 
-def test_the_overdue_scan_sets_no_timers_for_a_paused_hold_that_fits_its_exposure_limit(day, harness):
+def test_overdue_scan_sets_no_timer_for_a_paused_hold_with_headroom(day, harness):
     order = day.order_due(9, funded=False)
     day.go_to(10)
     hold_id = harness.value(
@@ -196,7 +196,7 @@ def test_the_overdue_scan_sets_no_timers_for_a_paused_hold_that_fits_its_exposur
     execute(harness, ResumeReleases(shop=day.shop, why="it is back"))
 
 
-def test_a_shop_stays_paused_when_the_pause_of_all_ends(day, harness):
+def test_shop_stays_paused_when_the_global_pause_ends(day, harness):
     order = day.order_due(11)
     day.go_to(10)
     for shop in (None, day.shop):
@@ -208,7 +208,7 @@ def test_a_shop_stays_paused_when_the_pause_of_all_ends(day, harness):
     assert day.is_released_at(20, order)
 
 
-def test_a_pause_after_a_restore_spares_the_holds_that_may_have_been_paid_out(day, harness):
+def test_pause_after_a_restore_spares_holds_that_may_be_paid_out(day, harness):
     paid_out = day.order_due(9)
     order = day.order_due(11)
     harness.execute(
@@ -217,10 +217,10 @@ def test_a_pause_after_a_restore_spares_the_holds_that_may_have_been_paid_out(da
     )
     day.go_to(12)
     execute(harness, PauseReleases(shop=day.shop, why="the api is stopped"))
-    assert [day.state_at(day.at(12), one) for one in (paid_out, order)] == ["released", "held"]
+    assert [day.state_at(day.at(12), each_order) for each_order in (paid_out, order)] == ["released", "held"]
 
 
-def test_holds_that_a_lost_resumption_released_are_released_again_and_later_ones_wait(day, harness):
+def test_lost_resumption_releases_its_holds_again_and_later_ones_stay_paused(day, harness):
     overdue = day.order_due(7)
     paid_out = day.order_due(9)
     later = day.order_due(15)

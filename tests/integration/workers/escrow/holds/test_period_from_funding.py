@@ -12,9 +12,9 @@ from tests.integration.workers.escrow.disputes.dispute_support import (
     credited_again,
     disputed,
     held_order,
+    only_event,
     resolved,
     state_of,
-    the,
     types,
 )
 from tests.integration.workers.escrow.lifecycle_support import (
@@ -65,11 +65,11 @@ def credit_and_lose_its_commands(harness, order):
 @pytest.mark.parametrize("days_late", [1, 3, 4, 40])
 def test_the_period_runs_from_the_credit(harness, clock, shop, days_late):
     order = held_order(harness, shop, funded=False)
-    held = the(harness.emitted, "order.held")
+    held = only_event(harness.emitted, "order.held")
     assert release_at(held) == now(harness) + PERIOD
     assert "at the earliest" in timeline(harness, shop, order)[f"due for {SELLER}"]
     assert passes(harness, clock, days_late * DAY) == []
-    scheduled = the(credited_again(harness, order), "hold.scheduled")
+    scheduled = only_event(credited_again(harness, order), "hold.scheduled")
     assert release_at(scheduled) == now(harness) + PERIOD
     assert scheduled.data["event_id"] == str(scheduled.event_id)
     assert_released_after_three_days(harness, clock, shop)
@@ -113,18 +113,18 @@ def test_an_assigned_credit_starts_the_period(harness, clock, shop):
         ),
     )
     harness.run()
-    assert release_at(the(harness.emitted, "hold.scheduled")) == now(harness) + PERIOD
+    assert release_at(only_event(harness.emitted, "hold.scheduled")) == now(harness) + PERIOD
     assert_released_after_three_days(harness, clock, shop)
 
 
 def test_a_new_credit_after_a_recall_starts_the_period_again(harness, clock, shop):
     order = held_order(harness, shop, funded=False)
     clock.step(DAY)
-    first = the(credited_again(harness, order), "hold.scheduled")
+    first = only_event(credited_again(harness, order), "hold.scheduled")
     clock.step(2 * DAY)
     charged_back(harness, order)
     assert passes(harness, clock, 2 * DAY) == []
-    second = the(credited_again(harness, order), "hold.scheduled")
+    second = only_event(credited_again(harness, order), "hold.scheduled")
     assert second.event_id != first.event_id
     assert_released_after_three_days(harness, clock, shop)
     assert noticed_by(harness, "SELECT 1") == set()
@@ -139,7 +139,7 @@ def test_a_new_credit_after_a_recall_starts_the_period_again(harness, clock, sho
     assert {"no_hold_released_early", "events_have_their_rows"} <= noticed_by(harness, early, shop=shop)
 
 
-def test_a_frozen_hold_gets_its_period_too(harness, clock, shop):
+def test_credit_also_starts_the_period_of_a_frozen_hold(harness, clock, shop):
     order = held_order(harness, shop, funded=False)
     dispute_id = disputed(harness, shop, order)
     passes(harness, clock, 4 * DAY)
@@ -157,7 +157,7 @@ def test_a_delivery_before_the_credit_does_not_start_the_period(harness, clock, 
     assert noticed_by(harness, "SELECT 1") == set()
 
 
-def test_the_old_date_allows_no_release_before_the_new_one_is_set(harness, clock, shop):
+def test_stale_due_date_allows_no_release_before_the_period_restarts(harness, clock, shop):
     order = held_order(harness, shop, funded=False)
     passes(harness, clock, 4 * DAY)
     credit_and_lose_its_commands(harness, order)
@@ -176,24 +176,25 @@ def test_the_old_date_allows_no_release_before_the_new_one_is_set(harness, clock
     assert_released_after_three_days(harness, clock, shop)
 
 
-def test_a_writer_can_neither_choose_nor_undo_the_start(harness, clock, shop):
+def test_sql_update_can_neither_change_nor_clear_the_period_start(harness, clock, shop):
     order = held_order(harness, shop, funded=False)
     clock.step(DAY)
-    scheduled = the(credited_again(harness, order), "hold.scheduled")
+    scheduled = only_event(credited_again(harness, order), "hold.scheduled")
     for start in ("NULL", "held_at", "held_at + interval '9 days'"):
         change = f"UPDATE holds SET period_started_at = {start} WHERE shop_id = :shop RETURNING release_at"
         assert harness.execute(change, shop=shop)[0].release_at == release_at(scheduled)
 
 
-def test_a_repeated_command_reports_the_date_once(harness, clock, shop):
+def test_repeated_command_emits_hold_scheduled_once(harness, clock, shop):
     order = held_order(harness, shop, funded=False)
     clock.step(DAY)
-    scheduled = the(credited_again(harness, order), "hold.scheduled")
+    scheduled = only_event(credited_again(harness, order), "hold.scheduled")
     harness.release(scheduled.data["hold_id"])
-    assert the(harness.emitted, "hold.scheduled") == scheduled
+    assert only_event(harness.emitted, "hold.scheduled") == scheduled
 
 
-def test_a_replay_does_not_release_by_the_date_that_a_lost_command_left(harness, clock, shop):
+def test_replay_does_not_release_by_a_stale_due_date(harness, clock, shop):
+    """The command that would have restarted the period was lost."""
     order = held_order(harness, shop, funded=False)
     passes(harness, clock, 4 * DAY)
     credit_and_lose_its_commands(harness, order)
@@ -215,7 +216,7 @@ def test_a_replay_does_not_release_by_the_date_that_a_lost_command_left(harness,
     assert_released_after_three_days(harness, clock, shop)
 
 
-def test_a_card_order_starts_at_once(harness, clock):
+def test_card_orders_period_starts_without_waiting_for_funding(harness, clock):
     cards = CardShop(harness)
     change_terms(harness, cards.id, period_starts="funding")
     clock.step(3_600)
@@ -226,7 +227,7 @@ def test_a_card_order_starts_at_once(harness, clock):
     assert noticed_by(harness, "SELECT 1") == set()
 
 
-def test_holds_keep_the_terms_of_their_day(harness, clock):
+def test_hold_keeps_the_period_start_in_force_when_it_was_created(harness, clock):
     shop = a_shop(harness)
     before = held_order(harness, shop, funded=False)
     clock.step(3_600)
@@ -241,7 +242,7 @@ def test_holds_keep_the_terms_of_their_day(harness, clock):
     assert noticed_by(harness, "SELECT 1") == set()
 
 
-def test_announced_funding_is_refused_in_either_order(harness, shop):
+def test_option_cannot_be_combined_with_announced_funding(harness, shop):
     for command in (
         AddShop(shop=shop, funding="announced"),
         AddShop(shop=a_shop(harness, funding="announced"), period_starts="funding"),
@@ -250,6 +251,6 @@ def test_announced_funding_is_refused_in_either_order(harness, shop):
             execute(harness, command)
 
 
-def test_the_option_waits_for_the_end_of_an_upgrade(harness):
+def test_option_is_refused_until_the_upgrade_is_finalized(harness):
     with unfinalized(harness.engine, "0090"), pytest.raises(CommandFailed, match="migrate --finalize"):
         a_shop(harness, period_starts="funding")

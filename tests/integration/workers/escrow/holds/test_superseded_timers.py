@@ -92,7 +92,7 @@ def story(harness, clock):
     return Story(harness, clock)
 
 
-def test_a_hold_that_is_funded_after_its_order_has_two_timers_and_two_updates(story, harness):
+def test_hold_funded_after_its_order_costs_two_timers_and_two_updates(story, harness):
     harness.execute(f"""
         CREATE SEQUENCE stepped.updates;
         CREATE FUNCTION stepped.count_update() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
@@ -117,13 +117,13 @@ def test_a_superseded_timer_neither_locks_nor_writes(story):
 
 
 @pytest.mark.parametrize("funded", [0, 30, 31, 3 * DAY - 1, 3 * DAY, 40 * DAY])
-def test_a_timer_ends_the_period_whenever_the_order_is_funded(story, funded):
+def test_hold_is_released_one_period_after_funding_at_any_time(story, funded):
     story.fund_at(funded)
     story.assert_released_at(funded + 3 * DAY)
 
 
 @pytest.mark.parametrize("command_is_lost", [False, True])
-def test_a_first_timer_that_overtakes_the_fundings_command_starts_the_period(story, harness, command_is_lost):
+def test_first_timer_starts_the_period_if_the_funding_command_is_late(story, harness, command_is_lost):
     story.go_to(3 * DAY - 1)
     receive_bank_events(harness.transactions, [bank_credited(credit_data(story.order))])
     late, harness.commands = harness.commands, []
@@ -134,7 +134,7 @@ def test_a_first_timer_that_overtakes_the_fundings_command_starts_the_period(sto
 
 
 @pytest.mark.parametrize("again", [2 * DAY, 3.5 * DAY, 5 * DAY])
-def test_a_new_credit_after_a_recall_starts_a_period_that_had_started(story, harness, again):
+def test_new_credit_after_a_recall_restarts_the_period(story, harness, again):
     story.fund_at(DAY)
     charged_back(harness, story.order)
     story.fund_at(again)
@@ -142,7 +142,7 @@ def test_a_new_credit_after_a_recall_starts_a_period_that_had_started(story, har
     story.assert_released_at(again + 3 * DAY)
 
 
-def test_a_timer_is_not_superseded_while_a_new_start_is_due(story, harness):
+def test_timer_restarts_the_period_if_the_new_credits_command_was_lost(story, harness):
     story.fund_at(DAY)
     charged_back(harness, story.order)
     story.go_to(2 * DAY)
@@ -165,7 +165,7 @@ def test_a_disputed_hold_is_released_after_its_period_and_its_resolution(
     assert story.hold("released_at").released_at == story.began + timedelta(days=released_at)
 
 
-def test_a_timer_that_an_outage_makes_early_is_set_again(story, harness):
+def test_timer_is_rescheduled_after_an_outage(story, harness):
     story.fund_at(DAY)
     with harness.engine.begin() as connection:
         record_outage(connection, *(story.began + timedelta(hours=hours) for hours in (70, 95)))
@@ -173,7 +173,7 @@ def test_a_timer_that_an_outage_makes_early_is_set_again(story, harness):
 
 
 @pytest.mark.parametrize(("resumed", "released"), [(73, 96), (90, 110), (100, 124)])
-def test_a_pause_over_either_timer_leaves_one(story, harness, resumed, released):
+def test_pause_spanning_either_timer_still_ends_in_a_timely_release(story, harness, resumed, released):
     story.fund_at(DAY)
     story.go_to(70 * HOUR)
     execute(harness, PauseReleases(shop=story.shop, why="a test"))
@@ -182,7 +182,7 @@ def test_a_pause_over_either_timer_leaves_one(story, harness, resumed, released)
     story.assert_released_at(released * HOUR)
 
 
-def test_a_timer_that_a_replay_delays_is_set_again(story, harness):
+def test_timer_delayed_by_a_replay_is_rescheduled(story, harness):
     story.fund_at(DAY)
     harness.execute(
         "INSERT INTO replays (since, reached_at, asked_by, why) VALUES (:now, :now, 'ada', 'restore')",
@@ -196,7 +196,7 @@ def test_a_timer_that_a_replay_delays_is_set_again(story, harness):
 
 
 @pytest.mark.parametrize(("delivered", "released"), [(1, 4), (31, 34), (None, 63)])
-def test_a_wait_for_delivery_takes_as_many_timers_as_it_needs(harness, clock, delivered, released):
+def test_timers_are_renewed_throughout_a_long_wait_for_delivery(harness, clock, delivered, released):
     story = Story(harness, clock, period_starts="delivery", delivery_days=60)
     story.fund_at(HOUR)
     if delivered:
@@ -205,7 +205,7 @@ def test_a_wait_for_delivery_takes_as_many_timers_as_it_needs(harness, clock, de
     story.assert_released_at(released * DAY)
 
 
-def test_a_period_beyond_the_longest_delay_takes_as_many_timers_as_it_needs(harness, clock, monkeypatch):
+def test_timers_are_renewed_for_a_period_beyond_the_longest_delay(harness, clock, monkeypatch):
     monkeypatch.setattr(harness_module, "DAY_SECONDS", 11 * DAY)
     story = Story(harness, clock)
     story.fund_at(DAY)
@@ -213,7 +213,7 @@ def test_a_period_beyond_the_longest_delay_takes_as_many_timers_as_it_needs(harn
 
 
 @pytest.mark.parametrize(("set_back", "ahead"), [(1, 0), (30, -30), (HOUR, HOUR)])
-def test_a_second_timer_that_is_early_by_the_databases_clock_is_set_again(story, harness, set_back, ahead):
+def test_second_timer_early_by_the_database_clock_is_rescheduled(story, harness, set_back, ahead):
     story.fund_at(DAY)
     story.go_to(3 * DAY)
     story.clock.step(-set_back)

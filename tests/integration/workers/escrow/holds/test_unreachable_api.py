@@ -83,7 +83,7 @@ def test_a_dispute_retried_after_an_api_outage_finds_the_money(story):
     assert story.state_at(1_000) == "frozen"
 
 
-def test_releases_wait_as_long_again_as_the_api_was_down(story):
+def test_releases_are_delayed_by_the_duration_of_the_api_outage(story):
     story.check(-20)
     story.check(*range(-19, 100, 20), problem="status 502")
     story.check(100, 219)
@@ -105,7 +105,7 @@ def test_a_check_made_while_the_clock_was_ahead_releases_nothing(story):
     assert story.state_at(1) == "released"
 
 
-def test_releases_go_on_once_no_relay_has_the_setting(story):
+def test_releases_resume_once_no_relay_checks_the_api(story):
     story.check(-1)
     story.go_to(20)
     end_check_if_abandoned(story.harness.engine)
@@ -115,13 +115,13 @@ def test_releases_go_on_once_no_relay_has_the_setting(story):
     assert story.state_at(30) == "released"
 
 
-def test_a_hold_of_a_period_lost_in_a_restore_waits_for_no_check(story):
+def test_hold_due_in_a_period_lost_in_restore_needs_no_check(story):
     story.check(-60)
     story.lose_data(until_second=1)
     assert story.state_at(600) == "released"
 
 
-def test_a_loss_dated_by_a_clock_that_was_ahead_changes_no_check(story):
+def test_data_loss_dated_in_the_future_does_not_waive_the_check(story):
     story.lose_data(until_second=3_600)
     story.check(-2)
     story.check(-1, problem="status 502")

@@ -11,22 +11,22 @@ from workers.escrow.interruptions.store import record_outage
 WHY = ("--why", "its site is down")
 
 
-def test_a_pause_and_the_wait_after_it_show_in_status_trace_and_doctor(set_up, harness):
+def test_pause_and_its_delay_appear_in_status_trace_and_doctor(set_up, harness):
     shop = harness.a_shop()
     order = held_order(harness, shop)
     trace = ("trace", "--shop", shop, "--order", order["order_id"])
 
-    def doctor():
+    def read_doctor():
         [line] = [line for line in set_up("doctor").out.splitlines() if " releases  " in line]
         return line
 
-    assert "not paused or delayed" in doctor()
+    assert "not paused or delayed" in read_doctor()
     assert set_up("releases", "pause", "--shop", "nobody", *WHY).exit_code == 1
     assert set_up("releases", "pause", "--shop", shop, *WHY, "--json").json["was_paused"] is False
     assert "already" in set_up("releases", "pause", "--shop", shop, *WHY).out
     assert released_now(harness, shop, order) == []
     assert "it waits: releases are paused" in set_up(*trace).out
-    assert f"{shop}: paused since" in doctor()
+    assert f"{shop}: paused since" in read_doctor()
     assert "its site is down" in set_up("releases", "status").out
 
     assert "were not paused" in set_up("releases", "resume", *WHY).out
@@ -36,11 +36,11 @@ def test_a_pause_and_the_wait_after_it_show_in_status_trace_and_doctor(set_up, h
     assert (traced["why"], traced["delayed_by"]) == ("period", "pause")
     [shown] = set_up("releases", "status", "--json").json
     assert traced["delayed_until"] == shown["waits_until"] == resumed["waits_until"]
-    assert f"{shop}: delayed until" in doctor()
+    assert f"{shop}: delayed until" in read_doctor()
     assert [row[1] for row in actions_on(harness, shop)] == ["releases_paused", "releases_resumed"]
 
 
-def test_status_and_doctor_show_the_total_delay_by_a_relay_that_keeps_restarting(set_up, harness):
+def test_status_and_doctor_show_the_total_delay_from_repeated_relay_restarts(set_up, harness):
     with harness.engine.begin() as connection:
         now = read_now(connection)
         for hours in (1, 2, 3):

@@ -49,13 +49,13 @@ def test_the_ids_of_an_order_never_change(harness: Harness) -> None:
     ]
 
 
-def test_the_orders_own_period_wins_over_the_shops(harness: Harness) -> None:
+def test_orders_protection_period_overrides_the_shops(harness: Harness) -> None:
     shop = harness.a_shop(protection_days=3)
     [held] = harness.send_orders(order_paid(shop, order_data(protection_days=7)))
     assert held.data["protection_days"] == 7
 
 
-def test_the_same_message_again_gets_the_first_answer_under_its_first_id(harness: Harness) -> None:
+def test_repeated_message_gets_the_first_answer_with_the_same_event_id(harness: Harness) -> None:
     shop = harness.a_shop()
     event = order_paid(shop)
     first = harness.send_orders(event)
@@ -63,7 +63,7 @@ def test_the_same_message_again_gets_the_first_answer_under_its_first_id(harness
     assert payments_of(harness, shop) == 1
 
 
-def test_the_same_order_in_another_event_gets_the_first_answer_and_one_of_its_own(harness: Harness) -> None:
+def test_order_repeated_in_another_event_gets_the_first_answer_and_a_copy(harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data()
     [first] = harness.send_orders(order_paid(shop, order))
@@ -76,7 +76,7 @@ def test_the_same_order_in_another_event_gets_the_first_answer_and_one_of_its_ow
     assert payments_of(harness, shop) == 1
 
 
-def test_duplicate_sent_before_the_answer_exists_is_answered_too(harness: Harness) -> None:
+def test_duplicate_sent_before_the_answer_exists_gets_a_copy_later(harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data()
     first = order_paid(shop, order)
@@ -88,15 +88,15 @@ def test_duplicate_sent_before_the_answer_exists_is_answered_too(harness: Harnes
     assert copies == [held.data | {"asked_again_by": another.envelope.id, "reply_only": True}]
 
 
-def test_a_repeat_before_the_answer_exists_makes_no_second_one(harness: Harness) -> None:
-    """The escrow worker has not held it yet; the one answer comes when it does."""
+def test_event_repeated_before_its_answer_exists_is_answered_once(harness: Harness) -> None:
+    """The escrow worker has not held the order yet; the only answer is emitted when it does."""
     shop = harness.a_shop()
     event = order_paid(shop)
     assert len(harness.send_orders(event, event)) == 1
     assert payments_of(harness, shop) == 1
 
 
-def test_other_content_under_a_known_event_id_is_refused_and_changes_nothing(harness: Harness) -> None:
+def test_other_content_under_a_known_event_id_is_refused(harness: Harness) -> None:
     shop = harness.a_shop()
     first = order_data()
     event = order_paid(shop, first)
@@ -109,7 +109,7 @@ def test_other_content_under_a_known_event_id_is_refused_and_changes_nothing(har
     assert balance(harness.engine, shop) == before
 
 
-def test_a_corrected_order_under_a_used_event_id_is_asked_for_a_new_id(harness: Harness) -> None:
+def test_corrected_order_needs_a_new_event_id(harness: Harness) -> None:
     shop = harness.a_shop(prefix="FIXED")
     order = order_data(bank_reference="FIXED1")
     [rejected] = harness.send_orders(order_paid(shop, order | {"bank_reference": "WRONG1"}, event_id="e-1"))
@@ -119,7 +119,7 @@ def test_a_corrected_order_under_a_used_event_id_is_asked_for_a_new_id(harness: 
     assert harness.send_orders(order_paid(shop, order))[0].type == "order.held"
 
 
-def test_other_content_under_a_known_order_id_is_refused_and_changes_nothing(harness: Harness) -> None:
+def test_other_content_under_a_known_order_id_is_refused(harness: Harness) -> None:
     shop = harness.a_shop()
     first = order_data()
     held = harness.send_orders(order_paid(shop, first))
@@ -155,8 +155,8 @@ def test_a_conflict_names_the_first_field_that_differs(harness, change):
     assert emitted.data["detail"].endswith(f"already received with different {next(iter(change))}")
 
 
-def test_an_event_id_is_unique_per_scope_of_a_shops_keys(harness: Harness) -> None:
-    """Else whoever has the key for sellers could use up the ids of orders."""
+def test_event_ids_are_unique_per_key_scope(harness: Harness) -> None:
+    """Otherwise the holder of the sellers key could use up the ids of orders."""
     shop = harness.a_shop()
     platform = harness.platform(shop)
     event_id = fresh("e")
@@ -173,7 +173,7 @@ def test_an_event_id_is_unique_per_scope_of_a_shops_keys(harness: Harness) -> No
 
 
 def test_seller_events_from_an_older_release_are_deduplicated(harness: Harness) -> None:
-    """By the source alone: a captured enrolment must not be a new one after an update."""
+    """Older releases stored the source without a scope; a captured enrolment must still be a duplicate."""
     shop = harness.a_shop()
     event = harness.platform(shop).enrols("s-1")
     first = harness.send_seller_requests(event)
@@ -187,7 +187,7 @@ def test_seller_events_from_an_older_release_are_deduplicated(harness: Harness) 
     assert harness.value(attempts, shop=shop) == before
 
 
-def test_duplicates_and_conflicts_within_one_batch_are_told_apart(harness: Harness) -> None:
+def test_duplicates_and_conflicts_within_one_batch_are_distinguished(harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data()
     first = order_paid(shop, order)
@@ -198,7 +198,7 @@ def test_duplicates_and_conflicts_within_one_batch_are_told_apart(harness: Harne
     assert payments_of(harness, shop) == 1
 
 
-def test_the_same_order_id_of_two_shops_is_two_orders(harness: Harness) -> None:
+def test_same_order_id_in_two_shops_means_two_orders(harness: Harness) -> None:
     shops = [harness.a_shop(), harness.a_shop()]
     order = order_data()
     emitted = harness.send_orders(*[order_paid(shop, order) for shop in shops])
@@ -206,7 +206,7 @@ def test_the_same_order_id_of_two_shops_is_two_orders(harness: Harness) -> None:
     assert len({event.event_id for event in emitted}) == 2
 
 
-def test_a_suspended_shop_gets_its_orders_back(harness: Harness) -> None:
+def test_suspended_shops_order_is_rejected(harness: Harness) -> None:
     shop = harness.a_shop(state="suspended")
     event = order_paid(shop)
     [emitted] = harness.send_orders(event)
@@ -214,7 +214,7 @@ def test_a_suspended_shop_gets_its_orders_back(harness: Harness) -> None:
     assert balance(harness.engine, shop) == {}
 
 
-def test_an_order_refused_during_a_suspension_is_held_when_a_new_event_sends_it(harness: Harness) -> None:
+def test_order_refused_during_a_suspension_can_be_resent_in_a_new_event(harness: Harness) -> None:
     shop = harness.a_shop(state="suspended")
     order = order_data()
     refused = harness.send_orders(event := order_paid(shop, order))
@@ -225,7 +225,7 @@ def test_an_order_refused_during_a_suspension_is_held_when_a_new_event_sends_it(
     [held] = harness.send_orders(again := order_paid(shop, order))
     assert (held.type, held.data["event_id"]) == ("order.held", again.envelope.id)
     harness.execute("UPDATE shops SET state = 'suspended' WHERE shop_id = :shop", shop=shop)
-    assert [one.type for one in harness.send_orders(order_paid(shop, order))] == ["order.held"] * 2
+    assert [event.type for event in harness.send_orders(order_paid(shop, order))] == ["order.held"] * 2
 
 
 def test_a_bank_reference_that_another_order_has_is_refused(harness: Harness) -> None:
@@ -240,9 +240,7 @@ def test_a_bank_reference_that_another_order_has_is_refused(harness: Harness) ->
 
 
 @pytest.mark.parametrize("spell", [str, str.lower], ids=["as it was", "in small letters"])
-def test_the_reference_of_an_order_of_the_first_release_is_refused(
-    harness: Harness, spell: Callable[[str], str]
-) -> None:
+def test_reference_of_a_legacy_order_cannot_be_reused(harness: Harness, spell: Callable[[str], str]) -> None:
     """Such an order has no `reference_key`, so no unique index knows its reference."""
     shop = harness.a_shop()
     other_shop = harness.a_shop()
@@ -251,22 +249,22 @@ def test_the_reference_of_an_order_of_the_first_release_is_refused(
     harness.value("UPDATE payments SET reference_key = NULL WHERE shop_id = :shop RETURNING 1", shop=shop)
     repeat = order_data(bank_reference=spell(old["bank_reference"]))
     emitted = harness.send_orders(order_paid(shop, repeat), order_paid(shop))
-    assert [(one.type, one.data.get("reason")) for one in emitted] == [
+    assert [(event.type, event.data.get("reason")) for event in emitted] == [
         ("order.rejected", "invalid_data"),
         ("order.held", None),
     ]
     assert harness.send_orders(order_paid(shop, old))[0] == held
-    assert [one.type for one in harness.send_orders(order_paid(other_shop, repeat))] == ["order.held"]
+    assert [event.type for event in harness.send_orders(order_paid(other_shop, repeat))] == ["order.held"]
 
 
-def test_two_orders_with_one_bank_reference_in_one_batch_leave_one(harness: Harness) -> None:
+def test_only_one_of_two_batched_orders_with_one_reference_is_held(harness: Harness) -> None:
     shop = harness.a_shop()
     reference = fresh("REF")
     emitted = harness.send_orders(*[order_paid(shop, order_data(bank_reference=reference)) for _ in range(2)])
     assert sorted(event.type for event in emitted) == ["order.held", "order.rejected"]
 
 
-def test_data_that_breaks_the_schema_is_refused_with_the_field_and_frees_the_order(harness: Harness) -> None:
+def test_schema_violation_names_the_field_and_the_order_can_be_resent(harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data()
     broken = order_paid(shop, order | {"amount": 1.5})
@@ -278,7 +276,7 @@ def test_data_that_breaks_the_schema_is_refused_with_the_field_and_frees_the_ord
     assert [emitted.type for emitted in harness.send_orders(order_paid(shop, order))] == ["order.held"]
 
 
-def test_a_bad_event_in_a_batch_never_harms_the_others(harness: Harness) -> None:
+def test_invalid_event_does_not_affect_the_others_in_its_batch(harness: Harness) -> None:
     shop = harness.a_shop()
     emitted = harness.send_orders(
         order_paid(shop), order_paid(shop, order_data() | {"currency": "XXX"}), order_paid(shop)
@@ -293,7 +291,7 @@ def test_the_smallest_and_the_largest_amount_are_held(harness: Harness, amount: 
     assert balance(harness.engine, shop, "s-1") == {"held": amount, "received": -amount}
 
 
-def test_one_order_from_eight_workers_at_once_is_one_order(harness: Harness) -> None:
+def test_order_received_by_eight_workers_at_once_is_booked_once(harness: Harness) -> None:
     shop = harness.a_shop()
     event = order_paid(shop)
     side_by_side(*[lambda: harness.send_orders(event) for _ in range(8)])
@@ -302,7 +300,7 @@ def test_one_order_from_eight_workers_at_once_is_one_order(harness: Harness) -> 
     assert balance(harness.engine, shop, "s-1") == {"held": 10_000, "received": -10_000}
 
 
-def test_eight_versions_of_one_order_at_once_leave_one_held_and_seven_refused(harness: Harness) -> None:
+def test_only_one_of_eight_concurrent_versions_of_an_order_is_held(harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data()
     versions = [order_paid(shop, order | {"buyer_id": f"b-{n}"}) for n in range(8)]
@@ -312,7 +310,7 @@ def test_eight_versions_of_one_order_at_once_leave_one_held_and_seven_refused(ha
     assert payments_of(harness, shop) == 1
 
 
-def test_follow_up_messages_are_in_the_outbox_of_the_same_commit(harness: Harness) -> None:
+def test_follow_up_messages_are_written_to_the_outbox_with_the_order(harness: Harness) -> None:
     """A process that dies right after its commit has published nothing; the rows are there for the relay."""
     shop = harness.a_shop()
     order = order_data()

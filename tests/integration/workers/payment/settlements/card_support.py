@@ -18,7 +18,7 @@ def read(shop, find):
 
 
 def emitted(shop, type_):
-    return [one.data for one in shop.harness.emitted if (one.shop, one.type) == (shop.id, type_)]
+    return [event.data for event in shop.harness.emitted if (event.shop, event.type) == (shop.id, type_)]
 
 
 def payable(shop):

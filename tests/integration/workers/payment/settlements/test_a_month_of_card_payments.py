@@ -73,7 +73,9 @@ def test_a_month_reconciles_with_at_most_one_approval_per_settlement(set_up, har
     payout("po_4", 30, *sales(2), ("refund", sold[1], -500, 0), ("refund_failure", sold[1], 500, 0))
 
     assert set_up("reconcile", "--full").exit_code == 0
-    assert [one["state"] for one in set_up("provider", "settlements", "--json").json] == ["booked"] * 4
+    assert [settlement["state"] for settlement in set_up("provider", "settlements", "--json").json] == [
+        "booked"
+    ] * 4
     assert shop.balances() == {
         "bank_cash": -bank.balance,
         "held": 10 * 10_000 - 3_000,

@@ -101,9 +101,9 @@ def named(order, parts):
 def orders_of(facts, chance):
     """Return sequences of the facts and the release. A request after the release may be refused."""
     sequences = [
-        one
-        for one in itertools.permutations([*facts, ("release",)])
-        if ("capture_reversal", 4_000) not in facts or one[-1] == ("release",)
+        sequence
+        for sequence in itertools.permutations([*facts, ("release",)])
+        if ("capture_reversal", 4_000) not in facts or sequence[-1] == ("release",)
     ]
     return chance.sample(sequences, min(10, len(sequences)))
 
@@ -124,7 +124,9 @@ def test_sellers_end_with_the_same_money_in_any_order_of_events(new_shop):
     shop.harness.send_orders(*(order_paid(shop.id, order) for _, order, _ in runs))
     play(shop, runs)
 
-    assert [one.data for one in shop.harness.emitted if one.shop == shop.id and "rejected" in one.type] == []
+    assert [
+        event.data for event in shop.harness.emitted if event.shop == shop.id and "rejected" in event.type
+    ] == []
     found = sellers_of(shop)
     fees = deposit
     for story, order, sequence in runs:
@@ -162,48 +164,49 @@ def cart(shop, *, withdrawn=()):
     return order
 
 
-def both(shop):
+def balances_of_both(shop):
     return of(shop), of(shop, "s-2")
 
 
 def answers(emitted_):
-    return [(one.type, one.data.get("reason")) for one in emitted_ if one.type.startswith("loss.")]
+    return [(event.type, event.data.get("reason")) for event in emitted_ if event.type.startswith("loss.")]
 
 
 ACCEPTED = [("loss.accepted", None)]
 
 
-def test_a_loss_that_is_assigned_first_needs_no_cover_and_can_create_a_debt(shop):
+def test_loss_assigned_before_its_chargeback_needs_no_cover_and_creates_debt(shop):
     order = cart(shop, withdrawn=["s-1"])
     assert answers(shop.assign(order, "dp_1", {"s-1": 6_000})) == ACCEPTED
     shop.settle(line("chargeback", order, -6_000))
-    assert both(shop) == ({"receivable": -5_400}, {"available": 3_600})
+    assert balances_of_both(shop) == ({"receivable": -5_400}, {"available": 3_600})
     shop.withdraw(order, "dp_1")
     shop.settle(line("chargeback_reversal", order, 6_000))
-    assert both(shop) == ({}, {"available": 3_600})
+    assert balances_of_both(shop) == ({}, {"available": 3_600})
     assert payable(shop) == 1_000
 
 
-def test_moving_a_booked_loss_waits_until_the_shop_covers_the_rise_in_debts(shop):
+def test_reassigning_a_booked_loss_waits_until_the_shop_covers_new_debt(shop):
     order = cart(shop, withdrawn=["s-1"])
     shop.settle(line("chargeback", order, -6_000))
     booked = {"receivable": -3_240}, {"available": 1_440}
     assert answers(shop.assign(order, "dp_1", {"s-1": 6_000})) == ACCEPTED
-    assert both(shop) == booked
+    assert balances_of_both(shop) == booked
     assert missing_deposit(shop) == 5_000
     assert audit_findings(shop.harness.engine) == {}
     with shop.harness.engine.connect() as connection:
         seen = [
-            one.what for one in trace_order(connection, shop.id, order["order_id"], outbox=False).timeline()
+            event.what
+            for event in trace_order(connection, shop.id, order["order_id"], outbox=False).timeline()
         ]
     assert {"loss dp_1 assigned to s-1", "loss dp_1 waits for the shop's platform balance"} <= set(seen)
     shop.deposit(4_999)
     scan(shop)
-    assert both(shop) == booked
+    assert balances_of_both(shop) == booked
     assert missing_deposit(shop) == 1
     shop.deposit(1)
     scan(shop)
-    assert both(shop) == ({"receivable": -5_400}, {"available": 3_600})
+    assert balances_of_both(shop) == ({"receivable": -5_400}, {"available": 3_600})
     assert payable(shop) == 0
     assert missing_deposit(shop) == 0
     assert shop.surplus() == 0
@@ -217,48 +220,48 @@ def test_moving_a_booked_loss_waits_until_the_shop_covers_the_rise_in_debts(shop
         ([], ({}, {"available": 3_600})),
     ],
 )
-def test_a_move_that_does_not_raise_the_total_of_debts_needs_no_cover(shop, withdrawn, result):
+def test_reassignment_that_adds_no_debt_needs_no_cover(shop, withdrawn, result):
     order = cart(shop, withdrawn=withdrawn)
     shop.settle(line("chargeback", order, -6_000))
     before = shop.surplus()
     shop.assign(order, "dp_1", {"s-1": 6_000})
-    assert both(shop) == result
+    assert balances_of_both(shop) == result
     assert shop.surplus() >= before
 
 
-def test_a_loss_that_its_seller_cannot_bear_waits_for_the_shop_or_for_its_reversal(shop):
+def test_loss_beyond_its_sellers_share_waits_for_a_deposit_or_reversal(shop):
     order = paid(shop, s_1=6_000, s_2=4_000)
     request(shop, order, 6_000)
     shop.settle(line("refund", order, -6_000), line("chargeback", order, -3_000))
     shop.assign(order, "dp_1", {"s-1": 3_000})
-    assert both(shop) == ({}, {"held": 1_000})
+    assert balances_of_both(shop) == ({}, {"held": 1_000})
     assert missing_deposit(shop) == 3_000
     assert shop.surplus() == 0
     shop.settle(line("chargeback_reversal", order, 3_000))
     scan(shop)
-    assert both(shop) == ({}, {"held": 4_000})
+    assert balances_of_both(shop) == ({}, {"held": 4_000})
     assert missing_deposit(shop) == 0
     assert shop.surplus() == 0
 
 
-def test_a_refund_never_charges_the_shop_more_than_it_covers(shop):
+def test_refund_never_charges_the_shop_beyond_its_platform_balance(shop):
     order = paid(shop, s_1=6_000, s_2=3_000, s_3=1_000)
     shop.assign(order, "dp_1", {"s-1": 6_000, "s-2": 3_000})
     shop.settle(line("chargeback", order, -9_000))
     request(shop, order, 6_000)
-    assert both(shop) == ({}, {})
+    assert balances_of_both(shop) == ({}, {})
     assert of(shop, "s-3") == {"held": 1_000}
     assert missing_deposit(shop) == 2_000
     assert shop.surplus() == 0
     assert audit_findings(shop.harness.engine) == {}
     shop.deposit(2_000)
     scan(shop)
-    assert both(shop) == ({}, {"held": 2_000})
+    assert balances_of_both(shop) == ({}, {"held": 2_000})
     assert of(shop, "s-3") == {"held": 1_000}
     assert payable(shop) == 0
 
 
-def test_repeats_change_nothing_and_a_rejection_does_not_use_up_the_id(shop):
+def test_repeated_assignment_changes_nothing_and_a_rejected_id_is_reusable(shop):
     order = cart(shop)
     transfer = order_data(splits={"s-9": 100}, currency=shop.currency)
     shop.harness.send_orders(order_paid(shop.id, transfer))
@@ -276,10 +279,10 @@ def test_repeats_change_nothing_and_a_rejection_does_not_use_up_the_id(shop):
         assert set(answers(shop.harness.send_buyer_requests(again))) == set(ACCEPTED)
     assert answers(shop.assign(order, "dp_1", {"s-1": 2_000})) == [("loss.rejected", "conflicting_duplicate")]
     assert [set(answers(shop.withdraw(order, "dp_1"))) for _ in range(2)] == [set(ACCEPTED)] * 2
-    assert both(shop) == ({"available": 5_400}, {"available": 1_800})
+    assert balances_of_both(shop) == ({"available": 5_400}, {"available": 1_800})
 
 
-def test_nothing_new_is_booked_while_older_workers_may_run(shop):
+def test_assignments_and_short_payments_are_not_booked_until_finalized(shop):
     order = cart(shop)
     short = shop.order()
     with unfinalized(shop.harness.engine, "0090"):
@@ -291,7 +294,7 @@ def test_nothing_new_is_booked_while_older_workers_may_run(shop):
     assert shop.credited(short) == [10_000]
 
 
-def test_operators_assign_and_withdraw_for_the_shop(shop):
+def test_operators_can_assign_and_withdraw_a_loss_for_the_shop(shop):
     order = cart(shop)
     shop.settle(line("chargeback", order, -4_000))
     of_order = {"shop": shop.id, "order": order["order_id"], "why": "see the dispute"}
@@ -306,19 +309,19 @@ def test_operators_assign_and_withdraw_for_the_shop(shop):
             shop.command(command)
     shop.command(WithdrawLoss(loss="dp_1", **of_order))
     shop.command(AssignLoss(loss="dp_2", parts=["s-2=4000"], **of_order))
-    assert both(shop) == ({"available": 5_400}, {})
+    assert balances_of_both(shop) == ({"available": 5_400}, {})
     assert len(emitted(shop, "loss.accepted")) == 3
     assert audit_findings(shop.harness.engine) == {}
 
 
-def test_a_dispute_that_is_won_after_its_resolution_is_a_task_until_its_refund_is_cancelled(shop):
+def test_dispute_won_after_its_resolution_is_a_task_until_refund_cancellation(shop):
     order = paid(shop)
     dispute_id = fresh("d")
 
     def cases():
         with shop.harness.engine.connect() as connection:
             found = find_cases(connection, TaskKind.WON_DISPUTES, Overdue(60, 60), None).items
-        return [(one["detail"], one["amount"], one["target"]) for one in found if one["shop"] == shop.id]
+        return [(case["detail"], case["amount"], case["target"]) for case in found if case["shop"] == shop.id]
 
     send(shop, "dispute.opened", dispute_id=dispute_id, order_id=order["order_id"], reason="fraud")
     send(shop, "dispute.resolved", dispute_id=dispute_id, refunds=[{"seller_id": "s-1", "amount": 4_000}])
@@ -335,7 +338,7 @@ def test_a_dispute_that_is_won_after_its_resolution_is_a_task_until_its_refund_i
     assert refunds(shop) == [("cancelled", 0)]
 
 
-def test_the_audit_finds_a_loss_that_is_changed_or_not_borne_as_assigned(shop):
+def test_audit_finds_a_loss_record_that_was_tampered_with(shop):
     order = cart(shop)
     shop.assign(order, "dp_1", {"s-1": 3_000})
     shop.settle(line("chargeback", order, -3_000))
@@ -354,11 +357,13 @@ def test_the_audit_finds_a_loss_that_is_changed_or_not_borne_as_assigned(shop):
             assert violations(connection, check), statement
 
 
-def test_an_earlier_loss_does_not_make_an_incremental_audit_read_all_events(shop):
+def test_earlier_loss_does_not_make_an_incremental_audit_read_all_events(shop):
     shop.assign(cart(shop), "dp_1", {"s-1": 3_000})
     catch_up(shop.harness)
     with shop.harness.engine.connect() as connection:
         mark = mark_of_now(connection, reads_again=timedelta())
-        found = {one.check.name: one for one in run_audit(connection, mark=mark)}["effects_come_from_events"]
+        found = {finding.check.name: finding for finding in run_audit(connection, mark=mark)}[
+            "effects_come_from_events"
+        ]
     assert found.ok is True
     assert found.of_new is True

@@ -40,7 +40,9 @@ def withdraw(shop, minor):
 
 
 @pytest.mark.parametrize(("currency", "by_operators"), [("EUR", False), ("USD", True)])
-def test_a_chargeback_that_is_clawed_back_leaves_other_holds_covered(harness, currency, by_operators):
+def test_clawed_back_chargeback_does_not_reduce_the_requirement_for_other_holds(
+    harness, currency, by_operators
+):
     shop = a_shop(harness, currency)
     order = shop.order(splits={"a": 6_000, "b": 4_000})
     shop.settle(line("payment", order))
@@ -57,7 +59,7 @@ def test_a_chargeback_that_is_clawed_back_leaves_other_holds_covered(harness, cu
     assert to_pay_in(shop) == 1_500
 
 
-def test_the_amount_to_pay_in_is_exactly_what_ends_the_shortfall(harness):
+def test_reported_amount_to_pay_in_exactly_ends_the_shortfall(harness):
     shop = a_shop(harness, "GBP")
     other = a_shop(harness, "GBP")
     other.deposit(100_000)
@@ -79,7 +81,7 @@ def test_the_amount_to_pay_in_is_exactly_what_ends_the_shortfall(harness):
     assert to_pay_in(shop) == shop.surplus() == 0
 
 
-def test_a_release_without_a_credit_is_missing_as_far_as_it_exceeds_the_opening_balance(harness):
+def test_release_without_a_credit_is_a_shortfall_beyond_the_opening_balance(harness):
     shop = a_shop(harness, "CHF", opening=2_000, funding="announced")
     order = order_data(splits={"s-1": 10_000}, currency="CHF")
     harness.send_orders(order_paid(shop.id, order))
@@ -90,7 +92,7 @@ def test_a_release_without_a_credit_is_missing_as_far_as_it_exceeds_the_opening_
     assert to_pay_in(shop) == 0
 
 
-def test_a_partial_chargeback_that_came_off_a_hold_is_not_missing(harness):
+def test_partial_chargeback_deducted_from_a_hold_is_no_shortfall(harness):
     shop = a_shop(harness, "SEK")
     sale = shop.order(20_000)
     held = shop.order(10_000)

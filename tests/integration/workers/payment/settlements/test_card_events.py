@@ -42,7 +42,7 @@ def event_of(shop, order, kind, *values):
 
 
 @pytest.mark.release
-def test_only_the_items_seller_bears_a_case_whenever_its_lines_come(new_shop):
+def test_only_the_items_seller_bears_a_loss_whenever_its_lines_arrive(new_shop):
     shop = new_shop(fee_bps=1_000)
     runs = []
     for story, (events, lines, _) in STORIES.items():
@@ -57,7 +57,7 @@ def test_only_the_items_seller_bears_a_case_whenever_its_lines_come(new_shop):
         lines = [line(kind, order, SIGNS[kind] * rest[0]) for order, kind, *rest in now if kind in SIGNS]
         if lines:
             shop.settle(*lines)
-        events = [event_of(shop, *one) for one in now if one[1] not in {*SIGNS, "release"}]
+        events = [event_of(shop, *step) for step in now if step[1] not in {*SIGNS, "release"}]
         shop.harness.send_buyer_requests(*events)
         shop.release(*(order for order, kind, *_ in now if kind == "release"))
         scan(shop)

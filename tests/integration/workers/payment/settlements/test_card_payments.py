@@ -44,7 +44,7 @@ def states(shop):
     return sorted(row.state for row in read(shop, find_settlements))
 
 
-def test_a_new_shop_funds_its_orders_only_as_far_as_it_covers_their_fees(new_shop):
+def test_new_shops_orders_are_funded_only_when_their_fees_are_covered(new_shop):
     shop = new_shop(fee_bps=1_000)
     orders = [shop.order() for _ in range(3)]
     shop.settle(*(line("payment", order, fee=200) for order in orders))
@@ -84,7 +84,7 @@ def test_neither_another_shops_fees_nor_a_sellers_money_covers_a_fee(new_shop):
 
 
 @pytest.mark.parametrize("steps", list(itertools.permutations(["orders", "report", "credit"])), ids="-".join)
-def test_orders_report_and_credit_arrive_in_any_order(shop, steps):
+def test_order_is_funded_whichever_of_order_report_and_credit_arrives_first(shop, steps):
     orders = [shop.order_data() for _ in range(3)]
     settlement_id = fresh("po")
     parts = parts_of(
@@ -106,7 +106,7 @@ def test_orders_report_and_credit_arrive_in_any_order(shop, steps):
     assert shop.balances() == {"bank_cash": -30_400, "held": 30_000, "fees": 400}
 
 
-def test_an_announced_order_is_not_counted_twice_and_can_be_funded_after_its_release(new_shop):
+def test_announced_order_is_funded_after_its_release_without_double_counting(new_shop):
     shop = new_shop(funding="announced")
     orders = [shop.order() for _ in range(3)]
     shop.release(*orders)
@@ -117,7 +117,7 @@ def test_an_announced_order_is_not_counted_twice_and_can_be_funded_after_its_rel
     assert shop.surplus() == 0
 
 
-def test_a_settlement_needs_all_its_lines_their_sum_and_evidence_of_its_credit(shop):
+def test_incomplete_inconsistent_or_unmatched_settlement_is_not_booked(shop):
     order = shop.order()
     lines = [line("payment", order), line("fee", gross=-100)]
     first, _ = parts_of(shop.provider, "incomplete", lines, currency=shop.currency, per_part=1)
@@ -132,7 +132,7 @@ def test_a_settlement_needs_all_its_lines_their_sum_and_evidence_of_its_credit(s
     assert shop.surplus() == 0
 
 
-def test_a_corrected_report_replaces_the_first_until_one_has_counted(shop):
+def test_corrected_report_replaces_an_earlier_one_only_until_booked(shop):
     first = shop.order()
     second = shop.order()
     shop.report(line("payment", first), settlement_id="po_1")
@@ -172,7 +172,7 @@ def test_the_payer_account_identifies_a_credit_unless_two_settlements_fit(new_sh
     assert shop.surplus() == 0
 
 
-def test_a_line_that_fits_no_order_goes_to_suspense_alone(shop, new_shop):
+def test_unmatched_line_goes_to_suspense_without_blocking_the_others(shop, new_shop):
     good = shop.order()
     short = shop.order()
     misnamed = shop.order()
@@ -185,7 +185,7 @@ def test_a_line_that_fits_no_order_goes_to_suspense_alone(shop, new_shop):
     assert shop.credited(good, short, foreign, misnamed) == [10_000, 0, 0, 0]
     with shop.harness.engine.connect() as connection:
         listed = find_suspense(connection, SuspenseFilter(shop_id=shop.id), limit=10)
-    assert sorted(one.amount_minor for one in listed) == [70, 9_900, 9_900, 9_999, 10_000]
+    assert sorted(row.amount_minor for row in listed) == [70, 9_900, 9_900, 9_999, 10_000]
     assert "clearing" not in shop.balances()
     assert shop.surplus() == 0
 
@@ -200,13 +200,13 @@ def test_a_line_that_fits_no_order_goes_to_suspense_alone(shop, new_shop):
         shop.command(ResolveLine(**named, line=paid["line_id"], to_shop=True))
 
 
-def test_a_card_order_needs_its_shops_provider_and_a_reference_of_its_own(shop, new_shop):
+def test_card_order_needs_its_shops_provider_and_a_unique_reference(shop, new_shop):
     first = shop.order()
     shop.order(provider=new_shop().provider)
     shop.order(provider_reference=first["provider_reference"])
     shop.harness.send_orders(order_paid(shop.id, order_data(provider=shop.provider)))
     shop.harness.send_orders(order_paid(shop.id, first | {"provider_reference": "other"}))
-    assert [one["detail"] for one in emitted(shop, "order.rejected")] == [
+    assert [event["detail"] for event in emitted(shop, "order.rejected")] == [
         "provider: the shop has no provider of this name",
         "bank_reference or provider_reference: already used by another order of the shop",
         "provider, provider_reference: give both or neither",
@@ -223,14 +223,14 @@ def test_an_order_can_be_cancelled_only_before_its_provider_has_paid(shop):
     for order in (unpaid, waiting):
         cancelled = an_event(f"/shops/{shop.id}", "order.cancelled", {"order_id": order["order_id"]})
         shop.harness.send_buyer_requests(cancelled)
-    assert [one["order_id"] for one in emitted(shop, "order.closed")] == [unpaid["order_id"]]
+    assert [event["order_id"] for event in emitted(shop, "order.closed")] == [unpaid["order_id"]]
     shop.settle(line("payment", unpaid))
     assert shop.credited(unpaid) == [0]
     assert shop.balances()["suspense"] == 10_000
     assert shop.surplus() == 0
 
 
-def test_a_card_refund_is_settled_by_its_line_and_never_sent_to_the_bank(shop):
+def test_card_refund_is_settled_by_its_line_without_a_bank_transfer(shop):
     order = shop.order(splits={"s-1": 6_000, "s-2": 4_000})
     later = shop.order()
     shop.settle(line("payment", order, fee=200))
@@ -254,7 +254,7 @@ def refund_by_hand(shop, order, amount):
     return SettleRefund(shop=shop.id, refund=refund_id, why="the card is closed")
 
 
-def test_a_refund_that_the_shop_paid_itself_goes_to_the_shop_and_costs_the_seller_once(shop):
+def test_manually_paid_refund_reimburses_the_shop_and_charges_the_seller_once(shop):
     order = shop.order()
     other = shop.order()
     shop.settle(line("payment", order))
@@ -278,7 +278,7 @@ def test_a_refund_that_the_shop_paid_itself_goes_to_the_shop_and_costs_the_selle
 
 
 @pytest.mark.parametrize("days", [13, 15])
-def test_a_manually_settled_refund_is_not_payable_while_the_provider_may_deduct_it(shop, days):
+def test_manually_settled_refund_is_not_payable_while_the_provider_may_deduct(shop, days):
     order = shop.order()
     other = shop.order()
     shop.settle(line("payment", order))
@@ -300,14 +300,14 @@ def test_a_manually_settled_refund_is_not_payable_while_the_provider_may_deduct_
     assert shop.credited(other) == [10_000]
 
 
-def test_a_deduction_in_manual_review_is_not_payable_and_counts_once(shop):
+def test_deduction_in_manual_review_reduces_the_payable_balance_once(shop):
     shop.settle(line("other", gross=-300))
     assert payable(shop) == 700
     shop.settle(line("other", gross=-100), line("payment", shop.order()))
     assert payable(shop) == 600
 
 
-def test_a_larger_refund_in_the_dashboard_still_reverses_an_order_that_the_shop_refunded_itself(shop):
+def test_larger_dashboard_refund_is_charged_in_addition_to_a_manual_refund(shop):
     order = shop.order()
     other = shop.order()
     shop.settle(line("payment", order))
@@ -317,7 +317,7 @@ def test_a_larger_refund_in_the_dashboard_still_reverses_an_order_that_the_shop_
     assert shop.surplus() == 0
 
 
-def test_a_refund_is_not_paid_to_the_shop_before_its_money_is_there_or_once_it_is_reported(shop):
+def test_manual_settlement_is_refused_for_an_unfunded_or_already_reported_refund(shop):
     order = shop.order()
     settle = refund_by_hand(shop, order, 3_000)
     with pytest.raises(CommandFailed, match="not funded"):
@@ -370,7 +370,7 @@ def test_late_refunds_and_their_lines_do_not_wait_for_each_other(shop, count):
     assert shop.balances()["available"] == 7_000 * count
 
 
-def test_a_chargeback_in_the_same_report_prevents_the_release_of_a_due_order(shop):
+def test_chargeback_in_the_same_report_prevents_a_due_orders_release(shop):
     order = shop.order()
     other = shop.order()
     shop.release(order)
@@ -382,13 +382,13 @@ def test_a_chargeback_in_the_same_report_prevents_the_release_of_a_due_order(sho
     assert shop.balances()["held"] == 10_000
 
 
-def test_a_chargeback_does_not_wait_for_its_fee_and_is_undone_by_its_reversal(shop):
+def test_chargeback_is_booked_before_its_fee_and_undone_by_its_reversal(shop):
     order = shop.order()
     others = [shop.order(), shop.order()]
     shop.settle(line("payment", order))
     shop.release(order)
-    shop.settle(line("chargeback", order, -10_000, fee=1_500), *(line("payment", one) for one in others))
-    assert [one["taken"] for one in emitted(shop, "seller.debited")] == [10_000]
+    shop.settle(line("chargeback", order, -10_000, fee=1_500), *(line("payment", other) for other in others))
+    assert [event["taken"] for event in emitted(shop, "seller.debited")] == [10_000]
     # The fee is above the shop's balance, so the second order's money is not all there.
     assert sorted(shop.credited(*others)) == [0, 10_000]
     assert shop.surplus() == 0
@@ -400,13 +400,13 @@ def test_a_chargeback_does_not_wait_for_its_fee_and_is_undone_by_its_reversal(sh
     assert shop.balances() == {"bank_cash": -31_500, "available": 10_000, "held": 20_000, "fees": 1_500}
     with shop.harness.engine.connect() as connection:
         history = trace_order(connection, shop.id, order["order_id"], outbox=False)
-    seen = [one.what for one in history.timeline()]
+    seen = [event.what for event in history.timeline()]
     assert {"order unfunded", "booked provider_fee", "emitted order.unfunded"} <= set(seen)
     assert seen.count("booked card_funded") == 2
 
 
 @pytest.mark.parametrize("kind", ["chargeback", "refund"])
-def test_the_fee_of_a_negative_line_does_not_keep_its_order_from_being_funded(harness, kind):
+def test_negative_lines_fee_does_not_block_its_orders_funding(harness, kind):
     shop = CardShop(harness)
     shop.deposit(100)
     order = shop.order(62)
@@ -416,7 +416,7 @@ def test_the_fee_of_a_negative_line_does_not_keep_its_order_from_being_funded(ha
     assert states(shop) == ["booked"]
 
 
-def test_a_released_reserve_is_booked_although_its_fee_is_missing_from_clearing(harness):
+def test_released_reserve_is_booked_although_its_fee_is_missing_from_clearing(harness):
     shop = CardShop(harness)
     shop.deposit(100)
     shop.settle(line("reserve", gross=-30))
@@ -455,7 +455,7 @@ def test_a_negative_settlement_is_carried_through_several_others(shop):
     assert shop.surplus() == 0
 
 
-def test_operators_count_settlements_that_offset_each_other(shop):
+def test_operators_can_match_settlements_that_offset_each_other(shop):
     lost = shop.order()
     paid = shop.order()
     shop.settle(line("payment", lost))
@@ -471,7 +471,7 @@ def test_operators_count_settlements_that_offset_each_other(shop):
     assert shop.surplus() == 0
 
 
-def test_a_refund_in_a_reversed_settlement_is_no_cash(shop):
+def test_reversed_settlement_with_a_refund_keeps_safeguarding_balanced(shop):
     order = shop.order()
     shop.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 3_000}))
     settlement_id = shop.report(line("payment", order), line("refund", order, -3_000))
@@ -492,7 +492,7 @@ def test_a_stray_payment_goes_to_the_shop_less_its_fee(shop):
     assert shop.balances() == {"bank_cash": -10_800, "fees": 10_800}
 
 
-def test_a_reserve_is_no_cash_and_binds_the_shops_own_money(shop):
+def test_provider_reserve_reduces_the_shops_payable_balance(shop):
     order = shop.order()
     shop.settle(line("payment", order), line("reserve", gross=-1_500))
     assert shop.why(order) == "provider_deduction"
@@ -518,7 +518,7 @@ def test_a_negative_settlement_is_carried_forward(shop):
     assert shop.surplus() == 0
 
 
-def test_a_debited_fee_that_the_shop_does_not_cover_is_a_shortfall(shop):
+def test_debited_fee_that_the_shop_does_not_cover_is_a_shortfall(shop):
     shop.settle(line("fee", gross=-1_200))
     assert shop.balances()["clearing"] == -1_200
     assert shop.surplus() == -200
@@ -529,11 +529,11 @@ def test_a_debited_fee_that_the_shop_does_not_cover_is_a_shortfall(shop):
     assert shop.surplus() == 0
 
 
-def test_reversing_the_credit_unfunds_all_its_orders_until_it_is_paid_again(shop):
+def test_reversed_settlement_credit_unfunds_all_its_orders_until_paid_again(shop):
     held = shop.order()
     released = shop.order()
     disputed = shop.order()
-    lines = [line("payment", one, fee=100) for one in (held, released, disputed)]
+    lines = [line("payment", order, fee=100) for order in (held, released, disputed)]
     lines += [line("other", gross=50), line("reserve", gross=-150), line("fee", gross=-100)]
     settlement_id = shop.report(*lines)
     entry = shop.entry(29_500, settlement_id)
@@ -572,7 +572,7 @@ def test_a_debit_that_may_reverse_a_settlements_credit_blocks_its_orders(shop):
     assert shop.surplus() == 0
 
 
-def test_safeguarding_is_right_if_the_banks_day_differs_from_the_day_of_booking(shop):
+def test_safeguarding_follows_the_banks_day_and_not_the_booking_day(shop):
     def requirement(day):
         with shop.harness.engine.connect() as connection:
             return read_requirement(connection, shop.currency, day).minor
@@ -615,7 +615,9 @@ def test_the_bank_events_role_may_book_every_kind_of_line(harness, database_url,
         grant_roles(connection)
     with database_engine(database_url) as engine:
         event.listen(
-            engine, "begin", lambda one: one.exec_driver_sql(f"SET LOCAL ROLE {role_name('bank_events')}")
+            engine,
+            "begin",
+            lambda connection: connection.exec_driver_sql(f"SET LOCAL ROLE {role_name('bank_events')}"),
         )
         shop.harness = restricted = Harness(engine)
         for name in ("settle_claims", "submit_refund", "release_hold"):
@@ -628,7 +630,7 @@ def test_the_bank_events_role_may_book_every_kind_of_line(harness, database_url,
         lines += [line("refund", lost, -500), line("reserve", gross=-20), line("other", gross=5)]
         entry = shop.settle(*lines)
         assert shop.credited(refunded, lost) == [10_000, 9_500]
-        shop.entry(-sum(one["net"] for one in lines), takes_back=entry)
+        shop.entry(-sum(provider_line["net"] for provider_line in lines), takes_back=entry)
         assert shop.credited(refunded, lost) == [0, 0]
         restricted.close()
 
@@ -656,7 +658,9 @@ def test_the_audit_finds_a_changed_row(harness, statement):
     shop.settle(line("payment", shop.order(), fee=10))
     with harness.engine.connect() as connection:
         connection.execute(text(statement))
-        queries = [f"SELECT FROM ({one.statement}) AS c WHERE broken IS NOT FALSE" for one in audit.CHECKS]
+        queries = [
+            f"SELECT FROM ({check.statement}) AS c WHERE broken IS NOT FALSE" for check in audit.CHECKS
+        ]
         assert connection.execute(text(f"SELECT EXISTS ({' UNION ALL '.join(queries)})")).scalar_one()
 
 
@@ -684,7 +688,7 @@ def test_the_audit_compares_each_line_with_its_signed_event(harness, change, fau
         )
 
 
-def test_the_audit_passes_after_all_of_this(harness):
+def test_audit_passes_after_the_modules_other_tests(harness):
     shop = CardShop(harness)
     shop.settle(line("payment", shop.order()))
     assert audit_findings(harness.engine) == {}
@@ -693,11 +697,11 @@ def test_the_audit_passes_after_all_of_this(harness):
         assert prove_inbox(connection, newest=None).broken == ()
 
 
-def test_a_late_order_uses_exactly_the_payable_balance_whatever_else_is_unfunded(new_shop):
+def test_late_order_is_funded_only_if_the_payable_balance_covers_its_fee(new_shop):
     shop = new_shop(funding="announced")
     shop.deposit(1_000)
     late = [shop.order_data() for _ in range(3)]
-    shop.settle(*(line("payment", one, fee=fee) for one, fee in zip(late, (300, 400, 1), strict=True)))
+    shop.settle(*(line("payment", order, fee=fee) for order, fee in zip(late, (300, 400, 1), strict=True)))
     shop.release(shop.order(300))
     for order in late:
         shop.harness.send_orders(order_paid(shop.id, order))
@@ -710,7 +714,7 @@ def test_a_late_order_loads_only_its_own_lines(new_shop, monkeypatch):
     orders = [shop.order_data() for _ in range(50)]
     uncovered = [shop.order() for _ in range(5)]
     shop.settle(
-        *(line("payment", one) for one in orders), *(line("payment", one, fee=1) for one in uncovered)
+        *(line("payment", order) for order in orders), *(line("payment", order, fee=1) for order in uncovered)
     )
     loaded = []
     find = settlement_store.find_open_lines

@@ -1,4 +1,4 @@
-"""Card refunds and chargebacks: what the shop is told, what is refused, and what operators can undo."""
+"""Card refunds and chargebacks: the shop's events, what is refused, and what operators can undo."""
 
 import threading
 from uuid import uuid4
@@ -46,7 +46,7 @@ def cancel(shop, refund_id):
 
 
 @pytest.mark.parametrize(("chargeback", "left"), [(10_000, {}), (4_000, {"held": 6_000})])
-def test_a_chargeback_that_is_booked_before_the_hold_reduces_it_at_once(shop, chargeback, left):
+def test_chargeback_booked_before_the_hold_exists_reduces_the_hold(shop, chargeback, left):
     harness = shop.harness
     order = shop.order_data()
     receive_orders(harness.transactions, [order_paid(shop.id, order)])
@@ -59,16 +59,16 @@ def test_a_chargeback_that_is_booked_before_the_hold_reduces_it_at_once(shop, ch
 
 
 @pytest.mark.parametrize("kind", ["refund", "chargeback"])
-def test_a_request_that_funds_a_fully_deducted_order_again_notifies_the_shop_once(shop, kind):
+def test_refund_request_that_funds_a_fully_deducted_order_notifies_once(shop, kind):
     order = paid(shop)
     shop.settle(line(kind, order, -10_000))
     for minor in (800, 9_200):
         request(shop, order, minor)
-        assert [one.get("credited") for one in emitted(shop, "order.funded")] == [None, 800]
+        assert [event.get("credited") for event in emitted(shop, "order.funded")] == [None, 800]
         assert_books_agree(shop.harness.engine, shop.id)
     with shop.harness.engine.connect() as connection:
         traced = trace_order(connection, shop.id, order["order_id"], outbox=False).events
-    assert sum(one["type"] == "order.funded" for one in traced) == 2
+    assert sum(event["type"] == "order.funded" for event in traced) == 2
     assert of(shop) == {}
     assert audit_findings(shop.harness.engine) == {}
 
@@ -82,24 +82,27 @@ def test_refunds_settle_oldest_first_in_parts_and_reopen_newest_first(shop):
     shop.settle(line("refund", order, -1_000))
     shop.settle(line("refund_reversal", order, 2_500))
     assert refunds(shop) == [("ready", 500), ("ready", 2_000)]
-    assert [(one["refund_id"], one["reason"]) for one in emitted(shop, "refund.failed")] == [
+    assert [(event["refund_id"], event["reason"]) for event in emitted(shop, "refund.failed")] == [
         (second, "reversed_by_provider"),
         (first, "reversed_by_provider"),
     ]
     shop.settle(line("refund", order, -2_500))
-    settled = [one for one in shop.harness.emitted if (one.shop, one.type) == (shop.id, "refund.settled")]
-    assert [one.data["refund_id"] for one in settled] == [first, second, first, second]
+    settled = [
+        event for event in shop.harness.emitted if (event.shop, event.type) == (shop.id, "refund.settled")
+    ]
+    assert [event.data["refund_id"] for event in settled] == [first, second, first, second]
     assert of(shop) == {"held": 5_000}
     assert emitted(shop, "order.unfunded") == []
     with shop.harness.engine.connect() as connection:
         seen = [
-            one.what for one in trace_order(connection, shop.id, order["order_id"], outbox=False).timeline()
+            event.what
+            for event in trace_order(connection, shop.id, order["order_id"], outbox=False).timeline()
         ]
     assert seen.count("emitted refund.settled") == 4
     assert seen.count("emitted refund.failed") == 2
 
 
-def test_a_later_request_moves_a_chargeback_to_the_seller_that_it_names(shop):
+def test_later_refund_request_moves_the_deduction_to_the_named_seller(shop):
     order = paid(shop, s_1=6_000, s_2=4_000)
     shop.settle(line("refund", order, -3_000))
     assert of(shop) == {"held": 4_200}
@@ -112,7 +115,7 @@ def test_a_later_request_moves_a_chargeback_to_the_seller_that_it_names(shop):
     assert shop.surplus() == 0
 
 
-def test_two_resolutions_of_one_order_in_one_batch_take_over_its_chargeback(shop):
+def test_two_resolutions_in_one_batch_absorb_the_orders_chargeback(shop):
     order = paid(shop, s_1=6_000, s_2=4_000)
     ids = {"s-1": fresh("d"), "s-2": fresh("d")}
     for seller, id_ in ids.items():
@@ -136,12 +139,12 @@ def test_two_resolutions_of_one_order_in_one_batch_take_over_its_chargeback(shop
     assert of(shop, "s-2") == {"available": 1_500}
 
 
-def test_after_the_refund_period_a_request_is_refused_and_an_assignment_moves_the_loss(shop):
+def test_after_the_refund_period_only_an_assignment_moves_the_loss(shop):
     order = paid(shop, s_1=6_000, s_2=4_000)
     shop.release(order)
     shop.settle(line("refund", order, -3_000))
     request(shop, order, {"s-2": 3_000})
-    assert [one["reason"] for one in emitted(shop, "refund.rejected")] == ["not_refundable"]
+    assert [event["reason"] for event in emitted(shop, "refund.rejected")] == ["not_refundable"]
     shop.assign(order, "re_1", {"s-2": 3_000})
     assert of(shop) == {"available": 6_000}
     assert of(shop, "s-2") == {"available": 1_000}
@@ -169,12 +172,12 @@ def test_moving_a_loss_after_the_release_never_creates_a_debt(new_shop, gone, le
     before = of(shop), of(shop, "s-2")
     request(shop, order, {"s-2": 3_000})
     assert (of(shop), of(shop, "s-2")) == (left or before)
-    assert [one["reason"] for one in emitted(shop, "refund.rejected")] == (
+    assert [event["reason"] for event in emitted(shop, "refund.rejected")] == (
         [] if left else ["insufficient_funds"]
     )
 
 
-def test_a_request_and_its_line_at_the_same_time_count_once(shop, database_url):
+def test_concurrent_refund_request_and_line_are_counted_once(shop, database_url):
     orders = [shop.order() for _ in range(12)]
     shop.settle(*(line("payment", order) for order in orders))
     settlement_id = shop.report(*(line("refund", order, -3_000) for order in orders))
@@ -194,7 +197,7 @@ def test_a_request_and_its_line_at_the_same_time_count_once(shop, database_url):
     assert shop.surplus() == 0
 
 
-def test_an_order_whose_whole_amount_went_back_ends_until_its_dispute_is_won(shop):
+def test_fully_charged_back_order_is_refunded_until_the_chargeback_is_reversed(shop):
     order = paid(shop, s_1=6_000, s_2=4_000)
     dispute_id = fresh("d")
     shop.settle(line("chargeback", order, -10_000))
@@ -233,7 +236,7 @@ def test_deductions_beyond_the_order_wait_for_the_platform_balance(shop):
     assert payable(shop) == 3_500
 
 
-def test_a_surplus_is_neither_the_shops_nor_the_sellers(shop):
+def test_overpayment_belongs_to_neither_the_shop_nor_the_seller(shop):
     order = shop.order()
     shop.settle(line("payment", order, 12_000))
     shop.release(order)
@@ -249,14 +252,14 @@ def test_the_charge_and_refund_of_a_cancelled_order_cancel_out(shop, together):
     order = shop.order()
     send(shop, "order.cancelled", order_id=order["order_id"])
     lines = [line("payment", order, fee=200), line("refund", order, -4_000), line("refund", order, -6_000)]
-    for some in [lines] if together else [[one] for one in lines]:
+    for some in [lines] if together else [[provider_line] for provider_line in lines]:
         shop.settle(*some)
     assert shop.balances() == {"bank_cash": -800, "fees": 800}
     assert shop.surplus() == 0
     assert emitted(shop, "order.funded") == emitted(shop, "order.unfunded") == []
 
 
-def test_a_line_id_counts_again_only_after_its_reversal(shop):
+def test_repeated_line_id_is_booked_again_only_after_its_reversal(shop):
     order = shop.order()
     shop.settle(payment := line("payment", order))
     shop.settle(line("capture_reversal", order, -10_000), payment, line("payment", shop.order(1)))
@@ -276,7 +279,7 @@ def test_cancelling_a_refund_returns_what_the_provider_has_not_paid(new_shop, re
     shop.release(*[order][: released == "after the request"])
     shop.settle(line("refund", order, -400))
     assert cancel(shop, refund_id).data["amount"] == 4_600
-    assert [one["reason"] for one in emitted(shop, "refund.failed")] == ["cancelled"]
+    assert [event["reason"] for event in emitted(shop, "refund.failed")] == ["cancelled"]
     shop.release(order)
     assert of(shop) == {"available": 5_040}
     assert of(shop, "s-2") == {"available": 3_600}
@@ -295,14 +298,14 @@ def test_cancelling_a_refund_returns_what_the_provider_has_not_paid(new_shop, re
     assert shop.surplus() == 0
 
 
-def test_a_cancelled_refund_that_the_provider_pays_after_all_is_borne_once(shop):
+def test_cancelled_refund_that_the_provider_pays_anyway_is_deducted_once(shop):
     order = paid(shop)
     cancel(shop, request(shop, order, 3_000))
     shop.settle(line("refund", order, -3_000))
     assert of(shop) == {"held": 7_000}
 
 
-def test_a_refund_of_an_unpaid_order_can_be_cancelled_before_the_order_is(shop):
+def test_unpaid_orders_refund_can_be_cancelled_and_then_the_order(shop):
     order = shop.order()
     cancel(shop, request(shop, order, 3_000))
     assert of(shop) == {"held": 10_000}
@@ -310,7 +313,7 @@ def test_a_refund_of_an_unpaid_order_can_be_cancelled_before_the_order_is(shop):
     assert of(shop) == {}
 
 
-def test_a_refund_that_is_reported_or_goes_by_bank_transfer_cannot_be_cancelled(shop):
+def test_reported_card_refund_or_bank_transfer_refund_cannot_be_cancelled(shop):
     order = paid(shop)
     by_transfer = order_data(splits={"s-1": 100}, currency=shop.currency)
     shop.harness.send_orders(order_paid(shop.id, by_transfer))
@@ -325,7 +328,7 @@ def test_a_refund_that_is_reported_or_goes_by_bank_transfer_cannot_be_cancelled(
             cancel(shop, refund_id)
 
 
-def test_the_shop_can_pay_the_rest_of_a_partly_settled_refund_itself(shop):
+def test_shop_can_pay_the_remainder_of_a_partly_settled_refund(shop):
     order = paid(shop)
     refund_id = request(shop, order, 5_000)
     shop.settle(line("refund", order, -3_000))
@@ -346,7 +349,7 @@ def overcharges(shop):
         return [(row["twice"], row["remedy"]) for row in find_overcharges(connection, shop.id)]
 
 
-# What the previous release met, what its seller then had, the overcharge, and what is right.
+# The events that the previous release booked, the seller's balance, the overcharge, and the right balance.
 _PAIRED = {
     "recorded afterwards": ([("refund", 3_000), ("request", 3_000)], 4_000, 3_000, 7_000),
     "two lines": ([("request", 5_000), ("refund", 3_000), ("refund", 2_000)], 0, 5_000, 5_000),
@@ -359,7 +362,7 @@ _PAIRED = {
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("case", _PAIRED)
-def test_an_order_that_pairing_charged_twice_is_listed_and_corrected_by_operators(shop, case):
+def test_order_charged_twice_by_the_legacy_rule_is_listed_and_corrected(shop, case):
     steps, had, twice, right = _PAIRED[case]
     with unfinalized(shop.harness.engine, "0077"):
         order = paid(shop)
@@ -410,7 +413,7 @@ def test_a_shop_that_has_compensated_its_seller_gets_the_overcharge(new_shop, ac
     assert overcharges(shop) == []
 
 
-def test_what_pairing_left_waiting_continues_after_finalize(shop):
+def test_lines_left_waiting_by_the_legacy_rule_are_booked_after_finalize(shop):
     with unfinalized(shop.harness.engine, "0077"):
         lost = paid(shop)
         captured = shop.order(splits={"s-2": 10_000})
@@ -429,7 +432,7 @@ def test_what_pairing_left_waiting_continues_after_finalize(shop):
     assert overcharges(shop) == [(3_000, "resolve")]
 
 
-def test_each_process_has_the_rights_for_its_part(harness, database_url, new_shop):
+def test_each_database_role_has_the_grants_for_its_part(harness, database_url, new_shop):
     shop = new_shop(refund_days=30)
     shop.deposit(5_000)
     order = paid(shop, s_1=6_000, s_2=4_000)
@@ -438,7 +441,11 @@ def test_each_process_has_the_rights_for_its_part(harness, database_url, new_sho
         grant_roles(connection)
     with database_engine(database_url) as engine:
         role = ["bank_events"]
-        event.listen(engine, "begin", lambda one: one.exec_driver_sql(f"SET LOCAL ROLE {role_name(role[0])}"))
+        event.listen(
+            engine,
+            "begin",
+            lambda connection: connection.exec_driver_sql(f"SET LOCAL ROLE {role_name(role[0])}"),
+        )
         shop.harness = restricted = Harness(engine)
         handle = restricted.handle
 
@@ -477,11 +484,11 @@ def test_each_process_has_the_rights_for_its_part(harness, database_url, new_sho
         "UPDATE card_adjustments SET refund_key = gen_random_uuid()",
     ],
 )
-def test_the_audit_finds_a_loss_that_is_not_borne_exactly_once(shop, statement):
+def test_audit_finds_a_loss_that_is_not_borne_exactly_once(shop, statement):
     order = paid(shop)
     request(shop, order, 3_000)
     shop.settle(line("chargeback", order, -4_000))
-    [check] = [one for one in audit.CHECKS if one.name == "card_losses_count_once"]
+    [check] = [check for check in audit.CHECKS if check.name == "card_losses_count_once"]
     query = text(f"SELECT count(*) FROM ({check.statement}) AS c WHERE broken IS NOT FALSE")
     with shop.harness.engine.connect() as connection:
         assert connection.scalar(query) == 0
@@ -489,7 +496,7 @@ def test_the_audit_finds_a_loss_that_is_not_borne_exactly_once(shop, statement):
         assert connection.scalar(query) > 0
 
 
-def test_the_audit_passes_after_all_of_this(shop):
+def test_audit_passes_after_the_modules_other_tests(shop):
     paid(shop)
     assert audit_findings(shop.harness.engine) == {}
     assert find_violations(shop.harness.engine) == {}

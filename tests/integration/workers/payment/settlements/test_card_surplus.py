@@ -16,15 +16,15 @@ def status(shop, order):
     return answer.data
 
 
-def by_events(shop):
+def surplus_events(shop):
     events = emitted(shop, "order.surplus_changed")
-    return [one["surplus"] for one in sorted(events, key=lambda one: one["sequence"])]
+    return [event["surplus"] for event in sorted(events, key=lambda event: event["sequence"])]
 
 
-def shown(shop, order):
-    """Return the surplus by the status, which the shop's latest event must give too."""
+def reported_surplus(shop, order):
+    """Return the surplus in the order's status, and assert that the latest event agrees."""
     surplus = status(shop, order).get("surplus", 0)
-    assert [0, *by_events(shop)][-1] == surplus
+    assert [0, *surplus_events(shop)][-1] == surplus
     return surplus
 
 
@@ -71,7 +71,7 @@ def test_the_surplus_follows_the_providers_lines(shop, steps):
     order = shop.order(4_000)
     for kind, gross, surplus, held in steps:
         shop.settle(line(kind, order, gross))
-        assert shown(shop, order) == surplus, (kind, gross)
+        assert reported_surplus(shop, order) == surplus, (kind, gross)
         assert of(shop).get("held", 0) == held, (kind, gross)
     booked = """
         SELECT sum(net_minor) FROM balance_lines
@@ -80,10 +80,10 @@ def test_the_surplus_follows_the_providers_lines(shop, steps):
     assert shop.harness.value(booked, shop=shop.id) == surplus
     # What a shop's code for transfers reacts to.
     assert not emitted(shop, "order.payment_differs")
-    assert all(one.get("credited", 0) < 4_000 for one in emitted(shop, "order.funded"))
+    assert all(event.get("credited", 0) < 4_000 for event in emitted(shop, "order.funded"))
     with shop.harness.engine.connect() as connection:
         traced = trace_order(connection, shop.id, order["order_id"], outbox=False).events
-    assert sum(one["type"] == "order.surplus_changed" for one in traced) == len(by_events(shop))
+    assert sum(event["type"] == "order.surplus_changed" for event in traced) == len(surplus_events(shop))
     assert audit_findings(shop.harness.engine) == {}
 
 
@@ -91,25 +91,25 @@ def test_an_exact_payment_has_no_surplus_and_no_event(shop):
     order = shop.order(4_000)
     shop.settle(line("payment", order), line("refund", order, -500))
     assert "surplus" not in status(shop, order)
-    assert by_events(shop) == []
+    assert surplus_events(shop) == []
 
 
-def test_a_declared_refund_stays_open_by_the_surplus(shop):
+def test_surplus_absorbs_a_refund_line_and_leaves_the_refund_partly_open(shop):
     order = shop.order(4_000)
     shop.settle(line("payment", order, 4_350))
     request(shop, order, 1_000)
-    assert shown(shop, order) == 350
+    assert reported_surplus(shop, order) == 350
     shop.settle(line("refund", order, -1_000))
-    assert shown(shop, order) == 0
+    assert reported_surplus(shop, order) == 0
     assert of(shop) == {"held": 3_000, "refundable": 350}
 
 
-def test_the_surplus_goes_and_returns_with_the_providers_payout(shop):
+def test_surplus_disappears_and_returns_when_the_payout_is_reversed_and_repaid(shop):
     order = shop.order(4_000)
     reference = f"PAYOUT {shop.report(line('payment', order, 4_350))}"
     for minor, surplus in ((4_350, 350), (-4_350, 0), (4_350, 350)):
         shop.entry(minor, reference)
-        assert shown(shop, order) == surplus
+        assert reported_surplus(shop, order) == surplus
 
 
 def test_a_repeated_report_notifies_once(shop):
@@ -120,11 +120,11 @@ def test_a_repeated_report_notifies_once(shop):
     for _ in range(2):
         shop.harness.send_bank_events(provider_settled(part))
         shop.scan()
-    assert by_events(shop) == [350]
+    assert surplus_events(shop) == [350]
 
 
 @pytest.mark.parametrize("kind", ["refund", "capture_reversal"])
-def test_a_surplus_that_is_booked_together_with_its_end_is_reported_as_0(shop, kind):
+def test_surplus_booked_together_with_its_refund_is_reported_as_zero(shop, kind):
     """In a replay, the shop may have been notified of the 3.50 before the restore."""
     order = shop.order_data(4_000)
     shop.settle(line("payment", order, 4_350))
@@ -132,14 +132,14 @@ def test_a_surplus_that_is_booked_together_with_its_end_is_reported_as_0(shop, k
     shop.harness.send_orders(order_paid(shop.id, order))
     shop.scan()
     assert shop.credited(order) == [4_000]
-    assert by_events(shop)[-1:] == [0]
+    assert surplus_events(shop)[-1:] == [0]
 
 
-def test_beside_older_workers_only_the_status_shows_it(shop):
+def test_surplus_event_is_not_emitted_until_the_upgrade_is_finalized(shop):
     order = shop.order(4_000)
     with unfinalized(shop.harness.engine, "0138"):
         shop.settle(line("payment", order, 4_350))
         assert status(shop, order)["surplus"] == 350
-        assert by_events(shop) == []
+        assert surplus_events(shop) == []
     shop.settle(line("refund", order, -100))
-    assert shown(shop, order) == 250
+    assert reported_surplus(shop, order) == 250

@@ -66,7 +66,7 @@ def expected(splits, facts):
 
 @dataclass
 class Run:
-    """One order, and the sequence in which it meets its facts."""
+    """One order, and the sequence in which its events arrive."""
 
     story: str
     splits: dict
@@ -91,8 +91,8 @@ def in_parts(facts, chance):
 
 
 def runs_of(splits, chance, *, per_story):
-    for story, told in STORIES.items():
-        facts = [(kind, splits if value == "all" else value) for kind, value in told]
+    for story, story_facts in STORIES.items():
+        facts = [(kind, splits if value == "all" else value) for kind, value in story_facts]
         orders = list(itertools.permutations([*facts, RELEASE]))
         for sequence in chance.sample(orders, min(per_story, len(orders))):
             yield Run(story, splits, list(sequence))
@@ -102,7 +102,7 @@ def runs_of(splits, chance, *, per_story):
 
 
 def play(shop, runs):
-    """Give every order its next fact at once, until all have met theirs; return the settlements' credits."""
+    """Send every order its next event in one batch, until none is left; return the settlements' credits."""
     harness = shop.harness
     source = f"/shops/{shop.id}"
     for run in runs:
@@ -129,7 +129,7 @@ def play(shop, runs):
             else:
                 due.append(run.order)
         if lines:
-            net = sum(one["net"] for one in lines)
+            net = sum(provider_line["net"] for provider_line in lines)
             settlement_id = shop.report(*lines)
             entry = shop.entry(net, settlement_id) if net else None
             credits_ += [(net, settlement_id, entry)] if net > 0 else []
@@ -148,14 +148,18 @@ def play(shop, runs):
     [("EUR", ONE, 0, 12), ("USD", THREE, 0, 9), ("GBP", THREE, 750, 3)],
     ids=["one seller", "three sellers", "with commission"],
 )
-def test_sellers_bear_the_larger_of_declared_and_deducted(harness, currency, splits, fee_bps, per_story):
+def test_sellers_bear_the_larger_of_declared_refunds_and_provider_deductions(
+    harness, currency, splits, fee_bps, per_story
+):
     shop = CardShop(harness, currency=currency, fee_bps=fee_bps, refund_days=30)
     deposit = 10_000_000
     shop.deposit(deposit)
     runs = list(runs_of(splits, random.Random(currency), per_story=per_story))  # noqa: S311
     play(shop, runs)
 
-    assert [one.data for one in harness.emitted if one.shop == shop.id and "rejected" in one.type] == []
+    assert [
+        event.data for event in harness.emitted if event.shop == shop.id and "rejected" in event.type
+    ] == []
     found = sellers_of(shop)
     outcomes = defaultdict(set)
     totals = Counter()
@@ -196,7 +200,12 @@ def test_reversing_a_settlements_credit_and_paying_it_again_changes_nothing(harn
         with harness.engine.connect() as connection:
             platform = find_platform_balance(connection, shop.id, shop.currency)
         payable = [platform.payable_minor(source) for source in ("fees", "recovered")]
-        return owned, payable, [one.type for one in harness.emitted].count("refund.failed"), shop.surplus()
+        return (
+            owned,
+            payable,
+            [event.type for event in harness.emitted].count("refund.failed"),
+            shop.surplus(),
+        )
 
     before = standing()
     assert len(credits_) > 1

@@ -1,5 +1,5 @@
 """
-Once the shop has said whose item a deduction is about, no other seller bears any of it.
+Once the shop has named the seller that a deduction concerns, no other seller bears any of it.
 
 The cart has A 60.00 and B 40.00, and the commission is 10 %.
 """
@@ -32,7 +32,7 @@ SIGNS = {"refund": -1, "chargeback": -1, "chargeback_reversal": 1}
 
 
 class Fact(NamedTuple):
-    """An event about one seller's item. A provider's line does not tell Holdfast which."""
+    """An event about one seller's item. A provider's line does not name the seller."""
 
     kind: str
     seller: str = "a"
@@ -63,9 +63,9 @@ STORIES = {
 
 
 def sequences(chains):
-    for one in itertools.permutations(sorted({*itertools.chain(*chains)})):
-        if all([fact for fact in one if fact in chain] == chain for chain in chains):
-            yield one
+    for sequence in itertools.permutations(sorted({*itertools.chain(*chains)})):
+        if all([fact for fact in sequence if fact in chain] == chain for chain in chains):
+            yield sequence
 
 
 def should_keep(facts):
@@ -105,7 +105,7 @@ def event_of(shop, order, fact):
 
 
 @pytest.mark.timeout(600)
-def test_each_seller_has_the_right_money_after_every_step_in_every_order_of_events(harness):
+def test_sellers_balances_are_right_after_every_step_in_every_event_order(harness):
     shop = CardShop(harness, currency="EUR", fee_bps=1_000)
     runs = []
     shop.deposit(10_000_000)
@@ -129,14 +129,14 @@ def test_each_seller_has_the_right_money_after_every_step_in_every_order_of_even
             assert should_keep(facts[: step + 1]) in (has, None), facts[: step + 1]
         assert shop.surplus() == 0
         assert broken(harness) == []
-    assert [one.data for one in harness.emitted if "rejected" in one.type] == []
+    assert [event.data for event in harness.emitted if "rejected" in event.type] == []
     assert audit_findings(harness.engine) == {}
     assert find_violations(harness.engine) == {}
 
 
 def broken(harness, change="SELECT"):
     """Return what the audit's check of card losses finds after a change, which is rolled back."""
-    [check] = (one for one in CHECKS if one.name == "card_losses_count_once")
+    [check] = (check for check in CHECKS if check.name == "card_losses_count_once")
     with harness.engine.connect() as connection:
         connection.execute(text(change))
         return [row.example for row in connection.execute(text(check.statement)) if row.broken is not False]
@@ -158,7 +158,7 @@ class Cart:
     def resolve(self, **refunds):
         """Return the reason if the resolution is rejected."""
         emitted = self.harness.send_buyer_requests(dispute_resolved(self.shop.id, "dp", refunds))
-        return next((one.data["reason"] for one in emitted if one.type == "dispute.rejected"), None)
+        return next((event.data["reason"] for event in emitted if event.type == "dispute.rejected"), None)
 
     def refund(self, minor):
         self.harness.send_buyer_requests(refund_requested(self.shop.id, self.order, {"a": minor}))
@@ -183,7 +183,7 @@ def cart(harness):
     return Cart(harness)
 
 
-def test_an_assignment_with_its_id_replaces_a_dispute(cart):
+def test_loss_assignment_with_the_disputes_id_replaces_the_dispute(cart):
     cart.open("a")
     cart.report(chargeback=6_000)
     assert cart.kept() == (0, 4_000)
@@ -192,14 +192,14 @@ def test_an_assignment_with_its_id_replaces_a_dispute(cart):
     assert cart.kept() == (2_000, 2_000)
 
 
-def test_a_lost_dispute_covers_only_its_resolution(cart):
+def test_lost_dispute_charges_its_seller_only_the_resolved_amount(cart):
     cart.open("a")
     cart.report(chargeback=2_000, refund=1_000)
     cart.resolve(a=2_000)
     assert cart.kept() == (3_500, 3_500)
 
 
-def test_a_won_dispute_covers_only_the_chargeback_that_awaits_reversal(cart):
+def test_won_dispute_charges_its_seller_only_the_chargeback_awaiting_reversal(cart):
     cart.open("a")
     cart.report(chargeback=2_000, refund=1_000)
     cart.resolve()
@@ -208,7 +208,7 @@ def test_a_won_dispute_covers_only_the_chargeback_that_awaits_reversal(cart):
     assert cart.kept() == (4_200, 2_800)
 
 
-def test_a_won_dispute_covers_a_chargeback_that_waits_for_its_bank_entry(cart):
+def test_won_disputes_seller_bears_a_chargeback_that_awaited_its_bank_entry(cart):
     cart.open("a")
     settlement_id = cart.shop.report(line("chargeback", cart.order, -6_000))
     cart.resolve()
@@ -216,7 +216,7 @@ def test_a_won_dispute_covers_a_chargeback_that_waits_for_its_bank_entry(cart):
     assert cart.kept() == (0, 4_000)
 
 
-def test_a_closed_inquiry_keeps_nothing_of_another_disputes_chargeback(cart):
+def test_closed_inquirys_seller_bears_nothing_of_another_disputes_chargeback(cart):
     cart.open("a")
     cart.open("b", id_="other")
     cart.report(chargeback=4_000)
@@ -224,7 +224,7 @@ def test_a_closed_inquiry_keeps_nothing_of_another_disputes_chargeback(cart):
     assert cart.kept() == (6_000, 0)
 
 
-def test_named_sellers_bear_all_that_they_have_left_before_the_shop_bears_anything(harness):
+def test_disputed_sellers_bear_their_whole_remainder_before_the_shop(harness):
     cart = Cart(harness, SPLITS | {"c": 5_000})
     cart.refund(3_000)
     cart.open("b", "a")
@@ -233,7 +233,7 @@ def test_named_sellers_bear_all_that_they_have_left_before_the_shop_bears_anythi
 
 
 @pytest.mark.parametrize(("refunded", "lost"), [(3_000, 6_000), (6_000, 3_000)])
-def test_a_resolution_beyond_the_sellers_rest_waits_for_the_shops_cover(cart, refunded, lost):
+def test_resolution_beyond_the_sellers_remainder_waits_for_a_deposit(cart, refunded, lost):
     cart.refund(refunded)
     cart.open()
     cart.report(chargeback=lost)
@@ -254,7 +254,7 @@ def test_a_resolution_takes_nothing_from_a_released_seller(cart):
 
 
 @pytest.mark.parametrize("is_replayed", [False, True])
-def test_a_dispute_from_before_the_upgrade_keeps_its_result_until_operators_assign_it(cart, is_replayed):
+def test_dispute_from_before_the_upgrade_keeps_its_division_until_assigned(cart, is_replayed):
     harness = cart.harness
     cart.shop.deposit(10_000)
     cart.refund(3_000)

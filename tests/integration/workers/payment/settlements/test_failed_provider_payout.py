@@ -12,7 +12,7 @@ pytestmark = pytest.mark.release
 __all__ = ["bank", "environment"]
 
 
-def test_the_guides_steps_need_no_deposit(set_up, harness, bank):
+def test_documented_steps_for_a_failed_payout_need_no_deposit(set_up, harness, bank):
     shop = CardShop(harness, currency="EUR", fee_bps=1_000)
     shop.command(AddProvider(name=shop.provider, shop=shop.id, format="stripe", payer_account=STRIPE))
     order = shop.order()
@@ -31,7 +31,7 @@ def test_the_guides_steps_need_no_deposit(set_up, harness, bank):
     shop.release(order)
     shop.scan()
     settlements = set_up("provider", "settlements", "--shop", shop.id, "--json").json
-    assert [one["state"] for one in settlements] == ["booked", "booked"]
+    assert [settlement["state"] for settlement in settlements] == ["booked", "booked"]
     assert shop.balances() == {"bank_cash": -9_800, "available": 9_000, "fees": 800}
     assert shop.surplus() == 0
     assert audit_findings(harness.engine) == {}

@@ -1,4 +1,4 @@
-"""A due card order pays its provider's fee from its own commission, and a shop learns what else it lacks."""
+"""A due card order pays its provider fee from its own commission; the shop deposits what is missing."""
 
 import itertools
 from contextlib import closing
@@ -32,8 +32,12 @@ def scan(harness):
 
 
 def requested(shop):
-    events = [one for one in shop.harness.emitted if (one.shop, one.type) == (shop.id, "shop.deposit_needed")]
-    return [one.data["amount"] for one in events]
+    events = [
+        event
+        for event in shop.harness.emitted
+        if (event.shop, event.type) == (shop.id, "shop.deposit_needed")
+    ]
+    return [event.data["amount"] for event in events]
 
 
 def due_holds(shop, order):
@@ -86,7 +90,7 @@ def test_forty_orders_pay_their_own_fees_after_a_loss(shop, is_netted, is_due_fi
 
 
 @pytest.mark.parametrize(("fee", "seller_gets"), [(500, 4_500), (501, None)])
-def test_only_an_orders_own_commission_counts(shop, fee, seller_gets):
+def test_provider_fee_is_covered_only_by_the_orders_own_commission(shop, fee, seller_gets):
     shop.settle(lose_a_withdrawn_sale(shop))
     order = shop.order(splits={"a": 5_000})
     cheap = shop.order(splits={"b": 5_000})
@@ -98,7 +102,7 @@ def test_only_an_orders_own_commission_counts(shop, fee, seller_gets):
 
 
 @pytest.mark.parametrize("unknown", [[-3_000], [6_000, -3_000]], ids=str)
-def test_an_order_is_not_paid_with_money_that_the_provider_kept_or_that_is_anothers(shop, unknown):
+def test_order_is_not_funded_with_withheld_or_unidentified_money(shop, unknown):
     order = shop.order(5_000)
     shop.settle(line("payment", order, fee=100), *(line("other", gross=gross) for gross in unknown))
     before = shop.surplus()
@@ -129,7 +133,7 @@ def test_a_cart_is_funded_once_its_released_holds_together_cover_the_fee(shop, s
     assert shop.balances() == {"bank_cash": -8_300, "available": 8_100, "fees": 200}
 
 
-def test_a_frozen_hold_stays_while_the_other_pays_the_fee(shop):
+def test_released_holds_commission_pays_the_fee_while_the_other_stays_frozen(shop):
     order = shop.order(splits={"a": 6_000, "b": 4_000})
     shop.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="d-1", seller_ids=["b"]))
     shop.settle(line("payment", order, fee=600))
@@ -138,7 +142,7 @@ def test_a_frozen_hold_stays_while_the_other_pays_the_fee(shop):
 
 
 @pytest.mark.parametrize(("kept", "seller_gets"), [([], 4_500), ([-3_000], None)], ids=["paid", "short"])
-def test_a_replay_awaits_the_release_until_it_is_made_or_blocked(shop, kept, seller_gets):
+def test_replay_awaits_the_release_until_it_is_made_or_blocked(shop, kept, seller_gets):
     harness = shop.harness
     order = shop.order(5_000)
     shop.settle(line("payment", order, fee=100), *(line("other", gross=gross) for gross in kept))
@@ -159,7 +163,7 @@ def test_a_replay_awaits_the_release_until_it_is_made_or_blocked(shop, kept, sel
     harness.run()
 
 
-def test_paused_releases_fund_nothing(shop):
+def test_commission_funds_no_order_while_releases_are_paused(shop):
     harness = shop.harness
     order = shop.order(5_000)
     shop.settle(line("payment", order, fee=100))
@@ -180,7 +184,7 @@ def test_an_unbooked_chargeback_blocks_the_release(shop):
 
 
 @pytest.mark.parametrize("is_disputed", [True, False])
-def test_the_release_waits_for_disputes_that_arrived_before_the_providers_payment(shop, is_disputed):
+def test_release_waits_for_disputes_that_arrived_before_the_providers_payment(shop, is_disputed):
     harness = shop.harness
     order = shop.order(splits={"a": 3_000, "b": 2_000})
     shop.release(order)
@@ -196,7 +200,7 @@ def test_the_release_waits_for_disputes_that_arrived_before_the_providers_paymen
 
 
 @pytest.mark.parametrize("rival", ["release", "settlement", "refund"])
-def test_two_at_once_fund_and_charge_once(shop, rival):
+def test_concurrent_funding_books_the_order_and_its_fee_once(shop, rival):
     harness = shop.harness
     order = shop.order(5_000)
     shop.settle(line("payment", order, fee=100))
@@ -215,7 +219,7 @@ def test_two_at_once_fund_and_charge_once(shop, rival):
     assert shop.balances() == {"bank_cash": -4_900, "available": 4_500, "fees": 400}
 
 
-def test_the_shop_is_notified_each_time_that_more_is_missing(shop):
+def test_shop_is_notified_each_time_the_missing_deposit_grows(shop):
     for _ in range(2):
         shop.settle(line("payment", shop.order(), fee=200))
         scan(shop.harness)
@@ -227,7 +231,7 @@ def test_the_shop_is_notified_each_time_that_more_is_missing(shop):
     assert requested(shop) == [200, 400, 150]
 
 
-def test_a_deduction_beyond_its_order_is_part_of_the_deposit(shop):
+def test_requested_deposit_includes_a_deduction_beyond_its_order(shop):
     order = shop.order()
     shop.settle(line("payment", order))
     shop.settle(line("refund", order, -3_000), line("chargeback", order, -10_000))
@@ -238,7 +242,7 @@ def test_a_deduction_beyond_its_order_is_part_of_the_deposit(shop):
     assert "clearing" not in shop.balances()
 
 
-def test_the_workers_have_the_rights(shop, database_url):
+def test_relay_and_escrow_roles_have_the_grants_for_funding_by_commission(shop, database_url):
     harness = shop.harness
     order = shop.order(5_000)
     harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 1_000}))
@@ -249,11 +253,13 @@ def test_the_workers_have_the_rights(shop, database_url):
     with harness.engine.begin() as connection:
         grant_roles(connection)
     for role, act in (
-        ("relay", lambda one: sweep(one.transactions, grace_seconds=0, queue_depth=lambda _: 0)),
-        ("escrow", lambda one: one.release(*holds)),
+        ("relay", lambda harness: sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _: 0)),
+        ("escrow", lambda harness: harness.release(*holds)),
     ):
         with database_engine(database_url) as engine, closing(Harness(engine)) as restricted:
             statement = f"SET LOCAL ROLE {role_name(role)}"
-            event.listen(engine, "begin", lambda one, statement=statement: one.exec_driver_sql(statement))
+            event.listen(
+                engine, "begin", lambda connection, statement=statement: connection.exec_driver_sql(statement)
+            )
             act(restricted)
     assert shop.balances() == {"bank_cash": -9_100, "available": 8_100, "fees": 700, "received": 300}

@@ -168,7 +168,7 @@ HISTORIES = {
 
 @pytest.mark.parametrize("is_every_order", [False, pytest.param(True, marks=pytest.mark.release)])
 @pytest.mark.parametrize(("first", "then", "kept", "paid"), HISTORIES.values(), ids=HISTORIES)
-def test_no_freeze_remains_and_each_seller_bears_their_own(
+def test_no_freeze_remains_and_each_seller_bears_their_own_loss(
     new_cart, first, then, kept, paid, *, is_every_order
 ):
     for steps in permutations(then) if is_every_order else [then]:
@@ -216,7 +216,7 @@ DOUBTS = {
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize(("doubt", "end", "meanwhile", "paid"), DOUBTS.values(), ids=DOUBTS)
-def test_in_doubt_a_freeze_stays(new_cart, doubt, end, meanwhile, paid):
+def test_freeze_remains_while_the_attribution_is_ambiguous(new_cart, doubt, end, meanwhile, paid):
     cart = new_cart()
     cart.play(doubt)
     assert cart.release() == meanwhile
@@ -226,8 +226,8 @@ def test_in_doubt_a_freeze_stays(new_cart, doubt, end, meanwhile, paid):
     assert cart.freezes == []
 
 
-def test_an_assignment_corrects_a_first_notice_that_follows_the_line_and_the_rejection(new_cart):
-    """The manual gives this limit and its remedy."""
+def test_assignment_corrects_a_division_made_before_the_first_notice(new_cart):
+    """A documented limit: the notice arrives after both the chargeback and the complaint's rejection."""
     cart = new_cart()
     cart.play([COMPLAINT, chargeback(4_000), REJECTION, lost(4_000, B)])
     assert of(cart.shop, "a") == {"held": 2_000}
@@ -236,7 +236,7 @@ def test_an_assignment_corrects_a_first_notice_that_follows_the_line_and_the_rej
     assert cart.release() == [5_400, 0]
 
 
-def test_an_assignment_corrects_a_refund_beside_a_declared_refund_that_was_charged_back(new_cart):
+def test_assignment_corrects_a_refund_misattributed_after_a_charged_back_refund(new_cart):
     """The manual gives this limit and its remedy."""
     cart = new_cart()
     cart.play([("request", {"a": 3_000}), lost(3_000, {"a": 3_000}), chargeback(3_000)])
@@ -249,7 +249,7 @@ def test_an_assignment_corrects_a_refund_beside_a_declared_refund_that_was_charg
     assert cart.release() == [2_700, 1_800]
 
 
-def test_the_changelog_finds_and_corrects_a_chargeback_that_a_complaint_has_taken(new_cart):
+def test_changelog_query_finds_a_chargeback_misattributed_to_a_complaint(new_cart):
     blocks = re.findall(r"```sql\n(.+?)```", CHANGELOG.read_text(encoding="utf-8"), re.DOTALL)
     [query] = [block for block in blocks if "dispute_shares" in block]
     right = new_cart()
@@ -272,7 +272,7 @@ def test_the_changelog_finds_and_corrects_a_chargeback_that_a_complaint_has_take
     assert listed() == []
 
 
-def test_a_repeated_notice_ends_a_freeze_that_0_10_1_has_left(new_cart):
+def test_repeated_notice_ends_a_freeze_left_by_release_0_10_1(new_cart):
     """The changelog gives this remedy."""
     cart = new_cart()
     with patch("workers.escrow.notices.decisions.find_fully_charged_sellers", lambda *_: set()):

@@ -1,4 +1,4 @@
-"""A line in manual review stops only itself, and operators can always decide it."""
+"""A line in manual review blocks no other line, and operators can always resolve it."""
 
 import pytest
 from sqlalchemy import text
@@ -25,10 +25,10 @@ def open_lines(shop):
 def settle(shop, *lines):
     """Report and pay a settlement; return a function that runs `provider resolve` on it."""
     settlement_id = shop.report(*lines)
-    shop.entry(sum(one["net"] for one in lines), settlement_id)
+    shop.entry(sum(provider_line["net"] for provider_line in lines), settlement_id)
 
-    def resolve(one=None, **options):
-        named = {"line": one["line_id"]} if one else {}
+    def resolve(provider_line=None, **options):
+        named = {"line": provider_line["line_id"]} if provider_line else {}
         return shop.command(
             ResolveLine(name=shop.provider, settlement=settlement_id, why="x", **named, **options)
         )
@@ -47,13 +47,13 @@ def test_the_platform_balance_covers_a_deduction_in_review(shop):
     assert shop.credited(*orders) == [200] * 5
     assert payable(shop) == 200
     assert shop.surplus() == 0
-    assert [one.why for one in open_lines(shop)] == ["review"]
+    assert [open_line.why for open_line in open_lines(shop)] == ["review"]
     resolve(stray, to_shop=True)
     assert shop.balances() == {"bank_cash": -1_200, "held": 1_000, "fees": 200}
     assert shop.surplus() == 0
 
 
-def test_the_cover_ends_when_the_deduction_finds_its_order(shop):
+def test_assigning_a_deduction_to_its_order_frees_the_platform_balance(shop):
     first = shop.order()
     second = shop.order()
     stray = earlier_refund(700)
@@ -65,7 +65,7 @@ def test_the_cover_ends_when_the_deduction_finds_its_order(shop):
 
 
 @pytest.mark.parametrize("deducted", [950, 951, 1_250, 1_251, 2_300])
-def test_orders_are_funded_as_far_as_the_shops_own_money_goes(shop, deducted):
+def test_orders_are_funded_only_as_far_as_the_shops_cash_covers(shop, deducted):
     CardShop(shop.harness, currency=shop.currency).deposit(50_000)
     orders = [shop.order(300) for _ in range(5)]
     settle(shop, earlier_refund(deducted), *(line("payment", order, fee=10) for order in orders))
@@ -98,7 +98,7 @@ def test_a_late_order_is_funded_while_a_deduction_is_covered(shop):
         ({"kind": "other"}, [], "people"),
     ],
 )
-def test_the_shop_and_operators_are_told_why_a_card_order_waits(shop, payment, others, why):
+def test_shop_and_operators_see_why_a_card_order_waits(shop, payment, others, why):
     order = shop.order()
     harness = shop.harness
     settle(shop, line(**{"kind": "payment", "order": order} | payment), *others)
@@ -107,13 +107,15 @@ def test_the_shop_and_operators_are_told_why_a_card_order_waits(shop, payment, o
     )
     assert (answer.data["why"], answer.data["holds"][0]["why"]) == (why, why)
     with harness.engine.connect() as connection:
-        listed = [one.order_id for one in ORDERS.read(connection, ListFilter(shop.id, why=why), ByOrderId())]
+        listed = [row.order_id for row in ORDERS.read(connection, ListFilter(shop.id, why=why), ByOrderId())]
     assert listed == [order["order_id"]]
-    [own] = [one for one in open_lines(shop) if one.reference == order["provider_reference"]]
+    [own] = [
+        open_line for open_line in open_lines(shop) if open_line.reference == order["provider_reference"]
+    ]
     assert own.why == (why if why.startswith("provider") else "suspense")
 
 
-def test_one_command_gives_the_shop_all_lines_that_name_no_order(shop):
+def test_one_command_assigns_all_orderless_lines_to_the_shop(shop):
     paid = shop.order()
     short = shop.order()
     elsewhere = earlier_refund(1)
@@ -124,8 +126,8 @@ def test_one_command_gives_the_shop_all_lines_that_name_no_order(shop):
     assert resolve(all=True, to_shop=True).text.endswith("lines assigned: 8, still in review: 1")
     assert shop.credited(paid) == [10_000]
     assert shop.surplus() == 0
-    assert shop.balances()["fees"] == 1_000 + sum(one["net"] for one in strays)
-    assert sorted(one.cause for one in open_lines(shop)) == [
+    assert shop.balances()["fees"] == 1_000 + sum(stray["net"] for stray in strays)
+    assert sorted(open_line.cause for open_line in open_lines(shop)) == [
         "no order has this reference",
         f"order {short['order_id']}: the line does not fit it",
     ]
@@ -157,7 +159,7 @@ def test_options_that_contradict_each_other_are_refused(options):
         ("other", 10_000, False, "add --kind with one of payment, chargeback_reversal, refund_reversal"),
     ],
 )
-def test_a_line_that_does_not_fit_its_order_is_refused_and_unchanged(shop, kind, gross, is_paid, reason):
+def test_assigning_a_line_that_does_not_match_the_order_is_refused(shop, kind, gross, is_paid, reason):
     order = shop.order()
     stray = line(kind, gross=gross, reference="typo")
     resolve = settle(shop, stray, *([line("payment", order)] if is_paid else []))
@@ -181,7 +183,7 @@ def test_part_payments_with_wrong_references_are_assigned_one_by_one(shop):
     assert shop.surplus() == 0
 
 
-def test_a_line_of_kind_other_reaches_its_order_as_any_kind(shop):
+def test_line_of_kind_other_can_be_assigned_as_any_kind(shop):
     order = shop.order()
     amounts = {"payment": 10_000, "chargeback": 700, "chargeback_reversal": 700, "refund": 300}
     amounts |= {"refund_reversal": 300, "capture_reversal": 10_000}
@@ -195,13 +197,13 @@ def test_a_line_of_kind_other_reaches_its_order_as_any_kind(shop):
         assert shop.surplus() == 0, kind
 
 
-def test_a_converted_payment_funds_an_order_sent_again_in_the_payouts_currency(shop):
+def test_converted_payment_funds_the_order_resent_in_the_payouts_currency(shop):
     foreign = shop.order(currency="CNY")
     converted = line("other", foreign, 1_300, fee=40)
     resolve = settle(shop, converted)
-    assert [one.cause for one in open_lines(shop)] == [f"order {foreign['order_id']} is in CNY"]
+    assert [open_line.cause for open_line in open_lines(shop)] == [f"order {foreign['order_id']} is in CNY"]
     cancelled = an_event(f"/shops/{shop.id}", "order.cancelled", {"order_id": foreign["order_id"]})
-    assert "order.closed" in [one.type for one in shop.harness.send_buyer_requests(cancelled)]
+    assert "order.closed" in [event.type for event in shop.harness.send_buyer_requests(cancelled)]
     again = shop.order(1_300)
     resolve(converted, order=again["order_id"], kind="payment")
     assert shop.credited(again) == [1_300]
@@ -209,7 +211,7 @@ def test_a_converted_payment_funds_an_order_sent_again_in_the_payouts_currency(s
     assert shop.surplus() == 0
 
 
-def test_a_failed_payout_that_returns_in_the_next_report_funds_its_orders(shop):
+def test_failed_payout_returned_in_the_next_report_funds_its_orders(shop):
     first = shop.order()
     second = shop.order()
     failed = shop.report(line("payment", first, fee=200))
@@ -233,7 +235,7 @@ def test_a_failed_payout_that_returns_in_the_next_report_funds_its_orders(shop):
         assert connection.scalars(text(query)).all() == [f"settlement {shop.provider}/{failed}"]
 
 
-def test_an_instant_payout_covers_the_line_that_deducts_it(new_shop):
+def test_instant_payout_booked_as_a_deposit_covers_its_deduction_line(new_shop):
     payer = "GB33BUKB20201555555555"
     shop = new_shop(payer=payer)
     order = shop.order()
@@ -259,7 +261,7 @@ def test_a_credit_that_may_pay_a_settlement_is_never_a_deposit(new_shop):
         shop.command(BookDeposit(bank="sim", line=credit, shop=shop.id, from_provider=True))
 
 
-def test_the_audit_accepts_a_new_kind_only_from_operators(shop):
+def test_audit_accepts_a_changed_line_kind_only_from_operators(shop):
     order = shop.order()
     decided = line("other", order)
     forged = line("other", gross=5)

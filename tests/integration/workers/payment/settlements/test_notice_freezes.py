@@ -1,4 +1,4 @@
-"""What a notice does while its case lasts. The cart is A 60.00 and B 40.00, and commission is 10 %."""
+"""How card refund and dispute notices freeze holds. The cart is A 60.00 and B 40.00; commission is 10 %."""
 
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -96,7 +96,7 @@ def test_a_lost_dispute_stays_frozen_until_its_line_is_booked(shop, order):
     ]
 
 
-def test_the_freeze_follows_the_sellers_and_the_outcome(shop, order):
+def test_freeze_follows_the_latest_notices_sellers_and_outcome(shop, order):
     seen = []
     for state, shares, minute in [
         ("inquiry open", None, 0),
@@ -110,18 +110,20 @@ def test_the_freeze_follows_the_sellers_and_the_outcome(shop, order):
         shop.notify(order, "x", state, 4_000, shares=shares, minute=minute)
         seen.append(frozen(shop))
     assert seen == ["ab", "a", "b", "b", "", "", "b"]
-    assert [bool(one.get("warning")) for one in emitted(shop, "notice.accepted")] == [
-        one == 3 for one in range(7)
+    assert [bool(event.get("warning")) for event in emitted(shop, "notice.accepted")] == [
+        index == 3 for index in range(7)
     ]
     # A shop's books take a hold as frozen while one of its disputes is open.
-    changes = {one["dispute_id"]: one["change"] for one in emitted(shop, "dispute.accepted")}
+    changes = {event["dispute_id"]: event["change"] for event in emitted(shop, "dispute.accepted")}
     assert [
-        one["seller_id"] for one in emitted(shop, "hold.frozen") if changes[one["dispute_id"]] == "opened"
+        event["seller_id"]
+        for event in emitted(shop, "hold.frozen")
+        if changes[event["dispute_id"]] == "opened"
     ] == ["b"]
     assert sorted(changes.values()) == ["opened", "resolved", "resolved", "resolved"]
 
 
-def test_other_sellers_bear_nothing_while_a_line_or_a_reversal_is_outstanding(shop, order):
+def test_other_sellers_bear_nothing_while_a_line_or_reversal_is_outstanding(shop, order):
     shop.release(order)
     shop.notify(order, "x", "dispute open", 6_000, shares=A)
     shop.notify(order, "r", "refund refunded", 1_000, shares={"b": 1_000})
@@ -136,7 +138,7 @@ def test_other_sellers_bear_nothing_while_a_line_or_a_reversal_is_outstanding(sh
     assert has(shop) == [3_600, 2_700]
 
 
-def test_the_notice_of_the_shops_own_refund_freezes_only_until_its_request(shop, order):
+def test_refund_notice_freezes_only_until_the_shop_requests_that_refund(shop, order):
     shop.notify(order, "r", "refund refunded", 3_000)
     assert frozen(shop) == "ab"
     request(shop, order, {"a": 3_000})
@@ -173,7 +175,7 @@ def test_a_notice_waits_thirty_days_for_its_order(shop, days, sellers):
     assert frozen(shop) == "a"
 
 
-def test_a_suspended_shops_notices_freeze_at_once_and_do_the_rest_when_it_is_resumed(shop, order):
+def test_suspended_shops_notice_freezes_at_once_and_unfreezes_only_after_resumption(shop, order):
     shop.notify(order, "x", "dispute open", 6_000, shares=A)
     set_state(shop, "suspended")
     shop.notify(order, "x", "dispute won", 6_000, minute=1)
@@ -186,7 +188,7 @@ def test_a_suspended_shops_notices_freeze_at_once_and_do_the_rest_when_it_is_res
     assert frozen(shop) == "b"
 
 
-def test_a_case_that_froze_during_a_suspension_ends_with_its_notices(shop, order):
+def test_freeze_begun_during_a_suspension_is_ended_by_a_later_notice(shop, order):
     set_state(shop, "suspended")
     shop.notify(order, "x", "dispute open", 6_000, shares=A)
     send(shop, "dispute.opened", dispute_id="x", order_id=order["order_id"], reason="card")
@@ -197,7 +199,7 @@ def test_a_case_that_froze_during_a_suspension_ends_with_its_notices(shop, order
 
 
 @pytest.mark.parametrize("is_refund_first", [False, True])
-def test_money_that_a_cancelled_refund_returns_to_a_disputed_hold_is_frozen(shop, order, is_refund_first):
+def test_cancelled_refund_returns_its_money_to_a_disputed_hold_frozen(shop, order, is_refund_first):
     refund_id = request(shop, order, A) if is_refund_first else None
     shop.notify(order, "x", "dispute open", 6_000, shares=A)
     shop.command(CancelRefund(shop=shop.id, refund=refund_id or request(shop, order, A), why="never paid"))
@@ -219,7 +221,7 @@ def test_a_notice_waits_until_the_upgrade_is_finalized(shop, order):
     assert frozen(shop) == "ac"
 
 
-def test_a_case_that_began_with_a_dispute_ends_with_its_resolution(shop, order):
+def test_case_opened_as_a_dispute_ends_with_its_resolution(shop, order):
     send(
         shop, "dispute.opened", dispute_id="x-1", order_id=order["order_id"], reason="card", seller_ids=["a"]
     )
@@ -232,7 +234,7 @@ def test_a_case_that_began_with_a_dispute_ends_with_its_resolution(shop, order):
     assert has(shop) == [2_000, 4_000]
 
 
-def test_a_resolved_freeze_returns_only_with_its_cases_next_notice(shop, order):
+def test_resolved_freeze_returns_only_with_a_new_notice_of_its_case(shop, order):
     shop.notify(order, "x", "dispute open", 6_000, shares=A)
     send(shop, "dispute.resolved", dispute_id=emitted(shop, "hold.frozen")[0]["dispute_id"], refunds=[])
     shop.notify(order, "x", "dispute open", 6_000, shares=A)
@@ -242,7 +244,7 @@ def test_a_resolved_freeze_returns_only_with_its_cases_next_notice(shop, order):
     assert frozen(shop) == "ab"
 
 
-def test_a_notice_cannot_undo_what_operators_have_assigned_to_its_case(shop, order):
+def test_notice_cannot_override_an_operators_loss_assignment(shop, order):
     shop.notify(order, "x", "dispute lost", 4_000, shares={"a": 4_000})
     shop.settle(line("chargeback", order, -4_000))
     shop.command(AssignLoss(shop=shop.id, loss="x", order=order["order_id"], parts=["b=4000"], why="ticket"))
@@ -268,7 +270,7 @@ def test_the_freeze_follows_an_assignment_until_the_line_is_booked(shop, order):
     assert has(shop) == [5_400, 0]
 
 
-def test_an_assigned_dispute_takes_no_line_of_a_refund_beside_a_resolution(shop, order):
+def test_assigned_dispute_absorbs_no_refund_line_even_with_a_resolution(shop, order):
     shop.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="own"))
     shop.harness.send_buyer_requests(dispute_resolved(shop.id, "own", {"a": 2_000}))
     shop.notify(order, "r", "refund refunded", 1_000, shares={"a": 1_000})
@@ -279,7 +281,7 @@ def test_an_assigned_dispute_takes_no_line_of_a_refund_beside_a_resolution(shop,
     assert has(shop) == [3_000, 3_000]
 
 
-def test_an_assigned_dispute_takes_a_chargeback_and_not_a_refund_without_a_notice(shop, order):
+def test_assigned_dispute_absorbs_a_chargeback_but_not_an_unannounced_refund(shop, order):
     shop.notify(order, "x", "dispute lost", 2_000)
     shop.assign(order, "x", {"a": 2_000})
     shop.notify(order, "y", "dispute lost", 2_000, shares={"b": 2_000})
@@ -289,10 +291,10 @@ def test_an_assigned_dispute_takes_a_chargeback_and_not_a_refund_without_a_notic
 
 
 @pytest.mark.parametrize(("is_notice_first", "left"), [(True, [3_200, 800]), (False, [4_000, 0])])
-def test_sellers_share_the_rest_of_an_assigned_dispute_if_its_notice_came_first(
+def test_sellers_share_an_assigned_disputes_remainder_if_its_notice_came_first(
     shop, order, is_notice_first, left
 ):
-    """A later notice is ignored, so the rest exceeds all cases and falls on the disputed seller."""
+    """A later notice is ignored, so the remainder exceeds all cases and falls on the disputed seller."""
     if is_notice_first:
         shop.notify(order, "x", "dispute open", 3_000)
     shop.assign(order, "x", {"a": 2_000})
@@ -304,7 +306,7 @@ def test_sellers_share_the_rest_of_an_assigned_dispute_if_its_notice_came_first(
     assert has(shop) == left
 
 
-def test_naming_a_refund_corrects_the_division_beside_a_resolved_chargeback(shop, order):
+def test_naming_a_refunds_seller_corrects_the_division_after_a_resolved_chargeback(shop, order):
     """The manual gives this limit and its remedy."""
     shop.harness.send_buyer_requests(dispute_opened(shop.id, order, dispute_id="own"))
     shop.harness.send_buyer_requests(dispute_resolved(shop.id, "own", {"a": 2_000}))
@@ -317,8 +319,8 @@ def test_naming_a_refund_corrects_the_division_beside_a_resolved_chargeback(shop
     assert has(shop) == [2_000, 3_000]
 
 
-def test_a_reversal_corrects_the_division_of_a_failed_refund_beside_an_assigned_chargeback(shop, order):
-    """The manual gives this limit."""
+def test_failed_refund_is_misattributed_until_its_reversal_is_booked(shop, order):
+    """A documented limit: it happens when the order also has an assigned chargeback."""
     shop.assign(order, "x", {"a": 2_000})
     shop.notify(order, "r", "refund failed", 2_000, shares={"b": 2_000})
     shop.settle(line("chargeback", order, -2_000), line("refund", order, -2_000))
@@ -327,7 +329,7 @@ def test_a_reversal_corrects_the_division_of_a_failed_refund_beside_an_assigned_
     assert has(shop) == [4_000, 4_000]
 
 
-def test_a_case_in_another_currency_has_the_amount_of_its_assignment(shop, order):
+def test_foreign_currency_case_counts_with_its_assigned_amount(shop, order):
     shop.notify(order, "x", "dispute lost", 2_200, currency="USD")
     shop.assign(order, "x", {"a": 2_000})
     shop.notify(order, "y", "dispute ended", 4_000, shares=B)
@@ -336,7 +338,7 @@ def test_a_case_in_another_currency_has_the_amount_of_its_assignment(shop, order
     assert has(shop) == [4_000, 0]
 
 
-def test_a_case_counts_in_full_again_once_its_assignment_is_withdrawn(shop, order):
+def test_case_counts_in_full_again_once_its_assignment_is_withdrawn(shop, order):
     shop.notify(order, "x", "dispute lost", 2_000)
     shop.assign(order, "x", {"a": 2_000})
     shop.notify(order, "y", "dispute ended", 4_000, shares=B)
@@ -345,7 +347,7 @@ def test_a_case_counts_in_full_again_once_its_assignment_is_withdrawn(shop, orde
     assert has(shop) == [4_000, 4_000]
 
 
-def test_a_later_notice_corrects_a_division_that_counted_an_assigned_case_twice(shop, order):
+def test_later_notice_corrects_a_division_that_counted_an_assigned_case_twice(shop, order):
     """The changelog gives this remedy for an order that 0.10.0 has booked."""
     with booking_assigned_cases_whole():
         shop.notify(order, "x", "dispute lost", 2_000)
@@ -359,8 +361,8 @@ def test_a_later_notice_corrects_a_division_that_counted_an_assigned_case_twice(
     assert audit_findings(shop.harness.engine) == {}
 
 
-def test_a_refund_also_corrects_a_division_that_counted_an_assigned_case_twice(shop, order):
-    """The changelog says so of an order that 0.10.0 has booked."""
+def test_refund_corrects_a_division_that_counted_an_assigned_case_twice(shop, order):
+    """The changelog states this for an order that 0.10.0 has booked."""
     with booking_assigned_cases_whole():
         shop.notify(order, "x", "dispute lost", 2_000)
         shop.assign(order, "x", {"a": 2_000})
@@ -373,7 +375,7 @@ def test_a_refund_also_corrects_a_division_that_counted_an_assigned_case_twice(s
     assert audit_findings(shop.harness.engine) == {}
 
 
-def test_an_assignment_corrects_the_limit_that_booking_an_order_again_exposes(shop, order):
+def test_assignment_corrects_a_division_that_rebooking_an_old_order_worsened(shop, order):
     """The changelog gives this example and its remedy for an order that 0.10.0 has booked."""
     with booking_assigned_cases_whole():
         request(shop, order, {"a": 1_000})
@@ -390,7 +392,7 @@ def test_an_assignment_corrects_the_limit_that_booking_an_order_again_exposes(sh
     assert frozen(shop) == ""
 
 
-def test_an_assigned_losses_line_ends_no_other_cases_freeze(shop, order):
+def test_line_of_an_assigned_loss_ends_no_other_cases_freeze(shop, order):
     shop.assign(order, "old", B)
     shop.settle(line("refund", order, -4_000))
     shop.notify(order, "r", "refund refunded", 4_000, shares={"a": 4_000})
@@ -401,7 +403,7 @@ def test_an_assigned_losses_line_ends_no_other_cases_freeze(shop, order):
     assert has(shop) == [1_800, 0]
 
 
-def test_a_failed_refunds_line_ends_no_disputes_freeze(shop, order):
+def test_line_of_a_failed_refund_ends_no_disputes_freeze(shop, order):
     shop.notify(order, "r", "refund failed", 2_000, shares={"b": 2_000})
     shop.notify(order, "x", "dispute lost", 2_000, shares={"a": 2_000})
     shop.settle(line("refund", order, -2_000))
@@ -412,7 +414,7 @@ def test_a_failed_refunds_line_ends_no_disputes_freeze(shop, order):
     assert has(shop) == [4_000, 2_000]
 
 
-def test_a_line_ends_the_freeze_of_the_case_whose_sellers_bear_it(shop, order):
+def test_line_ends_only_the_freeze_of_the_sellers_who_bear_it(shop, order):
     shop.notify(order, "r1", "refund refunded", 4_000)
     shop.notify(order, "r2", "refund refunded", 4_000, shares=B, minute=1)
     shop.settle(line("refund", order, -4_000))
@@ -423,7 +425,7 @@ def test_a_line_ends_the_freeze_of_the_case_whose_sellers_bear_it(shop, order):
     assert has(shop) == [1_800, 0]
 
 
-def test_a_notice_freezes_once_the_refund_that_it_stood_for_is_cancelled(shop, order):
+def test_refund_notice_freezes_once_the_matching_request_is_cancelled(shop, order):
     refund_id = request(shop, order, {"a": 3_000})
     shop.notify(order, "r", "refund refunded", 3_000)
     shop.command(CancelRefund(shop=shop.id, refund=refund_id, why="declared in error"))
@@ -433,7 +435,7 @@ def test_a_notice_freezes_once_the_refund_that_it_stood_for_is_cancelled(shop, o
     assert has(shop) == [6_000, 4_000]
 
 
-def test_shares_for_the_shops_own_refund_get_a_warning_whose_remedy_works(shop, order):
+def test_shares_on_an_already_requested_refund_get_a_warning_and_remedy(shop, order):
     request(shop, order, {"b": 2_000})
     shop.notify(order, "own", "refund refunded", 2_000, shares={"b": 2_000})
     assert "send `loss.withdrawn`" in answer(shop)["warning"]
@@ -445,7 +447,7 @@ def test_shares_for_the_shops_own_refund_get_a_warning_whose_remedy_works(shop, 
     assert has(shop) == [4_000, 2_000]
 
 
-def test_a_division_that_a_later_notice_outranks_gets_a_warning(shop, order):
+def test_notice_whose_shares_a_later_one_replaced_gets_a_warning(shop, order):
     shop.notify(order, "x", "dispute lost", 5_000, shares={"a": 4_000, "b": 1_000}, minute=1)
     shop.notify(order, "x", "dispute open", 2_500, shares={"a": 2_000, "b": 500})
     assert "warning" not in answer(shop)
@@ -454,7 +456,7 @@ def test_a_division_that_a_later_notice_outranks_gets_a_warning(shop, order):
 
 
 @pytest.mark.parametrize("is_overtaken", [False, True])
-def test_a_replayed_resolution_does_not_end_the_freeze_of_a_later_notice(shop, order, is_overtaken):
+def test_replayed_resolution_does_not_end_the_freeze_of_a_later_notice(shop, order, is_overtaken):
     with patch("time.time", return_value=time.time() - 3_600):
         first = notice_reported(shop.id, order, "x", "inquiry open", 6_000, shares=A)
     first = structs.replace(first, is_replayed=True)
@@ -464,14 +466,14 @@ def test_a_replayed_resolution_does_not_end_the_freeze_of_a_later_notice(shop, o
     with patch("time.time", return_value=time.time() - 1_800):
         resolved = an_event(f"/shops/{shop.id}", "dispute.resolved", resolution)
     shop.harness.send_buyer_requests(structs.replace(resolved, is_replayed=True))
-    assert frozen(shop) == "a" * is_overtaken
+    assert frozen(shop) == ("a" if is_overtaken else "")
     shop.harness.send_buyer_requests(first if is_overtaken else later)
     shop.release(order)
     assert of(shop, "a") == {"held": 6_000}
     assert of(shop, "b") == {"available": 3_600}
 
 
-def test_a_declared_refund_that_is_charged_back_instead_takes_no_other_sellers_line(shop, order):
+def test_declared_refund_charged_back_instead_absorbs_no_other_sellers_line(shop, order):
     request(shop, order, {"a": 2_000})
     shop.notify(order, "x", "dispute lost", 2_000)
     shop.notify(order, "r", "refund refunded", 4_000, shares=B)
@@ -507,7 +509,7 @@ def test_operators_can_withdraw_a_false_case(shop, order):
     assert has(shop) == [2_000, 4_000]
 
 
-def test_a_waiting_notice_moves_no_loss_once_its_key_is_revoked(shop, order):
+def test_waiting_notice_moves_no_loss_once_its_key_is_revoked(shop, order):
     shop.notify(order, "x", "dispute lost", 4_000, shares={"a": 4_000})
     shop.settle(line("chargeback", order, -4_000))
     set_state(shop, "suspended")
@@ -521,24 +523,29 @@ def test_a_waiting_notice_moves_no_loss_once_its_key_is_revoked(shop, order):
     assert has(shop) == [2_000, 4_000]
 
 
-def test_a_freeze_that_has_ended_is_already_resolved(shop, order):
+def test_resolving_an_ended_freeze_is_rejected_as_already_resolved(shop, order):
     shop.notify(order, "x", "dispute open", 6_000, shares=A)
     shop.notify(order, "x", "dispute won", 6_000, minute=1)
     send(shop, "dispute.resolved", dispute_id=emitted(shop, "hold.frozen")[0]["dispute_id"], refunds=[])
-    assert [one["reason"] for one in emitted(shop, "dispute.rejected")] == ["already_resolved"]
+    assert [event["reason"] for event in emitted(shop, "dispute.rejected")] == ["already_resolved"]
 
 
-def test_wrong_shares_and_another_currency_are_named_and_still_freeze(shop, order):
+def test_notice_with_wrong_shares_and_currency_warns_and_still_freezes(shop, order):
     shop.notify(order, "x", "dispute open", 6_000, shares={"z": 6_000}, currency="CNY")
     assert frozen(shop) == "ab"
-    assert [one.split(":")[0] for one in answer(shop)["warning"].split("; ")] == ["shares", "currency"]
+    assert [warning.split(":")[0] for warning in answer(shop)["warning"].split("; ")] == [
+        "shares",
+        "currency",
+    ]
 
 
-def test_another_shops_payment_and_a_future_time_are_rejected(shop, order, new_shop):
+def test_notice_for_another_shops_payment_or_a_future_time_is_rejected(shop, order, new_shop):
     other = new_shop()
     other.notify(order, "x", "dispute open", 6_000)
     shop.notify(order, "x", "dispute won", 6_000, occurred_at="2999-01-01T00:00:00Z")
-    details = [emitted(one, "notice.rejected")[0]["detail"].split(":")[0] for one in (other, shop)]
+    details = [
+        emitted(each_shop, "notice.rejected")[0]["detail"].split(":")[0] for each_shop in (other, shop)
+    ]
     assert details == ["provider", "occurred_at"]
     assert frozen(shop) == ""
 

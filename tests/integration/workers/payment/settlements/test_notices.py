@@ -304,7 +304,9 @@ def test_sellers_end_with_the_same_money_in_any_order_of_notices(new_shop, histo
         runs.append((story, order, draw_history(facts, chance)))
     play(shop, runs)
 
-    assert [one.data for one in shop.harness.emitted if one.shop == shop.id and "rejected" in one.type] == []
+    assert [
+        event.data for event in shop.harness.emitted if event.shop == shop.id and "rejected" in event.type
+    ] == []
     found = sellers_of(shop)
     fees = deposit
     for story, order, history in runs:

@@ -7,7 +7,7 @@ from tests.workflow_support.events import fresh, refund_requested, statement_clo
 from workers.query.monitoring.gauges import read_gauges
 
 
-def test_a_new_shop_goes_from_its_report_to_funded_orders(set_up, harness):
+def test_provider_commands_take_a_new_shop_from_report_to_funded_orders(set_up, harness):
     account = an_account(set_up, harness, "CHF")
     on_entries = {"account": account, "statement_id": fresh("st")}
     shop = CardShop(harness, currency="CHF", on_entries=on_entries)
@@ -20,8 +20,8 @@ def test_a_new_shop_goes_from_its_report_to_funded_orders(set_up, harness):
     closed = statement_data(account, str(today()), 0, 19_600, 400, currency="CHF") | on_entries
     harness.send_bank_events(statement_closed(closed))
 
-    def run(*words):
-        ran = set_up(*words, *BY_TWO)
+    def run(*arguments):
+        ran = set_up(*arguments, *BY_TWO)
         assert ran.exit_code == 0, ran.err
         harness.relay()
         reconciled = set_up("reconcile", "--account", account, "--json").json
@@ -30,7 +30,9 @@ def test_a_new_shop_goes_from_its_report_to_funded_orders(set_up, harness):
         assert found["difference"] == 0
         return {name: minor for name, minor in found["by"].items() if minor}
 
-    assert [one["state"] for one in set_up("provider", "settlements", "--json").json] == ["unmatched"]
+    assert [settlement["state"] for settlement in set_up("provider", "settlements", "--json").json] == [
+        "unmatched"
+    ]
     wrong = set_up("provider", "match", shop.provider, settlement, deposit, *BY_TWO)
     assert wrong.exit_code == 1
     assert "the entry is 4.00 CHF" in wrong.err
@@ -38,7 +40,7 @@ def test_a_new_shop_goes_from_its_report_to_funded_orders(set_up, harness):
         "suspense": 10_200,
         "clearing": 9_800,
     }
-    assert [one["why"] for one in set_up("provider", "lines", "--json").json] == ["suspense", "provider_fee"]
+    assert [row["why"] for row in set_up("provider", "lines", "--json").json] == ["suspense", "provider_fee"]
     assert "typo" in set_up("provider", "lines").out
     assert "typo" in set_up("suspense", "list").out
     assert paid["order_id"] in set_up("order", "list", shop.id, "--waits-for", "provider_fee").out
@@ -72,10 +74,12 @@ def test_a_provider_belongs_to_one_shop(set_up, harness):
     assert name in set_up("provider", "list").out
 
 
-def test_a_card_refund_that_no_report_shows_is_overdue_until_two_operators_settle_it(set_up, harness):
+def test_unreported_card_refund_is_overdue_until_two_operators_settle_it(set_up, harness):
     def overdue():
         with harness.engine.connect() as connection:
-            [gauge] = [one for one in read_gauges(connection) if one.name == "holdfast_card_items_overdue"]
+            [gauge] = [
+                gauge for gauge in read_gauges(connection) if gauge.name == "holdfast_card_items_overdue"
+            ]
         return {sample.labels["what"]: sample.value for sample in gauge.samples}
 
     shop = CardShop(harness)

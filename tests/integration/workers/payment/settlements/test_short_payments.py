@@ -47,7 +47,7 @@ def test_refunds_alone_do_not_pay_an_order(shop):
     assert emitted(shop, "refund.settled") == []
 
 
-def test_the_overdue_scan_funds_an_order_whose_refund_completed_it_earlier(shop):
+def test_overdue_scan_funds_a_short_order_completed_by_an_earlier_refund(shop):
     order = shop.order()
     shop.settle(line("payment", order))
     shop.settle(line("capture_reversal", order, -4_000))
@@ -61,7 +61,7 @@ def test_the_overdue_scan_funds_an_order_whose_refund_completed_it_earlier(shop)
     assert shop.surplus() == 0
 
 
-def test_a_released_short_order_that_waits_for_its_fee_is_not_counted_twice(new_shop):
+def test_released_short_order_awaiting_its_fee_is_not_counted_twice(new_shop):
     shop = new_shop(funding="announced")
     order = shop.order()
     request(shop, order, 4_000)
@@ -72,7 +72,7 @@ def test_a_released_short_order_that_waits_for_its_fee_is_not_counted_twice(new_
 
 
 @pytest.mark.parametrize("sequence", [*itertools.permutations(["payment", "refund"]), ("both",)])
-def test_a_second_charge_under_its_own_reference_and_its_refund_cancel_out(new_shop, sequence):
+def test_duplicate_charge_and_its_refund_cancel_out(new_shop, sequence):
     shop = new_shop()
     shop.deposit(200)
     second = shop.order_data()
@@ -87,7 +87,7 @@ def test_a_second_charge_under_its_own_reference_and_its_refund_cancel_out(new_s
     assert read(shop, find_open_lines) == []
 
 
-def test_lines_that_cancelled_out_count_for_an_order_that_arrives_later(shop):
+def test_lines_that_cancelled_out_apply_to_an_order_that_arrives_later(shop):
     order = shop.order_data()
     shop.settle(line("payment", order), line("refund", order, -10_000))
     shop.harness.send_orders(order_paid(shop.id, order))
@@ -98,7 +98,7 @@ def test_lines_that_cancelled_out_count_for_an_order_that_arrives_later(shop):
     assert shop.surplus() == 0
 
 
-def test_a_refund_cancels_out_only_while_its_charge_is_at_the_bank(shop):
+def test_refund_cancels_out_only_while_its_charge_is_at_the_bank(shop):
     second = shop.order_data(700)
     settlement_id = "po_twice"
     shop.report(line("payment", second), settlement_id=settlement_id)
@@ -136,9 +136,9 @@ def test_a_short_transfer_is_accepted_once_refunds_cover_it(make_harness, new_sh
         assert bank.submitted == []
     else:
         assert shop.balances() == {"bank_cash": -6_000, "available": 5_400, "fees": 600}
-        assert sum(one.amount_minor for one in bank.submitted) == sent
+        assert sum(transfer.amount_minor for transfer in bank.submitted) == sent
 
 
-def test_the_audit_passes_after_all_of_this(shop):
+def test_audit_passes_after_the_modules_other_tests(shop):
     assert audit_findings(shop.harness.engine) == {}
     assert find_violations(shop.harness.engine) == {}

@@ -22,7 +22,7 @@ from workers.relay.days import Days
         ("CHF", 5_001, 5, -1),
     ],
 )
-def test_the_days_statement_pauses_payouts_if_the_shop_cannot_cover_the_debt(  # noqa: PLR0917
+def test_days_statement_pauses_payouts_if_the_shop_cannot_cover_the_debt(  # noqa: PLR0917
     clock, database_url, currency, withdrawn, others, difference
 ):
     with database_engine(database_url) as engine, closing(Harness(engine)) as harness:
@@ -48,7 +48,7 @@ def test_the_days_statement_pauses_payouts_if_the_shop_cannot_cover_the_debt(  #
         harness.commands.clear()
 
         clock.run()
-        shop.settle(line("chargeback", sale, -20_000), *(line("payment", one, fee=100) for one in orders))
+        shop.settle(line("chargeback", sale, -20_000), *(line("payment", order, fee=100) for order in orders))
         closing_minor = 5_000 + 4_900 * others
         statement = statement_data(currency, str(yesterday()), closing_minor, currency=currency)
         harness.send_bank_events(statement_closed(statement))

@@ -1,4 +1,4 @@
-"""Operators end a card order's waits as the runbook says, when neither the shop nor its provider answers."""
+"""Operators unblock a card order as the runbook describes, when neither the shop nor its provider answers."""
 
 import pytest
 
@@ -33,7 +33,7 @@ def test_a_buyers_surplus_is_listed_until_operators_have_repaid_it(shop):
     assert remaining(shop) == {"held": 10_000}
 
 
-def test_a_chargeback_that_the_provider_never_collects_stops_blocking_the_rest(shop):
+def test_operators_unblock_an_order_whose_chargeback_is_never_collected(shop):
     shop.settle(line("payment", order := shop.order()))
     settlement = shop.report(line("chargeback", order, -4_000))
     assert shop.why(order) == "bank_debit"
@@ -42,7 +42,7 @@ def test_a_chargeback_that_the_provider_never_collects_stops_blocking_the_rest(s
     assert remaining(shop) == {"available": 6_000}
 
 
-def test_a_settlement_that_is_never_paid_is_paid_from_a_deposit(shop):
+def test_settlement_that_the_provider_never_pays_is_paid_from_a_deposit(shop):
     settlement = shop.report(line("payment", order := shop.order(), fee=200))
     shop.deposit(10_000)
     shop.command(MatchSettlement(name=shop.provider, settlement=settlement, from_shop=True, why="never paid"))

@@ -46,11 +46,13 @@ def test_several_credits_confirm_one_order_once(order_with: OrderWith) -> None:
     assert order.combine().json["again"] is True
     funded = [event.data for event in order.harness.emitted if event.type == "order.funded"]
     of_order = [data for data in funded if data["order_id"] == order.data["order_id"]]
-    # Told once; the relay may publish it again.
+    # The event is emitted once; the relay may publish it again.
     assert {(data["amount"], data.get("credited")) for data in of_order} == {(10_000, None)}
 
 
-def test_a_surplus_stays_in_suspense_and_what_is_missing_is_the_shops(order_with: OrderWith) -> None:
+def test_combined_credits_leave_a_surplus_in_suspense_and_shortages_to_the_shop(
+    order_with: OrderWith,
+) -> None:
     order = order_with()
     order.gets(6_000, 4_000, 100)
     refused = order.combine()
@@ -66,7 +68,7 @@ def test_a_surplus_stays_in_suspense_and_what_is_missing_is_the_shops(order_with
     assert order.combine().json["short"] == 50
 
 
-def test_a_refund_goes_by_credits_the_newest_first_and_none_gives_more_than_it_has(
+def test_refund_returns_the_newest_credits_first_up_to_their_amounts(
     order_with: OrderWith,
 ) -> None:
     order = order_with()
@@ -76,12 +78,12 @@ def test_a_refund_goes_by_credits_the_newest_first_and_none_gives_more_than_it_h
     assert order.sent == [(2, 1_000), (1, 1_500)]
     second = order.refund({"s-1": 4_500, "s-2": 3_000})
     assert order.sent == [(1, 1_500), (0, 6_000)]
-    assert [refund_state(order.harness, one) for one in (first, second)] == ["settled", "settled"]
+    assert [refund_state(order.harness, refund_id) for refund_id in (first, second)] == ["settled", "settled"]
     emitted = [event for event in order.harness.emitted if event.shop == order.shop]
     assert types(emitted).count("refund.settled") == 2
 
 
-def test_a_refund_has_failed_when_one_credit_has_and_retry_sends_that_one(order_with: OrderWith) -> None:
+def test_refund_fails_if_one_part_fails_and_retry_sends_only_that(order_with: OrderWith) -> None:
     order = order_with(SETTLED, REJECTED, PENDING, SETTLED, find=SETTLED)
     order.gets(6_000, 3_000, 1_000)
     assert order.combine().exit_code == 0
@@ -99,12 +101,12 @@ def test_a_refund_has_failed_when_one_credit_has_and_retry_sends_that_one(order_
     assert refund_state(order.harness, refund) == "settled"
 
 
-def test_a_part_that_comes_back_is_to_go_again(order_with: OrderWith) -> None:
+def test_returned_part_of_a_refund_is_resent_on_retry(order_with: OrderWith) -> None:
     order = order_with()
     order.gets(6_000, 4_000)
     assert order.combine().exit_code == 0
     refund = order.refund({"s-1": 5_000})
-    newest = next(one for one in order.bank.submitted if one.amount_minor == 4_000)
+    newest = next(transfer for transfer in order.bank.submitted if transfer.amount_minor == 4_000)
     assert order.sent == [(1, 4_000), (0, 1_000)]
     order.bank.sends_back(newest.end_to_end_id)
     order.harness.collect_returns()
@@ -113,7 +115,7 @@ def test_a_part_that_comes_back_is_to_go_again(order_with: OrderWith) -> None:
     assert order.sent == [(1, 4_000)]
 
 
-def test_amount_the_shop_covered_goes_back_to_the_shop(order_with: OrderWith) -> None:
+def test_full_refund_reimburses_the_shop_for_the_shortage_it_covered(order_with: OrderWith) -> None:
     order = order_with()
     order.gets(6_000, 3_950)
     assert order.combine().exit_code == 0
@@ -124,7 +126,7 @@ def test_amount_the_shop_covered_goes_back_to_the_shop(order_with: OrderWith) ->
     assert order.harness.value(fees, shop=order.shop) == 100
 
 
-def test_amount_reversed_by_the_bank_meanwhile_is_not_resent(order_with: OrderWith) -> None:
+def test_reversed_credit_is_left_out_of_a_later_refund(order_with: OrderWith) -> None:
     order = order_with()
     order.gets(6_000, 4_000)
     assert order.combine().exit_code == 0
@@ -137,7 +139,7 @@ def test_amount_reversed_by_the_bank_meanwhile_is_not_resent(order_with: OrderWi
 
 
 def test_partial_reversal_of_one_credit_reduces_a_failed_refund(order_with: OrderWith) -> None:
-    """The credit that could not be returned is taken back by its bank: the buyer has it, and gets it once."""
+    """The bank reverses part of the credit whose return failed. The buyer must get that part only once."""
     order = order_with(REJECTED, SETTLED)
     order.gets(6_000, 4_000)
     assert order.combine().exit_code == 0
@@ -159,7 +161,7 @@ def test_partial_reversal_of_one_credit_reduces_a_failed_refund(order_with: Orde
     assert refund_state(order.harness, refund) == "settled"
 
 
-def test_a_credit_that_comes_back_after_the_rest_was_paid_in_another_way_is_to_go_again(
+def test_part_returned_after_a_manual_settlement_is_resent_on_retry(
     order_with: OrderWith,
 ) -> None:
     order = order_with(SETTLED, REJECTED, SETTLED)

@@ -32,8 +32,8 @@ def a_prefix() -> str:
     return fresh("p").replace("-", "")[-10:].upper() + "/"
 
 
-def test_an_order_that_quotes_another_shops_reference_takes_no_money(harness: Harness) -> None:
-    """B announces what A's buyer is about to pay; A's own order comes last."""
+def test_order_with_another_shops_reference_is_rejected(harness: Harness) -> None:
+    """Shop B announces an order with the reference that A's buyer will pay; A's own order comes last."""
     prefix = a_prefix()
     a = harness.a_shop(prefix=prefix)
     b = harness.a_shop()
@@ -68,16 +68,16 @@ def test_collection_account_takes_precedence_over_a_reference(harness: Harness) 
     of_a = order_data(bank_reference=f"{prefix}1")
     of_b = order_data()
     harness.send_orders(order_paid(a, of_a), order_paid(b, of_b))
-    said = harness.send_bank_events(
+    answers = harness.send_bank_events(
         bank_credited(credit_data(of_a, collection_account=account)),
         bank_credited(credit_data(of_b, collection_account=f" {account.lower()} ")),
         bank_credited(credit_data(of_b)),
     )
-    assert [(emitted.type, emitted.shop) for emitted in said] == [("order.funded", b)]
+    assert [(emitted.type, emitted.shop) for emitted in answers] == [("order.funded", b)]
     assert not funded(harness, a, of_a), "it came on B's account"
 
 
-def test_the_account_of_the_statement_counts_where_the_payer_named_none(harness: Harness) -> None:
+def test_statement_account_identifies_the_shop_without_a_collection_account(harness: Harness) -> None:
     account = fresh("ACC")
     shop = harness.a_shop(account=account)
     order = order_data()
@@ -86,7 +86,7 @@ def test_the_account_of_the_statement_counts_where_the_payer_named_none(harness:
     assert funded(harness, shop, order)
 
 
-def test_an_account_counts_only_from_its_own_bank(harness: Harness) -> None:
+def test_account_identifies_a_shop_only_at_its_own_bank(harness: Harness) -> None:
     account = fresh("ACC")
     prefix = a_prefix()
     shop = harness.a_shop(account=account, prefix=prefix)
@@ -110,7 +110,7 @@ def test_references_are_compared_without_blanks_and_case(harness: Harness, quote
     assert funded(harness, shop, order)
 
 
-def test_two_orders_of_a_shop_may_not_be_equal_by_that_comparison(harness: Harness) -> None:
+def test_reference_differing_only_in_blanks_or_case_is_a_duplicate(harness: Harness) -> None:
     shop = harness.a_shop()
     reference = fresh("Ref x")
     harness.send_orders(order_paid(shop, order_data(bank_reference=reference)))
@@ -121,7 +121,7 @@ def test_two_orders_of_a_shop_may_not_be_equal_by_that_comparison(harness: Harne
 
 
 @pytest.mark.parametrize("reference", ["X1", "   "])
-def test_an_order_without_its_shops_prefix_is_invalid_and_may_be_corrected(
+def test_order_without_its_shops_prefix_is_rejected_and_can_be_corrected(
     harness: Harness, reference: str
 ) -> None:
     prefix = a_prefix()
@@ -137,7 +137,7 @@ def test_an_order_without_its_shops_prefix_is_invalid_and_may_be_corrected(
     assert [emitted.type for emitted in harness.send_orders(order_paid(shop, corrected))] == ["order.held"]
 
 
-def test_an_order_that_was_taken_before_its_shop_got_a_prefix_is_answered_again(harness: Harness) -> None:
+def test_order_accepted_before_its_shop_got_a_prefix_remains_valid(harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data()
     [held] = harness.send_orders(order_paid(shop, order))
@@ -160,7 +160,7 @@ def give_prefix(harness: Harness, shop: str, prefix: str, *, grace: str = "0 day
     )
 
 
-def test_orders_without_the_prefix_are_taken_while_the_grace_lasts(harness: Harness) -> None:
+def test_orders_without_the_prefix_are_accepted_during_the_grace_period(harness: Harness) -> None:
     shop = harness.a_shop()
     give_prefix(harness, shop, a_prefix(), grace="30 days")
     order = order_data()
@@ -169,7 +169,7 @@ def test_orders_without_the_prefix_are_taken_while_the_grace_lasts(harness: Harn
     assert funded(harness, shop, order)
 
 
-def test_unattributed_credit_does_not_go_to_a_shop_that_has_an_account(harness: Harness) -> None:
+def test_unattributed_credit_does_not_fund_a_shop_that_has_an_account(harness: Harness) -> None:
     shop = harness.a_shop(account=fresh("ACC"))
     order = order_data()
     harness.send_orders(order_paid(shop, order))
@@ -177,7 +177,7 @@ def test_unattributed_credit_does_not_go_to_a_shop_that_has_an_account(harness: 
     assert not funded(harness, shop, order)
 
 
-def test_a_prefix_that_has_ended_is_still_nobody_elses(harness: Harness) -> None:
+def test_retired_prefix_stays_reserved_for_its_shop(harness: Harness) -> None:
     prefix = a_prefix()
     a = harness.a_shop(prefix=prefix)
     b = harness.a_shop()
@@ -191,7 +191,7 @@ def test_a_prefix_that_has_ended_is_still_nobody_elses(harness: Harness) -> None
 
 
 def test_overdue_scan_attributes_a_credit_whose_shop_became_known_later(harness: Harness) -> None:
-    """Two shops of the release before wait for one reference; one gets a prefix, so the credit is its."""
+    """Two shops without prefixes await one reference; one then gets the prefix, and with it the credit."""
     a = harness.a_shop()
     b = harness.a_shop()
     prefix = a_prefix()
@@ -215,7 +215,7 @@ def test_overdue_scan_attributes_a_credit_whose_shop_became_known_later(harness:
 
 
 def two_funded(harness: Harness, **credit: Any) -> tuple[list[str], dict[str, Any], list[str]]:
-    """Two shops of the release before, funded under one reference; return them, the order, and the lines."""
+    """Fund two shops without prefixes under one reference; return them, the order and the entries."""
     shops = [harness.a_shop(), harness.a_shop()]
     order = order_data()
     for shop in shops:
@@ -232,13 +232,13 @@ def two_funded(harness: Harness, **credit: Any) -> tuple[list[str], dict[str, An
     return shops, order, [by_shop[shop] for shop in shops]
 
 
-def test_a_debit_that_names_its_credit_takes_that_one(harness: Harness) -> None:
+def test_debit_naming_a_credit_reverses_that_credit(harness: Harness) -> None:
     shops, order, lines = two_funded(harness)
     harness.send_bank_events(bank_debited(debit_data(order, takes_back=lines[1])))
     assert [funded(harness, shop, order) for shop in shops] == [True, False]
 
 
-def test_a_debit_that_could_take_either_of_two_buyers_credits_takes_neither(harness: Harness) -> None:
+def test_debit_matching_two_buyers_credits_reverses_neither(harness: Harness) -> None:
     shops, order, lines = two_funded(harness)
     before = balance(harness.engine, "_house").get("suspense", 0)
     debit = debit_data(order)
@@ -264,7 +264,7 @@ def test_a_debit_waits_for_the_credit_that_it_names(harness: Harness) -> None:
     assert funded(harness, shop, order)
 
 
-def test_a_debit_of_one_account_takes_no_credit_of_another(harness: Harness) -> None:
+def test_debit_does_not_reverse_a_credit_on_another_account(harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data()
     harness.send_orders(order_paid(shop, order))
@@ -275,10 +275,10 @@ def test_a_debit_of_one_account_takes_no_credit_of_another(harness: Harness) -> 
     assert not funded(harness, shop, order)
 
 
-# --- a line told twice ----------------------------------------------------------------------------
+# --- an entry reported twice ----------------------------------------------------------------------
 
 
-def told_of(harness: Harness, line: str) -> Any:
+def stored_details(harness: Harness, line: str) -> Any:
     [row] = harness.execute(
         "SELECT account, collection_account, text, value_date, kind FROM bank_credits"
         " WHERE statement_line = :line",
@@ -304,7 +304,7 @@ def test_missing_details_are_filled_in_and_the_credit_is_rematched(
         bank_credited(more, event_id=first.envelope.id if same_event else None)
     )
     assert [event.type for event in emitted] == ["order.funded"]
-    row = told_of(harness, credit["statement_line"])
+    row = stored_details(harness, credit["statement_line"])
     assert row.collection_account == account
     assert row.text == "two\nlines"
     assert str(row.value_date) == "2026-11-23"
@@ -318,7 +318,7 @@ def test_published_entries_are_never_changed_or_booked_again(harness: Harness) -
     harness.send_bank_events(bank_credited(credit))
     other = credit | {"account": "B2", "booked_at": "2026-11-24T08:00:00Z", "kind": "interest"}
     assert harness.send_bank_events(bank_credited(other)) == []
-    row = told_of(harness, credit["statement_line"])
+    row = stored_details(harness, credit["statement_line"])
     assert (row.account, row.kind) == ("A1", "interest")
     assert balance(harness.engine, shop)["bank_cash"] == -10_000
     refused = harness.execute(
@@ -329,7 +329,7 @@ def test_published_entries_are_never_changed_or_booked_again(harness: Harness) -
 
 
 @pytest.mark.parametrize("reference", ["", "x" * 140, "Ünïcode 包裹", "two\nlines", "a\x00b"])
-def test_a_credit_is_a_fact_whatever_its_reference_looks_like(harness: Harness, reference: str) -> None:
+def test_credit_is_stored_whatever_its_reference_contains(harness: Harness, reference: str) -> None:
     line = fresh("line")
     credit = credit_data(order_data(), bank_reference=reference, statement_line=line)
     assert harness.send_bank_events(bank_credited(credit)) == []

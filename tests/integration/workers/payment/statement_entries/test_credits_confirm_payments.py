@@ -41,7 +41,7 @@ def test_a_credit_after_its_order_confirms_it(harness: Harness) -> None:
     assert balance(harness.engine, shop) == {"bank_cash": -10_000, "received": 10_000}
 
 
-def test_a_credit_before_its_order_waits_in_suspense_and_is_claimed(harness: Harness) -> None:
+def test_credit_before_its_order_waits_in_suspense_and_then_funds_it(harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data()
     before = house_suspense(harness)
@@ -53,7 +53,7 @@ def test_a_credit_before_its_order_waits_in_suspense_and_is_claimed(harness: Har
     assert balance(harness.engine, shop) == {"bank_cash": -10_000, "received": 10_000}
 
 
-def test_an_order_whose_credit_was_first_is_held_as_funded(harness: Harness) -> None:
+def test_order_arriving_after_its_credit_is_held_as_funded(harness: Harness) -> None:
     shop = harness.a_shop()
     order = order_data()
     harness.send_bank_events(bank_credited(credit_data(order)))
@@ -88,7 +88,7 @@ def test_a_credit_of_another_amount_or_currency_confirms_nothing(harness: Harnes
     order = order_data()
     harness.send_orders(order_paid(shop, order))
     wrong = [credit_data(order, amount=9_999), credit_data(order, currency="EUR")]
-    # Only of the one in its currency can an amount be compared.
+    # Only the credit in the order's currency is reported as a differing amount.
     [emitted] = harness.send_bank_events(*map(bank_credited, wrong))
     assert (emitted.type, emitted.data["amount"], emitted.data["expected"]) == (
         "order.payment_differs",
@@ -119,8 +119,8 @@ def test_a_credit_that_two_shops_wait_for_stays_in_suspense(harness: Harness) ->
     assert len({row.credit_id for row in ids} - set(swept)) == 2
 
 
-def test_other_content_under_a_known_statement_line_is_recorded_for_the_operator(harness: Harness) -> None:
-    """A bank gets no replies, so nobody would ever hear of it otherwise."""
+def test_known_statement_line_with_other_content_is_quarantined(harness: Harness) -> None:
+    """A bank gets no replies, so the conflict would otherwise go unnoticed."""
     shop = harness.a_shop()
     order = order_data()
     harness.send_orders(order_paid(shop, order))
@@ -137,7 +137,7 @@ def test_other_content_under_a_known_statement_line_is_recorded_for_the_operator
     assert balance(harness.engine, shop)["bank_cash"] == -10_000
 
 
-def test_the_same_line_of_two_banks_is_two_credits(harness: Harness) -> None:
+def test_same_entry_id_at_two_banks_means_two_credits(harness: Harness) -> None:
     line = fresh("line")
     reference = fresh("REF")
     credit = credit_data(order_data(bank_reference=reference), statement_line=line)
@@ -145,7 +145,7 @@ def test_the_same_line_of_two_banks_is_two_credits(harness: Harness) -> None:
     assert in_suspense(harness, reference) == 2
 
 
-def test_a_rejected_order_claims_no_credit(harness: Harness) -> None:
+def test_credit_for_a_rejected_order_stays_in_suspense(harness: Harness) -> None:
     shop = harness.a_shop(state="suspended")
     order = order_data()
     harness.send_orders(order_paid(shop, order))
@@ -153,8 +153,8 @@ def test_a_rejected_order_claims_no_credit(harness: Harness) -> None:
     assert in_suspense(harness, order["bank_reference"]) == 1
 
 
-def test_an_order_and_its_credit_that_commit_without_seeing_each_other_still_meet(harness: Harness) -> None:
-    """Both write, then look for the other, then commit: a second look brings them together."""
+def test_concurrently_committed_order_and_credit_are_matched_by_a_timer(harness: Harness) -> None:
+    """Each looks for the other before either commits, so only a later match finds the pair."""
     shop = harness.a_shop()
     order = order_data()
     met_at_a_lock(

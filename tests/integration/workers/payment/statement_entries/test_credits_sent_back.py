@@ -36,7 +36,7 @@ def send_back(set_up: Holdfast, harness: Harness) -> Iterator[Callable[..., Ran]
 
 
 def a_credit(harness: Harness, **changes: Any) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Money for an order of which the shop has not told yet."""
+    """A credit for an order that the shop has not reported yet."""
     order = order_data()
     line = credit_data(order, **changes)
     harness.send_bank_events(bank_credited(line))
@@ -44,11 +44,11 @@ def a_credit(harness: Harness, **changes: Any) -> tuple[dict[str, Any], dict[str
 
 
 def in_suspense(harness: Harness, line: dict[str, Any]) -> bool:
-    said = "SELECT booked_as IS NULL AND payment_id IS NULL FROM bank_credits WHERE statement_line = :line"
-    return bool(harness.value(said, line=line["statement_line"]))
+    query = "SELECT booked_as IS NULL AND payment_id IS NULL FROM bank_credits WHERE statement_line = :line"
+    return bool(harness.value(query, line=line["statement_line"]))
 
 
-def test_a_credit_goes_back_once_and_names_itself(
+def test_credit_is_returned_once_with_its_original_entry_in_the_instruction(
     send_back: Callable[..., Ran], make_harness: HarnessFactory
 ) -> None:
     bank = ScriptedBank(submit=[SETTLED])
@@ -105,7 +105,7 @@ def test_credit_returned_with_deductions_is_restored_in_full(
     assert "order.funded" in [event.type for event in emitted]
 
 
-def test_silence_is_asked_after_and_nothing_is_sent_twice(
+def test_timed_out_credit_return_is_polled_and_never_resent(
     send_back: Callable[..., Ran], make_harness: HarnessFactory
 ) -> None:
     bank = ScriptedBank(submit=[NO_ANSWER], find=[NO_ANSWER, SETTLED])
@@ -120,7 +120,7 @@ def test_silence_is_asked_after_and_nothing_is_sent_twice(
 
 
 @pytest.mark.parametrize("names", [True, False])
-def test_money_that_the_bank_took_back_meanwhile_is_not_sent(
+def test_credit_reversed_before_the_submission_is_not_returned(
     send_back: Callable[..., Ran], make_harness: HarnessFactory, *, names: bool
 ) -> None:
     bank = ScriptedBank(submit=[SETTLED])
@@ -131,14 +131,14 @@ def test_money_that_the_bank_took_back_meanwhile_is_not_sent(
     harness.send_bank_events(bank_debited(debit_data(order, **named)))
     harness.relay()
     assert bank.submitted == []
-    said = "SELECT taken_back_at IS NOT NULL FROM bank_credits WHERE statement_line = :line"
-    assert harness.value(said, line=line["statement_line"])
+    query = "SELECT taken_back_at IS NOT NULL FROM bank_credits WHERE statement_line = :line"
+    assert harness.value(query, line=line["statement_line"])
     refused = send_back(line["statement_line"], *BY_TWO)
     assert refused.exit_code == 1
     assert "already reversed" in refused.err
 
 
-def test_a_credit_has_an_order_or_goes_back_and_never_both(
+def test_credit_racing_its_order_is_either_matched_or_returned(
     send_back: Callable[..., Ran], make_harness: HarnessFactory
 ) -> None:
     bank = ScriptedBank(submit=[SETTLED])

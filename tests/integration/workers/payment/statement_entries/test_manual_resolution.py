@@ -44,7 +44,7 @@ def _assign(holdfast: Holdfast, shop: str, order: dict[str, Any], line: str, *mo
     return holdfast("suspense", "assign", "sim", line, *named, *WHY, *more)
 
 
-def test_list_shows_the_credit_and_the_order_that_it_may_be_for(set_up: Holdfast, harness: Harness) -> None:
+def test_suspense_list_shows_the_credit_and_its_candidate_order(set_up: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop()
     order, line = _misspelt(harness, shop, amount=7_654_321)
     [found] = [row for row in set_up("suspense", "list", "--json").json if row["statement_line"] == line]
@@ -53,7 +53,7 @@ def test_list_shows_the_credit_and_the_order_that_it_may_be_for(set_up: Holdfast
     assert line in set_up("suspense", "list").out
 
 
-def test_an_assigned_credit_confirms_its_order_and_lets_a_waiting_hold_go(
+def test_assigned_credit_confirms_its_order_and_releases_a_due_hold(
     set_up: Holdfast, harness: Harness
 ) -> None:
     shop = harness.a_shop()
@@ -74,7 +74,7 @@ def test_an_assigned_credit_confirms_its_order_and_lets_a_waiting_hold_go(
     ]
 
 
-def test_assigning_twice_is_done_once_and_says_so(set_up: Holdfast, harness: Harness) -> None:
+def test_repeated_assignment_is_booked_once_and_reported_as_such(set_up: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop()
     order, line = _misspelt(harness, shop)
     assert _assign(set_up, shop, order, line).exit_code == 0
@@ -85,7 +85,7 @@ def test_assigning_twice_is_done_once_and_says_so(set_up: Holdfast, harness: Har
     assert harness.value("SELECT count(*) FROM operator_actions WHERE subject LIKE :it", it=f"{shop}/%") == 1
 
 
-def test_part_of_the_money_confirms_nothing(set_up: Holdfast, harness: Harness) -> None:
+def test_assigning_a_credit_of_another_amount_is_refused(set_up: Holdfast, harness: Harness) -> None:
     shop = harness.a_shop()
     order, line = _misspelt(harness, shop)
     other = order_data(splits={"s-1": 9_999})
@@ -101,7 +101,9 @@ def test_part_of_the_money_confirms_nothing(set_up: Holdfast, harness: Harness) 
     "spoil",
     ["unknown line", "unknown order", "order confirmed", "credit confirms another", "credit taken back"],
 )
-def test_what_cannot_be_assigned_changes_nothing(set_up: Holdfast, harness: Harness, spoil: str) -> None:
+def test_invalid_assignment_is_refused_and_books_nothing(
+    set_up: Holdfast, harness: Harness, spoil: str
+) -> None:
     shop = harness.a_shop()
     order, line = _misspelt(harness, shop)
     match spoil:
@@ -151,7 +153,9 @@ def test_reversal_of_an_assigned_credit_charges_the_order_back(set_up: Holdfast,
 # --- on record ------------------------------------------------------------------------------------
 
 
-def test_actions_are_read_by_person_kind_and_subject(set_up: Holdfast, harness: Harness) -> None:
+def test_action_log_can_be_filtered_by_operator_action_and_subject(
+    set_up: Holdfast, harness: Harness
+) -> None:
     shop = harness.a_shop()
     order, line = _misspelt(harness, shop)
     assert _assign(set_up, shop, order, line).exit_code == 0

@@ -41,7 +41,7 @@ def a_paid_order(harness: Harness, shop: str) -> tuple[dict[str, Any], str]:
     return order, line["statement_line"]
 
 
-def test_a_credit_is_freed_and_confirms_the_order_that_it_was_for(
+def test_unmatched_credit_can_be_assigned_to_the_right_order(
     set_up: Holdfast, undo: Callable[..., Ran], harness: Harness
 ) -> None:
     shop = harness.a_shop()
@@ -102,7 +102,7 @@ def test_released_refunded_or_reversed_match_cannot_be_undone(
         assert why in refused.err, refused.err
 
 
-def test_a_release_beside_it_sees_the_order_without_its_credit(
+def test_release_racing_an_undo_sees_the_order_as_unfunded(
     undo: Callable[..., Ran], harness: Harness
 ) -> None:
     shop = harness.a_shop()

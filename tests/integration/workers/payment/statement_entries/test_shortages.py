@@ -1,7 +1,7 @@
 """
 Orders whose credit differs from the order amount.
 
-What a credit lacks its shop bears out of its fees, or nobody does; what it is more lies in suspense.
+A shortage is paid from the shop's fees, or the order stays unfunded. A surplus stays in suspense.
 """
 
 from collections.abc import Callable, Iterator
@@ -41,21 +41,23 @@ BY_TWO = ("--why", "the buyer's bank took a fee", "--operator", "ada", "--second
 
 
 class Shop(HandlerShop):
-    """A shop with 100 of fees, and what operators and its bank do."""
+    """A shop with 1.00 CNY of fees, and the actions of its operators and its bank."""
 
     def __init__(self, holdfast: Holdfast, harness: Harness) -> None:
         super().__init__(harness, fee_bps=1_000)
         self.holdfast = holdfast
         harness.released_order(self.id, splits={"s-1": 1_000})
 
-    def bears(self, minor: int) -> None:
+    def set_tolerance(self, minor: int) -> None:
         ran = self.holdfast("shop", "add", self.id, "--tolerance", str(minor), "--currency", "CNY")
         assert (ran.exit_code, ran.err) == (0, "")
 
-    def is_paid(self, order: dict[str, Any]) -> list[EmittedEvent]:
+    def report_order(self, order: dict[str, Any]) -> list[EmittedEvent]:
         return self.harness.send_orders(order_paid(self.id, order))
 
-    def gets(self, order: dict[str, Any], amount: int, **line: Any) -> tuple[list[EmittedEvent], str]:
+    def receive_credit(
+        self, order: dict[str, Any], amount: int, **line: Any
+    ) -> tuple[list[EmittedEvent], str]:
         line = credit_data(order, amount=amount, **line)
         return self.harness.send_bank_events(bank_credited(line)), line["statement_line"]
 
@@ -82,15 +84,15 @@ def types(emitted: list[EmittedEvent]) -> list[str]:
 
 
 @pytest.mark.parametrize("first", ["order", "credit"])
-def test_a_shop_bears_a_small_shortage_without_being_asked(shop: Shop, first: str) -> None:
-    shop.bears(30)
+def test_shortage_within_the_tolerance_is_paid_from_fees_automatically(shop: Shop, first: str) -> None:
+    shop.set_tolerance(30)
     order = order_data()
     if first == "order":
-        shop.is_paid(order)
-        emitted, _ = shop.gets(order, 9_970)
+        shop.report_order(order)
+        emitted, _ = shop.receive_credit(order, 9_970)
     else:
-        assert shop.gets(order, 9_970)[0] == []
-        emitted = shop.is_paid(order)
+        assert shop.receive_credit(order, 9_970)[0] == []
+        emitted = shop.report_order(order)
     funded = next(event for event in emitted if event.type == "order.funded")
     assert (funded.data["amount"], funded.data["credited"]) == (10_000, 9_970)
     assert "order.payment_differs" not in types(emitted)
@@ -100,12 +102,14 @@ def test_a_shop_bears_a_small_shortage_without_being_asked(shop: Shop, first: st
     assert balance(shop.harness.engine, shop.id, "s-1")["available"] == 900 + 9_000
 
 
-@pytest.mark.parametrize(("bears", "comes"), [(0, 9_999), (30, 9_969), (30, 10_001), (500, 9_800)])
-def test_difference_above_the_tolerance_or_fees_is_only_reported(shop: Shop, bears: int, comes: int) -> None:
-    shop.bears(bears)
+@pytest.mark.parametrize(("tolerance", "paid"), [(0, 9_999), (30, 9_969), (30, 10_001), (500, 9_800)])
+def test_difference_above_the_tolerance_or_fees_is_only_reported(
+    shop: Shop, tolerance: int, paid: int
+) -> None:
+    shop.set_tolerance(tolerance)
     order = order_data()
-    shop.is_paid(order)
-    emitted, _ = shop.gets(order, comes)
+    shop.report_order(order)
+    emitted, _ = shop.receive_credit(order, paid)
     assert types(emitted) == ["order.payment_differs"]
     assert shop.harness.fire_timers("match_credits") == []
     assert shop.fees == 100
@@ -113,8 +117,8 @@ def test_difference_above_the_tolerance_or_fees_is_only_reported(shop: Shop, bea
 
 def test_two_operators_accept_a_shortage_once(shop: Shop) -> None:
     order = order_data()
-    shop.is_paid(order)
-    _, line = shop.gets(order, 9_900, bank_reference="another")
+    shop.report_order(order)
+    _, line = shop.receive_credit(order, 9_900, bank_reference="another")
     assert shop.accepts(line, order, "--why", "x", "--operator", "ada").exit_code == 2
     accepted = shop.accepts(line, order, *BY_TWO, "--json")
     assert accepted.json["short"] == 100
@@ -125,29 +129,29 @@ def test_two_operators_accept_a_shortage_once(shop: Shop) -> None:
     assert shop.fees == 0
 
 
-def test_non_shortage_or_too_large_shortage_is_refused(shop: Shop) -> None:
+def test_accepting_a_shortage_is_refused_if_uncovered_or_already_funded(shop: Shop) -> None:
     order = order_data()
-    shop.is_paid(order)
-    for comes, why in (
+    shop.report_order(order)
+    for paid, why in (
         (9_899, "cover only 100"),
         (10_000, ""),
         (9_950, "another credit"),
     ):
-        _, line = shop.gets(order, comes)
+        _, line = shop.receive_credit(order, paid)
         refused = shop.accepts(line, order)
-        # All of the amount has confirmed the order by itself.
+        # A credit of the full amount has already funded the order automatically.
         assert refused.exit_code == (1 if why else 0), refused.err
         assert why in refused.err, refused.err
     assert shop.accepts("no-such-line", order).exit_code == 1
 
 
 @pytest.mark.typed_names
-def test_fees_bear_one_of_two_shortages_that_are_accepted_at_once(shop: Shop) -> None:
+def test_concurrent_shortages_cannot_overdraw_the_shops_fees(shop: Shop) -> None:
     orders = [order_data(), order_data()]
     lines = []
     for order in orders:
-        shop.is_paid(order)
-        lines.append(shop.gets(order, 9_940)[1])
+        shop.report_order(order)
+        lines.append(shop.receive_credit(order, 9_940)[1])
 
     def accept(line: str, order: dict[str, Any]) -> bool:
         try:
@@ -169,7 +173,7 @@ def test_fees_bear_one_of_two_shortages_that_are_accepted_at_once(shop: Shop) ->
     assert sorted(accepted) == [False, True]
     assert shop.fees == 40
     done = orders[accepted.index(True)]["order_id"]
-    # What the command writes beside it.
+    # The action log entry that the command would write.
     shop.harness.execute(
         "INSERT INTO operator_actions (operator, action, subject, reason, details)"
         " SELECT 'ada', 'shortage_accepted', :subject, '', jsonb_build_object('credit_id', credit_id)"
@@ -179,10 +183,10 @@ def test_fees_bear_one_of_two_shortages_that_are_accepted_at_once(shop: Shop) ->
     )
 
 
-def test_a_shop_has_its_part_again_when_the_bank_takes_all_back(shop: Shop) -> None:
+def test_full_reversal_reimburses_the_shop_for_the_shortage(shop: Shop) -> None:
     order = order_data()
-    shop.is_paid(order)
-    _, line = shop.gets(order, 9_960)
+    shop.report_order(order)
+    _, line = shop.receive_credit(order, 9_960)
     assert shop.accepts(line, order).exit_code == 0
     for part, fees, remaining in ((4_000, 60, 5_960), (5_960, 100, 0)):
         debit = debit_data(order, amount=part, statement_line=fresh("debit"), takes_back=line)
@@ -191,7 +195,7 @@ def test_a_shop_has_its_part_again_when_the_bank_takes_all_back(shop: Shop) -> N
             next(event for event in emitted if event.type == "order.unfunded").data["remaining"] == remaining
         )
         assert shop.fees == fees
-    emitted, _ = shop.gets(order, 10_000)
+    emitted, _ = shop.receive_credit(order, 10_000)
     assert "credited" not in next(event for event in emitted if event.type == "order.funded").data
 
 
@@ -210,17 +214,19 @@ def test_refunds_before_payment_are_netted_against_the_shortage(
     bank = ScriptedBank()
     shop.harness = make_harness(bank)
     order = order_data()
-    shop.is_paid(order)
+    shop.report_order(order)
     for amount in refunds:
         shop.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": amount}))
-    _, line = shop.gets(order, paid)
+    _, line = shop.receive_credit(order, paid)
     accepted = shop.accepts(line, order, *BY_TWO, "--json")
     assert accepted.exit_code == 0, accepted.err
     assert accepted.json["netted"] == 2_000 - sent
-    assert sum(one.amount_minor for one in bank.submitted) == sent
+    assert sum(transfer.amount_minor for transfer in bank.submitted) == sent
     assert shop.fees == fees
     settled = {
-        one.event_id for one in shop.harness.emitted if (one.shop, one.type) == (shop.id, "refund.settled")
+        event.event_id
+        for event in shop.harness.emitted
+        if (event.shop, event.type) == (shop.id, "refund.settled")
     }
     assert len(settled) == len(refunds)
     assert "netted against unsent refunds" in shop.accepts(line, order).out
@@ -232,25 +238,25 @@ def test_refunds_before_payment_are_netted_against_the_shortage(
 def test_a_tolerated_shortage_is_netted_only_against_refunds_before_payment(make_harness, shop):
     bank = ScriptedBank()
     shop.harness = make_harness(bank)
-    shop.bears(50)
+    shop.set_tolerance(50)
     order = order_data()
-    shop.is_paid(order)
+    shop.report_order(order)
     shop.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 30}))
-    shop.gets(order, 9_950)
+    shop.receive_credit(order, 9_950)
     shop.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 500}))
-    assert ([one.amount_minor for one in bank.submitted], shop.fees) == ([500], 80)
+    assert ([transfer.amount_minor for transfer in bank.submitted], shop.fees) == ([500], 80)
 
 
-def test_a_netted_order_that_is_charged_back_can_be_accepted_again(shop):
+def test_order_netted_against_a_refund_can_be_accepted_again_after_chargeback(shop):
     order = order_data()
-    shop.is_paid(order)
+    shop.report_order(order)
     shop.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 2_000}))
-    _, line = shop.gets(order, 8_000)
+    _, line = shop.receive_credit(order, 8_000)
     assert shop.accepts(line, order).exit_code == 0
     shop.harness.send_bank_events(bank_debited(debit_data(order, amount=8_000, takes_back=line)))
     with shop.harness.engine.connect() as connection:
         assert find_platform_balance(connection, shop.id, "CNY").payable_minor("fees") == 100
-    assert shop.accepts(shop.gets(order, 8_000)[1], order).exit_code == 0
+    assert shop.accepts(shop.receive_credit(order, 8_000)[1], order).exit_code == 0
     assert shop.fees == 100
 
 
@@ -259,7 +265,7 @@ def a_netted_order_charged_back(make_harness, shop, paid):
     bank = ScriptedBank()
     shop.harness = make_harness(bank)
     order = order_data(splits={"s-1": 9_000, "s-2": 1_000})
-    shop.is_paid(order)
+    shop.report_order(order)
     parts = {"s-1": 1_000, "s-2": 1_000}
     shop.harness.send_buyer_requests(refund_requested(shop.id, order, parts, refund_id="r-1"))
     accept_and_charge_back(shop, order, paid)
@@ -267,7 +273,7 @@ def a_netted_order_charged_back(make_harness, shop, paid):
 
 
 def accept_and_charge_back(shop, order, paid):
-    _, line = shop.gets(order, paid)
+    _, line = shop.receive_credit(order, paid)
     assert shop.accepts(line, order).exit_code == 0
     shop.harness.send_bank_events(bank_debited(debit_data(order, amount=paid, takes_back=line)))
 
@@ -282,24 +288,25 @@ def retry_refund(shop):
     ("paid", "paid_again", "sent"),
     [(8_000, 10_000, [2_000]), (8_500, 10_000, [500, 1_500]), (8_000, 9_200, [1_200])],
 )
-def test_a_netted_sum_is_owed_to_the_buyer_who_pays_it_after_a_chargeback(
+def test_netted_refund_is_owed_again_if_the_buyer_later_pays_it(
     make_harness, shop, *, paid, paid_again, sent
 ):
     bank, order = a_netted_order_charged_back(make_harness, shop, paid)
-    _, line = shop.gets(order, paid_again)
+    _, line = shop.receive_credit(order, paid_again)
     if paid_again < 10_000:
         assert shop.accepts(line, order).exit_code == 0
     assert shop.fees == 100
     trace = shop.holdfast("trace", "--shop", shop.id, "--order", order["order_id"], "--json").json
-    assert [one["data"]["reason"] for one in trace["events"] if one["type"] == "refund.failed"] == [
+    assert [event["data"]["reason"] for event in trace["events"] if event["type"] == "refund.failed"] == [
         "order_paid_again"
     ]
     books_are_right(shop.holdfast)
     retry_refund(shop)
-    assert ([one.amount_minor for one in bank.submitted], shop.fees) == (sent, 100)
+    assert ([transfer.amount_minor for transfer in bank.submitted], shop.fees) == (sent, 100)
 
 
-def test_a_netted_sum_is_not_payable_to_the_shop_until_the_overdue_scan_restores_it(make_harness, shop):
+def test_repaid_netted_refund_is_not_payable_to_the_shop(make_harness, shop):
+    """The command that restores the refund is lost, so the overdue scan does it."""
     _, order = a_netted_order_charged_back(make_harness, shop, 8_000)
     receive_bank_events(shop.harness.transactions, [bank_credited(credit_data(order))])
     shop.harness.commands = []
@@ -310,37 +317,41 @@ def test_a_netted_sum_is_not_payable_to_the_shop_until_the_overdue_scan_restores
     assert shop.fees == 100
 
 
-def test_the_escrow_role_may_restore_a_netted_sum(make_harness, shop, database_url):
+def test_escrow_role_may_restore_a_netted_refund(make_harness, shop, database_url):
     _, order = a_netted_order_charged_back(make_harness, shop, 8_000)
     receive_bank_events(shop.harness.transactions, [bank_credited(credit_data(order))])
     commands, shop.harness.commands = shop.harness.commands, []
     with shop.harness.engine.begin() as connection:
         grant_roles(connection)
     with database_engine(database_url) as engine:
-        listen(engine, "begin", lambda one: one.exec_driver_sql(f"SET LOCAL ROLE {role_name('escrow')}"))
+        listen(
+            engine,
+            "begin",
+            lambda connection: connection.exec_driver_sql(f"SET LOCAL ROLE {role_name('escrow')}"),
+        )
         Harness(engine).handle(*(row for row in commands if row.command == SettleClawbacks.NAME))
         with engine.connect() as connection:
             assert find_platform_balance(connection, shop.id, "CNY").fees_minor == 100
 
 
-def test_a_netted_sum_that_is_paid_in_two_steps_is_refunded_in_two(make_harness, shop):
+def test_netted_refund_repaid_in_two_steps_is_refunded_in_two_transfers(make_harness, shop):
     bank, order = a_netted_order_charged_back(make_harness, shop, 8_000)
     accept_and_charge_back(shop, order, 9_200)
-    shop.gets(order, 10_000)
+    shop.receive_credit(order, 10_000)
     # In a slow run the relay would repeat an earlier command, which adds the rest to the first retry.
     shop.harness.execute("UPDATE outbox SET published_at = clock_timestamp() WHERE published_at IS NULL")
     retry_refund(shop)
     sweep(shop.harness.transactions, grace_seconds=0, queue_depth=lambda _queue: 0)
     shop.harness.run()
     retry_refund(shop)
-    assert ([one.amount_minor for one in bank.submitted], shop.fees) == ([1_200, 800], 100)
+    assert ([transfer.amount_minor for transfer in bank.submitted], shop.fees) == ([1_200, 800], 100)
 
 
 def a_surplus(shop: Shop, *, amount: int = 11_000) -> tuple[dict[str, Any], str]:
-    """An order of 100.00 that two people let a larger credit confirm."""
+    """An order of 100.00 for which two operators have accepted a larger credit."""
     order = order_data()
-    shop.is_paid(order)
-    _, line = shop.gets(order, amount)
+    shop.report_order(order)
+    _, line = shop.receive_credit(order, amount)
     accepted = shop.accepts(line, order, *BY_TWO, "--json")
     assert (accepted.exit_code, accepted.json["surplus"], accepted.json["short"]) == (0, amount - 10_000, 0)
     return order, line
@@ -351,7 +362,7 @@ def in_suspense(shop: Shop, line: str) -> list[int]:
     return [row["amount_minor"] for row in rows if row["statement_line"] == line]
 
 
-def test_a_surplus_stays_in_suspense_and_goes_back_by_itself(
+def test_surplus_stays_in_suspense_and_is_returned_separately(
     set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness], shop: Shop
 ) -> None:
     bank = ScriptedBank(submit=[REJECTED, SETTLED])
@@ -361,21 +372,21 @@ def test_a_surplus_stays_in_suspense_and_goes_back_by_itself(
     assert (emitted[-1]["amount"], emitted[-1]["credited"]) == (10_000, 11_000)
     for left in ([1_000], [1_000], []):
         assert in_suspense(shop, line) == left
-        # Refused the first time, so it lies there again.
+        # The bank refuses the first return, so the surplus is in suspense again.
         if left:
             assert set_up("suspense", "return", "sim", line, *BY_TWO).exit_code == 0
             shop.harness.relay()
     assert set_up("suspense", "return", "sim", line, *BY_TWO, "--json").json["again"] is True
     # The order's own money goes back as it would of any other.
     shop.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 10_000}))
-    assert [one.amount_minor for one in bank.submitted] == [1_000, 1_000, 10_000]
+    assert [transfer.amount_minor for transfer in bank.submitted] == [1_000, 1_000, 10_000]
 
 
 @pytest.mark.parametrize(
-    ("taken", "remaining", "lying"), [(600, None, [400]), (1_500, 9_500, []), (11_000, 0, [])]
+    ("taken", "remaining", "suspended"), [(600, None, [400]), (1_500, 9_500, []), (11_000, 0, [])]
 )
-def test_the_bank_takes_a_surplus_back_before_the_orders_money(
-    shop: Shop, taken: int, remaining: int | None, lying: list[int]
+def test_reversal_takes_the_surplus_before_the_orders_money(
+    shop: Shop, taken: int, remaining: int | None, suspended: list[int]
 ) -> None:
     order, line = a_surplus(shop)
     debit = debit_data(order, amount=taken, statement_line=fresh("debit"), takes_back=line)
@@ -385,24 +396,24 @@ def test_the_bank_takes_a_surplus_back_before_the_orders_money(
         if event.type == "order.unfunded"
     ]
     assert [event.data["remaining"] for event in emitted] == ([] if remaining is None else [remaining])
-    assert in_suspense(shop, line) == lying
+    assert in_suspense(shop, line) == suspended
 
 
-def test_a_credit_with_a_surplus_is_freed_as_a_whole(set_up: Holdfast, shop: Shop) -> None:
+def test_undoing_a_match_frees_the_whole_credit_including_its_surplus(set_up: Holdfast, shop: Shop) -> None:
     _, line = a_surplus(shop)
     assert set_up("suspense", "undo", "sim", line, *BY_TWO).exit_code == 0
     assert in_suspense(shop, line) == [11_000]
     right = order_data(splits={"s-1": 11_000})
-    shop.is_paid(right)
+    shop.report_order(right)
     named = ("--shop", shop.id, "--order", right["order_id"])
     assert set_up("suspense", "assign", "sim", line, *named, *BY_TWO).exit_code == 0
     assert in_suspense(shop, line) == []
 
 
-def test_a_recall_of_all_after_the_surplus_went_back_is_booked_by_two(
+def test_full_recall_after_the_surplus_was_returned_needs_two_operators(
     set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness], shop: Shop
 ) -> None:
-    """The payer has the surplus twice: that is the house's cost, and the order's money is the order's."""
+    """The payer gets the surplus twice, at the operator's cost. The order loses only its own amount."""
     bank = ScriptedBank(submit=[SETTLED])
     shop.harness = make_harness(bank)
     order, line = a_surplus(shop)
@@ -430,7 +441,7 @@ def test_a_recall_of_all_after_the_surplus_went_back_is_booked_by_two(
     assert in_suspense(shop, line) == [1_000]
 
 
-def test_a_surplus_that_went_after_its_order_was_undone_leaves_the_rest_in_suspense(
+def test_surplus_return_settled_after_an_undo_leaves_the_remainder_in_suspense(
     set_up: Holdfast,
     make_harness: Callable[[ScriptedBank], Harness],
     shop: Shop,
@@ -456,12 +467,12 @@ def test_a_surplus_that_went_after_its_order_was_undone_leaves_the_rest_in_suspe
     assert "partly returned" in refused.err, refused.err
     assert set_up("suspense", "return", "sim", line, *BY_TWO).exit_code == 0
     shop.harness.relay()
-    assert [one.amount_minor for one in bank.submitted] == [1_000, 10_000]
+    assert [transfer.amount_minor for transfer in bank.submitted] == [1_000, 10_000]
     assert in_suspense(shop, line) == []
     books_are_right(set_up)
     # Either may come back, whichever went first.
-    for sent, lying in zip(bank.submitted, (1_000, 11_000), strict=True):
+    for sent, suspended in zip(bank.submitted, (1_000, 11_000), strict=True):
         bank.sends_back(sent.end_to_end_id)
         shop.harness.collect_returns()
-        assert in_suspense(shop, line) == [lying]
+        assert in_suspense(shop, line) == [suspended]
         books_are_right(set_up)

@@ -64,7 +64,7 @@ class Books(HandlerShop):
         return result.data
 
     def split(self, credit, *orders):
-        return self.run(SplitCredit, credit, shop=self.id, order=[one["order_id"] for one in orders])
+        return self.run(SplitCredit, credit, shop=self.id, order=[order["order_id"] for order in orders])
 
     def repay(self, credit, seller="s-1"):
         return self.run(RepayDebt, credit, shop=self.id, seller=seller)
@@ -116,7 +116,7 @@ def test_one_credit_funds_two_orders_once(books):
     books_are_right(books.holdfast)
 
 
-def test_a_split_that_does_not_fit_changes_nothing(books):
+def test_invalid_split_is_refused_and_funds_nothing(books):
     first = books.order(3_000)
     second = books.order(2_000)
     paid = books.order(500)
@@ -153,7 +153,7 @@ def test_a_reversal_undoes_every_part(books, names_it):
     assert books.balance("available") == 0
 
 
-def test_partial_reversals_take_the_rest_first_and_then_from_each_order(books):
+def test_partial_reversals_take_the_unassigned_remainder_first_and_then_each_order(books):
     first = books.order(3_000)
     second = books.order(2_000)
     credit = books.credit(5_500)
@@ -168,7 +168,7 @@ def test_partial_reversals_take_the_rest_first_and_then_from_each_order(books):
     books_are_right(books.holdfast)
 
 
-def test_a_debit_of_one_parts_amount_blocks_all_orders_until_operators_decide(books):
+def test_debit_equal_to_one_part_blocks_all_orders_until_operators_decide(books):
     first = books.order(3_000)
     second = books.order(2_000)
     credit = books.credit(5_000)
@@ -183,7 +183,7 @@ def test_a_debit_of_one_parts_amount_blocks_all_orders_until_operators_decide(bo
     assert books.credited(first, second) == [1_800, 1_200]
 
 
-def test_a_refund_names_the_whole_credit_and_is_limited_to_its_order(books):
+def test_refund_names_the_whole_credit_and_is_limited_to_its_order(books):
     first = books.order(3_000)
     second = books.order(2_000)
     credit = books.credit(5_000)
@@ -195,7 +195,7 @@ def test_a_refund_names_the_whole_credit_and_is_limited_to_its_order(books):
     assert (sent.amount_minor, named) == (2_000, (credit["statement_line"], 5_000))
 
 
-def test_one_part_can_be_undone(books):
+def test_one_part_of_a_split_credit_can_be_unmatched(books):
     first = books.order(3_000)
     second = books.order(2_000)
     credit = books.credit(5_000)
@@ -214,7 +214,7 @@ def test_an_undone_part_is_not_matched_by_its_reference(books):
     assert books.credited(first, second) == [0, 0]
 
 
-def test_a_debit_that_fits_an_order_and_a_repayment_reverses_neither(books):
+def test_debit_matching_both_an_order_and_a_repayment_reverses_neither(books):
     books.incur_debt(4_000)
     order = books.order(4_000)
     books.credit(4_000, bank_reference=order["bank_reference"])
@@ -225,7 +225,7 @@ def test_a_debit_that_fits_an_order_and_a_repayment_reverses_neither(books):
     assert books.balance("receivable") == 0
 
 
-def test_a_reversal_that_waits_for_a_split_undoes_its_parts(books):
+def test_reversal_racing_a_split_undoes_its_parts(books):
     harness = books.harness
     first = books.order(3_000)
     second = books.order(2_000)
@@ -253,7 +253,7 @@ def test_a_reversal_that_waits_for_a_split_undoes_its_parts(books):
     assert books.credited(first, second) == [0, 0]
 
 
-def test_a_transfer_repays_a_debt_once_and_its_excess_stays_in_suspense(books):
+def test_transfer_repays_a_debt_once_and_its_excess_stays_in_suspense(books):
     books.incur_debt(4_000)
     credit = books.credit(1_500)
     named = ("sim", credit["statement_line"], "--shop", books.id, "--seller", "s-1")
@@ -286,12 +286,12 @@ def test_a_reversed_repayment_is_owed_again(books, amount):
     assert_books_agree(books.harness.engine, books.id)
 
 
-def crash(books, folder, place, *words):
+def crash(books, folder, place, *arguments):
     """Run a `suspense` command in a process that dies at this failpoint; publish what it left behind."""
     environment = {name: value for name, value in os.environ.items() if name.startswith("HOLDFAST_")}
-    command = ["holdfast", "suspense", *words, "--shop", books.id, *BY_TWO]
+    command = ["holdfast", "suspense", *arguments, "--shop", books.id, *BY_TWO]
     log = folder / place
-    child = start_process(command, environment, log, die_at=[f"suspense {words[0]}: {place}"])
+    child = start_process(command, environment, log, die_at=[f"suspense {arguments[0]}: {place}"])
     assert child.wait() == CRASH_EXIT_CODE, log.read_text()
     books.harness.relay()
 
@@ -299,10 +299,15 @@ def crash(books, folder, place, *words):
 def test_a_split_that_crashes_funds_all_orders_or_none(books, tmp_path):
     orders = [books.order(3_000), books.order(2_000)]
     credit = books.credit(5_500)
-    words = ("split", "sim", credit["statement_line"], *(f"--order={one['order_id']}" for one in orders))
-    crash(books, tmp_path, "before commit", *words)
+    arguments = (
+        "split",
+        "sim",
+        credit["statement_line"],
+        *(f"--order={order['order_id']}" for order in orders),
+    )
+    crash(books, tmp_path, "before commit", *arguments)
     assert books.credited(*orders) == [0, 0]
-    crash(books, tmp_path, "committed", *words)
+    crash(books, tmp_path, "committed", *arguments)
     assert books.credited(*orders) == [3_000, 2_000]
     assert books.split(credit, *orders)["again"]
     assert books.events("order.funded", "amount") == [(2_000,), (3_000,)]
@@ -318,7 +323,7 @@ def test_a_repayment_that_crashes_is_booked_once(books, tmp_path):
     assert books.balance("receivable") == -2_500
 
 
-def test_parts_count_in_no_statement_and_cash_still_reconciles(books):
+def test_statement_with_a_split_credit_still_reconciles(books):
     books.currency = "NOK"
     account = an_account(books.holdfast, books.harness, "NOK")
     details = {"account": account, "statement_id": fresh("st"), "booked_at": f"{today()}T00:00:00Z"}

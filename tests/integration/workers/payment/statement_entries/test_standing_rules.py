@@ -62,7 +62,7 @@ _NUMBERS = itertools.count(100_000)
 
 @pytest.fixture(scope="module")
 def clock(database_url):
-    """It stands years ahead, so that the audit, which goes by the real time, finds nothing overdue."""
+    """Set years ahead, so that the audit, which uses the real time, finds nothing overdue."""
     with stepped_clock(database_url) as clock:
         clock.set(datetime.now(UTC).replace(hour=12, minute=0) + timedelta(days=3_000))
         yield clock
@@ -119,7 +119,7 @@ class Shop:
         assert not found["matchable_credits"]
 
     def pass_deadline(self):
-        """Let every rule act that can."""
+        """Move past the deadline, and run every rule that then applies."""
         self.wait(6)
         self.statement()
         self.wait()
@@ -130,17 +130,21 @@ class Shop:
         self.wait(4)
 
     def events(self, type_, order):
-        emitted = (one for one in self.harness.emitted if one.type == type_)
-        return [one.data for one in emitted if one.data["order_id"] == order["order_id"]]
+        emitted = (event for event in self.harness.emitted if event.type == type_)
+        return [event.data for event in emitted if event.data["order_id"] == order["order_id"]]
 
     def state(self, order):
-        return next((one for one in ("closed", "funded") if self.events(f"order.{one}", order)), "unpaid")
+        return next(
+            (state for state in ("closed", "funded") if self.events(f"order.{state}", order)), "unpaid"
+        )
 
     @property
     def returned(self):
         """The amounts that the bank was asked to send back."""
         return sorted(
-            one.amount_minor for one in self.harness.bank.submitted if one.currency == self.currency
+            transfer.amount_minor
+            for transfer in self.harness.bank.submitted
+            if transfer.currency == self.currency
         )
 
     @property
@@ -180,8 +184,8 @@ def test_an_order_shows_a_duplicate_or_surplus_and_its_return(make_harness, cloc
 
     def unapplied():
         with shop.harness.engine.connect() as connection:
-            [one] = read_order_details(connection, shop.id, order["order_id"]).unapplied_payments
-        return one.in_suspense, one.returning, one.returned
+            [payment] = read_order_details(connection, shop.id, order["order_id"]).unapplied_payments
+        return payment.in_suspense, payment.returning, payment.returned
 
     for amount in amounts:
         shop.credit(order, amount)
@@ -192,7 +196,7 @@ def test_an_order_shows_a_duplicate_or_surplus_and_its_return(make_harness, cloc
     assert unapplied() == ((0, 0, extra) if outcome is SETTLED else (extra, 0, 0))
 
 
-def test_parts_fund_an_order_together_with_its_refund(shop):
+def test_part_payments_and_a_refund_together_fund_an_order(shop):
     order = shop.order()
     shop.harness.send_buyer_requests(refund_requested(shop.id, order, {"s-1": 2_000}))
     shop.credit(order, 5_000)
@@ -207,7 +211,7 @@ def test_parts_fund_an_order_together_with_its_refund(shop):
     assert shop.events("refund.settled", order)
 
 
-def test_every_rule_is_off_by_default_and_then_covers_what_is_waiting(harness, clock):
+def test_rules_are_off_by_default_and_apply_to_waiting_orders_once_enabled(harness, clock):
     shop = Shop(harness, clock)
     overpaid = shop.order()
     unpaid = shop.order()
@@ -260,7 +264,7 @@ def test_only_a_buyers_credit_for_a_funded_or_cancelled_order_is_returned(shop):
     assert (shop.returned, shop.to_do) == ([700], 6)
 
 
-def test_a_return_waits_for_a_debit_that_may_reverse_it_and_for_a_pause(shop):
+def test_automatic_return_waits_for_a_possible_reversal_and_during_a_pause(shop):
     debited = shop.order()
     other = shop.order()
     shop.credit(debited, 10_500)
@@ -279,7 +283,7 @@ def test_a_return_waits_for_a_debit_that_may_reverse_it_and_for_a_pause(shop):
     assert shop.returned == [600]
 
 
-def test_a_shops_pause_stops_a_return_that_its_rule_has_already_created(shop):
+def test_pause_stops_an_automatic_return_that_was_already_created(shop):
     line = shop.credit(shop.order(), 10_500)
     credit_id = shop.harness.value("SELECT credit_id FROM bank_credits WHERE statement_line = :l", l=line)
     shop.clock.step(2 * DAY_SECONDS)
@@ -306,7 +310,7 @@ def test_a_return_that_bounced_is_left_to_operators(engine, clock):
     harness.close()
 
 
-def test_a_returns_id_does_not_depend_on_refunds_before_it(shop):
+def test_automatic_returns_id_does_not_depend_on_earlier_refunds(shop):
     order = shop.order()
     shop.credit(order, 7_000)
     line = shop.credit(order, 8_000)
@@ -317,7 +321,7 @@ def test_a_returns_id_does_not_depend_on_refunds_before_it(shop):
     assert shop.harness.bank.submitted[-1].end_to_end_id == derive_id("credit_return:0", credit_id).hex
 
 
-def test_no_duplicate_is_returned_if_a_replay_has_booked_or_matched_one(shop):
+def test_duplicate_booked_or_matched_during_a_replay_is_not_returned(shop):
     before = shop.order()
     matched = shop.new_order()
     booked = shop.order()
@@ -338,7 +342,7 @@ def test_no_duplicate_is_returned_if_a_replay_has_booked_or_matched_one(shop):
 
 
 @pytest.mark.parametrize("others", [(2_500,), (1_000, 1_500)], ids=str)
-def test_one_transfer_for_a_buyers_orders_is_left_to_operators(shop, others):
+def test_one_transfer_for_several_orders_of_a_buyer_needs_operators(shop, others):
     orders = [shop.order(amount, buyer_id="b-1") for amount in (10_000, *others)]
     strangers = shop.order(2_500)
     line = shop.credit(orders[0], 12_500)
@@ -368,7 +372,7 @@ def in_every_order(shop, prices, pay, *, is_one_buyer=False):
 
 
 @pytest.mark.parametrize("names_first", [False, True])
-def test_no_rule_touches_the_orders_that_one_transfer_quotes(shop, names_first):
+def test_rules_skip_orders_quoted_together_in_one_transfer(shop, names_first):
     def pay(first, second):
         text = f"Orders {first['bank_reference']},{second['bank_reference'].replace('-', ' ').lower()}thanks"
         shop.credit(first, 10_300, text=text, **({} if names_first else {"bank_reference": ""}))
@@ -376,7 +380,7 @@ def test_no_rule_touches_the_orders_that_one_transfer_quotes(shop, names_first):
     found = in_every_order(shop, (6_100, 4_200), pay)
     shop.pass_deadline()
     for history, orders in found.items():
-        # Until the second order is reported, the credit has one reading.
+        # Until the second order is reported, the credit is unambiguous.
         first = "funded" if names_first and history[-1] == 1 else "unpaid"
         assert [*map(shop.state, orders)] == [first, "unpaid"], history
     assert (shop.returned, shop.to_do) == ([], len(found))
@@ -384,7 +388,7 @@ def test_no_rule_touches_the_orders_that_one_transfer_quotes(shop, names_first):
 
 def test_only_a_timely_quote_of_the_whole_reference_keeps_an_order_open(shop):
     shorter, late, inside, named = (
-        shop.order(bank_reference=one) for one in ("QQ-100", "QQ-200", "QQ-300", "QQ-300-2")
+        shop.order(bank_reference=reference) for reference in ("QQ-100", "QQ-200", "QQ-300", "QQ-300-2")
     )
     shop.credit(shorter, 700, bank_reference="QQ-1001 QQ-1002")
     shop.credit(named, 10_500, text="for QQ-300-2")
@@ -394,7 +398,7 @@ def test_only_a_timely_quote_of_the_whole_reference_keeps_an_order_open(shop):
     assert [*map(shop.state, (shorter, late, inside, named))] == [*["closed"] * 3, "funded"]
 
 
-def test_another_shop_cannot_stop_a_rule_with_a_common_word(shop, harness):
+def test_another_shop_cannot_block_a_rule_with_a_common_word_reference(shop, harness):
     other = fresh("shop")
     execute(harness, AddShop(shop=other))
     for reference in ("INVOICE", "2035", "OTHER-123"):
@@ -428,10 +432,10 @@ def test_a_rule_waits_for_the_orders_that_are_queued(shop):
         shop.order(8_000, buyer_id=old["buyer_id"])
     assert shop.state(old) == "unpaid"
     assert shop.state(overpaid) == "funded"
-    assert [len(shop.events("order.payment_differs", one)) for one in (old, overpaid)] == [1, 0]
+    assert [len(shop.events("order.payment_differs", order)) for order in (old, overpaid)] == [1, 0]
 
 
-def test_an_abandoned_order_is_not_funded_when_the_real_one_ends(shop):
+def test_abandoned_order_stays_unfunded_when_its_replacement_is_paid_or_cancelled(shop):
     for end in (shop.credit, lambda real: shop.harness.send_buyer_requests(order_cancelled(shop.id, real))):
         old = shop.order(5_000)
         real = shop.order(8_000, buyer_id=old["buyer_id"])
@@ -442,7 +446,7 @@ def test_an_abandoned_order_is_not_funded_when_the_real_one_ends(shop):
     assert (shop.returned, shop.to_do) == ([], 2)
 
 
-def test_the_buyers_other_order_counts_if_it_fits_the_money_better(harness, clock):
+def test_operators_decide_if_the_buyers_other_order_matches_the_amount_better(harness, clock):
     shop = Shop(harness, clock, **ALL_RULES, **TOLERANT)
     shop.earn_fees()
     # The named order costs 5,000. By the other orders' prices and the credits: whether operators decide.
@@ -459,7 +463,7 @@ def test_the_buyers_other_order_counts_if_it_fits_the_money_better(harness, cloc
     found = {}
     for prices, amounts in cases:
         named = shop.order(5_000)
-        found[prices, amounts] = [named, *(shop.order(one, buyer_id=named["buyer_id"]) for one in prices)]
+        found[prices, amounts] = [named, *(shop.order(price, buyer_id=named["buyer_id"]) for price in prices)]
         for amount in amounts:
             shop.credit(named, amount)
     shop.pass_deadline()
@@ -487,7 +491,7 @@ def test_parts_within_the_tolerance_fund_an_order_once_fees_cover_it(harness, cl
         order = shop.new_order()
         for amount in history:
             shop.credit(order, amount) if amount else shop.report(order)
-        assert [one["credited"] for one in shop.events("order.funded", order)] == [9_950], history
+        assert [event["credited"] for event in shop.events("order.funded", order)] == [9_950], history
     borne = "SELECT sum(amount_minor) FROM postings WHERE shop_id = :shop AND kind = 'shortage_borne'"
     assert harness.value(borne, shop=shop.id) == 7 * 50
     assert shop.to_do == 2
@@ -538,7 +542,7 @@ def test_doubtful_transfers_read_by_a_running_connector_are_left_to_operators(
     assert shop.to_do == 3
 
 
-def test_a_second_payment_that_fits_the_buyers_next_order_is_left_to_operators(shop):
+def test_second_payment_matching_the_buyers_next_order_is_left_to_operators(shop):
     first = shop.order(buyer_id="b-1")
     second = shop.order(buyer_id="b-1")
     shop.credit(first)
@@ -580,7 +584,7 @@ def test_an_order_expires_only_after_complete_statements_to_its_deadline(shop):
     assert shop.state(unnamed) == "unpaid"
 
 
-def test_an_order_does_not_expire_while_a_statement_that_adds_up_to_0_is_missing(shop):
+def test_order_does_not_expire_while_a_zero_sum_statement_is_missing(shop):
     order = shop.order()
     shop.wait(6)
     shop.statement(days_ago=6, sequence=1)
@@ -594,7 +598,7 @@ def test_an_order_does_not_expire_while_a_statement_that_adds_up_to_0_is_missing
 
 @pytest.mark.parametrize("amount", [10_000, 10_500])
 @pytest.mark.parametrize("first", ["credit", "statement"])
-def test_a_late_payment_goes_back_whether_or_not_the_order_has_expired(shop, first, amount):
+def test_late_payment_is_returned_whether_or_not_the_order_has_expired(shop, first, amount):
     order = shop.order()
     shop.wait(6)
     steps = [lambda: shop.credit(order, amount), shop.statement]
@@ -618,7 +622,7 @@ def test_buyers_are_not_asked_to_pay_after_the_deadline(harness, clock):
             assert bool(find_payment_instructions(connection, [order])) is is_asked
 
 
-def test_an_order_that_has_had_money_or_a_release_never_expires(harness, clock):
+def test_order_that_was_ever_paid_or_released_never_expires(harness, clock):
     shop = Shop(harness, clock, **ALL_RULES)
     part = shop.order()
     recalled = shop.order()

@@ -24,7 +24,7 @@ def is_closed(harness: Harness, statement: dict[str, Any]) -> bool:
     return bool(harness.value(closed, id=statement["statement_id"]))
 
 
-def test_a_statement_closes_with_its_last_line_whichever_comes_first(harness: Harness) -> None:
+def test_statement_closes_when_its_last_entry_arrives_in_any_order(harness: Harness) -> None:
     account = fresh("ACC")
     statement = statement_data(account, DAY, 500, 10_000, 10_000, -300)
     emitted = {"account": account.lower(), "statement_id": statement["statement_id"]}

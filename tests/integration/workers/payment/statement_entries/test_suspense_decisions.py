@@ -3,7 +3,7 @@
 from typing import Any
 
 from tests.integration.command_support.command_runs import Holdfast, books_are_right
-from tests.integration.workers.escrow.disputes.dispute_support import due
+from tests.integration.workers.escrow.disputes.dispute_support import make_due
 from tests.workflow_support.books import balance
 from tests.workflow_support.events import (
     bank_credited,
@@ -29,13 +29,13 @@ def paid_order(harness: Harness, shop: str) -> tuple[dict[str, Any], str]:
 
 
 def test_two_operators_assign_a_debit_to_its_credit(set_up: Holdfast, harness: Harness) -> None:
-    """Until then the orders of its reference wait; then the part is off the hold, or nothing is."""
+    """Until then the orders with its reference wait. Then it reduces the hold, or reverses nothing."""
     shop = harness.a_shop()
     for named in (True, False):
         order, line = paid_order(harness, shop)
         debit = debit_data(order, amount=4_000, statement_line=fresh("debit"))
         harness.send_bank_events(bank_debited(debit))
-        due(harness, shop, order)
+        make_due(harness, shop, order)
         harness.fire_timers()
         assert balance(harness.engine, shop, "s-1").get("available", 0) == (0 if named else 6_000)
         decide = ("suspense", "debit", "sim", debit["statement_line"])
@@ -50,16 +50,14 @@ def test_two_operators_assign_a_debit_to_its_credit(set_up: Holdfast, harness: H
     books_are_right(set_up)
 
 
-def test_a_line_that_looks_like_another_of_its_day_is_warned_about(
-    set_up: Holdfast, harness: Harness
-) -> None:
+def test_suspense_list_flags_a_possible_duplicate_of_the_same_day(set_up: Holdfast, harness: Harness) -> None:
     order = order_data()
     lines = [credit_data(order) for _ in range(2)] + [credit_data(order, booked_at="2026-11-25T08:00:00Z")]
     harness.send_bank_events(*map(bank_credited, lines))
     listed = {row["statement_line"]: row["twin_of"] for row in set_up("suspense", "list", "--json").json}
-    one, other, of_another_day = (line["statement_line"] for line in lines)
-    assert (listed[one], listed[other], listed[of_another_day]) == (other, one, None)
-    assert f"{one} looks like {other}" in set_up("suspense", "list").out
+    first, other, of_another_day = (line["statement_line"] for line in lines)
+    assert (listed[first], listed[other], listed[of_another_day]) == (other, first, None)
+    assert f"{first} looks like {other}" in set_up("suspense", "list").out
 
 
 def test_operator_books_operating_account_entries_and_sees_its_cash(
@@ -84,34 +82,34 @@ def test_operator_books_operating_account_entries_and_sees_its_cash(
     assert {row["cash"] for row in before} <= {0}
     period = ("--from", "2020-01-01T00:00:00Z", "--to", "2100-01-01T00:00:00Z")
     printed = set_up("statement", "--house", *period, "--json").json
-    assert {one["account"]: one["closing"] for one in printed["accounts"]}["costs"] == 40
-    on = {one.get("lies_on"): one["closing"] for one in printed["accounts"] if one["account"] == "bank_cash"}
+    assert {row["account"]: row["closing"] for row in printed["accounts"]}["costs"] == 40
+    on = {row.get("lies_on"): row["closing"] for row in printed["accounts"] if row["account"] == "bank_cash"}
     assert on[f"sim/{account.upper()}"] == 860, "cash is a line of its own for each account"
     assert set_up("statement", *period).exit_code == 2
     books_are_right(set_up)
 
 
-def test_a_transfer_of_our_own_waits_until_both_accounts_are_registered(
+def test_internal_transfer_waits_until_both_accounts_are_registered(
     set_up: Holdfast, harness: Harness
 ) -> None:
-    """What came before is booked when the second one is: no line of it is left to decide about."""
+    """Registering the second account books the earlier entries, so none is left in suspense."""
     harness.execute("INSERT INTO banks (bank_id) VALUES ('sim') ON CONFLICT DO NOTHING")
-    one = fresh("ACC")
+    account = fresh("ACC")
     other = fresh("ACC")
     terms = ("--currency", "CNY", "--purpose", "own")
-    assert set_up("bank", "account", "add", "sim", one, *terms).exit_code == 0
+    assert set_up("bank", "account", "add", "sim", account, *terms).exit_code == 0
     line = {"bank_reference": "", "amount": 70, "currency": "CNY", "booked_at": "2026-11-23T08:00:00Z"}
     line |= {"kind": "own_transfer"}
-    left = {"statement_line": fresh("out"), "account": one, "counter_account": other, "reason": "sweep"}
-    came = {"statement_line": fresh("in"), "account": other, "counter_account": one}
+    left = {"statement_line": fresh("out"), "account": account, "counter_account": other, "reason": "sweep"}
+    came = {"statement_line": fresh("in"), "account": other, "counter_account": account}
     harness.send_bank_events(bank_debited(line | left))
     harness.send_bank_events(bank_credited(line | came))
-    lying = {row["statement_line"] for row in set_up("suspense", "list", "--json").json}
-    assert {left["statement_line"], came["statement_line"]} <= lying
+    suspended = {row["statement_line"] for row in set_up("suspense", "list", "--json").json}
+    assert {left["statement_line"], came["statement_line"]} <= suspended
     assert set_up("bank", "account", "add", "sim", other, *terms).exit_code == 0
     listed = {row["account"]: row["cash"] for row in set_up("bank", "account", "list", "--json").json}
-    assert (listed[one], listed[other]) == (-70, 70)
-    lying = {row["statement_line"] for row in set_up("suspense", "list", "--json").json}
-    assert lying.isdisjoint({left["statement_line"], came["statement_line"]})
+    assert (listed[account], listed[other]) == (-70, 70)
+    suspended = {row["statement_line"] for row in set_up("suspense", "list", "--json").json}
+    assert suspended.isdisjoint({left["statement_line"], came["statement_line"]})
     assert "cash_transit" not in balance(harness.engine, "_house")
     books_are_right(set_up)

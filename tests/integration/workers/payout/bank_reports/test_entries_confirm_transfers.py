@@ -25,7 +25,7 @@ HOUSE = "_house"
 
 @pytest.fixture
 def account(harness: Harness) -> Iterator[str]:
-    """An account of the house that payouts leave."""
+    """An operating account from which payouts are made."""
     account = fresh("ACC")
     _register(harness, account, pays_out=True)
     yield account
@@ -51,13 +51,13 @@ def cash_on(harness: Harness, account: str | None) -> int:
     )
 
 
-def left(harness: Harness, account: str, end_to_end_id: str, amount: int) -> list[EmittedEvent]:
+def report_transfer(harness: Harness, account: str, end_to_end_id: str, amount: int) -> list[EmittedEvent]:
     return harness.send_bank_events(
         bank_debited(line("transfer", account, end_to_end_id, amount, reason="payout"))
     )
 
 
-def came_back(harness: Harness, account: str, end_to_end_id: str, amount: int) -> list[EmittedEvent]:
+def report_return(harness: Harness, account: str, end_to_end_id: str, amount: int) -> list[EmittedEvent]:
     return harness.send_bank_events(bank_credited(line("transfer_return", account, end_to_end_id, amount)))
 
 
@@ -70,25 +70,25 @@ def test_payout_is_booked_once_whichever_source_reports_it_first(
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=10_000)
     before = cash_on(harness, account)
-    house = balance(harness.engine, HOUSE).get("suspense", 0)
+    suspense_before = balance(harness.engine, HOUSE).get("suspense", 0)
     harness.seller_withdraws(platform.withdraws(seller, 5_000))
     [instruction] = bank.submitted
     assert instruction.from_account == account
-    emitted = [event.type for event in left(harness, account, instruction.end_to_end_id, 5_000)]
+    emitted = [event.type for event in report_transfer(harness, account, instruction.end_to_end_id, 5_000)]
     assert emitted == ([] if first == "the bank's answer" else ["payout.submitted", "payout.settled"])
     harness.fire_timers()
     assert cash_on(harness, account) == before - 5_000
-    # The same said by a second line, of another amount, on another account or of no id of ours: suspense.
+    # A second entry for the same transfer, or one with an unknown id, goes to suspense.
     other = fresh("ACC")
     _register(harness, other)
-    left(harness, account, instruction.end_to_end_id, 5_000)
-    left(harness, account, fresh("nobody"), 5_000)
-    assert balance(harness.engine, HOUSE).get("suspense", 0) == house - 10_000
+    report_transfer(harness, account, instruction.end_to_end_id, 5_000)
+    report_transfer(harness, account, fresh("nobody"), 5_000)
+    assert balance(harness.engine, HOUSE).get("suspense", 0) == suspense_before - 10_000
     # It comes back with less: that part is the seller's.
-    [back, *_] = came_back(harness, account, instruction.end_to_end_id, 4_750)
+    [back, *_] = report_return(harness, account, instruction.end_to_end_id, 4_750)
     assert (back.type, back.data["amount"], back.data["sent"]) == ("payout.returned", 4_750, 5_000)
     assert balance(harness.engine, platform.shop, seller)["available"] == 9_750
-    assert balance(harness.engine, HOUSE).get("suspense", 0) == house - 10_000
+    assert balance(harness.engine, HOUSE).get("suspense", 0) == suspense_before - 10_000
 
 
 @pytest.mark.parametrize("is_feed_away", [False, True])
@@ -100,7 +100,7 @@ def test_a_return_on_a_statement_gets_its_reason_from_the_feed(make_harness, acc
     [instruction] = bank.submitted
     bank.sends_back(instruction.end_to_end_id, "AC04")
     bank.is_away = is_feed_away
-    [back] = came_back(harness, account, instruction.end_to_end_id, 5_000)
+    [back] = report_return(harness, account, instruction.end_to_end_id, 5_000)
     assert (back.type, back.data.get("reason")) == ("payout.returned", None if is_feed_away else "AC04")
     bank.is_away = False
     collect_returns(harness.transactions, [], tools=harness.transfer_tools)
@@ -114,7 +114,7 @@ def test_a_return_on_a_statement_gets_its_reason_from_the_feed(make_harness, acc
     assert list(map(tuple, stored)) == [("AC04", True)]
 
 
-def test_a_transfer_of_what_was_rejected_is_suspense(
+def test_statement_debit_for_a_rejected_transfer_goes_to_suspense(
     make_harness: Callable[[ScriptedBank], Harness], account: str
 ) -> None:
     bank = ScriptedBank(submit=[REJECTED])
@@ -122,16 +122,16 @@ def test_a_transfer_of_what_was_rejected_is_suspense(
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=10_000)
     harness.seller_withdraws(platform.withdraws(seller, 5_000))
-    house = balance(harness.engine, HOUSE).get("suspense", 0)
-    assert left(harness, account, bank.submitted[0].end_to_end_id, 5_000) == []
-    assert balance(harness.engine, HOUSE).get("suspense", 0) == house - 5_000
+    suspense_before = balance(harness.engine, HOUSE).get("suspense", 0)
+    assert report_transfer(harness, account, bank.submitted[0].end_to_end_id, 5_000) == []
+    assert balance(harness.engine, HOUSE).get("suspense", 0) == suspense_before - 5_000
     assert balance(harness.engine, platform.shop, seller)["available"] == 10_000
 
 
-def test_a_payout_that_named_no_account_leaves_the_one_that_its_line_is_on(
+def test_payout_without_a_paying_account_is_booked_to_its_statement_entrys_account(
     make_harness: Callable[[ScriptedBank], Harness], account: str
 ) -> None:
-    """Accounts were registered, and none was named for payouts: the bank knows which one it took it from."""
+    """No registered account is marked for payouts, so only the bank knows which one it debited."""
     harness = make_harness(ScriptedBank(submit=[SETTLED]))
     harness.execute("UPDATE bank_accounts SET pays_out = false")
     platform = harness.platform(harness.a_shop())
@@ -141,15 +141,15 @@ def test_a_payout_that_named_no_account_leaves_the_one_that_its_line_is_on(
     withdrawal = platform.withdraws(seller, 5_000)
     emitted = harness.seller_withdraws(withdrawal)
     assert cash_on(harness, None) == unnamed - 5_000
-    left(harness, account, emitted[-1].data["end_to_end_id"], 5_000)
+    report_transfer(harness, account, emitted[-1].data["end_to_end_id"], 5_000)
     assert cash_on(harness, account) == before - 5_000
     assert cash_on(harness, None) == unnamed
-    came_back(harness, account, emitted[-1].data["end_to_end_id"], 5_000)
+    report_return(harness, account, emitted[-1].data["end_to_end_id"], 5_000)
     assert cash_on(harness, account) == before
     assert cash_on(harness, None) == unnamed
 
 
-def test_a_refund_leaves_the_account_of_its_credit(
+def test_refund_is_paid_from_the_account_that_received_its_credit(
     make_harness: Callable[[ScriptedBank], Harness], account: str
 ) -> None:
     bank = ScriptedBank(submit=[PENDING], find=[SETTLED])
@@ -164,17 +164,17 @@ def test_a_refund_leaves_the_account_of_its_credit(
     harness.send_buyer_requests(refund_requested(shop, order, {"s-1": 4_000}))
     [instruction] = bank.submitted
     assert instruction.from_account == collecting
-    assert left(harness, account, instruction.end_to_end_id, 4_000) == [], "from another account"
-    assert [event.type for event in left(harness, collecting, instruction.end_to_end_id, 4_000)] == [
-        "refund.settled"
-    ]
+    assert report_transfer(harness, account, instruction.end_to_end_id, 4_000) == [], "from another account"
+    assert [
+        event.type for event in report_transfer(harness, collecting, instruction.end_to_end_id, 4_000)
+    ] == ["refund.settled"]
     assert cash_on(harness, collecting) == 6_000
 
 
-def test_lines_find_each_attempt_at_a_refund_also_when_a_part_came_back(
+def test_statement_entries_match_each_refund_attempt_even_after_a_partial_return(
     make_harness: Callable[[ScriptedBank], Harness], account: str
 ) -> None:
-    """Statements come days after the bank's answers, when the refund has long gone out again."""
+    """Statements arrive days after the bank's responses, when the refund has already been sent again."""
     bank = ScriptedBank(submit=[SETTLED])
     harness = make_harness(bank)
     shop = harness.a_shop()
@@ -187,17 +187,17 @@ def test_lines_find_each_attempt_at_a_refund_also_when_a_part_came_back(
     bank.sends_back(first, returned_minor=3_900)
     harness.collect_returns()
     suspense = balance(harness.engine, HOUSE).get("suspense", 0)
-    left(harness, account, first, 4_000)
+    report_transfer(harness, account, first, 4_000)
     with harness.transactions.begin("retry") as work:
         retry_refund(work, shop_id=shop, origin="refund", refund_id=refund_id)
     harness.run()
     second = bank.submitted[1].end_to_end_id
-    came_back(harness, account, first, 3_900)
-    left(harness, account, second, 3_900)
+    report_return(harness, account, first, 3_900)
+    report_transfer(harness, account, second, 3_900)
     assert balance(harness.engine, HOUSE).get("suspense", 0) == suspense
     assert cash_on(harness, account) == 10_000 - 4_000
-    # What says otherwise than was booked lies in suspense.
-    left(harness, account, first, 3_900)
+    # An entry that contradicts the booked amount goes to suspense.
+    report_transfer(harness, account, first, 3_900)
     assert balance(harness.engine, HOUSE).get("suspense", 0) == suspense - 3_900
 
 

@@ -13,7 +13,7 @@ from tests.workflow_support.harness import Harness
 
 
 class Payout:
-    """50.00 that left for a seller, who had 100.00, and of which 47.50 came back."""
+    """A payout of 50.00 to a seller who had 100.00, of which the bank returned 47.50."""
 
     def __init__(self, holdfast: Holdfast, bank: ScriptedBank, harness: Harness) -> None:
         self.holdfast = holdfast
@@ -45,7 +45,7 @@ class Payout:
         events = self.holdfast("trace", "--shop", self.shop, "--withdrawal", withdrawal, "--json").json[
             "events"
         ]
-        return [one["data"]["amount"] for one in events if one["type"] == "seller.credited"]
+        return [event["data"]["amount"] for event in events if event["type"] == "seller.credited"]
 
     def book(self, line: str, *more: str) -> Ran:
         return self.holdfast("book", "difference", "sim", line, *more, *BY_TWO)
@@ -61,7 +61,7 @@ def payout(set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness]) ->
 
 
 @pytest.mark.parametrize(("borne_by", "available"), [("house", 10_000), ("shop", 10_000), ("seller", 9_750)])
-def test_two_operators_assign_the_difference_once(payout: Payout, borne_by: str, available: int) -> None:
+def test_two_operators_assign_the_bank_charges_once(payout: Payout, borne_by: str, available: int) -> None:
     assert "a shortfall of 2.50 CNY: choose who" in payout.book(payout.line).err
     for again in (False, True):
         assert payout.book(payout.line, "--borne-by", borne_by).json["again"] is again
@@ -70,7 +70,7 @@ def test_two_operators_assign_the_difference_once(payout: Payout, borne_by: str,
     assert payout.book(payout.line, "--borne-by", "house" if borne_by != "house" else "shop").exit_code == 1
 
 
-def test_payout_is_listed_where_the_bank_sends_no_entries(payout: Payout) -> None:
+def test_charges_are_assigned_by_payout_id_without_a_statement_entry(payout: Payout) -> None:
     assert payout.book(payout.comes_back(100)).json["amount"] == 100
     for again in (False, True):
         assert payout.book(payout.id, "--borne-by", "house").json["again"] is again
@@ -81,11 +81,13 @@ def test_payout_is_listed_where_the_bank_sends_no_entries(payout: Payout) -> Non
     )
     named = ("--shop", payout.shop, "--withdrawal", withdrawal.withdrawal_id)
     emitted = payout.holdfast("trace", *named, "--json").json
-    returned = [one["amount_minor"] for one in emitted["entries"] if one["kind"] == "difference_returned"]
+    returned = [
+        entry["amount_minor"] for entry in emitted["entries"] if entry["kind"] == "difference_returned"
+    ]
     assert returned == [100, 150]
 
 
-def test_a_further_part_that_comes_back_is_the_sellers(payout: Payout) -> None:
+def test_further_partial_return_is_credited_to_the_seller(payout: Payout) -> None:
     too_much = payout.comes_back(251)
     rest = payout.comes_back(250)
     assert payout.book(too_much).exit_code == 1
@@ -94,7 +96,7 @@ def test_a_further_part_that_comes_back_is_the_sellers(payout: Payout) -> None:
     assert payout.book(payout.line, "--borne-by", "house").exit_code == 1, "nothing is missing any more"
 
 
-def test_a_line_of_no_payout_is_booked_as_before(payout: Payout) -> None:
+def test_entry_unrelated_to_a_payout_is_booked_as_a_plain_difference(payout: Payout) -> None:
     emitted = line("other", "", fresh("nobody"), 300)
     del emitted["account"]
     payout.harness.send_bank_events(bank_credited(emitted))

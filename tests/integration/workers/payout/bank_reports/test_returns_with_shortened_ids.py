@@ -14,7 +14,7 @@ from workers.recovery.store import find_known_transfers
 
 
 class Payout:
-    """50.00 that left for a seller, who had 100.00."""
+    """A payout of 50.00 to a seller who had 100.00."""
 
     def __init__(self, holdfast, harness):
         self.holdfast = holdfast
@@ -33,9 +33,9 @@ class Payout:
     def suggested(self):
         listed = self.holdfast("suspense", "list", "--json").json
         return {
-            one["statement_line"]
-            for one in listed
-            if self.id in [transfer["end_to_end_id"] for transfer in one["transfers"]]
+            entry["statement_line"]
+            for entry in listed
+            if self.id in [transfer["end_to_end_id"] for transfer in entry["transfers"]]
         }
 
     def match(self, entry):
@@ -63,7 +63,7 @@ class Payout:
                 )
             ],
         )
-        return self.id in {one.subject for one in found}
+        return self.id in {finding.subject for finding in found}
 
     def available(self):
         self.harness.relay()
@@ -78,7 +78,7 @@ def payout(set_up, make_harness):
     books_are_right(set_up)
 
 
-def test_a_shortened_id_suggests_the_payout_and_it_returns_once(payout):
+def test_credit_with_a_shortened_id_is_suggested_and_returns_the_payout_once(payout):
     id_ = payout.id
     first, *others = fitting = [
         payout.credit(5_000, end_to_end_id=id_[:31]),
@@ -105,9 +105,9 @@ def test_a_shortened_id_suggests_the_payout_and_it_returns_once(payout):
     assert payout.is_reported_after_a_restore(BankStatus.REJECTED)
 
 
-def test_two_credits_matched_before_the_worker_runs_return_it_once(payout):
+def test_two_credits_matched_before_the_worker_runs_return_the_payout_once(payout):
     entries = [payout.credit(5_000, end_to_end_id=payout.id[:15]) for _ in range(2)]
     assert [payout.match(entry).exit_code for entry in entries] == [0, 0]
     assert payout.available() == 10_000
-    left = {one["statement_line"] for one in payout.holdfast("suspense", "list", "--json").json}
+    left = {entry["statement_line"] for entry in payout.holdfast("suspense", "list", "--json").json}
     assert len(left & set(entries)) == 1

@@ -28,7 +28,7 @@ def enrol(harness, platform, seller, destination, **more):
     [DESTINATION | {"bic": "COBADEFFXXX"}, AMERICAN | {"account_type": "savings"}],
     ids=["bic", "account_type"],
 )
-def test_details_are_accepted_once_no_older_connector_can_run_and_reach_it(harness, platform, destination):
+def test_bic_and_account_type_reach_the_connector_after_the_upgrade(harness, platform, destination):
     seller = fresh("s")
     with unfinalized(harness.engine, "0077"):
         assert enrol(harness, platform, seller, destination).endswith("upgrade is finalized")
@@ -44,7 +44,7 @@ def test_a_refused_first_enrolment_sets_no_password(harness, platform):
     assert enrol(harness, platform, seller, AMERICAN | {"bank_code": "TESTUS33"}) == "accepted"
 
 
-def test_a_destination_stored_before_the_check_existed_can_be_enrolled_again(harness, platform):
+def test_destination_stored_before_the_validation_existed_can_be_enrolled_again(harness, platform):
     seller = fresh("s")
     assert enrol(harness, platform, seller, AMERICAN) == "accepted"
     details = json.dumps(MISTYPED, separators=(",", ":")).encode()

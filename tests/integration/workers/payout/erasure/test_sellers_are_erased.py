@@ -55,16 +55,16 @@ def stored_accounts(harness, seller):
 
 
 def reasons(emitted):
-    return [one.data.get("reason") for one in emitted]
+    return [event.data.get("reason") for event in emitted]
 
 
 def to_do(harness, seller):
-    """Return the seller's cases on the to-do list, read with the exporter's rights."""
+    """Return the seller's cases on the to-do list, read with the metrics exporter's database role."""
     with harness.engine.connect() as connection:
         grant_roles(connection)
         connection.execute(text(f"SET LOCAL ROLE {role_name('viewer')}"))
         cases = find_cases(connection, TaskKind.ERASED_SELLERS, Overdue(0, 0), None).items
-    return [(one["detail"], one["amount"], one["currency"]) for one in cases if one["id"] == seller]
+    return [(case["detail"], case["amount"], case["currency"]) for case in cases if case["id"] == seller]
 
 
 def come_back(harness, platform, seller):
@@ -75,23 +75,23 @@ def come_back(harness, platform, seller):
         execute(harness, reset, operator=operator)
     assert reasons(harness.seller_withdraws(platform.withdraws(seller, 1))) == ["seller_erased"]
     again = platform.enrols(seller, password=NEW_PASSWORD, destination_id="d-3")
-    assert [one.type for one in harness.send_seller_requests(again)] == ["seller.accepted"]
+    assert [event.type for event in harness.send_seller_requests(again)] == ["seller.accepted"]
 
 
 def retain(harness, *, days_later):
-    """Overwrite as a retention of 30 days would, some days from now."""
+    """Run the 30-day retention job as if it were `days_later` days from now."""
     before = harness.value("SELECT clock_timestamp()") + timedelta(days=days_later - 30)
     overwrite_payees(harness.engine, before=before)
 
 
-def test_unpaid_accounts_go_at_once_and_paid_ones_after_their_retention(harness, platform):
+def test_erasure_overwrites_unused_accounts_at_once_and_paid_ones_after_retention(harness, platform):
     seller = a_paid_seller(harness, platform)
     other = a_paid_seller(harness, platform)
     harness.emitted.clear()
     erased = erase(harness, platform, seller)
     assert (erased["overwritten"], erased["retained"]) == (["d-2"], ["d-1"])
     assert not erase(harness, platform, seller)["changed"]
-    assert [(one.type, one.data) for one in harness.emitted] == [
+    assert [(event.type, event.data) for event in harness.emitted] == [
         ("seller.erased", {"seller_id": seller, "sequence": ANY})
     ]
     retain(harness, days_later=29)
@@ -144,7 +144,7 @@ def _frozen(harness, platform, seller):
         (_frozen, "the seller is frozen"),
     ],
 )
-def test_open_business_is_named_and_nothing_is_erased(harness, platform, prepare, obstacle):
+def test_erasure_is_refused_and_names_the_obstacle(harness, platform, prepare, obstacle):
     seller = harness.a_seller(platform)
     prepare(harness, platform, seller)
     with pytest.raises(CommandFailed, match=f"cannot be erased yet: {obstacle}"):
@@ -154,7 +154,7 @@ def test_open_business_is_named_and_nothing_is_erased(harness, platform, prepare
     assert reasons(harness.send_seller_requests(platform.enrols(seller))) == [None]
 
 
-def test_erasure_waits_for_the_upgrade_and_for_a_replay(harness, platform):
+def test_erasure_is_refused_during_an_upgrade_or_a_replay(harness, platform):
     seller = harness.a_seller(platform)
     with unfinalized(harness.engine, "0084"), pytest.raises(CommandFailed, match="finalize"):
         erase(harness, platform, seller)
@@ -166,7 +166,7 @@ def test_erasure_waits_for_the_upgrade_and_for_a_replay(harness, platform):
         erase(harness, platform, fresh("s"))
 
 
-def test_every_request_is_rejected_without_a_password_check(harness, platform):
+def test_erased_sellers_requests_are_rejected_without_a_password_check(harness, platform):
     seller = harness.a_seller(platform)
     erase(harness, platform, seller)
     answers = [
@@ -182,7 +182,7 @@ def test_every_request_is_rejected_without_a_password_check(harness, platform):
 
 
 @pytest.mark.parametrize("moment", ["waiting", "being checked"])
-def test_an_enrolment_that_erasure_overtakes_stores_nothing(harness, platform, monkeypatch, moment):
+def test_enrolment_overtaken_by_an_erasure_stores_nothing(harness, platform, monkeypatch, moment):
     seller = harness.a_seller(platform)
     harness.book_seller_requests(platform.enrols(seller, destination_id="d-2"))
     if moment == "waiting":
@@ -193,12 +193,12 @@ def test_an_enrolment_that_erasure_overtakes_stores_nothing(harness, platform, m
             lambda name: name == "password: checked" and erase(harness, platform, seller),
         )
     harness.run()
-    assert [one.type for one in harness.emitted] == ["seller.erased", "seller.rejected"]
+    assert [event.type for event in harness.emitted] == ["seller.erased", "seller.rejected"]
     assert stored_accounts(harness, seller) == []
     assert harness.value("SELECT password_hash FROM sellers WHERE seller_id = :s", s=seller) == ""
 
 
-def test_nobody_can_enrol_as_an_erased_seller_who_never_enrolled(harness, platform):
+def test_erased_seller_who_never_enrolled_needs_a_reset_to_enrol(harness, platform):
     seller = fresh("s")
     harness.released_order(platform.shop, splits={seller: 500})
     options = {"shop": platform.shop, "seller": seller, "amount": "5.00 CNY"}
@@ -207,7 +207,7 @@ def test_nobody_can_enrol_as_an_erased_seller_who_never_enrolled(harness, platfo
     come_back(harness, platform, seller)
 
 
-def test_a_late_return_waits_for_its_owner_who_comes_back_by_a_reset(harness, platform):
+def test_payout_returned_after_erasure_is_kept_until_the_seller_enrols_again(harness, platform):
     seller = a_paid_seller(harness, platform)
     erase(harness, platform, seller)
     harness.bank.sends_back(harness.bank.submitted[-1].end_to_end_id)
@@ -226,7 +226,7 @@ def test_a_late_return_waits_for_its_owner_who_comes_back_by_a_reset(harness, pl
     assert stored_accounts(harness, seller) == ["d-3"]
 
 
-def test_money_for_an_erased_seller_is_a_to_do_until_it_is_gone(harness, platform):
+def test_erased_seller_is_on_the_to_do_list_while_money_remains(harness, platform):
     seller = harness.a_seller(platform, available=10_000)
     clawback = AddClawback(shop=platform.shop, seller=seller, amount="100.00 CNY", name="c-1", why="fraud")
     execute(harness, clawback)
@@ -235,12 +235,12 @@ def test_money_for_an_erased_seller_is_a_to_do_until_it_is_gone(harness, platfor
 
     execute(harness, UndoClawback(shop=platform.shop, claim="c-1", why="a mistake"))
     orders = [order_data(splits={seller: 500}), order_data(splits={seller: 700}, currency="EUR")]
-    harness.send_orders(*(order_paid(platform.shop, one) for one in orders))
+    harness.send_orders(*(order_paid(platform.shop, order) for order in orders))
     assert to_do(harness, seller) == [("held and withdrawable", 10_500, "CNY"), ("held", 700, "EUR")]
 
     execute(harness, clawback.model_copy(update={"name": "c-2"}))
-    for one in orders:
-        harness.send_buyer_requests(refund_requested(platform.shop, one, {seller: one["amount"]}))
+    for order in orders:
+        harness.send_buyer_requests(refund_requested(platform.shop, order, {seller: order["amount"]}))
     assert to_do(harness, seller) == []
 
 
@@ -255,7 +255,7 @@ def test_a_freeze_after_the_erasure_suspends_retention(harness, platform):
     assert stored_accounts(harness, seller) == []
 
 
-def test_a_name_goes_even_if_it_came_after_the_erasure_but_stays_for_who_comes_back(harness, platform):
+def test_retention_deletes_an_erased_sellers_verified_name_unless_they_enrol_again(harness, platform):
     seller = fresh("s")
     other = fresh("s")
 
@@ -291,11 +291,11 @@ def test_erasure_ends_links_and_schedules(harness, platform):
     allow_schedules(harness, platform.shop)
     seller = harness.a_seller(platform)
     other = harness.a_seller(platform)
-    tokens = [add_link(harness, platform.shop, one) for one in (seller, other)]
+    tokens = [add_link(harness, platform.shop, seller_id) for seller_id in (seller, other)]
     harness.send_seller_requests(platform.sets_schedule(seller), platform.sets_schedule(other))
     harness.emitted.clear()
     erase(harness, platform, seller)
-    assert [(one.type, one.data["seller_id"], one.data.get("reason")) for one in harness.emitted] == [
+    assert [(event.type, event.data["seller_id"], event.data.get("reason")) for event in harness.emitted] == [
         ("seller.schedule_ended", seller, "seller_erased"),
         ("seller.erased", seller, None),
     ]
@@ -304,7 +304,7 @@ def test_erasure_ends_links_and_schedules(harness, platform):
         assert [find_live_link(connection, token) is None for token in tokens] == [True, False]
 
 
-def test_the_roles_of_approvals_and_the_connector_suffice(harness, platform, monkeypatch):
+def test_erasure_works_with_the_approvals_and_connector_database_roles(harness, platform, monkeypatch):
     enrolled = a_paid_seller(harness, platform)
     only_verified = fresh("s")
     allow_schedules(harness, platform.shop)
@@ -321,4 +321,7 @@ def test_the_roles_of_approvals_and_the_connector_suffice(harness, platform, mon
         return as_owner(command, context)
 
     monkeypatch.setattr(EraseSeller, "execute", as_approvals)
-    assert [erase(harness, platform, one)["changed"] for one in (enrolled, only_verified)] == [True, True]
+    assert [erase(harness, platform, seller_id)["changed"] for seller_id in (enrolled, only_verified)] == [
+        True,
+        True,
+    ]

@@ -82,7 +82,8 @@ class Market:
             return httpx.Response(response.status_code, stream=httpx.ByteStream(await response.aread()))
 
         bank._client = httpx.Client(
-            base_url="http://127.0.0.1", transport=httpx.MockTransport(lambda one: asyncio.run(serve(one)))
+            base_url="http://127.0.0.1",
+            transport=httpx.MockTransport(lambda request: asyncio.run(serve(request))),
         )
         self.harness.transfer_tools = replace(self.harness.transfer_tools, bank=bank, arrival_seconds=0)
 
@@ -115,12 +116,12 @@ class Market:
         harness = self.harness
         (other, _) = self.a_seller(10_000)
         self.refunded, in_parts = (
-            order_data(splits={self.seller: one}, currency="EUR") for one in (REFUND, SPLIT_REFUND)
+            order_data(splits={self.seller: amount}, currency="EUR") for amount in (REFUND, SPLIT_REFUND)
         )
         self.stray = order_data(splits={self.seller: CREDIT_RETURN}, currency="EUR")
         paid_in = [
             (self.refunded, REFUND),
-            *((in_parts, one) for one in REFUND_PARTS),
+            *((in_parts, amount) for amount in REFUND_PARTS),
             (self.stray, CREDIT_RETURN),
         ]
         entries = [iso.Entry(f"{minor / 100:.2f}", servicer_reference=fresh("r")) for _, minor in paid_in]
@@ -130,7 +131,7 @@ class Market:
         for order, minor in paid_in:
             credit = credit_data(order, amount=minor, statement_line=lines[minor])
             harness.send_bank_events(bank_credited(credit, bank="haus"))
-        parts = [lines[one] for one in REFUND_PARTS]
+        parts = [lines[amount] for amount in REFUND_PARTS]
         self.run(
             CombineCredits(bank="haus", lines=parts, shop=self.shop, order=in_parts["order_id"], why="x")
         )
@@ -164,7 +165,7 @@ class Market:
         self._submissions = []
         self.harness.run()
 
-    def go_on(self):
+    def run_all(self):
         """Let the workers and the connector do all that they can; return the amounts in the bank's files."""
         self.submit()
         self.connector.write()
@@ -175,7 +176,9 @@ class Market:
 
     def at_bank(self):
         amounts = [
-            one.amount_minor for path in self.connector.out() for one in read_payment_file(path).payments
+            payment.amount_minor
+            for path in self.connector.out()
+            for payment in read_payment_file(path).payments
         ]
         assert len(amounts) == len(set(amounts)), "paid twice"
         return set(amounts)
@@ -188,10 +191,10 @@ class Market:
         request = self.platform.enrols(self.seller, password=fresh("an entirely new one"))
         self.harness.book_seller_requests(request)
         self.settle()
-        return self.by_two(ResetPassword(**self.whom, event=request.envelope.id))
+        return self.by_two(ResetPassword(**self.seller_options, event=request.envelope.id))
 
     @property
-    def whom(self):
+    def seller_options(self):
         return {"shop": self.shop, "seller": self.seller, "why": "x"}
 
     def money(self):
@@ -199,18 +202,18 @@ class Market:
         return {name: accounts[name] for name in ("available", "in_payout", "receivable") if name in accounts}
 
     def failures(self):
-        failed = [one for one in self.harness.emitted if one.type in {"payout.failed", "refund.failed"}]
-        return [one.data["reason"] for one in failed]
+        failed = [event for event in self.harness.emitted if event.type in {"payout.failed", "refund.failed"}]
+        return [event.data["reason"] for event in failed]
 
     def open_transfers(self):
         with self.harness.engine.connect() as connection:
-            return {one.amount: one for one in find_open_transfers(connection, self.shop)}
+            return {transfer.amount: transfer for transfer in find_open_transfers(connection, self.shop)}
 
     def violations(self):
         checks = [
-            f"SELECT '{one.name}', example FROM ({one.statement}) AS c WHERE broken IS NOT FALSE"
-            for one in CHECKS
-            if one.name in _AUDITED
+            f"SELECT '{check.name}', example FROM ({check.statement}) AS c WHERE broken IS NOT FALSE"
+            for check in CHECKS
+            if check.name in _AUDITED
         ]
         assert len(checks) == len(_AUDITED)
         return self.harness.execute(" UNION ALL ".join(checks))

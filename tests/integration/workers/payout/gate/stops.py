@@ -27,7 +27,7 @@ from workers.shops.bank_files.commands import DiscardBankFile
 
 @dataclass(frozen=True)
 class Stop:
-    """What a stop catches, and how it ends: by `lift`, or with failures for these reasons."""
+    """Which transfers a stop catches, and how it ends: by `lift`, or in failures with these reasons."""
 
     make: Callable[[Market], object]
     caught: set[int]
@@ -56,7 +56,7 @@ def _resume_all(market):
 
 
 def _resend_return(market):
-    """As the overdue scan does."""
+    """Resend the credit return, as the overdue scan does."""
     waiting = market.harness.execute("SELECT return_id FROM credit_returns WHERE state = 'ready'")
     with market.harness.transactions.begin("sweep") as work:
         work.command_for_each(
@@ -73,18 +73,18 @@ STOPS = {
     "pause of all": Stop(lambda m: m.run(PausePayouts(why="x")), EVERYTHING, _resume_all, reports=False),
     "data loss": Stop(_lose_data, EVERYTHING, _recover, reports=False),
     "freeze": Stop(
-        lambda m: m.run(FreezeSeller(**m.whom, reason="legal")),
+        lambda m: m.run(FreezeSeller(**m.seller_options, reason="legal")),
         {WITHDRAWAL},
-        lambda m: m.run(UnfreezeSeller(**m.whom)),
+        lambda m: m.run(UnfreezeSeller(**m.seller_options)),
     ),
     "unverify": Stop(
-        lambda m: m.run(UnverifySeller(**m.whom)),
+        lambda m: m.run(UnverifySeller(**m.seller_options)),
         {WITHDRAWAL},
-        lambda m: m.run(VerifySeller(**m.whom, reference="r")),
+        lambda m: m.run(VerifySeller(**m.seller_options, reference="r")),
     ),
     "reset": Stop(Market.reset_password, {WITHDRAWAL}, lambda m: m.by_two(m.review(ApproveWithdrawal))),
     "removal": Stop(
-        lambda m: m.run(RemoveDestination(**m.whom, destination="d-1")),
+        lambda m: m.run(RemoveDestination(**m.seller_options, destination="d-1")),
         {WITHDRAWAL},
         failures=("destination_removed",),
     ),

@@ -1,11 +1,11 @@
-"""Every submission and status check asks the gate, whose plan is large."""
+"""Every submission and status query runs the gate's SQL statement, which is expensive to plan."""
 
 from sqlalchemy import text
 
 from workers.payout.gate.store import find_verdicts, gate_sql
 
 
-def test_the_gate_is_not_planned_again_for_each_call(harness):
+def test_gate_query_is_not_replanned_for_each_call(harness):
     with harness.engine.connect() as connection:
         connection.execute(text("SET LOCAL enable_seqscan = off"))
         for _ in range(12):
@@ -14,7 +14,7 @@ def test_the_gate_is_not_planned_again_for_each_call(harness):
         assert connection.scalar(text(plans)) > 0
 
 
-def test_a_lookup_does_not_scan_the_open_transfers_after_statistics_from_a_quiet_hour(harness):
+def test_gate_lookup_does_not_scan_open_transfers_despite_stale_statistics(harness):
     with harness.engine.connect() as connection:
         connection.execute(text("SET LOCAL session_replication_role = replica"))
         connection.execute(

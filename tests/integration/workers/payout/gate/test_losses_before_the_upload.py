@@ -1,4 +1,4 @@
-"""A loss between a transfer's approval and its upload, as the bank's files show it."""
+"""Chargebacks and other losses between a transfer's approval and its upload, checked in the bank's files."""
 
 import pytest
 
@@ -58,7 +58,7 @@ def paid_order(market, minor):
     amount = f"{minor / 100:.2f}"
     entry = iso.Entry(amount, servicer_reference=fresh("r"))
     market.connector.receive("day.xml", iso.statement([entry], closing=amount))
-    [line] = [one["statement_line"] for one in market.connector.emitted()]
+    [line] = [entry["statement_line"] for entry in market.connector.emitted()]
     market.harness.send_orders(order_paid(market.shop, order))
     market.harness.send_bank_events(bank_credited(credit_data(order, statement_line=line), bank="haus"))
     return order, line
@@ -74,9 +74,9 @@ def test_a_partial_chargeback_reduces_a_refund_until_its_upload(market, stage):
     market.settle()
     if stage == "file":
         discard_file(market)
-    market.go_on()
+    market.run_all()
     retry_failed(market)
-    assert market.go_on() == EVERYTHING - {REFUND} | {REFUND - 450}
+    assert market.run_all() == EVERYTHING - {REFUND} | {REFUND - 450}
     assert market.failures() == ([] if stage == "holdfast" else ["charged_back"])
     assert market.violations() == []
 
@@ -85,26 +85,26 @@ def test_a_partial_chargeback_reduces_a_refund_in_several_transfers(market):
     market.with_every_kind().submit()
     recall(market, line_of(market, 900), 450)
     market.settle()
-    assert market.go_on() == EVERYTHING - REFUND_PARTS
+    assert market.run_all() == EVERYTHING - REFUND_PARTS
     retry_failed(market)
-    assert market.go_on() == EVERYTHING - {900} | {450}
+    assert market.run_all() == EVERYTHING - {900} | {450}
     assert market.failures() == ["charged_back"]
 
 
 @pytest.mark.parametrize(("recalled", "sent"), [(1_200, 800), (1_500, 500)])
-def test_a_refund_bears_only_what_the_open_hold_cannot(market, recalled, sent):
+def test_chargeback_reduces_a_refund_only_after_the_open_hold_is_exhausted(market, recalled, sent):
     order, line = paid_order(market, 2_000)
     market.harness.receive_escrow_events(refund_requested(market.shop, order, {market.seller: 800}))
     market.submit()
     recall(market, line, recalled)
     market.settle()
-    market.go_on()
+    market.run_all()
     retry_failed(market)
-    assert market.go_on() == {sent}
+    assert market.run_all() == {sent}
     assert len(market.failures()) == (sent != 800)
 
 
-def test_a_chargeback_that_the_seller_bore_earlier_does_not_stop_a_later_refund(market):
+def test_chargeback_already_borne_by_the_seller_does_not_stop_a_later_refund(market):
     market.run(AddShop(shop=market.shop, refund_days=30))
     order, line = paid_order(market, 2_000)
     market.harness.pass_protection(market.shop, order["order_id"])
@@ -112,16 +112,16 @@ def test_a_chargeback_that_the_seller_bore_earlier_does_not_stop_a_later_refund(
     recall(market, line, 450)
     market.settle()
     market.harness.receive_escrow_events(refund_requested(market.shop, order, {market.seller: 800}))
-    assert market.go_on() == {800}
+    assert market.run_all() == {800}
     assert market.failures() == []
 
 
 @pytest.mark.parametrize("stage", ["holdfast", "connector", "paused"])
 @pytest.mark.parametrize(("withdrawn", "is_paid"), [(WITHDRAWAL, False), (500, True)])
-def test_a_shops_payout_leaves_only_if_its_balance_covers_a_later_loss(market, stage, withdrawn, is_paid):
+def test_shop_payout_is_sent_only_if_the_balance_covers_a_later_loss(market, stage, withdrawn, is_paid):
     market.a_seller(10_000)
     market.withdraw(withdrawn)
-    assert market.go_on() == {withdrawn}
+    assert market.run_all() == {withdrawn}
     market.pay_shop()
     if stage != "holdfast":
         market.submit()
@@ -131,8 +131,8 @@ def test_a_shops_payout_leaves_only_if_its_balance_covers_a_later_loss(market, s
     market.harness.fire_timers("check_transfer")
     if stage == "paused":
         STOPS["pause"].lift(market)
-    market.go_on()
-    assert market.go_on() == ({withdrawn, SHOP_PAYOUT} if is_paid else {withdrawn})
+    market.run_all()
+    assert market.run_all() == ({withdrawn, SHOP_PAYOUT} if is_paid else {withdrawn})
     with market.harness.engine.connect() as connection:
         [payout] = find_shop_payouts(connection, market.shop)
         fees = find_platform_balance(connection, market.shop, "EUR").fees_minor

@@ -1,4 +1,7 @@
-"""A transfer that has the id of a lost payment is settled by it only if both name the same account."""
+"""
+A payment lost from the connector's journal settles a new transfer with the same id only if both name the same
+account.
+"""
 
 import pytest
 
@@ -19,12 +22,12 @@ ORDERS = ["recall first", "request first", "statement first", "submission unansw
 
 @pytest.fixture(autouse=True)
 def _claimed_journal(market):
-    """As a connector's process does at its start."""
+    """Claim the journal, as a connector process does at its start."""
     market.connector.execute("INSERT INTO connector.journal (bank_id) VALUES ('haus') ON CONFLICT DO NOTHING")
 
 
 def lose_payment(market, end_to_end_id, amount, destination):
-    """Send a payment that the journal then loses, undetected; return its statement."""
+    """Send a payment and drop it from the journal, undetected; return its bank statement."""
     connector = market.connector
     connector.pay(end_to_end_id, amount, **destination)
     connector.write()
@@ -35,7 +38,7 @@ def lose_payment(market, end_to_end_id, amount, destination):
     return iso.statement([debit], "100.00", f"{100 - amount / 100:.2f}", statement_id="debits", sequence=2)
 
 
-def meet(market, order, destination):
+def repeat_lost_payments_id(market, order, destination):
     harness = market.harness
     id_ = end_to_end_id_of(payout_id_of(market.shop, f"w-{WITHDRAWAL}"))
     statement = lose_payment(market, id_, WITHDRAWAL, destination)
@@ -55,18 +58,18 @@ def meet(market, order, destination):
     if order == "statement first":
         market.connector.receive("debits.xml", statement)
     else:
-        market.go_on()
+        market.run_all()
     compare_payees(harness.engine, harness.transfer_tools)
-    market.go_on()
+    market.run_all()
 
 
 def settled(market):
-    return [one.data["amount"] for one in market.harness.emitted if one.type == "payout.settled"]
+    return [event.data["amount"] for event in market.harness.emitted if event.type == "payout.settled"]
 
 
 @pytest.mark.parametrize("order", ORDERS)
 def test_a_repeated_request_is_settled_by_its_lost_payment(market, order):
-    meet(market, order, DESTINATION)
+    repeat_lost_payments_id(market, order, DESTINATION)
     assert settled(market) == [WITHDRAWAL]
     assert market.at_bank() == {WITHDRAWAL}
     assert market.harness.execute("SELECT 1 FROM payout_pauses") == []
@@ -76,10 +79,10 @@ def test_a_repeated_request_is_settled_by_its_lost_payment(market, order):
 @pytest.mark.matrix(keep=3)
 @pytest.mark.parametrize("order", ORDERS)
 @pytest.mark.parametrize("was_paid", [False, True])
-def test_a_request_for_another_account_stops_payouts_until_it_is_resolved(market, order, was_paid):
-    meet(market, order, ANOTHER)
+def test_reused_id_with_another_account_pauses_payouts_until_resolved(market, order, was_paid):
+    repeat_lost_payments_id(market, order, ANOTHER)
     market.withdraw(700)
-    assert market.go_on() == {WITHDRAWAL}
+    assert market.run_all() == {WITHDRAWAL}
     assert settled(market) == []
     with pytest.raises(CommandFailed, match="another account"):
         market.run(ResumePayouts(why="x"))
@@ -87,7 +90,7 @@ def test_a_request_for_another_account_stops_payouts_until_it_is_resolved(market
     market.run(market.review(ResolveWithdrawal, made=was_paid, evidence="the file"))
     market.run(ResumePayouts(why="x"))
     compare_payees(market.harness.engine, market.harness.transfer_tools)
-    assert market.go_on() == {WITHDRAWAL, 700}
+    assert market.run_all() == {WITHDRAWAL, 700}
     id_ = end_to_end_id_of(payout_id_of(market.shop, f"w-{WITHDRAWAL}"))
     late = debit_data(order_data(), amount=WITHDRAWAL, currency="EUR", end_to_end_id=id_, kind="transfer")
     market.harness.send_bank_events(bank_debited(late))
@@ -96,14 +99,14 @@ def test_a_request_for_another_account_stops_payouts_until_it_is_resolved(market
     assert market.violations() == []
 
 
-def test_a_refund_that_takes_the_id_of_a_lost_one_reaches_its_own_buyer(market):
+def test_refund_reusing_a_lost_refunds_id_reaches_its_own_buyer(market):
     harness = market.with_every_kind().harness
     id_ = market.open_transfers()[REFUND].end_to_end_id
     refund = market.open_transfers()[REFUND].reference
     lose_payment(market, id_, REFUND, ANOTHER)
     market.restart_connector()
     compare_payees(harness.engine, harness.transfer_tools)
-    assert market.go_on() == {REFUND}
+    assert market.run_all() == {REFUND}
     with pytest.raises(RequestRefused, match="conflicting_duplicate"):
         market.connector.book.find(id_)
 
@@ -111,5 +114,5 @@ def test_a_refund_that_takes_the_id_of_a_lost_one_reaches_its_own_buyer(market):
     market.run(ResolveRefund(shop=market.shop, refund=refund, made=False, evidence="the file"))
     market.run(RetryRefund(shop=market.shop, refund=refund, why="x"))
     market.run(ResumePayouts(why="x"))
-    assert REFUND in market.go_on() <= EVERYTHING
+    assert REFUND in market.run_all() <= EVERYTHING
     assert ANOTHER["iban"] not in "".join(file.read_text() for file in market.connector.out())

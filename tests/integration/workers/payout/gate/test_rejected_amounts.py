@@ -1,4 +1,4 @@
-"""What a rejection does to the account's other payouts, judged by the connector's payment files."""
+"""How a rejection affects other payouts to the same account, checked in the connector's payment files."""
 
 import pytest
 
@@ -21,52 +21,52 @@ def _with_a_limit_of_ten_and_an_approved_payout_at_the_connector(market):
         seller=market.seller,
     )
     market.withdraw(PAID)
-    assert market.go_on() == {PAID}
+    assert market.run_all() == {PAID}
     market.withdraw(APPROVED)
     market.by_two(market.review(ApproveWithdrawal, APPROVED))
     market.withdraw(TOO_MUCH)
     market.submit()
 
 
-def test_amount_only_ends_only_that_withdrawal(market):
+def test_amount_only_rejection_stops_no_other_withdrawal(market):
     result = market.by_two(market.review(RejectWithdrawal, TOO_MUCH, amount_only=True))
     market.withdraw(SMALL)
     assert result.data["stopped"] == []
-    assert market.go_on() == {PAID, APPROVED, SMALL}
+    assert market.run_all() == {PAID, APPROVED, SMALL}
     assert market.money()["available"] == 90_00 - PAID - APPROVED - SMALL
     assert market.violations() == []
 
 
-def test_a_plain_rejection_lists_what_else_it_stopped(market):
-    market.run(FreezeSeller(**market.whom, reason="legal"))
+def test_full_rejection_lists_the_other_payouts_that_it_stopped(market):
+    market.run(FreezeSeller(**market.seller_options, reason="legal"))
     market.withdraw(SMALL)
     result = market.by_two(market.review(RejectWithdrawal, TOO_MUCH))
     ids = {amount: [transfer.end_to_end_id] for amount, transfer in market.open_transfers().items()}
     assert (result.data["stopped"], result.data["may_be_at_bank"]) == (ids[APPROVED], ids[PAID])
     assert result.data["sent_to_review"] == [f"w-{SMALL}"]
     assert f"sent to review: withdrawal {market.shop}/w-{SMALL}, 7.00 EUR" in result.text
-    market.run(UnfreezeSeller(**market.whom))
-    assert market.go_on() == {PAID}
+    market.run(UnfreezeSeller(**market.seller_options))
+    assert market.run_all() == {PAID}
 
 
 @pytest.mark.parametrize("amount_only", [False, True])
-def test_operators_who_differ_about_the_account_decide_nothing(market, amount_only):
+def test_operators_who_disagree_on_amount_only_do_not_complete_the_rejection(market, amount_only):
     market.run(market.review(RejectWithdrawal, TOO_MUCH, amount_only=not amount_only), "ada")
     second = market.review(RejectWithdrawal, TOO_MUCH, amount_only=amount_only)
     assert [market.run(second, name).data["state"] for name in ("ben", "ada")] == ["proposed", "rejected"]
-    assert (APPROVED in market.go_on()) == amount_only
+    assert (APPROVED in market.run_all()) == amount_only
 
 
-def test_amount_only_lifts_no_earlier_refusal(market):
+def test_amount_only_rejection_does_not_lift_an_earlier_account_refusal(market):
     market.by_two(market.review(RejectWithdrawal, TOO_MUCH))
     market.withdraw(SMALL)
     market.by_two(market.review(RejectWithdrawal, SMALL, amount_only=True))
     market.withdraw(SMALL + 1)
-    assert market.go_on() == {PAID}
+    assert market.run_all() == {PAID}
 
 
 @pytest.mark.parametrize(("amount_only", "ended"), [(False, "sch-1"), (True, None)])
-def test_only_a_plain_rejection_ends_the_schedule_of_a_run(harness, market, amount_only, ended):
+def test_rejecting_a_run_ends_its_schedule_unless_amount_only(harness, market, amount_only, ended):
     allow_schedules(harness, market.shop)
     harness.send_seller_requests(market.platform.sets_schedule(market.seller, currency="EUR"))
     harness.seller_withdraws(run := a_run(market.shop, market.seller, 15_00, currency="EUR"))
@@ -74,4 +74,4 @@ def test_only_a_plain_rejection_ends_the_schedule_of_a_run(harness, market, amou
     assert (
         market.by_two(RejectWithdrawal(shop=market.shop, why="x", **options)).data["ended_schedule"] == ended
     )
-    assert any(one.type == "seller.schedule_ended" for one in harness.emitted) != amount_only
+    assert any(event.type == "seller.schedule_ended" for event in harness.emitted) != amount_only

@@ -1,4 +1,7 @@
-"""Every stop, at every stage of every kind of transfer, as the bank's files show it."""
+"""
+Every stop (freeze, pause, chargeback and so on) at every stage of every kind of transfer, checked in the
+bank's files.
+"""
 
 import pytest
 
@@ -16,19 +19,19 @@ from tests.workflow_support.races import while_paused
 
 
 def reported(market, result, key):
-    amounts = {one.end_to_end_id: one.amount for one in market.before}
+    amounts = {transfer.end_to_end_id: transfer.amount for transfer in market.before}
     return {amounts[id_] for id_ in result.data[key]}
 
 
 @pytest.mark.matrix(keep=len(STOPS))
 @pytest.mark.parametrize("stage", ["connector", "file", "holdfast"])
 @pytest.mark.parametrize("name", STOPS)
-def test_a_stop_before_the_upload_wins(market, name, stage):
+def test_stop_before_the_upload_keeps_the_transfer_from_the_bank(market, name, stage):
     stop = STOPS[name]
     market.with_every_kind()
     {"holdfast": lambda: None, "connector": market.submit, "file": lambda: commit_file(market)}[stage]()
     market.before = market.open_transfers().values()
-    assert {one.stage for one in market.before} == {stage}
+    assert {transfer.stage for transfer in market.before} == {stage}
     result = stop.make(market)
     if stop.reports:
         is_whole = stage == "holdfast" and stop.caught >= REFUND_PARTS
@@ -36,24 +39,24 @@ def test_a_stop_before_the_upload_wins(market, name, stage):
         assert reported(market, result, "stopped") == expected
         assert result.data["may_be_at_bank"] == []
     if stage == "file":
-        assert market.go_on() == set(), "a file never changes, so all of it waits"
+        assert market.run_all() == set(), "a file never changes, so all of it waits"
         if name != "data loss":
             discard_file(market)
-    assert market.go_on() == EVERYTHING - stop.caught
+    assert market.run_all() == EVERYTHING - stop.caught
     # A refund that was never submitted waits for its order to be paid again.
     assert market.failures() == ([] if (name, stage) == ("chargeback", "holdfast") else list(stop.failures))
     if stop.lift is not None:
         stop.lift(market)
-        assert market.go_on() == EVERYTHING
+        assert market.run_all() == EVERYTHING
     else:
         assert market.open_transfers().keys() == OF_SHOP - stop.caught
     assert market.violations() == []
 
 
-def test_a_credit_that_the_bank_has_reversed_is_not_also_returned_by_the_connector(market):
+def test_connector_does_not_return_a_credit_that_the_bank_already_reversed(market):
     market.with_every_kind().submit()
     market.charge_back(market.stray, "haus")
-    assert market.go_on() == EVERYTHING - {CREDIT_RETURN}
+    assert market.run_all() == EVERYTHING - {CREDIT_RETURN}
     unmatched = "SELECT count(*) FROM bank_debits WHERE credit_id IS NULL AND bank_reference = :reference"
     assert market.harness.value(unmatched, reference=market.stray["bank_reference"]) == 0
     assert market.violations() == []
@@ -63,7 +66,7 @@ def test_a_credit_that_the_bank_has_reversed_is_not_also_returned_by_the_connect
 @pytest.mark.parametrize(
     "name", [name for name, stop in STOPS.items() if stop.reports or "rejection" in name]
 )
-def test_a_stop_that_races_the_start_of_the_upload_is_told_that_it_came_too_late(market, name):
+def test_stop_racing_the_upload_start_reports_that_it_is_too_late(market, name):
     stop = STOPS[name]
     results = []
     market.with_every_kind().submit()
@@ -80,7 +83,7 @@ def test_a_stop_that_races_the_start_of_the_upload_is_told_that_it_came_too_late
     while_paused(
         market.harness.engine, "banks.iso20022.payments.upload_store.advance", market.connector.write, make
     )
-    assert market.go_on() == EVERYTHING
+    assert market.run_all() == EVERYTHING
     assert market.failures() == []
     for result in results:
         assert result.data["stopped"] == []
@@ -101,25 +104,25 @@ def test_an_upload_waits_for_a_stop_that_is_about_to_commit(market, name, at):
     while_paused(market.harness.engine, at, lambda: STOPS[name].make(market), market.connector.write)
     assert market.at_bank() == set()
     discard_file(market)
-    assert market.go_on() == EVERYTHING - STOPS[name].caught
+    assert market.run_all() == EVERYTHING - STOPS[name].caught
 
 
-def test_no_stop_returns_money_that_the_bank_has(market):
-    assert market.with_every_kind().go_on() == EVERYTHING
+def test_stop_after_the_upload_does_not_restore_the_balance(market):
+    assert market.with_every_kind().run_all() == EVERYTHING
     for name in ("debt", "chargeback", "reset", "unverify", "freeze", "removal"):
         STOPS[name].make(market)
-        assert market.go_on() == EVERYTHING
+        assert market.run_all() == EVERYTHING
         assert market.failures() == []
     assert market.money()["in_payout"] == WITHDRAWAL
 
 
-def test_a_file_is_uploaded_when_the_stop_that_caught_it_ends(market):
+def test_stopped_file_is_uploaded_once_the_freeze_is_lifted(market):
     market.withdraw()
     commit_file(market)
     with pytest.raises(CommandFailed, match="no stop holds"):
         discard_file(market)
     STOPS["freeze"].make(market)
-    assert market.go_on() == set()
+    assert market.run_all() == set()
     STOPS["freeze"].lift(market)
-    assert market.go_on() == {WITHDRAWAL}
+    assert market.run_all() == {WITHDRAWAL}
     assert len(market.connector.kept.names()) == 1

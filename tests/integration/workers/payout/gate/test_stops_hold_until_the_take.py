@@ -1,4 +1,7 @@
-"""When operators bank by hand, a stop holds until the take, and afterwards warns the signer."""
+"""
+With manual banking, a stop works until an operator downloads the payment file; afterwards it warns the
+signer.
+"""
 
 import re
 from decimal import Decimal
@@ -10,7 +13,7 @@ from tests.integration.workers.payout.gate.market import EVERYTHING
 from tests.integration.workers.payout.gate.stops import STOPS
 from tests.workflow_support.takes import switch, take
 
-# The others stop everything, and refuse the take.
+# The other stops catch every transfer, so the download is refused.
 OF_SOME = [name for name, stop in STOPS.items() if stop.caught != EVERYTHING]
 
 
@@ -30,7 +33,7 @@ def amounts_in(files):
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("name", OF_SOME)
-def test_a_stopped_payment_is_neither_on_the_to_do_list_nor_in_the_taken_file(market, name):
+def test_stopped_payment_is_left_off_the_to_do_list_and_downloaded_file(market, name):
     stop = STOPS[name]
     stop.make(market)
     with market.harness.engine.connect() as connection:
@@ -38,18 +41,18 @@ def test_a_stopped_payment_is_neither_on_the_to_do_list_nor_in_the_taken_file(ma
     assert amounts_in(take(market.harness, market.connector)) == sorted(EVERYTHING - stop.caught)
     if stop.lift is not None:
         stop.lift(market)
-        market.go_on()
+        market.run_all()
         assert amounts_in(take(market.harness, market.connector)) == sorted(stop.caught)
     assert market.violations() == []
 
 
 @pytest.mark.matrix(keep=2)
 @pytest.mark.parametrize("name", ["freeze", "pause", "unverify", "reset", "chargeback", "removal"])
-def test_a_stop_after_the_take_warns_the_signer_and_returns_no_money(market, name):
+def test_stop_after_the_download_warns_the_signer_and_fails_no_transfer(market, name):
     stop = STOPS[name]
     [download] = take(market.harness, market.connector)
     stop.make(market)
-    market.go_on()
+    market.run_all()
     with market.harness.engine.connect() as connection:
         assert find_taken_file(connection, download.taken.file).stopped == len(stop.caught)
     assert market.failures() == []

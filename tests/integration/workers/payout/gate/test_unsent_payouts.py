@@ -1,4 +1,4 @@
-"""A payout that a stop has kept back: debts, names, reviews, and restores of the connector."""
+"""Accepted payouts stopped before the upload: debts, name mismatches, reviews and connector restores."""
 
 from dataclasses import replace
 from unittest.mock import patch
@@ -35,7 +35,7 @@ def why(market, **more):
 
 
 @at_each_stage
-def test_a_debt_takes_only_the_payouts_that_it_needs_once_the_seller_is_verified(market, is_submitted):
+def test_debt_fails_only_the_payouts_needed_to_cover_it_after_verification(market, is_submitted):
     small = market.harness.released_order(market.shop, splits={market.seller: 1_000}, currency="EUR")
     for amount in (WITHDRAWAL, 4_400, 500):
         market.withdraw(amount)
@@ -43,39 +43,39 @@ def test_a_debt_takes_only_the_payouts_that_it_needs_once_the_seller_is_verified
         market.submit()
     verdict(market, "unverified", 30)
     market.charge_back(small)
-    assert market.go_on() == set()
+    assert market.run_all() == set()
     assert market.failures() == []
     assert why(market) == "not_verified"
     verdict(market, "verified", 20)
-    assert market.go_on() == {WITHDRAWAL}
+    assert market.run_all() == {WITHDRAWAL}
     assert market.failures() == ["insufficient_funds"] * 2
     assert market.money() == {"in_payout": WITHDRAWAL, "available": 4_000}
 
 
-def test_a_payout_that_was_kept_back_waits_for_a_chargeback_in_a_backlog(market):
+def test_delayed_payout_waits_for_a_chargeback_in_a_backlog(market):
     market.withdraw()
     market.harness.execute("UPDATE transfers SET created_at = created_at - interval '1 hour'")
     with market.harness.backlog("payment.bank"):
         market.submit()
         assert market.open_transfers()[WITHDRAWAL].stage == "holdfast"
         market.charge_back(market.order)
-    assert market.go_on() == set()
+    assert market.run_all() == set()
     assert market.money() == {}
 
 
-def test_a_payment_at_the_connector_is_cancelled_if_the_seller_is_verified_under_another_name(market):
+def test_unsent_payment_is_cancelled_when_the_verified_name_changes(market):
     market.withdraw()
     market.submit()
     market.harness.book_seller_requests(
         market.platform.verdict(market.seller, decided_at=ago(1), name="Eve Stranger")
     )
     market.connector.write()
-    assert market.go_on() == set()
+    assert market.run_all() == set()
     assert market.failures() == ["name_mismatch"]
 
 
 @at_each_stage
-def test_a_thief_is_not_paid_after_a_freeze_a_reset_and_an_unfreeze(market, is_submitted):
+def test_thiefs_payout_stays_in_review_after_freeze_reset_and_unfreeze(market, is_submitted):
     market.withdraw()
     if is_submitted:
         market.submit()
@@ -86,17 +86,17 @@ def test_a_thief_is_not_paid_after_a_freeze_a_reset_and_an_unfreeze(market, is_s
         before, _ = count_in_review(connection)
         market.reset_password()
         assert count_in_review(connection)[0] == before + 1
-    assert "leaving" not in str(market.run(UnfreezeSeller(**market.whom)).text)
-    assert market.go_on() == set()
+    assert "leaving" not in str(market.run(UnfreezeSeller(**market.seller_options)).text)
+    assert market.run_all() == set()
     assert why(market) == "paused"
     assert why(market, for_operators=True) == "payout_review"
     market.run(market.review(ApproveWithdrawal))
-    assert market.go_on() == set(), "one operator is not enough"
+    assert market.run_all() == set(), "one operator is not enough"
     market.by_two(market.review(RejectWithdrawal))
-    assert market.go_on() == set()
+    assert market.run_all() == set()
     assert market.failures() == ["cancelled"]
     assert market.money() == {"available": 9_000}
-    assert "withdrawal.pending" not in {one.type for one in market.harness.emitted}
+    assert "withdrawal.pending" not in {event.type for event in market.harness.emitted}
     assert market.violations() == []
 
 
@@ -108,38 +108,40 @@ def test_a_second_reset_needs_a_second_review(market):
     market.harness.send_seller_requests(market.platform.enrols(market.seller, password="the second password"))
     market.reset_password()
     STOPS["pause"].lift(market)
-    assert market.go_on() == set()
+    assert market.run_all() == set()
 
 
 def test_the_first_operators_rejection_holds_the_payment_until_two_agree(market):
     market.withdraw()
     market.submit()
     market.run(market.review(RejectWithdrawal))
-    assert market.go_on() == set()
+    assert market.run_all() == set()
     assert market.failures() == []
     market.by_two(market.review(ApproveWithdrawal))
-    assert market.go_on() == {WITHDRAWAL}
+    assert market.run_all() == {WITHDRAWAL}
 
 
-def test_a_rejection_lasts(market):
+def test_rejection_holds_other_payouts_to_the_account_until_each_is_approved(market):
     market.withdraw()
     market.withdraw(1_000)
     market.submit()
     market.by_two(market.review(RejectWithdrawal))
     market.withdraw(2_000)
-    assert market.go_on() == set()
+    assert market.run_all() == set()
     market.by_two(market.review(ApproveWithdrawal, 1_000))
-    assert market.go_on() == {1_000}
+    assert market.run_all() == {1_000}
 
 
 @pytest.mark.parametrize("stop", ["freeze", "pause"])
-def test_the_end_of_a_stop_records_what_will_leave_for_its_approver(market, stop):
+def test_lifting_a_stop_records_the_waiting_payouts_for_the_approver(market, stop):
     market.withdraw()
     market.submit()
     STOPS[stop].make(market)
     market.withdraw(1_000)
     market.run(
-        UnfreezeSeller(**market.whom) if stop == "freeze" else ResumePayouts(shop=market.shop, why="x")
+        UnfreezeSeller(**market.seller_options)
+        if stop == "freeze"
+        else ResumePayouts(shop=market.shop, why="x")
     )
     leaving = market.harness.value(
         "SELECT details ->> 'leaving' FROM operator_actions ORDER BY action_id DESC"
@@ -154,9 +156,9 @@ def test_nothing_is_cancelled_at_the_connector_before_the_upgrade_is_finalized(m
         with pytest.raises(CommandFailed, match="--finalize"):
             market.run(market.review(RejectWithdrawal))
         STOPS["removal"].make(market)
-        assert market.go_on() == set()
+        assert market.run_all() == set()
         assert market.failures() == []
-    assert market.go_on() == set()
+    assert market.run_all() == set()
     assert market.failures() == ["destination_removed"]
 
 
@@ -165,7 +167,8 @@ def backup(market):
     connector = market.connector
     tables = ("payment_files", "transfers")
     copies = [
-        connector.query(f"SELECT CAST(json_agg(t) AS text) FROM connector.{one} AS t")[0] for one in tables
+        connector.query(f"SELECT CAST(json_agg(t) AS text) FROM connector.{table} AS t")[0]
+        for table in tables
     ]
 
     def restore():
@@ -182,12 +185,10 @@ def backup(market):
 
 
 @pytest.mark.parametrize("restored_to", ["holdfast", "connector", "file"])
-def test_a_restore_neither_revives_a_cancelled_payment_nor_repeats_one_of_a_discarded_file(
-    market, restored_to
-):
+def test_connector_restore_neither_revives_cancelled_payments_nor_repeats_sent_ones(market, restored_to):
     market.withdraw()
     market.withdraw(1_000, market.a_seller(10_000)[0])
-    ids = {amount: one.end_to_end_id for amount, one in market.open_transfers().items()}
+    ids = {amount: transfer.end_to_end_id for amount, transfer in market.open_transfers().items()}
     restore = {"holdfast": backup(market)}
     market.submit()
     restore["connector"] = backup(market)
@@ -195,41 +196,41 @@ def test_a_restore_neither_revives_a_cancelled_payment_nor_repeats_one_of_a_disc
     restore["file"] = backup(market)
     STOPS["removal"].make(market)
     discard_file(market)
-    assert market.go_on() == {1_000}
+    assert market.run_all() == {1_000}
     assert market.failures() == ["destination_removed"]
     # The gate has no row for the failed payout, so only the connector's record stops it now.
     restore[restored_to]()
-    assert market.go_on() == {1_000}
-    assert [market.connector.state(ids[one]) for one in (WITHDRAWAL, 1_000)] == [
+    assert market.run_all() == {1_000}
+    assert [market.connector.state(ids[amount]) for amount in (WITHDRAWAL, 1_000)] == [
         ("rejected", "destination_removed"),
         ("pending", None),
     ]
 
 
-def test_a_cancelled_payment_that_is_submitted_again_after_a_restore_stays_rejected(market):
+def test_cancelled_payment_resubmitted_after_a_restore_stays_rejected(market):
     market.withdraw()
     market.submit()
     id_ = market.open_transfers()[WITHDRAWAL].end_to_end_id
     STOPS["removal"].make(market)
-    market.go_on()
+    market.run_all()
     market.connector.forget_everything()
     market.restart_connector()
     assert market.connector.pay(id_, WITHDRAWAL)["state"] == "rejected"
-    assert market.go_on() == set()
+    assert market.run_all() == set()
 
 
-def test_a_payment_that_a_restored_journal_has_in_no_file_is_not_cancelled_if_it_was_sent(market):
+def test_sent_payment_is_not_cancelled_after_a_restore_lost_its_file(market):
     market.withdraw()
     market.submit()
     restore = backup(market)
-    assert market.go_on() == {WITHDRAWAL}
+    assert market.run_all() == {WITHDRAWAL}
     restore()
     STOPS["removal"].make(market)
-    assert market.go_on() == {WITHDRAWAL}
+    assert market.run_all() == {WITHDRAWAL}
     assert market.failures() == []
 
 
-def test_a_cancellation_is_not_answered_before_it_is_recorded(market):
+def test_cancellation_is_reported_only_after_it_is_durably_recorded(market):
     market.withdraw()
     market.submit()
     STOPS["removal"].make(market)
@@ -240,11 +241,11 @@ def test_a_cancellation_is_not_answered_before_it_is_recorded(market):
         market.connector.write()
     market.harness.fire_timers("check_transfer")
     assert market.failures() == []
-    assert market.go_on() == set()
+    assert market.run_all() == set()
     assert market.failures() == ["destination_removed"]
 
 
-def test_a_payment_that_operators_resolved_as_not_paid_is_not_uploaded_later(market):
+def test_payment_resolved_as_not_paid_is_never_uploaded(market):
     market.withdraw()
     market.submit()
     market.harness.execute(
@@ -253,12 +254,12 @@ def test_a_payment_that_operators_resolved_as_not_paid_is_not_uploaded_later(mar
     )
     command = ResolveWithdrawal(shop=market.shop, withdrawal=f"w-{WITHDRAWAL}", made=False, evidence="x")
     execute(market.harness, command, end_unknown_after_seconds=0)
-    assert market.go_on() == set()
+    assert market.run_all() == set()
     assert market.money() == {"available": 9_000}
 
 
 @pytest.mark.parametrize("was_sent", [False, True])
-def test_a_rejection_after_a_data_loss_returns_only_what_the_bank_does_not_know(market, was_sent):
+def test_rejection_after_data_loss_restores_funds_only_if_the_bank_never_paid(market, was_sent):
     harness = market.harness
     bank = ScriptedBank(find=[SETTLED if was_sent else NEVER_SEEN])
     harness.transfer_tools = replace(harness.transfer_tools, bank=bank)

@@ -39,7 +39,11 @@ class Shop(Market):
 
     def answer(self, event):
         """Return the data of the event's latest answer."""
-        return [one.data for one in self.harness.emitted if one.data.get("event_id") == event.envelope.id][-1]
+        return [
+            emitted.data
+            for emitted in self.harness.emitted
+            if emitted.data.get("event_id") == event.envelope.id
+        ][-1]
 
     def outcome(self, event):
         return self.answer(event).get("reason") or self.answer(event).get("change")
@@ -62,7 +66,7 @@ class Shop(Market):
         ]
 
     def try_changes(self, password=PASSWORD, **signed):
-        return {self.send(one) for one in self.changes(password, **signed)}
+        return {self.send(request) for request in self.changes(password, **signed)}
 
     def try_withdrawal(self, destination_id="d-1", password=PASSWORD):
         """Return why 1.00 is not paid, even after any cooling-off; None if it is."""
@@ -73,7 +77,7 @@ class Shop(Market):
         self.harness.seller_withdraws(request)
         self.harness.end_cooling_off(id_)
         self.harness.fire_timers("resume_withdrawal")
-        *_, last = (one for one in self.harness.emitted if one.data.get("withdrawal_id") == id_)
+        *_, last = (event for event in self.harness.emitted if event.data.get("withdrawal_id") == id_)
         return None if last.type == "payout.settled" else last.data["reason"]
 
     def decide_reset(self, by, **options):

@@ -12,29 +12,29 @@ from tests.workflow_support.harness import unfinalized
 from tests.workflow_support.passkeys import Device
 
 
-def test_a_thief_with_the_password_changes_nothing_and_pays_only_the_seller(shop):
+def test_password_without_the_passkey_allows_only_withdrawals_to_existing_accounts(shop):
     genuine = shop.protect().changes(signed_by=shop.phone)
     with_password = {name for name, model in SEALED.items() if "password" in " ".join(model.model_fields)}
-    assert {one.envelope.type for one in genuine} == with_password - {"withdrawal.requested"}
+    assert {request.envelope.type for request in genuine} == with_password - {"withdrawal.requested"}
     for signer in (None, Device(), copied_from(genuine[0])):
         assert shop.try_changes(signed_by=signer) == {REQUIRED}
     assert shop.send(shop.adds(registers=Device())) == REQUIRED
     assert shop.send(shop.platform.sets_password("ada", NEW, registers=Device())) == REQUIRED
     assert shop.try_withdrawal("d-2") == "unknown_destination"
     assert shop.try_withdrawal("d-1") is None
-    assert [shop.send(one) for one in genuine] == [
+    assert [shop.send(request) for request in genuine] == [
         "destination_added",
         "schedule_set",
         "destination_removed",
         "password_changed",
         "passkey_set",
     ]
-    assert [shop.answer(one).get("has_new_passkey") for one in genuine] == [None] * 4 + [True]
+    assert [shop.answer(request).get("has_new_passkey") for request in genuine] == [None] * 4 + [True]
     assert shop.try_changes(signed_by=shop.phone) == {REQUIRED}
     assert shop.harness.value("SELECT count(passkey_signature) FROM password_attempts") == 0
 
 
-def test_a_refusal_is_no_guess_and_says_nothing_about_the_password(shop):
+def test_missing_passkey_refusal_neither_counts_an_attempt_nor_reveals_the_password(shop):
     shop.protect()
     for _ in range(4):
         assert shop.send(shop.adds(password=WRONG_PASSWORD, signed_by=shop.phone)) == "wrong_password"
@@ -47,9 +47,11 @@ def test_a_refusal_is_no_guess_and_says_nothing_about_the_password(shop):
     assert shop.answer(right)["detail"] == shop.answer(wrong)["detail"]
 
 
-def test_under_the_term_no_account_is_added_without_a_passkey(shop):
+def test_shop_requiring_passkeys_accepts_no_new_account_without_one(shop):
     shop.set_term()
-    assert [shop.send(shop.adds(password=one)) for one in (PASSWORD, WRONG_PASSWORD)] == [REQUIRED] * 2
+    assert [shop.send(shop.adds(password=password)) for password in (PASSWORD, WRONG_PASSWORD)] == [
+        REQUIRED
+    ] * 2
     assert shop.send(shop.adds(registers=Device())) == "invalid_data"
     assert shop.send(shop.platform.sets_passkey("ada", Device(), password=WRONG_PASSWORD)) == "wrong_password"
     assert shop.stored("passkey_id") is None
@@ -64,14 +66,15 @@ def test_under_the_term_no_account_is_added_without_a_passkey(shop):
     assert shop.answer(first)["has_new_passkey"] is True
 
 
-def test_of_two_first_enrolments_in_one_batch_the_second_needs_the_first_passkey(shop):
+def test_second_enrolment_in_a_batch_needs_the_passkey_of_the_first(shop):
     shop.set_term()
     both = [shop.platform.enrols("bo", destination_id=id_, registers=Device()) for id_ in ("d-1", "d-2")]
     shop.harness.send_seller_requests(*both)
-    assert [shop.outcome(one) for one in both] == ["enrolled", REQUIRED]
+    assert [shop.outcome(request) for request in both] == ["enrolled", REQUIRED]
 
 
-def test_without_the_term_nobody_registers_but_a_stored_passkey_stays_and_can_be_replaced(shop):
+def test_shop_not_requiring_passkeys_refuses_new_ones_but_enforces_stored_ones(shop):
+    """A stored passkey can still be replaced."""
     assert shop.send(shop.platform.sets_passkey("ada", Device())) == "invalid_data"
     assert shop.send(shop.platform.enrols("bo", registers=Device())) == "invalid_data"
     shop.protect().set_term(on=False)
@@ -82,23 +85,26 @@ def test_without_the_term_nobody_registers_but_a_stored_passkey_stays_and_can_be
     assert shop.send(shop.adds(signed_by=laptop)) == "destination_added"
 
 
-def test_a_repeated_registration_brings_back_no_old_passkey_and_confirms_no_other(shop):
+def test_repeated_registration_neither_restores_an_old_passkey_nor_accepts_another(shop):
     shop.set_term()
     laptop = Device()
     first = shop.platform.sets_passkey("ada", shop.phone)
     shop.send(first)
     shop.send(shop.platform.sets_passkey("ada", laptop, signed_by=shop.phone))
     same, other = (
-        shop.platform.sets_passkey("ada", one, event_id=first.envelope.id) for one in (shop.phone, Device())
+        shop.platform.sets_passkey("ada", device, event_id=first.envelope.id)
+        for device in (shop.phone, Device())
     )
-    assert [shop.send(one) for one in (first, same, other)] == ["passkey_set"] * 2 + ["conflicting_duplicate"]
-    assert [shop.send(shop.adds(signed_by=one)) for one in (shop.phone, laptop)] == [
+    assert [shop.send(request) for request in (first, same, other)] == ["passkey_set"] * 2 + [
+        "conflicting_duplicate"
+    ]
+    assert [shop.send(shop.adds(signed_by=device)) for device in (shop.phone, laptop)] == [
         REQUIRED,
         "destination_added",
     ]
 
 
-def test_a_worker_without_the_pages_address_accepts_nothing_but_withdrawals(shop):
+def test_worker_without_the_seller_page_url_accepts_only_withdrawals(shop):
     shop.protect()
     shop.harness.password_tools = replace(shop.harness.password_tools, page=None)
     assert shop.try_changes(signed_by=shop.phone) == {REQUIRED}
@@ -107,7 +113,7 @@ def test_a_worker_without_the_pages_address_accepts_nothing_but_withdrawals(shop
     assert "HOLDFAST_SELLERS_URL" in shop.answer(request)["detail"]
 
 
-def test_nothing_begins_while_a_worker_without_passkeys_may_run(shop):
+def test_passkeys_are_refused_until_the_upgrade_is_finalized(shop):
     with unfinalized(shop.harness.engine, "0136"):
         with pytest.raises(CommandFailed, match="--finalize"):
             shop.set_term()

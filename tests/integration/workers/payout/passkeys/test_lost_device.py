@@ -9,7 +9,7 @@ from tests.workflow_support.passkeys import Device
 from workers.payout.passwords import handlers
 
 
-def test_a_seller_without_any_device_sets_a_password_and_registers_later(shop):
+def test_seller_who_lost_the_device_resets_the_password_and_registers_later(shop):
     assert shop.try_withdrawal() is None
     shop.protect().open_reset()
     assert shop.send(shop.platform.sets_password("ada", NEW)) == "password_changed"
@@ -19,7 +19,7 @@ def test_a_seller_without_any_device_sets_a_password_and_registers_later(shop):
 
 
 @pytest.mark.parametrize("by_enrolment", [False, True])
-def test_a_thief_who_uses_the_reset_first_has_both_factors_but_is_not_paid(shop, by_enrolment):
+def test_thief_who_uses_the_reset_first_is_held_for_review(shop, by_enrolment):
     shop.protect().open_reset()
     device = Device()
     assert shop.send(shop.adds(password=NEW)) == REQUIRED
@@ -34,7 +34,7 @@ def test_a_thief_who_uses_the_reset_first_has_both_factors_but_is_not_paid(shop,
 
 
 @pytest.mark.parametrize("end", ["cancelled", "cancelled during the check", "lapsed"])
-def test_an_unused_reset_leaves_the_passkey(shop, end, monkeypatch):
+def test_unused_reset_does_not_remove_the_passkey(shop, end, monkeypatch):
     passkey = shop.protect().stored("passkey_id")
     shop.open_reset()
     if end == "lapsed":
@@ -52,7 +52,7 @@ def test_an_unused_reset_leaves_the_passkey(shop, end, monkeypatch):
 
 
 @pytest.mark.parametrize("has", ["term", "passkey"])
-def test_the_identity_check_is_needed_to_propose_and_again_to_approve(shop, has):
+def test_reset_needs_an_identity_check_to_propose_and_to_approve(shop, has):
     shop.send(earlier := shop.adds(password=WRONG_PASSWORD))
     assert shop.decide_reset("ben", event=earlier.envelope.id) == "proposed"
     shop.set_term() if has == "term" else shop.protect().set_term(on=False)

@@ -1,4 +1,4 @@
-"""A restore takes no passkey away, and a replay applies the shop's term as it was at first."""
+"""A restore removes no passkey, and a replay applies the shop's passkey requirement as it was originally."""
 
 import json
 from dataclasses import replace
@@ -22,9 +22,9 @@ def _no_recovery_is_left(shop):
 
 
 def lose_actions(shop, actions, subject=None):
-    """Record the open replay's data loss, with operators' lost actions on this shop; None if unknown."""
+    """Record a data loss for the open replay. `actions` are the lost operator actions, or None if unknown."""
     at = shop.harness.value("SELECT clock_timestamp()").isoformat()
-    listed = [{"action": one, "subject": subject or shop.shop, "at": at} for one in actions or ()]
+    listed = [{"action": action, "subject": subject or shop.shop, "at": at} for action in actions or ()]
     listed.append({"action": "passkeys_required", "subject": "another-shop"})
     shop.harness.execute(
         """
@@ -36,7 +36,7 @@ def lose_actions(shop, actions, subject=None):
 
 
 @pytest.mark.parametrize("lost_actions", [[], ["passkeys_required"], None], ids=str)
-def test_a_thief_overtakes_no_lost_registration(shop, lost_actions):
+def test_thiefs_requests_do_not_overtake_a_lost_passkey_registration(shop, lost_actions):
     if lost_actions == []:
         shop.set_term()
     lost = [shop.platform.sets_passkey("ada", shop.phone), shop.adds("d-3", signed_by=shop.phone)]
@@ -48,8 +48,8 @@ def test_a_thief_overtakes_no_lost_registration(shop, lost_actions):
             assert (shop.shop in find_shops_with_passkeys(connection)) == (lost_actions is not None)
     shop.harness.execute("DELETE FROM forgotten")
     poll(shop.harness)
-    assert [shop.outcome(one) for one in lost] == ["passkey_set", "destination_added"]
-    assert {shop.outcome(one) for one in stolen} == {REQUIRED}
+    assert [shop.outcome(request) for request in lost] == ["passkey_set", "destination_added"]
+    assert {shop.outcome(request) for request in stolen} == {REQUIRED}
     assert shop.try_withdrawal() is None
 
 
@@ -63,7 +63,7 @@ def test_a_thief_overtakes_no_lost_registration(shop, lost_actions):
         (True, ["passkey_requirement_ended"], True, "enrolled", "enrolled"),
     ],
 )
-def test_the_term_refuses_a_replayed_enrolment_only_if_it_has_not_changed(
+def test_passkey_requirement_refuses_a_replayed_enrolment_only_if_unchanged_since(
     shop, *, was_on, lost_actions, is_on, without_passkey, with_passkey
 ):
     shop.set_term(on=was_on)
@@ -72,11 +72,11 @@ def test_the_term_refuses_a_replayed_enrolment_only_if_it_has_not_changed(
         lose_actions(shop, lost_actions)
         shop.set_term(on=is_on)
         replay(shop.harness, *lost)
-    assert [shop.outcome(one) for one in lost] == [without_passkey, with_passkey]
+    assert [shop.outcome(request) for request in lost] == [without_passkey, with_passkey]
 
 
 @pytest.mark.parametrize("is_resealed", [False, True])
-def test_an_unsigned_copy_does_not_spoil_a_lost_replacement(shop, is_resealed):
+def test_unsigned_request_with_the_same_id_does_not_block_a_replayed_replacement(shop, is_resealed):
     laptop = Device()
     lost = shop.protect().platform.sets_passkey("ada", laptop, signed_by=shop.phone)
     sealed = None if is_resealed else lost.data.sealed
@@ -112,12 +112,13 @@ def test_a_registration_that_the_replay_could_not_repeat_is_reported(shop, obsta
         findings = verify(shop.harness, [*lost.values(), *newer], since=since, lost=len(lost)).findings
     poll(shop.harness)
     assert (shop.stored("passkey_id") is None) == bool(obstacle)
-    at_risk = [(one.sender, one.seller_id) for one in findings if one.kind == "unchecked"]
+    at_risk = [(finding.sender, finding.seller_id) for finding in findings if finding.kind == "unchecked"]
     assert at_risk == ([(f"/shops/{shop.shop}", "ada")] if obstacle else [])
     assert len(findings) == len(at_risk) + len(newer)
 
 
-def test_a_reset_whose_cancellation_is_lost_removes_no_passkey_but_the_next_one_does(shop):
+def test_reset_whose_cancellation_was_lost_does_not_remove_the_passkey(shop):
+    """The next reset does."""
     shop.protect().open_reset()
     with replaying(shop.harness):
         lose_actions(shop, ["password_reset_cancelled"], f"{shop.shop}/ada")

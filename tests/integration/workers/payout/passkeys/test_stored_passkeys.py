@@ -19,10 +19,10 @@ def findings(shop, vault=None):
     with shop.harness.engine.connect() as connection:
         broken = prove_encrypted(connection, vault or shop.harness.vault).broken
         logged = find_violations(connection, f"sellers/{shop.shop}/ada")
-    return [one for one in broken if f"{shop.shop}/" in one] + logged
+    return [violation for violation in broken if f"{shop.shop}/" in violation] + logged
 
 
-def test_each_change_with_sql_is_reported_and_none_by_the_seller(shop):
+def test_audit_reports_passkey_changes_by_sql_but_not_by_the_seller(shop):
     # From its first operator action on, the row is checked as it is in production.
     shop.protect().open_reset()
     assert shop.send(shop.platform.sets_password("ada", NEW)) == "password_changed"
@@ -45,11 +45,14 @@ def test_each_change_with_sql_is_reported_and_none_by_the_seller(shop):
     assert shop.send(shop.adds(password=NEW, signed_by=shop.phone)) == REQUIRED
     assert write(thiefs) == replaced
     assert shop.send(shop.adds(password=NEW, signed_by=device)) == REQUIRED
-    assert ["passkey_set_at changed" in one for one in write(earlier)] == [True]
-    assert ["passkey_set_at changed" in one for one in write(dict.fromkeys(COLUMNS))] == [True, True]
+    assert ["passkey_set_at changed" in violation for violation in write(earlier)] == [True]
+    assert ["passkey_set_at changed" in violation for violation in write(dict.fromkeys(COLUMNS))] == [
+        True,
+        True,
+    ]
 
 
-def test_a_passkey_moves_to_a_new_encryption_key(shop):
+def test_passkey_survives_an_encryption_key_rotation(shop):
     engine = shop.protect().harness.engine
     new_key = base64.b64encode(bytes(32)).decode()
     try:

@@ -9,14 +9,14 @@ from workers.relay.reconciler import sweep
 
 
 def send(harness, *events):
-    """Deliver events one after another, each with the password checks that can follow."""
+    """Deliver events in turn, and run the password checks that each one makes possible."""
     for event in events:
         is_withdrawal = event.envelope.type == "withdrawal.requested"
         (harness.seller_withdraws if is_withdrawal else harness.send_seller_requests)(event)
 
 
 def poll(harness, rounds=8):
-    """Let waiting work look again, latest first: nothing may depend on the order of its commands."""
+    """Retry the waiting commands, latest first, because no result may depend on their order."""
     for _ in range(rounds):
         waiting = [row for row in harness.delayed if row.command in {"check_password", "decide_runs"}]
         harness.delayed = [row for row in harness.delayed if row not in waiting]
@@ -36,7 +36,7 @@ def awaited(harness, event, **options):
 
 
 def replay(harness, *events):
-    """Republish events as the relay does: those that it lacks or holds, each once the last is decided."""
+    """Republish the missing or held events as the relay does, each after the previous one is decided."""
     for event in events:
         with harness.engine.connect() as connection:
             if not find_arrivals(connection, [event.key]).get(event.key, True):
@@ -59,7 +59,7 @@ def replaying(harness):
 
 @contextmanager
 def in_doubt(harness):
-    """Stop payouts as after a failover: the latest checkpoint is another server's."""
+    """Stop payouts as after a failover, when the latest checkpoint was written by another server."""
     harness.execute("""
         INSERT INTO high_water_marks (mark_id, at, server_started_at, database_oid, outbox_id, link_id)
         VALUES (gen_random_uuid(), clock_timestamp(), 'epoch', 0, 0, 0)

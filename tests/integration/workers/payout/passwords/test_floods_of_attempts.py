@@ -1,4 +1,4 @@
-"""A flood of password attempts holds up nobody else, and an unknown seller costs the same work."""
+"""A flood of password attempts delays no other seller, and an unknown seller costs as much as a known one."""
 
 from typing import Any
 
@@ -77,7 +77,7 @@ def test_early_withdrawal_is_evaluated_normally_if_the_seller_enrols_first(
 def test_flood_of_attempts_gets_low_priority_and_is_eventually_decided(
     harness: Harness, platform: SellersPlatform, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Whoever waits behind a flood for the same thread gets it after a moment, not after the flood."""
+    """A request behind a flood gets the thread after one round, and not after the whole flood."""
     monkeypatch.setattr(password_handlers, "_PATIENCE_SECONDS", -1.0)
     harness.book_withdrawals(
         *[platform.withdraws(fresh("nobody"), 1) for _ in range(3 * password_handlers._ROUND)]
@@ -97,10 +97,10 @@ def test_flood_of_attempts_gets_low_priority_and_is_eventually_decided(
 
 
 @pytest.mark.parametrize("flood", ["of names that nobody knows", "of guesses at one seller"])
-def test_a_shop_behind_anothers_flood_is_among_the_next_few(
+def test_withdrawal_behind_another_shops_flood_is_decided_in_the_first_round(
     harness: Harness, platform: SellersPlatform, monkeypatch: pytest.MonkeyPatch, flood: str
 ) -> None:
-    """It is asked last, after more than one round can do, and decided before the flood gives way once."""
+    """It is requested last, behind more attempts than one round can check."""
     monkeypatch.setattr(password_handlers, "_PATIENCE_SECONDS", -1.0)
     other = harness.platform(harness.a_shop())
     paid = harness.a_seller(other, available=10_000)
@@ -112,7 +112,7 @@ def test_a_shop_behind_anothers_flood_is_among_the_next_few(
     assert turns_until_paid(harness, asked, other.withdraws(paid, 100)) == 1
 
 
-def test_a_seller_behind_guesses_at_another_one_is_among_the_next_few(
+def test_withdrawal_behind_guesses_at_another_seller_is_decided_in_the_first_round(
     harness: Harness, platform: SellersPlatform, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(password_handlers, "_PATIENCE_SECONDS", -1.0)
@@ -124,10 +124,10 @@ def test_a_seller_behind_guesses_at_another_one_is_among_the_next_few(
 
 
 @pytest.mark.parametrize("flooding", ["shops", "sellers of the same shop"])
-def test_more_floods_than_a_round_can_serve_overtake_nobody_for_ever(
+def test_many_concurrent_floods_do_not_starve_a_withdrawal(
     harness: Harness, platform: SellersPlatform, monkeypatch: pytest.MonkeyPatch, flooding: str
 ) -> None:
-    """Each flood has an attempt for every turn; whoever comes last has as good a chance as they."""
+    """Each flood has an attempt for every round; the last request has the same chance as they have."""
     monkeypatch.setattr(password_handlers, "_PATIENCE_SECONDS", -1.0)
     turns = 12
     paid = harness.a_seller(platform, available=10_000)
@@ -136,29 +136,29 @@ def test_more_floods_than_a_round_can_serve_overtake_nobody_for_ever(
         theirs = platform if "same" in flooding else harness.platform(harness.a_shop())
         guessed = fresh("nobody")
         guesses += [theirs.withdraws(guessed, 1, password=WRONG_PASSWORD) for _ in range(turns)]
-    # Left behind in one turn with a chance of 1 in 9, in all of them never.
+    # The chance of missing one round is 1 in 9, so that of missing all is negligible.
     assert turns_until_paid(harness, guesses, platform.withdraws(paid, 100)) < turns
 
 
 def turns_until_paid(harness: Harness, before: list[InboundEvent], withdrawal: InboundEvent) -> int:
-    """Ask for all these at once, the withdrawal last; return in which turn it was accepted; end them all."""
+    """Request everything at once, the withdrawal last, and decide all; return the round that accepted it."""
     harness.emitted.clear()
     harness.book_withdrawals(*before, withdrawal)
     turns = 0
     while ACCEPTED not in withdrawal_answers(harness.emitted):
-        heard = len(withdrawal_answers(harness.emitted))
+        answered = len(withdrawal_answers(harness.emitted))
         harness.handle(harness.commands.pop(0))
-        assert heard < len(withdrawal_answers(harness.emitted)) <= heard + password_handlers._ROUND
+        assert answered < len(withdrawal_answers(harness.emitted)) <= answered + password_handlers._ROUND
         turns += 1
     harness.run()
     assert len(withdrawal_answers(harness.emitted)) == len(before) + 1
     return turns
 
 
-def test_in_a_flood_several_attempts_of_one_seller_are_all_decided(
+def test_all_attempts_of_one_seller_are_decided_during_a_flood(
     harness: Harness, platform: SellersPlatform, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """They take turns, one at a time; giving way must not lose those whose turn has not come."""
+    """They are checked one at a time; yielding the thread must not drop those that still wait."""
     monkeypatch.setattr(password_handlers, "_PATIENCE_SECONDS", -1.0)
     seller = harness.a_seller(platform, available=10_000)
     emitted = harness.seller_withdraws(
@@ -167,7 +167,7 @@ def test_in_a_flood_several_attempts_of_one_seller_are_all_decided(
     assert withdrawal_answers(emitted) == [ACCEPTED] * 2 * password_handlers._ROUND
 
 
-def test_a_hash_that_needs_a_missing_pepper_waits_for_it_and_harms_no_neighbour(
+def test_attempt_needing_a_missing_pepper_waits_without_blocking_others(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     lost, other = (harness.a_seller(platform, available=10_000) for _ in range(2))
@@ -178,7 +178,7 @@ def test_a_hash_that_needs_a_missing_pepper_waits_for_it_and_harms_no_neighbour(
     emitted = harness.seller_withdraws(platform.withdraws(lost, 1_000), platform.withdraws(other, 1_000))
     assert [event.data["seller_id"] for event in emitted if event.type == "withdrawal.accepted"] == [other]
     assert withdrawal_answers(emitted) == [ACCEPTED], "nobody is told of a wrong password"
-    # The pepper is back, and the sweep finds the attempt.
+    # The pepper is back, and the overdue scan finds the attempt.
     harness.execute("UPDATE sellers SET password_hash = :h WHERE seller_id = :s", h=row.password_hash, s=lost)
     assert sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _q: 0)["resting_attempts"] == 1
     harness.run()

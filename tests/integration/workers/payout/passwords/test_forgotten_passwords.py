@@ -1,4 +1,4 @@
-"""A forgotten password: two operators and the platform's own event, then a new one that cools off."""
+"""Resetting a forgotten password needs the platform's event and two operators; the new password cools off."""
 
 from collections.abc import Callable
 
@@ -31,59 +31,66 @@ Reset = Callable[..., Ran]
 
 @pytest.fixture
 def reset(set_up: Holdfast, platform: SellersPlatform, seller: str) -> Reset:
-    """Return a function by which one operator speaks about this seller."""
+    """Return a function that runs `seller reset-password` for this seller as the given operator."""
 
-    def speak(by: str, *more: str) -> Ran:
+    def run_reset(by: str, *more: str) -> Ran:
         return set_up(
             "seller", "reset-password", platform.shop, seller, "--why", f"{by} called", "--by", by, *more
         )
 
-    return speak
+    return run_reset
 
 
 @pytest.fixture
-def asked(harness: Harness, platform: SellersPlatform, seller: str) -> str:
-    """The platform's event by which it has asked, as its guide says."""
+def request_id(harness: Harness, platform: SellersPlatform, seller: str) -> str:
+    """The id of the rejected enrolment by which the platform requests a reset."""
     event = platform.enrols(seller, password=NEW_PASSWORD)
-    assert said(harness.send_seller_requests(event)) == ("seller.rejected", "wrong_password")
+    assert first_answer(harness.send_seller_requests(event)) == ("seller.rejected", "wrong_password")
     return event.envelope.id
 
 
 @pytest.fixture
-def opened(reset: Reset, asked: str) -> str:
+def open_reset_id(reset: Reset, request_id: str) -> str:
     for name in ("ada", "grace"):
-        assert reset(name, "--event", asked).exit_code == 0
-    return asked
+        assert reset(name, "--event", request_id).exit_code == 0
+    return request_id
 
 
-def said(emitted: list[EmittedEvent]) -> tuple[str, str | None]:
+def first_answer(emitted: list[EmittedEvent]) -> tuple[str, str | None]:
     return emitted[0].type, emitted[0].data.get("reason")
 
 
-def tries(harness: Harness, platform: SellersPlatform, seller: str, password: str) -> tuple[str, str | None]:
-    return said(harness.seller_withdraws(platform.withdraws(seller, 1, password=password)))
+def try_withdrawal(
+    harness: Harness, platform: SellersPlatform, seller: str, password: str
+) -> tuple[str, str | None]:
+    return first_answer(harness.seller_withdraws(platform.withdraws(seller, 1, password=password)))
 
 
 REFUSED = ("withdrawal.rejected", "wrong_password")
-GOES = ("withdrawal.accepted", None)
+WITHDRAWAL_ACCEPTED = ("withdrawal.accepted", None)
 
 
 def test_two_operators_allow_a_new_password_which_cools_off(
-    harness: Harness, platform: SellersPlatform, seller: str, asked: str, reset: Reset
+    harness: Harness, platform: SellersPlatform, seller: str, request_id: str, reset: Reset
 ) -> None:
     harness.execute(
         "UPDATE sellers SET failed_attempts = 15, locked_by_failures = true WHERE seller_id = :s", s=seller
     )
-    first = reset("ada", "--event", asked)
+    first = reset("ada", "--event", request_id)
     assert first.exit_code == 0
     assert "second operator" in first.out
-    assert said(harness.send_seller_requests(platform.enrols(seller, password=NEW_PASSWORD)))[1] == "locked"
-    second = reset("grace", "--event", asked)
+    assert (
+        first_answer(harness.send_seller_requests(platform.enrols(seller, password=NEW_PASSWORD)))[1]
+        == "locked"
+    )
+    second = reset("grace", "--event", request_id)
     assert (second.exit_code, second.err) == (0, "")
-    assert tries(harness, platform, seller, PASSWORD) == REFUSED, "the old password is good for nothing"
+    assert try_withdrawal(harness, platform, seller, PASSWORD) == REFUSED, (
+        "the old password is good for nothing"
+    )
     emitted = harness.send_seller_requests(platform.enrols(seller, password=NEW_PASSWORD))
-    assert said(emitted) == ("seller.accepted", None)
-    assert tries(harness, platform, seller, PASSWORD) == REFUSED
+    assert first_answer(emitted) == ("seller.accepted", None)
+    assert try_withdrawal(harness, platform, seller, PASSWORD) == REFUSED
     [waits] = harness.seller_withdraws(platform.withdraws(seller, 1, password=NEW_PASSWORD))
     assert (waits.type, waits.data["reason"]) == ("withdrawal.pending", "cooling_off")
     assert (
@@ -104,22 +111,28 @@ def test_two_operators_allow_a_new_password_which_cools_off(
     ]
 
 
-def test_one_operator_alone_changes_nothing_however_often_repeated(
-    harness: Harness, platform: SellersPlatform, *, seller: str, asked: str, set_up: Holdfast, reset: Reset
+def test_single_operator_cannot_open_a_reset_by_repeating_the_command(
+    harness: Harness,
+    platform: SellersPlatform,
+    *,
+    seller: str,
+    request_id: str,
+    set_up: Holdfast,
+    reset: Reset,
 ) -> None:
     for name in ("ada", "ada", " Ada "):
-        assert reset(name, "--event", asked).exit_code == 0
+        assert reset(name, "--event", request_id).exit_code == 0
     shown = set_up("seller", "show", platform.shop, seller, "--json").json
     assert shown["password_reset_until"] is None
-    assert [one["proposed_by"] for one in shown["password_resets_proposed"]] == ["ada"]
+    assert [proposal["proposed_by"] for proposal in shown["password_resets_proposed"]] == ["ada"]
     assert (
-        said(harness.send_seller_requests(platform.enrols(seller, password=NEW_PASSWORD)))[1]
+        first_answer(harness.send_seller_requests(platform.enrols(seller, password=NEW_PASSWORD)))[1]
         == "wrong_password"
     )
-    assert tries(harness, platform, seller, PASSWORD) == GOES
+    assert try_withdrawal(harness, platform, seller, PASSWORD) == WITHDRAWAL_ACCEPTED
 
 
-def test_without_an_event_of_the_sellers_own_platform_nobody_can_reset(
+def test_reset_requires_a_rejected_enrolment_of_the_same_seller_and_shop(
     harness: Harness, platform: SellersPlatform, seller: str, reset: Reset
 ) -> None:
     other_shop = harness.platform(harness.a_shop())
@@ -132,7 +145,7 @@ def test_without_an_event_of_the_sellers_own_platform_nobody_can_reset(
     harness.send_seller_requests(of_another_seller, accepted)
     harness.seller_withdraws(withdrawal)
     other_shop_answer = harness.send_seller_requests(of_another_shop)
-    assert said(other_shop_answer)[1] == "wrong_password"
+    assert first_answer(other_shop_answer)[1] == "wrong_password"
     for event in (of_another_shop, of_another_seller, accepted, withdrawal):
         ran = reset("ada", "--event", event.envelope.id)
         assert ran.exit_code == 1
@@ -143,17 +156,17 @@ def test_without_an_event_of_the_sellers_own_platform_nobody_can_reset(
 
 
 def test_request_that_expired_or_predates_the_last_change_must_be_repeated(
-    harness: Harness, platform: SellersPlatform, seller: str, asked: str, reset: Reset
+    harness: Harness, platform: SellersPlatform, seller: str, request_id: str, reset: Reset
 ) -> None:
-    assert reset("ada", "--event", asked).exit_code == 0
+    assert reset("ada", "--event", request_id).exit_code == 0
     ago = "- interval '8 days'"
-    harness.execute(f"UPDATE inbox SET received_at = received_at {ago} WHERE event_id = :e", e=asked)
+    harness.execute(f"UPDATE inbox SET received_at = received_at {ago} WHERE event_id = :e", e=request_id)
     harness.execute(
         f"UPDATE sellers SET enrolled_at = enrolled_at {ago}, password_changed_at = enrolled_at {ago}"
         " WHERE seller_id = :s",
         s=seller,
     )
-    assert "more than 7 days old" in reset("grace", "--event", asked).err
+    assert "more than 7 days old" in reset("grace", "--event", request_id).err
     again = platform.enrols(seller, password=NEW_PASSWORD)
     harness.send_seller_requests(again)
     harness.send_seller_requests(
@@ -162,44 +175,54 @@ def test_request_that_expired_or_predates_the_last_change_must_be_repeated(
     assert "changed after" in reset("ada", "--event", again.envelope.id).err
 
 
-def test_an_event_asks_for_one_reset_only(
-    harness: Harness, platform: SellersPlatform, seller: str, opened: str, reset: Reset
+def test_request_event_cannot_open_a_second_reset(
+    harness: Harness, platform: SellersPlatform, seller: str, open_reset_id: str, reset: Reset
 ) -> None:
     assert (
-        said(harness.send_seller_requests(platform.enrols(seller, password=NEW_PASSWORD)))[0]
+        first_answer(harness.send_seller_requests(platform.enrols(seller, password=NEW_PASSWORD)))[0]
         == "seller.accepted"
     )
-    ran = reset("ada", "--event", opened)
+    ran = reset("ada", "--event", open_reset_id)
     assert ran.exit_code == 1
     assert "already been decided" in ran.err
 
 
 def test_a_new_password_ends_the_reset(
-    harness: Harness, platform: SellersPlatform, seller: str, opened: str, reset: Reset
+    harness: Harness, platform: SellersPlatform, seller: str, open_reset_id: str, reset: Reset
 ) -> None:
-    """Whoever comes second has to know the password that the first one set."""
+    """The second of two concurrent enrolments needs the password that the first one set."""
     events = [platform.enrols(seller, password=f"{NEW_PASSWORD} {number}") for number in range(2)]
     side_by_side(*[lambda event=event: harness.send_seller_requests(event) for event in events])
     while harness.delayed:
         harness.fire_timers("check_password")
-    answers = [said([emitted]) for emitted in harness.emitted if emitted.data.get("event_id") != opened]
-    assert sorted(one for one in answers if one[0].startswith("seller.")) == [
+    answers = [
+        first_answer([emitted])
+        for emitted in harness.emitted
+        if emitted.data.get("event_id") != open_reset_id
+    ]
+    assert sorted(answer for answer in answers if answer[0].startswith("seller.")) == [
         ("seller.accepted", None),
         ("seller.rejected", "wrong_password"),
     ]
     assert "no reset is proposed or open" in reset("ada", "--cancel").out
 
 
-def test_withdrawals_reserved_with_the_old_password_are_reviewed_and_others_refused(
-    set_up: Holdfast, harness: Harness, platform: SellersPlatform, *, seller: str, asked: str, reset: Reset
+def test_reset_sends_pending_withdrawals_to_review_and_rejects_unchecked_ones(
+    set_up: Holdfast,
+    harness: Harness,
+    platform: SellersPlatform,
+    *,
+    seller: str,
+    request_id: str,
+    reset: Reset,
 ) -> None:
     set_up("seller", "limits", platform.shop, seller, "--currency", "CNY", "--per-withdrawal", "100")
     waiting = fresh("w")
     booked = fresh("w")
     harness.seller_withdraws(platform.withdraws(seller, 500, withdrawal_id=waiting))
     harness.book_withdrawals(platform.withdraws(seller, 1, withdrawal_id=booked))
-    reset("ada", "--event", asked)
-    assert "1 of its withdrawals now wait for review" in reset("grace", "--event", asked).out
+    reset("ada", "--event", request_id)
+    assert "1 of its withdrawals now wait for review" in reset("grace", "--event", request_id).out
     harness.run()
     states = {
         row.withdrawal_id: (row.state, row.reason)
@@ -215,35 +238,37 @@ def test_withdrawals_reserved_with_the_old_password_are_reviewed_and_others_refu
     )
 
 
-def test_a_password_that_is_being_checked_while_the_reset_is_opened_is_wrong(
-    harness: Harness, platform: SellersPlatform, seller: str, asked: str, reset: Reset
+def test_password_check_in_progress_fails_when_a_reset_opens(
+    harness: Harness, platform: SellersPlatform, seller: str, request_id: str, reset: Reset
 ) -> None:
-    """The check runs outside any transaction, and what it was held against may be gone when it ends."""
-    reset("ada", "--event", asked)
+    """The check runs outside any transaction, so the hash that it used may be invalid by the time it ends."""
+    reset("ada", "--event", request_id)
     harness.book_withdrawals(platform.withdraws(seller, 1))
     turns, _ = password_handlers._count(
         harness.transactions, command_of(harness.commands[0]).attempt_ids, harness.password_tools
     )  # type: ignore[attr-defined]
-    checked = [one for turn in turns if (one := password_handlers._check(turn, harness.password_tools))]
-    assert [one.ok for one in checked] == [True]
-    assert reset("grace", "--event", asked).exit_code == 0
+    results = [password_handlers._check(turn, harness.password_tools) for turn in turns]
+    checked = [result for result in results if result]
+    assert [result.ok for result in checked] == [True]
+    assert reset("grace", "--event", request_id).exit_code == 0
     password_handlers._decide(harness.transactions, checked, harness.password_tools)
-    assert said(harness.emitted[-1:]) == REFUSED
+    assert first_answer(harness.emitted[-1:]) == REFUSED
     assert harness.value("SELECT failed_attempts FROM sellers WHERE seller_id = :s", s=seller) == 0
 
 
-def test_an_enrolment_that_is_being_checked_when_the_reset_is_cancelled_sets_no_password(
-    harness: Harness, platform: SellersPlatform, seller: str, opened: str, reset: Reset
+def test_enrolment_in_progress_sets_no_password_if_the_reset_is_cancelled(
+    harness: Harness, platform: SellersPlatform, seller: str, open_reset_id: str, reset: Reset
 ) -> None:
     harness.book_seller_requests(platform.enrols(seller, password=NEW_PASSWORD))
     turns, _ = password_handlers._count(
         harness.transactions, command_of(harness.commands[0]).attempt_ids, harness.password_tools
     )  # type: ignore[attr-defined]
-    checked = [one for turn in turns if (one := password_handlers._check(turn, harness.password_tools))]
+    results = [password_handlers._check(turn, harness.password_tools) for turn in turns]
+    checked = [result for result in results if result]
     assert "the old password is valid" in reset("ada", "--cancel").out
     password_handlers._decide(harness.transactions, checked, harness.password_tools)
-    assert said(harness.emitted[-1:]) == ("seller.rejected", "wrong_password")
-    assert tries(harness, platform, seller, PASSWORD) == GOES
+    assert first_answer(harness.emitted[-1:]) == ("seller.rejected", "wrong_password")
+    assert try_withdrawal(harness, platform, seller, PASSWORD) == WITHDRAWAL_ACCEPTED
 
 
 def let_lapse(harness, seller, event_id):
@@ -256,68 +281,74 @@ def let_lapse(harness, seller, event_id):
     )
 
 
-def test_after_an_unused_reset_no_password_works_until_a_new_one(
-    harness, platform, *, seller, opened, reset, set_up
+def test_expired_reset_leaves_no_valid_password_until_another_reset(
+    harness, platform, *, seller, open_reset_id, reset, set_up
 ):
-    let_lapse(harness, seller, opened)
+    let_lapse(harness, seller, open_reset_id)
     assert "no password works" in set_up("seller", "show", platform.shop, seller).out
-    assert tries(harness, platform, seller, PASSWORD) == REFUSED
+    assert try_withdrawal(harness, platform, seller, PASSWORD) == REFUSED
     assert "nothing is changed" in reset("ada", "--cancel").out
-    asks = [platform.enrols(seller, password=one) for one in (PASSWORD, NEW_PASSWORD)]
-    assert [said(harness.send_seller_requests(one))[1] for one in asks] == ["wrong_password"] * 2
+    asks = [platform.enrols(seller, password=password) for password in (PASSWORD, NEW_PASSWORD)]
+    assert [first_answer(harness.send_seller_requests(request))[1] for request in asks] == [
+        "wrong_password"
+    ] * 2
 
     for name in ("ada", "grace"):
         assert reset(name, "--event", asks[0].envelope.id).exit_code == 0
     assert "stays invalid" in reset("ada", "--cancel").out
-    assert tries(harness, platform, seller, PASSWORD) == REFUSED
+    assert try_withdrawal(harness, platform, seller, PASSWORD) == REFUSED
 
     for name in ("ada", "grace"):
         assert reset(name, "--event", asks[1].envelope.id).exit_code == 0
-    assert said(harness.send_seller_requests(platform.enrols(seller, password=NEW_PASSWORD)))[1] is None
-    assert tries(harness, platform, seller, NEW_PASSWORD) == ("withdrawal.pending", "cooling_off")
+    assert (
+        first_answer(harness.send_seller_requests(platform.enrols(seller, password=NEW_PASSWORD)))[1] is None
+    )
+    assert try_withdrawal(harness, platform, seller, NEW_PASSWORD) == ("withdrawal.pending", "cooling_off")
 
 
-def test_an_enrolment_that_is_being_checked_when_the_reset_lapses_sets_no_password(
-    harness, platform, seller, opened
+def test_enrolment_in_progress_sets_no_password_if_the_reset_expires(
+    harness, platform, seller, open_reset_id
 ):
     harness.book_seller_requests(platform.enrols(seller, password=NEW_PASSWORD))
     attempts = command_of(harness.commands[0]).attempt_ids
     [turn], _ = password_handlers._count(harness.transactions, attempts, harness.password_tools)
     checked = password_handlers._check(turn, harness.password_tools)
-    let_lapse(harness, seller, opened)
+    let_lapse(harness, seller, open_reset_id)
     password_handlers._decide(harness.transactions, [checked], harness.password_tools)
-    assert said(harness.emitted[-1:]) == ("seller.rejected", "wrong_password")
+    assert first_answer(harness.emitted[-1:]) == ("seller.rejected", "wrong_password")
 
 
-def test_a_proposal_that_was_cancelled_opens_nothing(asked: str, reset: Reset) -> None:
-    reset("ada", "--event", asked)
+def test_cancelled_reset_proposal_cannot_be_approved(request_id: str, reset: Reset) -> None:
+    reset("ada", "--event", request_id)
     assert "the old password is valid" in reset("grace", "--cancel").out
-    assert reset("grace", "--event", asked).exit_code == 1
+    assert reset("grace", "--event", request_id).exit_code == 1
 
 
 def test_a_known_destination_with_other_details_leaves_the_reset_open(
-    harness: Harness, platform: SellersPlatform, seller: str, opened: str
+    harness: Harness, platform: SellersPlatform, seller: str, open_reset_id: str
 ) -> None:
     wrong = platform.enrols(seller, password="never to be taken", destination=OTHER_IBAN)
-    assert said(harness.send_seller_requests(wrong)) == ("seller.rejected", "conflicting_duplicate")
-    assert tries(harness, platform, seller, "never to be taken") == REFUSED
+    assert first_answer(harness.send_seller_requests(wrong)) == ("seller.rejected", "conflicting_duplicate")
+    assert try_withdrawal(harness, platform, seller, "never to be taken") == REFUSED
     added = platform.enrols(seller, password=NEW_PASSWORD, destination_id="d-2", destination=OTHER_IBAN)
-    assert said(harness.send_seller_requests(added)) == ("seller.accepted", None)
+    assert first_answer(harness.send_seller_requests(added)) == ("seller.accepted", None)
 
 
 @pytest.mark.typed_names
 def test_two_concurrent_approvals_open_one_reset(
-    harness: Harness, platform: SellersPlatform, seller: str, asked: str, reset: Reset
+    harness: Harness, platform: SellersPlatform, seller: str, request_id: str, reset: Reset
 ) -> None:
-    reset("ada", "--event", asked)
+    reset("ada", "--event", request_id)
 
-    def speak(by: str) -> None:
-        command = ResetPassword(shop=platform.shop, seller=seller, event=asked, why="because")
+    def run_reset(by: str) -> None:
+        command = ResetPassword(shop=platform.shop, seller=seller, event=request_id, why="because")
         try:
             execute(harness, command, operator=by)
         except CommandFailed as refused:
             assert "already been decided" in str(refused)  # noqa: PT017 - one of both is refused
 
-    side_by_side(lambda: speak("grace"), lambda: speak("eve"))
-    opened = "SELECT count(*) FROM operator_actions WHERE action = 'password_reset_opened' AND subject = :s"
-    assert harness.value(opened, s=f"{platform.shop}/{seller}") == 1
+    side_by_side(lambda: run_reset("grace"), lambda: run_reset("eve"))
+    count_opened = (
+        "SELECT count(*) FROM operator_actions WHERE action = 'password_reset_opened' AND subject = :s"
+    )
+    assert harness.value(count_opened, s=f"{platform.shop}/{seller}") == 1

@@ -1,4 +1,4 @@
-"""Wrong passwords count once each, lock in steps, and never give a free guess."""
+"""Each wrong password counts once, lockouts grow in steps, and no guess goes uncounted."""
 
 from collections.abc import Callable
 from datetime import timedelta
@@ -26,7 +26,7 @@ from workers.payout.passwords import handlers as password_handlers
 ACCEPTED = [("withdrawal.accepted", None)]
 
 
-def test_the_fifth_wrong_password_locks_and_the_right_one_is_refused_then(
+def test_fifth_wrong_password_locks_out_even_the_right_one(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=10_000)
@@ -35,7 +35,7 @@ def test_the_fifth_wrong_password_locks_and_the_right_one_is_refused_then(
     assert balance(harness.engine, platform.shop, seller)["available"] == 10_000
 
 
-def test_a_lock_ends_by_itself_and_a_right_password_clears_the_count(
+def test_lockout_expires_and_a_right_password_clears_the_count(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=10_000)
@@ -51,9 +51,10 @@ def test_a_lock_ends_by_itself_and_a_right_password_clears_the_count(
     assert failures(harness, platform, seller) == 0
 
 
-def test_ten_lock_for_a_day_and_fifteen_until_an_operator_lifts_it_over_restarts_too(
+def test_lockouts_last_15_minutes_then_a_day_then_until_manually_lifted(
     harness: Harness, platform: SellersPlatform, make_harness: Callable[[ScriptedBank], Harness]
 ) -> None:
+    """The count survives a worker's restart."""
     seller = harness.a_seller(platform, available=10_000)
     named = {15: "15_minutes", 24 * 60: "24_hours", None: "operator"}
     for minutes, until in named.items():
@@ -81,7 +82,7 @@ def test_ten_lock_for_a_day_and_fifteen_until_an_operator_lifts_it_over_restarts
     assert balance(harness.engine, platform.shop, seller)["available"] == 10_000
 
 
-def test_four_wrong_passwords_and_a_right_one_start_the_count_anew(
+def test_right_password_after_four_wrong_ones_resets_the_count(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=10_000)
@@ -90,7 +91,7 @@ def test_four_wrong_passwords_and_a_right_one_start_the_count_anew(
     assert guess(harness, platform, seller, 4) == rejected("wrong_password") * 4
 
 
-def test_a_right_password_counts_even_where_the_money_is_not_enough(
+def test_right_password_resets_the_count_even_with_insufficient_funds(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=10)
@@ -101,10 +102,10 @@ def test_a_right_password_counts_even_where_the_money_is_not_enough(
     assert failures(harness, platform, seller) == 0
 
 
-def test_a_lock_guards_enrolment_and_change_of_password_too(
+def test_lockout_also_blocks_enrolments_and_password_changes(
     harness: Harness, platform: SellersPlatform
 ) -> None:
-    """Otherwise they would be the way to go on guessing."""
+    """Otherwise an attacker could keep guessing through them."""
     seller = harness.a_seller(platform)
     guess(harness, platform, seller, 5)
     asked = [
@@ -115,8 +116,8 @@ def test_a_lock_guards_enrolment_and_change_of_password_too(
     assert [event.data["reason"] for event in emitted] == ["locked", "locked"]
 
 
-def test_guesses_at_the_same_moment_each_count(harness: Harness, platform: SellersPlatform) -> None:
-    """Eight at once, all of them past the first look at the lock: five are checked, three are not."""
+def test_concurrent_guesses_are_each_counted(harness: Harness, platform: SellersPlatform) -> None:
+    """Eight guesses pass the first lockout check together: five are verified, and three are locked out."""
     seller = harness.a_seller(platform, available=10_000)
     events = [platform.withdraws(seller, 1, password=WRONG_PASSWORD) for _ in range(8)]
     harness.book_withdrawals(*events)
@@ -145,7 +146,7 @@ def test_guesses_at_the_same_moment_each_count(harness: Harness, platform: Selle
     )
 
 
-def test_guesses_in_one_batch_each_count(harness: Harness, platform: SellersPlatform) -> None:
+def test_guesses_in_one_batch_are_each_counted(harness: Harness, platform: SellersPlatform) -> None:
     seller = harness.a_seller(platform, available=10_000)
     emitted = harness.seller_withdraws(
         *[platform.withdraws(seller, 1, password=WRONG_PASSWORD) for _ in range(8)]
@@ -160,7 +161,7 @@ def test_one_sellers_guesses_lock_no_other_seller(harness: Harness, platform: Se
     assert withdrawal_answers(harness.seller_withdraws(platform.withdraws(other, 100))) == ACCEPTED
 
 
-def test_a_crash_between_count_and_decision_costs_one_attempt_not_two(
+def test_crash_between_counting_and_deciding_counts_the_attempt_once(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=10_000)
@@ -186,10 +187,10 @@ def test_a_crash_at_each_wrong_guess_gives_no_free_guess(harness: Harness, platf
     assert withdrawal_answers(harness.seller_withdraws(platform.withdraws(seller, 1))) == rejected("locked")
 
 
-def test_a_right_password_meets_no_lock_that_only_its_neighbour_has_caused(
+def test_sixth_attempt_is_not_locked_out_if_the_fifth_proves_right(
     harness: Harness, platform: SellersPlatform
 ) -> None:
-    """The fifth attempt locks before it is checked; it is right, so the lock was never deserved."""
+    """The fifth attempt sets the lockout before it is checked, so the sixth must wait for its result."""
     seller = harness.a_seller(platform, available=10_000)
     guess(harness, platform, seller, 4)
     harness.emitted.clear()

@@ -71,7 +71,10 @@ def platform(harness):
 
 def answers(harness, *events):
     """Return each event's first answer: its type, and its reason or change."""
-    found = [[one for one in harness.emitted if one.data.get("event_id") == e.envelope.id] for e in events]
+    found = [
+        [emitted for emitted in harness.emitted if emitted.data.get("event_id") == e.envelope.id]
+        for e in events
+    ]
     return [
         (first[0].type, first[0].data.get("reason") or first[0].data.get("change")) if first else None
         for first in found
@@ -88,7 +91,10 @@ def state(harness, platform, seller):
     hashes = rows("SELECT password_hash FROM sellers WHERE seller_id = :s")
     return {
         "passwords": [
-            one for one in (OLD, NEW, THIRD) for (hash_,) in hashes if passwords.verify(hash_, one).ok
+            password
+            for password in (OLD, NEW, THIRD)
+            for (hash_,) in hashes
+            if passwords.verify(hash_, password).ok
         ],
         "accounts": rows(
             "SELECT destination_id, masked FROM destinations WHERE seller_id = :s AND removed_at IS NULL"
@@ -162,7 +168,7 @@ def test_a_newer_request_does_not_overtake_a_lost_one(harness, platform, lost_ki
         assert state(harness, platform, restored) == state(harness, platform, undisturbed)
 
 
-def test_a_new_password_used_during_the_replay_locks_nobody_out(harness, platform):
+def test_new_password_used_during_the_replay_causes_no_lockout(harness, platform):
     seller = harness.a_seller(platform)
     change = platform.changes_password(seller, old=OLD, new=NEW)
     additions = [platform.enrols(seller, password=NEW, destination_id=f"n-{n}") for n in range(5)]
@@ -175,7 +181,7 @@ def test_a_new_password_used_during_the_replay_locks_nobody_out(harness, platfor
 
 
 @pytest.mark.parametrize("is_one_batch", [False, True])
-def test_requests_that_waited_keep_their_order(harness, platform, is_one_batch):
+def test_requests_held_during_the_replay_keep_their_order(harness, platform, is_one_batch):
     seller = harness.a_seller(platform, available=10_000)
     withdrawal = platform.withdraws(seller, 1_000, password=OLD)
     changes = [
@@ -195,7 +201,7 @@ def test_requests_that_waited_keep_their_order(harness, platform, is_one_batch):
     assert state(harness, platform, seller)["passwords"] == [THIRD]
 
 
-def test_a_change_that_may_have_arrived_first_comes_before_a_withdrawal_booked_first(harness, platform):
+def test_possibly_earlier_password_change_is_decided_before_a_withdrawal(harness, platform):
     seller = harness.a_seller(platform, available=10_000)
     withdrawal = platform.withdraws(seller, 1_000, password=NEW)
     with replaying(harness):
@@ -206,7 +212,7 @@ def test_a_change_that_may_have_arrived_first_comes_before_a_withdrawal_booked_f
     assert answers(harness, withdrawal) == [COOLING_OFF]
 
 
-def test_a_change_that_was_undecided_at_the_restore_point_comes_before_a_lost_one(harness, platform):
+def test_password_change_undecided_at_the_restore_point_precedes_a_lost_one(harness, platform):
     seller = harness.a_seller(platform)
     first = platform.changes_password(seller, old=OLD, new=NEW)
     harness.book_seller_requests(first)
@@ -216,7 +222,7 @@ def test_a_change_that_was_undecided_at_the_restore_point_comes_before_a_lost_on
     assert state(harness, platform, seller)["passwords"] == [THIRD]
 
 
-def test_a_lost_change_that_the_shop_resends_comes_before_a_lost_withdrawal(harness, platform):
+def test_resent_lost_password_change_is_decided_before_a_lost_withdrawal(harness, platform):
     seller = harness.a_seller(platform, available=10_000)
     change, resent = (platform.changes_password(seller, old=OLD, new=NEW, event_id="e-1") for _ in range(2))
     withdrawal = platform.withdraws(seller, 5_000, password=NEW)
@@ -230,7 +236,7 @@ def test_a_lost_change_that_the_shop_resends_comes_before_a_lost_withdrawal(harn
 
 
 @pytest.mark.parametrize("event_id", ["e-1", "e-2"])
-def test_a_lost_withdrawal_that_the_shop_resends_comes_before_a_lost_change(harness, platform, event_id):
+def test_resent_lost_withdrawal_is_decided_before_a_lost_password_change(harness, platform, event_id):
     seller = harness.a_seller(platform, available=10_000)
     lost = platform.withdraws(seller, 5_000, withdrawal_id="w-1", event_id="e-1")
     resent = platform.withdraws(seller, 5_000, withdrawal_id="w-1", event_id=event_id, password=NEW)
@@ -241,7 +247,7 @@ def test_a_lost_withdrawal_that_the_shop_resends_comes_before_a_lost_change(harn
     assert state(harness, platform, seller)["withdrawals"] == [(5_000, "accepted")]
 
 
-def test_a_lost_enrolment_is_not_replaced_by_another_one_with_its_id(harness, platform):
+def test_lost_enrolment_is_not_replaced_by_another_with_its_id(harness, platform):
     seller = fresh("s")
     lost = platform.enrols(seller, password=NEW, event_id="e-1")
     with replaying(harness):
@@ -256,7 +262,7 @@ def test_a_lost_enrolment_is_not_replaced_by_another_one_with_its_id(harness, pl
 
 
 @pytest.mark.parametrize("reused", ["another request", "an invalid request"])
-def test_reusing_a_lost_id_gains_no_earlier_place(harness, platform, reused):
+def test_request_reusing_a_lost_id_does_not_overtake_a_password_change(harness, platform, reused):
     seller = harness.a_seller(platform)
     theft = platform.enrols(seller, destination_id="d-2", destination=OTHER_ACCOUNT, event_id="e-1")
     earlier = {
@@ -272,7 +278,8 @@ def test_reusing_a_lost_id_gains_no_earlier_place(harness, platform, reused):
     assert [account for account, _ in state(harness, platform, seller)["accounts"]] == ["d-1"]
 
 
-def test_a_relay_that_takes_over_awaits_a_replayed_change_that_is_undecided(harness, platform):
+def test_replayed_password_change_is_reported_as_pending_until_it_is_decided(harness, platform):
+    """A relay that takes over the replay must wait for it."""
     seller = harness.a_seller(platform)
     change = platform.changes_password(seller, old=OLD, new=NEW)
     with replaying(harness):
@@ -284,9 +291,7 @@ def test_a_relay_that_takes_over_awaits_a_replayed_change_that_is_undecided(harn
             assert find_arrivals(connection, [change.key]) == {change.key: False}
 
 
-def test_a_withdrawal_does_not_overtake_a_change_if_both_were_undecided_at_the_restore_point(
-    harness, platform
-):
+def test_withdrawal_undecided_at_the_restore_point_does_not_overtake_a_password_change(harness, platform):
     seller = harness.a_seller(platform, available=10_000)
     change = platform.changes_password(seller, old=OLD, new=NEW)
     theft = platform.withdraws(seller, 5_000)
@@ -299,7 +304,8 @@ def test_a_withdrawal_does_not_overtake_a_change_if_both_were_undecided_at_the_r
     assert answers(harness, theft) == [("withdrawal.rejected", "wrong_password")]
 
 
-def test_a_lost_change_stops_a_withdrawal_whose_cooling_off_ended_in_the_outage(harness, platform):
+def test_lost_password_change_sends_a_cooled_off_withdrawal_to_review(harness, platform):
+    """The cooling-off ended during the outage."""
     seller, _ = a_cooling_withdrawal(harness, platform)
     let_time_pass(harness, seller)
     with in_doubt(harness), replaying(harness):
@@ -309,7 +315,7 @@ def test_a_lost_change_stops_a_withdrawal_whose_cooling_off_ended_in_the_outage(
     assert withdrawal_answers(harness.emitted) == [COOLING_OFF, ("withdrawal.pending", "under_review")]
 
 
-def test_the_replay_ends_although_an_id_was_reused_for_another_request(harness, platform):
+def test_replay_finishes_although_an_id_was_reused_for_another_request(harness, platform):
     seller = harness.a_seller(platform, available=10_000)
     with replaying(harness):
         send(harness, platform.withdraws(seller, 1_000, event_id="e-1"))
@@ -320,7 +326,7 @@ def test_the_replay_ends_although_an_id_was_reused_for_another_request(harness, 
     poll(harness)
 
 
-def test_a_replayed_withdrawal_does_not_wait_for_a_held_enrolment_of_its_account(harness, platform):
+def test_replayed_withdrawal_does_not_wait_for_its_destinations_held_enrolment(harness, platform):
     seller = harness.a_seller(platform, available=10_000)
     lost = platform.withdraws(seller, 5_000, destination_id="d-2")
     with replaying(harness):
@@ -330,7 +336,7 @@ def test_a_replayed_withdrawal_does_not_wait_for_a_held_enrolment_of_its_account
     assert answers(harness, lost) == [("withdrawal.rejected", "unknown_destination")]
 
 
-def test_a_replayed_run_does_not_wait_for_a_held_change(harness, platform):
+def test_replayed_scheduled_run_does_not_wait_for_a_held_password_change(harness, platform):
     seller = harness.a_seller(platform, available=10_000)
     send(harness, platform.sets_schedule(seller))
     run = a_run(platform.shop, seller, 10_000)
@@ -341,7 +347,7 @@ def test_a_replayed_run_does_not_wait_for_a_held_change(harness, platform):
     assert answers(harness, run) == [ACCEPTED]
 
 
-def test_a_replayed_request_that_was_deferred_still_reaches_its_held_copy(harness, platform):
+def test_replayed_copy_of_a_held_request_is_not_dropped_as_answered(harness, platform):
     lost = platform.withdraws(harness.a_seller(platform), 5_000)
     with replaying(harness):
         send(harness, lost)
@@ -352,7 +358,7 @@ def test_a_replayed_request_that_was_deferred_still_reaches_its_held_copy(harnes
 
 
 @pytest.mark.parametrize(("minutes", "valid"), [(14, OLD), (16, NEW)])
-def test_a_replayed_lockout_ends_when_it_first_did(harness, platform, minutes, valid):
+def test_replayed_lockout_ends_at_its_original_time(harness, platform, minutes, valid):
     seller = harness.a_seller(platform)
     began = datetime.now(UTC) - timedelta(hours=1)
     guesses = [platform.changes_password(seller, old=THIRD, new=NEW) for _ in range(5)]
@@ -363,7 +369,7 @@ def test_a_replayed_lockout_ends_when_it_first_did(harness, platform, minutes, v
     assert state(harness, platform, seller)["passwords"] == [valid]
 
 
-def test_an_enrolment_waits_while_a_data_loss_is_in_doubt(harness, platform):
+def test_enrolment_waits_while_a_data_loss_is_suspected(harness, platform):
     seller = fresh("s")
     lost = platform.enrols(seller, password=NEW)
     newer = platform.enrols(seller, password=THIRD)
@@ -376,7 +382,7 @@ def test_an_enrolment_waits_while_a_data_loss_is_in_doubt(harness, platform):
     assert answers(harness, newer) == [("seller.rejected", "wrong_password")]
 
 
-def test_a_held_change_stops_a_withdrawal_whose_cooling_off_ends_in_the_replay(harness, platform):
+def test_held_password_change_stops_a_withdrawal_that_cools_off_during_the_replay(harness, platform):
     (seller, _) = a_cooling_withdrawal(harness, platform)
     (other, _) = a_cooling_withdrawal(harness, platform)
     with replaying(harness):
@@ -390,7 +396,7 @@ def test_a_held_change_stops_a_withdrawal_whose_cooling_off_ends_in_the_replay(h
 
 
 @pytest.mark.parametrize("is_at_bank", [False, True])
-def test_a_held_removal_stops_a_transfer_unless_the_bank_has_it(harness, platform, is_at_bank):
+def test_held_destination_removal_stops_a_transfer_unless_the_bank_has_it(harness, platform, is_at_bank):
     seller, other = (harness.a_seller(platform, available=10_000) for _ in range(2))
     with replaying(harness):
         send(harness, platform.removes_destination(seller, "d-1"))
@@ -405,7 +411,7 @@ def test_a_held_removal_stops_a_transfer_unless_the_bank_has_it(harness, platfor
     assert (end_to_end_id_of(payout_of(harness, seller)) in harness.bank.words) == is_at_bank
 
 
-def test_a_transfer_goes_on_once_its_sellers_held_change_is_decided(harness, platform):
+def test_transfer_is_sent_once_the_sellers_held_password_change_is_decided(harness, platform):
     seller = harness.a_seller(platform, available=10_000)
     with replaying(harness):
         send(harness, platform.changes_password(seller, old=OLD, new=NEW))
@@ -416,7 +422,7 @@ def test_a_transfer_goes_on_once_its_sellers_held_change_is_decided(harness, pla
     assert money(harness, platform, seller) == (5_000, 0)
 
 
-def test_the_manuals_query_finds_the_sellers_whose_requests_were_out_of_order(harness, platform):
+def test_documented_query_finds_sellers_whose_requests_were_out_of_order(harness, platform):
     [query] = re.findall(r"```sql\n(.*?)```", REPLAY_PAGE.read_text(encoding="utf-8"), re.DOTALL)
     robbed, unharmed, before = (harness.a_seller(platform) for _ in range(3))
     send(harness, platform.changes_password(before, old=OLD, new=NEW))
@@ -425,11 +431,14 @@ def test_the_manuals_query_finds_the_sellers_whose_requests_were_out_of_order(ha
     send(harness, platform.enrols(robbed, destination_id="d-2", destination=OTHER_ACCOUNT))
     with replaying(harness):
         harness.execute("UPDATE replays SET since = :since", since=since)
-        replay(harness, *(platform.changes_password(one, old=OLD, new=NEW) for one in (robbed, unharmed)))
+        replay(
+            harness,
+            *(platform.changes_password(seller_id, old=OLD, new=NEW) for seller_id in (robbed, unharmed)),
+        )
     assert harness.execute(query) == [(platform.shop, robbed)]
 
 
-def test_a_lost_verdict_does_not_undo_a_newer_one(harness, platform):
+def test_replayed_verification_verdict_does_not_undo_a_newer_one(harness, platform):
     seller = a_verified_seller(harness, platform)
     withdrawal = platform.withdraws(seller, 5_000)
     with replaying(harness):
@@ -439,7 +448,7 @@ def test_a_lost_verdict_does_not_undo_a_newer_one(harness, platform):
     assert answers(harness, withdrawal) == [("withdrawal.rejected", "not_verified")]
 
 
-def test_a_newer_verdict_overtakes_a_lost_withdrawal(harness, platform):
+def test_newer_negative_verdict_rejects_a_replayed_withdrawal(harness, platform):
     """A documented limit: a verdict that stops payouts does not wait."""
     seller = a_verified_seller(harness, platform)
     lost = platform.withdraws(seller, 5_000)
@@ -457,7 +466,7 @@ def test_a_newer_verdict_overtakes_a_lost_withdrawal(harness, platform):
     ],
     ids=["dispute", "refund"],
 )
-def test_a_newer_withdrawal_does_not_get_the_money_of_a_lost_objection(harness, platform, objects):
+def test_newer_withdrawal_cannot_take_the_money_of_a_lost_dispute_or_refund(harness, platform, objects):
     seller = harness.a_seller(platform)
     order = order_data(splits={seller: 10_000})
     harness.send_orders(order_paid(platform.shop, order))

@@ -29,7 +29,7 @@ def market(make_harness):
 
 def answer(market, event):
     first = market.harness.send_seller_requests(event)
-    [found] = [one for one in first if one.data.get("event_id") == event.envelope.id]
+    [found] = [answer for answer in first if answer.data.get("event_id") == event.envelope.id]
     return found.type, found.data.get("reason")
 
 
@@ -40,7 +40,7 @@ def ask(market, seller="ada"):
 def to_do(market):
     with market.harness.engine.connect() as connection:
         cases = find_cases(connection, TaskKind.PASSWORD_RESETS, Overdue(1, 1), None).items
-    return [one["target"] for one in cases if one["shop"] == market.shop]
+    return [case["target"] for case in cases if case["shop"] == market.shop]
 
 
 def decide(market, by, seller="ada", **options):
@@ -65,7 +65,7 @@ def withdraw(market, destination_id="d-1", password=NEW):
     return first.data["withdrawal_id"], first.data.get("reason")
 
 
-def test_a_request_changes_nothing_and_makes_one_to_do_however_often_it_comes(market):
+def test_repeated_reset_request_changes_nothing_and_creates_one_to_do(market):
     request = market.platform.requests_reset("ada")
     assert [answer(market, request), ask(market)] == [PENDING, TOO_MANY]
     market.harness.send_seller_requests(request)
@@ -78,14 +78,14 @@ def test_a_request_changes_nothing_and_makes_one_to_do_however_often_it_comes(ma
     assert to_do(market) == []
 
 
-def test_requests_are_limited_for_each_seller_and_shop(market, monkeypatch):
+def test_reset_requests_are_limited_per_seller_and_per_shop(market, monkeypatch):
     for _ in range(decisions.SELLER_REQUESTS.count):
         assert ask(market) == PENDING
         decide(market, "ben", cancel=True)
     assert ask(market) == TOO_MANY
     assert to_do(market) == []
     monkeypatch.setattr(decisions, "SHOP_REQUESTS", decisions.RequestLimit(4, decisions.SHOP_REQUESTS.period))
-    assert [ask(market, market.enrol(one)) for one in ("bo", "cleo")] == [PENDING, TOO_MANY]
+    assert [ask(market, market.enrol(name)) for name in ("bo", "cleo")] == [PENDING, TOO_MANY]
     other = Market(market.harness)
     assert ask(other, other.enrol("ada")) == PENDING
     market.harness.execute("UPDATE reset_requests SET requested_at = requested_at - interval '8 days'")
@@ -113,23 +113,26 @@ def test_operators_need_the_identity_check_and_the_sellers_own_open_request(mark
 def test_a_reset_is_recorded_with_its_identity_check_and_sets_one_password(market):
     reset(market)
     recorded = "SELECT details ->> 'identity_check' FROM operator_actions WHERE subject = :s"
-    assert [one for (one,) in market.harness.execute(recorded, s=f"{market.shop}/ada")] == [CHECK, CHECK]
+    assert [row for (row,) in market.harness.execute(recorded, s=f"{market.shop}/ada")] == [CHECK, CHECK]
     assert answer(market, market.platform.sets_password("ada", WRONG_PASSWORD))[1] == "invalid_data"
     assert withdraw(market, password=PASSWORD)[1] == "wrong_password"
     assert to_do(market) == []
 
 
-def test_after_a_reset_only_accounts_that_were_paid_or_approved_need_no_review(market):
+def test_after_a_reset_only_paid_or_approved_accounts_skip_review(market):
     market.withdraw("ada", 100)
     market.enrol("ada", destination_id="unpaid", destination=SECOND_ACCOUNT)
     reset(market)
     market.enrol("ada", password=NEW, destination_id="thief", destination=THIEF)
-    reasons = {one: withdraw(market, one) for one in ("d-1", "unpaid", "thief")}
+    reasons = {seller_id: withdraw(market, seller_id) for seller_id in ("d-1", "unpaid", "thief")}
     assert [why for _, why in reasons.values()] == ["cooling_off", "under_review", "under_review"]
     approval = ApproveWithdrawal(shop=market.shop, withdrawal=reasons["unpaid"][0], why="confirmed")
     for by in ("ben", "cy"):
         execute(market.harness, approval, operator=by)
-    assert [withdraw(market, one)[1] for one in ("unpaid", "thief")] == ["cooling_off", "under_review"]
+    assert [withdraw(market, seller_id)[1] for seller_id in ("unpaid", "thief")] == [
+        "cooling_off",
+        "under_review",
+    ]
 
     market.harness.execute("UPDATE shops SET scheduled_payouts = true WHERE shop_id = :s", s=market.shop)
     schedule = market.platform.sets_schedule("ada", password=NEW, destination_id="thief", currency="EUR")

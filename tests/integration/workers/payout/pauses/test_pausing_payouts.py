@@ -1,4 +1,4 @@
-"""While payouts are paused nothing new goes to the bank; afterwards all of it does, once."""
+"""While payouts are paused, no new transfer is submitted; afterwards each is submitted once."""
 
 from collections.abc import Callable
 from functools import partial
@@ -30,12 +30,12 @@ WHY = ("--why", "because")
 
 @pytest.fixture
 def resume_after(set_up: Holdfast) -> Any:
-    """Whatever the test does, nobody's payouts stay paused for the next one."""
+    """Lift every pause after the test, so that none affects the next one."""
     yield
     set_up("payouts", "resume", *WHY)
 
 
-def test_while_paused_nothing_new_is_handed_to_the_bank_and_then_it_goes_on(
+def test_pause_holds_new_transfers_until_payouts_resume(
     set_up: Holdfast, harness: Harness, platform: SellersPlatform, resume_after: None
 ) -> None:
     bank: Any = harness.bank
@@ -59,7 +59,7 @@ def test_while_paused_nothing_new_is_handed_to_the_bank_and_then_it_goes_on(
     assert len(set_up("payouts", "status", "--json").json) == 2
     report_manual_reviews(harness.transactions, dispute_alarm_seconds=1)
     assert REGISTRY.get_sample_value("holdfast_payout_pauses") == 2
-    # All shops go on, but for the one that is paused on its own account.
+    # All shops resume, except the one that has its own pause.
     assert "0 go to the bank" in set_up("payouts", "resume", *WHY).out
     harness.relay()
     assert len(bank.submitted) == 1
@@ -91,7 +91,7 @@ def test_in_flight_transfers_are_polled_while_paused_and_never_resent(
     set_up("payouts", "resume", *WHY)
     harness.relay()
     assert harness.emitted[-1].type == "payout.settled"
-    ids = [one.end_to_end_id for one in bank.submitted]
+    ids = [transfer.end_to_end_id for transfer in bank.submitted]
     assert len(ids) == 3
     assert len(set(ids)) == 2, "sent again under its one id"
 
@@ -114,10 +114,10 @@ def test_refunds_wait_for_the_end_of_a_pause_too(
 
 
 @pytest.mark.typed_names
-def test_a_pause_and_a_transfer_at_once_are_one_after_the_other(
+def test_transfer_racing_a_pause_is_either_sent_first_or_held(
     set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness], resume_after: None
 ) -> None:
-    """Once the command has returned, nobody begins to hand over anything: it is sent before, or waits."""
+    """Once the pause command has returned, no submission begins."""
     harness = make_harness(ScriptedBank(submit=[PENDING], find=[PENDING]))
     bank: Any = harness.bank
     platform = harness.platform(harness.a_shop())

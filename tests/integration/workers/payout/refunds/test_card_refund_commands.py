@@ -25,17 +25,17 @@ def test_two_operators_correct_an_overcharge_and_cancel_the_rest_of_its_refund(s
     assert set_up("provider", "overcharges", "--shop", harness.a_shop(), "--json").json == []
     assert "no card order o-0" in set_up("provider", "correct", shop.id, "o-0", *BY_TWO).err
 
-    for words, held, printed in (
+    for arguments, held, printed in (
         (("provider", "correct", shop.id, order["order_id"]), 5_000, "get 30.00 EUR back"),
         (("refund", "cancel", "--shop", shop.id, "--refund", "r-1"), 7_000, "20.00 EUR is returned"),
     ):
         before = shop.balances()
-        alone = set_up(*words, "--why", "x", "--operator", "ada")
+        alone = set_up(*arguments, "--why", "x", "--operator", "ada")
         assert alone.exit_code != 0
         assert "two operators" in alone.err
         assert shop.balances() == before
-        assert printed in set_up(*words, *BY_TWO).out
+        assert printed in set_up(*arguments, *BY_TWO).out
         assert shop.balances()["held"] == held
-        assert set_up(*words, *BY_TWO).exit_code == 1
+        assert set_up(*arguments, *BY_TWO).exit_code == 1
     assert set_up("provider", "overcharges", "--json").json == []
     assert "cancelled" in set_up("trace", "--shop", shop.id, "--order", order["order_id"]).out

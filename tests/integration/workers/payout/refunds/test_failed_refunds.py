@@ -50,7 +50,7 @@ def _state(harness: Harness, refund: str) -> str:
     return str(harness.value("SELECT state FROM refunds WHERE refund_id = :it", it=refund))
 
 
-def test_a_failed_refund_is_tried_again_under_a_new_id_and_settles_once(
+def test_failed_refund_is_retried_under_a_new_id_and_settles_once(
     set_up: Holdfast, make_harness: HarnessFactory
 ) -> None:
     bank = ScriptedBank(submit=[REJECTED, SETTLED])
@@ -76,10 +76,8 @@ def test_a_failed_refund_is_tried_again_under_a_new_id_and_settles_once(
     assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 1
 
 
-def test_a_refund_that_came_back_twice_is_booked_each_time(
-    set_up: Holdfast, make_harness: HarnessFactory
-) -> None:
-    """The second attempt's postings are its own: under the first one's ids they would be skipped."""
+def test_refund_returned_twice_is_booked_each_time(set_up: Holdfast, make_harness: HarnessFactory) -> None:
+    """The second attempt's postings need their own ids; under the first attempt's they would be skipped."""
     bank = ScriptedBank(submit=[SETTLED])
     harness = make_harness(bank)
     shop, refund, _ = _failed_refund(harness)
@@ -118,10 +116,10 @@ def test_a_refund_paid_in_another_way_is_settled_and_never_sent(
     assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 1
 
 
-def test_a_retry_waits_while_the_bank_has_taken_the_credit_back(
+def test_retry_waits_while_the_orders_credit_is_charged_back(
     set_up: Holdfast, make_harness: HarnessFactory
 ) -> None:
-    """The buyer has the money from their own bank by then; twice would be once too often."""
+    """The chargeback has already repaid the buyer, so a retry would pay twice."""
     bank = ScriptedBank(submit=[REJECTED, SETTLED])
     harness = make_harness(bank)
     shop, refund, order = _failed_refund(harness)
@@ -137,8 +135,8 @@ def test_a_retry_waits_while_the_bank_has_taken_the_credit_back(
     books_are_right(set_up)
 
 
-def _takes_back(harness: Harness, order: dict[str, Any], amount: int) -> None:
-    """The bank takes so much of the order's credit back."""
+def _charge_back(harness: Harness, order: dict[str, Any], amount: int) -> None:
+    """Have the bank reverse this amount of the order's credit."""
     credit = "SELECT statement_line FROM bank_credits WHERE bank_reference = :it"
     line = harness.value(credit, it=order["bank_reference"])
     data = debit_data(order, amount=amount, takes_back=line, statement_line=fresh("debit"))
@@ -148,11 +146,11 @@ def _takes_back(harness: Harness, order: dict[str, Any], amount: int) -> None:
 def test_reversed_part_of_a_failed_refund_is_not_resent(
     set_up: Holdfast, make_harness: HarnessFactory
 ) -> None:
-    """The buyer has that part from the own bank; the retry would pay it a second time."""
+    """The chargeback has already repaid that part to the buyer; the retry would pay it a second time."""
     bank = ScriptedBank(submit=[REJECTED, REJECTED, SETTLED])
     harness = make_harness(bank)
     shop, refund, order = _failed_refund(harness, 10_000)
-    _takes_back(harness, order, 4_000)
+    _charge_back(harness, order, 4_000)
     [listed] = set_up("refund", "list", "--shop", shop, "--json").json
     assert (listed["amount_minor"], listed["open_minor"]) == (10_000, 6_000)
     for left in (6_000, 5_000):
@@ -162,14 +160,14 @@ def test_reversed_part_of_a_failed_refund_is_not_resent(
         relay_since(harness, mark)
         assert bank.submitted[-1].amount_minor == left
         if left == 6_000:
-            _takes_back(harness, order, 1_000)
+            _charge_back(harness, order, 1_000)
     assert _state(harness, refund) == "settled"
     assert balance(harness.engine, shop, "s-1")["bank_cash"] == 5_000
     assert balance(harness.engine, shop, "s-1").get("refundable", 0) == 0
     books_are_right(set_up)
 
 
-def test_a_failed_refund_that_the_bank_has_paid_itself_needs_nobody_until_the_money_comes_again(
+def test_chargeback_reduces_a_failed_refund_until_the_order_is_paid_again(
     set_up: Holdfast, make_harness: HarnessFactory
 ) -> None:
     bank = ScriptedBank(submit=[SETTLED])
@@ -178,8 +176,8 @@ def test_a_failed_refund_that_the_bank_has_paid_itself_needs_nobody_until_the_mo
     first = bank.submitted[0].end_to_end_id
     bank.sends_back(first)
     harness.collect_returns()
-    # All that is held, and the refund: but for a cent of the latter's.
-    _takes_back(harness, order, 9_999)
+    # The reversal takes all that is held, and all but one cent of the refund.
+    _charge_back(harness, order, 9_999)
     named = ("--shop", shop, "--refund", refund, *WHY)
     assert harness.value("SELECT open_minor FROM refunds WHERE refund_id = :it", it=refund) == 1
     harness.send_bank_events(bank_credited(credit_data(order, amount=9_999)))
@@ -187,18 +185,18 @@ def test_a_failed_refund_that_the_bank_has_paid_itself_needs_nobody_until_the_mo
     mark = outbox_mark(harness)
     assert set_up("refund", "retry", *named).exit_code == 0
     relay_since(harness, mark)
-    assert [one.amount_minor for one in bank.submitted] == [4_000, 4_000]
+    assert [transfer.amount_minor for transfer in bank.submitted] == [4_000, 4_000]
     books_are_right(set_up)
 
 
 def test_amount_reversed_while_the_refund_was_at_the_bank_is_not_resent(
     set_up: Holdfast, make_harness: HarnessFactory
 ) -> None:
-    """It could be off nothing then, and was the shop's loss; the refund has not left after all."""
+    """The reversal was booked as the shop's loss because the refund was in flight. Then the refund failed."""
     bank = ScriptedBank(submit=[PENDING, SETTLED], find=[REJECTED])
     harness = make_harness(bank)
     shop, refund, order = _failed_refund(harness, 10_000)
-    _takes_back(harness, order, 4_000)
+    _charge_back(harness, order, 4_000)
     harness.fire_timers("check_refund")
     assert _state(harness, refund) == "failed"
     named = ("--shop", shop, "--refund", refund, *WHY)
@@ -208,7 +206,7 @@ def test_amount_reversed_while_the_refund_was_at_the_bank_is_not_resent(
     mark = outbox_mark(harness)
     assert set_up("refund", "retry", *named).exit_code == 0
     relay_since(harness, mark)
-    assert [one.amount_minor for one in bank.submitted] == [10_000, 6_000]
+    assert [transfer.amount_minor for transfer in bank.submitted] == [10_000, 6_000]
     assert _state(harness, refund) == "settled"
     books_are_right(set_up)
 
@@ -218,7 +216,7 @@ def test_reversed_amount_is_not_booked_as_paid_another_way(
 ) -> None:
     harness = make_harness(ScriptedBank(submit=[REJECTED]))
     shop, refund, order = _failed_refund(harness, 10_000)
-    _takes_back(harness, order, 4_000)
+    _charge_back(harness, order, 4_000)
     mark = outbox_mark(harness)
     ran = set_up("refund", "settle", "--shop", shop, "--refund", refund, *WHY, "--json")
     assert (ran.exit_code, ran.json["amount"]) == (0, 6_000)
@@ -227,7 +225,7 @@ def test_reversed_amount_is_not_booked_as_paid_another_way(
     books_are_right(set_up)
 
 
-def test_a_refund_whose_whole_credit_the_bank_took_back_is_not_paid_in_another_way(
+def test_fully_charged_back_refund_cannot_be_settled_manually(
     set_up: Holdfast, make_harness: HarnessFactory
 ) -> None:
     harness = make_harness(ScriptedBank(submit=[REJECTED]))
@@ -238,7 +236,7 @@ def test_a_refund_whose_whole_credit_the_bank_took_back_is_not_paid_in_another_w
     ran = set_up("refund", "settle", *named)
     assert ran.exit_code == 1
     assert "not known yet" in ran.err
-    _takes_back(harness, order, 10_000)
+    _charge_back(harness, order, 10_000)
     ran = set_up("refund", "settle", *named)
     assert ran.exit_code == 1
     assert "buyer already has the money" in ran.err
@@ -246,10 +244,10 @@ def test_a_refund_whose_whole_credit_the_bank_took_back_is_not_paid_in_another_w
 
 
 @pytest.mark.parametrize("since", ["taken back", "come again"])
-def test_late_settlement_needs_manual_review_if_the_refund_amount_changed(
+def test_late_settlement_is_not_booked_if_the_refund_amount_changed(
     set_up: Holdfast, make_harness: HarnessFactory, monkeypatch: pytest.MonkeyPatch, since: str
 ) -> None:
-    """The ledger would say that what is open now has left, and not what the bank has sent."""
+    """The ledger would book the amount that is open today, and not the amount that the bank sent."""
     monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")
     taken_first = since == "come again"
     harness = make_harness(
@@ -257,7 +255,7 @@ def test_late_settlement_needs_manual_review_if_the_refund_amount_changed(
     )
     shop, refund, order = _failed_refund(harness, 10_000)
     if taken_first:
-        _takes_back(harness, order, 3_000)
+        _charge_back(harness, order, 3_000)
         mark = outbox_mark(harness)
         assert set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY).exit_code == 0
         relay_since(harness, mark)
@@ -269,7 +267,7 @@ def test_late_settlement_needs_manual_review_if_the_refund_amount_changed(
     if taken_first:
         harness.send_bank_events(bank_credited(credit_data(order, amount=3_000)))
     else:
-        _takes_back(harness, order, 3_000)
+        _charge_back(harness, order, 3_000)
     question = CheckRefund(refund_keys=(_key(harness, refund),))
     refund_handlers.check_refunds(harness.transactions, [question], tools=harness.transfer_tools)
     assert _state(harness, refund) == "failed"
@@ -278,7 +276,7 @@ def test_late_settlement_needs_manual_review_if_the_refund_amount_changed(
     books_are_right(set_up)
 
 
-def test_two_retries_at_once_are_one(set_up: Holdfast, make_harness: HarnessFactory) -> None:
+def test_second_retry_of_a_refund_is_refused(set_up: Holdfast, make_harness: HarnessFactory) -> None:
     bank = ScriptedBank(submit=[REJECTED, SETTLED])
     harness = make_harness(bank)
     shop, refund, _ = _failed_refund(harness)
@@ -289,17 +287,17 @@ def test_two_retries_at_once_are_one(set_up: Holdfast, make_harness: HarnessFact
     assert len(bank.submitted) == 2
 
 
-def test_large_refund_needs_an_approver(set_up: Holdfast, make_harness: HarnessFactory) -> None:
-    harness = make_harness(ScriptedBank(submit=[REJECTED, SETTLED]))
-    shop, refund, _ = _failed_refund(harness, 150_000, total=200_000)
-    one = ("refund", "settle", "--shop", shop, "--refund", refund, *WHY)
-    assert set_up(*one).exit_code == 2
-    assert set_up(*one, "--second-operator", "grace").exit_code == 0
-
-
-def test_only_a_refund_that_has_failed_can_be_remedied(
+def test_manually_settling_a_large_refund_needs_an_approver(
     set_up: Holdfast, make_harness: HarnessFactory
 ) -> None:
+    harness = make_harness(ScriptedBank(submit=[REJECTED, SETTLED]))
+    shop, refund, _ = _failed_refund(harness, 150_000, total=200_000)
+    settle = ("refund", "settle", "--shop", shop, "--refund", refund, *WHY)
+    assert set_up(*settle).exit_code == 2
+    assert set_up(*settle, "--second-operator", "grace").exit_code == 0
+
+
+def test_only_a_failed_refund_can_be_retried(set_up: Holdfast, make_harness: HarnessFactory) -> None:
     harness = make_harness(ScriptedBank(submit=[SETTLED]))
     shop, refund, _ = _failed_refund(harness)
     settled = set_up("refund", "retry", "--shop", shop, "--refund", refund, *WHY)
@@ -310,7 +308,9 @@ def test_only_a_refund_that_has_failed_can_be_remedied(
     assert set_up("refund", "retry", "--shop", shop, *WHY).exit_code == 2
 
 
-def test_doctor_names_what_waits_for_a_decision(set_up: Holdfast, make_harness: HarnessFactory) -> None:
+def test_doctor_reports_failed_refunds_and_suspense_entries(
+    set_up: Holdfast, make_harness: HarnessFactory
+) -> None:
     harness = make_harness(ScriptedBank(submit=[REJECTED]))
     _failed_refund(harness)
     shop = harness.a_shop()
@@ -323,7 +323,7 @@ def test_doctor_names_what_waits_for_a_decision(set_up: Holdfast, make_harness: 
 
 
 class _SlowBank(ScriptedBank):
-    """Something happens elsewhere while it thinks about a question."""
+    """A bank that runs `meanwhile` before it answers a status query."""
 
     meanwhile: Callable[[], object] | None = None
 
@@ -336,16 +336,16 @@ class _SlowBank(ScriptedBank):
 
 
 @pytest.mark.typed_names
-def test_late_status_of_the_previous_attempt_does_not_apply_to_the_new_one(
+def test_previous_attempts_late_status_does_not_apply_to_the_new_one(
     set_up: Holdfast, make_harness: HarnessFactory
 ) -> None:
-    """Booked as failed while the bank makes it, the refund would be tried a third time, and paid twice."""
+    """If booked as failed while the bank executes it, the refund would be retried and paid twice."""
     bank = _SlowBank(submit=[NO_ANSWER, PENDING], find=[REJECTED, REJECTED, SETTLED])
     harness = make_harness(bank)
     shop, refund, _ = _failed_refund(harness)
     question = CheckRefund(refund_keys=(_key(harness, refund),))
 
-    def another_worker_hears_it_first_and_the_operator_tries_again() -> None:
+    def fail_and_retry_elsewhere() -> None:
         refund_handlers.check_refunds(harness.transactions, [question], tools=harness.transfer_tools)
         assert _state(harness, refund) == "failed"
         mark = outbox_mark(harness)
@@ -353,7 +353,7 @@ def test_late_status_of_the_previous_attempt_does_not_apply_to_the_new_one(
         relay_since(harness, mark)
         assert _state(harness, refund) == "submitted"
 
-    bank.meanwhile = another_worker_hears_it_first_and_the_operator_tries_again
+    bank.meanwhile = fail_and_retry_elsewhere
     refund_handlers.check_refunds(harness.transactions, [question], tools=harness.transfer_tools)
     assert _state(harness, refund) == "submitted"
     assert len(bank.submitted) == 2
@@ -367,7 +367,7 @@ def test_late_status_of_the_previous_attempt_does_not_apply_to_the_new_one(
 def test_status_query_for_the_previous_attempt_does_not_send_the_new_one(
     set_up: Holdfast, make_harness: HarnessFactory
 ) -> None:
-    """Sent without being marked, it would wait for the credit after a chargeback, and be paid twice."""
+    """If sent without being recorded as sent, it would be held after a chargeback, and later paid twice."""
     bank = ScriptedBank(submit=[REJECTED, NO_ANSWER], find=[NEVER_SEEN])
     harness = make_harness(bank)
     shop, refund, order = _failed_refund(harness)

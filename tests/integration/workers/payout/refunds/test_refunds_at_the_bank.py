@@ -1,4 +1,4 @@
-"""A refund's life at the bank: submitted, settled, refused, unknown, returned; and sent once."""
+"""A refund is sent to the bank once, whether it is then settled, refused, unknown or returned."""
 
 from collections.abc import Callable, Iterable, MutableMapping, Sequence
 from typing import Any
@@ -16,8 +16,8 @@ from tests.integration.workers.escrow.disputes.dispute_support import (
     charged_back,
     credited_again,
     held_order,
+    only_event,
     refund_state,
-    the,
     types,
 )
 from tests.workflow_support.banks import NEVER_SEEN, NO_ANSWER, PENDING, REJECTED, SETTLED, ScriptedBank
@@ -36,7 +36,7 @@ HarnessFactory = Callable[[ScriptedBank], Harness]
 def a_refund(
     harness: Harness, *, funded: bool = True, amount: int = 4_000
 ) -> tuple[str, dict[str, str], str]:
-    """Ask for a refund and let the bank hear of it; return the shop, the order and the refund's id."""
+    """Request a refund and submit it to the bank; return the shop, the order and the refund's id."""
     shop = harness.a_shop()
     order = held_order(harness, shop, funded=funded)
     refund_id = fresh("r")
@@ -73,10 +73,10 @@ def line_of(harness: Harness, order: dict[str, str]) -> str:
     )
 
 
-def test_a_refund_names_the_credit_that_was_assigned_and_not_one_that_never_came(
+def test_refund_instruction_names_the_credit_assigned_to_the_order(
     make_harness: HarnessFactory,
 ) -> None:
-    """The buyer quoted another order's reference; the bank knows only what the buyer quoted."""
+    """The buyer quoted another order's reference, and the bank knows only the quoted one."""
     bank = ScriptedBank(submit=[SETTLED])
     harness = make_harness(bank)
     shop = harness.a_shop()
@@ -109,7 +109,7 @@ def test_a_refund_names_the_credit_that_was_assigned_and_not_one_that_never_came
     }
 
 
-def test_answer_for_an_id_is_repeated_whatever_the_bank_reports_later(
+def test_resent_refund_keeps_its_destination_despite_later_credit_details(
     make_harness: HarnessFactory,
 ) -> None:
     bank = ScriptedBank(submit=[NO_ANSWER, SETTLED], find=[NEVER_SEEN])
@@ -123,25 +123,25 @@ def test_answer_for_an_id_is_repeated_whatever_the_bank_reports_later(
     assert first.destination == again.destination
 
 
-def test_a_settled_refund_has_left_the_bank(make_harness: HarnessFactory) -> None:
+def test_settled_refund_is_booked_as_paid_out(make_harness: HarnessFactory) -> None:
     harness = make_harness(ScriptedBank(submit=[SETTLED]))
     shop, _, refund_id = a_refund(harness)
     assert balance(harness.engine, shop, SELLER) == {"received": -10_000, "held": 6_000, "bank_cash": 4_000}
-    assert the(harness.emitted, "refund.settled").data["refund_id"] == refund_id
+    assert only_event(harness.emitted, "refund.settled").data["refund_id"] == refund_id
 
 
 def test_a_refused_refund_fails_and_stays_refundable(make_harness: HarnessFactory) -> None:
-    """Never back into the hold: that may be closed by now. What becomes of it is for people to decide."""
+    """The money never returns to the hold, which may be closed by then. Operators decide about it."""
     harness = make_harness(ScriptedBank(submit=[REJECTED]))
     shop, _, refund_id = a_refund(harness)
-    failed = the(harness.emitted, "refund.failed").data
+    failed = only_event(harness.emitted, "refund.failed").data
     assert (failed["refund_id"], failed["reason"]) == (refund_id, "AC04")
     assert refund_state(harness, refund_id) == "failed"
     assert refundable(harness, shop) == 4_000
     assert harness.fire_timers("check_refund") == []
 
 
-def test_a_pending_refund_is_asked_for_until_it_settles(make_harness: HarnessFactory) -> None:
+def test_pending_refund_is_polled_until_it_settles(make_harness: HarnessFactory) -> None:
     bank = ScriptedBank(submit=[PENDING], find=[PENDING, SETTLED])
     harness = make_harness(bank)
     shop, _, refund_id = a_refund(harness)
@@ -154,7 +154,7 @@ def test_a_pending_refund_is_asked_for_until_it_settles(make_harness: HarnessFac
     assert len(bank.submitted) == 1
 
 
-def test_a_time_out_is_asked_after_and_never_sent_again(make_harness: HarnessFactory) -> None:
+def test_timed_out_refund_is_polled_and_never_resent(make_harness: HarnessFactory) -> None:
     bank = ScriptedBank(submit=[NO_ANSWER], find=[NO_ANSWER, SETTLED])
     harness = make_harness(bank)
     shop, _, refund_id = a_refund(harness)
@@ -186,7 +186,7 @@ def test_refund_that_the_bank_accepted_and_lost_is_not_resent(make_harness: Harn
     assert refund_state(harness, refund_id) == "submitted"
 
 
-def test_a_second_submit_command_asks_and_does_not_send(make_harness: HarnessFactory) -> None:
+def test_repeated_submit_command_queries_the_bank_instead_of_resending(make_harness: HarnessFactory) -> None:
     bank = ScriptedBank(submit=[PENDING], find=[PENDING])
     harness = make_harness(bank)
     _, _, refund_id = a_refund(harness)
@@ -211,7 +211,7 @@ def test_a_settled_refund_is_not_settled_twice(make_harness: HarnessFactory) -> 
     assert refundable(harness, shop) == 0
 
 
-def test_a_refund_that_comes_back_after_it_settled_is_refundable_again(make_harness: HarnessFactory) -> None:
+def test_refund_returned_after_settlement_is_refundable_again(make_harness: HarnessFactory) -> None:
     bank = ScriptedBank(submit=[SETTLED])
     harness = make_harness(bank)
     shop, _, refund_id = a_refund(harness)
@@ -225,7 +225,7 @@ def test_a_refund_that_comes_back_after_it_settled_is_refundable_again(make_harn
     assert refundable(harness, shop) == 4_000
 
 
-def test_refund_returned_before_its_settlement_is_known_books_both(
+def test_refund_returned_before_settlement_is_known_books_settlement_and_return(
     make_harness: HarnessFactory,
 ) -> None:
     bank = ScriptedBank(submit=[PENDING], find=[TransferAnswer(BankStatus.RETURNED, "AC06")])
@@ -242,7 +242,7 @@ def test_refund_returned_before_its_settlement_is_known_books_both(
     ] == ["refund_reserved", "refund_returned", "refund_settled"]
 
 
-def told_to_people(logged: Iterable[MutableMapping[str, Any]]) -> list[tuple[Any, ...]]:
+def alerts_in(logged: Iterable[MutableMapping[str, Any]]) -> list[tuple[Any, ...]]:
     return [
         (line["event"], line.get("state"), line.get("word"))
         for line in logged
@@ -253,7 +253,7 @@ def told_to_people(logged: Iterable[MutableMapping[str, Any]]) -> list[tuple[Any
 def test_contradicting_final_refund_status_moves_nothing_and_is_reported(
     make_harness: HarnessFactory,
 ) -> None:
-    """The money is refundable still; if it went to the buyer all the same, people must hear of it."""
+    """The money is still refundable, so operators must be alerted if the buyer was paid anyway."""
     bank = ScriptedBank(submit=[REJECTED])
     harness = make_harness(bank)
     shop, _, refund_id = a_refund(harness)
@@ -262,11 +262,11 @@ def test_contradicting_final_refund_status_moves_nothing_and_is_reported(
         harness.collect_returns()
     assert refund_state(harness, refund_id) == "failed"
     assert refundable(harness, shop) == 4_000
-    assert told_to_people(logged) == [("bank_contradicts_itself", "failed", "returned")]
+    assert alerts_in(logged) == [("bank_contradicts_itself", "failed", "returned")]
 
 
 def test_duplicate_refund_return_is_no_contradiction(make_harness: HarnessFactory) -> None:
-    """It stands as failed either way, so the ledger says whether it had settled."""
+    """A rejected and a returned refund are both `failed`, so the ledger shows whether it had settled."""
     bank = ScriptedBank(submit=[SETTLED])
     harness = make_harness(bank)
     shop, _, refund_id = a_refund(harness)
@@ -274,7 +274,7 @@ def test_duplicate_refund_return_is_no_contradiction(make_harness: HarnessFactor
         bank.sends_back(bank.submitted[0].end_to_end_id, "AC06")
         with capture_logs() as logged:
             harness.collect_returns()
-        emitted = told_to_people(logged)
+        emitted = alerts_in(logged)
     assert emitted == []
     assert refund_state(harness, refund_id) == "failed"
     assert refundable(harness, shop) == 4_000
@@ -296,10 +296,10 @@ def test_refunds_are_counted_once_by_final_bank_status(make_harness: HarnessFact
     assert [now - then for now, then in zip(after, before, strict=True)] == [1, 1, 1]
 
 
-def test_a_failure_is_logged_after_it_is_booked_and_not_before(
+def test_refund_failure_is_logged_only_after_the_commit(
     make_harness: HarnessFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What is rolled back has not happened, and people would look for it in vain."""
+    """Operators would search in vain for a failure that was rolled back."""
 
     def fail(_: Connection, events: Sequence[StoredEvent], **named: Any) -> set[UUID]:
         if events:
@@ -317,13 +317,13 @@ def test_a_failure_is_logged_after_it_is_booked_and_not_before(
         failing.setattr("accounting.journal.unit_of_work.write_events", fail)
         with pytest.raises(RuntimeError):
             harness.handle(command)
-    assert told_to_people(logged) == []
+    assert alerts_in(logged) == []
     with capture_logs() as logged:
         harness.handle(command)
-    assert told_to_people(logged) == [("refund_failed", None, None)]
+    assert alerts_in(logged) == [("refund_failed", None, None)]
 
 
-def test_a_refund_that_waits_is_not_sent_by_any_command(make_harness: HarnessFactory) -> None:
+def test_refund_of_an_unfunded_order_is_not_sent_by_any_command(make_harness: HarnessFactory) -> None:
     bank = ScriptedBank()
     harness = make_harness(bank)
     _, order, refund_id = a_refund(harness, funded=False)
@@ -338,8 +338,8 @@ def test_a_refund_that_waits_is_not_sent_by_any_command(make_harness: HarnessFac
     assert refund_state(harness, refund_id) == "settled"
 
 
-def test_a_refund_is_not_sent_when_the_bank_takes_the_credit_back_first(make_harness: HarnessFactory) -> None:
-    """The buyer has the money back from their own bank; sending ours too would pay twice."""
+def test_refund_is_not_sent_after_the_credit_is_charged_back(make_harness: HarnessFactory) -> None:
+    """The chargeback has already repaid the buyer, so the refund would pay twice."""
     bank = ScriptedBank()
     harness = make_harness(bank)
     shop = harness.a_shop()
@@ -355,7 +355,7 @@ def test_a_refund_is_not_sent_when_the_bank_takes_the_credit_back_first(make_har
     assert refund_state(harness, refund_id) == "settled"
 
 
-def test_a_refund_that_never_reached_the_bank_is_not_sent_after_a_chargeback(
+def test_refund_the_bank_never_saw_is_not_resent_after_a_chargeback(
     make_harness: HarnessFactory,
 ) -> None:
     bank = ScriptedBank(submit=[NO_ANSWER, SETTLED], find=[NEVER_SEEN])
@@ -372,12 +372,12 @@ def test_a_refund_that_never_reached_the_bank_is_not_sent_after_a_chargeback(
 
 
 @pytest.mark.parametrize(
-    ("state", "bank_word"), [("ready", SETTLED), ("sending", SETTLED), ("unknown", NO_ANSWER)]
+    ("state", "bank_status"), [("ready", SETTLED), ("sending", SETTLED), ("unknown", NO_ANSWER)]
 )
 def test_overdue_scan_finds_a_refund_whose_command_was_lost(
-    make_harness: HarnessFactory, state: str, bank_word: TransferAnswer
+    make_harness: HarnessFactory, state: str, bank_status: TransferAnswer
 ) -> None:
-    bank = ScriptedBank(submit=[bank_word], find=[SETTLED])
+    bank = ScriptedBank(submit=[bank_status], find=[SETTLED])
     harness = make_harness(bank)
     shop = harness.a_shop()
     order = held_order(harness, shop)
@@ -396,7 +396,7 @@ def test_overdue_scan_finds_a_refund_whose_command_was_lost(
 
 
 def test_a_chargeback_after_a_settled_refund_leaves_it_settled(make_harness: HarnessFactory) -> None:
-    """The buyer has been paid twice; what the hold does not cover any more shows in `incoming`."""
+    """The buyer has been paid twice. The part that the hold does not cover appears in `incoming`."""
     harness = make_harness(ScriptedBank(submit=[SETTLED]))
     shop, order, refund_id = a_refund(harness)
     charged_back(harness, order)

@@ -18,21 +18,23 @@ from tests.workflow_support.races import while_paused
 from workers.payment.statement_entries import handlers as payment
 
 
-@pytest.mark.parametrize("heard", ["never", "perhaps"])
-def test_a_refund_is_not_sent_beside_a_chargeback_that_commits_meanwhile(
-    make_harness: Callable[[ScriptedBank], Harness], heard: str
+@pytest.mark.parametrize("was_submitted", ["never", "perhaps"])
+def test_refund_is_not_sent_if_a_concurrent_chargeback_commits(
+    make_harness: Callable[[ScriptedBank], Harness], was_submitted: str
 ) -> None:
     """The buyer would be paid twice: by their own bank, and by us."""
-    bank = ScriptedBank(submit=[SETTLED] if heard == "never" else [NO_ANSWER, SETTLED], find=[NEVER_SEEN])
+    bank = ScriptedBank(
+        submit=[SETTLED] if was_submitted == "never" else [NO_ANSWER, SETTLED], find=[NEVER_SEEN]
+    )
     harness = make_harness(bank)
     shop = harness.a_shop()
     order = held_order(harness, shop)
     refund_id = fresh("r")
     harness.receive_escrow_events(refund_requested(shop, order, {SELLER: 4_000}, refund_id=refund_id))
-    hand_over: Callable[[], object] = harness.run
-    if heard == "perhaps":
+    submit_refund: Callable[[], object] = harness.run
+    if was_submitted == "perhaps":
         harness.run()
-        hand_over = partial(harness.fire_timers, "check_refund")
+        submit_refund = partial(harness.fire_timers, "check_refund")
     sent_before = len(bank.submitted)
     debit = bank_debited(debit_data(order))
     while_paused(
@@ -40,11 +42,11 @@ def test_a_refund_is_not_sent_beside_a_chargeback_that_commits_meanwhile(
         # The order is not confirmed any more; its refunds are still to be held back.
         "workers.payout.refunds.store.hold_back_refunds",
         lambda: payment.receive_bank_events(harness.transactions, [debit]),
-        hand_over,
+        submit_refund,
     )
     harness.run()
     assert len(bank.submitted) == sent_before
-    assert refund_state(harness, refund_id) == ("waiting" if heard == "never" else "unknown")
+    assert refund_state(harness, refund_id) == ("waiting" if was_submitted == "never" else "unknown")
 
 
 def test_chargeback_waits_for_a_refund_being_submitted(

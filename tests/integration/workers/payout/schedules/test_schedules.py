@@ -75,18 +75,24 @@ def seller(harness, platform):
 
 
 def answers(emitted):
-    return [one.data.get("reason") for one in emitted if one.type in {"seller.accepted", "seller.rejected"}]
+    return [
+        event.data.get("reason") for event in emitted if event.type in {"seller.accepted", "seller.rejected"}
+    ]
 
 
 def endings(emitted):
-    return [(one.data["schedule_id"], one.data["reason"]) for one in emitted if one.type.endswith("_ended")]
+    return [
+        (event.data["schedule_id"], event.data["reason"])
+        for event in emitted
+        if event.type.endswith("_ended")
+    ]
 
 
 def runs(harness, platform, seller, amount=10_000, **changes):
     return withdrawal_answers(harness.seller_withdraws(a_run(platform.shop, seller, amount, **changes)))
 
 
-def test_a_run_of_the_page_is_paid_without_link_or_password(harness, platform, seller):
+def test_scheduled_run_is_paid_without_a_link_or_password(harness, platform, seller):
     run = by_agent(a_run(platform.shop, seller, 10_000, event_id=fresh("schedule")))
     accepted, submitted = harness.seller_withdraws(run)
     assert (accepted.type, accepted.data["schedule_id"]) == ("withdrawal.accepted", "sch-1")
@@ -95,7 +101,7 @@ def test_a_run_of_the_page_is_paid_without_link_or_password(harness, platform, s
 
 
 @pytest.mark.parametrize("wrong", [4, 5])
-def test_a_run_leaves_the_count_of_wrong_passwords_and_a_lockout_alone(harness, platform, seller, wrong):
+def test_scheduled_run_leaves_failed_attempts_and_lockout_unchanged(harness, platform, seller, wrong):
     for _ in range(wrong):
         harness.send_seller_requests(platform.sets_schedule(seller, "guess", password=WRONG_PASSWORD))
     assert answers(harness.emitted) == ["wrong_password"] * wrong
@@ -108,14 +114,14 @@ def test_a_run_leaves_the_count_of_wrong_passwords_and_a_lockout_alone(harness, 
     "sealed",
     [{"schedule_id": "x"}, {"destination_id": "x"}, {"currency": "EUR"}, {"interval": "monthly"}, {"day": 2}],
 )
-def test_the_password_is_valid_only_for_the_terms_sealed_with_it(harness, platform, seller, sealed):
+def test_schedule_differing_from_its_encrypted_terms_is_rejected(harness, platform, seller, sealed):
     event = platform.sets_schedule(seller, "sch-2", interval="weekly", day=1, sealed=sealed)
     [answer] = harness.send_seller_requests(event)
     assert answer.data["detail"] == f"sealed.{next(iter(sealed))}: differs from the unencrypted field"
 
 
 @pytest.mark.parametrize("has", ["page", "option"])
-def test_a_schedule_that_would_not_run_is_rejected(harness, platform, has):
+def test_schedule_is_rejected_unless_seller_page_and_shop_option_are_enabled(harness, platform, has):
     seller = harness.a_seller(platform)
     harness.execute(
         "UPDATE shops SET scheduled_payouts = false WHERE shop_id = :s"
@@ -130,7 +136,7 @@ def test_a_schedule_id_is_used_once(harness, platform, seller):
     def sets(*arguments, **terms):
         return harness.send_seller_requests(platform.sets_schedule(seller, *arguments, **terms))
 
-    assert [one.type for one in sets()] == ["seller.accepted"]
+    assert [event.type for event in sets()] == ["seller.accepted"]
     assert answers(sets(interval="weekly", day=1)) == ["conflicting_duplicate"]
     assert answers(sets("sch-2", destination_id="d-9")) == ["unknown_destination"]
     assert endings(sets("euro", currency="EUR")) == []
@@ -151,14 +157,14 @@ def test_a_schedule_id_is_used_once(harness, platform, seller):
     ],
     ids=["early", "before the schedule", "id", "destination", "currency"],
 )
-def test_a_run_that_the_schedule_does_not_allow_pays_and_blocks_nothing(harness, platform, seller, wrong):
+def test_invalid_run_is_rejected_without_blocking_the_valid_one(harness, platform, seller, wrong):
     harness.send_seller_requests(platform.enrols(seller, destination_id="d-2"))
     assert runs(harness, platform, seller, **wrong()) == [INVALID]
     assert harness.execute("SELECT FROM withdrawals WHERE seller_id = :s", s=seller) == []
     assert runs(harness, platform, seller) == [ACCEPTED]
 
 
-def test_a_schedule_pays_no_other_seller_and_on_no_other_day(harness, platform, seller):
+def test_run_for_another_seller_or_day_is_rejected(harness, platform, seller):
     other = harness.a_seller(platform, available=500)
     assert runs(harness, platform, other, 500) == [ENDED]
     tomorrow = (today() + DAY).isoweekday()
@@ -185,13 +191,13 @@ def test_two_schedulers_with_different_amounts_give_one_payout(harness, platform
     event_id = fresh("e") if same_event_id else None
     both = [a_run(platform.shop, seller, amount, event_id=event_id) for amount in (4_000, 5_000)]
     if how == "at once":
-        side_by_side(*(lambda one=one: harness.book_withdrawals(one) for one in both))
+        side_by_side(*(lambda request=request: harness.book_withdrawals(request) for request in both))
         harness.run()
     else:
         for batch in [both] if how == "in one batch" else zip(both):
             harness.seller_withdraws(*batch)
     assert withdrawal_answers(harness.emitted) == [ACCEPTED]
-    [paid] = [one.amount_minor for one in harness.bank.submitted]
+    [paid] = [transfer.amount_minor for transfer in harness.bank.submitted]
     assert paid == 4_000 or (how, paid) == ("at once", 5_000)
     assert money(harness, platform, seller) == (10_000 - paid, paid)
 
@@ -215,9 +221,7 @@ ENDS = {
 
 
 @pytest.mark.parametrize("reason", ENDS)
-def test_an_ending_that_arrived_earlier_stops_a_run_that_is_processed_first(
-    harness, platform, seller, reason
-):
+def test_earlier_schedule_ending_stops_a_run_that_is_processed_first(harness, platform, seller, reason):
     with harness.backlog(PAYOUT_SELLER):
         assert runs(harness, platform, seller) == []
         harness.book_seller_requests(ENDS[reason](platform, seller))
@@ -234,7 +238,7 @@ def test_a_password_reset_ends_the_schedule(harness, platform, seller):
     assert runs(harness, platform, seller) == [ENDED]
 
 
-def test_only_its_own_destination_ends_a_schedule(harness, platform, seller):
+def test_removing_another_destination_does_not_end_a_schedule(harness, platform, seller):
     harness.send_seller_requests(platform.enrols(seller, destination_id="d-2"))
     assert endings(harness.send_seller_requests(platform.removes_destination(seller, "d-2"))) == []
 
@@ -266,7 +270,7 @@ def test_a_cancellation_ends_one_schedule_once_even_for_a_suspended_shop(harness
 
 
 @pytest.mark.parametrize("script", [BLOCKED, SETTLED], ids=["failed", "returned"])
-def test_a_run_that_comes_back_ends_its_schedule_and_another_payout_does_not(make_harness, script):
+def test_failed_or_returned_run_ends_its_schedule_unlike_other_payouts(make_harness, script):
     harness = make_harness(ScriptedBank(submit=[script]))
     platform = harness.platform(harness.a_shop())
     allow_schedules(harness, platform.shop)
@@ -284,7 +288,7 @@ def test_a_run_that_comes_back_ends_its_schedule_and_another_payout_does_not(mak
     assert money(harness, platform, seller) == (10_000, 0)
 
 
-def test_an_earlier_chargeback_rejects_a_run_instead_of_changing_its_amount(harness, platform, seller):
+def test_earlier_chargeback_rejects_a_run_instead_of_reducing_it(harness, platform, seller):
     order = harness.released_order(platform.shop, splits={seller: 3_000})
     with harness.backlog(PAYMENT_BANK):
         assert runs(harness, platform, seller, 13_000) == []
@@ -312,7 +316,7 @@ def test_cooling_off_freezes_and_limits_apply_to_a_run(harness, platform):
 
 @pytest.mark.parametrize("second_is_replayed", [False, True])
 @pytest.mark.parametrize("run_is_first", [True, False])
-def test_a_run_and_a_withdrawal_get_the_money_in_their_order_of_arrival(
+def test_run_and_withdrawal_are_funded_in_order_of_arrival(
     harness, platform, seller, run_is_first, second_is_replayed
 ):
     events = [platform.withdraws(seller, 4_000), a_run(platform.shop, seller, 10_000)]
@@ -327,10 +331,10 @@ def test_a_run_and_a_withdrawal_get_the_money_in_their_order_of_arrival(
 
 @pytest.mark.parametrize("first_is_deferred", [False, True])
 @pytest.mark.parametrize("run_is_first", [True, False])
-def test_a_replay_keeps_that_order_while_a_new_refund_waits_for_it(
+def test_replay_keeps_arrival_order_of_run_and_withdrawal_despite_a_waiting_refund(
     harness, platform, seller, run_is_first, first_is_deferred
 ):
-    """The restored database has the first, undecided. The bank has paid it, and the second was rejected."""
+    """The restored database has the first request, undecided. The bank paid it; the second was rejected."""
     events = [platform.withdraws(seller, 4_000), a_run(platform.shop, seller, 10_000)]
     first, second = reversed(events) if run_is_first else events
     harness.book_withdrawals(first)
@@ -363,7 +367,7 @@ def test_a_replay_keeps_that_order_while_a_new_refund_waits_for_it(
 
 
 @pytest.mark.parametrize("run_is_first", [True, False])
-def test_a_replayed_request_lets_no_earlier_one_overtake_a_failed_refund(
+def test_withdrawals_stay_behind_a_failed_refund_event_during_a_replay(
     harness, platform, seller, run_is_first
 ):
     events = [platform.withdraws(seller, 4_000), a_run(platform.shop, seller, 10_000)]
@@ -397,9 +401,7 @@ def test_a_replayed_request_lets_no_earlier_one_overtake_a_failed_refund(
 
 
 @pytest.mark.parametrize("is_run", [True, False])
-def test_a_request_that_was_undecided_at_the_restore_point_waits_for_the_lost_backlog(
-    harness, platform, seller, is_run
-):
+def test_request_undecided_at_the_restore_point_waits_for_the_lost_backlog(harness, platform, seller, is_run):
     harness.book_withdrawals(
         a_run(platform.shop, seller, 4_000) if is_run else platform.withdraws(seller, 4_000)
     )
@@ -418,7 +420,7 @@ def test_a_request_that_was_undecided_at_the_restore_point_waits_for_the_lost_ba
             give_up_replay(connection)
 
 
-def test_a_command_cannot_pass_a_password_withdrawal_off_as_a_run(harness, platform, seller):
+def test_run_command_cannot_skip_the_password_check_of_a_withdrawal(harness, platform, seller):
     harness.book_withdrawals(platform.withdraws(seller, 4_000, password=WRONG_PASSWORD))
     harness.handle(
         CommandRow("payout.bank", "decide_runs", f'{{"payout_ids": ["{payout_of(harness, seller)}"]}}')
@@ -427,7 +429,7 @@ def test_a_command_cannot_pass_a_password_withdrawal_off_as_a_run(harness, platf
     assert withdrawal_answers(harness.emitted) == [("withdrawal.rejected", "wrong_password")]
 
 
-def test_a_lost_command_is_sent_again_and_a_repeated_one_pays_once(harness, platform, seller):
+def test_lost_run_command_is_resent_and_a_duplicate_pays_once(harness, platform, seller):
     harness.book_withdrawals(a_run(platform.shop, seller, 4_000))
     lost = harness.commands.pop()
     assert sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _: 0)["undecided_runs"] == 1
@@ -436,7 +438,7 @@ def test_a_lost_command_is_sent_again_and_a_repeated_one_pays_once(harness, plat
     assert money(harness, platform, seller) == (6_000, 4_000)
 
 
-def test_a_new_run_does_not_take_the_id_of_a_lost_one(harness, platform, seller):
+def test_new_run_cannot_take_the_id_of_a_lost_run(harness, platform, seller):
     event_id = fresh("e")
     new = a_run(platform.shop, seller, 3_000, event_id=event_id)
     lost = replace(a_run(platform.shop, seller, 10_000, event_id=event_id), is_replayed=True)
@@ -472,11 +474,11 @@ def test_a_new_run_does_not_take_the_id_of_a_lost_one(harness, platform, seller)
         ("UPDATE withdrawals SET reserved_at = now() + interval '1 hour'", "runs_had_a_schedule"),
     ],
 )
-def test_the_audit_finds_a_run_or_schedule_that_no_password_allows(harness, platform, seller, change, check):
+def test_audit_finds_a_run_or_schedule_not_authorised_by_a_password(harness, platform, seller, change, check):
     runs(harness, platform, seller)
     harness.send_seller_requests(platform.sets_schedule(seller, "sch-2", currency="EUR"))
     harness.send_seller_requests(platform.cancels_schedule(seller))
-    [statement] = [one.statement for one in CHECKS if one.name == check]
+    [statement] = [audit_check.statement for audit_check in CHECKS if audit_check.name == check]
     broken = text(f"SELECT count(*) FROM ({statement}) AS one WHERE broken IS NOT FALSE")
     with harness.engine.connect() as connection:
         assert connection.scalar(broken) == 0
@@ -499,7 +501,7 @@ def test_the_trace_of_a_run_shows_its_schedule(harness, platform, seller):
     assert steps[-1] == "schedule sch-1 ended: cancelled"
 
 
-def test_the_option_of_the_shop(harness, platform, seller):
+def test_runs_need_the_shops_scheduled_payouts_option_and_a_finalized_upgrade(harness, platform, seller):
     def add(**options):
         return execute(harness, AddShop(shop=platform.shop, **options))
 
@@ -517,9 +519,7 @@ def test_the_option_of_the_shop(harness, platform, seller):
 
 
 @pytest.mark.parametrize(("stop", "ended"), [("debt", []), ("rejection", ["payout_rejected"])])
-def test_an_unsent_run_that_is_cancelled_ends_its_schedule_unless_it_pays_a_debt(
-    harness, platform, stop, ended
-):
+def test_rejecting_an_unsent_run_ends_its_schedule_but_a_debt_does_not(harness, platform, stop, ended):
     seller = harness.a_seller(platform)
     order = harness.released_order(platform.shop, splits={seller: 10_000})
     harness.send_seller_requests(platform.sets_schedule(seller))
@@ -533,6 +533,8 @@ def test_an_unsent_run_that_is_cancelled_ends_its_schedule_unless_it_pays_a_debt
             execute(harness, reject, operator=operator)
     execute(harness, ResumePayouts(shop=platform.shop, why="x"))
     harness.run()
-    assert [one.data["reason"] for one in harness.emitted if one.type == "seller.schedule_ended"] == ended
+    assert [
+        event.data["reason"] for event in harness.emitted if event.type == "seller.schedule_ended"
+    ] == ended
     assert harness.bank.submitted == []
     assert money(harness, platform, seller) == (10_000 if ended else 0, 0)

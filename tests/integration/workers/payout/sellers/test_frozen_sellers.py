@@ -49,9 +49,11 @@ def stuck(harness: Harness) -> dict[str, int]:
     return sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _queue: 0)
 
 
-def test_to_a_frozen_seller_money_comes_and_none_leaves(harness: Harness, platform: SellersPlatform) -> None:
+def test_frozen_seller_receives_money_but_gets_no_payouts(
+    harness: Harness, platform: SellersPlatform
+) -> None:
     seller = harness.a_seller(platform, available=10_000)
-    # Accepted and not handed over yet: it waits as if paused.
+    # Accepted but not yet submitted: it waits as if paused.
     harness.book_withdrawals(platform.withdraws(seller, 1_000))
     [check], harness.commands = harness.commands, []
     harness.handle(check)
@@ -76,9 +78,9 @@ def test_to_a_frozen_seller_money_comes_and_none_leaves(harness: Harness, platfo
     assert harness.value("SELECT state FROM refunds WHERE refund_id = 'r'") != "ready", "buyers get theirs"
     found = stuck(harness)
     assert (found["cooled_off_withdrawals"], found["resting_transfers"]) == (0, 0)
-    told_at_last = unfreeze(harness, platform, seller)
-    assert withdrawal_answers(told_at_last) == [ACCEPTED]
-    types = [event.type for event in told_at_last]
+    after_unfreeze = unfreeze(harness, platform, seller)
+    assert withdrawal_answers(after_unfreeze) == [ACCEPTED]
+    types = [event.type for event in after_unfreeze]
     assert types.count("payout.submitted") == 2
     assert types.count("seller.unfrozen") == 1
 
@@ -106,10 +108,8 @@ def test_cooling_off_applies_after_the_freeze(harness: Harness, platform: Seller
     )
 
 
-def test_a_withdrawal_that_saw_a_freeze_is_seen_by_whoever_ends_it(
-    harness: Harness, platform: SellersPlatform
-) -> None:
-    """Else it would wait for the end of what has ended."""
+def test_withdrawal_racing_an_unfreeze_is_resumed(harness: Harness, platform: SellersPlatform) -> None:
+    """Otherwise it would wait forever for a freeze that has already ended."""
     seller = harness.a_seller(platform, available=10_000)
     freeze(harness, platform, seller)
     harness.book_withdrawals(platform.withdraws(seller, 2_000))
@@ -127,7 +127,7 @@ def test_a_withdrawal_that_saw_a_freeze_is_seen_by_whoever_ends_it(
 
 
 def test_freeze_waits_for_a_submission_in_progress(harness: Harness, platform: SellersPlatform) -> None:
-    """Once it has returned, nothing is handed over any more; so it may not return before that."""
+    """No submission may start after the freeze returns, so the freeze must wait for one that has started."""
     seller = harness.a_seller(platform, available=10_000)
     harness.book_withdrawals(platform.withdraws(seller, 2_000))
     while_paused(
@@ -150,7 +150,7 @@ def test_freeze_waits_for_a_submission_in_progress(harness: Harness, platform: S
 def test_enrolment_with_money_already_waiting_starts_a_cooling_off(
     harness: Harness, platform: SellersPlatform
 ) -> None:
-    """Whoever has the platform's key could enrol a seller who never did, and be paid out in seconds."""
+    """Otherwise a holder of the platform's key could enrol as a seller who never did, and be paid at once."""
     harness.released_order(platform.shop, splits={"s-rich": 1_000})
     harness.send_seller_requests(platform.enrols("s-rich"))
     assert withdrawal_answers(harness.seller_withdraws(platform.withdraws("s-rich", 1_000))) == [COOLING_OFF]

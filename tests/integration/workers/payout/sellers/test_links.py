@@ -96,7 +96,7 @@ def test_a_link_opens_one_sellers_page_for_30_minutes(harness, shop):
     assert opened(harness, token) is None
 
 
-def test_a_repeated_request_does_not_prolong_a_link_or_move_it_to_another_seller(harness, shop):
+def test_repeated_request_neither_extends_a_link_nor_changes_its_seller(harness, shop):
     token = secrets.token_urlsafe(32)
     other_shop = harness.a_shop()
     enable_page(harness, other_shop)
@@ -112,7 +112,7 @@ def test_a_repeated_request_does_not_prolong_a_link_or_move_it_to_another_seller
     assert (opened(harness, token).shop_id, opened(harness, token).seller_id) == (shop, "s-1")
 
 
-def test_a_shop_without_a_page_or_a_suspended_one_gets_no_link(harness):
+def test_shop_that_is_suspended_or_has_no_page_gets_no_link(harness):
     suspended = harness.a_shop(state="suspended")
     enable_page(harness, suspended)
     for shop, reason in ((harness.a_shop(), "page_disabled"), (suspended, "shop_suspended")):
@@ -129,7 +129,7 @@ def test_a_seller_with_a_link_enrols_and_withdraws(harness, platform, shop):
     assert money(harness, platform, "s-1") == (3_000, 2_000)
 
 
-def test_the_link_of_another_seller_or_shop_admits_nothing(harness, platform, shop):
+def test_link_of_another_seller_or_shop_authorises_no_request(harness, platform, shop):
     other_shop = harness.a_shop()
     enable_page(harness, other_shop)
     add_link(harness, other_shop, "s-1")
@@ -138,7 +138,7 @@ def test_the_link_of_another_seller_or_shop_admits_nothing(harness, platform, sh
     assert harness.execute("SELECT FROM sellers WHERE shop_id = :shop", shop=shop) == []
 
 
-def test_requests_without_a_link_count_no_password_and_use_up_no_withdrawal_id(harness, platform, shop):
+def test_request_without_a_link_counts_no_attempt_and_consumes_no_id(harness, platform, shop):
     seller = harness.a_seller(platform, available=5_000)
     withdrawal_id = fresh("page")
     guesses = [withdrawal(platform, seller, 1, password=WRONG_PASSWORD) for _ in range(5)]
@@ -166,13 +166,13 @@ def test_a_duplicate_gets_its_first_answer_after_the_link_has_expired(harness, p
     assert answers(harness.send_seller_requests(enrolment(platform, "s-1"))) == NO_LINK
 
 
-def test_a_backlog_rejects_nothing_that_may_have_arrived_in_time(harness, platform, shop):
+def test_backlog_does_not_expire_a_request_that_may_have_arrived_in_time(harness, platform, shop):
     add_link(harness, shop, "s-1")
     harness.processed_until = expire(harness, shop, timedelta(hours=3)) - timedelta(seconds=1)
     assert answers(harness.send_seller_requests(enrolment(platform, "s-1"))) == ACCEPTED
 
 
-def test_a_request_that_failed_counts_from_its_first_arrival(harness, platform, shop):
+def test_retried_request_is_checked_against_its_first_arrival_time(harness, platform, shop):
     add_link(harness, shop, "s-1")
     request = enrolment(platform, "s-1")
     with harness.engine.begin() as connection:
@@ -215,9 +215,7 @@ def test_a_request_waits_for_a_link_that_is_being_retried(harness, platform, sho
     assert answers([*sent, *harness.emitted[1 + len(sent) :]]) == ACCEPTED
 
 
-def test_a_replayed_link_admits_its_replayed_requests_but_does_not_open_the_page_again(
-    harness, platform, shop
-):
+def test_replayed_link_authorises_replayed_requests_without_reopening_the_page(harness, platform, shop):
     token = secrets.token_urlsafe(32)
     two_hours_ago = now(harness) - timedelta(hours=2)
     begin_replay(harness, two_hours_ago)
@@ -240,9 +238,7 @@ def test_a_replayed_link_admits_its_replayed_requests_but_does_not_open_the_page
     assert answers(harness.send_seller_requests(enrolment(platform, "s-1"))) == NO_LINK
 
 
-def test_a_replay_admits_requests_only_for_links_that_were_not_drained_at_the_restore_point(
-    harness, platform, shop
-):
+def test_replay_accepts_only_links_with_a_backlog_at_the_restore_point(harness, platform, shop):
     add_link(harness, shop, "drained")
     expire(harness, shop, timedelta(hours=3))
     drain(harness)
@@ -260,9 +256,7 @@ def test_a_replay_admits_requests_only_for_links_that_were_not_drained_at_the_re
 @pytest.mark.parametrize(
     "is_replay_open", [True, False], ids=["during the replay", "before it was asked for"]
 )
-def test_a_request_that_waits_for_a_lost_link_does_not_block_the_replay(
-    harness, platform, shop, is_replay_open
-):
+def test_request_waiting_for_a_lost_link_does_not_block_the_replay(harness, platform, shop, is_replay_open):
     seller = harness.a_seller(platform, available=5_000)
     restored_to = now(harness)
     change = by_agent(
@@ -307,7 +301,7 @@ def _revoke_the_shops_key(harness, shop):
 
 
 @pytest.mark.parametrize("end", [_end, disable_page, _disable_and_enable, _revoke_the_shops_key])
-def test_a_link_that_was_ended_opens_and_admits_nothing(harness, platform, shop, end):
+def test_revoked_link_opens_no_page_and_authorises_no_request(harness, platform, shop, end):
     token = add_link(harness, shop, "s-1")
     end(harness, shop)
     assert opened(harness, token) is None
@@ -343,7 +337,7 @@ def test_the_audit_reports_a_link_that_the_shop_did_not_sign(harness, shop, chan
         assert connection.scalar(broken, {"shop": f"link of {shop}/%"}) == 1
 
 
-def test_the_audit_reports_a_request_that_took_effect_without_a_link(harness, platform, shop):
+def test_audit_reports_a_request_that_took_effect_without_a_link(harness, platform, shop):
     add_link(harness, shop, "s-1")
     unchecked = replace(enrolment(platform, "s-3"), is_agent=False)
     harness.send_seller_requests(enrolment(platform, "s-1"), enrolment(platform, "s-2"), unchecked)

@@ -1,4 +1,4 @@
-"""An enrolment or password change under a used id succeeds only with the first one's sealed content."""
+"""An enrolment or password change that reuses an event id succeeds only with the same encrypted content."""
 
 from psycopg import sql
 
@@ -24,7 +24,7 @@ def ask(harness, event):
     """Send a request; return its answer's `change` or `reason`, which AMQP and HTTP must agree on."""
     [emitted] = harness.send_seller_requests(event)
     for process in ("api", "sellers"):
-        assert [one.event_id for one in progress(harness, event, process).answers] == [emitted.event_id]
+        assert [answer.event_id for answer in progress(harness, event, process).answers] == [emitted.event_id]
     return emitted.data.get("change") or emitted.data["reason"]
 
 
@@ -36,7 +36,11 @@ def test_a_corrected_account_under_the_same_id_is_refused(harness, platform):
     assert ask(harness, first := platform.enrols("s", event_id="e")) == "enrolled"
     corrected = platform.enrols("s", event_id="e", destination=CORRECTED)
     assert not progress(harness, corrected).is_received, "the API must pass it on"
-    assert [ask(harness, one) for one in (corrected, corrected, first)] == [CONFLICT, CONFLICT, "enrolled"]
+    assert [ask(harness, request) for request in (corrected, corrected, first)] == [
+        CONFLICT,
+        CONFLICT,
+        "enrolled",
+    ]
     assert harness.emitted[1].data["reply_only"]
     assert ask(harness, platform.enrols("s", event_id="e", password=WRONG_PASSWORD)) == CONFLICT
     assert ask(harness, platform.enrols("s", event_id="e", sealed="a.b")) == "invalid_data"
@@ -53,7 +57,7 @@ def test_a_second_new_password_under_the_same_id_is_refused(harness, platform):
     assert change(PASSWORD, "the second e\u0301", "e") == "password_changed"
 
 
-def test_the_same_content_sealed_afresh_gets_the_first_answer_and_leaves_the_lockout_alone(harness, platform):
+def test_reencrypted_duplicate_gets_the_first_answer_and_leaves_the_lockout_unchanged(harness, platform):
     [first] = harness.send_seller_requests(platform.enrols("s", event_id="e"))
     assert ask(harness, platform.enrols("s", password=WRONG_PASSWORD)) == "wrong_password"
     for _ in range(MAX_MISMATCHES + 1):
@@ -63,7 +67,7 @@ def test_the_same_content_sealed_afresh_gets_the_first_answer_and_leaves_the_loc
     assert failures(harness, platform) == 1
 
 
-def test_guesses_lock_nobody_and_soon_reveal_nothing(harness, platform):
+def test_guessing_under_a_used_id_causes_no_lockout_and_soon_reveals_nothing(harness, platform):
     def guess(password):
         return harness.send_seller_requests(platform.enrols("s", event_id="e", password=password))[0].data
 
@@ -78,23 +82,26 @@ def test_guesses_lock_nobody_and_soon_reveal_nothing(harness, platform):
     assert ask(harness, first) == "enrolled"
 
 
-def test_a_repeat_waits_for_the_first_request(harness, platform):
+def test_repeated_request_waits_until_the_first_is_decided(harness, platform):
     harness.book_seller_requests(platform.enrols("s", event_id="e"))
     check_of_first, harness.commands = harness.commands, []
-    repeats = [platform.enrols("s", event_id="e", destination=one) for one in (DESTINATION, CORRECTED)]
+    repeats = [
+        platform.enrols("s", event_id="e", destination=destination)
+        for destination in (DESTINATION, CORRECTED)
+    ]
     assert harness.send_seller_requests(*repeats) == []
-    assert [(progress(harness, one).is_received, progress(harness, one).answers) for one in repeats] == [
-        (True, [])
-    ] * 2
+    assert [
+        (progress(harness, request).is_received, progress(harness, request).answers) for request in repeats
+    ] == [(True, [])] * 2
     harness.handle(*check_of_first)
     harness.fire_timers("check_password")
-    assert [progress(harness, one).answers[0].type for one in repeats] == [
+    assert [progress(harness, request).answers[0].type for request in repeats] == [
         "seller.accepted",
         "seller.rejected",
     ]
 
 
-def test_a_rejection_is_repeated_whatever_the_content(harness, platform):
+def test_request_under_a_rejected_id_gets_the_same_rejection(harness, platform):
     ask(harness, platform.enrols("s"))
     for password in (WRONG_PASSWORD, PASSWORD):
         assert ask(harness, platform.enrols("s", event_id="e", password=password)) == "wrong_password"
@@ -109,7 +116,7 @@ def test_a_repeated_withdrawal_keeps_its_answer(harness, platform):
     assert harness.seller_withdraws(again) == [accepted]
 
 
-def test_only_a_slow_hash_is_stored_and_erasure_deletes_it(harness, platform):
+def test_request_fingerprint_is_an_argon2_hash_that_erasure_deletes(harness, platform):
     stored = "SELECT fingerprint FROM password_attempts WHERE shop_id = :shop"
     ask(harness, platform.enrols("s"))
     assert harness.value(stored, shop=platform.shop).startswith("$argon2id$")
@@ -117,12 +124,12 @@ def test_only_a_slow_hash_is_stored_and_erasure_deletes_it(harness, platform):
     assert harness.value(stored, shop=platform.shop) is None
 
 
-def test_an_acceptance_says_what_changed(harness, platform):
+def test_acceptance_event_reports_the_change_and_destination(harness, platform):
     harness.send_seller_requests(platform.enrols("s"))
     harness.send_seller_requests(platform.enrols("s", destination_id="d-2", destination=CORRECTED))
     harness.send_seller_requests(platform.removes_destination("s", "d-1"))
-    in_order = sorted(harness.emitted, key=lambda one: one.data["sequence"])
-    assert [(one.data["change"], one.data["destination_id"]) for one in in_order] == [
+    in_order = sorted(harness.emitted, key=lambda event: event.data["sequence"])
+    assert [(event.data["change"], event.data["destination_id"]) for event in in_order] == [
         ("enrolled", "d-1"),
         ("destination_added", "d-2"),
         ("destination_removed", "d-1"),

@@ -41,7 +41,7 @@ def test_unlocking_clears_failed_attempts_and_is_recorded(
     assert len(actions_on(harness, f"{shop}/{seller}")) == 1
 
 
-def test_a_guess_that_is_being_checked_while_the_seller_is_unlocked_locks_nobody(
+def test_guess_in_progress_during_an_unlock_does_not_lock_again(
     set_up: Holdfast, harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=1_000)
@@ -57,7 +57,7 @@ def test_a_guess_that_is_being_checked_while_the_seller_is_unlocked_locks_nobody
     assert shown["failed_attempts"] == 0
 
 
-def test_an_unknown_seller_or_shop_is_named(set_up: Holdfast, platform: SellersPlatform) -> None:
+def test_error_names_the_unknown_seller_or_shop(set_up: Holdfast, platform: SellersPlatform) -> None:
     for command in (("seller", "unlock"), ("seller", "show")):
         reason = WHY if command[1] == "unlock" else ()
         for shop, seller in ((platform.shop, "nobody"), ("nowhere", "s-1")):
@@ -112,7 +112,7 @@ def test_limits_are_set_changed_shown_and_cleared_by_command(
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "expected_text"),
     [
         (("--per-day", "5"), "--currency"),
         (("--currency", "EURO", "--per-day", "5"), "ISO 4217"),
@@ -122,25 +122,25 @@ def test_limits_are_set_changed_shown_and_cleared_by_command(
         (("--currency", "EUR", "--per-day", "5", "--clear"), "--clear"),
     ],
 )
-def test_a_wrong_limit_is_bad_usage(
-    set_up: Holdfast, platform: SellersPlatform, arguments: tuple[str, ...], said: str
+def test_invalid_limit_is_a_usage_error(
+    set_up: Holdfast, platform: SellersPlatform, arguments: tuple[str, ...], expected_text: str
 ) -> None:
     ran = set_up("shop", "limits", platform.shop, *arguments)
     assert ran.exit_code == 2
-    assert said in ran.err
+    assert expected_text in ran.err
 
 
 def test_one_operator_freezes_a_seller_and_two_unfreeze(
     set_up: Holdfast, harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=10_000)
-    one = (platform.shop, seller)
-    assert set_up("seller", "freeze", *one).exit_code == 2, "a reason is needed"
+    subject = (platform.shop, seller)
+    assert set_up("seller", "freeze", *subject).exit_code == 2, "a reason is needed"
     assert set_up("seller", "freeze", platform.shop, "nobody", "--reason", "legal").exit_code == 1
-    for said in ("is frozen\n", "already"):
-        ran = set_up("seller", "freeze", *one, "--reason", "legal", "--silent")
+    for expected_text in ("is frozen\n", "already"):
+        ran = set_up("seller", "freeze", *subject, "--reason", "legal", "--silent")
         assert ran.exit_code == 0
-        assert said in ran.out
+        assert expected_text in ran.out
     harness.seller_withdraws(platform.withdraws(seller, 100, withdrawal_id="w-frozen"))
     traced = set_up("trace", "--shop", platform.shop, "--withdrawal", "w-frozen", "--json").json
     assert (traced["state"], traced["why"]) == ("pending", "under_review")
@@ -152,9 +152,9 @@ def test_one_operator_freezes_a_seller_and_two_unfreeze(
     assert listed["seller"] == seller
     assert listed["reason"] == "legal"
     assert listed["silent"] is True
-    assert set_up("seller", "unfreeze", *one).exit_code == 2
-    assert set_up("seller", "unfreeze", *one, "--second-operator", " ADA ").exit_code == 2
-    assert set_up("seller", "unfreeze", *one, "--second-operator", "bob").exit_code == 0
+    assert set_up("seller", "unfreeze", *subject).exit_code == 2
+    assert set_up("seller", "unfreeze", *subject, "--second-operator", " ADA ").exit_code == 2
+    assert set_up("seller", "unfreeze", *subject, "--second-operator", "bob").exit_code == 0
     assert set_up("seller", "frozen", "--shop", platform.shop, "--json").json == []
     harness.relay()
     traced = set_up("trace", "--shop", platform.shop, "--withdrawal", "w-frozen", "--json").json

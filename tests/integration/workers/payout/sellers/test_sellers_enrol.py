@@ -36,7 +36,7 @@ def destinations_of(harness: Harness, shop: str, seller: str) -> set[str]:
 def may_withdraw(
     harness: Harness, shop: str, seller: str, password: str, destination_id: str = "d-1"
 ) -> bool:
-    """Ask for money that is not there: a right password gets as far as `insufficient_funds`."""
+    """Request more than the balance: with the right password the refusal is `insufficient_funds`."""
     event = harness.platform(shop).withdraws(seller, 1, password=password, destination_id=destination_id)
     return answers(harness.seller_withdraws(event)) == [("withdrawal.rejected", "insufficient_funds")]
 
@@ -54,7 +54,7 @@ def test_a_new_seller_is_accepted_and_can_withdraw(harness: Harness) -> None:
 
 
 def test_neither_password_nor_account_is_stored_in_plaintext(harness: Harness) -> None:
-    """Nor does what was sealed, once it has been used."""
+    """The encrypted part of the request is deleted after use."""
     shop = harness.a_shop()
     harness.send_seller_requests(harness.platform(shop).enrols("s-1"))
     rows = harness.execute(
@@ -72,12 +72,12 @@ def test_neither_password_nor_account_is_stored_in_plaintext(harness: Harness) -
     assert rows[0].sealed is None
 
 
-def test_the_same_seller_id_of_two_shops_is_two_sellers(harness: Harness) -> None:
-    one = harness.a_shop()
+def test_same_seller_id_in_two_shops_means_two_sellers(harness: Harness) -> None:
+    first = harness.a_shop()
     two = harness.a_shop()
-    harness.send_seller_requests(harness.platform(one).enrols("s-1", password="password of one"))
+    harness.send_seller_requests(harness.platform(first).enrols("s-1", password="password of one"))
     harness.send_seller_requests(harness.platform(two).enrols("s-1", password="password of two"))
-    assert may_withdraw(harness, one, "s-1", "password of one")
+    assert may_withdraw(harness, first, "s-1", "password of one")
     assert not may_withdraw(harness, two, "s-1", "password of one")
 
 
@@ -112,7 +112,7 @@ def test_a_destination_never_changes_under_its_id(harness: Harness) -> None:
     assert answers(harness.send_seller_requests(event)) == [("seller.rejected", "conflicting_duplicate")]
 
 
-def test_the_same_enrolment_again_gets_the_first_answer_and_counts_no_attempt(harness: Harness) -> None:
+def test_repeated_enrolment_gets_the_first_answer_and_counts_no_attempt(harness: Harness) -> None:
     shop = harness.a_shop()
     event = harness.platform(shop).enrols("s-1")
     first = harness.send_seller_requests(event)
@@ -130,7 +130,7 @@ def test_other_content_under_a_known_event_id_is_refused(harness: Harness) -> No
     assert not may_withdraw(harness, shop, "s-2", PASSWORD)
 
 
-def test_two_first_enrolments_at_once_leave_one_password(harness: Harness) -> None:
+def test_concurrent_first_enrolments_set_only_one_password(harness: Harness) -> None:
     shop = harness.a_shop()
     platform = harness.platform(shop)
     # Three, since two wrong ones here and two below are not yet the five that lock.
@@ -144,14 +144,14 @@ def test_two_first_enrolments_at_once_leave_one_password(harness: Harness) -> No
     assert sum(may_withdraw(harness, shop, "s-1", password) for password in passwords) == 1
 
 
-def test_a_suspended_shop_enrols_nobody(harness: Harness) -> None:
+def test_suspended_shops_enrolment_is_rejected(harness: Harness) -> None:
     shop = harness.a_shop(state="suspended")
     emitted = harness.send_seller_requests(harness.platform(shop).enrols("s-1"))
     assert answers(emitted) == [("seller.rejected", "shop_suspended")]
 
 
-def test_what_is_sealed_for_another_event_seller_or_shop_is_refused(harness: Harness) -> None:
-    """A token that somebody overheard is good for nothing else."""
+def test_encrypted_part_for_another_event_seller_or_shop_is_refused(harness: Harness) -> None:
+    """An intercepted token cannot be used for another request."""
     shop = harness.a_shop()
     platform = harness.platform(shop)
     for other in ("event_id", "seller_id", "shop_id", "destination_id"):
@@ -181,10 +181,10 @@ def test_what_is_sealed_for_another_event_seller_or_shop_is_refused(harness: Har
         ({"type": "cheque", "holder_name": "Ada Seller"}, "type"),
     ],
 )
-def test_a_destination_that_no_bank_takes_is_refused_by_its_field(
+def test_invalid_destination_is_refused_with_the_fields_name(
     harness: Harness, destination: dict[str, str], field: str
 ) -> None:
-    """Found at enrolment, it costs a correction; found by the bank, it costs a payout."""
+    """At enrolment the mistake costs a correction; at the bank it costs a failed payout."""
     shop = harness.a_shop()
     [emitted] = harness.send_seller_requests(harness.platform(shop).enrols("s-1", destination=destination))
     assert (emitted.type, emitted.data["reason"]) == ("seller.rejected", "invalid_data")
@@ -193,7 +193,7 @@ def test_a_destination_that_no_bank_takes_is_refused_by_its_field(
 
 
 @pytest.mark.parametrize("name", ["Zoë Äkäslompolo", "张伟", "O'Brien & Söhne (GmbH) No. 3", "أحمد"])
-def test_a_name_in_any_script_is_a_name(harness: Harness, name: str) -> None:
+def test_holder_name_in_any_script_is_accepted(harness: Harness, name: str) -> None:
     shop = harness.a_shop()
     emitted = harness.send_seller_requests(
         harness.platform(shop).enrols("s-1", destination=DESTINATION | {"holder_name": name})
@@ -217,7 +217,7 @@ def test_too_short_password_is_refused_without_being_echoed(harness: Harness) ->
     assert "7 chars" not in json.dumps(emitted.data)
 
 
-def test_the_old_password_buys_a_new_one(harness: Harness) -> None:
+def test_password_change_with_the_old_password_succeeds(harness: Harness) -> None:
     shop = harness.a_shop()
     platform = harness.platform(shop)
     harness.send_seller_requests(platform.enrols("s-1"))
@@ -227,7 +227,7 @@ def test_the_old_password_buys_a_new_one(harness: Harness) -> None:
     assert not may_withdraw(harness, shop, "s-1", PASSWORD)
 
 
-def test_a_wrong_old_password_changes_nothing_and_counts(harness: Harness) -> None:
+def test_wrong_old_password_changes_nothing_and_counts_as_a_failed_attempt(harness: Harness) -> None:
     shop = harness.a_shop()
     platform = harness.platform(shop)
     harness.send_seller_requests(platform.enrols("s-1"))
@@ -237,13 +237,13 @@ def test_a_wrong_old_password_changes_nothing_and_counts(harness: Harness) -> No
     assert may_withdraw(harness, shop, "s-1", PASSWORD)
 
 
-def test_nobody_changes_the_password_of_a_seller_who_never_enrolled(harness: Harness) -> None:
+def test_password_change_of_an_unenrolled_seller_is_rejected(harness: Harness) -> None:
     shop = harness.a_shop()
     event = harness.platform(shop).changes_password("s-1", old=PASSWORD, new="an entirely new one")
     assert answers(harness.send_seller_requests(event)) == [("seller.rejected", "unknown_seller")]
 
 
-def test_passwords_are_compared_after_nfc(harness: Harness) -> None:
+def test_passwords_are_compared_after_unicode_normalisation(harness: Harness) -> None:
     shop = harness.a_shop()
     composed = "caf\u00e9 au lait"
     decomposed = "cafe\u0301 au lait"

@@ -40,7 +40,7 @@ class Bank(Connector):
         self.restart(payments=self.profile.payments.model_copy(update=terms))
 
     def run(self, *, page=100):
-        """Be asked for a page of returns, as by the payout worker, and do the minute's work."""
+        """Serve the payout worker's request for a page of returns, then run the connector's periodic work."""
         self.book.returns_after(0, page)
         watch_journal(self.engine, self.profile, self.vault, polled_at=self.book.polled_at)
 
@@ -95,7 +95,7 @@ def enrol(shop, destination, *, seller=None, replayed_from=None, **more):
 
 
 @pytest.mark.parametrize(("country", "code"), [("BR", "341"), ("MX", "012"), ("ID", "014")])
-def test_a_national_bank_code_that_cannot_be_paid_is_refused_and_its_bic_is_paid(bank, shop, country, code):
+def test_unpayable_national_bank_code_is_refused_but_its_bic_is_paid(bank, shop, country, code):
     bank.run()
     national = BRAZILIAN | {"country": country, "bank_code": code}
     detail = enrol(shop, national, seller="s-1", password="the first password")
@@ -133,7 +133,7 @@ def test_an_account_is_refused_exactly_if_its_payout_would_fail(bank, shop, dest
     assert (bank.refusal_of(destination) is None) == (field is None)
 
 
-def test_an_account_that_one_currency_can_pay_is_accepted(bank, shop):
+def test_account_is_accepted_if_any_paying_account_can_pay_it(bank, shop):
     [euros, *_] = bank.profile.accounts
     dollars = euros.model_copy(update={"id": "123", "currency": "USD", "bic": "CHASUS33"})
     bank.restart(accounts=(euros, dollars))
@@ -141,7 +141,7 @@ def test_an_account_that_one_currency_can_pay_is_accepted(bank, shop):
     assert enrol(shop, BRAZILIAN | {"country": "US", "bank_code": "021000021", "address": None}) is None
 
 
-def test_nothing_is_refused_for_a_bank_other_than_the_connector(bank, shop):
+def test_no_account_is_refused_when_the_bank_is_not_the_connector(bank, shop):
     assert enrol(shop, BRAZILIAN) is None
     # It only reads statements or providers' reports, and `holdfast doctor` probes it.
     bank.run(page=1)
@@ -153,7 +153,7 @@ def test_nothing_is_refused_for_a_bank_other_than_the_connector(bank, shop):
     assert enrol(shop, BRAZILIAN) is not None
 
 
-def test_an_enrolled_account_stays_and_its_enrolment_can_be_repeated(bank, shop):
+def test_already_enrolled_unpayable_account_can_be_enrolled_again(bank, shop):
     with unfinalized(bank.engine, "0138"):
         bank.run()
         assert enrol(shop, BRAZILIAN, seller="s-1") is None
@@ -184,7 +184,7 @@ def test_a_replay_after_a_long_outage_repeats_each_result(bank, shop, is_connect
     assert enrol(shop, WITH_BIC, seller="s-1", replayed_from=after) is None
 
 
-def test_a_replay_keeps_an_account_that_the_profile_could_pay_at_the_time(bank, shop):
+def test_replay_keeps_an_account_that_was_payable_at_the_time(bank, shop):
     bank.last_ran(2 * HOUR)
     bank.change(plain_accounts=False)
     bank.run()
@@ -226,7 +226,7 @@ def test_a_refusal_for_the_profiles_missing_address_names_that_setting(bank, sho
         (WITH_BIC | {"account_number": "ch4431999123000889012"}, "account_number"),
     ],
 )
-def test_a_new_qr_iban_is_refused_and_the_ordinary_one_can_take_its_place(bank, shop, destination, field):
+def test_new_qr_iban_is_refused_and_the_ordinary_iban_is_accepted(bank, shop, destination, field):
     bank.run()
     detail = enrol(shop, destination, seller="s-1", password="the first password")
     assert detail.startswith(f"sealed.destination.{field}: Input should be the account's ordinary IBAN")
@@ -234,7 +234,7 @@ def test_a_new_qr_iban_is_refused_and_the_ordinary_one_can_take_its_place(bank, 
     assert enrol(shop, destination, seller="s-1", destination_id="d-2") == detail
 
 
-def test_a_qr_iban_is_accepted_until_the_connector_is_upgraded_and_then_stays(bank, shop):
+def test_qr_iban_accepted_before_the_connector_upgrade_stays_enrolled(bank, shop):
     bank.last_ran_as_0_10(HOUR)
     assert enrol(shop, QR_IBAN, seller="s-1") is None
     bank.run()
@@ -256,7 +256,7 @@ def test_a_replay_gives_a_qr_iban_its_first_answer(bank, shop, after_the_restore
     assert enrol(shop, SWISS, seller="s-1", replayed_from=HOUR) is None
 
 
-def test_a_backup_of_0_10_replays_its_qr_ibans_and_its_refusals(bank, shop):
+def test_replay_after_restoring_a_0_10_backup_repeats_its_enrolment_results(bank, shop):
     bank.last_ran_as_0_10(3 * DAY)
     bank.run()
     assert enrol(shop, QR_IBAN, replayed_from=HOUR) is None
@@ -267,7 +267,7 @@ def test_a_backup_of_0_10_replays_its_qr_ibans_and_its_refusals(bank, shop):
     ("account", "problem"),
     [(BRAZILIAN, "bank_code: Input should be a BIC"), (QR_IBAN, "iban: Input should be the account's")],
 )
-def test_operators_cannot_add_such_an_account_either(set_up, bank, shop, tmp_path, *, account, problem):
+def test_operators_cannot_add_an_unpayable_account(set_up, bank, shop, tmp_path, *, account, problem):
     bank.run()
 
     def add(account):

@@ -27,7 +27,7 @@ NOTHING = TransferAnswer(BankStatus.PENDING, None, 0, "CNY")
 
 @dataclass(frozen=True, slots=True)
 class Instruction:
-    """40.00 on its way through the bank: of a seller who has 100.00, or back to a buyer."""
+    """A transfer of 40.00 in flight: a payout to a seller who has 100.00, or a refund to a buyer."""
 
     harness: Harness
     bank: ScriptedBank
@@ -47,7 +47,7 @@ class Instruction:
 
     @property
     def money(self) -> int:
-        """What waits for the bank's last word."""
+        """The amount that awaits the bank's final status."""
         account = "in_payout" if self.kind == "payout" else "refundable"
         return balance(self.harness.engine, self.shop, self.seller).get(account, 0)
 
@@ -113,7 +113,9 @@ def assert_books_hold(harness: Harness) -> None:
 
 
 @pytest.mark.parametrize("answer", [OTHER_AMOUNT, OTHER_CURRENCY, NOTHING])
-def test_an_answer_about_other_money_is_booked_by_nobody(submit_to: HandOver, answer: TransferAnswer) -> None:
+def test_status_with_another_amount_or_currency_is_not_booked(
+    submit_to: HandOver, answer: TransferAnswer
+) -> None:
     before = surprises("other_money")
     with capture_logs() as logged:
         sent = submit_to(ScriptedBank(submit=[answer], find=[answer, SETTLED]))
@@ -128,7 +130,7 @@ def test_an_answer_about_other_money_is_booked_by_nobody(submit_to: HandOver, an
     assert (sent.row.state, sent.money) == ("settled", 0), "the right word is taken when it comes"
 
 
-def test_a_submitted_one_that_turns_out_to_be_other_money_is_never_sent_again(submit_to: HandOver) -> None:
+def test_transfer_reported_with_another_amount_is_never_resent(submit_to: HandOver) -> None:
     sent = submit_to(ScriptedBank(submit=[PENDING], find=[OTHER_AMOUNT, NEVER_SEEN]))
     sent.ask()
     sent.ask()
@@ -137,7 +139,7 @@ def test_a_submitted_one_that_turns_out_to_be_other_money_is_never_sent_again(su
     assert len(sent.bank.submitted) == 1
 
 
-def test_a_clear_no_is_a_failure_once_the_bank_has_twice_never_seen_it(submit_to: HandOver) -> None:
+def test_refused_transfer_fails_after_two_never_seen_responses(submit_to: HandOver) -> None:
     sent = submit_to(ScriptedBank(submit=[REFUSED], find=[NEVER_SEEN]))
     assert (sent.row.state, sent.row.bank_said) == ("unknown", REFUSED.detail)
     sent.ask()
@@ -154,7 +156,7 @@ def test_a_clear_no_is_a_failure_once_the_bank_has_twice_never_seen_it(submit_to
     assert sent.money == (0 if sent.kind == "payout" else 4_000)
 
 
-def test_a_bank_that_refuses_and_made_it_all_the_same_is_believed_about_that(submit_to: HandOver) -> None:
+def test_refused_transfer_is_settled_if_the_bank_later_reports_settlement(submit_to: HandOver) -> None:
     sent = submit_to(ScriptedBank(submit=[REFUSED], find=[NEVER_SEEN, SETTLED]))
     sent.let_a_minute_pass()
     sent.ask()
@@ -162,7 +164,7 @@ def test_a_bank_that_refuses_and_made_it_all_the_same_is_believed_about_that(sub
     assert (sent.row.state, sent.money) == ("settled", 0)
 
 
-def test_a_bank_that_refuses_and_is_silent_then_is_no_failure(submit_to: HandOver) -> None:
+def test_refused_transfer_stays_unknown_while_status_queries_go_unanswered(submit_to: HandOver) -> None:
     sent = submit_to(ScriptedBank(submit=[REFUSED], find=[NO_ANSWER]))
     sent.let_a_minute_pass()
     for _ in range(4):
@@ -170,7 +172,7 @@ def test_a_bank_that_refuses_and_is_silent_then_is_no_failure(submit_to: HandOve
     assert (sent.row.state, sent.money) == ("unknown", 4_000)
 
 
-def test_silence_and_never_seen_is_sent_again_and_may_be_refused_then(submit_to: HandOver) -> None:
+def test_unanswered_transfer_is_resent_after_never_seen_and_fails_if_refused(submit_to: HandOver) -> None:
     sent = submit_to(ScriptedBank(submit=[NO_ANSWER, REFUSED], find=[NEVER_SEEN]))
     sent.ask()
     assert sent.row.state == "unknown"
@@ -189,7 +191,7 @@ def test_unexpected_bank_response_is_stored(submit_to: HandOver) -> None:
     assert sent.row.bank_said == "HTTP 502"
 
 
-def test_a_payout_that_comes_back_with_less_is_the_sellers_as_far_as_it_came(
+def test_partial_payout_return_credits_the_seller_with_the_returned_amount(
     make_harness: HarnessFactory,
 ) -> None:
     bank = ScriptedBank(submit=[SETTLED])
@@ -207,7 +209,7 @@ def test_a_payout_that_comes_back_with_less_is_the_sellers_as_far_as_it_came(
     assert_books_hold(harness)
 
 
-def test_a_payout_that_comes_back_whole_names_nothing_else(make_harness: HarnessFactory) -> None:
+def test_full_payout_return_event_omits_the_sent_amount(make_harness: HarnessFactory) -> None:
     bank = ScriptedBank(submit=[SETTLED])
     harness = make_harness(bank)
     platform = harness.platform(harness.a_shop())
@@ -219,7 +221,7 @@ def test_a_payout_that_comes_back_whole_names_nothing_else(make_harness: Harness
     assert "sent" not in harness.emitted[-1].data
 
 
-def test_more_than_had_left_does_not_come_back(make_harness: HarnessFactory) -> None:
+def test_return_larger_than_the_payout_is_not_booked(make_harness: HarnessFactory) -> None:
     bank = ScriptedBank(submit=[SETTLED])
     harness = make_harness(bank)
     platform = harness.platform(harness.a_shop())
@@ -232,10 +234,10 @@ def test_more_than_had_left_does_not_come_back(make_harness: HarnessFactory) -> 
     assert surprises("other_money") == before + 1
 
 
-def test_a_refund_that_comes_back_with_less_goes_out_again_with_what_came(
+def test_partially_returned_refund_is_retried_with_the_returned_amount(
     make_harness: HarnessFactory,
 ) -> None:
-    """Of two sellers' parts, 30.00 and 10.00, 39.99 came back; nothing more may leave at the second try."""
+    """Of a refund of 30.00 and 10.00 from two sellers, 39.99 was returned. The retry may send no more."""
     bank = ScriptedBank(submit=[SETTLED])
     harness = make_harness(bank)
     shop = harness.a_shop()
@@ -251,7 +253,7 @@ def test_a_refund_that_comes_back_with_less_goes_out_again_with_what_came(
     assert_books_hold(harness)
     with harness.transactions.begin("retry") as work:
         retried = retry_refund(work, shop_id=shop, origin="refund", refund_id=refund_id)
-        # Who did it, as the command writes it down.
+        # The action log entry that the command would write.
         details = {"refund_key": retried.refund_key}
         record_actions(
             work.connection,

@@ -49,7 +49,7 @@ def resolve(harness, kind, verdict, *, unknown_for=timedelta(), **named):
 
 @dataclass(frozen=True, slots=True)
 class Payout:
-    """40.00 of 100.00, of which the bank does not say what became of it."""
+    """A payout of 40.00, out of a balance of 100.00, whose bank status is unknown."""
 
     harness: Harness
     platform: SellersPlatform
@@ -78,7 +78,7 @@ class Payout:
         [named] = self.harness.execute(row, id=self.id)
         resolve(self.harness, ResolveWithdrawal, verdict, unknown_for=unknown_for, **named._asdict())
 
-    def asked_again(self) -> None:
+    def query_bank(self) -> None:
         ask_about_ended(self.harness)
 
 
@@ -113,11 +113,11 @@ def assert_books_hold(harness: Harness) -> None:
     assert [name for name in (*_ABOUT_PAYOUTS, "every_fact_has_its_event") if not found[name].ok] == []
 
 
-def late_words() -> float:
+def late_status_count() -> float:
     return REGISTRY.get_sample_value("holdfast_bank_surprises_total", {"what": "late"}) or 0
 
 
-def test_ended_as_made_it_is_paid_out(an_unknown_payout: Unknown) -> None:
+def test_payout_resolved_as_made_is_settled(an_unknown_payout: Unknown) -> None:
     payout = an_unknown_payout()
     payout.end(MADE)
     assert (payout.state, payout.money) == ("settled", {"available": 6_000, "bank_cash": 4_000})
@@ -126,7 +126,7 @@ def test_ended_as_made_it_is_paid_out(an_unknown_payout: Unknown) -> None:
     assert_books_agree(payout.harness.engine, payout.platform.shop)
 
 
-def test_ended_as_not_made_its_money_is_withdrawable_again(an_unknown_payout: Unknown) -> None:
+def test_payout_resolved_as_not_made_restores_the_balance(an_unknown_payout: Unknown) -> None:
     payout = an_unknown_payout()
     payout.end(NOT_MADE)
     assert (payout.state, payout.money) == ("failed", {"available": 10_000})
@@ -151,40 +151,42 @@ def test_pending_or_final_transfer_cannot_be_resolved(make_harness: HarnessFacto
             Payout(harness, platform, seller).end(NOT_MADE)
 
 
-def test_it_is_never_sent_again_and_asked_about_for_ninety_days(an_unknown_payout: Unknown) -> None:
+def test_resolved_payout_is_never_resent_and_is_polled_for_ninety_days(an_unknown_payout: Unknown) -> None:
     payout = an_unknown_payout()
     payout.end(NOT_MADE)
     bank: Any = payout.harness.bank
     asked = len(bank.asked)
-    payout.asked_again()
+    payout.query_bank()
     assert len(bank.asked) - asked == 1
     assert len(bank.submitted) == 1
     payout.harness.execute(
         "UPDATE ended_instructions SET ended_at = ended_at - interval '91 days' WHERE payout_id = :id",
         id=payout.id,
     )
-    payout.asked_again()
+    payout.query_bank()
     assert len(bank.asked) - asked == 1
 
 
-def test_settled_after_not_made_is_taken_from_what_is_withdrawable(an_unknown_payout: Unknown) -> None:
-    before = late_words()
+def test_late_settlement_of_a_payout_resolved_as_not_made_debits_the_balance(
+    an_unknown_payout: Unknown,
+) -> None:
+    before = late_status_count()
     payout = an_unknown_payout(SETTLED)
     payout.end(NOT_MADE)
     with capture_logs() as logged:
         for _ in range(2):
-            payout.asked_again()
+            payout.query_bank()
     assert (payout.state, payout.money) == ("settled", {"available": 6_000, "bank_cash": 4_000})
     assert [line["event"] for line in logged if line["log_level"] == "error"] == [
         "bank_says_otherwise_than_people"
     ]
-    assert late_words() == before + 1
+    assert late_status_count() == before + 1
     assert payout.emitted.count("payout.settled") == 1
     assert_books_hold(payout.harness)
     assert_books_agree(payout.harness.engine, payout.platform.shop)
 
 
-def test_money_withdrawn_meanwhile_is_owed(an_unknown_payout: Unknown) -> None:
+def test_late_settlement_becomes_a_debt_if_the_balance_was_withdrawn(an_unknown_payout: Unknown) -> None:
     payout = an_unknown_payout(SETTLED)
     payout.end(NOT_MADE)
     bank: Any = payout.harness.bank
@@ -198,17 +200,17 @@ def test_money_withdrawn_meanwhile_is_owed(an_unknown_payout: Unknown) -> None:
     assert_books_agree(payout.harness.engine, payout.platform.shop)
 
 
-@pytest.mark.parametrize("words", [[SETTLED], []], ids=["told before", "told at once"])
-def test_debt_from_a_late_settlement_is_repaid_when_the_transfer_is_returned(
-    an_unknown_payout: Unknown, words: Any
+@pytest.mark.parametrize("statuses", [[SETTLED], []], ids=["told before", "told at once"])
+def test_returned_transfer_repays_the_debt_from_its_late_settlement(
+    an_unknown_payout: Unknown, statuses: Any
 ) -> None:
-    """Else the seller could withdraw it once more, and owe it."""
-    payout = an_unknown_payout(*words)
+    """Otherwise the seller could withdraw the returned money and still owe it."""
+    payout = an_unknown_payout(*statuses)
     payout.end(NOT_MADE)
     bank: Any = payout.harness.bank
     bank._submit = [SETTLED]
     payout.harness.seller_withdraws(payout.platform.withdraws(payout.seller, 9_000))
-    if words:
+    if statuses:
         ask_about_ended(payout.harness)
         assert payout.money == {"bank_cash": 13_000, "receivable": -3_000}
     bank.sends_back(bank.submitted[0].end_to_end_id)
@@ -218,19 +220,21 @@ def test_debt_from_a_late_settlement_is_repaid_when_the_transfer_is_returned(
     assert_books_agree(payout.harness.engine, payout.platform.shop)
 
 
-@pytest.mark.parametrize("word", [REJECTED, "returned"])
-def test_transfer_wrongly_resolved_as_made_restores_the_money(an_unknown_payout: Unknown, word: Any) -> None:
-    before = late_words()
-    payout = an_unknown_payout(*([word] if word is REJECTED else []))
+@pytest.mark.parametrize("status", [REJECTED, "returned"])
+def test_transfer_wrongly_resolved_as_made_restores_the_money(
+    an_unknown_payout: Unknown, status: Any
+) -> None:
+    before = late_status_count()
+    payout = an_unknown_payout(*([status] if status is REJECTED else []))
     payout.end(MADE)
-    if word is REJECTED:
-        payout.asked_again()
+    if status is REJECTED:
+        payout.query_bank()
     else:
         bank: Any = payout.harness.bank
         bank.sends_back(bank.submitted[0].end_to_end_id)
         payout.harness.collect_returns()
     assert (payout.state, payout.money) == ("returned", {"available": 10_000})
-    assert late_words() == before + 1
+    assert late_status_count() == before + 1
     assert payout.emitted[-1] == "payout.returned"
     assert_books_hold(payout.harness)
     assert_books_agree(payout.harness.engine, payout.platform.shop)
@@ -256,7 +260,7 @@ def refund_of(harness: Harness, shop: str) -> tuple[str, int]:
 
 
 @pytest.mark.parametrize(
-    ("verdict", "word", "first", "then"),
+    ("verdict", "status", "first", "then"),
     [
         (MADE, REJECTED, ("settled", 0), ("failed", 4_000)),
         (NOT_MADE, SETTLED, ("failed", 4_000), ("settled", 0)),
@@ -265,24 +269,24 @@ def refund_of(harness: Harness, shop: str) -> tuple[str, int]:
 def test_manually_resolved_refund_follows_a_later_bank_status(
     make_harness: HarnessFactory,
     verdict: EndVerdict,
-    word: Any,
+    status: Any,
     first: tuple[str, int],
     then: tuple[str, int],
 ) -> None:
-    before = late_words()
-    harness = make_harness(ScriptedBank(submit=[NO_ANSWER], find=[word]))
+    before = late_status_count()
+    harness = make_harness(ScriptedBank(submit=[NO_ANSWER], find=[status]))
     shop, refund_id = a_refund(harness)
     end(harness, shop, refund_id, verdict)
     assert refund_of(harness, shop) == first
     for _ in range(2):
         ask_about_ended(harness)
     assert refund_of(harness, shop) == then
-    assert late_words() == before + 1
+    assert late_status_count() == before + 1
     assert_books_hold(harness)
 
 
 def a_credit_on_its_way_back(harness: Harness) -> dict[str, Any]:
-    """Return the order that it could have paid."""
+    """Send an unmatched credit back to its payer; return the order that it could have paid."""
     order = order_data()
     harness.send_bank_events(bank_credited(credit_data(order, statement_line=order["order_id"])))
     with harness.transactions.begin("send_credit_back") as work:
@@ -292,50 +296,50 @@ def a_credit_on_its_way_back(harness: Harness) -> dict[str, Any]:
     return order
 
 
-def end_the_return(harness: Harness, order: dict[str, Any], verdict: EndVerdict) -> None:
+def resolve_credit_return(harness: Harness, order: dict[str, Any], verdict: EndVerdict) -> None:
     resolve(harness, ResolveCreditReturn, verdict, bank="sim", line=order["order_id"])
 
 
 def booked_as(harness: Harness, order: dict[str, Any]) -> str | None:
-    said: str | None = harness.value(
+    booking: str | None = harness.value(
         "SELECT booked_as FROM bank_credits WHERE statement_line = :line", line=order["order_id"]
     )
-    return said
+    return booking
 
 
 @pytest.mark.parametrize(
-    ("verdict", "word", "first", "then"),
+    ("verdict", "status", "first", "then"),
     [(MADE, REJECTED, "sent_back", None), (NOT_MADE, SETTLED, None, "sent_back")],
 )
-def test_a_credit_that_was_sent_back_follows_the_bank_when_it_speaks(
-    make_harness: HarnessFactory, verdict: EndVerdict, word: Any, first: str | None, then: str | None
+def test_manually_resolved_credit_return_follows_a_later_bank_status(
+    make_harness: HarnessFactory, verdict: EndVerdict, status: Any, first: str | None, then: str | None
 ) -> None:
-    before = late_words()
-    harness = make_harness(ScriptedBank(submit=[NO_ANSWER], find=[word]))
+    before = late_status_count()
+    harness = make_harness(ScriptedBank(submit=[NO_ANSWER], find=[status]))
     order = a_credit_on_its_way_back(harness)
-    end_the_return(harness, order, verdict)
+    resolve_credit_return(harness, order, verdict)
     assert booked_as(harness, order) == first
     for _ in range(2):
         ask_about_ended(harness)
     assert booked_as(harness, order) == then
-    assert late_words() == before + 1
+    assert late_status_count() == before + 1
     assert_books_hold(harness)
 
 
-def test_late_return_of_a_credit_that_now_funds_an_order_is_reported(
+def test_late_return_of_a_credit_that_funds_an_order_is_reported(
     make_harness: HarnessFactory,
 ) -> None:
-    """Its payer has it, and the order is confirmed by it: nothing is booked on that."""
-    before = late_words()
+    """The payer has the money back, but the credit funds an order, so nothing is booked."""
+    before = late_status_count()
     harness = make_harness(ScriptedBank(submit=[NO_ANSWER], find=[SETTLED]))
     order = a_credit_on_its_way_back(harness)
-    end_the_return(harness, order, NOT_MADE)
+    resolve_credit_return(harness, order, NOT_MADE)
     assert "order.funded" in [
         emitted.type for emitted in harness.send_orders(order_paid(harness.a_shop(), order))
     ]
     ask_about_ended(harness)
     assert booked_as(harness, order) is None
-    assert late_words() == before + 1
+    assert late_status_count() == before + 1
     assert_books_hold(harness)
 
 
@@ -355,7 +359,9 @@ def a_refund_by_two_credits(harness: Harness) -> tuple[str, str]:
     return shop, refund_id
 
 
-def test_of_several_silent_credits_one_is_named(make_harness: HarnessFactory) -> None:
+def test_resolving_a_refund_with_several_unknown_transfers_requires_the_entry_option(
+    make_harness: HarnessFactory,
+) -> None:
     harness = make_harness(ScriptedBank(submit=[NO_ANSWER], find=[NO_ANSWER]))
     shop, refund_id = a_refund_by_two_credits(harness)
     with pytest.raises(CommandFailed, match="select one with --entry"):
@@ -366,13 +372,13 @@ def test_of_several_silent_credits_one_is_named(make_harness: HarnessFactory) ->
 def test_resolving_a_refund_of_two_credits_fails_only_the_unanswered_one(
     make_harness: HarnessFactory, *, again: bool
 ) -> None:
-    before = late_words()
+    before = late_status_count()
     bank = ScriptedBank(submit=[SETTLED, NO_ANSWER, SETTLED], find=[SETTLED])
     harness = make_harness(bank)
     shop, refund_id = a_refund_by_two_credits(harness)
     assert refund_of(harness, shop)[0] == "sending"
     end(harness, shop, refund_id, NOT_MADE)
-    settled, unanswered = (one.amount_minor for one in bank.submitted)
+    settled, unanswered = (transfer.amount_minor for transfer in bank.submitted)
     assert {settled, unanswered} == {4_000, 6_000}
     assert refund_of(harness, shop) == ("failed", unanswered)
     if again:
@@ -382,16 +388,16 @@ def test_resolving_a_refund_of_two_credits_fails_only_the_unanswered_one(
         assert refund_of(harness, shop) == ("settled", 0)
     ask_about_ended(harness)
     assert refund_of(harness, shop) == ("settled", 0)
-    assert late_words() == before + 1
+    assert late_status_count() == before + 1
     if not again:  # No operator is on record here for the further attempt.
         assert_books_hold(harness)
 
 
-def test_refund_resent_after_not_made_is_reported_if_the_first_was_made(
+def test_late_settlement_of_an_already_resent_refund_is_reported(
     make_harness: HarnessFactory,
 ) -> None:
-    """The buyer has it twice; only people know what becomes of that, so nothing is booked."""
-    before = late_words()
+    """The buyer was paid twice. Operators must decide what to do, so nothing is booked."""
+    before = late_status_count()
     harness = make_harness(ScriptedBank(submit=[NO_ANSWER, SETTLED], find=[SETTLED]))
     shop, refund_id = a_refund(harness)
     end(harness, shop, refund_id, NOT_MADE)
@@ -401,4 +407,4 @@ def test_refund_resent_after_not_made_is_reported_if_the_first_was_made(
     assert refund_of(harness, shop) == ("settled", 0)
     ask_about_ended(harness)
     assert refund_of(harness, shop) == ("settled", 0)
-    assert late_words() == before + 1
+    assert late_status_count() == before + 1

@@ -13,15 +13,15 @@ from tests.workflow_support.harness import Harness
 from workers.payout.instructions import BankStatus, TransferAnswer
 
 HarnessFactory = Callable[[ScriptedBank], Harness]
-SAID = TransferAnswer(BankStatus.UNKNOWN, detail="HTTP 502")
+BAD_GATEWAY = TransferAnswer(BankStatus.UNKNOWN, detail="HTTP 502")
 EVIDENCE = ("--evidence", "letter 4711 of the bank", "--operator", "ada")
 BOTH = (*EVIDENCE, "--second-operator", "grace")
 
 
 @pytest.fixture
 def harness(make_harness: HarnessFactory) -> Harness:
-    """At a bank that says nothing about what it was handed."""
-    return make_harness(ScriptedBank(submit=[SAID], find=[NO_ANSWER]))
+    """Use a bank that gives no status for any transfer."""
+    return make_harness(ScriptedBank(submit=[BAD_GATEWAY], find=[NO_ANSWER]))
 
 
 def a_withdrawal(harness: Harness) -> tuple[str, str, str]:
@@ -32,7 +32,7 @@ def a_withdrawal(harness: Harness) -> tuple[str, str, str]:
     return platform.shop, seller, withdrawal
 
 
-def test_a_payout_is_ended_by_two_and_only_after_its_time(
+def test_resolving_a_payout_needs_two_operators_and_the_waiting_period(
     set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shop, seller, withdrawal = a_withdrawal(harness)
@@ -66,7 +66,7 @@ def test_trace_shows_the_bank_response_and_who_resolved_it(
     assert emitted["actions"][-1]["details"]["evidence"] == "letter 4711 of the bank"
 
 
-def test_a_refund_is_ended_by_two(
+def test_two_operators_resolve_an_unknown_refund(
     set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")
@@ -82,7 +82,7 @@ def test_a_refund_is_ended_by_two(
     books_are_right(set_up)
 
 
-def test_a_credit_that_was_sent_back_is_ended_by_two(
+def test_two_operators_resolve_an_unknown_credit_return(
     set_up: Holdfast, harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HOLDFAST_END_UNKNOWN_AFTER_SECONDS", "1")

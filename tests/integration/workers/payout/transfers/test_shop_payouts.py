@@ -33,8 +33,8 @@ WHY = ("--why", "because")
 
 
 @dataclass(frozen=True, slots=True)
-class Till:
-    """A shop with 100.00 CNY of fees, 50.00 of it recovered from a seller, and an account of its own."""
+class ShopWithFunds:
+    """A shop with 100.00 CNY of fees, 50.00 recovered from a seller, and a registered bank account."""
 
     harness: Harness
     bank: ScriptedBank
@@ -58,7 +58,7 @@ class Till:
 
     @property
     def books(self) -> dict[str, int]:
-        """What the shop's own accounts hold; nothing is left out but zeros."""
+        """The non-zero balances of the shop's own ledger accounts."""
         rows = self.harness.execute(
             "SELECT account, sum(net_minor) AS minor FROM balance_lines WHERE shop_id = :shop AND"
             " account IN ('fees', 'recovered', 'shop_in_payout') GROUP BY account",
@@ -72,12 +72,12 @@ class Till:
 
 
 @pytest.fixture
-def till_with(
+def make_shop(
     holdfast: Holdfast, set_up: Holdfast, make_harness: Callable[[ScriptedBank], Harness]
-) -> Iterator[Callable[[ScriptedBank], Till]]:
-    """Return a function that opens a shop with money of its own; afterwards every invariant holds."""
+) -> Iterator[Callable[[ScriptedBank], ShopWithFunds]]:
+    """Return a function that creates a shop with a platform balance; audit the books afterwards."""
 
-    def open_till(bank: ScriptedBank) -> Till:
+    def create(bank: ScriptedBank) -> ShopWithFunds:
         harness = make_harness(bank)
         shop = harness.a_shop(fee_bps=1_000)
         harness.released_order(shop, splits={"s-1": 100_000})
@@ -85,21 +85,21 @@ def till_with(
         assert holdfast(*claim, "--currency", "CNY", "--id", "c-1", *WHY).err == ""
         account = ("shop", "destination", "add", shop, "main", "--file", "-")
         assert holdfast(*account, *WHY, stdin=json.dumps(DESTINATION)).exit_code == 0
-        return Till(harness, bank, holdfast, shop)
+        return ShopWithFunds(harness, bank, holdfast, shop)
 
-    yield open_till
+    yield create
     books_are_right(holdfast)
 
 
 def seller_of(harness: Harness, shop: str) -> str:
-    """Enrol the seller to whom the money was released: only those can be claimed from by command."""
+    """Enrol the seller who got the release, because the clawback command accepts only enrolled sellers."""
     harness.send_seller_requests(harness.platform(shop).enrols("s-1"))
     return "s-1"
 
 
 @pytest.fixture
-def till(till_with: Callable[[ScriptedBank], Till]) -> Till:
-    return till_with(ScriptedBank())
+def funded_shop(make_shop: Callable[[ScriptedBank], ShopWithFunds]) -> ShopWithFunds:
+    return make_shop(ScriptedBank())
 
 
 ALL = {"fees": 10_000, "recovered": 5_000}
@@ -107,24 +107,26 @@ each_source = pytest.mark.parametrize("source", ["fees", "recovered"])
 
 
 @each_source
-def test_two_operators_pay_the_platform_balance_to_the_shops_account(till: Till, source: str) -> None:
-    proposed = till.proposes(4_000, source=source)
+def test_two_operators_pay_the_platform_balance_to_the_shops_account(
+    funded_shop: ShopWithFunds, source: str
+) -> None:
+    proposed = funded_shop.proposes(4_000, source=source)
     assert (proposed.exit_code, proposed.err) == (0, "")
-    assert till.books == ALL, "one name moves nothing"
-    approved = till.approves()
+    assert funded_shop.books == ALL, "one name moves nothing"
+    approved = funded_shop.approves()
     assert (approved.exit_code, approved.err) == (0, "")
-    assert till.books == ALL | {source: ALL[source] - 4_000}
-    [instruction] = till.bank.submitted
+    assert funded_shop.books == ALL | {source: ALL[source] - 4_000}
+    [instruction] = funded_shop.bank.submitted
     assert (instruction.amount_minor, instruction.currency) == (4_000, "CNY")
     assert dict(instruction.destination) == DESTINATION
-    [listed] = till.holdfast("shop", "payout", "list", till.shop, "--json").json["payouts"]
+    [listed] = funded_shop.holdfast("shop", "payout", "list", funded_shop.shop, "--json").json["payouts"]
     assert (listed["state"], listed["transfer"], listed["destination"]) == (
         "approved",
         "settled",
         "DE89…3000",
     )
     period = ("--from", "2020-01-01T00:00:00Z", "--to", "2100-01-01T00:00:00Z")
-    statement = till.holdfast("statement", "--shop", till.shop, *period, "--json").json
+    statement = funded_shop.holdfast("statement", "--shop", funded_shop.shop, *period, "--json").json
     moved = {
         (account["account"], line["amount"])
         for account in statement["accounts"]
@@ -139,10 +141,10 @@ def test_two_operators_pay_the_platform_balance_to_the_shops_account(till: Till,
     }
     emitted = "SELECT count(*) FROM events WHERE shop_id = :s AND type NOT IN ('order.held', 'order.funded', "
     emitted += "'hold.released', 'seller.accepted', 'seller.debited')"
-    assert till.harness.value(emitted, s=till.shop) == 0, "no event of the contract is about it"
-    actions = till.harness.execute(
+    assert funded_shop.harness.value(emitted, s=funded_shop.shop) == 0, "no event of the contract is about it"
+    actions = funded_shop.harness.execute(
         "SELECT operator, action FROM operator_actions WHERE subject = :s ORDER BY action_id",
-        s=f"{till.shop}/p-1",
+        s=f"{funded_shop.shop}/p-1",
     )
     assert [tuple(row) for row in actions] == [
         ("ada", "shop_payout_proposed"),
@@ -152,198 +154,213 @@ def test_two_operators_pay_the_platform_balance_to_the_shops_account(till: Till,
 
 @each_source
 def test_rejected_payout_returns_to_the_platform_balance(
-    till_with: Callable[[ScriptedBank], Till], source: str
+    make_shop: Callable[[ScriptedBank], ShopWithFunds], source: str
 ) -> None:
-    till = till_with(ScriptedBank(submit=[REJECTED]))
-    till.proposes(4_000, source=source)
-    till.approves()
-    assert till.books == ALL
+    funded_shop = make_shop(ScriptedBank(submit=[REJECTED]))
+    funded_shop.proposes(4_000, source=source)
+    funded_shop.approves()
+    assert funded_shop.books == ALL
 
 
 @each_source
-def test_returned_payout_goes_back_to_the_platform_balance(till: Till, source: str) -> None:
-    till.proposes(4_000, source=source)
-    till.approves()
-    till.bank.sends_back(till.bank.submitted[0].end_to_end_id)
-    till.harness.collect_returns()
-    assert till.books == ALL
-    assert till.payable(TransferSource(source)) == ALL[source]
+def test_returned_payout_goes_back_to_the_platform_balance(funded_shop: ShopWithFunds, source: str) -> None:
+    funded_shop.proposes(4_000, source=source)
+    funded_shop.approves()
+    funded_shop.bank.sends_back(funded_shop.bank.submitted[0].end_to_end_id)
+    funded_shop.harness.collect_returns()
+    assert funded_shop.books == ALL
+    assert funded_shop.payable(TransferSource(source)) == ALL[source]
 
 
-def test_a_time_out_is_asked_for_and_never_sent_again(till_with: Callable[[ScriptedBank], Till]) -> None:
-    till = till_with(ScriptedBank(submit=[NO_ANSWER], find=[PENDING, SETTLED]))
-    till.proposes(4_000)
-    till.approves()
-    assert till.books == ALL | {"fees": 6_000, "shop_in_payout": 4_000}
-    while any(row.command == "check_transfer" for row in till.harness.delayed):
-        till.harness.fire_timers("check_transfer")
-    assert till.books == ALL | {"fees": 6_000}
-    assert len(till.bank.submitted) == 1
+def test_timed_out_shop_payout_is_polled_and_never_resent(
+    make_shop: Callable[[ScriptedBank], ShopWithFunds],
+) -> None:
+    funded_shop = make_shop(ScriptedBank(submit=[NO_ANSWER], find=[PENDING, SETTLED]))
+    funded_shop.proposes(4_000)
+    funded_shop.approves()
+    assert funded_shop.books == ALL | {"fees": 6_000, "shop_in_payout": 4_000}
+    while any(row.command == "check_transfer" for row in funded_shop.harness.delayed):
+        funded_shop.harness.fire_timers("check_transfer")
+    assert funded_shop.books == ALL | {"fees": 6_000}
+    assert len(funded_shop.bank.submitted) == 1
 
 
-def test_the_same_name_twice_moves_nothing(till: Till) -> None:
-    till.proposes(4_000)
+def test_proposer_cannot_approve_their_own_shop_payout(funded_shop: ShopWithFunds) -> None:
+    funded_shop.proposes(4_000)
     for name in ("ada", " Ada "):
-        assert till.approves(by=name).exit_code == 1
-    assert till.books == ALL
+        assert funded_shop.approves(by=name).exit_code == 1
+    assert funded_shop.books == ALL
     with pytest.raises(IntegrityError, match="two_names"):
-        till.harness.execute(
+        funded_shop.harness.execute(
             "UPDATE shop_payouts SET state = 'approved', decided_by = ' ADA', decided_at = now()"
             " WHERE shop_id = :s",
-            s=till.shop,
+            s=funded_shop.shop,
         )
 
 
-def test_repeated_commands_take_effect_once(till: Till) -> None:
+def test_repeated_commands_take_effect_once(funded_shop: ShopWithFunds) -> None:
     for _ in range(2):
-        assert till.proposes(4_000).exit_code == 0
-    assert till.proposes(4_001).exit_code == 1, "the same reference with other content"
+        assert funded_shop.proposes(4_000).exit_code == 0
+    assert funded_shop.proposes(4_001).exit_code == 1, "the same reference with other content"
     for _ in range(2):
-        assert till.approves().exit_code == 0
-    assert till.rejects().exit_code == 1
-    assert len(till.bank.submitted) == 1
-    assert till.books["fees"] == 6_000
+        assert funded_shop.approves().exit_code == 0
+    assert funded_shop.rejects().exit_code == 1
+    assert len(funded_shop.bank.submitted) == 1
+    assert funded_shop.books["fees"] == 6_000
 
 
-def test_what_was_rejected_can_not_be_approved(till: Till) -> None:
-    till.proposes(4_000)
-    assert till.rejects().exit_code == 0
-    assert till.approves().exit_code == 1
-    assert (till.bank.submitted, till.books) == ([], ALL)
+def test_rejected_proposal_cannot_be_approved(funded_shop: ShopWithFunds) -> None:
+    funded_shop.proposes(4_000)
+    assert funded_shop.rejects().exit_code == 0
+    assert funded_shop.approves().exit_code == 1
+    assert (funded_shop.bank.submitted, funded_shop.books) == ([], ALL)
 
 
 @each_source
-def test_no_more_leaves_than_is_the_shops(till: Till, source: str) -> None:
-    refused = till.proposes(ALL[source] + 1, source=source)
+def test_shop_payout_cannot_exceed_the_platform_balance(funded_shop: ShopWithFunds, source: str) -> None:
+    refused = funded_shop.proposes(ALL[source] + 1, source=source)
     assert refused.exit_code == 1
     assert "can be paid out" in refused.err
     for reference in ("p-1", "p-2"):
-        assert till.proposes(ALL[source], source=source, reference=reference).exit_code == 0
-    assert till.approves("p-1").exit_code == 0
-    assert till.approves("p-2").exit_code == 1, "it is judged again when it is carried out"
-    assert till.payable(TransferSource(source)) == 0
+        assert funded_shop.proposes(ALL[source], source=source, reference=reference).exit_code == 0
+    assert funded_shop.approves("p-1").exit_code == 0
+    assert funded_shop.approves("p-2").exit_code == 1, "it is judged again when it is carried out"
+    assert funded_shop.payable(TransferSource(source)) == 0
 
 
 @pytest.mark.typed_names
-def test_two_approvals_at_once_take_no_cent_twice(till: Till) -> None:
+def test_concurrent_approvals_cannot_overdraw_the_platform_balance(funded_shop: ShopWithFunds) -> None:
     for reference in ("p-1", "p-2"):
-        till.proposes(7_000, reference=reference)
+        funded_shop.proposes(7_000, reference=reference)
 
     def approve(reference: str) -> bool:
-        command = ApproveShopPayout(shop=till.shop, reference=reference, why="because")
+        command = ApproveShopPayout(shop=funded_shop.shop, reference=reference, why="because")
         try:
-            execute(till.harness, command, operator="grace")
+            execute(funded_shop.harness, command, operator="grace")
         except CommandFailed:
             return False
         return True
 
     assert sorted(side_by_side(lambda: approve("p-1"), lambda: approve("p-2"))) == [False, True]
-    till.harness.run()
-    assert till.books["fees"] == 3_000
+    funded_shop.harness.run()
+    assert funded_shop.books["fees"] == 3_000
 
 
-def test_while_payouts_are_paused_it_waits_and_then_goes(till: Till) -> None:
-    till.holdfast("payouts", "pause", "--shop", till.shop, *WHY)
-    till.proposes(4_000)
-    till.approves()
-    assert (till.bank.submitted, till.books["shop_in_payout"]) == ([], 4_000)
-    till.holdfast("payouts", "resume", "--shop", till.shop, *WHY)
-    till.harness.relay()
-    assert len(till.bank.submitted) == 1
-    assert till.books == ALL | {"fees": 6_000}
+def test_shop_payout_waits_while_payouts_are_paused(funded_shop: ShopWithFunds) -> None:
+    funded_shop.holdfast("payouts", "pause", "--shop", funded_shop.shop, *WHY)
+    funded_shop.proposes(4_000)
+    funded_shop.approves()
+    assert (funded_shop.bank.submitted, funded_shop.books["shop_in_payout"]) == ([], 4_000)
+    funded_shop.holdfast("payouts", "resume", "--shop", funded_shop.shop, *WHY)
+    funded_shop.harness.relay()
+    assert len(funded_shop.bank.submitted) == 1
+    assert funded_shop.books == ALL | {"fees": 6_000}
 
 
-def test_clawback_for_a_reversed_credit_is_not_the_shops_money(till: Till) -> None:
+def test_clawback_for_a_reversed_credit_is_not_the_shops_money(funded_shop: ShopWithFunds) -> None:
     """The bank has that money already; to pay it out would take other sellers' money."""
-    order = till.harness.released_order(till.shop, splits={"s-2": 20_000})
-    till.harness.send_bank_events(bank_debited(debit_data(order)))
-    assert till.books == {"fees": 10_000, "recovered": 25_000}
-    assert till.payable(TransferSource.FEES) == 10_000
-    assert till.payable(TransferSource.RECOVERED) == 5_000
+    order = funded_shop.harness.released_order(funded_shop.shop, splits={"s-2": 20_000})
+    funded_shop.harness.send_bank_events(bank_debited(debit_data(order)))
+    assert funded_shop.books == {"fees": 10_000, "recovered": 25_000}
+    assert funded_shop.payable(TransferSource.FEES) == 10_000
+    assert funded_shop.payable(TransferSource.RECOVERED) == 5_000
 
 
-def undo(till: Till, name: str) -> Ran:
-    return till.holdfast("claim", "undo", "--shop", till.shop, name, *WHY, "--second-operator", "grace")
+def undo(funded_shop: ShopWithFunds, name: str) -> Ran:
+    return funded_shop.holdfast(
+        "claim", "undo", "--shop", funded_shop.shop, name, *WHY, "--second-operator", "grace"
+    )
 
 
-def test_paid_out_clawback_is_undone_only_once_it_is_covered_again(till: Till) -> None:
+def test_paid_out_clawback_is_undone_only_once_it_is_covered_again(funded_shop: ShopWithFunds) -> None:
     for source, amount in (("recovered", 5_000), ("fees", 10_000)):
-        till.proposes(amount, source=source, reference=source)
-        assert till.approves(source).exit_code == 0
-    refused = undo(till, "c-1")
+        funded_shop.proposes(amount, source=source, reference=source)
+        assert funded_shop.approves(source).exit_code == 0
+    refused = undo(funded_shop, "c-1")
     assert refused.exit_code == 1, refused.err
     assert "covers 0.00 CNY" in refused.err, refused.err
-    seller = till.harness.a_seller(till.harness.platform(till.shop))
-    claim = ("claim", "add", "--shop", till.shop, "--amount", "50.00 CNY", *WHY)
-    assert till.holdfast(*claim, "--seller", seller, "--id", "owed").exit_code == 0
-    assert undo(till, "c-1").exit_code == 1, "another seller's debt is no cash"
-    assert undo(till, "owed").exit_code == 0, "waiving a debt needs none"
-    assert till.holdfast(*claim, "--seller", "s-1", "--id", "taken").exit_code == 0
-    assert undo(till, "c-1").exit_code == 0
-    assert till.books == {}
+    seller = funded_shop.harness.a_seller(funded_shop.harness.platform(funded_shop.shop))
+    claim = ("claim", "add", "--shop", funded_shop.shop, "--amount", "50.00 CNY", *WHY)
+    assert funded_shop.holdfast(*claim, "--seller", seller, "--id", "owed").exit_code == 0
+    assert undo(funded_shop, "c-1").exit_code == 1, "another seller's debt is no cash"
+    assert undo(funded_shop, "owed").exit_code == 0, "waiving a debt needs none"
+    assert funded_shop.holdfast(*claim, "--seller", "s-1", "--id", "taken").exit_code == 0
+    assert undo(funded_shop, "c-1").exit_code == 0
+    assert funded_shop.books == {}
 
 
-def test_sellers_unpaid_debt_cannot_be_paid_out(till: Till) -> None:
-    seller = till.harness.a_seller(till.harness.platform(till.shop))
-    claim = ("claim", "add", "--shop", till.shop, "--seller", seller, "--amount", "12000")
-    till.holdfast(*claim, "--currency", "CNY", "--id", "c-2", *WHY)
-    assert till.books == {"fees": 10_000, "recovered": 17_000}
-    assert till.payable(TransferSource.RECOVERED) == 15_000, "fees and what was taken: no more is at the bank"
+def test_sellers_unpaid_debt_cannot_be_paid_out(funded_shop: ShopWithFunds) -> None:
+    seller = funded_shop.harness.a_seller(funded_shop.harness.platform(funded_shop.shop))
+    claim = ("claim", "add", "--shop", funded_shop.shop, "--seller", seller, "--amount", "12000")
+    funded_shop.holdfast(*claim, "--currency", "CNY", "--id", "c-2", *WHY)
+    assert funded_shop.books == {"fees": 10_000, "recovered": 17_000}
+    assert funded_shop.payable(TransferSource.RECOVERED) == 15_000, (
+        "fees and what was taken: no more is at the bank"
+    )
 
 
-def test_fees_on_money_that_no_bank_has_confirmed_do_not_leave(till: Till) -> None:
-    till.harness.execute("UPDATE shops SET funding = 'announced' WHERE shop_id = :s", s=till.shop)
+def test_unconfirmed_released_order_reduces_the_payable_fees(funded_shop: ShopWithFunds) -> None:
+    funded_shop.harness.execute(
+        "UPDATE shops SET funding = 'announced' WHERE shop_id = :s", s=funded_shop.shop
+    )
     order = order_data(splits={"s-3": 10_000})
-    till.harness.send_orders(order_paid(till.shop, order))
-    assert till.payable(TransferSource.FEES) == 10_000, "what is protected still is in nobody's way"
-    till.harness.pass_protection(till.shop, str(order["order_id"]))
-    till.harness.fire_timers("release_hold")
-    assert till.books["fees"] == 11_000
-    assert till.payable(TransferSource.FEES) == 6_000, "15.00 more are withdrawable than that order brought"
+    funded_shop.harness.send_orders(order_paid(funded_shop.shop, order))
+    assert funded_shop.payable(TransferSource.FEES) == 10_000, "what is protected still is in nobody's way"
+    funded_shop.harness.pass_protection(funded_shop.shop, str(order["order_id"]))
+    funded_shop.harness.fire_timers("release_hold")
+    assert funded_shop.books["fees"] == 11_000
+    assert funded_shop.payable(TransferSource.FEES) == 6_000, (
+        "15.00 more are withdrawable than that order brought"
+    )
 
 
-def test_a_part_that_the_bank_took_off_a_hold_is_no_loss_of_the_shop(till: Till) -> None:
-    """The seller gets that much less: nobody's money stands in for it."""
+def test_chargeback_of_an_open_hold_does_not_reduce_the_payable_fees(funded_shop: ShopWithFunds) -> None:
+    """The seller's hold shrinks by the same amount, so the shop has nothing to cover."""
     order = order_data(splits={"s-3": 30_000})
     line = fresh("line")
-    till.harness.send_orders(order_paid(till.shop, order))
-    till.harness.send_bank_events(bank_credited(credit_data(order, statement_line=line)))
+    funded_shop.harness.send_orders(order_paid(funded_shop.shop, order))
+    funded_shop.harness.send_bank_events(bank_credited(credit_data(order, statement_line=line)))
     for amount in (20_000, 10_000):
         debit = debit_data(order, amount=amount, takes_back=line, statement_line=fresh("debit"))
-        till.harness.send_bank_events(bank_debited(debit))
-        assert till.payable(TransferSource.FEES) == 10_000
+        funded_shop.harness.send_bank_events(bank_debited(debit))
+        assert funded_shop.payable(TransferSource.FEES) == 10_000
 
 
-def test_a_chargeback_after_the_fees_have_left_is_the_shops_debt(till: Till) -> None:
-    order = till.harness.released_order(till.shop, splits={"s-2": 20_000})
-    till.proposes(12_000)
-    till.approves()
-    assert "fees" not in till.books
-    till.harness.send_bank_events(bank_debited(debit_data(order)))
-    assert till.books == {"fees": -2_000, "recovered": 25_000}
-    assert till.payable(TransferSource.FEES) == 0
-    assert till.payable(TransferSource.RECOVERED) == 3_000
-    till.harness.released_order(till.shop, splits={"s-1": 30_000})
-    assert till.payable(TransferSource.FEES) == 1_000, "new fees cover it first"
+def test_chargeback_after_the_fees_were_paid_out_is_the_shops_debt(funded_shop: ShopWithFunds) -> None:
+    order = funded_shop.harness.released_order(funded_shop.shop, splits={"s-2": 20_000})
+    funded_shop.proposes(12_000)
+    funded_shop.approves()
+    assert "fees" not in funded_shop.books
+    funded_shop.harness.send_bank_events(bank_debited(debit_data(order)))
+    assert funded_shop.books == {"fees": -2_000, "recovered": 25_000}
+    assert funded_shop.payable(TransferSource.FEES) == 0
+    assert funded_shop.payable(TransferSource.RECOVERED) == 3_000
+    funded_shop.harness.released_order(funded_shop.shop, splits={"s-1": 30_000})
+    assert funded_shop.payable(TransferSource.FEES) == 1_000, "new fees cover it first"
 
 
-def test_an_account_is_checked_kept_encrypted_and_shown_masked(till: Till) -> None:
+def test_shop_account_is_validated_stored_encrypted_and_shown_masked(funded_shop: ShopWithFunds) -> None:
     wrong = DESTINATION | {"iban": "DE89370400440532013001"}
-    add = ("shop", "destination", "add", till.shop)
-    ran = till.holdfast(*add, "other", "--file", "-", *WHY, stdin=json.dumps(wrong))
+    add = ("shop", "destination", "add", funded_shop.shop)
+    ran = funded_shop.holdfast(*add, "other", "--file", "-", *WHY, stdin=json.dumps(wrong))
     assert ran.exit_code == 2
     assert "DE8937" not in ran.err
     assert ran.err.count("\n") == 1
-    assert till.holdfast(*add, "main", "--file", "-", *WHY, stdin=json.dumps(DESTINATION)).exit_code == 0
+    assert (
+        funded_shop.holdfast(*add, "main", "--file", "-", *WHY, stdin=json.dumps(DESTINATION)).exit_code == 0
+    )
     other = DESTINATION | {"holder_name": "Somebody Else"}
-    assert till.holdfast(*add, "main", "--file", "-", *WHY, stdin=json.dumps(other)).exit_code == 1
-    shown = till.holdfast("shop", "destination", "list", till.shop)
+    assert funded_shop.holdfast(*add, "main", "--file", "-", *WHY, stdin=json.dumps(other)).exit_code == 1
+    shown = funded_shop.holdfast("shop", "destination", "list", funded_shop.shop)
     assert "DE89…3000" in shown.out
-    stored = till.harness.value(
+    stored = funded_shop.harness.value(
         "SELECT encode(details_encrypted, 'escape') FROM destinations WHERE shop_id = :s AND seller_id = ''",
-        s=till.shop,
+        s=funded_shop.shop,
     )
     assert DESTINATION["iban"] not in stored + shown.out
-    assert till.proposes(1, reference=fresh("p")).exit_code == 0
+    assert funded_shop.proposes(1, reference=fresh("p")).exit_code == 0
     unknown = ("--from", "fees", "--amount", "1", "--currency", "CNY", "--to", "nowhere")
-    assert till.holdfast("shop", "payout", "propose", till.shop, "p-9", *unknown, *WHY).exit_code == 1
+    assert (
+        funded_shop.holdfast("shop", "payout", "propose", funded_shop.shop, "p-9", *unknown, *WHY).exit_code
+        == 1
+    )

@@ -20,7 +20,7 @@ OpenHarness = Callable[[ScriptedBank], Harness]
 
 @dataclass(frozen=True, slots=True)
 class Payout:
-    """A withdrawal of 40.00 out of 100.00, as far as the bank's script brings it."""
+    """A withdrawal of 40.00 out of 100.00, processed against a scripted bank."""
 
     harness: Harness
     bank: ScriptedBank
@@ -41,7 +41,7 @@ class Payout:
 
     @property
     def money(self) -> dict[str, int]:
-        """Where it is, without the account that payments come in by."""
+        """The seller's ledger balances, without the `received` account."""
         accounts = balance(self.harness.engine, self.shop, self.seller)
         del accounts["received"]
         return accounts
@@ -74,7 +74,7 @@ def test_a_settled_transfer_is_paid_out(pay_out: PayOut) -> None:
     assert not any(row.command == "check_transfer" for row in payout.harness.delayed), "nothing left to ask"
 
 
-def test_the_bank_gets_the_instruction_as_it_was_agreed(pay_out: PayOut) -> None:
+def test_bank_instruction_has_the_requested_amount_and_destination(pay_out: PayOut) -> None:
     payout = pay_out(ScriptedBank())
     [instruction] = payout.bank.submitted
     assert (instruction.amount_minor, instruction.currency) == (4_000, "CNY")
@@ -84,14 +84,14 @@ def test_the_bank_gets_the_instruction_as_it_was_agreed(pay_out: PayOut) -> None
     assert len(instruction.end_to_end_id) <= 35, "ISO 20022 allows no more"
 
 
-def test_a_rejected_transfer_comes_back_to_available(pay_out: PayOut) -> None:
+def test_rejected_transfer_restores_the_available_balance(pay_out: PayOut) -> None:
     payout = pay_out(ScriptedBank(submit=[REJECTED]))
     assert payout.events == ["withdrawal.accepted", "payout.failed"]
     assert payout.emitted[-1].data["reason"] == "AC04"
     assert payout.money == BACK
 
 
-def test_a_pending_transfer_is_asked_for_until_it_settles(pay_out: PayOut) -> None:
+def test_pending_transfer_is_polled_until_it_settles(pay_out: PayOut) -> None:
     payout = pay_out(ScriptedBank(submit=[PENDING], find=[PENDING, PENDING, SETTLED]))
     assert payout.events == ["withdrawal.accepted", "payout.submitted"]
     assert payout.money == ON_ITS_WAY
@@ -106,14 +106,14 @@ def test_a_pending_transfer_is_asked_for_until_it_settles(pay_out: PayOut) -> No
     assert len(payout.bank.submitted) == 1
 
 
-def test_a_pending_transfer_that_is_rejected_comes_back(pay_out: PayOut) -> None:
+def test_pending_transfer_that_is_rejected_restores_the_balance(pay_out: PayOut) -> None:
     payout = pay_out(ScriptedBank(submit=[PENDING], find=[REJECTED]))
     payout.harness.fire_timers("check_transfer")
     assert payout.events[-1] == "payout.failed"
     assert payout.money == BACK
 
 
-def test_a_time_out_is_resolved_by_asking_and_never_by_sending_again(pay_out: PayOut) -> None:
+def test_timed_out_transfer_is_polled_and_never_resent(pay_out: PayOut) -> None:
     payout = pay_out(ScriptedBank(submit=[NO_ANSWER], find=[NO_ANSWER, SETTLED]))
     assert payout.state == "unknown"
     assert payout.money == ON_ITS_WAY, "a time-out is no failure: the money may have gone"
@@ -133,7 +133,7 @@ def test_transfer_the_bank_never_saw_is_resent_under_the_same_id(pay_out: PayOut
     assert first == second
 
 
-def test_a_bank_that_denies_what_it_accepted_is_not_sent_it_again(pay_out: PayOut) -> None:
+def test_accepted_transfer_is_not_resent_if_the_bank_later_denies_it(pay_out: PayOut) -> None:
     payout = pay_out(ScriptedBank(submit=[PENDING], find=[NEVER_SEEN]))
     payout.harness.fire_timers("check_transfer")
     assert len(payout.bank.submitted) == 1
@@ -141,7 +141,7 @@ def test_a_bank_that_denies_what_it_accepted_is_not_sent_it_again(pay_out: PayOu
     assert any(row.command == "check_transfer" for row in payout.harness.delayed)
 
 
-def test_a_redelivered_submission_asks_before_it_sends(pay_out: PayOut) -> None:
+def test_redelivered_submission_queries_the_bank_instead_of_resending(pay_out: PayOut) -> None:
     payout = pay_out(ScriptedBank(submit=[NO_ANSWER], find=[PENDING]))
     _submit_again(payout)
     assert len(payout.bank.submitted) == 1
@@ -151,7 +151,7 @@ def test_a_redelivered_submission_asks_before_it_sends(pay_out: PayOut) -> None:
 def test_a_crash_after_sending_and_before_booking_sends_nothing_twice(
     make_harness: OpenHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The bank has the transfer, the worker died with its answer; the command comes again."""
+    """The bank has the transfer, the worker dies before booking it, and the command is redelivered."""
 
     class Killed(BaseException):
         pass
@@ -189,21 +189,21 @@ def test_repeated_final_bank_status_is_booked_and_counted_once(pay_out: PayOut) 
 
 
 def test_two_workers_with_different_final_statuses_book_one(make_harness: OpenHarness) -> None:
-    """No bank should say both; if one does, the money still goes one way only."""
+    """No bank should report both; if one does, only one status is booked."""
     harness = make_harness(ScriptedBank(submit=[PENDING], find=[SETTLED, REJECTED]))
     platform = harness.platform(harness.a_shop())
     seller = harness.a_seller(platform, available=10_000)
     harness.seller_withdraws(platform.withdraws(seller, 4_000))
     questions = [row for row in harness.delayed if row.command == "check_transfer"]
     side_by_side(*[lambda: harness.handle(*questions) for _ in range(2)])
-    last_words = [
+    final_events = [
         emitted.type for emitted in harness.emitted if emitted.type in {"payout.settled", "payout.failed"}
     ]
-    assert len(last_words) == 1
+    assert len(final_events) == 1
 
 
 def test_contradicting_final_status_moves_nothing_and_is_reported(pay_out: PayOut) -> None:
-    """The seller has the money again; if it was paid all the same, people must hear of it."""
+    """The seller's balance is restored, so operators must be alerted if the transfer was paid anyway."""
     payout = pay_out(ScriptedBank(submit=[REJECTED]))
     payout.bank.sends_back(payout.bank.submitted[0].end_to_end_id)
     with capture_logs() as logged:
@@ -214,7 +214,7 @@ def test_contradicting_final_status_moves_nothing_and_is_reported(pay_out: PayOu
     ]
 
 
-def test_a_transfer_returned_after_it_settled_goes_to_available_and_never_to_held(
+def test_transfer_returned_after_settlement_restores_the_available_balance(
     pay_out: PayOut,
 ) -> None:
     payout = pay_out(ScriptedBank())
@@ -226,7 +226,7 @@ def test_a_transfer_returned_after_it_settled_goes_to_available_and_never_to_hel
     assert payout.state == "returned"
 
 
-def test_a_return_is_booked_once_and_read_once(pay_out: PayOut) -> None:
+def test_concurrent_workers_book_a_return_once(pay_out: PayOut) -> None:
     payout = pay_out(ScriptedBank())
     payout.bank.sends_back(payout.bank.submitted[0].end_to_end_id)
     side_by_side(*[lambda: _collect_returns(payout) for _ in range(4)])
@@ -235,7 +235,7 @@ def test_a_return_is_booked_once_and_read_once(pay_out: PayOut) -> None:
     assert payout.money == BACK
 
 
-def test_return_received_before_its_settlement_books_and_counts_both(pay_out: PayOut) -> None:
+def test_return_before_settlement_books_and_counts_both_settlement_and_return(pay_out: PayOut) -> None:
     before = _counted("settled"), _counted("returned")
     payout = pay_out(ScriptedBank(submit=[NO_ANSWER]))
     payout.bank.sends_back(payout.bank.submitted[0].end_to_end_id)
@@ -246,7 +246,7 @@ def test_return_received_before_its_settlement_books_and_counts_both(pay_out: Pa
     assert _counted("returned") == before[1] + 1
 
 
-def test_a_return_of_a_transfer_that_nobody_made_stops_nothing(pay_out: PayOut) -> None:
+def test_return_of_an_unknown_transfer_does_not_block_later_returns(pay_out: PayOut) -> None:
     payout = pay_out(ScriptedBank())
     payout.bank.sends_back("f" * 32)
     payout.bank.sends_back(payout.bank.submitted[0].end_to_end_id)
@@ -254,8 +254,8 @@ def test_a_return_of_a_transfer_that_nobody_made_stops_nothing(pay_out: PayOut) 
     assert payout.money == BACK
 
 
-def test_a_return_is_booked_though_somebody_moved_the_place_in_the_banks_list(pay_out: PayOut) -> None:
-    """Whoever owns the database can write the place, and can't make its witness."""
+def test_return_is_booked_although_the_feed_cursor_was_tampered_with(pay_out: PayOut) -> None:
+    """The database's owner can change the cursor, but cannot forge its MAC."""
     payout = pay_out(ScriptedBank())
     payout.bank.sends_back(payout.bank.submitted[0].end_to_end_id)
     payout.harness.execute("""

@@ -1,4 +1,4 @@
-"""Nothing leaves to an unverified seller, or to an account in another name, by any way of paying."""
+"""No kind of payout goes to an unverified seller, or to an account in another name."""
 
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -73,7 +73,8 @@ def review(harness, platform, withdrawal_id, verdict=ApproveWithdrawal):
         run(harness, verdict(shop=platform.shop, withdrawal=withdrawal_id, why="x"), operator=operator)
 
 
-def test_a_withdrawal_is_rejected_after_its_password_while_sales_go_on(harness, platform):
+def test_unverified_sellers_withdrawal_is_rejected_while_sales_continue(harness, platform):
+    """The password is checked before the verification."""
     seller = harness.a_seller(platform, available=10_000)
     unverify(harness, platform, seller)
     assert withdraw(harness, platform, seller, 100) == [ACCEPTED], "the shop does not require it yet"
@@ -107,7 +108,7 @@ def test_a_verdict_between_acceptance_and_submission_holds_the_transfer(harness,
 
 
 @pytest.mark.parametrize("is_accepted", [False, True])
-def test_a_verdict_in_a_backlog_is_booked_first(harness, platform, is_accepted):
+def test_negative_verdict_in_a_backlog_stops_a_later_payout(harness, platform, is_accepted):
     seller = a_verified_seller(harness, platform)
     request = platform.withdraws(seller, 1_000, withdrawal_id="w")
     submissions = accept_only(harness, request) if is_accepted else []
@@ -118,7 +119,7 @@ def test_a_verdict_in_a_backlog_is_booked_first(harness, platform, is_accepted):
     assert why(harness, platform, "w") == "not_verified"
 
 
-def test_a_failing_verdict_holds_only_its_sellers_transfer(harness, platform):
+def test_verdict_that_fails_processing_holds_only_its_sellers_transfer(harness, platform):
     seller, other = (a_verified_seller(harness, platform) for _ in range(2))
     submissions = accept_only(harness, platform.withdraws(seller, 1_000))
     submissions += accept_only(harness, platform.withdraws(other, 2_000))
@@ -134,7 +135,7 @@ def test_a_failing_verdict_holds_only_its_sellers_transfer(harness, platform):
     assert paid(harness) == [2_000]
 
 
-def test_a_submission_that_was_queued_for_long_waits_for_the_verdicts_since(harness, platform):
+def test_long_queued_submission_waits_for_verdicts_that_arrived_meanwhile(harness, platform):
     """After an outage of the payout worker, the command and the verdict are both waiting in their queues."""
     seller = a_verified_seller(harness, platform)
     submissions = accept_only(harness, platform.withdraws(seller, 1_000))
@@ -163,7 +164,7 @@ def test_a_verdict_waits_for_a_submission_in_progress(harness, platform):
     assert paid(harness) == [1_000]
 
 
-def test_an_expired_verification_stops_money_but_a_replay_keeps_its_withdrawals(harness, platform):
+def test_expired_verification_stops_payouts_but_not_replayed_withdrawals(harness, platform):
     seller = a_verified_seller(harness, platform, valid_until=ago(10))
     assert withdraw(harness, platform, seller) == [NOT_VERIFIED]
     harness.execute(
@@ -181,7 +182,7 @@ def test_an_expired_verification_stops_money_but_a_replay_keeps_its_withdrawals(
     assert paid(harness) == [2_000]
 
 
-def test_a_transfer_that_the_bank_never_saw_is_resent_only_to_a_verified_seller(make_harness):
+def test_transfer_the_bank_never_saw_is_resent_only_to_a_verified_seller(make_harness):
     harness = make_harness(ScriptedBank(submit=[NO_ANSWER, PENDING], find=[NEVER_SEEN]))
     platform = harness.platform(harness.a_shop())
     seller = a_verified_seller(harness, platform)
@@ -195,14 +196,19 @@ def test_a_transfer_that_the_bank_never_saw_is_resent_only_to_a_verified_seller(
     assert paid(harness) == [1_000, 1_000]
 
 
-def test_a_payment_that_is_in_no_file_yet_waits_at_the_connector(harness, platform):
+def test_connector_leaves_an_unverified_sellers_payment_out_of_the_file(harness, platform):
     seller, other = (a_verified_seller(harness, platform) for _ in range(2))
     withdraw(harness, platform, seller, 1_000)
     withdraw(harness, platform, other, 2_000)
     terms = {"account": "A", "currency": "CNY", "instant": False, "service_level": "SEPA"}
     rows = [
-        {"end_to_end_id": one.end_to_end_id, "amount_minor": one.amount_minor, "state": "pending", **terms}
-        for one in harness.bank.submitted
+        {
+            "end_to_end_id": transfer.end_to_end_id,
+            "amount_minor": transfer.amount_minor,
+            "state": "pending",
+            **terms,
+        }
+        for transfer in harness.bank.submitted
     ]
     with harness.engine.begin() as connection:
         connector.insert_rows(
@@ -212,9 +218,11 @@ def test_a_payment_that_is_in_no_file_yet_waits_at_the_connector(harness, platfo
     def write_file():
         file = {"message_id": fresh("m"), "stage": "decided", "execution_day": "2026-11-23", "folder": "f"}
         with harness.engine.begin() as connection:
-            waiting = sum(one["payments"] for one in connector.find_waiting(connection))
+            waiting = sum(waiting_file["payments"] for waiting_file in connector.find_waiting(connection))
             assert connector.decide_file(connection, file | terms, at_most=9) == waiting
-            return [one["amount_minor"] for one in connector.find_payments(connection, file["message_id"])]
+            return [
+                payment["amount_minor"] for payment in connector.find_payments(connection, file["message_id"])
+            ]
 
     unverify(harness, platform, seller)
     assert write_file() == [2_000]
@@ -259,7 +267,7 @@ def test_an_account_in_another_name_is_reviewed_once(harness, platform):
     assert paid(harness) == [200, 300, 400, 500]
 
 
-def test_a_review_for_a_limit_covers_the_name_only_if_it_showed_the_mismatch(harness, platform):
+def test_limit_review_covers_a_name_mismatch_only_if_it_was_shown(harness, platform):
     seller = a_verified_seller(harness, platform)
     set_limits(harness, platform.shop, seller, per_withdrawal=500)
     assert withdraw(harness, platform, seller, 600, withdrawal_id="w-1") == [OVER_LIMIT]
@@ -283,7 +291,7 @@ def test_a_verdict_without_a_name_matches_no_account(harness, platform):
     assert withdraw(harness, platform, seller) == [ACCEPTED]
 
 
-def test_a_waiting_transfer_fails_if_its_seller_is_then_verified_under_another_name(make_harness):
+def test_waiting_transfer_fails_when_the_verified_name_changes(make_harness):
     harness = make_harness(ScriptedBank(find=[NEVER_SEEN]))
     harness.transfer_tools = replace(harness.transfer_tools, arrival_seconds=0)
     platform = harness.platform(harness.a_shop())

@@ -1,4 +1,4 @@
-"""Which verdict counts, in any order of arrival, and which verdicts are rejected."""
+"""Which verification verdict applies, in any order of arrival, and which verdicts are rejected."""
 
 import base64
 import random
@@ -37,13 +37,13 @@ class Fact:
 
 
 def expected_state(facts):
-    latest = [one for one in facts if one.minutes_ago == min(other.minutes_ago for other in facts)]
-    if any(one.status == "unverified" for one in latest):
+    latest = [fact for fact in facts if fact.minutes_ago == min(other.minutes_ago for other in facts)]
+    if any(fact.status == "unverified" for fact in latest):
         return "unverified"
-    return "expired" if any((one.ended or 0) > 0 for one in latest) else "verified"
+    return "expired" if any((fact.ended or 0) > 0 for fact in latest) else "verified"
 
 
-def test_the_same_verdicts_give_the_same_state_in_every_order_and_batching(harness, platform):
+def test_verdicts_give_the_same_state_in_every_order_and_batching(harness, platform):
     require(harness, platform)
     chance = random.Random(1)  # noqa: S311 - repeatable
     expected = {}
@@ -62,11 +62,11 @@ def test_the_same_verdicts_give_the_same_state_in_every_order_and_batching(harne
             events = [
                 platform.verdict(
                     seller,
-                    one.status,
-                    decided_at=ago(one.minutes_ago),
-                    valid_until=one.ended and ago(one.ended),
+                    fact.status,
+                    decided_at=ago(fact.minutes_ago),
+                    valid_until=fact.ended and ago(fact.ended),
                 )
-                for one in order
+                for fact in order
             ]
             # Each arrives in the same batch as the one before or a later one, and one arrives again.
             batches = sorted(chance.randrange(4) for _ in events)
@@ -113,7 +113,7 @@ def test_a_backlog_does_not_make_a_future_date_acceptable(harness, platform):
     late = structs.replace(
         late, message=structs.replace(late.message, timestamp=late.message.timestamp - 600)
     )
-    types = [harness.send_seller_requests(one)[0].type for one in (on_time, late)]
+    types = [harness.send_seller_requests(verdict)[0].type for verdict in (on_time, late)]
     assert types == ["seller.accepted", "seller.rejected"]
 
 
@@ -141,7 +141,7 @@ def test_a_shops_other_keys_cannot_use_up_the_id_of_a_verdict(harness, platform)
     assert state_of(harness, platform, "s-1") == "verified"
 
 
-def test_an_operators_withdrawal_stands_until_two_operators_lift_it(harness, platform):
+def test_manual_unverification_lasts_until_two_operators_verify_the_seller(harness, platform):
     require(harness, platform)
     whom = {"shop": platform.shop, "seller": "s-1", "why": "ticket 1"}
     with pytest.raises(CommandFailed, match="has no seller s-1"):
@@ -170,7 +170,7 @@ def test_a_name_is_stored_only_encrypted_and_survives_a_key_rotation(harness, pl
         assert "Quirinia" not in stored
         assert b"Quirinia".hex() not in stored
     new_key = base64.b64encode(bytes(32)).decode()
-    columns = [one for one in ENCRYPTED if one.table == "verified_names"]
+    columns = [column for column in ENCRYPTED if column.table == "verified_names"]
     try:
         [moved] = reencrypt(harness.engine, Vault(new_key, [ENCRYPTION_KEY]), columns)
         with harness.engine.connect() as connection:

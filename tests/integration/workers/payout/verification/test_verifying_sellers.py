@@ -16,29 +16,29 @@ BOB = ("--second-operator", "bob")
 pytestmark = pytest.mark.usefixtures("topology")
 
 
-def test_two_operators_verify_and_one_withdraws_it(set_up, harness, platform):
+def test_verifying_needs_two_operators_and_unverifying_needs_one(set_up, harness, platform):
     seller = harness.a_seller(platform, available=10_000)
-    one = (platform.shop, seller)
+    subject = (platform.shop, seller)
     assert "stops 1 of 1 sellers" in set_up("shop", "add", platform.shop, "--verification", "required").out
     again = set_up("shop", "add", platform.shop, "--verification", "required", "--json").json
     assert (again["verification"], again["sellers_stopped"]) == ("required", 1)
-    assert "unverified: there is no verdict" in set_up("seller", "show", *one).out
+    assert "unverified: there is no verdict" in set_up("seller", "show", *subject).out
     harness.send_seller_requests(platform.verdict(seller, decided_at=ago(2)))
     harness.send_seller_requests(platform.verdict(seller, "unverified", decided_at=ago(1)))
-    verify = ("seller", "verify", *one, "--reference", "case-1", *WHY)
+    verify = ("seller", "verify", *subject, "--reference", "case-1", *WHY)
     assert set_up(*verify).exit_code != 0, "one operator is not enough"
     assert set_up(*verify, "--valid-until", "2020-01-01", *BOB).exit_code == 1
     assert set_up(*verify, "--valid-until", "2999-01-01", *BOB).exit_code == 0
-    assert "valid until 2999-01-01 00:00:00 UTC, reference case-1" in set_up("seller", "show", *one).out
+    assert "valid until 2999-01-01 00:00:00 UTC, reference case-1" in set_up("seller", "show", *subject).out
 
     submissions = accept_only(harness, platform.withdraws(seller, 100, withdrawal_id="w"))
-    assert set_up("seller", "unverify", *one, *WHY).exit_code == 0
-    assert set_up("seller", "show", *one, "--json").json["verification"] == "unverified"
+    assert set_up("seller", "unverify", *subject, *WHY).exit_code == 0
+    assert set_up("seller", "show", *subject, "--json").json["verification"] == "unverified"
     harness.handle(*submissions)
     trace = ("trace", "--shop", platform.shop, "--withdrawal", "w")
     assert "the seller is not verified" in set_up(*trace).out
 
-    assert set_up("seller", "verify", *one, "--reference", "case-2", *WHY, *BOB).exit_code == 0
+    assert set_up("seller", "verify", *subject, "--reference", "case-2", *WHY, *BOB).exit_code == 0
     harness.relay()
     assert set_up(*trace, "--json").json["state"] == "settled"
 
@@ -53,7 +53,7 @@ def test_without_a_verified_name_the_first_payout_needs_review(set_up, harness, 
     assert "review (name_mismatch)" in set_up("withdrawal", "list", "--shop", platform.shop).out
 
 
-def test_reviewers_see_that_the_holder_is_another(set_up, harness, platform):
+def test_reviewers_see_a_name_mismatch_without_the_name(set_up, harness, platform):
     seller = harness.a_seller(platform, available=10_000)
     set_up("shop", "add", platform.shop, "--verification", "required")
     harness.send_seller_requests(platform.verdict(seller, name="Eve Stranger"))
@@ -64,7 +64,7 @@ def test_reviewers_see_that_the_holder_is_another(set_up, harness, platform):
     assert "Stranger" not in traced
 
 
-def test_nothing_is_enabled_while_the_previous_release_may_run(set_up, harness, platform):
+def test_verification_commands_are_refused_until_the_upgrade_is_finalized(set_up, harness, platform):
     seller = harness.a_seller(platform)
     with unfinalized(harness.engine, "0084"):
         for command in (

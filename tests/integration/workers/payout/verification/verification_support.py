@@ -68,7 +68,7 @@ def state_of(harness, platform, seller):
 
 
 def paid(harness):
-    return [one.amount_minor for one in harness.bank.submitted]
+    return [transfer.amount_minor for transfer in harness.bank.submitted]
 
 
 def violations(harness):

@@ -27,7 +27,7 @@ class Shop:
         return self.sellers[-1]
 
     def send(self, event):
-        assert "seller.rejected" not in {one.type for one in self.harness.send_seller_requests(event)}
+        assert "seller.rejected" not in {answer.type for answer in self.harness.send_seller_requests(event)}
 
     def withdraw(self, seller, amount=6_000, **more):
         request = self.platform.withdraws(seller, amount, withdrawal_id=(name := fresh("w")), **more)
@@ -55,7 +55,7 @@ class Shop:
         return run(self.harness, commands.ApproveWithdrawalBatch(shop=self.id, currency="CNY", why="x"))
 
     def left_out(self):
-        return {one["withdrawal"]: one["reasons"] for one in self.batch().data["left_out"]}
+        return {row["withdrawal"]: row["reasons"] for row in self.batch().data["left_out"]}
 
     def paid(self):
         """Let every cooling-off end; return the amounts that the bank was asked to pay."""

@@ -1,4 +1,4 @@
-"""A batch pays the withdrawals that wait only for the shop's limit. That limit hides no other cause."""
+"""A batch approves withdrawals that wait only for the shop's limit, and skips those with another cause."""
 
 import pytest
 
@@ -77,7 +77,7 @@ AT_ANY_TIME = (seller_limit, name_mismatch, account_refused, rejection_proposed,
         *((cause, "after") for cause in (*AT_ANY_TIME, not_verified, debt, password_changed)),
     ],
 )
-def test_a_withdrawal_with_another_cause_is_named_and_not_paid(shop, cause, when):
+def test_batch_skips_a_withdrawal_with_another_cause_and_reports_why(shop, cause, when):
     shop.withdraw(shop.seller(), 3_000)
     seller = shop.seller()
     if when == "before":
@@ -89,7 +89,7 @@ def test_a_withdrawal_with_another_cause_is_named_and_not_paid(shop, cause, when
     assert shop.paid() == [3_000]
 
 
-def test_a_thief_who_has_used_a_reset_is_not_paid_nor_is_the_account_vouched_for(shop):
+def test_batch_neither_pays_nor_trusts_an_account_added_after_a_reset(shop):
     shop.reset(seller := shop.seller())
     shop.send(shop.platform.sets_password(seller, NEW_PASSWORD))
     theirs = {"password": NEW_PASSWORD, "destination_id": "thief"}
@@ -101,7 +101,7 @@ def test_a_thief_who_has_used_a_reset_is_not_paid_nor_is_the_account_vouched_for
     assert shop.paid() == []
 
 
-def test_a_password_change_that_is_still_being_checked_counts(shop):
+def test_batch_skips_a_seller_whose_password_change_is_being_checked(shop):
     name = shop.withdraw(seller := shop.seller())
     shop.harness.book_seller_requests(shop.platform.changes_password(seller, old=PASSWORD, new=NEW_PASSWORD))
     assert shop.left_out() == {name: ["password_changed"]}
@@ -111,9 +111,7 @@ def test_a_password_change_that_is_still_being_checked_counts(shop):
 @pytest.mark.parametrize(
     ("is_batch", "verdict", "payouts"), [(True, RejectWithdrawal, []), (False, ApproveWithdrawal, [6_000])]
 )
-def test_a_password_change_that_is_queued_at_the_approval_needs_a_new_review(
-    shop, is_batch, verdict, payouts
-):
+def test_password_change_queued_during_the_approval_requires_a_new_review(shop, is_batch, verdict, payouts):
     name = shop.withdraw(seller := shop.seller())
     with shop.harness.backlog(PAYOUT_SELLER):
         shop.batch() if is_batch else shop.review(ApproveWithdrawal, name, "ada", "ben")
@@ -125,7 +123,7 @@ def test_a_password_change_that_is_queued_at_the_approval_needs_a_new_review(
     assert money(shop.harness, shop.platform, seller)[0] == 10_000 - sum(payouts)
 
 
-def test_a_refusal_covers_the_number_in_another_form_and_outlasts_the_batch(shop):
+def test_batch_skips_a_refused_account_written_in_another_format(shop):
     seller = shop.seller()
     for name, destination in (("iban", STRANGERS), ("national", NATIONAL)):
         shop.send(shop.platform.enrols(seller, destination_id=name, destination=destination))
@@ -146,7 +144,7 @@ def test_one_operator_cannot_clear_a_proposed_rejection_for_the_batch(shop):
 
 
 @pytest.mark.parametrize("limit", [{"per_day": 5_000}, {"per_hour": 1}])
-def test_neither_midnight_nor_a_second_batch_gets_past_a_sellers_limit(shop, limit):
+def test_neither_midnight_nor_a_second_batch_bypasses_a_sellers_limit(shop, limit):
     set_limits(shop.harness, shop.id, seller := shop.seller(), **limit)
     _ = shop.withdraw(seller, 3_000)
     second = shop.withdraw(seller, 2_500)
@@ -159,7 +157,7 @@ def test_neither_midnight_nor_a_second_batch_gets_past_a_sellers_limit(shop, lim
     assert shop.paid() == [3_000]
 
 
-def test_a_raised_limit_releases_nothing_and_the_cooling_off_stays(shop):
+def test_withdrawals_still_need_approval_and_cooling_off_after_a_limit_is_lifted(shop):
     password_changed(shop, seller := shop.seller())
     shop.withdraw(seller, password=NEW_PASSWORD)
     shop.withdraw(shop.seller(), 3_000)
@@ -176,7 +174,7 @@ def test_a_raised_limit_releases_nothing_and_the_cooling_off_stays(shop):
     assert shop.paid() == [3_000, 6_000]
 
 
-def test_shared_account_numbers_are_found_in_any_form_and_beyond_the_batch(shop):
+def test_shared_accounts_are_found_in_any_format_and_outside_the_batch(shop):
     lookalike = NATIONAL | {"account_number": "11115432"}
     for destination in (STRANGERS, NATIONAL, lookalike, STRANGERS):
         shop.send(shop.platform.enrols(shop.seller(), destination_id="d-2", destination=destination))
@@ -199,11 +197,11 @@ def test_two_batches_at_once_pay_once(shop):
     shop.withdraw(seller := shop.seller())
     lock = "SELECT FROM sellers WHERE seller_id = :seller FOR UPDATE"
     results = met_at_a_lock(shop.harness.engine, lock, shop.batch, shop.batch, seller=seller)
-    assert sorted(one.data["withdrawals"] for one in results) == [0, 1]
+    assert sorted(result.data["withdrawals"] for result in results) == [0, 1]
     assert shop.paid() == [6_000]
 
 
-def test_a_rejection_that_is_being_written_is_awaited(shop):
+def test_batch_waits_for_a_concurrent_rejection_and_pays_nothing(shop):
     name = shop.withdraw(shop.seller())
     while_paused(
         shop.harness.engine,
@@ -214,14 +212,15 @@ def test_a_rejection_that_is_being_written_is_awaited(shop):
     assert shop.paid() == []
 
 
-def test_it_waits_while_the_shop_is_suspended(shop):
+def test_batch_waits_while_the_shop_is_suspended(shop):
     shop.withdraw(shop.seller())
     shop.harness.execute("UPDATE shops SET state = 'suspended' WHERE shop_id = :shop", shop=shop.id)
     with pytest.raises(NotYet, match="suspended"):
         shop.batch()
 
 
-def test_after_a_restore_it_waits_for_the_replay_but_not_for_payouts_to_resume(shop):
+def test_batch_after_a_restore_waits_only_for_the_replay(shop):
+    """It does not wait for payouts to resume."""
     harness = shop.harness
     shop.withdraw(shop.seller())
     with harness.engine.begin() as connection:

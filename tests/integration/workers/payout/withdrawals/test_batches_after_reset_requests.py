@@ -20,7 +20,7 @@ def shop(harness, platform):
     return Shop(harness, platform)
 
 
-def ask(shop, seller, *, days_ago=0):
+def request_reset(shop, seller, *, days_ago=0):
     shop.send(request := shop.platform.requests_reset(seller))
     shop.harness.execute(
         "UPDATE reset_requests SET requested_at = requested_at - make_interval(days => :days)"
@@ -31,9 +31,9 @@ def ask(shop, seller, *, days_ago=0):
     return request.envelope.id
 
 
-def ask_in_vain(shop, seller):
+def request_reset_refused(shop, seller):
     answers = shop.harness.send_seller_requests(request := shop.platform.requests_reset(seller))
-    assert "seller.rejected" in {one.type for one in answers}
+    assert "seller.rejected" in {answer.type for answer in answers}
     return request.envelope.id
 
 
@@ -41,13 +41,13 @@ def decline(shop, seller, event=None):
     return run(shop.harness, ResetPassword(shop=shop.id, seller=seller, event=event, cancel=True, why="x"))
 
 
-def agree(shop, seller, event, *operators):
+def approve_reset(shop, seller, event, *operators):
     reset = ResetPassword(shop=shop.id, seller=seller, event=event, identity_check="a call", why="x")
     for operator in operators:
         run(shop.harness, reset, operator=operator)
 
 
-def enrol_in_vain(shop, seller):
+def enrol_refused(shop, seller):
     shop.harness.send_seller_requests(enrolment := shop.platform.enrols(seller, password="the owner's own"))
     return enrolment.envelope.id
 
@@ -61,11 +61,11 @@ def change_password(shop, seller):
     shop.send(shop.platform.changes_password(seller, old=PASSWORD, new=NEW_PASSWORD))
 
 
-def test_a_request_counts_for_30_days_unless_it_is_declined(shop):
+def test_reset_request_excludes_the_seller_for_30_days_unless_declined(shop):
     sellers = {days: shop.seller() for days in (0, 29, 31)}
     for days, seller in sellers.items():
-        ask(shop, seller, days_ago=days)
-    ask(shop, declined := shop.seller())
+        request_reset(shop, seller, days_ago=days)
+    request_reset(shop, declined := shop.seller())
     decline(shop, declined)
     names = {days: shop.withdraw(seller, 2_000 + days) for days, seller in sellers.items()}
     shop.withdraw(declined, 3_000)
@@ -73,19 +73,19 @@ def test_a_request_counts_for_30_days_unless_it_is_declined(shop):
     assert shop.paid() == [2_031, 3_000]
 
 
-def test_neither_a_second_password_change_nor_a_declined_request_of_the_thief_hides_the_owners(shop):
+def test_thiefs_password_change_or_declined_request_does_not_hide_the_owners_request(shop):
     change_password(shop, seller := shop.seller())
-    ask(shop, seller)
+    request_reset(shop, seller)
     shop.send(shop.platform.changes_password(seller, old=NEW_PASSWORD, new="the thief's second one"))
     name = shop.withdraw(seller, password="the thief's second one")
     assert shop.left_out() == {name: ["reset_requested"]}
-    ask(shop, seller)
+    request_reset(shop, seller)
     decline(shop, seller)
     assert shop.left_out() == {name: ["reset_requested"]}
     assert shop.paid() == []
 
 
-def test_a_proposed_reset_counts_without_a_request_until_it_is_cancelled(shop):
+def test_proposed_reset_without_a_request_excludes_the_seller_until_cancelled(shop):
     enrolment = shop.platform.enrols(seller := shop.seller(), password="the owner's password")
     shop.harness.send_seller_requests(enrolment)
     run(shop.harness, ResetPassword(shop=shop.id, seller=seller, event=enrolment.envelope.id, why="x"))
@@ -102,18 +102,19 @@ def test_a_proposed_reset_counts_without_a_request_until_it_is_cancelled(shop):
 
 
 @pytest.mark.parametrize("cause", ["an_open_request", "the_sellers_limit", "the_shops_limit"])
-def test_a_thief_who_has_the_owners_request_refused_is_not_paid(shop, monkeypatch, cause):
+def test_reset_request_refused_by_a_limit_still_excludes_the_seller(shop, monkeypatch, cause):
+    """A thief can use up the limits so that the owner's request is refused."""
     seller = shop.seller()
     if cause == "an_open_request":
-        ask(shop, seller)
+        request_reset(shop, seller)
     elif cause == "the_sellers_limit":
         for _ in range(decisions.SELLER_REQUESTS.count):
-            ask(shop, seller)
+            request_reset(shop, seller)
             decline(shop, seller)
     else:
         monkeypatch.setattr(decisions, "SHOP_REQUESTS", replace(decisions.SHOP_REQUESTS, count=1))
-        ask(shop, shop.seller())
-    owners = ask_in_vain(shop, seller)
+        request_reset(shop, shop.seller())
+    owners = request_reset_refused(shop, seller)
     assert owners in decline(shop, seller).text
     name = shop.withdraw(seller)
     assert shop.left_out() == {name: ["reset_requested"]}
@@ -123,28 +124,28 @@ def test_a_thief_who_has_the_owners_request_refused_is_not_paid(shop, monkeypatc
     assert shop.paid() == [6_000]
 
 
-def test_one_refusal_a_day_is_stored_and_uses_up_no_limit(shop):
-    first = ask(shop, seller := shop.seller())
-    refused = [ask_in_vain(shop, seller) for _ in range(3)]
-    ask_in_vain(shop, "nobody")
+def test_one_refused_request_a_day_is_stored_and_consumes_no_limit(shop):
+    first = request_reset(shop, seller := shop.seller())
+    refused = [request_reset_refused(shop, seller) for _ in range(3)]
+    request_reset_refused(shop, "nobody")
     assert stored(shop) == [first, refused[0]]
     decline(shop, seller, refused[0])
-    after_the_decision = ask_in_vain(shop, seller)
+    after_the_decision = request_reset_refused(shop, seller)
     shop.harness.execute(
         "UPDATE reset_requests SET requested_at = requested_at - interval '25 hours',"
         " ended_at = ended_at - interval '25 hours' WHERE shop_id = :shop",
         shop=shop.id,
     )
-    next_day = ask_in_vain(shop, seller)
+    next_day = request_reset_refused(shop, seller)
     assert stored(shop) == [first, refused[0], after_the_decision, next_day]
     decline(shop, seller)
-    ask(shop, seller)
+    request_reset(shop, seller)
 
 
-def test_no_refusal_is_stored_beside_older_workers(shop):
-    first = ask(shop, seller := shop.seller())
+def test_refused_request_is_not_stored_until_the_upgrade_is_finalized(shop):
+    first = request_reset(shop, seller := shop.seller())
     with unfinalized(shop.harness.engine, "0138"):
-        ask_in_vain(shop, seller)
+        request_reset_refused(shop, seller)
     assert stored(shop) == [first]
 
 
@@ -152,26 +153,28 @@ def test_an_approved_reset_decides_a_refused_request_unless_it_is_cancelled(shop
     honest = shop.seller()
     robbed = shop.seller()
     for seller in (honest, robbed):
-        event = ask(shop, seller)
-        ask_in_vain(shop, seller)
-        agree(shop, seller, event, "ada", "ben")
+        event = request_reset(shop, seller)
+        request_reset_refused(shop, seller)
+        approve_reset(shop, seller, event, "ada", "ben")
     shop.send(shop.platform.sets_password(honest, NEW_PASSWORD))
     decline(shop, robbed)
     names = [shop.withdraw(honest, password=NEW_PASSWORD), shop.withdraw(robbed)]
     assert shop.left_out() == {names[0]: ["new_after_reset"], names[1]: ["reset_requested"]}
 
 
-@pytest.mark.parametrize(("owner_asks", "is_changed"), [(ask, True), (enrol_in_vain, False)])
-def test_declining_the_thiefs_request_does_not_decide_the_owners_proposed_one(shop, owner_asks, is_changed):
+@pytest.mark.parametrize(("owner_asks", "is_changed"), [(request_reset, True), (enrol_refused, False)])
+def test_declining_the_thiefs_request_leaves_the_owners_proposed_reset_undecided(
+    shop, owner_asks, is_changed
+):
     owners = owner_asks(shop, seller := shop.seller())
-    agree(shop, seller, owners, "ada")
+    approve_reset(shop, seller, owners, "ada")
     if is_changed:
         change_password(shop, seller)
-    ask(shop, seller)
+    request_reset(shop, seller)
     for _ in range(2):
         decline(shop, seller)
     with pytest.raises(CommandFailed):
-        agree(shop, seller, owners, "ben")
+        approve_reset(shop, seller, owners, "ben")
     name = shop.withdraw(seller, password=NEW_PASSWORD if is_changed else PASSWORD)
     assert shop.left_out() == {name: ["reset_requested"]}
     assert shop.paid() == []
@@ -180,10 +183,10 @@ def test_declining_the_thiefs_request_does_not_decide_the_owners_proposed_one(sh
     assert shop.paid() == [6_000]
 
 
-def test_declining_the_thiefs_request_does_not_decide_the_owners_approved_one(shop):
-    owners = ask(shop, seller := shop.seller())
-    agree(shop, seller, owners, "ada", "ben")
-    ask(shop, seller)
+def test_declining_the_thiefs_request_leaves_the_owners_approved_reset_undecided(shop):
+    owners = request_reset(shop, seller := shop.seller())
+    approve_reset(shop, seller, owners, "ada", "ben")
+    request_reset(shop, seller)
     assert owners in decline(shop, seller).text
     name = shop.withdraw(seller)
     assert shop.left_out() == {name: ["reset_requested"]}
@@ -193,10 +196,10 @@ def test_declining_the_thiefs_request_does_not_decide_the_owners_approved_one(sh
     assert shop.paid() == [6_000]
 
 
-def test_a_request_that_has_ended_is_declined_by_its_event(shop):
+def test_expired_or_superseded_request_is_declined_by_its_event_id(shop):
     remembers = shop.seller()
     waits = shop.seller()
-    events = {remembers: ask(shop, remembers), waits: ask(shop, waits, days_ago=8)}
+    events = {remembers: request_reset(shop, remembers), waits: request_reset(shop, waits, days_ago=8)}
     change_password(shop, remembers)
     shop.withdraw(remembers, 2_000, password=NEW_PASSWORD)
     name = shop.withdraw(waits, 3_000)
@@ -210,15 +213,15 @@ def test_a_request_that_has_ended_is_declined_by_its_event(shop):
     assert shop.paid() == [2_000, 3_000]
 
 
-def test_a_request_stops_nothing_else(shop):
-    ask(shop, seller := shop.seller())
+def test_reset_request_stops_neither_small_nor_individually_approved_withdrawals(shop):
+    request_reset(shop, seller := shop.seller())
     shop.harness.seller_withdraws(shop.platform.withdraws(seller, 500))
     shop.review(ApproveWithdrawal, shop.withdraw(seller, 2_000), "ada", "ben")
     assert shop.paid() == [500, 2_000]
 
 
-def test_a_reset_that_operators_approve_ends_the_request_and_is_mentioned(shop):
-    ask(shop, seller := shop.seller())
+def test_batch_pays_after_an_approved_reset_and_warns_about_it(shop):
+    request_reset(shop, seller := shop.seller())
     shop.harness.send_seller_requests(enrolment := shop.platform.enrols(seller, password=NEW_PASSWORD))
     reset = ResetPassword(shop=shop.id, seller=seller, event=enrolment.envelope.id, why="x")
     for operator in ("ada", "ben"):

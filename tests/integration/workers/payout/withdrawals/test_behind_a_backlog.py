@@ -1,4 +1,4 @@
-"""Releases and withdrawals wait for earlier events in a queue that is behind, and those take effect first."""
+"""Releases and withdrawals wait for earlier events in a backlogged queue, which take effect first."""
 
 import pytest
 
@@ -40,7 +40,7 @@ def _audit_passes(engine):
     with engine.begin() as connection:
         register_signers(connection)
     with engine.connect().execution_options(isolation_level="REPEATABLE READ") as connection:
-        failed = {one.check.name for one in run_audit(connection) if one.violations}
+        failed = {finding.check.name for finding in run_audit(connection) if finding.violations}
     # No relay extends the chain here.
     assert failed <= {"postings_are_chained_in_time"}
 
@@ -163,7 +163,7 @@ def test_a_withdrawal_waits_for_an_earlier_event(harness, platform, seller, earl
     ],
     indirect=["earlier"],
 )
-def test_the_end_of_a_cooling_off_waits_for_an_earlier_event(harness, platform, seller, earlier, answer):
+def test_end_of_a_cooling_off_waits_for_an_earlier_event(harness, platform, seller, earlier, answer):
     queue, process = earlier
     cool_off(harness, platform, seller, 4_000)
     with harness.backlog(queue):
@@ -185,9 +185,7 @@ def test_only_as_many_pending_withdrawals_are_rejected_as_the_debt_needs(harness
     assert money(harness, platform, seller) == (4_000, 6_000)
 
 
-def test_a_debt_does_not_reject_what_the_bank_may_have_paid_before_a_data_loss(
-    harness, platform, seller, order
-):
+def test_debt_does_not_reject_a_withdrawal_possibly_paid_before_a_data_loss(harness, platform, seller, order):
     cool_off(harness, platform, seller, 4_000)
     harness.send_bank_events(bank_debited(debit_data(order)))
     harness.execute(
@@ -228,7 +226,7 @@ def an_approved_withdrawal(harness, platform, seller, review):
     [("removal", "destination_removed", 10_000), ("debit", "insufficient_funds", 0)],
     indirect=["earlier"],
 )
-def test_an_approved_withdrawal_waits_for_an_event_from_before_the_approval(
+def test_approved_withdrawal_waits_for_an_event_from_before_the_approval(
     harness, platform, seller, review, *, earlier, reason, available
 ):
     queue, process = earlier
@@ -236,7 +234,7 @@ def test_an_approved_withdrawal_waits_for_an_event_from_before_the_approval(
     with harness.backlog(queue):
         harness.handle(submission)
         process()
-    assert [one.data["reason"] for one in harness.emitted if one.type == "payout.failed"] == [reason]
+    assert [event.data["reason"] for event in harness.emitted if event.type == "payout.failed"] == [reason]
     assert harness.bank.submitted == []
     assert money(harness, platform, seller) == (available, 0)
     assert (
@@ -250,10 +248,10 @@ def test_an_approved_withdrawal_is_paid_once_the_queues_have_caught_up(harness, 
     with harness.backlog(ESCROW_DISPUTE):
         harness.handle(submission)
         assert harness.bank.submitted == []
-    assert [one.amount_minor for one in harness.bank.submitted] == [4_000]
+    assert [transfer.amount_minor for transfer in harness.bank.submitted] == [4_000]
 
 
-def test_a_release_that_an_obstacle_delayed_waits_for_events_until_it_was_removed(harness, platform, seller):
+def test_blocked_release_waits_for_events_that_arrived_before_it_was_unblocked(harness, platform, seller):
     order = order_data(splits={seller: 10_000})
     harness.send_orders(order_paid(platform.shop, order))
     harness.send_bank_events(bank_credited(credit_data(order)))
@@ -272,7 +270,7 @@ def test_a_release_that_an_obstacle_delayed_waits_for_events_until_it_was_remove
     assert money(harness, platform, seller) == (10_000, 0)
 
 
-def test_a_debit_that_failed_before_its_order_was_booked_blocks_the_order(harness, platform, seller):
+def test_debit_that_failed_before_its_order_was_booked_blocks_the_order(harness, platform, seller):
     order = order_data(splits={seller: 10_000})
     debit = bank_debited(debit_data(order))
     with harness.engine.begin() as connection:
@@ -290,7 +288,7 @@ def test_a_debit_that_failed_before_its_order_was_booked_blocks_the_order(harnes
 
 
 @pytest.mark.parametrize("queue", [PAYMENT_INTAKE, PAYMENT_BANK])
-def test_a_debit_waits_for_the_order_and_the_credit_that_it_reverses(harness, queue):
+def test_debit_waits_for_the_order_and_credit_that_it_reverses(harness, queue):
     shop = harness.a_shop(funding="announced")
     order = order_data()
     steps = {
@@ -308,7 +306,7 @@ def test_a_debit_waits_for_the_order_and_the_credit_that_it_reverses(harness, qu
     harness.execute("DELETE FROM pending_events")
     harness.pass_protection(shop, order["order_id"])
     harness.fire_timers("release_hold")
-    assert [one.type for one in harness.emitted if one.type in {"order.unfunded", "hold.released"}] == [
+    assert [event.type for event in harness.emitted if event.type in {"order.unfunded", "hold.released"}] == [
         "order.unfunded"
     ]
 
@@ -334,7 +332,7 @@ def recover(harness, event):
 
 
 @pytest.mark.parametrize("other_sales", [0, 9_000], ids=["debit", "credit"])
-def test_a_withdrawal_waits_for_the_failed_bank_entry_of_a_report_with_a_chargeback(harness, other_sales):
+def test_withdrawal_waits_for_the_failed_bank_entry_of_a_chargeback_report(harness, other_sales):
     shop, platform, order = a_card_seller(harness)
     shop.settle(line("payment", order))
     shop.release(order)

@@ -1,4 +1,4 @@
-"""After a change a withdrawal waits with its money set aside, and goes on by itself."""
+"""After a password or account change, a withdrawal is reserved, waits, and resumes automatically."""
 
 from dataclasses import replace
 from datetime import timedelta
@@ -21,7 +21,7 @@ from workers.payout.passwords import handlers as password_handlers
 from workers.relay.reconciler import sweep
 
 
-def test_after_a_new_password_a_withdrawal_waits_with_its_money_set_aside(
+def test_withdrawal_after_a_password_change_waits_with_its_money_reserved(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller, emitted = a_cooling_withdrawal(harness, platform)
@@ -46,7 +46,9 @@ def test_after_a_new_password_a_withdrawal_waits_with_its_money_set_aside(
     )
 
 
-def test_it_goes_on_by_itself_when_it_has_cooled_off(harness: Harness, platform: SellersPlatform) -> None:
+def test_withdrawal_resumes_automatically_after_the_cooling_off(
+    harness: Harness, platform: SellersPlatform
+) -> None:
     seller, waiting = a_cooling_withdrawal(harness, platform)
     let_time_pass(harness, seller)
     emitted = harness.fire_timers("resume_withdrawal")
@@ -61,12 +63,12 @@ def test_early_timer_is_rescheduled_and_a_duplicate_does_nothing(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller, _ = a_cooling_withdrawal(harness, platform)
-    alarms = [row for row in harness.delayed if row.command == "resume_withdrawal"]
-    assert [0 < row.delay_ms <= DAY_SECONDS * 1000 for row in alarms] == [True]
+    timers = [row for row in harness.delayed if row.command == "resume_withdrawal"]
+    assert [0 < row.delay_ms <= DAY_SECONDS * 1000 for row in timers] == [True]
     assert harness.fire_timers("resume_withdrawal") == []
     assert len([row for row in harness.delayed if row.command == "resume_withdrawal"]) == 1, "armed again"
     let_time_pass(harness, seller)
-    side_by_side(*[lambda: harness.handle(alarms[0]) for _ in range(3)])
+    side_by_side(*[lambda: harness.handle(timers[0]) for _ in range(3)])
     harness.run()
     assert withdrawal_answers(harness.emitted[-3:]).count(ACCEPTED) == 1
     assert money(harness, platform, seller) == (6_000, 4_000)
@@ -86,9 +88,7 @@ def test_overdue_scan_finds_a_lost_timer_and_skips_cooling_withdrawals(
     assert ACCEPTED in withdrawal_answers(harness.emitted)
 
 
-def test_a_new_destination_cools_off_and_the_old_one_does_not_wait(
-    harness: Harness, platform: SellersPlatform
-) -> None:
+def test_only_withdrawals_to_a_new_destination_cool_off(harness: Harness, platform: SellersPlatform) -> None:
     seller = harness.a_seller(platform, available=10_000)
     assert withdrawal_answers(harness.seller_withdraws(platform.withdraws(seller, 1_000))) == [ACCEPTED], (
         "the first is none"
@@ -102,7 +102,7 @@ def test_a_new_destination_cools_off_and_the_old_one_does_not_wait(
     assert withdrawal_answers(to_old) == [ACCEPTED]
 
 
-def test_a_hash_made_anew_is_no_change_of_the_password(harness: Harness, platform: SellersPlatform) -> None:
+def test_rehashing_a_password_starts_no_cooling_off(harness: Harness, platform: SellersPlatform) -> None:
     seller = harness.a_seller(platform, available=10_000)
     [before] = harness.execute(
         "SELECT password_hash, password_changed_at FROM sellers WHERE seller_id = :s", s=seller
@@ -138,6 +138,6 @@ def test_repeated_request_gets_all_its_earlier_events(harness: Harness, platform
     accepted = harness.fire_timers("resume_withdrawal")[0]
     for again in (event, sealed_anew):
         emitted = harness.seller_withdraws(again)
-        answers = {one.event_id for one in emitted if "asked_again_by" not in one.data}
+        answers = {event.event_id for event in emitted if "asked_again_by" not in event.data}
         assert answers == {waiting.event_id, accepted.event_id}
     assert money(harness, platform, seller) == (6_000, 4_000)

@@ -43,7 +43,7 @@ def awaited(harness, event):
         return bool(find_not_taken_in(connection, [event.key]))
 
 
-def test_a_new_withdrawal_does_not_take_the_money_of_a_lost_one(harness, platform, seller):
+def test_new_withdrawal_does_not_take_the_money_of_a_lost_one(harness, platform, seller):
     begin_replay(harness)
     assert harness.seller_withdraws(platform.withdraws(seller, 7_000)) == []
     lost = replace(platform.withdraws(seller, 6_000), is_replayed=True)
@@ -60,7 +60,7 @@ def test_a_new_withdrawal_does_not_take_the_money_of_a_lost_one(harness, platfor
     ]
 
 
-def test_a_withdrawal_from_before_the_loss_keeps_its_place(harness, platform, seller):
+def test_withdrawal_from_before_the_data_loss_is_funded_before_a_replayed_one(harness, platform, seller):
     harness.book_withdrawals(platform.withdraws(seller, 7_000))
     begin_replay(harness)
     harness.seller_withdraws(replace(platform.withdraws(seller, 6_000), is_replayed=True))
@@ -71,23 +71,21 @@ def test_a_withdrawal_from_before_the_loss_keeps_its_place(harness, platform, se
     ]
 
 
-def test_a_lost_withdrawal_that_the_shop_resent_first_is_decided_when_it_is_replayed(
-    harness, platform, seller
-):
+def test_lost_withdrawal_resent_by_the_shop_is_decided_when_replayed(harness, platform, seller):
     begin_replay(harness)
     lost = platform.withdraws(seller, 6_000)
     assert withdrawal_answers(harness.seller_withdraws(lost, replace(lost, is_replayed=True))) == [ACCEPTED]
     assert not awaited(harness, lost)
 
 
-def test_a_replayed_withdrawal_does_not_wait_for_the_backlog_of_later_events(harness, platform, seller):
+def test_replayed_withdrawal_does_not_wait_for_a_backlog_of_later_events(harness, platform, seller):
     begin_replay(harness)
     harness.processed_until = NEVER
     lost = replace(platform.withdraws(seller, 6_000), is_replayed=True)
     assert withdrawal_answers(harness.seller_withdraws(lost)) == [ACCEPTED]
 
 
-def test_the_overdue_scan_leaves_withdrawals_that_wait_for_the_replay(harness, platform, seller):
+def test_overdue_scan_skips_withdrawals_that_wait_for_the_replay(harness, platform, seller):
     def overdue():
         return sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _queue: 0)["resting_attempts"]
 
@@ -99,7 +97,7 @@ def test_the_overdue_scan_leaves_withdrawals_that_wait_for_the_replay(harness, p
     harness.run()
 
 
-def test_the_overdue_scan_leaves_holds_that_the_replay_has_not_reached(harness, platform, seller):
+def test_overdue_scan_skips_holds_that_the_replay_has_not_reached(harness, platform, seller):
     def overdue():
         return sweep(harness.transactions, grace_seconds=0, queue_depth=lambda _queue: 0)["overdue_holds"]
 
@@ -118,7 +116,7 @@ def test_the_overdue_scan_leaves_holds_that_the_replay_has_not_reached(harness, 
     ("amounts", "needs_release"),
     [([10_000], False), ([12_000], True), ([15_001], False), ([6_000] * 2, True)],
 )
-def test_the_replay_releases_holds_only_where_that_can_cover_a_withdrawal(
+def test_replay_releases_holds_only_if_they_can_cover_a_withdrawal(
     harness, platform, seller, amounts, needs_release
 ):
     harness.send_orders(order_paid(platform.shop, order_data(splits={seller: 5_000})))

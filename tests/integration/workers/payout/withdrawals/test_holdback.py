@@ -66,6 +66,11 @@ def close(harness, shop):
     harness.execute("UPDATE shops SET closing_since = now() WHERE shop_id = :shop", shop=shop)
 
 
+def first_set(*values):
+    """Return the first value that is not None, or 0."""
+    return next((value for value in values if value is not None), 0)
+
+
 @settings(max_examples=12, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(of_shop=TERMS, own=TERMS, steps=STEPS)
 def test_a_seller_can_withdraw_exactly_the_balance_less_the_holdback(harness, of_shop, own, steps):
@@ -74,10 +79,9 @@ def test_a_seller_can_withdraw_exactly_the_balance_less_the_holdback(harness, of
     seller = harness.a_seller(platform)
     set_terms(harness, shop, of_shop)
     set_terms(harness, shop, own, seller)
-    minimum, fixed, share = (
-        next((value for terms in (own, of_shop) if (value := getattr(terms, name)) is not None), 0)
-        for name in ("minimum_minor", "holdback_minor", "share")
-    )
+    minimum = first_set(own.minimum_minor, of_shop.minimum_minor)
+    fixed = first_set(own.holdback_minor, of_shop.holdback_minor)
+    share = first_set(own.share, of_shop.share)
     orders = []
     released = 0
     balance = 0
@@ -104,7 +108,7 @@ def test_a_seller_can_withdraw_exactly_the_balance_less_the_holdback(harness, of
         assert money(harness, platform, seller)[0] == max(balance, 0)
 
 
-def test_a_release_counts_after_the_fee_and_for_exactly_its_days(harness):
+def test_holdback_covers_a_releases_net_amount_for_exactly_its_days(harness):
     shop = harness.a_shop(fee_bps=1_000)
     set_terms(harness, shop, PayoutTerms(holdback_minor=5, share=Share(1_000, 30)))
     set_terms(harness, shop, PayoutTerms(holdback_minor=9_999), currency="EUR")
@@ -132,7 +136,7 @@ def test_concurrent_withdrawals_leave_the_holdback(harness, platform):
     seller = harness.a_seller(platform, available=1_000)
     set_terms(harness, platform.shop, PayoutTerms(share=Share(3_000, 30)))
     requests = [platform.withdraws(seller, 300) for _ in range(4)]
-    side_by_side(*(lambda one=one: harness.seller_withdraws(one) for one in requests))
+    side_by_side(*(lambda request=request: harness.seller_withdraws(request) for request in requests))
     while harness.commands or any(row.command == "check_password" for row in harness.delayed):
         harness.run()
         harness.fire_timers("check_password")
@@ -149,7 +153,7 @@ def test_a_closing_shop_has_no_minimum_but_keeps_its_holdback(harness, platform)
     assert withdraw(harness, platform, seller, 100) == ACCEPTED
 
 
-def test_operators_pay_out_only_what_is_not_held_back_when_they_approve(harness, platform):
+def test_operator_payout_leaves_the_holdback_in_force_at_approval(harness, platform):
     payee = Payee(platform.shop, harness.a_seller(platform, available=1_000), "d-1")
     close(harness, platform.shop)
 
@@ -157,7 +161,7 @@ def test_operators_pay_out_only_what_is_not_held_back_when_they_approve(harness,
         with harness.transactions.begin("propose_seller_payout") as work:
             at_once = {"cooling_off": timedelta(), "notice": timedelta()}
             proposed = propose_seller_payout(work, payee, by="ada", why="", first_approver=str, **at_once)
-        return [one.amount_minor for one in proposed.values()]
+        return [payout.amount_minor for payout in proposed.values()]
 
     set_terms(harness, platform.shop, PayoutTerms(holdback_minor=100))
     assert propose() == [900]
@@ -170,7 +174,7 @@ def test_operators_pay_out_only_what_is_not_held_back_when_they_approve(harness,
         propose()
 
 
-def test_a_replay_withholds_what_the_holdback_would_reject_and_releases_holds_for_it(harness, platform):
+def test_replay_treats_held_back_money_as_missing_and_releases_holds(harness, platform):
     seller = harness.a_seller(platform, available=1_000)
     set_terms(harness, platform.shop, PayoutTerms(share=Share(1_000, 30)))
     harness.send_orders(order_paid(platform.shop, order_data(splits={seller: 500})))

@@ -18,7 +18,7 @@ from tests.workflow_support.races import met_at_a_lock
 from workers.payout.passwords import handlers as password_handlers
 
 
-def test_over_the_single_withdrawal_limit_it_waits_for_review_without_until(
+def test_withdrawal_over_the_per_withdrawal_limit_waits_indefinitely_for_review(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=10_000)
@@ -33,7 +33,7 @@ def test_over_the_single_withdrawal_limit_it_waits_for_review_without_until(
     assert withdrawal_answers(harness.emitted[-1:]) == [OVER_LIMIT], "no alarm moves it"
 
 
-def test_a_days_limit_counts_what_went_today_in_utc(harness: Harness, platform: SellersPlatform) -> None:
+def test_daily_limit_counts_withdrawals_of_the_utc_day(harness: Harness, platform: SellersPlatform) -> None:
     seller = harness.a_seller(platform, available=10_000)
     set_limits(harness, platform.shop, seller, per_day=1_000)
     for amount, expected in ((600, ACCEPTED), (401, OVER_LIMIT), (400, ACCEPTED), (1, OVER_LIMIT)):
@@ -47,7 +47,7 @@ def test_a_days_limit_counts_what_went_today_in_utc(harness: Harness, platform: 
     assert withdrawal_answers(harness.seller_withdraws(platform.withdraws(seller, 1_000))) == [ACCEPTED]
 
 
-def test_an_hours_limit_counts_withdrawals_of_the_last_sixty_minutes(
+def test_hourly_limit_counts_withdrawals_of_the_last_sixty_minutes(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=10_000)
@@ -72,7 +72,7 @@ def test_per_seller_limits_override_the_defaults(harness: Harness, platform: Sel
     )
 
 
-def test_a_shops_limit_holds_for_all_its_sellers_together_and_for_no_other_shop(
+def test_shop_limit_applies_to_the_total_of_its_own_sellers(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     elsewhere = harness.platform(harness.a_shop())
@@ -85,10 +85,10 @@ def test_a_shops_limit_holds_for_all_its_sellers_together_and_for_no_other_shop(
     assert sorted(withdrawal_answers(emitted), key=str) == [ACCEPTED] * 3 + [OVER_LIMIT], "in one batch too"
 
 
-def test_no_two_withdrawals_at_once_slip_under_a_sellers_limit(
+def test_concurrent_withdrawals_cannot_exceed_a_sellers_limit(
     harness: Harness, platform: SellersPlatform
 ) -> None:
-    """Six at the same moment, of which three fit: all have begun before any can finish."""
+    """Six start before any can finish, and three of them fit the limit."""
     seller = harness.a_seller(platform, available=10_000)
     set_limits(harness, platform.shop, seller, per_day=3_000)
     harness.book_withdrawals(*[platform.withdraws(seller, 1_000) for _ in range(6)])
@@ -96,7 +96,7 @@ def test_no_two_withdrawals_at_once_slip_under_a_sellers_limit(
     assert sorted(withdrawal_answers(harness.emitted), key=str) == [ACCEPTED] * 3 + [OVER_LIMIT] * 3
 
 
-def test_no_two_sellers_at_once_slip_under_their_shops_limit(
+def test_concurrent_sellers_cannot_exceed_their_shops_limit(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     sellers = [harness.a_seller(platform, available=10_000) for _ in range(6)]
@@ -133,7 +133,7 @@ def _check_all_at_once(harness: Harness, lock: str, **values: object) -> None:
         harness.fire_timers("check_password")
 
 
-def test_a_wrong_password_over_a_limit_is_wrong_and_counts(
+def test_wrong_password_is_rejected_even_if_the_amount_exceeds_a_limit(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=10_000)

@@ -31,7 +31,7 @@ def add(set_up, platform, tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("seller_is", ["not enrolled", "without accounts", "erased"])
-def test_the_seller_is_paid_to_the_account_that_the_notice_shows(set_up, harness, platform, add, seller_is):
+def test_seller_is_paid_to_the_account_that_the_notice_shows(set_up, harness, platform, add, seller_is):
     shop = platform.shop
     seller = "s-1" if seller_is == "not enrolled" else harness.a_seller(platform)
     if seller_is == "erased":
@@ -50,16 +50,18 @@ def test_the_seller_is_paid_to_the_account_that_the_notice_shows(set_up, harness
     assert set_up("seller", "payout", "propose", *pay).exit_code == 0
     assert set_up("seller", "payout", "approve", *pay, "--operator", "bob").exit_code == 0
     harness.relay()
-    [notice] = [one.data for one in harness.emitted if one.type == "seller.payout_proposed"]
+    [notice] = [event.data for event in harness.emitted if event.type == "seller.payout_proposed"]
     [paid] = harness.bank.submitted
     assert (notice["account"], paid.destination["iban"], paid.amount_minor) == ("GB82…5432", IBAN, 5_000)
     assert set_up("shop", "remaining", shop, "--json").json["rest"] == []
     notices = set_up("audit", "--json").json["notices"]
-    assert len([one for one in notices if f"GB82…5432 for seller {shop}/{seller} " in one]) == 1
+    assert len([entry for entry in notices if f"GB82…5432 for seller {shop}/{seller} " in entry]) == 1
     assert set_up("seller", "erase", shop, seller, *WHY, *BOB, "--json").json["retained"] == ["final"]
 
 
-def test_the_account_is_in_the_verified_name_and_takes_no_other_payout(set_up, harness, platform, add):
+def test_operator_added_account_needs_the_verified_name_and_refuses_seller_requests(
+    set_up, harness, platform, add
+):
     shop = platform.shop
     seller = harness.a_seller(platform, available=5_000)
     allow_schedules(harness, shop)
@@ -70,14 +72,14 @@ def test_the_account_is_in_the_verified_name_and_takes_no_other_payout(set_up, h
     assert add(seller, holder="SELLER, Ada").exit_code == 0
     answers = harness.seller_withdraws(platform.withdraws(seller, 5_000, destination_id="final"))
     answers += harness.send_seller_requests(platform.sets_schedule(seller, destination_id="final"))
-    assert [one.data["reason"] for one in answers] == ["unknown_destination"] * 2
+    assert [answer.data["reason"] for answer in answers] == ["unknown_destination"] * 2
     assert "registered by operators" in set_up("seller", "show", shop, seller).out
 
 
-def test_the_audit_reports_a_withdrawal_to_such_an_account(harness, platform):
+def test_audit_reports_a_sellers_withdrawal_to_an_operator_added_account(harness, platform):
     harness.seller_withdraws(platform.withdraws(harness.a_seller(platform, available=100), 100))
     with harness.engine.connect().execution_options(isolation_level="REPEATABLE READ") as connection:
         change = "UPDATE destinations SET is_by_operators = true WHERE shop_id = :shop"
         connection.execute(text(change), {"shop": platform.shop})
-        failed = {one.check.name for one in run_audit(connection) if not one.ok}
+        failed = {finding.check.name for finding in run_audit(connection) if not finding.ok}
     assert {"closed_shops_payouts_had_two_names", "changes_are_on_record"} <= failed

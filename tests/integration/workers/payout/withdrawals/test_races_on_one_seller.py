@@ -1,4 +1,4 @@
-"""Everything that can move one seller's money, at the same moment, from many threads."""
+"""Timers, credits and withdrawals of one seller, run concurrently from many threads."""
 
 from collections.abc import Callable
 
@@ -22,21 +22,21 @@ def harness(make_harness: Callable[[ScriptedBank], Harness]) -> Harness:
 def test_concurrent_timers_credits_and_withdrawals_move_each_cent_once(
     harness: Harness, attempt: int
 ) -> None:
-    """One due hold without its credit, money for two withdrawals, and every thread wants something of it."""
+    """The seller has one due but unfunded hold, and enough money for two withdrawals."""
     shop = harness.a_shop()
     platform = harness.platform(shop)
     seller = harness.a_seller(platform, available=2 * AMOUNT + 50)
     order = order_data(splits={seller: AMOUNT})
     harness.send_orders(order_paid(shop, order))
     harness.pass_protection(shop, order["order_id"])
-    (alarm,) = (row for row in harness.delayed if row.command == "release_hold")
+    (timer,) = (row for row in harness.delayed if row.command == "release_hold")
     harness.delayed.clear()
-    # The bank says it to every worker; it is one credit all the same.
+    # Every worker receives the same credit, which must be booked once.
     credit = credit_data(order)
     event_id = fresh("e")
     withdrawals = [platform.withdraws(seller, AMOUNT) for _ in range(THREADS)]
     acts = [
-        *[lambda: harness.handle(alarm)] * THREADS,
+        *[lambda: harness.handle(timer)] * THREADS,
         *[lambda: harness.send_bank_events(bank_credited(credit, event_id=event_id))] * THREADS,
         *[lambda event=event: harness.seller_withdraws(event) for event in withdrawals],
     ]

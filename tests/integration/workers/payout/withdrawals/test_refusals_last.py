@@ -1,4 +1,4 @@
-"""A payout that operators rejected, or that found its account closed, is not simply made again."""
+"""A payout that operators rejected, or whose account was closed, cannot simply be repeated."""
 
 from contextlib import nullcontext
 
@@ -46,7 +46,9 @@ class Seller:
         allow_schedules(harness, platform.shop)
 
     def sends(self, event):
-        return [(one.type, one.data.get("reason")) for one in self.harness.send_seller_requests(event)]
+        return [
+            (answer.type, answer.data.get("reason")) for answer in self.harness.send_seller_requests(event)
+        ]
 
     def adds(self, destination_id, destination):
         event = self.platform.enrols(self.id, destination_id=destination_id, destination=destination)
@@ -69,10 +71,12 @@ class Seller:
         """Let every cooling-off end; return the amounts that the bank was asked to pay."""
         let_time_pass(self.harness, self.id)
         self.harness.fire_timers("resume_withdrawal")
-        return sorted(one.amount_minor for one in self.harness.bank.submitted)
+        return sorted(transfer.amount_minor for transfer in self.harness.bank.submitted)
 
     def endings(self):
-        return [one.data["reason"] for one in self.harness.emitted if one.type == "seller.schedule_ended"]
+        return [
+            event.data["reason"] for event in self.harness.emitted if event.type == "seller.schedule_ended"
+        ]
 
 
 @pytest.fixture
@@ -98,7 +102,9 @@ def test_a_rejected_run_ends_its_schedule(harness, platform, seller, finalized, 
 
 @pytest.mark.parametrize("same", [RENAMED, NATIONAL], ids=["renamed", "national"])
 @pytest.mark.parametrize("added", ["before", "after", "after removal"])
-def test_the_same_number_needs_review_until_one_payout_is_approved(harness, platform, seller, same, added):
+def test_rejected_account_number_needs_review_until_one_payout_is_approved(
+    harness, platform, seller, same, added
+):
     seller.adds("d-2", STRANGERS)
     if added == "before":
         seller.adds("d-3", same)
@@ -117,7 +123,9 @@ def test_the_same_number_needs_review_until_one_payout_is_approved(harness, plat
     assert seller.paid() == [200, 300, 400]
 
 
-def test_an_approval_for_another_account_lifts_nothing_and_other_sellers_are_paid(harness, platform, seller):
+def test_account_refusal_survives_approval_of_another_account_and_spares_other_sellers(
+    harness, platform, seller
+):
     seller.adds("d-2", STRANGERS)
     assert seller.withdraws("w-1", 2_000) == seller.withdraws("w-2", 3_000, "d-2") == OVER_LIMIT
     seller.reviewed(RejectWithdrawal, "w-1")
@@ -129,7 +137,7 @@ def test_an_approval_for_another_account_lifts_nothing_and_other_sellers_are_pai
 
 
 @pytest.mark.parametrize("waits", ["cooling off", "approved", "frozen"])
-def test_a_waiting_withdrawal_to_the_same_number_goes_to_review(harness, platform, seller, waits):
+def test_rejection_sends_waiting_withdrawals_to_the_same_account_to_review(harness, platform, seller, waits):
     whose = {"shop": platform.shop, "seller": seller.id, "why": "a tip"}
     seller.adds("d-2", STRANGERS)
     seller.adds("d-3", RENAMED)
@@ -165,7 +173,7 @@ def test_a_withdrawal_that_races_the_rejection_is_not_paid(harness, platform, se
     assert seller.paid() == []
 
 
-def test_a_replayed_withdrawal_is_reviewed_too(harness, seller):
+def test_replayed_withdrawal_to_a_refused_account_goes_to_review(harness, seller):
     seller.withdraws("w-1", 5_000)
     seller.reviewed(RejectWithdrawal, "w-1")
     replayed = replace(seller.request("w-2", 200), is_replayed=True)
@@ -174,7 +182,7 @@ def test_a_replayed_withdrawal_is_reviewed_too(harness, seller):
 
 
 @pytest.mark.parametrize(("verdict", "paid"), [(ApproveWithdrawal, [200]), (RejectWithdrawal, [])])
-def test_a_rejection_repeated_after_a_restore_holds_what_the_replay_has_accepted(
+def test_rejection_repeated_after_a_restore_holds_withdrawals_accepted_by_the_replay(
     harness, platform, seller, verdict, paid
 ):
     seller.withdraws("w-1", 5_000)
@@ -197,7 +205,7 @@ def test_a_rejection_repeated_after_a_restore_holds_what_the_replay_has_accepted
 
 
 @pytest.mark.parametrize("script", [REJECTED, SETTLED], ids=["failed", "returned"])
-def test_a_closed_account_ends_its_schedule_and_gets_no_other(make_harness, script):
+def test_closed_account_ends_its_schedule_and_accepts_no_new_one(make_harness, script):
     harness = make_harness(ScriptedBank(submit=[script]))
     platform = harness.platform(harness.a_shop())
     seller = Seller(harness, platform)

@@ -48,7 +48,7 @@ def test_two_operators_approve_and_the_money_is_sent(
         "per_withdrawal",
         None,
     )
-    for by, said in (
+    for by, expected_text in (
         ("ada", "second operator"),
         ("Ada", "already"),
         ("ada ", "already"),
@@ -56,7 +56,7 @@ def test_two_operators_approve_and_the_money_is_sent(
     ):
         ran = decide(set_up, "approve", platform, withdrawal, by)
         assert ran.exit_code == 0, ran.err
-        assert said in ran.out
+        assert expected_text in ran.out
         harness.relay()
         assert money(harness, platform.shop, seller) == (6_000, 4_000)
     report_manual_reviews(harness.transactions, dispute_alarm_seconds=1)
@@ -125,7 +125,7 @@ def test_operators_list_and_reject_an_accepted_withdrawal_that_is_unsent(set_up,
 def test_two_concurrent_approvals_pay_once(
     set_up: Holdfast, harness: Harness, platform: SellersPlatform
 ) -> None:
-    """Both have begun before either can finish; the second finds that nothing waits any more."""
+    """Both start before either can finish; the second finds no pending withdrawal."""
     seller, withdrawal = an_over_limit_withdrawal(set_up, harness, platform)
     decide(set_up, "approve", platform, withdrawal, "ada")
     command = ApproveWithdrawal(shop=platform.shop, withdrawal=withdrawal, why="checked")
@@ -136,20 +136,20 @@ def test_two_concurrent_approvals_pay_once(
         except CommandFailed as failed:
             return str(failed)
 
-    said = met_at_a_lock(
+    outputs = met_at_a_lock(
         harness.engine,
         "SELECT 1 FROM withdrawals WHERE withdrawal_id = :w FOR UPDATE",
         lambda: approve("bob"),
         lambda: approve("carol"),
         w=withdrawal,
     )
-    assert sorted("goes to the bank" in one for one in said) == [False, True]
-    assert sorted("it is accepted" in one for one in said) == [False, True]
+    assert sorted("goes to the bank" in output for output in outputs) == [False, True]
+    assert sorted("it is accepted" in output for output in outputs) == [False, True]
     harness.run()
     assert money(harness, platform.shop, seller) == (6_000, 0)
 
 
-def test_cooling_withdrawal_can_be_stopped_but_not_hurried(
+def test_cooling_withdrawal_can_be_rejected_but_not_approved_early(
     set_up: Holdfast, harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=10_000)
@@ -161,7 +161,7 @@ def test_cooling_withdrawal_can_be_stopped_but_not_hurried(
     hurried = decide(set_up, "approve", platform, withdrawal, "ada")
     assert hurried.exit_code == 1
     assert "cools off until" in hurried.err
-    # The first name against it keeps it back, and two for it let it cool off again.
+    # One proposed rejection holds it, and two approvals return it to its cooling-off.
     decide(set_up, "reject", platform, withdrawal, "ada")
     decide(set_up, "approve", platform, withdrawal, "bob")
     assert "after its cooling-off period" in decide(set_up, "approve", platform, withdrawal, "carol").out
@@ -175,7 +175,7 @@ def test_cooling_withdrawal_can_be_stopped_but_not_hurried(
     assert money(harness, platform.shop, seller) == (10_000, 0)
 
 
-def test_an_unknown_withdrawal_is_named(set_up: Holdfast, platform: SellersPlatform) -> None:
+def test_error_names_the_unknown_withdrawal(set_up: Holdfast, platform: SellersPlatform) -> None:
     ran = decide(set_up, "approve", platform, "w-none", "ada")
     assert ran.exit_code == 1
     assert "no withdrawal w-none" in ran.err

@@ -1,4 +1,4 @@
-"""Two operators decide about a withdrawal that waits. test_reviewing_withdrawals.py has the commands."""
+"""Two operators decide a pending withdrawal. test_reviewing_withdrawals.py tests the commands."""
 
 from collections.abc import Callable
 from typing import Any
@@ -30,7 +30,7 @@ from workers.relay.reconciler import sweep
 
 
 def review(harness: Harness, payout_id: Any, act: Callable[..., Any]) -> list[EmittedEvent]:
-    """Do what the second name of two does."""
+    """Record both operators' review and execute it, as the second operator's command does."""
     before = len(harness.emitted)
     with harness.transactions.begin("review_withdrawal") as work:
         for pending in lock_pending(work.connection, [payout_id]):
@@ -56,7 +56,7 @@ def an_over_limit_withdrawal(harness: Harness, platform: SellersPlatform) -> str
     return seller
 
 
-def test_approved_it_goes_to_the_bank_once_and_then_counts(
+def test_approved_withdrawal_is_submitted_to_the_bank_once(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = an_over_limit_withdrawal(harness, platform)
@@ -68,9 +68,7 @@ def test_approved_it_goes_to_the_bank_once_and_then_counts(
     assert money(harness, platform, seller) == (6_000, 4_000)
 
 
-def test_rejected_its_money_is_withdrawable_again_and_the_answer_is_final(
-    harness: Harness, platform: SellersPlatform
-) -> None:
+def test_rejection_restores_the_balance_and_is_final(harness: Harness, platform: SellersPlatform) -> None:
     seller = an_over_limit_withdrawal(harness, platform)
     payout_id = payout_of(harness, seller)
     emitted = review(harness, payout_id, withdrawal_operator.execute_rejection)
@@ -80,8 +78,10 @@ def test_rejected_its_money_is_withdrawable_again_and_the_answer_is_final(
     assert money(harness, platform, seller) == (10_000, 0)
 
 
-def test_approved_and_rejected_at_once_it_is_one_of_both(harness: Harness, platform: SellersPlatform) -> None:
-    """Two pairs of operators meet at the row; whoever comes second finds nothing that waits."""
+def test_only_one_of_concurrent_approval_and_rejection_takes_effect(
+    harness: Harness, platform: SellersPlatform
+) -> None:
+    """Both wait for the row lock; the second finds no pending withdrawal."""
     seller = an_over_limit_withdrawal(harness, platform)
     payout_id = payout_of(harness, seller)
     harness.emitted.clear()
@@ -109,16 +109,16 @@ def test_approved_and_rejected_at_once_it_is_one_of_both(harness: Harness, platf
         assert money(harness, platform, seller) == (6_000, 4_000)
     else:
         assert money(harness, platform, seller) == (10_000, 0)
-        # What the books expect of a review that ended so.
+        # The audit expects the stored verdict to match the outcome.
         harness.execute("UPDATE withdrawal_reviews SET verdict = 'reject' WHERE payout_id = :p", p=payout_id)
 
 
 def test_rejection_racing_the_timer_has_one_winner(harness: Harness, platform: SellersPlatform) -> None:
-    """The operators' transaction and the worker's meet at the row; money moves one way only."""
+    """The operators and the worker both wait for the row lock; only one of them moves the money."""
     seller, _ = a_cooling_withdrawal(harness, platform)
     payout_id = payout_of(harness, seller)
     let_time_pass(harness, seller)
-    alarm = timer_about(harness, seller, "pending")
+    timer = timer_about(harness, seller, "pending")
     harness.emitted.clear()
 
     def reject() -> None:
@@ -136,7 +136,7 @@ def test_rejection_racing_the_timer_has_one_winner(harness: Harness, platform: S
     met_at_a_lock(
         harness.engine,
         "SELECT 1 FROM withdrawals WHERE payout_id = :p FOR UPDATE",
-        lambda: harness.handle(alarm),
+        lambda: harness.handle(timer),
         reject,
         p=payout_id,
     )
@@ -161,7 +161,7 @@ def test_over_limit_after_a_change_waits_for_review_then_cooling_off(
     let_time_pass(harness, seller)
     third = harness.fire_timers("resume_withdrawal")
     assert withdrawal_answers(third) == [ACCEPTED]
-    again = {one.event_id for one in harness.seller_withdraws(event)}
+    again = {answer.event_id for answer in harness.seller_withdraws(event)}
     assert again == {first[0].event_id, second[0].event_id, third[0].event_id}
 
 
@@ -183,8 +183,8 @@ def test_withdrawal_with_a_proposed_rejection_does_not_continue_automatically(
     assert money(harness, platform, seller) == (6_000, 4_000)
 
 
-def test_a_review_without_a_step_of_its_own_can_not_name_one_person_twice(harness: Harness) -> None:
-    """The database has the last word on two names."""
+def test_database_refuses_a_review_by_the_same_operator_twice(harness: Harness) -> None:
+    """A constraint enforces dual control, even for a review that bypasses the commands."""
     with pytest.raises(IntegrityError, match="two_names"):
         harness.execute(
             "INSERT INTO withdrawal_reviews VALUES"

@@ -45,9 +45,13 @@ def _audit_passes(engine) -> Iterator[None]:
             "every_fact",
             "what_waited",
         )
-        findings = [one for one in run_audit(connection) if any(word in one.check.name for word in subjects)]
+        findings = [
+            finding
+            for finding in run_audit(connection)
+            if any(word in finding.check.name for word in subjects)
+        ]
     assert len(findings) > 7
-    assert [one for one in findings if one.violations] == []
+    assert [finding for finding in findings if finding.violations] == []
 
 
 @pytest.fixture
@@ -128,7 +132,7 @@ def test_password_reset_sends_pending_withdrawals_to_review(harness, platform, h
     )
 
 
-def test_removal_rejects_pending_withdrawals_to_that_destination_only(harness, platform):
+def test_destination_removal_rejects_only_its_own_pending_withdrawals(harness, platform):
     seller = rob(harness, platform)
     set_limits(harness, platform.shop, seller, per_withdrawal=1)
     harness.seller_withdraws(platform.withdraws(seller, 1_000))
@@ -158,7 +162,7 @@ def test_removal_is_refused_without_password_seller_or_destination(harness, plat
     assert withdrawal_answers(end_cooling_off(harness, seller)) == [ACCEPTED]
 
 
-def test_removal_rejects_a_withdrawal_that_awaits_its_password_check(harness, platform, holdfast):
+def test_destination_removal_rejects_a_withdrawal_awaiting_its_password_check(harness, platform, holdfast):
     seller = harness.a_seller(platform, available=10_000)
     harness.book_withdrawals(platform.withdraws(seller, 4_000))
     assert holdfast("seller", "destination", "remove", platform.shop, seller, "d-1") == 0
@@ -167,7 +171,7 @@ def test_removal_rejects_a_withdrawal_that_awaits_its_password_check(harness, pl
     assert money(harness, platform, seller) == (10_000, 0)
 
 
-def test_operator_removal_fails_an_accepted_but_unsent_transfer(harness, platform, holdfast, capsys):
+def test_operator_removing_a_destination_fails_its_unsent_transfer(harness, platform, holdfast, capsys):
     seller = rob(harness, platform)
     harness.execute("INSERT INTO payout_pauses VALUES (:shop, now(), 'ada', 'theft')", shop=platform.shop)
     assert withdrawal_answers(end_cooling_off(harness, seller)) == [ACCEPTED]
@@ -188,9 +192,9 @@ def test_operator_removal_fails_an_accepted_but_unsent_transfer(harness, platfor
     assert harness.bank.submitted == []
     with harness.engine.connect() as connection:
         known = [
-            one
-            for one in find_known_transfers(connection)
-            if one.end_to_end_id == payout_of(harness, seller).hex
+            transfer
+            for transfer in find_known_transfers(connection)
+            if transfer.end_to_end_id == payout_of(harness, seller).hex
         ]
     assert len(known) == 1, "recovery does not expect it at the bank"
     assert list(compare_transfers(known, [])) == [], "recovery does not expect it at the bank"
@@ -212,7 +216,7 @@ def test_transfer_that_the_bank_never_received_is_not_resubmitted(make_harness):
 
 
 @pytest.mark.parametrize("has_ended", [False, True])
-def test_removal_after_a_restore_gives_nothing_back_that_the_bank_has_paid(make_harness, has_ended):
+def test_destination_removal_after_a_restore_does_not_refund_a_paid_withdrawal(make_harness, has_ended):
     harness = make_harness(ScriptedBank(find=[SETTLED]))
     platform = harness.platform(harness.a_shop())
     seller = rob(harness, platform)
@@ -233,7 +237,7 @@ def test_removal_after_a_restore_gives_nothing_back_that_the_bank_has_paid(make_
     assert harness.bank.submitted == []
 
 
-def test_removal_racing_the_end_of_the_cooling_off_either_pays_or_gives_back(harness, platform):
+def test_removal_racing_the_cooling_off_either_pays_or_restores_the_money(harness, platform):
     for _ in range(5):
         seller = rob(harness, platform)
         let_time_pass(harness, seller)
@@ -242,7 +246,9 @@ def test_removal_racing_the_end_of_the_cooling_off_either_pays_or_gives_back(har
             lambda removal=removal: harness.send_seller_requests(removal),
             lambda: harness.fire_timers("resume_withdrawal"),
         )
-        is_sent = payout_of(harness, seller).hex in {one.end_to_end_id for one in harness.bank.submitted}
+        is_sent = payout_of(harness, seller).hex in {
+            transfer.end_to_end_id for transfer in harness.bank.submitted
+        }
         assert money(harness, platform, seller) == ((6_000, 4_000) if is_sent else (10_000, 0))
 
 

@@ -139,9 +139,10 @@ class Failover:
 
     def answers(self, request):
         return [
-            one.data.get("reason") or "accepted"
-            for one in self.harness.emitted
-            if one.type.endswith((".accepted", ".rejected")) and one.data["event_id"] == request.envelope.id
+            event.data.get("reason") or "accepted"
+            for event in self.harness.emitted
+            if event.type.endswith((".accepted", ".rejected"))
+            and event.data["event_id"] == request.envelope.id
         ]
 
     def available(self):
@@ -154,7 +155,11 @@ class Failover:
                 position=1, end_to_end_id=id_, status=BankStatus.SETTLED, amount_minor=amount, currency="CNY"
             )
         ]
-        return [one.what for one in find_decisions(self.engine, lambda: listed)[1] if one.subject == id_]
+        return [
+            finding.what
+            for finding in find_decisions(self.engine, lambda: listed)[1]
+            if finding.subject == id_
+        ]
 
 
 @pytest.fixture
@@ -170,7 +175,7 @@ RECOVERY = ("promote", "detect", "begin_replay", "end_replay")
 @pytest.mark.matrix(keep=4)
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("released_after", RECOVERY)
-def test_a_paid_withdrawal_waits_for_a_hold_that_fell_due_after_its_request(failover, kind, released_after):
+def test_paid_withdrawal_waits_for_a_hold_that_fell_due_later(failover, kind, released_after):
     failover.has_due_hold(10_77)
     request = failover.has_undecided(kind, 14_30, is_paid=True)
     failover.has_due_hold(41_71)
@@ -183,7 +188,7 @@ def test_a_paid_withdrawal_waits_for_a_hold_that_fell_due_after_its_request(fail
 
 
 @pytest.mark.parametrize(("amount", "answer"), [(50_00, ACCEPTED), (60_00, REJECTED)])
-def test_one_that_the_bank_lacks_is_decided_after_the_releases(failover, amount, answer):
+def test_withdrawal_unknown_to_the_bank_is_decided_after_the_releases(failover, amount, answer):
     request = failover.has_undecided("waiting", amount, is_paid=False)
     failover.has_due_hold(50_00)
     failover.has_due_hold(50_00, is_funded=False)
@@ -197,7 +202,7 @@ def test_one_that_the_bank_lacks_is_decided_after_the_releases(failover, amount,
 @pytest.mark.parametrize("kind", ["counted", "run"])
 @pytest.mark.parametrize("steps", ["work release second", "work second release", "release work second"])
 @pytest.mark.parametrize(("paid", "held"), [("second", 50_00), ("second", 100_00), ("first", 50_00)])
-def test_of_two_requests_only_the_one_that_the_bank_paid_is_accepted(failover, kind, steps, paid, held):
+def test_only_the_request_that_the_bank_paid_is_accepted(failover, kind, steps, paid, held):
     requests = {"first": failover.has_undecided(kind, 50_00, is_paid=paid == "first")}
     failover.has_due_hold(held)
     for step in (*RECOVERY[:3], *steps.split()):
@@ -222,7 +227,7 @@ def test_two_paid_withdrawals_both_wait_for_their_money(failover):
     assert failover.answers(second) == ACCEPTED
 
 
-def test_a_new_withdrawal_does_not_take_the_money_that_a_paid_one_waits_for(failover):
+def test_new_withdrawal_cannot_take_the_money_that_a_paid_one_awaits(failover):
     paid = failover.has_undecided("waiting", 50_00, is_paid=True)
     failover.has_due_hold(30_00)
     failover.has_due_hold(30_00)
@@ -233,7 +238,7 @@ def test_a_new_withdrawal_does_not_take_the_money_that_a_paid_one_waits_for(fail
     assert failover.answers(new) == REJECTED
 
 
-def test_payouts_stay_stopped_for_a_paid_withdrawal_whose_money_never_comes(harness, failover):
+def test_paid_withdrawal_that_is_never_funded_remains_a_recovery_finding(harness, failover):
     request = failover.has_undecided("waiting", 50_00, is_paid=True)
     failover.go(*RECOVERY)
     assert failover.answers(request) == []
@@ -244,7 +249,7 @@ def test_payouts_stay_stopped_for_a_paid_withdrawal_whose_money_never_comes(harn
     assert failover.findings(50_00) == ["transfer_paid_though_refused"]
 
 
-def test_a_silent_bank_decides_nothing(failover):
+def test_unanswered_bank_query_leaves_the_withdrawal_undecided(failover):
     request = failover.has_undecided("waiting", 50_00, is_paid=True)
     failover.go("promote")
     failover.detect()
@@ -255,7 +260,7 @@ def test_a_silent_bank_decides_nothing(failover):
     assert failover.answers(request) == ACCEPTED
 
 
-def test_a_failover_without_a_loss_delays_a_rejection_only_until_the_check(harness, failover):
+def test_failover_without_data_loss_delays_a_rejection_only_until_the_check(harness, failover):
     request = failover.has_undecided("waiting", 50_00, is_paid=False)
     failover.go("promote")
     assert failover.answers(request) == []

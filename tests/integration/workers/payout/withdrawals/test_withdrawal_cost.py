@@ -15,10 +15,10 @@ def count_statements(harness, platform, sellers):
 
 def test_eight_withdrawals_take_as_many_statements_as_one(harness, platform):
     sellers = [harness.a_seller(platform, available=1_000) for _ in range(8)]
-    eight, one = (count_statements(harness, platform, batch) for batch in (sellers, sellers[:1]))
+    eight, single = (count_statements(harness, platform, batch) for batch in (sellers, sellers[:1]))
     # The key cache can expire at any moment. Here it does so in the middle of the booking transaction.
     harness.keys = KeyStore(harness.engine, harness.vault, cache_seconds=0)
-    assert eight == one == count_statements(harness, platform, sellers) > 0
+    assert eight == single == count_statements(harness, platform, sellers) > 0
 
 
 def test_a_passkey_adds_no_statement(harness, platform):

@@ -40,7 +40,7 @@ def test_the_right_password_reserves_the_money(harness: Harness, platform: Selle
     }
 
 
-def test_a_wrong_password_moves_nothing_and_is_final_for_its_withdrawal(
+def test_wrong_password_rejects_the_withdrawal_id_permanently(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=10_000)
@@ -54,7 +54,7 @@ def test_a_wrong_password_moves_nothing_and_is_final_for_its_withdrawal(
     assert withdrawal_answers(harness.seller_withdraws(platform.withdraws(seller, 4_000))) == ACCEPTED
 
 
-def test_all_that_is_available_can_be_withdrawn_and_not_one_unit_more(
+def test_whole_available_balance_can_be_withdrawn_and_no_more(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=10_000)
@@ -75,7 +75,7 @@ def test_money_that_is_held_is_not_withdrawable(harness: Harness, platform: Sell
     )
 
 
-def test_money_of_another_currency_does_not_count(harness: Harness, platform: SellersPlatform) -> None:
+def test_balance_in_another_currency_is_not_withdrawable(harness: Harness, platform: SellersPlatform) -> None:
     seller = harness.a_seller(platform, available=10_000)
     event = platform.withdraws(seller, 1, currency="EUR")
     assert withdrawal_answers(harness.seller_withdraws(event)) == rejected("insufficient_funds")
@@ -92,10 +92,10 @@ def test_unknown_sellers_and_destinations_are_refused_without_a_password_check(
     assert failures(harness, platform, seller) == 0
 
 
-def test_a_sealed_part_that_does_not_match_is_refused_and_names_the_field(
+def test_mismatching_encrypted_part_is_refused_with_the_fields_name(
     harness: Harness, platform: SellersPlatform
 ) -> None:
-    """A right password sealed for one request serves no other one."""
+    """A password encrypted for one request is valid for no other."""
     seller = harness.a_seller(platform, available=10_000)
     others: list[dict[str, Any]] = [
         {"amount": 1},
@@ -114,13 +114,13 @@ def test_a_sealed_part_that_does_not_match_is_refused_and_names_the_field(
     assert failures(harness, platform, seller) == 0
 
 
-def test_a_sealed_part_that_does_not_open_is_refused(harness: Harness, platform: SellersPlatform) -> None:
+def test_undecryptable_request_is_refused(harness: Harness, platform: SellersPlatform) -> None:
     seller = harness.a_seller(platform, available=10_000)
     emitted = harness.seller_withdraws(platform.withdraws(seller, 1, sealed="not.a.token"))
     assert withdrawal_answers(emitted) == rejected("invalid_data")
 
 
-def test_a_suspended_shops_sellers_wait(harness: Harness, platform: SellersPlatform) -> None:
+def test_suspended_shops_withdrawal_is_rejected(harness: Harness, platform: SellersPlatform) -> None:
     seller = harness.a_seller(platform, available=10_000)
     harness.execute("UPDATE shops SET state = 'suspended' WHERE shop_id = :shop", shop=platform.shop)
     assert withdrawal_answers(harness.seller_withdraws(platform.withdraws(seller, 1))) == rejected(
@@ -128,7 +128,7 @@ def test_a_suspended_shops_sellers_wait(harness: Harness, platform: SellersPlatf
     )
 
 
-def test_the_same_request_again_gets_the_first_answer_and_counts_once(
+def test_repeated_request_gets_the_first_answer_and_reserves_once(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=10_000)
@@ -142,7 +142,7 @@ def test_the_same_request_again_gets_the_first_answer_and_counts_once(
     assert balance(harness.engine, platform.shop, seller)["in_payout"] == 4_000
 
 
-def test_other_content_under_a_known_withdrawal_is_refused_and_changes_nothing(
+def test_other_content_under_a_known_withdrawal_id_is_refused(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=10_000)
@@ -168,7 +168,7 @@ def test_duplicates_in_one_batch_reserve_once(harness: Harness, platform: Seller
     assert balance(harness.engine, platform.shop, seller)["in_payout"] == 4_000
 
 
-def test_a_batch_with_one_wrong_password_and_one_refusal_harms_no_neighbour(
+def test_rejections_in_a_batch_do_not_affect_its_other_withdrawals(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     sellers = [harness.a_seller(platform, available=100) for _ in range(4)]
@@ -184,7 +184,7 @@ def test_a_batch_with_one_wrong_password_and_one_refusal_harms_no_neighbour(
     assert [by_seller[seller] for seller in sellers] == [None, "wrong_password", "insufficient_funds", None]
 
 
-def test_two_withdrawals_beside_each_other_with_money_for_one(
+def test_only_one_of_two_concurrent_full_balance_withdrawals_is_accepted(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=10_000)
@@ -195,7 +195,9 @@ def test_two_withdrawals_beside_each_other_with_money_for_one(
     assert balance(harness.engine, platform.shop, seller) == {"in_payout": 10_000, "received": -10_000}
 
 
-def test_two_withdrawals_in_one_batch_with_money_for_one(harness: Harness, platform: SellersPlatform) -> None:
+def test_only_one_of_two_batched_full_balance_withdrawals_is_accepted(
+    harness: Harness, platform: SellersPlatform
+) -> None:
     seller = harness.a_seller(platform, available=10_000)
     emitted = harness.seller_withdraws(*[platform.withdraws(seller, 10_000) for _ in range(2)])
     assert sorted(withdrawal_answers(emitted)) == ACCEPTED + rejected("insufficient_funds")
@@ -212,7 +214,7 @@ def test_the_database_itself_refuses_a_negative_withdrawable_balance(
         )
 
 
-def test_a_withdrawal_beside_a_release_sees_either_balance_and_loses_nothing(
+def test_withdrawal_concurrent_with_a_release_loses_no_balance_update(
     harness: Harness, platform: SellersPlatform
 ) -> None:
     seller = harness.a_seller(platform, available=250)
@@ -221,10 +223,10 @@ def test_a_withdrawal_beside_a_release_sees_either_balance_and_loses_nothing(
         harness.send_orders(order_paid(platform.shop, order))
         harness.send_bank_events(bank_credited(credit_data(order)))
         harness.pass_protection(platform.shop, order["order_id"])
-        alarms = [row for row in harness.delayed if row.command == "release_hold"]
+        timers = [row for row in harness.delayed if row.command == "release_hold"]
         harness.delayed.clear()
         side_by_side(
-            lambda alarms=alarms: harness.handle(*alarms),
+            lambda timers=timers: harness.handle(*timers),
             lambda: harness.seller_withdraws(platform.withdraws(seller, 50)),
         )
         harness.run()

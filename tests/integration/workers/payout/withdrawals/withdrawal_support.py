@@ -18,7 +18,7 @@ def withdrawal_answers(emitted: list[EmittedEvent]) -> list[tuple[str, str | Non
 
 
 def money(harness: Harness, platform: SellersPlatform, seller: str) -> tuple[int, int]:
-    """Return what is available and what is on its way out."""
+    """Return the seller's available and in-payout balances."""
     accounts = balance(harness.engine, platform.shop, seller)
     return accounts.get("available", 0), accounts.get("in_payout", 0)
 
@@ -40,7 +40,7 @@ def a_cooling_withdrawal(
 
 
 def let_time_pass(harness: Harness, seller: str) -> None:
-    """End the cooling-off of all that waits for it, without waiting."""
+    """End the cooling-off of all the seller's withdrawals immediately."""
     rows = harness.execute("SELECT withdrawal_id FROM withdrawals WHERE seller_id = :s", s=seller)
     harness.end_cooling_off(*(row.withdrawal_id for row in rows))
 
@@ -85,7 +85,7 @@ def failures(harness: Harness, platform: SellersPlatform, seller: str) -> int:
 
 
 def drain(harness: Harness) -> None:
-    """Let everybody have their turn whose password could not be checked at once."""
+    """Run the deferred password checks until none is left."""
     while any(row.command == "check_password" for row in harness.delayed):
         harness.fire_timers("check_password")
 

@@ -1,4 +1,4 @@
-"""What the scheduler sends as days pass, and what the payout worker then pays."""
+"""The runs that the scheduler sends as days pass, and the payouts that result."""
 
 import random
 from datetime import UTC, datetime, timedelta
@@ -69,16 +69,17 @@ class Market:
         self.planner.confirm(runs, now=self.now)
         data = (run.request.model_dump(exclude_none=True) for run in runs)
         return [
-            signed_at(an_event(f"/shops/{self.shop}", "withdrawal.requested", one), self.now) for one in data
+            signed_at(an_event(f"/shops/{self.shop}", "withdrawal.requested", payload), self.now)
+            for payload in data
         ]
 
     def pay(self, events=None):
         """Return each answer as (state, due date, amount)."""
         emitted = self.harness.seller_withdraws(*(self.plan() if events is None else events))
         return [
-            (one.type.removeprefix("withdrawal."), one.data["withdrawal_id"][13:17], one.data["amount"])
-            for one in emitted
-            if one.type.startswith("withdrawal.")
+            (event.type.removeprefix("withdrawal."), event.data["withdrawal_id"][13:17], event.data["amount"])
+            for event in emitted
+            if event.type.startswith("withdrawal.")
         ]
 
 
@@ -87,7 +88,7 @@ def market(harness, clock):
     return Market(harness, clock)
 
 
-def test_the_example_of_the_manual(market):
+def test_weekly_schedule_pays_the_amounts_of_the_documented_example(market):
     market.terms(minimum=1_000, holdback=2_000)
     seller = market.seller(12_000)
     market.on(-3).schedule(seller)
@@ -101,7 +102,7 @@ def test_the_example_of_the_manual(market):
     assert money(market.harness, market.platform, seller) == (2_000, 16_500)
 
 
-def test_a_schedule_set_on_its_due_day_runs_once_that_day_as_soon_as_there_is_money(market):
+def test_schedule_set_on_its_due_day_runs_once_when_money_arrives(market):
     seller = market.seller()
     market.on(0).schedule(seller)
     assert market.pay() == []
@@ -111,14 +112,14 @@ def test_a_schedule_set_on_its_due_day_runs_once_that_day_as_soon_as_there_is_mo
     assert market.restart().pay() == []
 
 
-def test_missed_months_give_one_payout_with_the_last_day_of_a_short_month(market):
+def test_missed_months_give_one_payout_dated_the_short_months_last_day(market):
     seller = market.seller(700)
     market.on(0).schedule(seller, "monthly", 31)
     assert market.on(60).pay() == [("accepted", "0228", 700)]
     assert market.restart().pay() == []
 
 
-def test_a_run_that_waited_in_the_queue_keeps_its_date_and_amount(market):
+def test_run_delayed_in_the_queue_keeps_its_date_and_amount(market):
     seller = market.seller(700)
     market.on(0).schedule(seller, "daily", None)
     [first] = market.plan()
@@ -156,7 +157,7 @@ def test_an_unverified_seller_is_skipped_and_keeps_the_payday(market):
     assert market.pay() == [("accepted", "0104", 700)]
 
 
-def test_runs_stay_within_the_limits_and_those_that_a_limit_kept_back_follow(market):
+def test_runs_held_back_by_a_daily_limit_follow_the_next_day(market):
     sellers = [market.seller(1_000) for _ in range(3)]
     set_limits(market.harness, market.shop, scope="sellers", per_withdrawal=600)
     set_limits(market.harness, market.shop, scope="shop", per_day=1_200)
@@ -172,7 +173,7 @@ def test_runs_stay_within_the_limits_and_those_that_a_limit_kept_back_follow(mar
 
 
 @pytest.mark.parametrize(("second_has", "is_paid"), [(100_000, 100_000), (300_000, 100_050)])
-def test_a_run_waits_for_a_fresh_day_rather_than_take_the_rest_of_a_limit(market, second_has, is_paid):
+def test_run_waits_a_day_instead_of_paying_a_limits_small_remainder(market, second_has, is_paid):
     set_limits(market.harness, market.shop, scope="shop", per_day=100_050)
     for hour, seller in enumerate([market.seller(100_000), market.seller(second_has)]):
         market.on(hour / 24).schedule(seller, "monthly", 4)
@@ -194,7 +195,7 @@ def test_a_run_waits_for_a_fresh_day_rather_than_take_the_rest_of_a_limit(market
     ],
     ids=["suspended", "disabled", "data loss"],
 )
-def test_nothing_is_sent_while_it_could_not_be_paid(market, stop, resume):
+def test_scheduler_sends_no_run_while_payouts_are_impossible(market, stop, resume):
     seller = market.seller(700)
     market.on(0).schedule(seller)
     market.harness.execute(stop)
@@ -203,7 +204,7 @@ def test_nothing_is_sent_while_it_could_not_be_paid(market, stop, resume):
     assert market.pay() == [("accepted", "0104", 700)]
 
 
-def test_with_restarts_and_two_schedulers_each_monday_pays_what_arithmetic_says(market):
+def test_weekly_amounts_are_exact_despite_restarts_and_two_schedulers(market):
     chance = random.Random(51)  # noqa: S311 - repeatable
     market.terms(minimum=1_000, holdback=500)
     seller = market.seller()
