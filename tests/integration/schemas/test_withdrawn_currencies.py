@@ -42,7 +42,10 @@ def test_money_booked_before_the_withdrawal_runs_its_course(set_up, make_harness
     claim = ("claim", "add", "--shop", shop, "--seller", seller, "--why", "fraud")
     assert set_up(*claim, "--amount", "30.00 BGN").out.startswith("clawed back 30.00 BGN")
     harness.seller_withdraws(platform.withdraws(seller, 10_000, currency="BGN"))
-    assert [(one.amount_minor, one.currency) for one in bank.submitted] == [(2_000, "BGN"), (10_000, "BGN")]
+    assert [(transfer.amount_minor, transfer.currency) for transfer in bank.submitted] == [
+        (2_000, "BGN"),
+        (10_000, "BGN"),
+    ]
     assert audit_findings(harness) == ()
     books_are_right(set_up)
 

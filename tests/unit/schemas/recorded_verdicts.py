@@ -90,10 +90,10 @@ def verdicts(content_type: str, body: bytes) -> list[str]:
         return [f"quarantined: {error.reason.value}"]
     checked = [validate_data(envelope.type, envelope.data) for envelope in envelopes]
     return [
-        f"invalid: {one.detail.partition(': ')[0]}"
-        if isinstance(one, InvalidData)
-        else f"taken: {one.content_hash().hex()}"
-        for one in checked
+        f"invalid: {outcome.detail.partition(': ')[0]}"
+        if isinstance(outcome, InvalidData)
+        else f"taken: {outcome.content_hash().hex()}"
+        for outcome in checked
     ]
 
 

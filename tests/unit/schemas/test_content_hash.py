@@ -98,7 +98,7 @@ def test_spellings_of_one_instant_are_one_content() -> None:
 def test_any_other_value_is_other_content(drawn: Any) -> None:
     """The splits follow the amount, so what differs is never less than what was drawn."""
     ids = st.text(st.characters(min_codepoint=32, max_codepoint=126), min_size=1, max_size=64)
-    one, other = (
+    first, other = (
         {
             "order_id": drawn.draw(ids),
             "buyer_id": drawn.draw(ids),
@@ -110,7 +110,7 @@ def test_any_other_value_is_other_content(drawn: Any) -> None:
         }
         for _ in range(2)
     )
-    assert (hash_of("order.paid", one) == hash_of("order.paid", other)) == (one == other)
+    assert (hash_of("order.paid", first) == hash_of("order.paid", other)) == (first == other)
 
 
 def _an_amount(parts: list[int]) -> dict[str, Any]:
@@ -141,7 +141,7 @@ def test_each_single_field_counts_except_what_is_no_content(type_: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "type_", [one for one in INBOUND if "passkey_signature" in INBOUND[one].model_fields]
+    "type_", [event_type for event_type in INBOUND if "passkey_signature" in INBOUND[event_type].model_fields]
 )
 def test_a_passkeys_signature_is_no_content(type_):
     signed = VALID_DATA[type_] | {"passkey_signature": "aa.bb.cc"}

@@ -239,13 +239,13 @@ def test_a_type_that_we_do_not_know_is_still_an_envelope() -> None:
 def test_what_we_write_is_a_cloud_event_in_compact_json() -> None:
     noon = datetime(2026, 11, 23, 12, tzinfo=UTC)
     event = OwnEvent(id="e-1", type="order.held", time=noon, data=Raw(b'{"order_id":"o-1"}'))
-    one = encode_event(event)
-    assert one == (
+    encoded = encode_event(event)
+    assert encoded == (
         b'{"specversion":"1.0","id":"e-1","source":"/holdfast","type":"order.held",'
         b'"time":"2026-11-23T12:00:00Z","datacontenttype":"application/json","data":{"order_id":"o-1"}}'
     )
     batch = encode_batch([event] * 2)
-    assert batch == b"[" + one + b"," + one + b"]"
+    assert batch == b"[" + encoded + b"," + encoded + b"]"
 
 
 def test_what_we_write_keeps_text_of_any_script() -> None:

@@ -116,7 +116,7 @@ def find_missing_places(model):
         "schemas/json_schemas.py: add it to RULES_IN_WORDS": type_ in RULES_IN_WORDS,
         "schemas/json_schemas.py: add it to SEALED": ("sealed" in model.model_fields) == (type_ in SEALED),
         "its model: add the fields that `blocks` names": all(
-            _FIELDS[one] <= model.model_fields.keys() for one in handling.blocks
+            _FIELDS[subject] <= model.model_fields.keys() for subject in handling.blocks
         ),
         "its model: add the fields that `keys` names": all(
             set(key) <= model.model_fields.keys() for key in handling.keys

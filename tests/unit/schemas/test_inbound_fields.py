@@ -165,7 +165,7 @@ def test_a_line_whose_amounts_contradict_it_is_refused(changes, cause):
 
 @pytest.mark.parametrize(
     ("type_", "path"),
-    [one for one in FIELDS if one not in NOT_IN_EXAMPLES],
+    [field for field in FIELDS if field not in NOT_IN_EXAMPLES],
 )
 def test_a_missing_field_is_refused_by_name_unless_it_is_optional(type_: str, path: str) -> None:
     data = valid_data(type_)

@@ -58,8 +58,8 @@ def assert_same(body: bytes, content_type: str) -> bool:
     slow = the_long_way(body, content_type)
     assert list(quick.envelopes) == [replace(envelope, data=None) for envelope, _ in slow]
     assert [values_of(order) for order in quick.orders] == [values_of(order) for _, order in slow]
-    assert [one.content_hash() for one in quick.orders] == [other.content_hash() for _, other in slow]
-    assert [one.splits_json() for one in quick.orders] == [order.splits_json() for _, order in slow]
+    assert [order.content_hash() for order in quick.orders] == [other.content_hash() for _, other in slow]
+    assert [order.splits_json() for order in quick.orders] == [order.splits_json() for _, order in slow]
     return True
 
 

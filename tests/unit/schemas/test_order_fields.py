@@ -63,6 +63,6 @@ def test_no_field_takes_the_name_of_a_column_that_intake_fills():
 
 def test_the_api_publishes_all_details_of_an_order():
     """It copies the fields that its model declares, so a forgotten one would be left out silently."""
-    differing = {one.name for one in fields(OrderDetails)} ^ resources.OrderDetails.model_fields.keys()
+    differing = {field.name for field in fields(OrderDetails)} ^ resources.OrderDetails.model_fields.keys()
     # The order's status has the first two.
     assert differing == {"amount_minor", "currency", *_NOT_IN_THE_API}

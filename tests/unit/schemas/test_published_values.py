@@ -50,10 +50,10 @@ def closed_lists(schema, definitions, path=()):
         yield from closed_lists(inner, definitions, path)
 
 
+SCHEMAS = {type_: model.model_json_schema() for type_, model in OUTGOING.items()}
 PUBLISHED = {
     (type_, path): values
-    for type_, model in OUTGOING.items()
-    for schema in [model.model_json_schema()]
+    for type_, schema in SCHEMAS.items()
     for path, values in closed_lists(schema, schema.get("$defs", {}))
 }
 

@@ -59,7 +59,7 @@ def test_a_complete_content_is_read_and_shows_no_secret(model: type[BaseModel], 
 
 
 # The worker refuses a change without the old password, unless a reset is open.
-@pytest.mark.parametrize(("model", "data", "name"), [one for one in FIELDS if one[2] != "old_password"])
+@pytest.mark.parametrize(("model", "data", "name"), [field for field in FIELDS if field[2] != "old_password"])
 def test_a_missing_field_is_refused(model: type[BaseModel], data: dict[str, Any], name: str) -> None:
     refused_messages(model, {key: value for key, value in data.items() if key != name})
 

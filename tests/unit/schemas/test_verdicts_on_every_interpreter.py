@@ -24,22 +24,23 @@ _LINES = [json.loads(line) for line in CORPUS.read_text(encoding="ascii").splitl
 
 
 def test_every_recorded_message_gets_its_recorded_verdict() -> None:
-    differing = [
-        (line["body"][:300], line["verdicts"], now)
-        for line in _LINES
-        if (now := verdicts(line["content_type"], line["body"].encode("latin-1"))) != line["verdicts"]
-    ]
+    differing = []
+    for line in _LINES:
+        actual = verdicts(line["content_type"], line["body"].encode("latin-1"))
+        if actual != line["verdicts"]:
+            differing.append((line["body"][:300], line["verdicts"], actual))
     assert differing == []
 
 
 def test_the_fast_reader_takes_nothing_else_than_was_recorded() -> None:
-    taken = [
-        (line["verdicts"], [f"taken: {order.content_hash().hex()}" for order in read.orders])
-        for line in _LINES
-        if (read := read_orders_paid(line["body"].encode("latin-1"), line["content_type"]))
-    ]
-    assert taken
-    assert [now for _, now in taken] == [recorded for recorded, _ in taken]
+    accepted = []
+    for line in _LINES:
+        read = read_orders_paid(line["body"].encode("latin-1"), line["content_type"])
+        if read:
+            actual = [f"taken: {order.content_hash().hex()}" for order in read.orders]
+            accepted.append((line["verdicts"], actual))
+    assert accepted
+    assert [actual for _, actual in accepted] == [recorded for recorded, _ in accepted]
 
 
 def test_every_message_of_the_corpus_is_recorded() -> None:
@@ -61,8 +62,8 @@ def test_this_python_composes_nothing_that_unicode_14_did_not_but_what_is_left_a
     newer = _newer()
     composing = [
         f"{code:x} {unicodedata.combining(letter)} {unicodedata.decomposition(letter)}"
-        for code in range(0x110000)
-        if (letter := chr(code)) not in newer and code not in _HANGUL and _composes(letter)
+        for code, letter in enumerate(map(chr, range(0x110000)))
+        if letter not in newer and code not in _HANGUL and _composes(letter)
     ]
     assert sha256("\n".join(composing).encode()).hexdigest() == _UNICODE_14
 

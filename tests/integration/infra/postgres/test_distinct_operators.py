@@ -15,9 +15,9 @@ NAMES = st.text(LETTERS, min_size=1, max_size=8)
 @st.composite
 def pairs(draw: st.DrawFn) -> tuple[str, str]:
     """Two names, often the same one written in another way."""
-    one = draw(NAMES)
-    written = st.sampled_from([one.upper(), one.lower(), one.title(), f"  {one} ", f"{one}\u200b"])
-    return one, draw(st.one_of(NAMES, written))
+    first = draw(NAMES)
+    written = st.sampled_from([first.upper(), first.lower(), first.title(), f"  {first} ", f"{first}\u200b"])
+    return first, draw(st.one_of(NAMES, written))
 
 
 @settings(max_examples=100, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
@@ -33,11 +33,11 @@ def test_whom_the_database_calls_one_person_the_rule_does_too(
                 FROM unnest(CAST(:ones AS text[]), CAST(:others AS text[])) WITH ORDINALITY
                     AS given(one, other, place) ORDER BY place
             """),
-            {"ones": [one for one, _ in drawn], "others": [other for _, other in drawn]},
+            {"ones": [first for first, _ in drawn], "others": [other for _, other in drawn]},
         ).all()
-    for (one, other), row in zip(drawn, judged, strict=True):
+    for (first, other), row in zip(drawn, judged, strict=True):
         assert row.same is not row.two
-        assert not row.same or names.is_same_person(one, other), (one, other)
+        assert not row.same or names.is_same_person(first, other), (first, other)
 
 
 def test_the_database_knows_case_and_space_apart(engine: Engine) -> None:

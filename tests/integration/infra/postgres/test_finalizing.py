@@ -67,7 +67,7 @@ def _sessions_have_ended(engine):
 
 
 def versions():
-    [found] = [one for one in check_database() if one.name == "versions"]
+    [found] = [finding for finding in check_database() if finding.name == "versions"]
     return found
 
 
@@ -153,7 +153,7 @@ def test_a_login_without_special_rights_sees_other_logins_processes(set_up, data
     looking = create_database_engine(load_settings(database_url=viewer), application_name="tests")
     try:
         with before_0_8(escrow, "escrow"), with_revision(escrow, "query", head_revision()):
-            found = [(one.process, one.login, one.revision) for one in sessions_in(looking)]
+            found = [(session.process, session.login, session.revision) for session in sessions_in(looking)]
     finally:
         looking.dispose()
         with engine.begin() as connection:
@@ -165,7 +165,7 @@ def test_a_pooler_passes_revisions_on_and_forgets_a_client_that_has_left(
     set_up, database_url, engine, tmp_path
 ):
     def seen():
-        return [(one.process, one.revision) for one in sessions_in(engine)]
+        return [(session.process, session.revision) for session in sessions_in(engine)]
 
     with pgbouncer(database_url, tmp_path) as pooled:
         with before_0_8(pooled, "escrow") as old, with_revision(pooled, "payout", head_revision()):

@@ -172,9 +172,11 @@ def test_after_a_read_only_snapshot_a_fenced_database_is_still_an_outage(
         transactions = Transactions(engine, after_commit=lambda _rows: None, grace_seconds=1)
         with (
             pytest.raises(DBAPIError) as refused,
-            transactions.begin() if is_unit_of_work else engine.begin() as one,
+            transactions.begin() if is_unit_of_work else engine.begin() as transaction,
         ):
-            (one.connection if is_unit_of_work else one).execute(text("DELETE FROM outbox WHERE false"))
+            (transaction.connection if is_unit_of_work else transaction).execute(
+                text("DELETE FROM outbox WHERE false")
+            )
     assert classify_failure(refused.value) is Failure.UNAVAILABLE
 
 
@@ -267,7 +269,7 @@ def test_too_few_sessions_for_the_pools_are_reported(
         # Before the command, which sets logging up for itself.
         with database_engine(database_url) as engine, capture_logs() as lines:
             check_deployment(engine, settings_for(database_url))
-        [server] = [one for one in set_up("doctor", "--json").json["checks"] if one["name"] == "server"]
+        [server] = [check for check in set_up("doctor", "--json").json["checks"] if check["name"] == "server"]
     assert server["ok"] is is_ok
     assert said in server["detail"]
     assert "HOLDFAST_DATABASE_POOL_SIZE" in server["remedy"]
@@ -308,7 +310,7 @@ def test_several_hosts_that_are_not_told_apart_are_warned_of(
     warned = [line for line in lines if line["event"] == "database_at_risk"]
     assert any("names 2 hosts" in line["problem"] for line in warned)
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", url)
-    checks = {one["name"]: one for one in holdfast("doctor", "--json").json["checks"]}
+    checks = {check["name"]: check for check in holdfast("doctor", "--json").json["checks"]}
     assert "names 2 hosts" in checks["server"]["detail"]
     assert "target_session_attrs=read-write" in checks["server"]["remedy"]
     assert f"127.0.0.1:{pair.standby.port},127.0.0.1:{pair.primary.port}/" in checks["database"]["detail"]

@@ -142,11 +142,12 @@ def test_a_neighbours_processes_are_not_ours(shared_url, sessions):
             ):
                 new.execute("SELECT pg_advisory_lock_shared(%s)", [revision_lock("public")])
                 found = [
-                    find_process_sessions(one, ["escrow", "payout", "relay"]) for one in (own, neighbour)
+                    find_process_sessions(connection, ["escrow", "payout", "relay"])
+                    for connection in (own, neighbour)
                 ]
         finally:
             owner.execute(f"DROP ROLE {login}")
-    assert [{one.process: one.is_ambiguous for one in each} for each in found] == [
+    assert [{session.process: session.is_ambiguous for session in each} for each in found] == [
         {"escrow": False, "relay": True},
         {"payout": False, "relay": True},
     ]
@@ -266,7 +267,11 @@ def test_a_named_schema_is_never_sent_to_public(run, copy_of, template_in, chang
 
 def test_doctor_names_a_login_that_reaches_two_databases(run, copy_of, shared_url):
     def warning():
-        return [one for one in check_database() if one.name == "rights" and "CONNECT" in one.remedy]
+        return [
+            finding
+            for finding in check_database()
+            if finding.name == "rights" and "CONNECT" in finding.remedy
+        ]
 
     login = f"a_{secrets.token_hex(4)}"
     url = copy_of("template0")

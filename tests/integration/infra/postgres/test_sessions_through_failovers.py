@@ -87,7 +87,9 @@ def sessions_of(engine: Engine, count: int = 2) -> set[int]:
     """Return the processes that serve so many sessions of the pool."""
     with ExitStack() as leaving:
         connections = [leaving.enter_context(engine.connect()) for _ in range(count)]
-        return {one.execute(text("SELECT pg_backend_pid()")).scalar_one() for one in connections}
+        return {
+            connection.execute(text("SELECT pg_backend_pid()")).scalar_one() for connection in connections
+        }
 
 
 def writes(engine: Engine) -> None:

@@ -200,7 +200,7 @@ def test_a_missing_retry_exchange_stops_its_own_queue_only(url: str) -> None:
         wait_until(lambda: lively.bodies == [b"order"])
         declaring.apply(url, DAY_SECONDS)
         wait_until(lambda: place.broker.ready)
-        wait_until(lambda: any(one.attempt == 1 for batch in stuck.batches for one in batch))
+        wait_until(lambda: any(delivery.attempt == 1 for batch in stuck.batches for delivery in batch))
 
 
 def test_a_quarantine_that_takes_nothing_stops_the_queue_of_the_message_only(url: str) -> None:

@@ -29,7 +29,7 @@ def test_a_delivery_ends_the_wait_and_a_consumer_that_holds_it_waits_briefly(url
     first = call()
     wait_until(lambda: consumer.connected)
     send_commands(url, b"first")
-    assert [one.body for one in first.result(TIMEOUT_SECONDS).batch.deliveries] == [b"first"]
+    assert [delivery.body for delivery in first.result(TIMEOUT_SECONDS).batch.deliveries] == [b"first"]
     assert call().result(TIMEOUT_SECONDS) is None
 
 

@@ -69,20 +69,20 @@ def test_published_message_is_retained_unchanged_and_queued_once(url: str) -> No
     kept = stream.read(0, end=len(bodies), most=5_000, most_bytes=1 << 30)
     assert [message.delivery.body for message in kept] == bodies
     assert [message.offset for message in kept] == list(range(len(bodies)))
-    one = kept[0].delivery
-    assert (one.exchange, one.routing_key, one.content_type) == (
+    first = kept[0].delivery
+    assert (first.exchange, first.routing_key, first.content_type) == (
         "holdfast.inbound",
         "order.paid",
         "application/cloudevents+json",
     )
-    assert (one.headers, one.message_id) == ({"webhook-id": "w"}, "m")
+    assert (first.headers, first.message_id) == ({"webhook-id": "w"}, "m")
 
 
 def test_the_stream_is_read_from_any_place_up_to_any_other(url: str) -> None:
     publish(url, "order.paid", *[b"%d" % number for number in range(300)])
     stream = reader(url)
     assert stream.find_end() == 300
-    assert [one.offset for one in stream.read(250, end=261, most=100, most_bytes=1 << 30)] == [
+    assert [message.offset for message in stream.read(250, end=261, most=100, most_bytes=1 << 30)] == [
         *range(250, 261)
     ]
     assert len(stream.read(0, end=300, most=7, most_bytes=1 << 30)) == 7

@@ -25,7 +25,7 @@ def test_a_refused_queue_is_one_error_with_user_and_queue_until_the_permission_i
     with capture_logs() as lines, WorkerHarness(own_url).on("escrow.hold", Recorder()) as place:
         wait_until(lambda: place.broker._consumers["escrow.hold"]._failures >= 3)
         problems = [line for line in lines if line["log_level"] in {"warning", "error"}]
-        assert [(one["event"], one["log_level"], one["user"], one["queue"]) for one in problems] == [
+        assert [(line["event"], line["log_level"], line["user"], line["queue"]) for line in problems] == [
             ("queue_access_refused", "error", user.name, "escrow.hold")
         ]
         test_servers.rabbitmq.load(user_definitions([user], vhost, passwords))

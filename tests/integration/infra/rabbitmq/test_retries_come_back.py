@@ -72,9 +72,9 @@ def _come_to(url: str, queue: str, count: int) -> list[Delivery]:
             assert time.monotonic() < deadline, f"{len(arrived)} of {count} came to {queue}"
             session.pump(0.5)
             while session.delivered:
-                one = session.delivered.popleft()
-                arrived.append(_without_headers_of_the_broker(one.delivery))
-                session.settle([one.tag])
+                received = session.delivered.popleft()
+                arrived.append(_without_headers_of_the_broker(received.delivery))
+                session.settle([received.tag])
         session.pump(0)
     return arrived
 
@@ -183,19 +183,22 @@ def test_what_an_earlier_version_quarantined_for_its_ladder_key_is_replayable(
     transactions = Transactions(engine, after_commit=lambda _rows: None, grace_seconds=1)
     sent = [_first_delivery(queue, seconds) for queue in EVENT_QUEUES for seconds in SECONDS]
     keys = [
-        retry_message(one, delay_ms=seconds * 1000).routing_key
-        for one, seconds in zip(sent, [*SECONDS] * len(EVENT_QUEUES), strict=True)
+        retry_message(delivery, delay_ms=seconds * 1000).routing_key
+        for delivery, seconds in zip(sent, [*SECONDS] * len(EVENT_QUEUES), strict=True)
     ]
     mistaken = [
-        structs.replace(one, exchange="holdfast.delay.rung.0", routing_key=key)
-        for one, key in zip(sent, keys, strict=True)
+        structs.replace(delivery, exchange="holdfast.delay.rung.0", routing_key=key)
+        for delivery, key in zip(sent, keys, strict=True)
     ]
     for spoilt in (
-        [quarantine_message(one, "routing_key_mismatch", "a test") for one in mistaken],
+        [quarantine_message(delivery, "routing_key_mismatch", "a test") for delivery in mistaken],
         [
-            replace(message, exchange=topology.INBOUND_EXCHANGE, routing_key=one.routing_key)
-            for one in mistaken
-            for message in [quarantine_message(one, "", "")]
+            replace(
+                quarantine_message(delivery, "", ""),
+                exchange=topology.INBOUND_EXCHANGE,
+                routing_key=delivery.routing_key,
+            )
+            for delivery in mistaken
         ],
     ):
         publish(spoilt)

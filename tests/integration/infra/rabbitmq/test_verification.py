@@ -383,7 +383,7 @@ def test_queues_declared_before_other_nodes_joined_have_too_few_replicas(
         held = api.read()
     assert len(held.nodes) == 1
     grown = replace(held, nodes=[*held.nodes] * 5)
-    findings = {one.name: one for one in findings_of(grown, topology.topology(DAY_SECONDS))}
-    assert {one.drift for one in findings.values()} == {Drift.TOO_FEW_REPLICAS}
+    findings = {finding.name: finding for finding in findings_of(grown, topology.topology(DAY_SECONDS))}
+    assert {finding.drift for finding in findings.values()} == {Drift.TOO_FEW_REPLICAS}
     assert {"payment.intake", "events.acme", "delay.rung.1000"} <= findings.keys()
     assert findings["events.acme"].detail.startswith("1 of 3 replicas: run `rabbitmq-queues grow")

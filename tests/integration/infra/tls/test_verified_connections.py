@@ -117,10 +117,10 @@ def test_slow_tls_consumer_leaves_messages_at_the_broker_for_later(broker: str, 
             read(slowly=True)
         assert len(taken) - before <= 3, "each time a hundred KiB or so, no whole messages"
         _go_on_until(lambda: read() == len(bodies))
-        session.settle([one.tag for one in taken])
+        session.settle([received.tag for received in taken])
     finally:
         session.close()
-    assert [one.delivery.body for one in taken] == bodies
+    assert [received.delivery.body for received in taken] == bodies
     _go_on_until(lambda: QueueDepth(url)(ESCROW_HOLD) == 0)
 
 
@@ -242,8 +242,8 @@ def test_doctor_warns_of_both_servers_certificates_and_their_authority(database,
     monkeypatch.setenv("HOLDFAST_DATABASE_URL", f"{database}?sslmode=verify-full&sslrootcert={ca.file}")
     monkeypatch.setenv("HOLDFAST_BROKER_URL", f"{broker}?cacertfile={ca.file}")
     found = list(check_certificates())
-    assert {one.level for one in found} == {"warning"}
-    assert {one.detail.partition(" expires on ")[0] for one in found} == {
+    assert {finding.level for finding in found} == {"warning"}
+    assert {finding.detail.partition(" expires on ")[0] for finding in found} == {
         f"the certificate of the database at {HOST}:{urlsplit(database).port}",
         f"the certificate of the broker at {HOST}:{urlsplit(broker).port}",
         "the authority CN=ours",

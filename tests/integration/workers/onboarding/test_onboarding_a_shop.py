@@ -67,7 +67,7 @@ def test_a_new_shop_can_require_passkeys(local, harness):
     other = harness.a_shop()
     assert "only with a passkey" in ran.out, ran.err
     assert "warning" not in ran.err, ran.err
-    listed = {one["shop"]: one for one in local("shop", "list", "--json").json}
+    listed = {row["shop"]: row for row in local("shop", "list", "--json").json}
     assert listed["rowan"]["require_passkey"] is True
     assert "require_passkey" not in listed[other]
 

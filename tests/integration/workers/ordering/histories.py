@@ -102,7 +102,7 @@ class History:
     def add(self, event, label=None):
         if event.data.AGENT and event.data.seller_id == ON_THE_PAGE:
             event = by_agent(event)
-            if not any(one.is_agent for one in self.bursts[-1]):
+            if not any(event.is_agent for event in self.bursts[-1]):
                 self.add(link_requested(self.shop, ON_THE_PAGE))
         self.bursts[-1].append(event)
         self.labels[event.envelope.id] = label or event.envelope.type
@@ -121,7 +121,7 @@ class History:
     def trade(self, holds):
         for order in self.orders:
             own = holds[order.data["order_id"]]
-            held = {seller: one for seller, one in own.items() if one.state in {"held", "frozen"}}
+            held = {seller: hold for seller, hold in own.items() if hold.state in {"held", "frozen"}}
             if order.is_credited and not order.is_debited and self.chance(0.15):
                 self.debit(order, in_part=len(held) < 2 and self.chance(0.5))
             elif held and self.chance(0.7):
@@ -152,7 +152,9 @@ class History:
     def new_order(self):
         sellers = self.random.sample(SELLERS, self.random.randint(1, 2))
         card = {"provider": self.shop, "provider_reference": fresh("pi")} if self.chance(0.12) else {}
-        order = Order(order_data(splits={one: self.random.randint(400, 9_000) for one in sellers}, **card))
+        order = Order(
+            order_data(splits={seller: self.random.randint(400, 9_000) for seller in sellers}, **card)
+        )
         self.orders.append(order)
         if self.chance(0.1) and not order.is_card:
             self.credit(order)

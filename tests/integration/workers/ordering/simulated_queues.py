@@ -94,13 +94,17 @@ class PromptQueues:
 
     def tick(self):
         """Let each running consumer handle its messages."""
-        due = [one for one in self.delayed if one[0] <= self.now]
-        self.delayed = [one for one in self.delayed if one[0] > self.now]
-        for _, queue, content in sorted(due, key=lambda one: one[0]):
+        due = [entry for entry in self.delayed if entry[0] <= self.now]
+        self.delayed = [entry for entry in self.delayed if entry[0] > self.now]
+        for _, queue, content in sorted(due, key=lambda entry: entry[0]):
             self.enqueue(queue, content)
         for queue, consumer in self.running_consumers():
-            own = [one for one in self.waiting if (one.queue, one.consumer) == (queue, consumer)]
-            self.waiting = [one for one in self.waiting if (one.queue, one.consumer) != (queue, consumer)]
+            own = [
+                message for message in self.waiting if (message.queue, message.consumer) == (queue, consumer)
+            ]
+            self.waiting = [
+                message for message in self.waiting if (message.queue, message.consumer) != (queue, consumer)
+            ]
             if own:
                 (self.handle_events if WORK_QUEUES[queue] else self.handle_commands)(queue, own)
                 self.publish()
@@ -121,7 +125,7 @@ class PromptQueues:
             ),
             "query.question": self.answer,
         }[queue]
-        for deferral in handle([one.content for one in messages]) or ():
+        for deferral in handle([message.content for message in messages]) or ():
             self.delayed.append((self.now + 2 * deferral.pause, queue, deferral.event))
 
     def answer(self, events):
@@ -131,7 +135,7 @@ class PromptQueues:
         answer_questions(QueryTools(engine, self.harness.transactions, snapshots, 10_000), events)
 
     def handle_commands(self, _queue, messages):
-        rows = sorted((one.content for one in messages), key=lambda row: row.command)
+        rows = sorted((message.content for message in messages), key=lambda row: row.command)
         for _, of_command in groupby(rows, key=lambda row: row.command):
             self.harness.handle(*of_command)
 
@@ -197,15 +201,17 @@ class SlowQueues(PromptQueues):
     def running_consumers(self):
         consumers = [(queue, consumer) for queue in WORK_QUEUES for consumer in range(CONSUMERS)]
         self.random.shuffle(consumers)
-        return [one for one in consumers if self.stalled_until.get(one, self.now) <= self.now]
+        return [
+            candidate for candidate in consumers if self.stalled_until.get(candidate, self.now) <= self.now
+        ]
 
     def handle_events(self, queue, messages):
-        failing = [one for one in messages if one.fails_until]
+        failing = [message for message in messages if message.fails_until]
         if failing and queue != "query.question":
             with self.harness.engine.begin() as connection:
-                record_failure(connection, [one.content for one in failing])
-        self.delayed += [(one.fails_until, queue, one.content) for one in failing]
-        if others := [one for one in messages if not one.fails_until]:
+                record_failure(connection, [message.content for message in failing])
+        self.delayed += [(message.fails_until, queue, message.content) for message in failing]
+        if others := [message for message in messages if not message.fails_until]:
             super().handle_events(queue, others)
 
     def tick(self):
@@ -228,4 +234,6 @@ class SlowQueues(PromptQueues):
         self.publish()
 
     def oldest_arrival(self, queue):
-        return min((one.arrived_at for one in self.waiting if one.queue == queue), default=self.now)
+        return min(
+            (message.arrived_at for message in self.waiting if message.queue == queue), default=self.now
+        )

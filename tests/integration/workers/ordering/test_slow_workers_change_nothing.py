@@ -219,8 +219,8 @@ def describe(history, differences):
             data = {name: value for name, value in event.envelope.data.items() if name not in _NOISE}
             lines.append(f"  {number} {event.envelope.id} {history.labels[event.envelope.id]} {data}")
     lines += [
-        f"  {key[1:]}: prompt {one[0]}, slow {one[1]}"
-        for key, one in differences.items()
+        f"  {key[1:]}: prompt {outcomes[0]}, slow {outcomes[1]}"
+        for key, outcomes in differences.items()
         if key[0] == history.shop
     ]
     return "\n".join(lines)
@@ -235,19 +235,26 @@ def test_stalled_and_failing_consumers_change_no_outcome_and_no_balance(engine, 
     stories = []
     for group in range(GROUPS):
         histories, expected, differences = compare(engine, clock, public_jwk, group, stalls=group < stalled)
-        sent.update(event.envelope.type for one in histories for burst in one.bursts for event in burst)
+        sent.update(
+            event.envelope.type for history in histories for burst in history.bursts for event in burst
+        )
         answers.update(
-            (key[1], *answer) for key, one in expected.items() if isinstance(one, set) for answer in one
+            (key[1], *answer)
+            for key, outcome in expected.items()
+            if isinstance(outcome, set)
+            for answer in outcome
         )
         changed.update(
-            f"{key[1]}: {one[0]} became {one[1]}" for key, one in differences.items() if key[1] not in _STATE
+            f"{key[1]}: {outcomes[0]} became {outcomes[1]}"
+            for key, outcomes in differences.items()
+            if key[1] not in _STATE
         )
         shops = {shop for shop, _, _ in differences}
-        new = [describe(one, differences) for one in histories if one.shop in shops]
+        new = [describe(history, differences) for history in histories if history.shop in shops]
         stories += new
         print(*new, f"{(group + 1) * TOGETHER} histories, {len(stories)} differ", sep="\n", flush=True)  # noqa: T201 - with -s
         # The operator's own accounts belong to no history.
-        if differences and shops.isdisjoint(one.shop for one in histories):
+        if differences and shops.isdisjoint(history.shop for history in histories):
             stories.append(str(differences))
     print(f"{sent.total()} events: {dict(sent)}\n{answers}")  # noqa: T201 - shown with -s
     if stories:

@@ -38,9 +38,9 @@ def test_a_watermark_advances_through_a_lasting_backlog_but_never_past_an_unfini
     declaring.apply(broker_url, DAY_SECONDS)
     settings = SimpleNamespace(broker_url=broker_url, broker_requeue_seconds=140, publish_timeout_seconds=30)
 
-    def report(one):
+    def report(consumer_report):
         with engine.begin() as connection:
-            store_report(connection, one)
+            store_report(connection, consumer_report)
 
     def watermark():
         with engine.begin() as connection:

@@ -345,5 +345,5 @@ def test_a_worker_sends_its_spans_to_the_collector(
     collector.shutdown()
     names = {attribute.value.string_value for spans in received for attribute in spans.resource.attributes}
     assert "holdfast-payment" in names
-    spans = [one for sent in received for scope in sent.scope_spans for one in scope.spans]
-    assert "receive order.paid" in {one.name for one in spans if one.trace_id.hex() == trace_id}
+    spans = [span for sent in received for scope in sent.scope_spans for span in scope.spans]
+    assert "receive order.paid" in {span.name for span in spans if span.trace_id.hex() == trace_id}

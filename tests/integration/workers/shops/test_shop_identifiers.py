@@ -144,22 +144,22 @@ def test_an_account_was_one_shops_and_is_never_anothers(ready: Holdfast) -> None
 
 
 def test_payouts_of_a_currency_leave_from_one_account(ready: Holdfast) -> None:
-    one = fresh("ONE")
+    first = fresh("ONE")
     other = fresh("OTHER")
     terms = ("--currency", "KWD", "--purpose", "clients")
     added = ready.approved(
-        "bank", "account", "add", "sim", one, *terms, "--opening", "100", "--as-of", "2026-11-01", "--json"
+        "bank", "account", "add", "sim", first, *terms, "--opening", "100", "--as-of", "2026-11-01", "--json"
     )
     assert added.json["opening"] == 100
     assert added.json["as_of"] == "2026-11-01"
     assert added.json["payouts"] is False
     assert ready("bank", "account", "add", "sim", other, *terms).exit_code == 0
-    for account in (one, other):
+    for account in (first, other):
         assert ready("bank", "account", "payouts", "sim", account, "--json").json["payouts"] is True
     accounts: dict[str, Any] = {
         row["account"]: row for row in ready("bank", "account", "list", "--json").json
     }
-    assert accounts[one]["payouts"] is False
+    assert accounts[first]["payouts"] is False
     assert accounts[other]["payouts"] is True
     assert ready("bank", "account", "end", "sim", other, "--json").json["payouts"] is False
     assert ready("bank", "account", "payouts", "sim", other).exit_code == 1

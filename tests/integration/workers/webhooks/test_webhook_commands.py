@@ -26,7 +26,7 @@ def production(staff):
 
 def stored_secrets(shop, vault=None):
     with shop.harness.engine.connect() as connection:
-        return [one.decrypt(vault or shop.harness.vault) for one in find_secrets(connection, shop.id)]
+        return [secret.decrypt(vault or shop.harness.vault) for secret in find_secrets(connection, shop.id)]
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,11 @@ def test_a_new_encryption_key_covers_the_secrets(a_shop, staff):
     both = Vault(key, [ENCRYPTION_KEY])
     with database_engine(staff.sam.url) as engine, engine.connect() as connection:
         assert count_under_other_keys(connection, both)["webhook secrets"] == 1
-        list(reencrypt(staff.harness.engine, both, [one for one in ENCRYPTED if "webhook" in one.what]))
+        list(
+            reencrypt(
+                staff.harness.engine, both, [column for column in ENCRYPTED if "webhook" in column.what]
+            )
+        )
         assert "webhook secrets" not in count_under_other_keys(connection, both)
     assert stored_secrets(shop, Vault(key)) == [parse_hmac_secret(shop.receiver.secret)]
 
@@ -102,7 +106,7 @@ def test_a_stopped_process_is_reported_and_another_takes_over_from_a_killed_one(
     a_shop, staff, start_webhooks
 ):
     shop = a_shop().connect()
-    assert [one.level for one in check_webhooks()] == ["error"]
+    assert [finding.level for finding in check_webhooks()] == ["error"]
     assert "webhooks" in staff.browser(staff.ada).read("/todo?kind=stopped_processes")
     assert "is `webhooks` running?" in shop.run("test").err
     shop.receiver.answer = shop.receiver.hang

@@ -24,11 +24,11 @@ def test_a_backlog_and_new_events_arrive_once_and_a_replay_sends_them_again(a_sh
     shop.connect()
     ids += shop.emit()
     shop.wait_for(ids)
-    assert sorted(one.headers["webhook-id"] for one in shop.receiver.requests) == sorted(ids)
+    assert sorted(request.headers["webhook-id"] for request in shop.receiver.requests) == sorted(ids)
     assert shop.queue_state() == (0, 1)
     shop.publish({"id": ids[0]})
     wait_until(lambda: len(shop.receiver.accepted) == 42, what="the event is sent again")
-    assert len({one.body for one in shop.receiver.requests}) == 41
+    assert len({request.body for request in shop.receiver.requests}) == 41
 
 
 def test_the_broker_cannot_get_a_forged_or_foreign_event_signed(a_shop):
@@ -40,7 +40,7 @@ def test_the_broker_cannot_get_a_forged_or_foreign_event_signed(a_shop):
     forged = {"type": "hold.released", "data": {"amount": 1}}
     shop.publish([{"id": id_, **forged} for id_ in (str(uuid4()), foreign, own)])
     shop.wait_for([own])
-    assert [(one["id"], one["type"], one["data"]) for one in shop.receiver.accepted] == [
+    assert [(event["id"], event["type"], event["data"]) for event in shop.receiver.accepted] == [
         (own, "order.rejected", {"n": 0})
     ]
 
@@ -68,7 +68,7 @@ def test_an_event_that_is_refused_for_ever_blocks_no_other_and_is_never_dropped(
     shop.receiver.answer = lambda event: 410 if event["id"] == refused else 204
     shop.publish({"id": refused})
     wait_until(lambda: shop.count("attempts = 2"), what="the first retry has failed by itself")
-    first, second = (int(one.headers["webhook-timestamp"]) for one in shop.receiver.requests)
+    first, second = (int(request.headers["webhook-timestamp"]) for request in shop.receiver.requests)
     assert second - first >= 5
     assert shop.count("next_attempt_at < now() + interval '10 seconds'") == 1
     staff.harness.execute(
@@ -83,16 +83,16 @@ def test_an_event_that_is_refused_for_ever_blocks_no_other_and_is_never_dropped(
     )
     shop.wait_for(shop.emit(20), left=1)
 
-    assert [(one["event_id"], one["last_status"]) for one in shop.must("show")["failed"]] == [
+    assert [(failure["event_id"], failure["last_status"]) for failure in shop.must("show")["failed"]] == [
         (refused, "HTTP 410")
     ]
     assert refused in shop.run("show", who=staff.sam).out
     browser = staff.browser(staff.ada)
     assert "1 undelivered, last status: HTTP 410" in browser.read("/todo?kind=webhooks")
     assert shop.receiver.url in browser.read(f"/shop?id={shop.id}")
-    assert [(one.level, shop.id in one.detail) for one in check_webhooks()] == [("warning", True)]
+    assert [(finding.level, shop.id in finding.detail) for finding in check_webhooks()] == [("warning", True)]
     with staff.harness.engine.connect() as connection:
-        gauges = {one.name: [sample.value for sample in one.samples] for one in read_gauges(connection)}
+        gauges = {gauge.name: [sample.value for sample in gauge.samples] for gauge in read_gauges(connection)}
     assert gauges["holdfast_webhooks_undelivered"] == [1]
     assert [seconds > 600 for seconds in gauges["holdfast_webhook_wait_seconds"]] == [True, False]
 
@@ -116,7 +116,7 @@ def test_a_dead_endpoint_is_probed_with_one_event_and_gets_everything_when_it_re
     shop.receiver.answer = lambda _event: 204
     assert shop.must("test")["status"] == "HTTP 204"
     shop.wait_for(ids)
-    assert Counter(one["type"] for one in shop.receiver.accepted) == {
+    assert Counter(event["type"] for event in shop.receiver.accepted) == {
         "order.rejected": 200,
         "webhook.test": 1,
     }
@@ -289,10 +289,12 @@ def test_a_shop_uses_either_amqp_or_webhooks(a_shop):
     shop.connect()
     wait_until(lambda: shop.queue_state() == (0, 1), what="the process consumes")
     shop.connect("--type", "order.held")
-    assert [one.level for one in check_webhooks()] == ["ok"]
+    assert [finding.level for finding in check_webhooks()] == ["ok"]
     with shop.broker() as connection:
         connection.channel().basic_consume(shop.queue, lambda *_: None)
-        assert [(one.level, shop.queue in one.detail) for one in check_webhooks()] == [("warning", True)]
+        assert [(finding.level, shop.queue in finding.detail) for finding in check_webhooks()] == [
+            ("warning", True)
+        ]
 
 
 def test_several_copies_send_each_event_once(a_shop, start_webhooks):
@@ -301,5 +303,5 @@ def test_several_copies_send_each_event_once(a_shop, start_webhooks):
     wait_until(lambda: shop.queue_state() == (0, 3), what="all copies consume")
     ids = [id_ for _ in range(15) for id_ in shop.emit(10)]
     shop.wait_for(ids)
-    assert sorted(one.event["id"] for one in shop.receiver.requests) == sorted(ids)
+    assert sorted(request.event["id"] for request in shop.receiver.requests) == sorted(ids)
     assert [copy.terminate() for copy in copies] == [0, 0]

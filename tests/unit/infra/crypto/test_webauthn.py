@@ -108,5 +108,7 @@ def malformed(token):
 def test_malformed_responses_are_refused():
     device = Device()
     passkey = registered(device)
-    assert not any(PAGE.read_registration(one, event_id="e-1") for one in malformed(device.register("e-1")))
-    assert not any(PAGE.is_signed("text", one, passkey) for one in malformed(device.sign("text")))
+    assert not any(
+        PAGE.read_registration(response, event_id="e-1") for response in malformed(device.register("e-1"))
+    )
+    assert not any(PAGE.is_signed("text", response, passkey) for response in malformed(device.sign("text")))

@@ -80,7 +80,7 @@ def scenarios(alert: str) -> tuple[list[Any], list[Any]]:
 
 def concerns(rule: Alert, scenario: Any) -> bool:
     """Whether the scenario asks about this rule, or gives a series that it reads."""
-    given = {name for one in scenario["input_series"] for name in names_in(one["series"])}
+    given = {name for given in scenario["input_series"] for name in names_in(given["series"])}
     asked = {expected["alertname"] for expected in scenario["alert_rule_test"]}
     return rule["alert"] in asked or bool(given & names_in(rule["expr"]))
 
@@ -98,23 +98,26 @@ def beside_twins(scenario: Any) -> Any:
     The healthy twin has series on which the alert stays quiet, and the failing twin those on which it fires.
     `_NAMED` also shares a broker with the failing twin, and so scrapes its queues.
     """
-    series = [*scenario["input_series"], *(labelled(one, _NAMED.name) for one in scenario["input_series"])]
+    series = [
+        *scenario["input_series"],
+        *(labelled(given, _NAMED.name) for given in scenario["input_series"]),
+    ]
     expectations = []
     for expected in scenario["alert_rule_test"]:
         [failing, *_], [healthy, *_] = scenarios(expected["alertname"])
-        series += [labelled(one, "healthy") for one in healthy["input_series"]]
-        series += [labelled(one, "failing") for one in failing["input_series"]]
+        series += [labelled(given, "healthy") for given in healthy["input_series"]]
+        series += [labelled(given, "failing") for given in failing["input_series"]]
         series += [
-            labelled(one, _NAMED.name, "failing")
-            for one in failing["input_series"]
-            if "vhost" in one["series"]
+            labelled(given, _NAMED.name, "failing")
+            for given in failing["input_series"]
+            if "vhost" in given["series"]
         ]
         named = [
-            one | {"exp_labels": one["exp_labels"] | {"installation": _NAMED.name}}
-            for one in expected["exp_alerts"]
+            alert | {"exp_labels": alert["exp_labels"] | {"installation": _NAMED.name}}
+            for alert in expected["exp_alerts"]
         ]
         expectations.append(expected | {"exp_alerts": [*expected["exp_alerts"], *named]})
-    distinct = {one["series"]: one for one in series}
+    distinct = {given["series"]: given for given in series}
     return scenario | {"input_series": list(distinct.values()), "alert_rule_test": expectations}
 
 
@@ -200,7 +203,7 @@ def test_alert_is_tried_where_it_fires_and_where_it_does_not(alert: Alert) -> No
     read = names_in(alert["expr"])
     for scenario in (*firing, *quiet):
         # Nothing fires on series that nobody gave.
-        assert read & {name for one in scenario["input_series"] for name in names_in(one["series"])}
+        assert read & {name for given in scenario["input_series"] for name in names_in(given["series"])}
 
 
 @pytest.mark.parametrize("alert", alerts())

@@ -93,7 +93,7 @@ def test_prometheus_can_parse_every_expression(tmp_path: Path) -> None:
 
 def test_every_metric_is_on_some_dashboard() -> None:
     """What nobody can see need not be counted."""
-    shown = {name for path in DASHBOARDS for one in expressions(path) for name in names_in(one)}
+    shown = {name for path in DASHBOARDS for expression in expressions(path) for name in names_in(expression)}
     unseen = {name for name, metric in registered_metrics().items() if not metric.series & shown}
     assert unseen == set()
     assert shown & RABBITMQ_METRICS == RABBITMQ_METRICS
@@ -135,7 +135,7 @@ def test_the_data_source_is_the_readers_choice(path: Path) -> None:
 @every_dashboard
 def test_every_query_reads_the_chosen_installation_and_virtual_host(path: Path) -> None:
     dashboard = read(path)
-    variables = {one["name"] for one in dashboard["templating"]["list"]}
+    variables = {variable["name"] for variable in dashboard["templating"]["list"]}
     for expression in expressions(path):
         assert set(re.findall(r"\$([a-z]+)", expression)) <= variables
         for name, matchers in selectors_in(expression):

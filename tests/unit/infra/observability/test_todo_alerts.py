@@ -60,4 +60,6 @@ def test_an_old_item_of_every_kind_meets_the_condition_of_its_own_rule_or_else_t
 
 
 def test_the_exporter_expects_every_required_process_but_itself():
-    assert {*REQUIRED_PROCESSES, "exporter"} == {name for name, one in PROCESSES.items() if not one.optional}
+    assert {*REQUIRED_PROCESSES, "exporter"} == {
+        name for name, process in PROCESSES.items() if not process.optional
+    }

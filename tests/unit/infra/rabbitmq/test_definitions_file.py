@@ -38,7 +38,7 @@ def test_every_process_has_a_user_without_a_password() -> None:
 def test_a_password_appears_as_salted_hash_only() -> None:
     user = access.bank_user("first")
     made = [access.user_definitions([user], "/", {user.name: "open sesame, please"}) for _ in range(2)]
-    hashes = [base64.b64decode(one["users"][0]["password_hash"]) for one in made]
+    hashes = [base64.b64decode(document["users"][0]["password_hash"]) for document in made]
     assert hashes[0] != hashes[1]
     assert "sesame" not in json.dumps(made)
     for raw in hashes:

@@ -90,7 +90,8 @@ def private_uses(path: Path) -> Iterator[str]:
 def test_private_parts_are_used_in_one_module() -> None:
     packages = ("accounting", "banks", "holdfast", "infra", "workers")
     paths = [path for package in packages for path in (ROOT / package).rglob("*.py")]
-    uses = {path: found for path in paths if (found := list(private_uses(path)))}
+    uses_by_path = {path: list(private_uses(path)) for path in paths}
+    uses = {path: found for path, found in uses_by_path.items() if found}
     assert list(uses) == [SEAM], uses
 
 

@@ -10,7 +10,9 @@ from infra.rabbitmq.user_rights import TYPES_ADDED_IN, Rights, findings_of_right
 from schemas.inbound import INBOUND
 from tests.workflow_support.released_rights import TYPES, current_types, released_types, user_with
 
-SCOPES = [one for count in (1, 2, 3) for one in combinations(("orders", "sellers", "compliance"), count)]
+SCOPES = [
+    scopes for count in (1, 2, 3) for scopes in combinations(("orders", "sellers", "compliance"), count)
+]
 OLD = user_with("acme", released_types("0.8.0"))
 
 

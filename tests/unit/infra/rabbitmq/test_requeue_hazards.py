@@ -25,7 +25,7 @@ def reported(definition=None, *, ticktime=None, requeue_seconds=DEFAULT_REQUEUE_
         nodes=nodes,
     )
     found = findings_of(held, topology(1), (), requeue_seconds)
-    return [one.name for one in found if one.drift in {Drift.POLICY, Drift.REQUEUE_TOO_SLOW}]
+    return [finding.name for finding in found if finding.drift in {Drift.POLICY, Drift.REQUEUE_TOO_SLOW}]
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,8 @@ def reported(definition=None, *, ticktime=None, requeue_seconds=DEFAULT_REQUEUE_
 )
 def test_two_versions_are_refused_by_name(version, is_refused):
     connection = SimpleNamespace(_impl=SimpleNamespace(server_properties={"version": version}))
-    assert [one.drift for one in _version_findings(connection)] == [Drift.BROKER_REFUSED] * is_refused
+    expected = [Drift.BROKER_REFUSED] if is_refused else []
+    assert [finding.drift for finding in _version_findings(connection)] == expected
 
 
 def test_delayed_retries_are_reported_unless_disabled():

@@ -19,11 +19,13 @@ def test_every_queue_is_a_quorum_queue_and_only_what_is_read_without_being_taken
 
 def test_the_stream_keeps_all_that_changes_something_and_nothing_else() -> None:
     """Whoever lost the answer to a question asks again."""
-    kept = {(one.source, one.routing_key) for one in WANTED.bindings if one.destination == KEPT}
+    kept = {
+        (binding.source, binding.routing_key) for binding in WANTED.bindings if binding.destination == KEPT
+    }
     taken = {
-        one.routing_key
-        for one in WANTED.bindings
-        if one.source == topology.ROUTING_EXCHANGE and one.destination != KEPT
+        binding.routing_key
+        for binding in WANTED.bindings
+        if binding.source == topology.ROUTING_EXCHANGE and binding.destination != KEPT
     }
     assert taken == set(INBOUND)
     assert kept == {
@@ -84,7 +86,7 @@ def test_every_message_leaving_a_delay_lane_has_a_destination() -> None:
 
 @pytest.mark.parametrize("name", [topology.INBOUND_EXCHANGE, topology.ROUTING_EXCHANGE])
 def test_an_inbound_message_that_matches_nothing_goes_to_quarantine(name: str) -> None:
-    exchange = next(one for one in WANTED.exchanges if one.name == name)
+    exchange = next(exchange for exchange in WANTED.exchanges if exchange.name == name)
     assert exchange.arguments == {"alternate-exchange": topology.UNROUTED_EXCHANGE}
     assert topology.Binding(topology.UNROUTED_EXCHANGE, topology.QUARANTINE_QUEUE, "") in WANTED.bindings
 

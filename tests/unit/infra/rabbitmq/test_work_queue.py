@@ -20,4 +20,4 @@ def test_a_thread_outwaits_its_time_out_until_a_batch_comes_or_the_queue_stops()
             idle = [threads.submit(queue.get, timeout=0) for _ in range(2)]
         finally:
             queue.stop()
-        assert all(isinstance(one.exception(30), Empty) for one in idle)
+        assert all(isinstance(future.exception(30), Empty) for future in idle)

@@ -25,7 +25,7 @@ def test_a_held_payment_is_shown_with_the_banks_code_until_it_settles(set_up, ha
             reason=REASON,
         )
     payments = set_up("bank", "files", "show", file, "--json").json["payments"]
-    assert [(one["state"], one["hold_reason"]) for one in payments] == [
+    assert [(payment["state"], payment["hold_reason"]) for payment in payments] == [
         ("pending", REASON),
         ("settled", None),
     ]
@@ -58,7 +58,9 @@ def test_two_operators_cancel_a_held_payment_and_no_other(set_up, harness):
         )
 
     def states():
-        return [one["state"] for one in set_up("bank", "files", "show", file, "--json").json["payments"]]
+        return [
+            payment["state"] for payment in set_up("bank", "files", "show", file, "--json").json["payments"]
+        ]
 
     cancel = ("bank", "files", "cancel", file, f"--payment={file}-held", "--evidence=letter", "--by=ada")
     for other in ("accepted", "paid"):

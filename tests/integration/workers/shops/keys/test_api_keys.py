@@ -40,7 +40,7 @@ def test_a_generated_key_is_printed_alone_and_only_its_public_half_is_stored(set
     assert ran.exit_code == 0
     assert key.shop_id == shop
     assert bytes(harness.value(STORED, shop=shop)) == key.public
-    [listed] = [one for one in set_up("shop", "key", "list", shop, "--json").json if one["is_bearer"]]
+    [listed] = [key for key in set_up("shop", "key", "list", shop, "--json").json if key["is_bearer"]]
     assert listed["scopes"] == ["orders"]
     assert listed["key_id"] in ran.err
     assert "API key" in set_up("shop", "key", "list", shop).out
@@ -53,7 +53,7 @@ def test_a_leaked_key_is_found_by_its_fingerprint(set_up, shop, tmp_path):
     listing = ("shop", "key", "list", shop)
     file.write_text(leaked)
     fingerprint = hashlib.sha256(parse_bearer_key(leaked.strip()).public).hexdigest()[:16]
-    assert [one["fingerprint"] for one in set_up(*listing, "--matching", str(file), "--json").json] == [
+    assert [key["fingerprint"] for key in set_up(*listing, "--matching", str(file), "--json").json] == [
         fingerprint
     ]
     assert fingerprint in set_up(*listing).out
