@@ -23,7 +23,7 @@ def audit_findings(harness):
         return prove_inbox(connection, newest=None).broken
 
 
-def test_money_booked_before_the_withdrawal_runs_its_course(set_up, make_harness, monkeypatch):
+def test_existing_money_in_a_retired_currency_can_be_refunded_and_paid_out(set_up, make_harness, monkeypatch):
     bank = ScriptedBank()
     harness = make_harness(bank)
     shop = harness.a_shop()
@@ -50,7 +50,7 @@ def test_money_booked_before_the_withdrawal_runs_its_course(set_up, make_harness
     books_are_right(set_up)
 
 
-def test_a_new_order_is_refused_and_may_be_corrected(harness):
+def test_new_order_in_a_retired_currency_is_refused_and_can_be_corrected(harness):
     shop = harness.a_shop()
     order = order_data(currency="BGN")
     [refused] = harness.send_orders(order_paid(shop, order))
@@ -62,7 +62,7 @@ def test_a_new_order_is_refused_and_may_be_corrected(harness):
     assert audit_findings(harness) == ()
 
 
-def test_the_audit_accepts_an_event_that_an_earlier_release_refused_for_its_currency(harness):
+def test_audit_accepts_an_event_previously_refused_for_its_currency(harness):
     order = order_data(currency="BGN")
     invalid = validate_data("order.paid", order | {"currency": "ZZZ"})
     event = replace(

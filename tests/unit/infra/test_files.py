@@ -27,7 +27,7 @@ def test_other_encodings_are_refused_with_advice(encoding, message, tmp_path):
         read_text(tmp_path / "file")
 
 
-def test_utf16_without_a_mark_is_not_mistaken_for_utf8(tmp_path):
+def test_utf16_without_a_bom_is_not_mistaken_for_utf8(tmp_path):
     (tmp_path / "file").write_bytes("password".encode("utf-16-le"))
     with pytest.raises(BadText, match="without a byte order mark"):
         read_text(tmp_path / "file")
@@ -40,7 +40,7 @@ def test_a_file_above_the_limit_is_refused_instead_of_cut(tmp_path):
         read_text(tmp_path / "file", max_bytes=4)
 
 
-def test_a_bank_key_with_a_byte_order_mark_is_the_same_key(tmp_path):
+def test_bank_key_file_with_a_bom_gives_the_same_key(tmp_path):
     path = tmp_path / "bank.key"
     public = make_signing_key(path)
     path.write_text(path.read_text(), encoding="utf-8-sig")

@@ -1,4 +1,4 @@
-"""In production a start that would move money unprotected fails, names the variable and shows no secret."""
+"""An insecure setting stops a start in production. The error names the variable and shows no secret."""
 
 import base64
 import hashlib
@@ -18,7 +18,7 @@ GOOD = {
 }
 
 
-def test_verified_connections_with_users_of_ours_are_accepted() -> None:
+def test_production_accepts_verified_tls_with_dedicated_users() -> None:
     assert load_settings(**GOOD).environment == "production"
 
 
@@ -68,7 +68,7 @@ WRONG = [
 
 
 @pytest.mark.parametrize(("variable", "value"), WRONG, ids=[f"{v}-{n}" for n, (v, _) in enumerate(WRONG)])
-def test_production_refuses_to_start_and_names_the_variable(variable: str, value: str) -> None:
+def test_production_refuses_an_insecure_setting_and_names_the_variable(variable: str, value: str) -> None:
     with pytest.raises(SettingsError, match=f"HOLDFAST_{variable}[ :]") as refused:
         load_settings(**{**GOOD, variable.lower(): value})
     assert "hidden-password" not in str(refused.value)
@@ -86,17 +86,17 @@ def test_production_refuses_to_start_and_names_the_variable(variable: str, value
         ("ARGON2_ITERATIONS", "1"),
     ],
 )
-def test_weakened_protection_is_named(variable: str, value: str) -> None:
+def test_production_refuses_a_weakened_protection_setting(variable: str, value: str) -> None:
     with pytest.raises(SettingsError, match=f"HOLDFAST_{variable} .*in production"):
         load_settings(**{**GOOD, variable.lower(): value})
 
 
-def test_protections_at_their_floors_are_accepted() -> None:
+def test_production_accepts_protection_settings_at_their_minimum() -> None:
     floors = {"cooling_off_seconds": "3600", "argon2_memory_kib": "7168", "argon2_iterations": "5"}
     assert load_settings(**{**GOOD, **floors})
 
 
-def test_development_needs_none_of_it() -> None:
+def test_development_accepts_insecure_settings() -> None:
     assert load_settings(
         **{
             **GOOD,
@@ -108,12 +108,12 @@ def test_development_needs_none_of_it() -> None:
     )
 
 
-def test_a_revocation_can_not_be_set_to_take_longer_than_a_second() -> None:
+def test_key_cache_longer_than_a_second_is_refused() -> None:
     with pytest.raises(SettingsError, match="HOLDFAST_KEY_CACHE_SECONDS"):
         load_settings(**{**GOOD, "key_cache_seconds": "1.1"})
 
 
-def test_a_command_that_uses_nothing_runs_in_production(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_command_without_resources_needs_no_settings_in_production(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("BROKER_URL", "DATABASE_URL", "ENCRYPTION_KEY"):
         monkeypatch.delenv(f"HOLDFAST_{name}", raising=False)
     monkeypatch.setenv("HOLDFAST_ENVIRONMENT", "production")
@@ -121,7 +121,7 @@ def test_a_command_that_uses_nothing_runs_in_production(monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize("variable", ["PGHOSTADDR", "PGSERVICE", "PGSERVICEFILE"])
-def test_production_refuses_what_leads_libpq_past_the_url(
+def test_production_refuses_libpq_variables_that_override_the_url(
     variable: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """PGHOSTADDR decides where libpq connects, also where the URL says localhost and so needs no TLS."""

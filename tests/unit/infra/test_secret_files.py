@@ -39,12 +39,12 @@ def test_files_give_the_same_settings_as_variables():
     assert hidden <= set(SECRET_SETTINGS) == {name.lower() for name in VALUES}
 
 
-def test_another_processs_settings_ignore_this_environment(monkeypatch):
+def test_parse_settings_ignores_the_current_process_environment(monkeypatch):
     monkeypatch.setenv("HOLDFAST_BATCH_BOUND", "7")
     assert parse_settings({f"HOLDFAST_{name}": value for name, value in VALUES.items()}).batch_bound != 7
 
 
-def test_a_missing_empty_or_doubled_source_is_named(tmp_path, monkeypatch):
+def test_missing_empty_or_doubly_configured_secret_file_is_reported(tmp_path, monkeypatch):
     path = tmp_path / "ENCRYPTION_KEY"
     path.write_text("\n")
     with pytest.raises(SettingsError, match="HOLDFAST_ENCRYPTION_KEY_FILE: the file is empty"):
@@ -60,6 +60,6 @@ def test_a_missing_empty_or_doubled_source_is_named(tmp_path, monkeypatch):
         load_settings()
 
 
-def test_an_unusable_certificate_authority_is_named():
+def test_unreadable_ca_file_is_reported():
     with pytest.raises(SettingsError, match=r"HOLDFAST_BANK_URL: cannot load cacertfile /nowhere\.pem"):
         load_settings(bank_url="https://bank.invalid/?cacertfile=/nowhere.pem")

@@ -15,7 +15,7 @@ def test_missing_settings_show_examples_and_how_to_generate_the_key(monkeypatch)
     assert "openssl rand -base64 32" in str(refused.value)
 
 
-def test_every_malformed_setting_shows_a_value_but_not_the_given_one():
+def test_malformed_setting_error_shows_the_default_and_hides_the_given_value():
     with pytest.raises(SettingsError) as refused:
         load_settings(**dict.fromkeys(Settings.model_fields, "rubbish"))
     message = str(refused.value)
@@ -41,7 +41,7 @@ def test_every_malformed_setting_shows_a_value_but_not_the_given_one():
         ),
     ],
 )
-def test_retention_is_refused_below_what_the_contract_and_the_other_settings_need(given, message):
+def test_too_short_or_inconsistent_retention_settings_are_refused(given, message):
     required = {
         "broker_url": "amqp://user:password@127.0.0.1/",
         "database_url": "postgresql://user:password@127.0.0.1/holdfast",

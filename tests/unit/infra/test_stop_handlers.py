@@ -20,5 +20,5 @@ stopping.wait()
 """
 
 
-def test_a_signal_does_not_deadlock_a_main_thread_that_waits_for_the_stop():
+def test_stop_signal_inside_event_wait_does_not_deadlock():
     subprocess.run([sys.executable, "-c", _SIGNALLED_INSIDE_WAIT], check=True, timeout=60)

@@ -30,7 +30,7 @@ SPLIT = ["p@hidden/x", "p@hidden?x", "123/hidden"]
         ("bank_url", "http://u:p@hidden#x@bank"),
     ],
 )
-def test_a_password_that_would_be_split_is_refused_without_being_shown(name, url):
+def test_password_with_unescaped_delimiters_is_refused_and_not_echoed(name, url):
     with pytest.raises(SettingsError, match=f"HOLDFAST_{name.upper()}: .*percent-encode") as refused:
         load_settings(**GOOD | {name: url})
     assert "hidden" not in str(refused.value)
@@ -70,7 +70,7 @@ def test_a_broker_user_without_a_password_is_refused():
         ("amqps://u:hidden@broker.invalid?cacertfile=/nowhere.pem", "cannot load cacertfile /nowhere.pem"),
     ],
 )
-def test_workers_and_doctor_name_an_unusable_broker_url(url, cause, monkeypatch, capfd):
+def test_workers_and_doctor_report_an_unusable_broker_url(url, cause, monkeypatch, capfd):
     for name, value in (GOOD | {"broker_url": url, "database_url": "postgresql://u:p@db.invalid/x"}).items():
         monkeypatch.setenv(variable_of(name), value)
     assert run_worker("payment", pytest.fail) == 2

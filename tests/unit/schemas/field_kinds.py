@@ -1,4 +1,4 @@
-"""Which kind each field of each inbound event is of, and what each kind accepts and refuses."""
+"""The kind of each field of each inbound event, and the values that each kind accepts and refuses."""
 
 from dataclasses import dataclass
 from typing import Any

@@ -1,4 +1,4 @@
-"""Why a message is put into quarantine."""
+"""Find the reason for which a message would be quarantined."""
 
 import pytest
 

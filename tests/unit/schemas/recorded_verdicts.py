@@ -83,7 +83,7 @@ def messages() -> Iterator[tuple[str, bytes]]:
 
 
 def verdicts(content_type: str, body: bytes) -> list[str]:
-    """Return what becomes of each event of a message, without words that a library chooses."""
+    """Return the validation result of each event in a message, without library-specific error text."""
     try:
         envelopes = parse_message(body, content_type)
     except MalformedMessage as error:

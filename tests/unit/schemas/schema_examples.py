@@ -216,7 +216,7 @@ def parse_batch(events: object) -> list[Envelope]:
 
 
 def parse_and_validate(type_: str, data: object) -> EventData | InvalidData:
-    """Send data the whole way: written as JSON, read as a message, validated by its schema."""
+    """Encode the data as JSON, parse it as a message, and validate it against its schema."""
     return validate_data(type_, parse_one(an_event(type_, data=data)).data)
 
 

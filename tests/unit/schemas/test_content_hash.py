@@ -1,4 +1,4 @@
-"""'The same content' means the same values, whatever way they were spelled."""
+"""The content hash depends on an event's values, and not on how they are written."""
 
 import itertools
 import json
@@ -62,12 +62,12 @@ def _shuffled(value: Any, draw: Any) -> Any:
 
 
 @pytest.mark.parametrize("type_", INBOUND)
-def test_the_hash_of_each_example_is_what_it_always_was(type_: str) -> None:
+def test_hash_of_each_example_matches_its_pinned_value(type_: str) -> None:
     assert hash_of(type_, VALID_DATA[type_]).hex() == PINNED[type_]
 
 
 @given(st.data())
-def test_the_order_of_fields_makes_no_difference(drawn: Any) -> None:
+def test_field_order_does_not_change_the_hash(drawn: Any) -> None:
     type_ = drawn.draw(st.sampled_from(sorted(INBOUND)))
     assert hash_of(type_, _shuffled(VALID_DATA[type_], drawn.draw)) == hash_of(type_, VALID_DATA[type_])
 
@@ -77,7 +77,7 @@ def test_the_order_of_fields_makes_no_difference(drawn: Any) -> None:
     st.integers(-23 * 60, 23 * 60),
     st.integers(-23 * 60, 23 * 60),
 )
-def test_the_offset_in_which_a_time_is_written_makes_no_difference(
+def test_utc_offset_of_a_time_does_not_change_the_hash(
     moment: datetime, one_minutes: int, other_minutes: int
 ) -> None:
     instant = moment.replace(tzinfo=UTC)
@@ -88,15 +88,15 @@ def test_the_offset_in_which_a_time_is_written_makes_no_difference(
     assert len({hash_of("order.paid", valid_data("order.paid") | {"paid_at": text}) for text in written}) == 1
 
 
-def test_spellings_of_one_instant_are_one_content() -> None:
+def test_equivalent_time_formats_give_the_same_hash() -> None:
     spellings = ("2026-11-23T08:00:00Z", "2026-11-23t08:00:00z", "2026-11-23T08:00:00.000+00:00")
     data = valid_data("order.paid")
     assert len({hash_of("order.paid", data | {"paid_at": text}) for text in spellings}) == 1
 
 
 @given(st.data())
-def test_any_other_value_is_other_content(drawn: Any) -> None:
-    """The splits follow the amount, so what differs is never less than what was drawn."""
+def test_orders_have_equal_hashes_only_if_their_values_are_equal(drawn: Any) -> None:
+    """The amount is the sum of the generated splits, so that every order is valid."""
     ids = st.text(st.characters(min_codepoint=32, max_codepoint=126), min_size=1, max_size=64)
     first, other = (
         {
@@ -130,7 +130,7 @@ OTHER_VALUES = (
 
 
 @pytest.mark.parametrize("type_", INBOUND)
-def test_each_single_field_counts_except_what_is_no_content(type_: str) -> None:
+def test_every_field_changes_the_hash_unless_it_is_excluded(type_: str) -> None:
     for path, value in itertools.product(VALID_DATA[type_], OTHER_VALUES):
         data = with_value(VALID_DATA[type_], path, value)
         checked = parse_and_validate(type_, data)
@@ -143,32 +143,32 @@ def test_each_single_field_counts_except_what_is_no_content(type_: str) -> None:
 @pytest.mark.parametrize(
     "type_", [event_type for event_type in INBOUND if "passkey_signature" in INBOUND[event_type].model_fields]
 )
-def test_a_passkeys_signature_is_no_content(type_):
+def test_passkey_signature_does_not_change_the_hash(type_):
     signed = VALID_DATA[type_] | {"passkey_signature": "aa.bb.cc"}
     assert hash_of(type_, signed) == hash_of(type_, VALID_DATA[type_])
 
 
-def test_the_same_request_sealed_anew_is_the_same_content() -> None:
+def test_resealing_a_request_does_not_change_the_hash() -> None:
     data = valid_data("withdrawal.requested")
     assert hash_of("withdrawal.requested", data | {"sealed": "x" + SEALED}) == hash_of(
         "withdrawal.requested", data
     )
 
 
-def test_the_order_of_an_array_is_content() -> None:
+def test_array_order_changes_the_hash() -> None:
     data = valid_data("order.paid")
     turned = data | {"splits": data["splits"][::-1]}
     assert hash_of("order.paid", turned) != hash_of("order.paid", data)
 
 
-def test_a_default_that_is_written_out_is_other_content_than_one_left_out() -> None:
-    """Which days the shop's policy gives may change; what the message said does not."""
+def test_explicit_default_hashes_differently_from_an_omitted_field() -> None:
+    """The shop's default protection period may change, but the message's content must not."""
     data = valid_data("order.paid")
     del data["protection_days"]
     assert hash_of("order.paid", data) != hash_of("order.paid", data | {"protection_days": 7})
 
 
-def test_the_same_fields_under_another_type_are_other_content() -> None:
+def test_event_type_changes_the_hash() -> None:
     data = valid_data("bank.debited")
     without_reason = {
         name: value for name, value in data.items() if name not in {"reason", "kind", "takes_back"}
@@ -178,7 +178,7 @@ def test_the_same_fields_under_another_type_are_other_content() -> None:
 
 
 @given(st.dictionaries(st.text(), st.integers() | st.text() | st.none(), max_size=4))
-def test_broken_data_is_known_again_whatever_the_order_of_its_fields(data: dict[str, Any]) -> None:
+def test_hash_of_invalid_data_ignores_field_order(data: dict[str, Any]) -> None:
     turned = dict(reversed(data.items()))
     assert hash_of_raw("order.paid", data) == hash_of_raw("order.paid", turned)
     assume(data)

@@ -1,4 +1,4 @@
-"""Both forms of a message: what is read, and which reason each malformed one is quarantined for."""
+"""Parsing of single and batched CloudEvents, and the quarantine reason for each malformed message."""
 
 import json
 from datetime import UTC, datetime
@@ -49,7 +49,7 @@ def test_a_batch_is_read_in_order() -> None:
 
 
 @pytest.mark.parametrize("event_count", [1, 2])
-def test_white_space_around_and_between_is_no_matter(event_count: int) -> None:
+def test_whitespace_around_and_between_events_is_ignored(event_count: int) -> None:
     body = b" \r\n\t[ " + b" ,\n ".join([as_json(an_event())] * event_count) + b" ]\n "
     assert len(parse_message(body, BATCH_CONTENT_TYPE)) == event_count
     assert len(parse_message(b"\n " + as_json(an_event()) + b" \n", SINGLE_CONTENT_TYPE)) == 1
@@ -97,7 +97,7 @@ def test_an_optional_attribute_may_be_null_or_left_out(name: str) -> None:
         "00-4bf92f3577b34da6a3ce929d0e0e4736-" + "0" * 16 + "-01",
     ],
 )
-def test_a_traceparent_that_is_none_is_ignored(traceparent: object) -> None:
+def test_malformed_traceparent_is_ignored(traceparent: object) -> None:
     assert parse_one(an_event(traceparent=traceparent)).traceparent is None
 
 
@@ -120,7 +120,7 @@ def test_a_traceparent_that_is_none_is_ignored(traceparent: object) -> None:
         "x" * 255,
     ],
 )
-def test_another_content_type_is_the_wrong_form(content_type: str | None) -> None:
+def test_unsupported_content_type_is_refused_as_wrong_form(content_type: str | None) -> None:
     assert reason_of(as_json(an_event()), content_type) is QuarantineReason.WRONG_FORM
 
 
@@ -129,7 +129,7 @@ def test_a_batch_declared_as_one_event_is_refused() -> None:
 
 
 @pytest.mark.parametrize("body", [as_json(an_event()), b"[]", b"[ ]", b"7", b'"x"', b"null"])
-def test_a_batch_that_is_no_array_of_events_is_the_wrong_form(body: bytes) -> None:
+def test_empty_or_non_array_batch_is_refused_as_wrong_form(body: bytes) -> None:
     assert reason_of(body, BATCH_CONTENT_TYPE) is QuarantineReason.WRONG_FORM
 
 
@@ -145,7 +145,7 @@ DRAMATIQ_ENVELOPE = {
 
 
 @pytest.mark.parametrize("content_type", [SINGLE_CONTENT_TYPE, BATCH_CONTENT_TYPE, "application/json", None])
-def test_a_dramatiq_envelope_is_no_message_of_ours(content_type: str | None) -> None:
+def test_dramatiq_envelope_is_refused(content_type: str | None) -> None:
     body = as_json([DRAMATIQ_ENVELOPE] if content_type == BATCH_CONTENT_TYPE else DRAMATIQ_ENVELOPE)
     declared = content_type in (SINGLE_CONTENT_TYPE, BATCH_CONTENT_TYPE)
     expected = QuarantineReason.BAD_ENVELOPE if declared else QuarantineReason.WRONG_FORM
@@ -153,8 +153,8 @@ def test_a_dramatiq_envelope_is_no_message_of_ours(content_type: str | None) -> 
 
 
 @pytest.mark.parametrize("options", [None, [], "x", {"throws": ["Exception"]}])
-def test_a_dramatiq_envelope_hidden_in_an_event_changes_nothing(options: object) -> None:
-    """Its keys are no attribute names, so the event is refused; nothing of it reaches Dramatiq."""
+def test_event_with_dramatiq_envelope_keys_is_refused(options: object) -> None:
+    """Those keys are not valid attribute names, so nothing of them reaches Dramatiq."""
     event = an_event() | DRAMATIQ_ENVELOPE | {"options": options}
     assert reason_of(as_json(event)) is QuarantineReason.BAD_ENVELOPE
 
@@ -205,12 +205,12 @@ NOT_TEXT = [None, 7, 1.5, True, [], {}]
         *[("datacontenttype", value) for value in ("text/plain", "", 7, [], {}, "application/json\n")],
     ],
 )
-def test_an_attribute_of_the_wrong_kind_spoils_the_envelope(name: str, value: object) -> None:
+def test_malformed_attribute_is_refused_as_bad_envelope(name: str, value: object) -> None:
     assert reason_of(as_json(an_event() | {name: value})) is QuarantineReason.BAD_ENVELOPE
 
 
 @pytest.mark.parametrize("name", ["id", "source", "type", "specversion", "data"])
-def test_a_required_attribute_that_is_missing_spoils_the_envelope(name: str) -> None:
+def test_missing_required_attribute_is_refused_as_bad_envelope(name: str) -> None:
     event = an_event()
     del event[name]
     assert reason_of(as_json(event)) is QuarantineReason.BAD_ENVELOPE
@@ -218,25 +218,25 @@ def test_a_required_attribute_that_is_missing_spoils_the_envelope(name: str) -> 
 
 
 @pytest.mark.parametrize("name", ["data_base64", "Upper", "with-dash", "", "x" * 65, "a\n", "ü", "\ud800"])
-def test_a_name_that_no_attribute_may_have_spoils_the_envelope(name: str) -> None:
+def test_invalid_attribute_name_is_refused_as_bad_envelope(name: str) -> None:
     assert reason_of(as_json(an_event() | {name: "x"})) is QuarantineReason.BAD_ENVELOPE
 
 
 @pytest.mark.parametrize("event", [None, 7, 1.5, True, "x", [], [[]]], ids=repr)
-def test_an_event_is_an_object(event: object) -> None:
+def test_event_that_is_not_a_json_object_is_refused(event: object) -> None:
     assert reason_of(as_json(event)) is QuarantineReason.BAD_ENVELOPE
     assert reason_of(as_json([event]), BATCH_CONTENT_TYPE) is QuarantineReason.BAD_ENVELOPE
 
 
-def test_a_type_that_we_do_not_know_is_still_an_envelope() -> None:
-    """Whether we know the type is asked by the intake, which quarantines it under its own reason."""
+def test_unknown_event_type_passes_envelope_parsing() -> None:
+    """Intake checks the type later, and quarantines an unknown one with its own reason."""
     assert parse_one(an_event(type="com.example.v2.thing")).type == "com.example.v2.thing"
 
 
 # What we write ourselves
 
 
-def test_what_we_write_is_a_cloud_event_in_compact_json() -> None:
+def test_outgoing_event_is_a_cloudevent_in_compact_json() -> None:
     noon = datetime(2026, 11, 23, 12, tzinfo=UTC)
     event = OwnEvent(id="e-1", type="order.held", time=noon, data=Raw(b'{"order_id":"o-1"}'))
     encoded = encode_event(event)
@@ -248,7 +248,7 @@ def test_what_we_write_is_a_cloud_event_in_compact_json() -> None:
     assert batch == b"[" + encoded + b"," + encoded + b"]"
 
 
-def test_what_we_write_keeps_text_of_any_script() -> None:
+def test_outgoing_event_preserves_unicode_and_quotes() -> None:
     data = json.dumps({"detail": 'Größe 包裹 "quoted" \\'}, ensure_ascii=False)
     body = encode_event(
         OwnEvent(id='e"1', type="order.rejected", time=datetime.now(UTC), data=Raw(data.encode()))

@@ -1,4 +1,4 @@
-"""An inbound event is declared on its model. Whatever cannot be derived from that is named here."""
+"""An inbound event type is declared on its model. These tests list what else a new type must be added to."""
 
 import json
 import re
@@ -93,7 +93,7 @@ class Dummy(EventData):
     order_id: str
 
 
-def _has(pattern, word):
+def _mentions(pattern, word):
     return any(re.search(rf"\b{re.escape(word)}\b", path.read_text()) for path in CHECKOUT.glob(pattern))
 
 
@@ -122,7 +122,7 @@ def find_missing_places(model):
             set(key) <= model.model_fields.keys() for key in handling.keys
         ),
         **{
-            f"{place}: handle it": _has(place, model.__name__)
+            f"{place}: handle it": _mentions(place, model.__name__)
             for place in _PASSED_ON.get(type_, _HANDLERS[handling.queue])
         },
         "docs/reference/contract.md: list its answers": not is_in_contract
@@ -142,11 +142,11 @@ def _declared_models(base=EventData):
 
 
 @pytest.mark.parametrize("model", list(_declared_models()), ids=lambda model: model.TYPE)
-def test_no_place_lacks_an_inbound_event(model):
+def test_inbound_event_type_is_present_in_every_required_file(model):
     assert find_missing_places(model) == []
 
 
-def test_each_place_that_lacks_a_new_event_is_named():
+def test_new_event_type_is_reported_with_every_file_that_lacks_it():
     assert find_missing_places(Dummy) == [
         "schemas/inbound.py: list it in INBOUND",
         "schemas/outgoing.py: add its answers",

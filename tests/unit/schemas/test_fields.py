@@ -1,4 +1,4 @@
-"""Currencies, times and passwords: what every model is made of."""
+"""Field types that all models share: currencies, times and passwords."""
 
 import runpy
 import unicodedata
@@ -57,16 +57,16 @@ def test_currencies_have_the_digits_that_iso_4217_gives_them() -> None:
     assert all(CURRENCY_DIGITS[code] == 2 for code in ("EUR", "USD", "CNY", "GBP", "CHF", "INR", "BRL"))
 
 
-def test_what_has_no_minor_unit_is_no_money() -> None:
+def test_codes_without_a_minor_unit_are_not_supported_currencies() -> None:
     assert not set(NO_MINOR_UNIT) & set(CURRENCY_DIGITS)
 
 
-def test_every_code_is_three_capital_letters() -> None:
+def test_every_currency_code_is_three_capital_letters() -> None:
     assert all(len(code) == 3 and code.isascii() and code.isupper() for code in CURRENCY_DIGITS)
 
 
 @given(st.datetimes(timezones=st.just(UTC)))
-def test_a_time_that_we_write_is_read_back_as_the_same_instant(instant: datetime) -> None:
+def test_formatted_time_parses_back_to_the_same_instant(instant: datetime) -> None:
     assert parse_rfc3339(format_rfc3339(instant)) == instant
 
 
@@ -94,7 +94,7 @@ def test_digits_below_the_microsecond_are_cut_off_never_rounded_up() -> None:
     assert parse_rfc3339("2026-11-23T08:00:00.999999999Z").microsecond == 999_999
 
 
-def test_a_naive_time_of_our_own_is_a_mistake() -> None:
+def test_naive_datetime_is_refused() -> None:
     with pytest.raises(ValidationError, match="offset"):
         TypeAdapter(Moment).validate_python(datetime(2026, 11, 23, 8))  # noqa: DTZ001 - that is the mistake
 
@@ -102,7 +102,7 @@ def test_a_naive_time_of_our_own_is_a_mistake() -> None:
 @pytest.mark.parametrize(
     "password", ["x" * 8, "x" * 128, "pass wörd", "\U0001f511" * 8, "e\u0301" * 128, "\x00" * 8]
 )
-def test_a_password_of_8_to_128_code_points_after_nfc_is_taken(password: str) -> None:
+def test_password_of_8_to_128_code_points_after_nfc_is_accepted(password: str) -> None:
     assert PASSWORD.validate_python(password).get_secret_value() == unicodedata.normalize("NFC", password)
 
 
@@ -123,7 +123,7 @@ def test_a_password_of_8_to_128_code_points_after_nfc_is_taken(password: str) ->
     ],
     ids=lambda value: ascii(value)[:20],
 )
-def test_any_other_password_is_refused_without_being_shown(password: object) -> None:
+def test_invalid_password_is_refused_and_not_echoed(password: object) -> None:
     with pytest.raises(ValidationError) as caught:
         PASSWORD.validate_python(password)
     (error,) = caught.value.errors(include_input=False)
@@ -132,7 +132,7 @@ def test_any_other_password_is_refused_without_being_shown(password: object) -> 
     assert caught.value.__cause__ is None
 
 
-def test_one_password_has_one_spelling() -> None:
+def test_composed_and_decomposed_passwords_are_equal() -> None:
     composed = "caf\u00e9 caf\u00e9"
     decomposed = "cafe\u0301 cafe\u0301"
     assert PASSWORD.validate_python(composed) == PASSWORD.validate_python(decomposed)

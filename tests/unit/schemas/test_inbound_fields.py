@@ -44,7 +44,7 @@ FIELDS = [(type_, path) for type_, rows in TABLE.items() for path in rows]
 
 
 def _with_fitting_sum(type_: str, path: str, data: dict[str, Any]) -> dict[str, Any]:
-    """Keep an order's splits adding up, so that only the field in question is tried."""
+    """Keep the dependent fields consistent, such as an order's splits, so that only one field is tested."""
     if type_ == "order.paid" and path == "amount":
         return data | {"splits": [{"seller_id": "s-1", "amount": data["amount"]}]}
     if type_ == "order.paid" and path.startswith("splits"):
@@ -77,7 +77,7 @@ def _models_within(annotation: Any) -> Iterator[type[BaseModel]]:
         yield from _models_within(argument)
 
 
-def test_the_table_has_a_row_for_every_field_of_every_inbound_event() -> None:
+def test_value_table_covers_every_field_of_every_inbound_event() -> None:
     assert {type_: set(rows) for type_, rows in TABLE.items()} == {
         type_: set(_paths_of(model)) for type_, model in INBOUND.items()
     }
@@ -98,7 +98,7 @@ def test_a_value_at_or_inside_its_bounds_is_accepted(type_: str, path: str) -> N
 
 
 @pytest.mark.parametrize(("type_", "path"), FIELDS)
-def test_a_wrong_or_hostile_value_is_refused_by_the_name_of_its_field(type_: str, path: str) -> None:
+def test_invalid_value_is_refused_and_its_field_is_named(type_: str, path: str) -> None:
     for value in TABLE[type_][path].refused:
         data = with_value(valid_data(type_), path, value)
         checked = parse_and_validate(type_, data)
@@ -156,7 +156,7 @@ def test_a_provider_and_its_reference_are_given_together(name):
         ({"kind": "payment", "gross": 0, "net": -2}, "positive"),
     ],
 )
-def test_a_line_whose_amounts_contradict_it_is_refused(changes, cause):
+def test_settlement_line_with_inconsistent_amounts_is_refused(changes, cause):
     data = valid_data("provider.settled")
     assert (
         cause in parse_and_validate("provider.settled", data | {"lines": [data["lines"][0] | changes]}).detail
@@ -167,7 +167,7 @@ def test_a_line_whose_amounts_contradict_it_is_refused(changes, cause):
     ("type_", "path"),
     [field for field in FIELDS if field not in NOT_IN_EXAMPLES],
 )
-def test_a_missing_field_is_refused_by_name_unless_it_is_optional(type_: str, path: str) -> None:
+def test_missing_required_field_is_refused_and_named(type_: str, path: str) -> None:
     data = valid_data(type_)
     *parents, last = [int(part) if part.isdigit() else part for part in path.split(".")]
     target: Any = data
@@ -190,7 +190,7 @@ def test_a_missing_field_is_refused_by_name_unless_it_is_optional(type_: str, pa
         ("2026-11-01T00:00:00Z", "2027-12-06T00:00:00.000001Z", "to: at most 400 days after from"),
     ],
 )
-def test_a_statement_is_of_a_period_of_bounded_length(start: str, end: str, detail: str) -> None:
+def test_empty_or_overlong_statement_period_is_refused(start: str, end: str, detail: str) -> None:
     checked = parse_and_validate(
         "statement.requested", valid_data("statement.requested") | {"from": start, "to": end}
     )
@@ -210,14 +210,14 @@ def test_an_extra_field_is_refused(type_: str, name: str) -> None:
     ("type_", "field"),
     [("order.paid", "splits"), ("dispute.resolved", "refunds"), ("refund.requested", "refunds")],
 )
-def test_an_extra_field_in_a_part_is_refused(type_: str, field: str) -> None:
+def test_extra_field_in_a_split_or_refund_is_refused(type_: str, field: str) -> None:
     checked = parse_and_validate(type_, with_value(valid_data(type_), f"{field}.0.note", "x"))
     assert isinstance(checked, InvalidData)
     assert checked.detail.startswith(f"{field}.0.note: ")
 
 
 @pytest.mark.parametrize("name", ["x\nforged line", "\x1b[31m", "\ud800", "k" * 50_000, "\u202e", "ключ"])
-def test_the_name_of_an_extra_field_cannot_forge_or_flood_the_detail(name: str) -> None:
+def test_extra_field_name_cannot_forge_or_flood_the_error_detail(name: str) -> None:
     checked = parse_and_validate("order.paid", valid_data("order.paid") | {name: 1})
     assert isinstance(checked, InvalidData)
     assert checked.detail.isascii()
@@ -228,7 +228,7 @@ def test_the_name_of_an_extra_field_cannot_forge_or_flood_the_detail(name: str) 
 
 @pytest.mark.parametrize("type_", INBOUND)
 @pytest.mark.parametrize("data", [None, [], [1], "x", "", 7, 1.5, True], ids=repr)
-def test_data_that_is_no_object_is_refused_without_a_subject(type_: str, data: object) -> None:
+def test_non_object_data_is_refused_without_a_subject_id(type_: str, data: object) -> None:
     checked = parse_and_validate(type_, data)
     assert isinstance(checked, InvalidData)
     assert checked.subject_id is None
@@ -250,7 +250,7 @@ def test_duplicate_seller_is_refused_even_when_the_sum_is_right() -> None:
 
 
 @pytest.mark.parametrize("type_", INBOUND)
-def test_the_subject_is_read_from_data_that_is_otherwise_broken(type_: str) -> None:
+def test_subject_id_is_extracted_from_otherwise_invalid_data(type_: str) -> None:
     model = INBOUND[type_]
     checked = parse_and_validate(type_, {model.SUBJECT: "id-7", "junk": {"deep": [1]}})
     assert isinstance(checked, InvalidData)
@@ -260,14 +260,14 @@ def test_the_subject_is_read_from_data_that_is_otherwise_broken(type_: str) -> N
 @pytest.mark.parametrize(
     "subject", [None, 7, True, [], {}, "", "x" * 65, "a\nb", "\ud800", "ü", "x\n"], ids=repr
 )
-def test_a_subject_that_is_no_id_is_not_repeated(subject: object) -> None:
+def test_malformed_subject_id_is_not_echoed(subject: object) -> None:
     checked = parse_and_validate("order.paid", valid_data("order.paid") | {"order_id": subject})
     assert isinstance(checked, InvalidData)
     assert checked.subject_id is None
 
 
 @pytest.mark.parametrize("type_", [type_ for type_ in INBOUND if "sealed" in VALID_DATA[type_]])
-def test_what_was_sealed_wrongly_is_never_echoed(type_: str) -> None:
+def test_invalid_sealed_value_is_never_echoed(type_: str) -> None:
     """A platform that forgets to seal sends the password in clear; it must not come back in a reply."""
     for value in ("hunter2 hunter2", ["hunter2"], {"password": "hunter2"}, "hunter2" * 4_000):
         checked = parse_and_validate(type_, valid_data(type_) | {"sealed": value})
@@ -284,7 +284,7 @@ def test_validated_data_cannot_be_changed(type_: str) -> None:
         setattr(checked, name, "other")
 
 
-def test_every_type_says_who_may_send_it_and_what_refuses_it() -> None:
+def test_every_event_type_declares_its_scope_and_rejection_type() -> None:
     banks = {type_ for type_, model in INBOUND.items() if model.SCOPE is None}
     assert banks == {"bank.credited", "bank.debited", "bank.statement_closed", "provider.settled"}
     for type_, model in INBOUND.items():

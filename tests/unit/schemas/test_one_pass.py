@@ -40,7 +40,7 @@ def values_of(order: FastOrder | OrderPaid) -> list[object]:
     return [splits if name == "splits" else getattr(order, name) for name in OrderPaid.model_fields]
 
 
-def the_long_way(body: bytes, content_type: str) -> list[tuple[Envelope, OrderPaid]]:
+def validate_fully(body: bytes, content_type: str) -> list[tuple[Envelope, OrderPaid]]:
     read = []
     for envelope in parse_message(body, content_type):
         assert envelope.type == "order.paid"
@@ -51,36 +51,36 @@ def the_long_way(body: bytes, content_type: str) -> list[tuple[Envelope, OrderPa
 
 
 def assert_same(body: bytes, content_type: str) -> bool:
-    """Whatever the quick way lets through, the long way reads alike; return whether it let it through."""
-    quick = read_orders_paid(body, content_type)
-    if quick is None:
+    """Assert that full validation agrees if the fast path accepts the body. Return whether it accepts it."""
+    fast = read_orders_paid(body, content_type)
+    if fast is None:
         return False
-    slow = the_long_way(body, content_type)
-    assert list(quick.envelopes) == [replace(envelope, data=None) for envelope, _ in slow]
-    assert [values_of(order) for order in quick.orders] == [values_of(order) for _, order in slow]
-    assert [order.content_hash() for order in quick.orders] == [other.content_hash() for _, other in slow]
-    assert [order.splits_json() for order in quick.orders] == [order.splits_json() for _, order in slow]
+    slow = validate_fully(body, content_type)
+    assert list(fast.envelopes) == [replace(envelope, data=None) for envelope, _ in slow]
+    assert [values_of(order) for order in fast.orders] == [values_of(order) for _, order in slow]
+    assert [order.content_hash() for order in fast.orders] == [other.content_hash() for _, other in slow]
+    assert [order.splits_json() for order in fast.orders] == [order.splits_json() for _, order in slow]
     return True
 
 
-def test_both_ways_know_the_same_fields_in_the_same_order() -> None:
-    """The order is that of the canonical form which is hashed; a repeat is told by its hash for ever."""
+def test_fast_and_full_models_have_the_same_fields_in_order() -> None:
+    """The order defines the hashed canonical form, and stored hashes must identify duplicates for ever."""
     assert list(FastOrder.__struct_fields__) == list(OrderPaid.model_fields)
     assert [*FastSplit.__struct_fields__, "fee"] == list(Split.model_fields)
 
 
-def test_a_card_payment_takes_the_long_way():
+def test_card_payment_skips_the_fast_path():
     event = an_event()
     event["data"] |= {"provider": "acme-stripe", "provider_reference": "pi_1"}
     assert read_orders_paid(json.dumps(event).encode(), SINGLE_CONTENT_TYPE) is None
 
 
-def test_an_order_with_a_split_fee_takes_the_long_way():
+def test_order_with_a_split_fee_skips_the_fast_path():
     event = an_event()
     event["data"]["splits"][0]["fee"] = 0
     body = json.dumps(event).encode()
     assert read_orders_paid(body, SINGLE_CONTENT_TYPE) is None
-    [(_, order)] = the_long_way(body, SINGLE_CONTENT_TYPE)
+    [(_, order)] = validate_fully(body, SINGLE_CONTENT_TYPE)
     assert (
         order.splits_json() == '[{"seller_id":"s-1","amount":7000,"fee":0},{"seller_id":"s-2","amount":5000}]'
     )
@@ -102,14 +102,14 @@ def test_an_order_with_a_split_fee_takes_the_long_way():
         ("2026-11-23T08:00:00", False),
     ],
 )
-def test_every_form_of_time_is_read_and_hashed_alike(paid_at: str, *, quickly: bool) -> None:
+def test_both_paths_read_and_hash_every_time_format_alike(paid_at: str, *, quickly: bool) -> None:
     event = an_event(time=paid_at)
     event["data"]["paid_at"] = paid_at
     assert assert_same(json.dumps(event).encode(), SINGLE_CONTENT_TYPE) is quickly
 
 
-def test_a_line_feed_in_a_text_takes_no_other_texts_place() -> None:
-    """Texts are checked together, one a line: a text of two lines must not make two of one."""
+def test_fast_path_declines_a_field_with_a_line_feed() -> None:
+    """The fast path joins text fields by line feeds to check them at once, so one field could pass as two."""
     event = an_event()
     event["data"] |= {
         "order_id": "o-1\nb-1",
@@ -173,13 +173,13 @@ def test_doubtful_messages_get_full_validation(old: bytes, new: bytes) -> None:
     assert not assert_same(body.replace(old, new), SINGLE_CONTENT_TYPE)
 
 
-def test_a_batch_of_two_shops_takes_the_long_way() -> None:
+def test_batch_of_two_shops_skips_the_fast_path() -> None:
     body = json.dumps([an_event(), an_event(id="e-2", source="/shops/other")]).encode()
     assert read_orders_paid(body, BATCH_CONTENT_TYPE) is None
 
 
-def test_event_padded_above_its_bound_is_never_let_through() -> None:
-    """Both ways refuse an event above 64 KiB, also one that is white space for the most part."""
+def test_fast_path_declines_an_event_padded_above_the_size_limit() -> None:
+    """Both paths refuse an event above 64 KiB, even if it is mostly white space."""
     event = json.dumps(an_event()).encode()
     for gap in (b" " * MAX_EVENT_BYTES, b"\t" * MAX_EVENT_BYTES):
         padded = event.replace(b'"data": ', b'"data": ' + gap)
@@ -187,8 +187,8 @@ def test_event_padded_above_its_bound_is_never_let_through() -> None:
         assert read_orders_paid(b"[" + padded + b"," + event + b"]", BATCH_CONTENT_TYPE) is None
 
 
-def test_largest_valid_event_is_far_below_the_bound() -> None:
-    """Why the quick way need not measure each event of a batch: only white space could make one too large."""
+def test_largest_valid_event_is_far_below_the_size_limit() -> None:
+    """So the fast path need not measure each event of a batch: only white space could make one too large."""
     event = an_event(id="~" * 64, source="/shops/" + "a" * 64)
     event["data"] |= {
         "order_id": "~" * 64,
@@ -214,7 +214,7 @@ _VALUES = st.one_of(
 
 
 @given(st.data())
-def test_changed_messages_are_read_alike_or_left_to_the_long_way(data: st.DataObject) -> None:
+def test_fast_path_agrees_or_declines_when_fields_are_mutated(data: st.DataObject) -> None:
     event = an_event()
     places = [event, event["data"], event["data"]["splits"][0]]
     for _ in range(data.draw(st.integers(0, 2))):
@@ -230,7 +230,7 @@ def test_changed_messages_are_read_alike_or_left_to_the_long_way(data: st.DataOb
 
 
 @given(st.data())
-def test_bytes_put_in_or_cut_out_anywhere_are_read_alike_or_left_to_the_long_way(data: st.DataObject) -> None:
+def test_fast_path_agrees_or_declines_when_bytes_are_mutated(data: st.DataObject) -> None:
     body = json.dumps(an_event()).encode()
     start = data.draw(st.integers(0, len(body)))
     end = data.draw(st.integers(start, min(len(body), start + 40)))
@@ -242,7 +242,7 @@ def test_bytes_put_in_or_cut_out_anywhere_are_read_alike_or_left_to_the_long_way
     assert_same(body[:start] + put + body[end:], SINGLE_CONTENT_TYPE)
 
 
-def test_data_that_the_long_way_refuses_is_never_let_through() -> None:
+def test_fast_path_declines_data_that_full_validation_refuses() -> None:
     event = an_event()
     event["data"]["splits"][1]["seller_id"] = "s-1"
     body = json.dumps(event).encode()

@@ -1,4 +1,4 @@
-"""A field of `order.paid` is stored and shown. A failure names each place that still lacks it."""
+"""Every field of `order.paid` is stored and shown. A failure names each file that still lacks it."""
 
 import re
 from dataclasses import fields
@@ -46,16 +46,16 @@ def find_missing_places(name, *, is_required):
 
 
 @pytest.mark.parametrize(("name", "field"), OrderPaid.model_fields.items(), ids=OrderPaid.model_fields)
-def test_a_field_is_in_every_place(name, field):
+def test_every_order_field_is_stored_and_shown(name, field):
     missing = find_missing_places(name, is_required=field.is_required())
     assert not missing, "\n".join(missing)
 
 
-def test_a_new_field_lacks_every_place():
+def test_new_order_field_is_reported_missing_in_all_five_places():
     assert len(find_missing_places("gift_wrapping", is_required=False)) == 5
 
 
-def test_no_field_takes_the_name_of_a_column_that_intake_fills():
+def test_order_fields_do_not_collide_with_columns_that_intake_fills():
     """Intake would store its own value instead of the field's."""
     shared = set(NewPayment.__struct_fields__) & OrderPaid.model_fields.keys()
     assert shared == {"order_id", "splits", "protection_days"}

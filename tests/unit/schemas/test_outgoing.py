@@ -1,4 +1,4 @@
-"""What our own queues carry, and what shops read."""
+"""Encoding of internal commands and of the events that shops receive."""
 
 import json
 from datetime import UTC, datetime
@@ -33,7 +33,7 @@ def test_each_command_and_event_is_registered_under_its_own_name() -> None:
     assert [model.TYPE for model in OUTGOING.values()] == list(OUTGOING)
 
 
-def test_times_leave_as_rfc_3339_in_utc_and_absent_fields_not_at_all() -> None:
+def test_times_are_encoded_as_utc_rfc_3339_and_absent_fields_omitted() -> None:
     held = OrderHeld(
         order_id="o-1",
         event_id="e-1",
@@ -52,7 +52,7 @@ def test_times_leave_as_rfc_3339_in_utc_and_absent_fields_not_at_all() -> None:
     }
 
 
-def test_an_event_of_ours_with_a_field_that_nobody_declared_is_a_mistake() -> None:
+def test_outgoing_event_with_an_undeclared_field_is_refused() -> None:
     with pytest.raises(ValidationError, match="note"):
         OrderRejected.model_validate(
             {"order_id": "o", "event_id": "e", "reason": "locked", "detail": "", "note": "x"}
@@ -71,7 +71,7 @@ def test_an_event_of_ours_with_a_field_that_nobody_declared_is_a_mistake() -> No
         max_size=3,
     ),
 )
-def test_an_order_held_is_written_as_its_model_dumps_it(  # noqa: PLR0917 - what it is made of
+def test_fast_encoding_of_order_held_matches_its_model(  # noqa: PLR0917 - what it is made of
     order_id: str,
     event_id: str,
     protection_days: int,
@@ -111,7 +111,7 @@ def test_an_order_held_is_written_as_its_model_dumps_it(  # noqa: PLR0917 - what
     fee=st.integers(0, 10**15),
     released_at=st.datetimes(timezones=st.just(UTC)),
 )
-def test_a_hold_released_is_written_as_its_model_dumps_it(hold_id: UUID, **values: Any) -> None:
+def test_fast_encoding_of_hold_released_matches_its_model(hold_id: UUID, **values: Any) -> None:
     model = HoldReleased(hold_id=str(hold_id), currency="EUR", **values)
     written = encode_fast(FastHoldReleased(hold_id=hold_id, currency="EUR", **values))
     assert written == model.model_dump_json(exclude_none=True)

@@ -58,10 +58,10 @@ PUBLISHED = {
 }
 
 
-def test_each_field_with_a_closed_list_names_its_source():
+def test_every_published_enum_field_has_a_listed_source():
     assert PUBLISHED.keys() == SOURCES.keys()
 
 
 @pytest.mark.parametrize("field", SOURCES, ids=" ".join)
-def test_a_field_lists_exactly_the_values_of_its_source(field):
+def test_published_enum_has_exactly_the_values_of_its_source(field):
     assert PUBLISHED[field] == set(SOURCES[field])

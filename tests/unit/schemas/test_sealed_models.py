@@ -52,7 +52,9 @@ def refused_messages(model: type[BaseModel], data: object) -> str:
 
 
 @pytest.mark.parametrize(("model", "data"), CONTENTS)
-def test_a_complete_content_is_read_and_shows_no_secret(model: type[BaseModel], data: dict[str, Any]) -> None:
+def test_valid_sealed_content_is_parsed_and_its_repr_hides_secrets(
+    model: type[BaseModel], data: dict[str, Any]
+) -> None:
     shown = repr(model.model_validate(data))
     for secret in (PASSWORD, IBAN["iban"], ACCOUNT["account_number"]):
         assert secret not in shown
@@ -109,7 +111,7 @@ def test_a_field_of_the_other_kind_of_destination_is_refused() -> None:
 @pytest.mark.parametrize(
     "iban", ["DE89370400440532013000", "DE89 3704 0044 0532 0130 00", "de89370400440532013000"]
 )
-def test_an_iban_has_one_form_inside(iban: str) -> None:
+def test_iban_is_normalized_to_upper_case_without_spaces(iban: str) -> None:
     destination = enrolment(IBAN | {"iban": iban}).destination
     assert destination.type == "iban"
     assert destination.iban == "DE89370400440532013000"

@@ -31,12 +31,12 @@ def test_a_body_of_two_mebibytes_is_refused_unread() -> None:
     assert reason_of(b" " * (MAX_BODY_BYTES + 1), BATCH_CONTENT_TYPE) is QuarantineReason.BODY_TOO_LARGE
 
 
-def test_an_event_may_have_exactly_its_bound_of_bytes() -> None:
+def test_event_at_the_size_limit_is_accepted() -> None:
     assert len(parse_message(event_of_size(MAX_EVENT_BYTES), SINGLE_CONTENT_TYPE)) == 1
     assert len(parse_message(b"[" + event_of_size(MAX_EVENT_BYTES) + b"]", BATCH_CONTENT_TYPE)) == 1
 
 
-def test_an_event_one_byte_beyond_its_bound_is_refused() -> None:
+def test_event_one_byte_above_the_size_limit_is_refused() -> None:
     large = event_of_size(MAX_EVENT_BYTES + 1)
     assert reason_of(large) is QuarantineReason.EVENT_TOO_LARGE
 
@@ -55,7 +55,7 @@ def test_an_oversized_event_in_a_batch_is_refused_alone() -> None:
     assert large == InvalidData("the event has 65537 bytes, at most 65536", before.order_id)
 
 
-def test_a_truncated_body_is_refused_even_if_its_head_is_a_whole_event() -> None:
+def test_truncated_body_is_refused_even_if_it_holds_a_whole_event() -> None:
     kept = truncated_body(as_json(an_event()) + b" " * MAX_BODY_BYTES, size=5 << 20, sha256="0" * 64)
     with pytest.raises(MalformedMessage, match="body_too_large: 5242880 bytes, at most 1048576"):
         parse_message(kept, SINGLE_CONTENT_TYPE)
@@ -72,6 +72,6 @@ def test_a_full_body_of_large_events_is_read() -> None:
     assert len(parse_message(body, BATCH_CONTENT_TYPE)) == count
 
 
-def test_one_event_more_than_a_batch_may_have_is_refused() -> None:
+def test_batch_above_the_event_count_limit_is_refused() -> None:
     body = as_json([an_event(id=f"e-{number}") for number in range(MAX_BATCH_EVENTS + 1)])
     assert reason_of(body, BATCH_CONTENT_TYPE) is QuarantineReason.BATCH_TOO_LARGE

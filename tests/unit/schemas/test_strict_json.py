@@ -59,7 +59,7 @@ def test_a_batch_that_does_not_end_properly_is_not_json(tail: bytes) -> None:
 
 @pytest.mark.parametrize("token", [b"NaN", b"Infinity", b"-Infinity"])
 @pytest.mark.parametrize("place", [b'"amount": %s', b'"x": {"y": [%s]}'])
-def test_numbers_that_json_does_not_have_are_refused(token: bytes, place: bytes) -> None:
+def test_nan_and_infinity_are_refused(token: bytes, place: bytes) -> None:
     body = as_json(an_event()).replace(b'"amount": 12000', place % token)
     assert reason_of(body) is QuarantineReason.NOT_JSON
     assert reason_of(b"[" + body + b"]", BATCH_CONTENT_TYPE) is QuarantineReason.NOT_JSON
@@ -83,7 +83,7 @@ def test_another_encoding_or_a_byte_order_mark_is_refused(codec: str) -> None:
 @pytest.mark.parametrize("content_type", [SINGLE_CONTENT_TYPE, BATCH_CONTENT_TYPE])
 @pytest.mark.parametrize("depth", [MAX_DEPTH + 1, 900, 980, 985, 990, 995, 1_000, 5_000, 30_000])
 @pytest.mark.parametrize("opening", [b"[", b'{"a":'])
-def test_nesting_beyond_the_bound_is_refused_at_any_depth(
+def test_nesting_beyond_the_limit_is_refused_at_any_depth(
     content_type: str, depth: int, opening: bytes
 ) -> None:
     if depth * (len(opening) + 1) > MAX_EVENT_BYTES - 1_000:
@@ -99,7 +99,7 @@ def test_a_megabyte_of_opening_brackets_is_refused() -> None:
     assert reason_of(b"[" * MAX_BODY_BYTES, BATCH_CONTENT_TYPE) is QuarantineReason.NOT_JSON
 
 
-def test_nesting_within_the_bound_is_left_to_the_schema() -> None:
+def test_nesting_within_the_limit_reaches_schema_validation() -> None:
     nested: Any = 1
     for _ in range(MAX_DEPTH - 2):
         nested = [nested]
@@ -107,7 +107,7 @@ def test_nesting_within_the_bound_is_left_to_the_schema() -> None:
     assert isinstance(validate_data("order.paid", envelope.data), InvalidData)
 
 
-# Keys that stand twice
+# Duplicate keys
 
 
 @pytest.mark.parametrize("name", ["id", "source", "type", "specversion", "data", "time", "traceparent"])
@@ -129,7 +129,7 @@ def test_duplicate_attribute_invalidates_the_envelope(name: str) -> None:
     ],
 )
 def test_duplicate_key_makes_the_data_invalid(place: bytes, twice: bytes, subject: str | None) -> None:
-    """Parsers differ in which one wins; whoever signed it and we might not mean the same payment."""
+    """Parsers differ in which value wins, so the signer and Holdfast might read different payments."""
     body = as_json(an_event()).replace(place, twice, 1)
     (envelope,) = parse_message(body, SINGLE_CONTENT_TYPE)
     checked = validate_data("order.paid", envelope.data)

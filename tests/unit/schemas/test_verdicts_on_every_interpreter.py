@@ -1,8 +1,8 @@
 """
 Validation results do not depend on the Python version.
 
-The corpus was recorded once (`recorded_verdicts.py`). `make interpreters` has every Python of a machine judge
-it again, `make matrix` that of every system.
+The corpus was recorded once (`recorded_verdicts.py`). `make interpreters` validates it again under every
+Python on this machine, and `make matrix` under the Python of every system.
 """
 
 import json
@@ -32,7 +32,7 @@ def test_every_recorded_message_gets_its_recorded_verdict() -> None:
     assert differing == []
 
 
-def test_the_fast_reader_takes_nothing_else_than_was_recorded() -> None:
+def test_fast_path_accepts_only_messages_recorded_as_valid() -> None:
     accepted = []
     for line in _LINES:
         read = read_orders_paid(line["body"].encode("latin-1"), line["content_type"])
@@ -51,14 +51,14 @@ def test_every_message_of_the_corpus_is_recorded() -> None:
 @pytest.mark.parametrize(
     "text", ["2026-11-23T24:00:00Z", "2026-11-23T23:60:00Z", "2026-11-23T23:59:60Z", "2026-11-23T24:00:00.0Z"]
 )
-def test_hour_24_and_second_60_are_refused_by_the_pattern_and_not_by_the_library(text: str) -> None:
+def test_hour_24_and_second_60_are_refused_by_our_own_pattern(text: str) -> None:
     """Python 3.14 reads hour 24 as the next day's midnight, 3.13 refuses it."""
     with pytest.raises(ValueError, match="not an RFC 3339 time"):
         parse_rfc3339(text)
 
 
-def test_this_python_composes_nothing_that_unicode_14_did_not_but_what_is_left_alone() -> None:
-    """Fails on a Python with newer tables: then what is new belongs into `NEWER_THAN_UNICODE_14`."""
+def test_normalization_tables_match_unicode_14_outside_the_excluded_ranges() -> None:
+    """Fails on a Python with newer tables. Add the new code points to `NEWER_THAN_UNICODE_14` then."""
     newer = _newer()
     composing = [
         f"{code:x} {unicodedata.combining(letter)} {unicodedata.decomposition(letter)}"
@@ -68,20 +68,20 @@ def test_this_python_composes_nothing_that_unicode_14_did_not_but_what_is_left_a
     assert sha256("\n".join(composing).encode()).hexdigest() == _UNICODE_14
 
 
-def test_what_is_newer_than_unicode_14_keeps_its_place_and_stops_composition() -> None:
+def test_nfc_neither_reorders_nor_composes_characters_newer_than_unicode_14() -> None:
     # U+0897 is a mark of Unicode 16 with a combining class: there it changes places with the cedilla.
     assert nfc("a\u0897\u0327e\u0301") == "a\u0897\u0327\u00e9"
     assert nfc("e\u0301") == "\u00e9"
 
 
-def test_a_letter_is_one_for_every_interpreter_also_where_it_is_newer_than_its_tables() -> None:
+def test_letters_newer_than_pythons_unicode_tables_are_valid_in_names() -> None:
     """U+31350 is a letter of Unicode 15, for names in Chinese: Python 3.11 does not know it."""
     assert all(map(is_nameable, ("Zoë", "张伟", "ⵣ", "Ω", "7", "\U00031350", "\U0001e4d0")))
     assert not any(map(is_nameable, ("", " ", "...", "—", "\u00d7", "\u0301", "🙂", "a🙂", "a\u202eb")))
 
 
 @pytest.mark.parametrize("text", ["a\nb", "\x85", "a\u2028", "\u2029", "\ud800", "\x7f"], ids=ascii)
-def test_control_characters_and_separators_make_a_second_line(text: str) -> None:
+def test_text_with_control_characters_or_separators_is_not_one_line(text: str) -> None:
     assert not is_one_line(text)
 
 

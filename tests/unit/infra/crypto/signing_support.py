@@ -1,4 +1,4 @@
-"""One message, signed under both schemes, and the check of it."""
+"""One message, signed under both schemes, and helpers that verify it."""
 
 from datetime import UTC, datetime
 from typing import Any

@@ -14,7 +14,7 @@ SEED = bytes.fromhex("fbefbeffffff") + bytes(range(26))
 # Python 3.15 warns that later versions will discard `+` and `/` in URL-safe base64.
 @pytest.mark.filterwarnings("error::FutureWarning")
 @pytest.mark.parametrize("encode", [base64.b64encode, base64.urlsafe_b64encode])
-def test_both_alphabets_give_the_same_key(encode, tmp_path):
+def test_both_base64_alphabets_give_the_same_api_key(encode, tmp_path):
     text = f"hf_my-shop_{encode(SEED).decode()}"
     file = tmp_path / "api.key"
     file.write_text(text)

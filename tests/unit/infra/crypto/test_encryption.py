@@ -16,11 +16,11 @@ PLAINTEXT = b"DE89370400440532013000"
 
 
 @given(st.binary(max_size=5_000), st.text(st.characters(exclude_categories=["Cs"]), min_size=1))
-def test_what_was_encrypted_is_read_back(plaintext: bytes, context: str) -> None:
+def test_decryption_returns_the_plaintext(plaintext: bytes, context: str) -> None:
     assert VAULT.decrypt(VAULT.encrypt(plaintext, context), context) == plaintext
 
 
-def test_a_ciphertext_moved_to_another_row_does_not_open() -> None:
+def test_ciphertext_moved_to_another_row_cannot_be_decrypted() -> None:
     envelope = VAULT.encrypt(PLAINTEXT, "destination acme s-1 d-1")
     with pytest.raises(DecryptionFailed):
         VAULT.decrypt(envelope, "destination acme s-2 d-1")
@@ -30,7 +30,7 @@ def test_the_same_plaintext_never_gives_the_same_ciphertext() -> None:
     assert len({VAULT.encrypt(PLAINTEXT, "row") for _ in range(100)}) == 100
 
 
-def test_every_bit_of_a_ciphertext_matters() -> None:
+def test_flipping_any_ciphertext_bit_fails_decryption() -> None:
     envelope = VAULT.encrypt(PLAINTEXT, "row")
     for position in range(len(envelope)):
         for bit in range(8):
@@ -41,7 +41,7 @@ def test_every_bit_of_a_ciphertext_matters() -> None:
 
 
 @given(st.binary(max_size=60))
-def test_bytes_that_are_no_ciphertext_are_refused(envelope: bytes) -> None:
+def test_arbitrary_bytes_fail_decryption(envelope: bytes) -> None:
     with pytest.raises(DecryptionFailed):
         VAULT.decrypt(envelope, "row")
 
@@ -53,7 +53,7 @@ def test_a_shortened_ciphertext_is_refused() -> None:
             VAULT.decrypt(envelope[:length], "row")
 
 
-def test_an_old_key_still_opens_and_asks_for_the_new_one() -> None:
+def test_old_key_still_decrypts_after_rotation_and_new_key_encrypts() -> None:
     old = VAULT.encrypt(PLAINTEXT, "row")
     rotated = Vault(NEW_KEY, [KEY])
     assert rotated.decrypt(old, "row") == PLAINTEXT
@@ -61,18 +61,18 @@ def test_an_old_key_still_opens_and_asks_for_the_new_one() -> None:
     assert rotated.encrypt(PLAINTEXT, "row").startswith(rotated.current_prefix)
 
 
-def test_without_the_old_key_an_old_ciphertext_stays_shut() -> None:
+def test_old_ciphertext_cannot_be_decrypted_without_the_old_key() -> None:
     with pytest.raises(DecryptionFailed):
         Vault(NEW_KEY).decrypt(VAULT.encrypt(PLAINTEXT, "row"), "row")
 
 
-def test_without_a_context_nothing_is_encrypted() -> None:
+def test_encryption_without_a_context_is_refused() -> None:
     with pytest.raises(ValueError, match="context"):
         VAULT.encrypt(PLAINTEXT, "")
 
 
 @pytest.mark.parametrize("key", ["", "SECRET!", "U0VDUkVU", base64.b64encode(bytes(31)).decode(), "ключ"])
-def test_a_key_in_another_form_is_refused_and_not_repeated(key: str) -> None:
+def test_malformed_key_is_refused_and_not_echoed(key: str) -> None:
     with pytest.raises(BadEncryptionKey) as caught:
         Vault(key)
     assert not key or key not in str(caught.value)

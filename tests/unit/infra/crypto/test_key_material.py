@@ -46,13 +46,13 @@ def test_key_material_is_never_shown() -> None:
 
 
 @pytest.mark.parametrize("raw", LOW_ORDER, ids=bytes.hex)
-def test_a_key_under_which_anybody_can_sign_is_refused(raw: bytes) -> None:
+def test_low_order_public_key_is_refused(raw: bytes) -> None:
     with pytest.raises(InvalidKey):
         parse_ed25519_public(base64.b64encode(raw).decode())
 
 
 def test_a_low_order_key_that_got_into_the_database_verifies_nothing() -> None:
-    """Under the neutral point the signature (neutral point, 0) fits every message."""
+    """With the neutral point as the key, the signature (neutral point, 0) is valid for every message."""
     neutral = b"\x01" + bytes(31)
     forged = f"v1a,{base64.b64encode(neutral + bytes(32)).decode()}"
     key = VerifyingKey(key_id="low", scheme=Scheme.ED25519, scopes=ORDERS, material=neutral)
@@ -60,7 +60,7 @@ def test_a_low_order_key_that_got_into_the_database_verifies_nothing() -> None:
 
 
 @pytest.mark.parametrize("material", [b"", b"\x02" + bytes(31), bytes(31), bytes(33), b"\xff" * 32])
-def test_damaged_key_material_refuses_the_message_and_stops_nothing(material: bytes) -> None:
+def test_damaged_key_verifies_nothing_and_other_keys_still_work(material: bytes) -> None:
     key = VerifyingKey(key_id="bad", scheme=Scheme.ED25519, scopes=ORDERS, material=material)
     refusal(V1A_HEADERS, key)
     assert check(V1A_HEADERS, key, V1A_KEY).key is V1A_KEY
@@ -80,7 +80,7 @@ def test_damaged_key_material_refuses_the_message_and_stops_nothing(material: by
         "ключ",
     ],
 )
-def test_a_public_key_in_another_form_is_refused(text: str) -> None:
+def test_malformed_public_key_is_refused(text: str) -> None:
     with pytest.raises(InvalidKey):
         parse_ed25519_public(text)
 
@@ -92,7 +92,7 @@ def test_every_real_public_key_is_accepted(seed: bytes) -> None:
 
 
 @given(st.binary(max_size=40))
-def test_any_bytes_are_a_key_or_refused(raw: bytes) -> None:
+def test_arbitrary_bytes_are_a_32_byte_key_or_raise_bad_public_key(raw: bytes) -> None:
     try:
         check_public_key(raw)
     except BadPublicKey:
@@ -121,9 +121,9 @@ def test_an_hmac_secret_of_a_proper_size_is_read(size: int) -> None:
         "whsec_" + base64.b64encode(SECRET).decode() + "\x00",
     ],
 )
-def test_an_hmac_secret_in_another_form_is_refused_and_not_repeated(text: str) -> None:
+def test_malformed_hmac_secret_is_refused_and_not_echoed(text: str) -> None:
     with pytest.raises(InvalidKey) as caught:
         parse_hmac_secret(text)
-    said = str(caught.value)
-    assert "SECRET" not in said
-    assert base64.b64encode(SECRET).decode()[:12] not in said
+    message = str(caught.value)
+    assert "SECRET" not in message
+    assert base64.b64encode(SECRET).decode()[:12] not in message

@@ -27,12 +27,12 @@ OLD_PEPPER = b"o" * 32
 NEW_PEPPER = b"n" * 32
 
 
-def cheap(**others: Any) -> Passwords:
+def cheap_passwords(**others: Any) -> Passwords:
     return Passwords(**{"memory_kib": 64, "iterations": 1, "parallelism": 1, **others})
 
 
-def test_the_right_password_is_right_and_any_other_wrong() -> None:
-    passwords = cheap()
+def test_only_the_correct_password_verifies() -> None:
+    passwords = cheap_passwords()
     stored = passwords.hash(PASSWORD)
     assert stored.startswith("$argon2id$v=19$m=64,t=1,p=1$")
     assert passwords.verify(stored, PASSWORD) == RIGHT
@@ -40,13 +40,13 @@ def test_the_right_password_is_right_and_any_other_wrong() -> None:
         assert passwords.verify(stored, other) == WRONG
 
 
-def test_the_same_password_is_never_stored_the_same() -> None:
-    passwords = cheap()
+def test_same_password_gives_a_different_hash_each_time() -> None:
+    passwords = cheap_passwords()
     assert passwords.hash(PASSWORD) != passwords.hash(PASSWORD)
 
 
-def test_a_password_is_compared_after_nfc() -> None:
-    passwords = cheap()
+def test_passwords_are_compared_after_nfc_normalization() -> None:
+    passwords = cheap_passwords()
     composed = "Ångström-é"
     decomposed = unicodedata.normalize("NFD", "Ångström-é")
     assert composed != decomposed
@@ -55,21 +55,21 @@ def test_a_password_is_compared_after_nfc() -> None:
 
 
 @pytest.mark.parametrize("password", ["密码密码密码密码", "👩‍🚀" * 3, "x" * 8, "x" * 128, "pass\x00word"])
-def test_any_unicode_text_of_8_to_128_code_points_is_a_password(password: str) -> None:
-    passwords = cheap()
+def test_unicode_password_of_8_to_128_code_points_is_accepted(password: str) -> None:
+    passwords = cheap_passwords()
     assert passwords.verify(passwords.hash(password), password) == RIGHT
 
 
 def test_a_zero_byte_does_not_end_a_password() -> None:
-    passwords = cheap()
+    passwords = cheap_passwords()
     assert passwords.verify(passwords.hash("password\x00one"), "password\x00two") == WRONG
 
 
 @pytest.mark.parametrize(
     "password", ["", "SECRET7", "é" * 129, "x" * 10_000_000, "SECRET\ud800SECRET"], ids=lambda p: ascii(p[:9])
 )
-def test_any_other_text_is_refused_and_never_repeated(password: str) -> None:
-    passwords = cheap()
+def test_invalid_password_is_refused_and_not_echoed(password: str) -> None:
+    passwords = cheap_passwords()
     with pytest.raises(PasswordRefused) as caught:
         passwords.hash(password)
     assert "SECRET" not in str(caught.value)
@@ -85,8 +85,8 @@ def test_code_points_are_counted_after_nfc() -> None:
 
 
 def test_an_unknown_seller_costs_one_check_like_a_wrong_password(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Counted, not timed: the same argon2 work at the same cost is what makes the time the same."""
-    passwords = cheap()
+    """Counts checks instead of timing them: the same argon2 work at the same cost takes the same time."""
+    passwords = cheap_passwords()
     stored = passwords.hash(PASSWORD)
     costs = []
     real = PasswordHasher.verify
@@ -103,43 +103,43 @@ def test_an_unknown_seller_costs_one_check_like_a_wrong_password(monkeypatch: py
 
 
 def test_no_password_matches_for_an_unknown_seller() -> None:
-    passwords = cheap()
+    passwords = cheap_passwords()
     assert passwords.verify(None, "nobody has this password") == WRONG
     assert passwords.verify(None, "not a possible password") == WRONG
     assert passwords.verify(passwords.hash("not a possible password"), "short") == WRONG
 
 
-def test_a_raised_cost_asks_for_a_new_hash_only_when_the_password_was_right() -> None:
-    stored = cheap().hash(PASSWORD)
-    raised = cheap(iterations=2)
+def test_raised_cost_requests_a_rehash_only_for_a_correct_password() -> None:
+    stored = cheap_passwords().hash(PASSWORD)
+    raised = cheap_passwords(iterations=2)
     assert raised.verify(stored, PASSWORD) == PasswordCheck(ok=True, needs_rehash=True)
     assert raised.verify(stored, "wrong password") == WRONG
     assert raised.verify(raised.hash(PASSWORD), PASSWORD) == RIGHT
 
 
-def test_with_a_pepper_the_stolen_database_alone_confirms_no_guess() -> None:
-    peppered = cheap(peppers=Peppers("1", {"1": OLD_PEPPER}))
+def test_peppered_hash_cannot_be_verified_without_its_pepper() -> None:
+    peppered = cheap_passwords(peppers=Peppers("1", {"1": OLD_PEPPER}))
     stored = peppered.hash(PASSWORD)
     assert peppered.verify(stored, PASSWORD) == RIGHT
     assert peppered.verify(stored, "wrong password") == WRONG
-    other = cheap(peppers=Peppers("1", {"1": NEW_PEPPER}))
+    other = cheap_passwords(peppers=Peppers("1", {"1": NEW_PEPPER}))
     assert other.verify(stored, PASSWORD) == WRONG
     argon2_part = stored[stored.index("$argon2id$") :]
-    assert cheap().verify(argon2_part, PASSWORD) == WRONG
+    assert cheap_passwords().verify(argon2_part, PASSWORD) == WRONG
 
 
-def test_a_new_pepper_is_taken_on_at_the_next_right_password() -> None:
-    unpeppered = cheap()
-    old = cheap(peppers=Peppers("1", {"1": OLD_PEPPER}))
-    both = cheap(peppers=Peppers("2", {"1": OLD_PEPPER, "2": NEW_PEPPER}))
+def test_new_pepper_requests_a_rehash_at_the_next_correct_password() -> None:
+    unpeppered = cheap_passwords()
+    old = cheap_passwords(peppers=Peppers("1", {"1": OLD_PEPPER}))
+    both = cheap_passwords(peppers=Peppers("2", {"1": OLD_PEPPER, "2": NEW_PEPPER}))
     for stored in (unpeppered.hash(PASSWORD), old.hash(PASSWORD)):
         assert both.verify(stored, PASSWORD) == PasswordCheck(ok=True, needs_rehash=True)
     assert both.verify(both.hash(PASSWORD), PASSWORD) == RIGHT
 
 
-def test_a_hash_whose_pepper_is_gone_is_our_fault_and_no_wrong_password() -> None:
-    stored = cheap(peppers=Peppers("1", {"1": OLD_PEPPER})).hash(PASSWORD)
-    for passwords in (cheap(), cheap(peppers=Peppers("2", {"2": NEW_PEPPER}))):
+def test_missing_pepper_raises_an_error_instead_of_reporting_a_wrong_password() -> None:
+    stored = cheap_passwords(peppers=Peppers("1", {"1": OLD_PEPPER})).hash(PASSWORD)
+    for passwords in (cheap_passwords(), cheap_passwords(peppers=Peppers("2", {"2": NEW_PEPPER}))):
         with pytest.raises(StoredHashUnusable):
             passwords.verify(stored, PASSWORD)
 
@@ -148,7 +148,7 @@ def test_a_hash_whose_pepper_is_gone_is_our_fault_and_no_wrong_password() -> Non
     ("current", "secrets"),
     [("2", {"1": OLD_PEPPER}), ("1", {"1": b"short"}), ("a$b", {"a$b": OLD_PEPPER}), ("", {"": OLD_PEPPER})],
 )
-def test_peppers_that_could_not_work_stop_the_start(current: str, secrets: dict[str, bytes]) -> None:
+def test_invalid_peppers_are_refused_and_not_echoed(current: str, secrets: dict[str, bytes]) -> None:
     with pytest.raises(ValueError, match="pepper") as caught:
         Peppers(current, secrets)
     assert "oooo" not in str(caught.value)
@@ -172,15 +172,15 @@ def test_peppers_that_could_not_work_stop_the_start(current: str, secrets: dict[
     ],
     ids=count(),  # one of them is new in every run
 )
-def test_a_stored_hash_that_is_none_of_ours_is_no_wrong_password(stored: str) -> None:
-    """Nor may a row that somebody tampered with make one check eat the machine."""
+def test_invalid_stored_hash_raises_an_error_instead_of_reporting_a_wrong_password(stored: str) -> None:
+    """This includes tampered cost parameters, with which one check could exhaust the machine."""
     with pytest.raises(StoredHashUnusable):
-        cheap().verify(stored, PASSWORD)
+        cheap_passwords().verify(stored, PASSWORD)
 
 
 @pytest.mark.system
-def test_only_so_many_checks_run_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    passwords = cheap(concurrency=2)
+def test_concurrent_password_checks_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
+    passwords = cheap_passwords(concurrency=2)
     stored = passwords.hash(PASSWORD)
     inside = 0
     most = 0
@@ -204,8 +204,8 @@ def test_only_so_many_checks_run_at_once(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 @pytest.mark.system
-def test_a_check_that_gets_no_turn_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
-    passwords = cheap(concurrency=1, wait_seconds=0.01)
+def test_password_check_raises_busy_when_no_slot_is_free(monkeypatch: pytest.MonkeyPatch) -> None:
+    passwords = cheap_passwords(concurrency=1, wait_seconds=0.01)
     stored = passwords.hash(PASSWORD)
     started = threading.Event()
     let_go = threading.Event()
@@ -248,7 +248,7 @@ def test_highest_version_is_the_current_pepper_in_any_order() -> None:
         "1:b29v",
     ],
 )
-def test_peppers_in_another_form_are_refused_and_never_repeated(text: str) -> None:
+def test_malformed_pepper_setting_is_refused_and_not_echoed(text: str) -> None:
     old = base64.b64encode(OLD_PEPPER).decode()
     with pytest.raises(BadPeppers) as caught:
         parse_peppers(text.format(old=old))

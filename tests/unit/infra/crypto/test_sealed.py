@@ -42,7 +42,7 @@ def with_header(header: object) -> str:
     return ".".join([encode(header), *TOKEN.split(".")[1:]])
 
 
-def sealed_otherwise(alg: str, enc: str, key: OKPKey | OctKey | None = None, **header: object) -> str:
+def seal_with_algorithms(alg: str, enc: str, key: OKPKey | OctKey | None = None, **header: object) -> str:
     public = key or OKPKey.import_key({name: PAIR.public_jwk[name] for name in ("kty", "crv", "x")})
     algorithms = [alg, enc, "DEF"]
     return jwe.encrypt_compact(
@@ -50,11 +50,11 @@ def sealed_otherwise(alg: str, enc: str, key: OKPKey | OctKey | None = None, **h
     )
 
 
-def test_what_a_seller_seals_holdfast_reads() -> None:
+def test_sealed_token_decrypts_to_its_content() -> None:
     assert json.loads(OPENER.open(TOKEN)) == CONTENT
 
 
-def test_sealing_the_same_twice_gives_two_tokens() -> None:
+def test_sealing_the_same_content_twice_gives_different_tokens() -> None:
     assert seal(CONTENT, PAIR.public_jwk) != TOKEN
 
 
@@ -63,8 +63,8 @@ def test_token_contains_no_plaintext() -> None:
         assert b"horse" not in base64.urlsafe_b64decode(part + "=" * (-len(part) % 4))
 
 
-def test_every_character_of_a_token_matters() -> None:
-    """Each is changed to a neighbour in one bit, which also finds a second spelling of the last bytes."""
+def test_changing_any_character_of_a_token_makes_it_invalid() -> None:
+    """Flips each bit of each character, which also catches non-canonical base64 in the last bytes."""
     for position, character in enumerate(TOKEN):
         if character == ".":
             changed = TOKEN[:position] + TOKEN[position + 1 :]
@@ -75,42 +75,42 @@ def test_every_character_of_a_token_matters() -> None:
             refused(TOKEN[:position] + other + TOKEN[position + 1 :])
 
 
-def test_while_keys_rotate_old_and_new_kid_open() -> None:
+def test_old_and_new_key_both_decrypt_during_a_rotation() -> None:
     new = generate_own_key(KeyUse.SEAL)
     both = Opener([new.private_jwk, PAIR.private_jwk])
     assert json.loads(both.open(TOKEN)) == CONTENT
     assert json.loads(both.open(seal(CONTENT, new.public_jwk))) == CONTENT
 
 
-def test_a_kid_that_is_not_ours_is_refused() -> None:
+def test_unknown_key_id_is_refused() -> None:
     assert "unknown or expired" in refused(TOKEN, Opener([generate_own_key(KeyUse.SEAL).private_jwk]))
     refused(TOKEN, Opener([]))
 
 
-def test_our_kid_on_somebody_elses_key_is_refused() -> None:
+def test_token_for_a_foreign_key_with_our_key_id_is_refused() -> None:
     stranger = generate_own_key(KeyUse.SEAL)
     refused(seal(CONTENT, {**stranger.public_jwk, "kid": PAIR.kid}))
 
 
 @pytest.mark.parametrize("alg", ["ECDH-ES+A128KW", "ECDH-ES+A256KW"])
 def test_another_key_agreement_is_refused(alg: str) -> None:
-    assert refused(sealed_otherwise(alg, "A256GCM")) == "alg must be ECDH-ES"
+    assert refused(seal_with_algorithms(alg, "A256GCM")) == "alg must be ECDH-ES"
 
 
 @pytest.mark.parametrize("enc", ["A128GCM", "A192GCM", "A128CBC-HS256", "A256CBC-HS512"])
 def test_another_encryption_is_refused(enc: str) -> None:
-    assert refused(sealed_otherwise("ECDH-ES", enc)) == "enc must be A256GCM"
+    assert refused(seal_with_algorithms("ECDH-ES", enc)) == "enc must be A256GCM"
 
 
 @pytest.mark.parametrize("alg", ["dir", "A256KW", "A256GCMKW", "PBES2-HS256+A128KW"])
-def test_our_public_key_taken_as_a_shared_secret_opens_nothing(alg: str) -> None:
+def test_token_encrypted_with_our_public_key_as_shared_secret_is_refused(alg: str) -> None:
     secret = OctKey.import_key(base64.urlsafe_b64decode(PAIR.public_jwk["x"] + "="))
-    assert refused(sealed_otherwise(alg, "A256GCM", secret)) == "alg must be ECDH-ES"
+    assert refused(seal_with_algorithms(alg, "A256GCM", secret)) == "alg must be ECDH-ES"
 
 
 def test_compressed_content_is_refused() -> None:
     """A few bytes could unpack to gigabytes."""
-    refused(sealed_otherwise("ECDH-ES", "A256GCM", zip="DEF"))
+    refused(seal_with_algorithms("ECDH-ES", "A256GCM", zip="DEF"))
 
 
 @pytest.mark.parametrize(
@@ -128,7 +128,7 @@ def test_compressed_content_is_refused() -> None:
     ],
     ids=lambda extra: next(iter(extra)),
 )
-def test_a_header_parameter_beyond_the_contract_is_refused(extra: dict[str, object]) -> None:
+def test_unsupported_header_parameter_is_refused(extra: dict[str, object]) -> None:
     assert refused(with_header(header_of(TOKEN) | extra)) == "the header has a parameter that is not accepted"
 
 
@@ -149,11 +149,11 @@ def test_an_optional_member_that_is_not_text_is_refused(name: str) -> None:
 
 
 def test_optional_members_as_other_libraries_write_them_are_accepted() -> None:
-    token = sealed_otherwise("ECDH-ES", "A256GCM", apu="QWxpY2U", apv="Qm9i", typ="JWE", cty="json")
+    token = seal_with_algorithms("ECDH-ES", "A256GCM", apu="QWxpY2U", apv="Qm9i", typ="JWE", cty="json")
     assert OPENER.open(token) == b"{}"
 
 
-def test_duplicate_member_is_refused() -> None:
+def test_duplicate_header_member_is_refused() -> None:
     text = json.dumps(header_of(TOKEN))
     doubled = text[:-1] + f', "kid": "{PAIR.kid}"}}'
     part = base64.urlsafe_b64encode(doubled.encode()).decode().rstrip("=")
@@ -176,7 +176,7 @@ def test_duplicate_member_is_refused() -> None:
     ids=json.dumps,
 )
 def test_a_hostile_ephemeral_key_is_refused(epk: dict[str, object]) -> None:
-    """Among them points of low order, with which the shared secret would be known to all."""
+    """Includes low-order points, with which anyone could compute the shared secret."""
     refused(with_header(header_of(TOKEN) | {"epk": epk}))
 
 
@@ -200,18 +200,18 @@ def test_a_hostile_ephemeral_key_is_refused(epk: dict[str, object]) -> None:
     ],
     ids=count(),  # the tokens themselves are new in every run
 )
-def test_what_is_no_token_is_refused(token: str) -> None:
+def test_malformed_token_is_refused(token: str) -> None:
     refused(token)
 
 
-def test_an_encrypted_key_has_no_place() -> None:
+def test_token_with_an_encrypted_key_part_is_refused() -> None:
     parts = TOKEN.split(".")
     parts[1] = "AAAA"
     refused(".".join(parts))
 
 
 @pytest.mark.parametrize("part", [2, 4])
-def test_a_shortened_vector_or_tag_is_refused(part: int) -> None:
+def test_shortened_iv_or_tag_is_refused(part: int) -> None:
     """A short GCM tag would be easy to guess."""
     parts = TOKEN.split(".")
     parts[part] = parts[part][:4]
@@ -219,11 +219,11 @@ def test_a_shortened_vector_or_tag_is_refused(part: int) -> None:
 
 
 @given(st.text(max_size=300) | st.from_regex(r"[A-Za-z0-9_-]*(\.[A-Za-z0-9_-]*){4}", fullmatch=True))
-def test_no_text_does_worse_than_be_refused(token: str) -> None:
+def test_arbitrary_text_is_refused_without_another_exception(token: str) -> None:
     refused(token)
 
 
-def test_a_key_names_itself_and_shows_no_private_part() -> None:
+def test_public_jwk_has_its_key_id_and_no_private_part() -> None:
     for use, curve, alg in ((KeyUse.SIGN, "Ed25519", "EdDSA"), (KeyUse.SEAL, "X25519", "ECDH-ES")):
         pair = generate_own_key(use)
         assert pair.public_jwk == {
@@ -265,6 +265,6 @@ def test_a_stored_key_whose_parts_disagree_is_refused(name: str, value: object) 
 
 
 @pytest.mark.parametrize("raw", [b"", b"[]", b"null", b"{}", b"\xff"])
-def test_stored_bytes_that_are_no_key_are_refused(raw: bytes) -> None:
+def test_malformed_stored_key_is_refused(raw: bytes) -> None:
     with pytest.raises(BadOwnKey):
         OwnKey.from_bytes(raw)

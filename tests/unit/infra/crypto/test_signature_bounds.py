@@ -23,7 +23,7 @@ from tests.unit.infra.crypto.signing_support import (
 )
 
 
-def test_a_flood_of_signatures_in_one_header_is_not_tried(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_at_most_ten_signatures_of_a_header_are_checked(monkeypatch: pytest.MonkeyPatch) -> None:
     tried = []
     real = SigningKey.generate().verify_key
 
@@ -69,8 +69,10 @@ def test_ten_forged_signatures_for_eight_keys_cost_sixteen_checks(monkeypatch: p
     assert len(checked) == MAX_CHECKS == 16
 
 
-def test_two_signatures_under_any_two_of_eight_keys_pass(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Of a stranger's signature and one of any key, too, whichever key fitted last."""
+def test_two_signatures_by_any_of_eight_keys_verify_within_the_check_limit(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Also if one of the two is by an unknown key, and whichever key matched last."""
     stranger = Ed25519PrivateKey.generate()
     for first_key in (None, "key-0", "key-5", "gone"):
         for signers in [*permutations(EIGHT, 2), *((stranger, private) for private in EIGHT)]:
@@ -79,7 +81,7 @@ def test_two_signatures_under_any_two_of_eight_keys_pass(monkeypatch: pytest.Mon
             assert len(checked) <= MAX_CHECKS
 
 
-def test_the_key_that_fitted_last_is_tried_first_against_all_ten(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_last_matching_key_is_tried_first_against_all_ten_signatures(monkeypatch: pytest.MonkeyPatch) -> None:
     strangers = [Ed25519PrivateKey.generate() for _ in range(9)]
     with counted_checks(monkeypatch) as checked:
         verified = check(signed_by(*strangers, EIGHT[7]), *EIGHT_KEYS, first_key="key-7")
@@ -87,8 +89,8 @@ def test_the_key_that_fitted_last_is_tried_first_against_all_ten(monkeypatch: py
     assert checked == [EIGHT_KEYS[7].material] * 10
 
 
-def test_keys_of_both_schemes_share_the_bound(monkeypatch: pytest.MonkeyPatch) -> None:
-    """However the eight keys are parted, a second signature under the last of them is found."""
+def test_hmac_and_ed25519_keys_share_the_check_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    """For any mix of eight keys, a second signature by the last key is found."""
     stranger = Ed25519PrivateKey.generate()
     for hmacs in range(8):
         secrets = [
@@ -99,7 +101,7 @@ def test_keys_of_both_schemes_share_the_bound(monkeypatch: pytest.MonkeyPatch) -
         assert check(headers, *EIGHT_KEYS[hmacs:], *secrets).key.key_id == "key-7"
 
 
-def test_an_honest_message_tries_no_key_after_the_one_that_fits(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_verification_stops_at_the_first_matching_key(monkeypatch: pytest.MonkeyPatch) -> None:
     asked = []
     real = VerifyKey(V1A_KEY.material)
 

@@ -48,7 +48,7 @@ def test_a_signed_message_is_attributed_to_its_key(key: VerifyingKey, signed: di
 
 
 @BOTH
-def test_every_bit_of_the_body_matters(key: VerifyingKey, signed: dict[str, str]) -> None:
+def test_flipping_any_body_bit_invalidates_the_signature(key: VerifyingKey, signed: dict[str, str]) -> None:
     for position in range(len(BODY)):
         for bit in range(8):
             changed = bytearray(BODY)
@@ -57,8 +57,8 @@ def test_every_bit_of_the_body_matters(key: VerifyingKey, signed: dict[str, str]
 
 
 @BOTH
-def test_every_bit_of_every_header_matters(key: VerifyingKey, signed: dict[str, str]) -> None:
-    """Also the unused bits at the end of base64: a signature has one spelling."""
+def test_flipping_any_header_bit_invalidates_the_signature(key: VerifyingKey, signed: dict[str, str]) -> None:
+    """Includes the unused bits at the end of base64, so a signature has only one valid encoding."""
     for name, value in signed.items():
         for position in range(len(value)):
             for bit in range(8):
@@ -69,14 +69,14 @@ def test_every_bit_of_every_header_matters(key: VerifyingKey, signed: dict[str, 
 
 @BOTH
 @pytest.mark.parametrize("body", [b"", BODY[:-1], BODY + b"\n", b" " + BODY])
-def test_a_body_that_was_cut_or_grew_is_refused(
+def test_truncated_or_extended_body_is_refused(
     key: VerifyingKey, signed: dict[str, str], body: bytes
 ) -> None:
     refusal(signed, key, body=body)
 
 
 def test_rfc_8032_test_vector_is_reproduced_and_verified() -> None:
-    """Section 7.1, TEST 2; our own content is longer than its one byte, so the key is tried on both."""
+    """Section 7.1, TEST 2. Its message is one byte, so the key also signs and verifies one of ours."""
     private = Ed25519PrivateKey.from_private_bytes(
         bytes.fromhex("4ccd089b28ff96da9db6c346ec114e0f5b8a319f35aba624da8cf6ed4fb8a6fb")
     )
@@ -91,8 +91,8 @@ def test_rfc_8032_test_vector_is_reproduced_and_verified() -> None:
     assert check(sign_v1a(private, "e-1", SIGNED_AT, BODY), key).key is key
 
 
-def test_an_ed25519_signature_with_its_scalar_raised_by_the_group_order_is_refused() -> None:
-    """Malleability: S + L satisfies the equation too, RFC 8032 forbids it."""
+def test_malleated_ed25519_signature_is_refused() -> None:
+    """With the group order L added, the scalar S + L also satisfies the equation. RFC 8032 forbids it."""
     order = 2**252 + 27742317777372353535851937790883648493
     raw = base64.b64decode(V1A_HEADERS[SIGNATURE_HEADER].removeprefix("v1a,"))
     raised = raw[:32] + (int.from_bytes(raw[32:], "little") + order).to_bytes(32, "little")
@@ -100,15 +100,15 @@ def test_an_ed25519_signature_with_its_scalar_raised_by_the_group_order_is_refus
     refusal({**V1A_HEADERS, SIGNATURE_HEADER: forged}, V1A_KEY)
 
 
-def test_what_standardwebhooks_signs_we_accept() -> None:
+def test_signature_by_the_standardwebhooks_library_is_accepted() -> None:
     text = BODY.decode()
     signature = Webhook(SECRET).sign("e-1", NOW, text)
     headers = {ID_HEADER: "e-1", TIMESTAMP_HEADER: str(SIGNED_AT), SIGNATURE_HEADER: signature}
     assert check(headers, V1_KEY).webhook_id == "e-1"
 
 
-def test_what_we_sign_standardwebhooks_accepts() -> None:
-    """Its window is fixed at five minutes of the real clock, so this signs now."""
+def test_standardwebhooks_library_accepts_our_signature() -> None:
+    """The library allows five minutes from the real clock, so this signs with the current time."""
     secret = "whsec_" + base64.b64encode(SECRET).decode()
     headers = sign_v1(parse_hmac_secret(secret), "e-1", int(datetime.now(UTC).timestamp()), BODY)
     assert Webhook(secret).verify(BODY, headers) == json.loads(BODY)
@@ -164,7 +164,7 @@ def test_while_keys_rotate_either_key_is_enough() -> None:
         " ",
     ],
 )
-def test_a_signature_in_another_form_is_refused(header: str) -> None:
+def test_malformed_signature_is_refused(header: str) -> None:
     assert (
         refusal({**V1A_HEADERS, SIGNATURE_HEADER: header}, V1A_KEY).reason is QuarantineReason.BAD_SIGNATURE
     )
@@ -178,11 +178,11 @@ def test_a_public_key_used_as_hmac_secret_forges_nothing() -> None:
     refusal({**headers, SIGNATURE_HEADER: relabelled}, V1A_KEY)
 
 
-def test_no_active_key_means_no_signature_fits() -> None:
+def test_signature_is_refused_without_an_active_key() -> None:
     assert refusal(V1A_HEADERS).reason is QuarantineReason.BAD_SIGNATURE
 
 
-def test_another_senders_key_does_not_fit() -> None:
+def test_signature_is_refused_under_another_senders_key() -> None:
     other = VerifyingKey(
         key_id="other",
         scheme=Scheme.ED25519,
@@ -192,11 +192,11 @@ def test_another_senders_key_does_not_fit() -> None:
     refusal(V1A_HEADERS, other)
 
 
-def test_a_key_without_the_scope_counts_as_no_signature() -> None:
+def test_signature_by_a_key_without_the_scope_is_refused() -> None:
     assert refusal(V1A_HEADERS, V1A_KEY, scope="sellers").reason is QuarantineReason.WRONG_SCOPE
 
 
-def test_a_second_signature_with_the_scope_heals_one_without() -> None:
+def test_one_signature_with_the_scope_is_enough_beside_one_without() -> None:
     sellers = VerifyingKey(
         key_id="s", scheme=Scheme.HMAC_SHA256, scopes=frozenset({"sellers"}), material=SECRET
     )
@@ -204,7 +204,7 @@ def test_a_second_signature_with_the_scope_heals_one_without() -> None:
     assert check({**V1A_HEADERS, SIGNATURE_HEADER: header}, V1A_KEY, sellers, scope="sellers").key is sellers
 
 
-def test_a_key_good_for_both_scopes_is_good_for_each() -> None:
+def test_key_with_two_scopes_verifies_for_each() -> None:
     both = VerifyingKey(
         key_id="b", scheme=Scheme.HMAC_SHA256, scopes=frozenset({"orders", "sellers"}), material=SECRET
     )
@@ -265,7 +265,7 @@ def test_headers_may_come_as_bytes_and_the_timestamp_as_a_number() -> None:
 
 
 @pytest.mark.parametrize("name", list(V1A_HEADERS))
-def test_a_missing_header_is_refused_by_name(name: str) -> None:
+def test_missing_header_is_refused_and_named_in_the_error(name: str) -> None:
     headers = {key: value for key, value in V1A_HEADERS.items() if key != name}
     refused = refusal(headers, V1A_KEY)
     assert refused.reason is QuarantineReason.BAD_SIGNATURE
@@ -287,13 +287,13 @@ AMQP_VALUES = st.recursive(
 
 
 @given(name=st.sampled_from(list(V1A_HEADERS)), value=AMQP_VALUES)
-def test_no_header_value_does_worse_than_be_refused(name: str, value: object) -> None:
+def test_arbitrary_header_value_is_refused_without_another_exception(name: str, value: object) -> None:
     with pytest.raises(SignatureRefused):
         check({**V1A_HEADERS, name: value}, V1A_KEY, V1_KEY)
 
 
 @pytest.mark.parametrize("name", list(V1A_HEADERS))
-def test_a_huge_header_is_refused_and_not_repeated(name: str) -> None:
+def test_huge_header_is_refused_and_not_echoed(name: str) -> None:
     refused = refusal({**V1A_HEADERS, name: "x" * 1_000_000}, V1A_KEY)
     assert len(str(refused)) < 200
 

@@ -1,4 +1,4 @@
-"""A signature counts only for its own text, passkey and page, and no malformed response raises an error."""
+"""A signature is valid only for its own text, passkey and origin. No malformed response raises an error."""
 
 import os
 
@@ -60,13 +60,13 @@ def test_a_signature_is_valid_for_one_text_and_one_key(make):
 
 
 @pytest.mark.parametrize("change", ELSEWHERE, ids=str)
-def test_only_the_page_itself_with_its_user_present_counts(change):
+def test_response_from_another_origin_or_without_user_presence_is_refused(change):
     device = Device()
     assert PAGE.read_registration(device.register("e-1", **change), event_id="e-1") is None
     assert not PAGE.is_signed("text", device.sign("text", **change), registered(device))
 
 
-def test_a_registration_belongs_to_its_event_and_host():
+def test_registration_for_another_event_or_host_is_refused():
     device = Device()
     assert PAGE.read_registration(device.register("e-2"), event_id="e-1") is None
     device.host = "example.com"
@@ -81,7 +81,7 @@ def test_a_registration_belongs_to_its_event_and_host():
         ("https://bücher.example", "https://xn--bcher-kva.example"),
     ],
 )
-def test_the_setting_gives_the_origin_that_browsers_report(setting, in_browsers):
+def test_configured_url_is_normalized_to_the_browsers_origin(setting, in_browsers):
     assert registered(Device(in_browsers), RelyingParty(HttpUrl(setting)))
 
 

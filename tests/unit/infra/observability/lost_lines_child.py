@@ -17,11 +17,11 @@ def lost() -> float:
 
 
 def main() -> None:
-    """Run the story that the first argument names."""
-    story = sys.argv[1]
+    """Run the scenario that the first argument names."""
+    scenario = sys.argv[1]
     configure_logs(format_="json", process="payment")
     log = structlog.get_logger("a worker")
-    if story == "disk_full_for_a_while":
+    if scenario == "disk_full_for_a_while":
         # A file that may not grow is refused like one on a full disk.
         log.info("before")
         size = sys.stderr.tell() if sys.stderr.seekable() else 0

@@ -28,20 +28,20 @@ OTHER_METRICS = frozenset(
     {"up", "process_start_time_seconds", "process_resident_memory_bytes", "process_cpu_seconds_total"}
 )
 
-# PromQL's own words that are not followed by a parenthesis.
-_WORDS = frozenset({"and", "bool", "offset", "on", "or", "unless"})
+# PromQL keywords that are not followed by a parenthesis.
+_KEYWORDS = frozenset({"and", "bool", "offset", "on", "or", "unless"})
 
 
 def names_in(expression: str) -> set[str]:
     """
     Return the metrics that a PromQL expression reads.
 
-    What stands in braces, brackets and quotes, or in parentheses after a word that takes labels, is none.
+    Text in braces, brackets and quotes is ignored, and so are label lists such as `by (queue)`.
     """
     bare = re.sub(r'"[^"]*"', "", expression)
     bare = re.sub(r"\{[^}]*\}|\[[^\]]*\]", "", bare)
     bare = re.sub(r"\b(by|without|on|ignoring|group_left|group_right)\s*\([^)]*\)", "", bare)
-    return set(re.findall(r"\b[a-z_][a-z0-9_]*\b(?!\s*\()", bare)) - _WORDS
+    return set(re.findall(r"\b[a-z_][a-z0-9_]*\b(?!\s*\()", bare)) - _KEYWORDS
 
 
 def labels_in(expression: str) -> set[str]:
@@ -68,5 +68,5 @@ def known_series() -> set[str]:
 
 
 def registered_in_process() -> set[str]:
-    """Return what this process's registry has of ours, to see that no other module makes any."""
+    """Return the Holdfast metrics in this process's registry, whichever module registered them."""
     return {family.name for family in REGISTRY.collect() if family.name.startswith("holdfast_")}

@@ -20,7 +20,7 @@ RULES = sorted((OBSERVABILITY / "alerts").glob("*.yaml"))
 
 
 def promtool(*arguments: str | Path) -> str:
-    """Return what it says; it must succeed."""
+    """Run promtool, assert that it succeeds, and return its output."""
     program = shutil.which("promtool")
     assert program is not None, "promtool is missing: tools/setup.sh installs Debian's prometheus"
     ran = subprocess.run(

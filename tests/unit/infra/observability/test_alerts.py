@@ -1,4 +1,4 @@
-"""Each alert fires and stays quiet where it should, reads metrics that exist, and leads to its section."""
+"""Each alert fires only when it should, reads metrics that exist, and links to its runbook section."""
 
 import functools
 import re
@@ -27,8 +27,8 @@ _NAMED = Identity("production", vhost="/")
 _WRITTEN_FOR_NAMED = render_files(identity=_NAMED)
 
 
-class _AsWritten(yaml.CBaseLoader):
-    """Reads as promtool does: `0x20` is no number, and no key stands twice."""
+class _RawLoader(yaml.CBaseLoader):
+    """Parses YAML as promtool does: `0x20` stays a string, and a duplicate key is an error."""
 
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> Any:  # noqa: FBT001, FBT002
         mapping = super().construct_mapping(node, deep)
@@ -37,7 +37,7 @@ class _AsWritten(yaml.CBaseLoader):
 
 
 def read_yaml(path: Path) -> Any:
-    return yaml.load(path.read_text(encoding="utf-8"), Loader=_AsWritten)  # noqa: S506
+    return yaml.load(path.read_text(encoding="utf-8"), Loader=_RawLoader)  # noqa: S506
 
 
 @functools.cache
@@ -80,7 +80,7 @@ def scenarios(alert: str) -> tuple[list[Any], list[Any]]:
 
 def concerns(rule: Alert, scenario: Any) -> bool:
     """Whether the scenario asks about this rule, or gives a series that it reads."""
-    given = {name for given in scenario["input_series"] for name in names_in(given["series"])}
+    given = {name for series in scenario["input_series"] for name in names_in(series["series"])}
     asked = {expected["alertname"] for expected in scenario["alert_rule_test"]}
     return rule["alert"] in asked or bool(given & names_in(rule["expr"]))
 
@@ -91,12 +91,12 @@ def labelled(series: Any, installation: str, vhost: str = "/") -> Any:
     return series | {"series": f'{name}{{installation="{installation}",{labels or "}"}'}
 
 
-def beside_twins(scenario: Any) -> Any:
+def with_other_installations(scenario: Any) -> Any:
     """
-    Return the scenario for two installations at once, one without a name and `_NAMED`, beside two more.
+    Return the scenario for two installations, one unnamed and `_NAMED`, with the series of two others added.
 
-    The healthy twin has series on which the alert stays quiet, and the failing twin those on which it fires.
-    `_NAMED` also shares a broker with the failing twin, and so scrapes its queues.
+    The "healthy" twin has series on which the alert stays quiet, and the "failing" twin those on which it
+    fires. `_NAMED` also shares a broker with the failing twin, and so scrapes its queues.
     """
     series = [
         *scenario["input_series"],
@@ -123,27 +123,27 @@ def beside_twins(scenario: Any) -> Any:
 
 def run_scenarios(document: Any, folder: Path, edit: Callable[[str], str] = str) -> None:
     """
-    Run each scenario beside its twins, with both installations' rules after `edit`.
+    Run each scenario with other installations' series added, after applying `edit` to the rules.
 
     promtool evaluates every rule in every minute, so a scenario gets only the rules that it concerns.
     """
     [file] = document["rule_files"]
     rules = []
     for files in (WRITTEN, _WRITTEN_FOR_NAMED):
-        [group] = yaml.load(edit(files[f"monitoring/alerts/{Path(file).name}"]), Loader=_AsWritten)["groups"]  # noqa: S506
+        [group] = yaml.load(edit(files[f"monitoring/alerts/{Path(file).name}"]), Loader=_RawLoader)["groups"]  # noqa: S506
         rules += group["rules"]
     written = []
     for number, scenario in enumerate(document["tests"]):
         kept = {"name": "kept", "rules": [rule for rule in rules if concerns(rule, scenario)]}
         rule_file = write_yaml(folder / f"{number}.rules.yaml", {"groups": [kept]})
-        test = document | {"rule_files": [str(rule_file)], "tests": [beside_twins(scenario)]}
+        test = document | {"rule_files": [str(rule_file)], "tests": [with_other_installations(scenario)]}
         written.append(write_yaml(folder / f"{number}.test.yaml", test))
     assert promtool("test", "rules", *written).count("SUCCESS") == len(written)
 
 
 @pytest.mark.system
 @pytest.mark.parametrize("path", RULES, ids=lambda path: path.stem)
-def test_every_alert_fires_and_stays_quiet_as_its_scenarios_say(path: Path, tmp_path: Path) -> None:
+def test_every_alert_passes_its_promtool_scenarios(path: Path, tmp_path: Path) -> None:
     run_scenarios(read_yaml(SCENARIOS / f"{path.stem}.test.yaml"), tmp_path)
 
 
@@ -154,17 +154,17 @@ def test_every_alert_fires_and_stays_quiet_as_its_scenarios_say(path: Path, tmp_
 )
 def test_the_example_configuration_loads_every_rule(name: str, identity: Identity, tmp_path: Path) -> None:
     write_files(tmp_path, image=DEFAULT_IMAGE, overwrite=False, identity=identity)
-    said = promtool("check", "config", tmp_path / "monitoring" / name)
-    assert f"{len(RULES)} rule files found" in said
-    assert sum(map(int, re.findall(r"SUCCESS: (\d+) rules found", said))) == len(alerts())
+    output = promtool("check", "config", tmp_path / "monitoring" / name)
+    assert f"{len(RULES)} rule files found" in output
+    assert sum(map(int, re.findall(r"SUCCESS: (\d+) rules found", output))) == len(alerts())
 
 
 @pytest.mark.system
-def test_a_scenario_that_expects_the_wrong_thing_fails(tmp_path: Path) -> None:
+def test_scenario_with_a_wrong_expectation_fails(tmp_path: Path) -> None:
     """A check that cannot fail proves nothing."""
     name = "HoldfastLedgerImbalance fires"
     document = read_yaml(SCENARIOS / "money.test.yaml")
-    # One alone: the others take their time and say nothing here.
+    # Only one scenario: the others are slow and add nothing here.
     [spoilt] = [scenario for scenario in document["tests"] if scenario["name"] == name]
     spoilt["input_series"][0]["values"] = "0x90"
     with pytest.raises(AssertionError, match=name):
@@ -181,14 +181,16 @@ def test_a_scenario_that_expects_the_wrong_thing_fails(tmp_path: Path) -> None:
     ],
     ids=["hidden by the healthy twin", "raised by the failing twin", "raised by another virtual host"],
 )
-def test_a_rule_that_reads_a_twin_fails(name: str, pattern: str, replacement: str, tmp_path: Path) -> None:
+def test_rule_that_reads_another_installations_series_fails_its_scenario(
+    name: str, pattern: str, replacement: str, tmp_path: Path
+) -> None:
     document = read_yaml(SCENARIOS / "broker.test.yaml")
     tests = [scenario for scenario in document["tests"] if scenario["name"] == name]
     with pytest.raises(AssertionError, match=name):
         run_scenarios(document | {"tests": tests}, tmp_path, functools.partial(re.sub, pattern, replacement))
 
 
-def test_no_alert_is_there_twice() -> None:
+def test_alert_names_and_runbook_links_are_unique() -> None:
     names = [alert.id for alert in alerts()]
     anchors = [alert.values[0]["annotations"]["runbook_url"] for alert in alerts()]
     assert len(set(names)) == len(names)
@@ -196,14 +198,14 @@ def test_no_alert_is_there_twice() -> None:
 
 
 @pytest.mark.parametrize("alert", alerts())
-def test_alert_is_tried_where_it_fires_and_where_it_does_not(alert: Alert) -> None:
+def test_alert_has_a_firing_and_a_quiet_scenario(alert: Alert) -> None:
     firing, quiet = scenarios(alert["alert"])
     assert firing, "write a scenario in which it fires"
     assert quiet, "write a scenario in which it stays quiet"
     read = names_in(alert["expr"])
     for scenario in (*firing, *quiet):
-        # Nothing fires on series that nobody gave.
-        assert read & {name for given in scenario["input_series"] for name in names_in(given["series"])}
+        # A scenario without any series that the rule reads would prove nothing.
+        assert read & {name for series in scenario["input_series"] for name in names_in(series["series"])}
 
 
 @pytest.mark.parametrize("alert", alerts())
@@ -218,7 +220,7 @@ def test_alert_reads_metrics_and_labels_that_exist(alert: Alert) -> None:
 
 
 @pytest.mark.parametrize("alert", alerts())
-def test_alert_leads_to_its_own_section_of_the_runbook(alert: Alert) -> None:
+def test_alert_links_to_its_own_runbook_section(alert: Alert) -> None:
     page, _, anchor = alert["annotations"]["runbook_url"].partition("#")
     assert page == "{{ $externalLabels.holdfast_runbook }}"
     severity = alert["labels"]["severity"]
@@ -242,6 +244,6 @@ def read_rehearsal_alert() -> re.Match[str]:
     return found
 
 
-def test_the_rehearsals_alert_leads_to_its_own_section_of_the_runbook() -> None:
+def test_rehearsal_alert_links_to_its_own_runbook_section() -> None:
     alert = read_rehearsal_alert()
     assert sections()[alert["anchor"]].lstrip().startswith(f"`{alert['name']}`, {alert['severity']}.")

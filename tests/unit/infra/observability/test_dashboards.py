@@ -1,4 +1,4 @@
-"""Grafana's dashboards read metrics and labels that exist, and are laid out so that Grafana takes them."""
+"""The Grafana dashboards read metrics and labels that exist, and have a valid layout."""
 
 import itertools
 import json
@@ -40,7 +40,7 @@ def expressions(path: Path) -> list[str]:
     return [target["expr"] for panel in read(path)["panels"] for target in panel["targets"]]
 
 
-def test_each_is_known_to_grafana_under_one_name() -> None:
+def test_dashboard_uids_follow_their_file_names() -> None:
     uids = [read(path)["uid"] for path in DASHBOARDS]
     assert uids == [f"holdfast-{path.stem}" for path in DASHBOARDS]
     assert {path.stem for path in DASHBOARDS} == {"money", "workers", "broker", "payouts"}
@@ -60,7 +60,7 @@ def test_panels_read_metrics_and_labels_that_exist(path: Path) -> None:
 
 
 @every_dashboard
-def test_legends_name_labels_that_the_expression_leaves(path: Path) -> None:
+def test_legends_use_only_labels_that_the_expression_keeps(path: Path) -> None:
     for panel in read(path)["panels"]:
         for target in panel["targets"]:
             named = set(re.findall(r"\{\{(\w+)\}\}", target["legendFormat"]))
@@ -92,7 +92,7 @@ def test_prometheus_can_parse_every_expression(tmp_path: Path) -> None:
 
 
 def test_every_metric_is_on_some_dashboard() -> None:
-    """What nobody can see need not be counted."""
+    """A metric that no dashboard shows is not worth collecting."""
     shown = {name for path in DASHBOARDS for expression in expressions(path) for name in names_in(expression)}
     unseen = {name for name, metric in registered_metrics().items() if not metric.series & shown}
     assert unseen == set()
@@ -101,7 +101,7 @@ def test_every_metric_is_on_some_dashboard() -> None:
 
 
 @every_dashboard
-def test_panels_are_told_apart_and_do_not_overlap(path: Path) -> None:
+def test_panels_have_unique_ids_and_titles_and_do_not_overlap(path: Path) -> None:
     dashboard = read(path)
     panels = dashboard["panels"]
     assert len({panel["id"] for panel in panels}) == len(panels)
@@ -118,7 +118,7 @@ def test_panels_are_told_apart_and_do_not_overlap(path: Path) -> None:
 
 
 @every_dashboard
-def test_the_data_source_is_the_readers_choice(path: Path) -> None:
+def test_every_panel_uses_the_data_source_variable(path: Path) -> None:
     """An address or id of one installation would show nothing in any other."""
     dashboard = read(path)
     variable, *_ = dashboard["templating"]["list"]
@@ -145,7 +145,7 @@ def test_every_query_reads_the_chosen_installation_and_virtual_host(path: Path) 
     assert 'installation="$installation"' in alerts["expr"]
 
 
-def test_grafana_is_configured_with_their_location() -> None:
+def test_provisioning_file_gives_grafana_the_dashboard_folder() -> None:
     provisioning = yaml.safe_load((FOLDER / "provisioning.yaml").read_text(encoding="utf-8"))
     [provider] = provisioning["providers"]
     assert provisioning["apiVersion"] == 1

@@ -10,41 +10,41 @@ from infra.observability.health import serve_health
 from tests.unit.infra.observability.health_server import stop
 
 
-class Mood:
-    """What the process would say."""
+class Problems:
+    """The problems that the liveness and readiness checks report, if any."""
 
     live: str | None = None
     ready: str | None = None
 
 
 @pytest.fixture
-def mood() -> Mood:
-    return Mood()
+def problems() -> Problems:
+    return Problems()
 
 
 @pytest.fixture
-def url(mood: Mood) -> Iterator[str]:
-    server = serve_health("127.0.0.1", 0, live=lambda: mood.live, ready=lambda: mood.ready)
+def url(problems: Problems) -> Iterator[str]:
+    server = serve_health("127.0.0.1", 0, live=lambda: problems.live, ready=lambda: problems.ready)
     yield f"http://127.0.0.1:{server.server_port}"
     stop(server)
 
 
-def test_a_process_at_work_is_live_and_ready(url: str) -> None:
+def test_healthy_process_is_live_and_ready(url: str) -> None:
     for path in ("/livez", "/readyz"):
         answer = httpx.get(url + path)
         assert (answer.status_code, answer.text) == (200, "ok\n")
 
 
-def test_liveness_and_readiness_are_separate_and_give_reasons(url: str, mood: Mood) -> None:
-    mood.ready = "the database is away"
+def test_liveness_and_readiness_are_separate_and_give_reasons(url: str, problems: Problems) -> None:
+    problems.ready = "the database is away"
     assert httpx.get(url + "/livez").status_code == 200, "starting it again would not bring the database back"
     answer = httpx.get(url + "/readyz")
     assert (answer.status_code, answer.text) == (503, "the database is away\n")
-    mood.live = "worker thread died"
+    problems.live = "worker thread died"
     assert httpx.get(url + "/livez").status_code == 503
 
 
-def test_metrics_are_served_and_nothing_else(url: str) -> None:
+def test_metrics_are_served_and_an_unknown_path_is_404(url: str) -> None:
     assert "holdfast_swept_total" in httpx.get(url + "/metrics").text
     assert httpx.get(url + "/").status_code == 404
 

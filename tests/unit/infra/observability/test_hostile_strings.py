@@ -24,7 +24,7 @@ HOSTILE = [
 
 
 @pytest.fixture(autouse=True)
-def _logging_as_before(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def _restore_logging(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setattr(logs.atexit, "register", lambda _function: None)
     root = logging.getLogger()
     handlers = root.handlers[:]
@@ -40,40 +40,38 @@ def _raise(message: str) -> None:
 
 
 @pytest.mark.parametrize("hostile", HOSTILE)
-def test_in_json_a_hostile_string_is_one_value_of_one_line(
+def test_hostile_string_stays_one_value_in_one_json_log_line(
     hostile: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     configure_logs(format_="json", process="payment")
     structlog.get_logger("t").info("order_received", order_id=hostile)
     logging.getLogger("library").error("failed: %s", hostile)
-    said = capsys.readouterr().err
-    assert said.isascii()
-    ours, library = said.split("\n")[:-1]
+    output = capsys.readouterr().err
+    assert output.isascii()
+    ours, library = output.split("\n")[:-1]
     assert json.loads(ours)["order_id"] == hostile
     assert json.loads(ours)["event"] == "order_received"
     assert json.loads(library)["event"] == f"failed: {hostile}"
 
 
 @pytest.mark.parametrize("hostile", HOSTILE)
-def test_in_a_terminal_a_hostile_string_ends_no_line_and_moves_no_cursor(
+def test_hostile_string_cannot_break_a_console_line_or_move_the_cursor(
     hostile: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     configure_logs(format_="console", process="payment")
     structlog.get_logger("t").info("order_received", order_id=hostile)
     logging.getLogger("library").error("failed: %s", hostile)
-    said = capsys.readouterr().err
-    assert len(said.splitlines()) == 2
+    output = capsys.readouterr().err
+    assert len(output.splitlines()) == 2
     # What is left of escapes are the colours of the line's own parts.
-    for escape in said.split("\x1b")[1:]:
+    for escape in output.split("\x1b")[1:]:
         assert escape.startswith("[")
         assert escape[1:].split("m")[0].replace(";", "").isdigit(), escape
-    assert not any(char in said for char in "\x07\x08\x00\u2028\u202e")
+    assert not any(char in output for char in "\x07\x08\x00\u2028\u202e")
 
 
 @pytest.mark.parametrize("hostile", HOSTILE)
-def test_the_message_of_an_exception_can_not_be_taken_for_a_line(
-    hostile: str, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_exception_message_cannot_forge_a_log_line(hostile: str, capsys: pytest.CaptureFixture[str]) -> None:
     configure_logs(format_="console", process="payment")
     try:
         _raise(f"broken\nforged_event {hostile}")

@@ -48,8 +48,8 @@ Lines = Callable[[], list[dict[str, Any]]]
 
 
 @pytest.fixture
-def written(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> Iterator[Lines]:
-    """Return what was logged since the last call; logging is left as it was."""
+def read_log(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> Iterator[Lines]:
+    """Return a function that reads the lines logged since its last call. Restores logging afterwards."""
     monkeypatch.setattr(logs.atexit, "register", lambda _function: None)
     root = logging.getLogger()
     handlers = root.handlers[:]
@@ -60,7 +60,7 @@ def written(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch)
     root.level = level
 
 
-def test_every_thread_names_its_process_and_the_ids_of_its_batch(written: Lines) -> None:
+def test_log_line_from_a_thread_has_process_name_and_batch_ids(read_log: Lines) -> None:
     configure_logs(format_="json", process="payment")
 
     def work() -> None:
@@ -70,7 +70,7 @@ def test_every_thread_names_its_process_and_the_ids_of_its_batch(written: Lines)
     thread = threading.Thread(target=work)
     thread.start()
     thread.join()
-    [line] = written()
+    [line] = read_log()
     assert (
         line.items()
         >= {
@@ -84,15 +84,15 @@ def test_every_thread_names_its_process_and_the_ids_of_its_batch(written: Lines)
     )
 
 
-def test_an_obscure_event_keeps_its_name_and_begins_with_a_title(
-    written: Lines, capsys: pytest.CaptureFixture[str]
+def test_obscure_log_event_gets_a_title_and_keeps_its_name(
+    read_log: Lines, capsys: pytest.CaptureFixture[str]
 ) -> None:
     name = "bank_says_otherwise_than_people"
     title = "The bank contradicted a manual resolution"
     configure_logs(format_="json", process="payout")
     structlog.get_logger().error(name, end_to_end_id="e-1")
     structlog.get_logger().info("worker_ready")
-    titled, plain = written()
+    titled, plain = read_log()
     assert next(iter(titled.items())) == ("title", title)
     assert titled["event"] == name
     assert "title" not in plain
@@ -112,14 +112,14 @@ def test_every_title_belongs_to_an_event_in_the_source() -> None:
     assert [name for name in TITLES if f'"{name}"' not in source] == []
 
 
-def test_a_batch_names_the_first_of_its_ids_and_how_many_there_are() -> None:
+def test_batch_log_context_has_the_first_eight_ids_and_a_count() -> None:
     ids = event_ids([an_order(number) for number in range(300)])
     assert ids["messages"] == 300
     assert ids["event_ids"] == [f"e-{number}" for number in range(8)]
     assert ids["order_ids"] == [f"o-{number}" for number in range(8)]
 
 
-def test_commands_name_the_rows_that_they_are_about() -> None:
+def test_command_log_context_has_the_ids_of_its_rows() -> None:
     rows = [UUID(int=number) for number in range(1, 21)]
     assert command_ids([HoldFunds(payment_ids=(rows[0],))]) == {
         "command": "hold_funds",
@@ -131,7 +131,7 @@ def test_commands_name_the_rows_that_they_are_about() -> None:
 
 
 def test_repeated_lines_are_suppressed_counted_and_reported(
-    written: Lines, monkeypatch: pytest.MonkeyPatch
+    read_log: Lines, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now = [0.0]
     monkeypatch.setitem(Sampler.__init__.__kwdefaults__, "clock", lambda: now[0])
@@ -140,31 +140,31 @@ def test_repeated_lines_are_suppressed_counted_and_reported(
     for _ in range(10):
         log.info("holds_released")
     log.info("funds_held")
-    assert [line["event"] for line in written()] == ["holds_released"] * 3 + ["funds_held"]
+    assert [line["event"] for line in read_log()] == ["holds_released"] * 3 + ["funds_held"]
     now[0] = logs.SAMPLE_SECONDS
     log.info("funds_held")
-    emitted, line = written()
+    emitted, line = read_log()
     assert emitted.items() >= {"event": "log_lines_left_out", "of": "holds_released", "count": 7}.items()
     assert line["event"] == "funds_held"
     log.info("holds_released")
-    assert [line["event"] for line in written()] == ["holds_released"], "a new window, and a new chance"
+    assert [line["event"] for line in read_log()] == ["holds_released"], "a new window, and a new chance"
 
 
-def test_errors_are_never_left_out(written: Lines) -> None:
+def test_error_lines_are_never_suppressed(read_log: Lines) -> None:
     configure_logs(format_="json", process="payment", sample_lines=1)
     for _ in range(5):
         structlog.get_logger().error("bank_forgot_transfer")
-    assert len(written()) == 5
+    assert len(read_log()) == 5
 
 
-def test_suppressed_lines_are_reported_at_exit(written: Lines) -> None:
+def test_suppressed_lines_are_reported_at_exit(read_log: Lines) -> None:
     sampler = Sampler(2)
     configure_logs(format_="json", process="payment")
     for _ in range(3):
         if sampler._count("swept")[0] <= 2:
             structlog.get_logger().warning("swept")
     sampler.report_pending()
-    assert written()[-1]["count"] == 1
+    assert read_log()[-1]["count"] == 1
 
 
 @pytest.mark.system
@@ -176,7 +176,7 @@ def test_workers_do_not_import_opentelemetry_while_tracing_is_off() -> None:
     assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
 
 
-def test_places_in_the_code_are_not_watched_unless_somebody_asks(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failpoints_are_reported_only_after_a_watcher_is_registered(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(failpoints, "_at_each", None)
     failpoints.failpoint("step: committed")
     passed: list[str] = []
@@ -186,7 +186,7 @@ def test_places_in_the_code_are_not_watched_unless_somebody_asks(monkeypatch: py
 
 
 @pytest.mark.system
-def test_a_collector_that_hangs_does_not_keep_a_worker_from_ending(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hanging_trace_collector_does_not_block_worker_shutdown(monkeypatch: pytest.MonkeyPatch) -> None:
     class Hanging(SpanProcessor):
         def shutdown(self) -> None:
             threading.Event().wait(30)

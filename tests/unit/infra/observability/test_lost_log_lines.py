@@ -15,11 +15,11 @@ CHILD = [sys.executable, str(Path(__file__).parent / "lost_lines_child.py")]
 ALL_LINES = 401
 
 
-def run_child(story: str, stderr: int | None) -> tuple[int, int]:
+def run_child(scenario: str, stderr: int | None) -> tuple[int, int]:
     """Run the child with this standard error, or none at all; return its exit code and the lines lost."""
     command = CHILD if stderr is not None else ["sh", "-c", 'exec "$@" 2>&-', "sh", *CHILD]
     ran = subprocess.run(
-        [*command, story],
+        [*command, scenario],
         env=os.environ | {"PYTHONPATH": str(CHECKOUT)},
         stdout=subprocess.PIPE,
         stderr=stderr,
@@ -29,12 +29,12 @@ def run_child(story: str, stderr: int | None) -> tuple[int, int]:
     return ran.returncode, int(ran.stdout)
 
 
-def test_a_full_disk_for_logs_raises_nothing_and_counts_each_line() -> None:
+def test_lines_lost_to_a_full_disk_are_counted_without_an_exception() -> None:
     with Path("/dev/full").open("wb") as full:
         assert run_child("lost", full.fileno()) == (0, ALL_LINES)
 
 
-def test_a_closed_pipe_for_logs_raises_nothing_and_counts_each_line() -> None:
+def test_lines_lost_to_a_closed_pipe_are_counted_without_an_exception() -> None:
     reading, writing = os.pipe()
     os.close(reading)
     try:
@@ -43,12 +43,12 @@ def test_a_closed_pipe_for_logs_raises_nothing_and_counts_each_line() -> None:
         os.close(writing)
 
 
-def test_a_process_without_standard_error_loses_its_lines_and_nothing_else() -> None:
-    """Python has no `sys.stderr` then, and the number 2 is the next file or socket that it opens."""
+def test_process_without_stderr_keeps_running_and_counts_lost_lines() -> None:
+    """Python then has no `sys.stderr`, and descriptor 2 goes to the next file or socket that it opens."""
     assert run_child("lost", None) == (0, ALL_LINES)
 
 
-def test_a_reader_that_hangs_stops_nobody() -> None:
+def test_hanging_log_reader_does_not_block_the_process() -> None:
     reading, writing = os.pipe()
     try:
         exit_code, lost = run_child("lost", writing)
@@ -61,7 +61,7 @@ def test_a_reader_that_hangs_stops_nobody() -> None:
 
 @pytest.mark.parametrize("kept_bytes", [0, 4_000])
 def test_lost_lines_are_reported_when_writing_works_again(tmp_path: Path, kept_bytes: int) -> None:
-    """And what was half written does not spoil the line that follows."""
+    """A partly written line does not corrupt the next one."""
     path = tmp_path / "worker.log"
     path.write_text("\n" * kept_bytes)
     with path.open("ab") as log:

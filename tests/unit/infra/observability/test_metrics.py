@@ -1,4 +1,4 @@
-"""Many equal observations at once leave a histogram as if each had been made."""
+"""`observe_repeated` gives a histogram the same samples as observing each value separately."""
 
 import pytest
 from hypothesis import given
@@ -9,7 +9,7 @@ from infra.observability.metrics import observe_repeated
 
 
 @given(values=st.lists(st.tuples(st.floats(0, 1e6), st.integers(1, 9)), max_size=6))
-def test_observing_alike_values_at_once_is_observing_each(values: list[tuple[float, int]]) -> None:
+def test_observe_repeated_equals_separate_observations(values: list[tuple[float, int]]) -> None:
     registry = CollectorRegistry()
     each, at_once = (
         Histogram(name, "What is compared.", buckets=(0, 0.5, 1, 60), registry=registry)

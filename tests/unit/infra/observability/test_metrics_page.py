@@ -63,8 +63,8 @@ print(json.dumps([
 
 
 @pytest.mark.system
-def test_counters_show_every_value_of_their_labels_as_0_before_they_count() -> None:
-    """`increase` knows no first value: an alert on a series that begins with 1 does not see that one."""
+def test_counters_start_at_zero_for_every_label_value() -> None:
+    """`increase` ignores a series' first sample, so an alert would miss a counter that starts at 1."""
     nowhere = "127.0.0.1:1/none"
     ran = subprocess.run(
         [sys.executable, "-c", _SHOW_COUNTERS],

@@ -16,17 +16,17 @@ class Clock:
 
 
 @pytest.mark.system
-def test_hanging_check_is_reported_after_a_while_and_blocks_nobody() -> None:
+def test_hanging_check_is_reported_after_a_timeout_without_blocking_requests() -> None:
     clock = Clock()
     hanging = threading.Event()
     released = threading.Event()
 
-    def look() -> str | None:
+    def check() -> str | None:
         hanging.set()
         released.wait(30)
         return None
 
-    observer = Observer("the database", look, clock=clock)
+    observer = Observer("the database", check, clock=clock)
     thread = threading.Thread(target=observer.check_once)
     thread.start()
     assert hanging.wait(10)
@@ -43,12 +43,12 @@ def test_hanging_check_is_reported_after_a_while_and_blocks_nobody() -> None:
 def test_exception_of_a_check_is_reported_until_the_next_check() -> None:
     answers: list[str | None] = ["the database is read-only", None]
 
-    def look() -> str | None:
+    def check() -> str | None:
         if not answers:
             raise OSError("gone")
         return answers.pop(0)
 
-    observer = Observer("the database", look)
+    observer = Observer("the database", check)
     observer.check_once()
     assert observer.problem == "the database is read-only"
     observer.check_once()

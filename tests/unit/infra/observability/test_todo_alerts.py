@@ -54,7 +54,7 @@ def _scenario(kind):
 
 
 @pytest.mark.system
-def test_an_old_item_of_every_kind_meets_the_condition_of_its_own_rule_or_else_the_general_one(tmp_path):
+def test_old_todo_item_triggers_its_own_alert_or_the_general_one(tmp_path):
     document = {"rule_files": [*map(str, RULES)], "tests": [*map(_scenario, TaskKind)]}
     assert "SUCCESS" in promtool("test", "rules", write_yaml(tmp_path / "todo.test.yaml", document))
 

@@ -5,14 +5,14 @@ from enum import unique
 from infra.postgres.advisory_locks import REVISION_LOCKS, AdvisoryLock
 
 
-def test_no_two_subjects_share_a_lock() -> None:
-    """Of two names for one number, enum makes one an alias, in silence."""
+def test_lock_numbers_are_unique() -> None:
+    """An enum silently makes a second name for the same number an alias."""
     unique(AdvisoryLock)
     assert max(AdvisoryLock) < REVISION_LOCKS.start
 
 
-def test_numbers_are_those_of_the_first_release() -> None:
-    """With another number, two releases on one database would both believe themselves alone."""
+def test_lock_numbers_never_change_between_releases() -> None:
+    """With different numbers, two releases on one database could both hold the same lock."""
     assert {lock.name: lock.value for lock in AdvisoryLock} == {
         "BANK_CONNECTOR": 2_918_640_553,
         "APPROVALS": 3_302_551_907,

@@ -53,7 +53,7 @@ def test_every_listed_column_exists():
     assert unknown == []
 
 
-def test_every_narrowed_role_table_and_letter_exists():
+def test_narrowed_rights_name_existing_roles_tables_and_privileges():
     """A misspelt one would be ignored, and leave the role with the whole table."""
     assert {*NARROWED, *COLUMNS} <= set(GRANTS)
     for process, tables in NARROWED.items():
@@ -61,7 +61,7 @@ def test_every_narrowed_role_table_and_letter_exists():
         assert {letter for letters in tables.values() for letter in letters} <= set("riu"), process
 
 
-def test_updates_of_signed_rows_name_their_columns():
+def test_update_rights_on_signed_rows_are_limited_to_columns():
     signed = {"holds", *(name for name, table in metadata.tables.items() if "content_hash" in table.c)}
     whole = {
         process: {
@@ -74,12 +74,12 @@ def test_updates_of_signed_rows_name_their_columns():
     assert {process: tables for process, tables in whole.items() if tables} == WHOLE_TABLE_UPDATES
 
 
-def test_no_worker_is_given_update_on_a_field_of_an_order():
+def test_no_worker_may_update_an_order_field():
     updated = {column for tables in NARROWED.values() for column in tables.get("payments", {}).get("u", ())}
     assert updated & {*ORDER_COLUMNS.values(), "protection_days", "event_id", "content_hash"} == set()
 
 
-def test_each_column_of_a_hold_is_either_a_term_or_updated_by_escrow():
+def test_each_hold_column_is_an_immutable_term_or_updatable_by_escrow():
     """A term that is missing from `HOLD_TERMS` would not be immutable."""
     updated = NARROWED["escrow"]["holds"]["u"]
     assert sorted((*HOLD_TERMS, *updated)) == sorted(KNOWN_COLUMNS["holds"])

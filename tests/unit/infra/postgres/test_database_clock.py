@@ -15,7 +15,7 @@ HOUR = timedelta(hours=1)
 
 @dataclass
 class Clocks:
-    """Three clocks that go together until a test steps one of them; an engine that nobody may ask."""
+    """Host, database and monotonic clocks that advance together unless a test steps one. Never connects."""
 
     own: datetime = NOON
     database: datetime = NOON
@@ -32,78 +32,78 @@ class Clocks:
     def own_seconds(self) -> float:
         return self.own.timestamp()
 
-    def pass_(self, seconds: float) -> None:
+    def advance(self, seconds: float) -> None:
         self.own += timedelta(seconds=seconds)
         self.database += timedelta(seconds=seconds)
         self.monotonic += seconds
 
-    def look(self, *, answer_takes: float = 0) -> None:
+    def read_database_time(self, *, answer_takes: float = 0) -> None:
         began = self.known.begin_look()
-        emitted = self.database
-        self.pass_(answer_takes)
-        self.known.end_look(emitted, began)
+        database_time = self.database
+        self.advance(answer_takes)
+        self.known.end_look(database_time, began)
 
 
 def test_database_time_advances_between_reads_regardless_of_the_host_clock() -> None:
     clocks = Clocks(own=NOON - 10 * timedelta(minutes=1))
-    clocks.look()
-    clocks.pass_(5)
+    clocks.read_database_time()
+    clocks.advance(5)
     assert clocks.known.now() == NOON + timedelta(seconds=5)
 
 
 def test_database_clock_step_is_followed_at_the_next_read() -> None:
     clocks = Clocks()
-    clocks.look()
+    clocks.read_database_time()
     clocks.database -= HOUR
-    clocks.look()
+    clocks.read_database_time()
     assert clocks.known.now() == NOON - HOUR
 
 
-def test_an_answer_that_took_long_changes_nothing() -> None:
-    """A process that was suspended meanwhile would take a clock that is right for one that is behind."""
+def test_slow_clock_query_is_ignored() -> None:
+    """A process suspended during the query would otherwise conclude that a correct clock is behind."""
     clocks = Clocks()
-    clocks.look()
-    clocks.look(answer_takes=60)
+    clocks.read_database_time()
+    clocks.read_database_time(answer_takes=60)
     assert clocks.known.problem is None
 
 
 @pytest.mark.parametrize(
     ("seconds", "agrees"), [(0, True), (30, True), (31, False), (-30, True), (-31, False)]
 )
-def test_a_clock_that_is_off_by_more_than_the_bound_is_a_problem(*, seconds: int, agrees: bool) -> None:
+def test_clock_offset_above_the_limit_is_reported(*, seconds: int, agrees: bool) -> None:
     clocks = Clocks(own=NOON + timedelta(seconds=seconds))
-    clocks.look()
+    clocks.read_database_time()
     assert (clocks.known.problem is None) is agrees
     assert clocks.known.offset_seconds == seconds
 
 
-def test_the_problem_says_which_way_the_clock_is_off() -> None:
+def test_clock_problem_states_the_direction_of_the_offset() -> None:
     clocks = Clocks(own=NOON - 10 * timedelta(minutes=1))
-    clocks.look()
+    clocks.read_database_time()
     assert clocks.known.problem == "this machine's clock is 600 s behind the database's"
 
 
 def test_database_clock_that_jumps_ahead_is_not_trusted() -> None:
     clocks = Clocks()
-    clocks.look()
+    clocks.read_database_time()
     clocks.database += HOUR
-    clocks.look()
+    clocks.read_database_time()
     assert clocks.known.confirmed_until() == NOON + BOUND
 
 
 def test_lagging_host_clock_confirms_time_elapsed_since_the_clocks_agreed() -> None:
     clocks = Clocks()
-    clocks.look()
+    clocks.read_database_time()
     clocks.own -= HOUR
-    clocks.pass_(7 * 86_400)
-    clocks.look()
+    clocks.advance(7 * 86_400)
+    clocks.read_database_time()
     assert clocks.known.confirmed_until() == NOON + timedelta(days=7) + BOUND
 
 
 def test_process_started_with_clock_skew_trusts_only_its_own_clock() -> None:
-    """Nothing tells which of the two is wrong, so nothing may be early by either."""
+    """It cannot know which clock is wrong, so nothing may happen early by either of them."""
     clocks = Clocks(database=NOON + HOUR)
-    clocks.look()
-    clocks.pass_(60)
-    clocks.look()
+    clocks.read_database_time()
+    clocks.advance(60)
+    clocks.read_database_time()
     assert clocks.known.confirmed_until() == NOON + timedelta(seconds=60) + BOUND

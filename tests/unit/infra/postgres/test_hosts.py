@@ -1,4 +1,4 @@
-"""A database URL is read as libpq reads it, and what can't be right stops a process before it connects."""
+"""A database URL is parsed as libpq does, and an invalid one stops a process before it connects."""
 
 import base64
 import hashlib
@@ -38,13 +38,13 @@ def settings(url: str, environment: str = "development") -> Settings:
         (f"postgresql://u:{PASSWORD}@/db?hostaddr=192.0.2.1,192.0.2.2", "192.0.2.1:5432,192.0.2.2:5432/db"),
     ],
 )
-def test_every_form_of_libpq_is_taken_and_all_hosts_are_named(url: str, place: str) -> None:
+def test_every_libpq_url_form_is_accepted_and_all_hosts_are_reported(url: str, place: str) -> None:
     assert failures.database_place(settings(url)) == place
     assert database_place(url) == place
 
 
 @pytest.mark.parametrize(
-    ("query", "said"),
+    ("query", "message"),
     [
         ("sslmode=verify-ful", "invalid sslmode value"),
         ("sslmod=verify-full", "sslmod"),
@@ -57,11 +57,11 @@ def test_every_form_of_libpq_is_taken_and_all_hosts_are_named(url: str, place: s
         ("host=h1,h2&hostaddr=192.0.2.1", "2 hosts and 1 addresses"),
     ],
 )
-def test_invalid_url_stops_the_start_and_names_the_variable(query: str, said: str) -> None:
-    """Exit 2 and a sentence: no waiting for a server mends what stands in the URL."""
+def test_invalid_url_stops_the_start_and_names_the_variable(query: str, message: str) -> None:
+    """The process exits with code 2 and a message, because waiting for the server cannot fix the URL."""
     with pytest.raises(SettingsError, match="HOLDFAST_DATABASE_URL") as refused:
         settings(f"postgresql://u:{PASSWORD}@h1/db?{query}")
-    assert said in str(refused.value)
+    assert message in str(refused.value)
     assert PASSWORD not in str(refused.value)
 
 
@@ -76,7 +76,7 @@ def test_invalid_url_stops_the_start_and_names_the_variable(query: str, said: st
         f"postgresql://u@h1/db?{PASSWORD}@h",
     ],
 )
-def test_no_part_of_a_url_that_can_not_be_read_is_shown(url: str) -> None:
+def test_error_for_an_unparsable_url_does_not_show_the_password(url: str) -> None:
     with pytest.raises(BadDatabaseUrl) as refused:
         conninfo_of(url)
     assert PASSWORD not in str(refused.value)
@@ -103,7 +103,7 @@ def test_production_validates_every_host(url: str) -> None:
         settings(url, environment="production")
 
 
-def test_production_takes_several_hosts_that_are_verified() -> None:
+def test_production_accepts_several_hosts_with_verified_tls() -> None:
     url = f"postgresql://u:{PASSWORD}@db1.example:5001,db2.example/h?{TLS}&target_session_attrs=read-write"
     assert settings(url, environment="production").database_url == url
 
@@ -119,10 +119,12 @@ def test_production_takes_several_hosts_that_are_verified() -> None:
         ("postgresql://h1,h2/db?target_session_attrs=primary", 0),
     ],
 )
-def test_several_hosts_want_to_be_asked_which_one_takes_writes(url: str, unaimed: int) -> None:
+def test_several_hosts_are_flagged_unless_target_session_attrs_selects_the_primary(
+    url: str, unaimed: int
+) -> None:
     assert unaimed_hosts(url) == unaimed
 
 
-def test_libpqs_own_variable_aims_too(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pgtargetsessionattrs_variable_also_selects_the_primary(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PGTARGETSESSIONATTRS", "read-write")
     assert unaimed_hosts("postgresql://h1,h2/db") == 0

@@ -1,4 +1,4 @@
-"""Schema names, and what derives from them."""
+"""Schema names, and the role names, lock numbers and SQL that are derived from them."""
 
 import re
 from pathlib import Path
@@ -17,26 +17,26 @@ from infra.settings import SettingsError, read_schema
     "name",
     ["North", "1st", "a-b", 'a"b', "a,b", "é", "a\n", "a" * 31, "pg", "pg_x", "connector", "a_connector"],
 )
-def test_an_unfit_name_is_refused(name):
+def test_invalid_schema_name_is_refused(name):
     with pytest.raises(SettingsError, match="HOLDFAST_DATABASE_SCHEMA: "):
         read_schema({"HOLDFAST_DATABASE_SCHEMA": name})
 
 
-def test_the_longest_name_fits_into_every_role_and_login():
+def test_longest_schema_name_keeps_role_and_login_names_within_63_characters():
     schema = read_schema({"HOLDFAST_DATABASE_SCHEMA": "a" * 30})
     names = [role_name(process, schema) for process in GRANTS]
     names += [login_name("holdfast", schema, process) for process in PROCESSES.values()]
     assert max(map(len, names)) <= 63
 
 
-def test_lock_numbers_never_change_and_leave_room_for_the_installation():
+def test_lock_numbers_are_stable_and_differ_by_schema():
     """Functions in the database, and processes of the previous release, hold these numbers."""
     assert max(AdvisoryLock) < 2**33
     assert lock_number(AdvisoryLock.MIGRATION, "public") == 7_203_111_407
     assert lock_number(AdvisoryLock.MIGRATION, "north") == 715_203_381_581_758_959
 
 
-def test_only_names_of_schemas_are_translated():
+def test_translation_replaces_only_schema_names_in_sql():
     assert (
         translate("SELECT public_key FROM public.shops JOIN connector.lines", "north")
         == 'SELECT public_key FROM "north".shops JOIN "north_connector".lines'
@@ -47,7 +47,7 @@ def test_only_names_of_schemas_are_translated():
     assert translate(untouched, "north") == untouched
 
 
-def test_no_code_takes_a_lock_that_all_installations_would_share():
+def test_every_advisory_lock_is_scoped_to_its_installation():
     checkout = Path(__file__).parents[4]
     shared = [
         path

@@ -7,7 +7,7 @@ from infra.postgres import tables
 
 
 def test_every_state_check_comes_from_an_enum() -> None:
-    """Reads the source: a check that is spelled by hand has the same text as one that is built."""
+    """Reads the source, because a hand-written check gives the same SQL as one built from an enum."""
     checks = [
         ast.unparse(call.args[0])
         for path in Path(tables.__file__).parent.glob("*.py")

@@ -31,7 +31,7 @@ def _nested(depth: int) -> bytes:
     ],
 )
 def test_an_undecodable_header_leaves_the_other_properties_intact(field: bytes) -> None:
-    """Stock pika raises in its read loop: the connection closes, and the message breaks the next one."""
+    """Stock pika raises in its read loop and closes the connection. Redelivery then breaks the next one."""
     headers = {"webhook-id": "e-1", "n": 2**40, "h": field, "list": [True, None], "x-stream-offset": 7}
     sent = pika.BasicProperties(
         content_type="c", content_encoding="e", headers=headers, message_id="m", user_id="shop.acme"
@@ -45,12 +45,12 @@ def test_an_undecodable_header_leaves_the_other_properties_intact(field: bytes) 
     assert vars(GuardedProperties().decode(encoded)) == vars(sent)
 
 
-def test_a_malformed_table_is_kept_as_evidence() -> None:
+def test_malformed_header_table_is_kept_as_raw_bytes() -> None:
     encoded = _with_header(b"?")
     assert GuardedProperties().decode(encoded).headers == {UNDECODABLE_PROPERTIES_HEADER: encoded}
 
 
-def test_good_properties_are_decoded_as_ever() -> None:
+def test_valid_properties_are_decoded_unchanged() -> None:
     encoded = b"".join(pika.BasicProperties(type="t", headers={"a": 1, "b": ["c"]}).encode())
     decoded = GuardedProperties().decode(encoded)
     assert (decoded.type, decoded.headers) == ("t", {"a": 1, "b": ["c"]})

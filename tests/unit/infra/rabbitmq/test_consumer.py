@@ -1,4 +1,4 @@
-"""How a batch is cut from what waits, where some of it was delivered before."""
+"""How buffered deliveries are split into batches when some are redeliveries."""
 
 import threading
 

@@ -1,4 +1,4 @@
-"""The committed definitions are those that the code makes, hold no password, and know every process."""
+"""The committed broker definitions match the code, hold no password, and have a user for every process."""
 
 import base64
 import hashlib
@@ -16,7 +16,7 @@ CHECKOUT = Path(__file__).parents[4]
 FILE = CHECKOUT / "infra" / "rabbitmq" / "definitions.json"
 
 
-def test_file_is_what_the_command_prints() -> None:
+def test_committed_definitions_match_the_generated_ones() -> None:
     made = access.installation_definitions(DAY_SECONDS, "holdfast", {})
     assert json.loads(FILE.read_text()) == json.loads(json.dumps(made)), (
         "run `holdfast topology definitions > infra/rabbitmq/definitions.json`"
@@ -45,21 +45,21 @@ def test_a_password_appears_as_salted_hash_only() -> None:
         assert raw[4:] == hashlib.sha256(raw[:4] + b"open sesame, please").digest()
 
 
-def test_between_them_shops_and_banks_may_write_every_event_and_neither_the_others() -> None:
-    def may(user: access.BrokerUser) -> set[str]:
+def test_shops_and_banks_may_publish_only_their_own_event_types() -> None:
+    def allowed_types(user: access.BrokerUser) -> set[str]:
         return {name for name in INBOUND if re.search(user.routing_keys["holdfast.inbound"], name)}
 
     orders = access.shop_user("a", {"orders"})
     sellers = access.shop_user("a", {"sellers"})
-    kinds = [may(orders), may(sellers), may(access.bank_user("b"))]
-    verdicts = may(access.shop_user("a", {"compliance"}))
+    kinds = [allowed_types(orders), allowed_types(sellers), allowed_types(access.bank_user("b"))]
+    verdicts = allowed_types(access.shop_user("a", {"compliance"}))
     assert set(INBOUND) - set.union(*kinds) == verdicts == {"seller.verification_changed"}
     assert kinds[0] & kinds[1] == {"events.requested"}, "which any key will do for"
     assert not (kinds[0] | kinds[1]) & kinds[2]
 
 
 @pytest.mark.parametrize("shop_id", ["", "a.b", "a|b", ".*", "A"])
-def test_a_name_that_would_widen_a_right_is_no_shop(shop_id: str) -> None:
+def test_shop_id_that_would_widen_a_permission_pattern_is_refused(shop_id: str) -> None:
     with pytest.raises(ValueError, match="not a shop id"):
         access.shop_user(shop_id, {"orders"})
 

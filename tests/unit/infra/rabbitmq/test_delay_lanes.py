@@ -1,4 +1,4 @@
-"""The ladder is simulated from the topology as data: what a topic exchange would do, without a broker."""
+"""Routing through the delay queues, simulated from the topology's bindings without a broker."""
 
 import math
 import re
@@ -45,13 +45,13 @@ def _queues_reached(exchange: str, routing_key: str) -> set[str]:
     return reached
 
 
-def _travel(exchange: str, routing_key: str) -> tuple[str, int, list[str]]:
-    """Where a message ends, after how many milliseconds, through which lanes."""
-    return _travel_far(exchange, routing_key)[1:]
+def _follow_route(exchange: str, routing_key: str) -> tuple[str, int, list[str]]:
+    """Return the queue that a message reaches, its delay in milliseconds, and the delay queues on its way."""
+    return _follow_route_with_exchange(exchange, routing_key)[1:]
 
 
-def _travel_far(exchange: str, routing_key: str) -> tuple[str, str, int, list[str]]:
-    """The same, behind the exchange that `basic.deliver` names: the last to which it was published."""
+def _follow_route_with_exchange(exchange: str, routing_key: str) -> tuple[str, str, int, list[str]]:
+    """Like `_follow_route`, preceded by the last exchange on the way, which `basic.deliver` names."""
     waited_ms = 0
     lanes = []
     while True:
@@ -65,10 +65,8 @@ def _travel_far(exchange: str, routing_key: str) -> tuple[str, str, int, list[st
 
 
 @given(st.integers(1, MAX_DELAY_MS), st.sampled_from(sorted(topology.WORK_QUEUES)))
-def test_any_delay_up_to_30_days_is_waited_rounded_up_to_whole_seconds(
-    delay_ms: int, queue_name: str
-) -> None:
-    reached, waited_ms, lanes = _travel(*route(queue_name, delay_ms))
+def test_delay_up_to_30_days_is_rounded_up_to_whole_seconds(delay_ms: int, queue_name: str) -> None:
+    reached, waited_ms, lanes = _follow_route(*route(queue_name, delay_ms))
     assert reached == queue_name
     assert waited_ms == math.ceil(delay_ms / 1000) * 1000
     assert len(lanes) <= MAX_HOPS
@@ -91,7 +89,7 @@ FIRST_ARRIVALS = [
     ("quarantine", topology.INBOUND_EXCHANGE, "no.such.type"),
     ("orphans", topology.DELIVER_EXCHANGE, ".".join(["0"] * 12 + ["1", "0", "payment.intake"])),
 ]
-ITS_NOTES = {
+RETRY_HEADERS = {
     "holdfast-queue": "payment.intake",
     "holdfast-attempt": 8,
     "holdfast-exchange": topology.INBOUND_EXCHANGE,
@@ -115,26 +113,27 @@ def _delivered(queue: str, exchange: str, routing_key: str, headers: Mapping[str
 
 
 @given(st.lists(st.integers(1, MAX_DELAY_MS), min_size=1, max_size=4), st.sampled_from(FIRST_ARRIVALS))
-def test_a_retry_is_the_same_delivery_whatever_the_delay_and_the_road(
+def test_retry_keeps_its_original_exchange_and_routing_key_for_any_delay(
     delays_ms: list[int], arrival: tuple[str, str, str]
 ) -> None:
     """
-    `basic.deliver` names a rung's exchange where the delay's lowest digit is 0.
+    `basic.deliver` names an exchange of the delay ladder if the delay's lowest digit is 0.
 
-    Taken for the first arrival, the rung's key sends an order into quarantine and forgets the attempts.
+    Mistaking that for a first delivery would quarantine an order for its routing key, and lose its attempt
+    count.
     """
-    first = again = _delivered(*arrival, {"webhook-id": "e-1", **ITS_NOTES})
+    first = again = _delivered(*arrival, {"webhook-id": "e-1", **RETRY_HEADERS})
     for tries, delay_ms in enumerate(delays_ms, start=1):
         retry = retry_message(again, delay_ms=delay_ms)
-        exchange, queue, _, _ = _travel_far(retry.exchange, retry.routing_key)
+        exchange, queue, _, _ = _follow_route_with_exchange(retry.exchange, retry.routing_key)
         again = _delivered(queue, exchange, retry.routing_key, retry.headers)
         assert again == structs.replace(first, attempt=first.attempt + tries)
 
 
 @given(st.integers(1, MAX_DELAY_MS), st.sampled_from(sorted(topology.WORK_QUEUES)))
-def test_a_command_that_has_waited_is_like_one_that_has_not(delay_ms: int, queue: str) -> None:
+def test_delayed_command_arrives_identical_to_an_undelayed_one(delay_ms: int, queue: str) -> None:
     command = command_message(queue, "order.paid", b"{}", delay_ms=delay_ms, day_seconds=DAY_SECONDS)
-    exchange, reached, _, _ = _travel_far(command.exchange, command.routing_key)
+    exchange, reached, _, _ = _follow_route_with_exchange(command.exchange, command.routing_key)
     assert _delivered(reached, exchange, command.routing_key, command.headers) == _delivered(
         queue, topology.DELIVER_EXCHANGE, queue, {}
     )
@@ -142,7 +141,7 @@ def test_a_command_that_has_waited_is_like_one_that_has_not(delay_ms: int, queue
 
 @pytest.mark.parametrize("delay_ms", [1, 999, 1000, 1001, MAX_DELAY_MS - 1, MAX_DELAY_MS])
 def test_boundary_delays_are_never_early(delay_ms: int) -> None:
-    _, waited_ms, _ = _travel(*route("escrow.release", delay_ms))
+    _, waited_ms, _ = _follow_route(*route("escrow.release", delay_ms))
     assert delay_ms <= waited_ms < delay_ms + 1000
 
 
@@ -156,28 +155,28 @@ def test_a_negative_delay_is_refused() -> None:
         route("escrow.release", -1)
 
 
-def test_a_delay_longer_than_the_ladder_is_no_silent_remainder() -> None:
+def test_delay_beyond_the_ladders_range_raises_an_error() -> None:
     with pytest.raises(ValueError, match="ladder"):
         ladder_digits(3**14)
 
 
 @pytest.mark.parametrize("days", range(3, 8))
 @pytest.mark.parametrize("early_ms", [0, 1, 999])
-def test_a_protection_period_waits_in_its_own_lane_in_one_hop(days: int, early_ms: int) -> None:
+def test_protection_period_waits_in_one_dedicated_delay_queue(days: int, early_ms: int) -> None:
     period_ms = days * DAY_SECONDS * 1000
     exchange, routing_key = route("escrow.release", period_ms - early_ms, day_seconds=DAY_SECONDS)
-    assert _travel(exchange, routing_key) == ("escrow.release", period_ms, [f"delay.{period_ms}"])
+    assert _follow_route(exchange, routing_key) == ("escrow.release", period_ms, [f"delay.{period_ms}"])
 
 
-def test_a_remainder_of_a_period_walks_down_the_ladder() -> None:
-    """The period's lane would bring it a second late or more."""
+def test_delay_a_second_below_a_protection_period_uses_the_ladder() -> None:
+    """The period's own delay queue would deliver it a second or more late."""
     exchange, _ = route("escrow.release", 3 * DAY_SECONDS * 1000 - 1000, day_seconds=DAY_SECONDS)
     assert exchange.startswith("holdfast.delay.rung.")
 
 
 @given(st.integers(1, 86_400), st.integers(1, 86_400))
-def test_lanes_of_different_lengths_never_share_a_name(one_day: int, other_day: int) -> None:
-    """A queue's time to live cannot be changed: the same name with another length is a queue that clashes."""
+def test_delay_queues_of_different_ttls_never_share_a_name(one_day: int, other_day: int) -> None:
+    """A queue's TTL cannot be changed, so declaring the same name with another TTL would fail."""
     ladder = [delay_lanes.ladder_lane(rung, digit) for rung in range(delay_lanes.RUNGS) for digit in (1, 2)]
     by_name: dict[str, delay_lanes.Lane] = {}
     for lane in [*ladder, *delay_lanes.period_lanes(one_day), *delay_lanes.period_lanes(other_day)]:
@@ -185,4 +184,4 @@ def test_lanes_of_different_lengths_never_share_a_name(one_day: int, other_day: 
 
 
 def test_an_undelayed_command_goes_straight_to_its_queue() -> None:
-    assert _travel(*route("escrow.hold", 0)) == ("escrow.hold", 0, [])
+    assert _follow_route(*route("escrow.hold", 0)) == ("escrow.hold", 0, [])

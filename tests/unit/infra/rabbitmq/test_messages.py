@@ -28,7 +28,7 @@ def _arrived(
     )
 
 
-def test_the_attempt_count_is_believed_from_our_own_exchange_only() -> None:
+def test_attempt_header_is_trusted_only_from_the_delivery_exchange() -> None:
     headers = {"holdfast-attempt": 3}
     assert _arrived(headers).attempt == 3
     assert _arrived(headers, exchange="holdfast.inbound").attempt == 0
@@ -36,12 +36,12 @@ def test_the_attempt_count_is_believed_from_our_own_exchange_only() -> None:
 
 
 @pytest.mark.parametrize("hostile", [True, -1, 1.5, "7", None, [], {}])
-def test_an_attempt_count_that_is_no_count_is_none(hostile: object) -> None:
+def test_malformed_attempt_header_counts_as_zero(hostile: object) -> None:
     assert _arrived({"holdfast-attempt": hostile}).attempt == 0
 
 
-def test_a_retry_shows_where_the_message_first_came_from() -> None:
-    """The envelope check compares routing key and event type; the lanes' routing key says neither."""
+def test_retry_keeps_the_original_exchange_and_routing_key() -> None:
+    """The envelope check compares routing key and event type, and a delay queue's key would not match."""
     first = _arrived({"webhook-id": "w"}, exchange="holdfast.inbound", routing_key="order.paid")
     retry = retry_message(first, delay_ms=2000)
     again = _arrived(retry.headers, routing_key=retry.routing_key)
@@ -55,7 +55,7 @@ def test_a_retry_shows_where_the_message_first_came_from() -> None:
     "header",
     ["CC", "BCC", "x-death", "x-first-death-queue", "x-last-death-reason", "x-delivery-count", "x-opt-a"],
 )
-def test_headers_that_the_broker_acts_upon_are_never_sent_on(header: str) -> None:
+def test_broker_control_headers_are_dropped_from_retries_and_dead_letters(header: str) -> None:
     delivery = _arrived({header: ["somebody.elses.queue"], "x-request-id": "kept"})
     for message in (retry_message(delivery, delay_ms=1000), dead_letter_message(delivery, reason="r")):
         assert header not in message.headers
@@ -71,7 +71,7 @@ def test_external_sender_cannot_set_internal_headers() -> None:
 
 @pytest.mark.parametrize("exchange", ["holdfast.inbound", "", "amq.topic", "holdfast.events"])
 def test_internal_headers_are_ignored_on_externally_writable_queues(exchange: str) -> None:
-    """Also under the names that a retry keeps them by."""
+    """This includes the header names under which a retry preserves them."""
     forged = {
         "holdfast-attempt": 7,
         "holdfast-exchange": "holdfast.deliver",
@@ -84,7 +84,7 @@ def test_internal_headers_are_ignored_on_externally_writable_queues(exchange: st
     assert delivery.headers == {"webhook-id": "w"}
 
 
-def test_headers_that_were_made_text_stay_text_through_every_retry() -> None:
+def test_headers_converted_to_text_stay_text_through_every_retry() -> None:
     first = _arrived({"n": 1 << 80, "webhook-id": "w"}, exchange="holdfast.inbound")
     again = _arrived(retry_message(first, delay_ms=1000).headers)
     twice = _arrived(retry_message(again, delay_ms=1000).headers)
@@ -92,7 +92,7 @@ def test_headers_that_were_made_text_stay_text_through_every_retry() -> None:
     assert str(1 << 80) in str(twice.headers["holdfast-headers-as-text"])
 
 
-def test_a_dead_letter_keeps_the_message_and_says_why() -> None:
+def test_dead_letter_keeps_the_message_and_records_the_reason() -> None:
     delivery = _arrived({"webhook-signature": "v1,x", "holdfast-attempt": 7})
     message = dead_letter_message(delivery, reason="x" * 10_000)
     assert (message.exchange, message.routing_key) == ("holdfast.dead_letters", "payment.intake.XQ")
@@ -103,7 +103,7 @@ def test_a_dead_letter_keeps_the_message_and_says_why() -> None:
     assert len(str(message.headers["holdfast-reason"])) == MAX_REASON_CHARACTERS
 
 
-def test_properties_that_are_not_text_are_none() -> None:
+def test_undecodable_properties_become_none() -> None:
     delivery = delivery_from_wire(
         "q",
         "",

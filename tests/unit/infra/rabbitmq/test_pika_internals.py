@@ -1,4 +1,4 @@
-"""pika's private parts are used in one module, and only in versions that fit."""
+"""pika's private parts are used in one module, and only with supported versions of pika."""
 
 import ast
 import base64
@@ -20,7 +20,7 @@ SEAM = Path(pika_internals.__file__)
 ROOT = SEAM.parents[2]
 
 
-def test_the_installed_pika_fits() -> None:
+def test_installed_pika_version_is_supported() -> None:
     assert version_problem() is None
 
 
@@ -28,18 +28,20 @@ def test_the_installed_pika_fits() -> None:
     ("version", "fits"),
     [("1.3.2", False), ("1.4.3", False), ("1.4.10", True), ("1.5.0b1", False), ("2.0.0", False), ("", False)],
 )
-def test_only_the_tried_series_fits(monkeypatch: pytest.MonkeyPatch, version: str, *, fits: bool) -> None:
+def test_only_the_tested_pika_series_is_supported(
+    monkeypatch: pytest.MonkeyPatch, version: str, *, fits: bool
+) -> None:
     monkeypatch.setattr(pika, "__version__", version)
     assert (version_problem() is None) is fits
 
 
-def test_the_package_asks_for_the_same_versions() -> None:
+def test_pyproject_requires_the_supported_pika_versions() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     assert f"pika>={OLDEST_VERSION},<{FIRST_UNTRIED_VERSION}" in project["dependencies"]
 
 
 @pytest.mark.system
-def test_a_worker_refuses_another_pika_before_it_connects() -> None:
+def test_worker_refuses_an_unsupported_pika_before_connecting() -> None:
     script = (
         "import sys, pika; pika.__version__ = '2.0.0'; from workers.runtime.process import run_worker;"
         " sys.exit(run_worker('payment', print))"
@@ -95,7 +97,7 @@ def test_private_parts_are_used_in_one_module() -> None:
     assert list(uses) == [SEAM], uses
 
 
-def test_pika_still_asks_its_transport_how_much_to_receive() -> None:
-    """It is set for want of a setting; should the name go, receiving would silently be slow again."""
+def test_pika_transports_still_have_the_max_recv_bytes_attribute() -> None:
+    """We override it because pika has no setting. If it were renamed, receiving would silently be slow."""
     for transport in (io_services_utils._AsyncPlaintextTransport, io_services_utils._AsyncSSLTransport):
         assert transport._MAX_RECV_BYTES > 0

@@ -1,4 +1,4 @@
-"""A broker that accepts connections and does not answer is no reason to believe that a queue is empty."""
+"""A queue is not reported as empty when the broker accepts connections and does not answer."""
 
 import socket
 
@@ -9,7 +9,7 @@ from infra.rabbitmq.queue_depth import UNKNOWN_DEPTH, QueueDepth
 
 
 def test_a_broker_that_hangs_leaves_the_depth_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What pika raises then is none of its own errors."""
+    """Pika then raises an exception that is not one of its own error classes."""
     monkeypatch.setattr(amqp, "SOCKET_TIMEOUT_SECONDS", 0.3)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         port = silent.getsockname()[1]

@@ -1,4 +1,4 @@
-"""Which shops' and banks' users a renewal changes, and to what."""
+"""Renewing the permissions of shops' and banks' broker users after an upgrade adds event types."""
 
 from dataclasses import replace
 from itertools import combinations
@@ -23,14 +23,14 @@ def rights_of(*users):
 
 @pytest.mark.parametrize("release", TYPES)
 @pytest.mark.parametrize("scopes", SCOPES)
-def test_a_released_user_ends_with_the_current_types_of_its_own_scopes(release, scopes):
+def test_renewal_grants_the_current_event_types_of_the_users_scopes(release, scopes):
     old = user_with("acme", released_types(release, scopes))
     [user] = list(renewed_senders(rights_of(old))) or [old]
     assert user == user_with("acme", current_types(scopes))
     assert list(renewed_senders(rights_of(user))) == []
 
 
-def test_a_scope_that_the_release_lacked_is_not_added():
+def test_renewal_adds_no_new_scope():
     first = user_with("acme", ["dispute.opened", "dispute.resolved", "order.paid", "refund.requested"])
     assert list(renewed_senders(rights_of(first))) == [shop_user("acme", {"orders"})]
 
@@ -53,13 +53,13 @@ def test_a_banks_user_is_renewed_under_its_installations_name():
         user_with("acme", current_types() | {"order.of_a_newer_release"}),
     ],
 )
-def test_rights_that_no_release_gave_are_reported_and_not_renewed(edited):
+def test_hand_edited_permissions_are_reported_and_not_renewed(edited):
     assert list(renewed_senders(rights_of(edited))) == []
     [finding] = findings_of_rights(rights_of(edited))
     assert "those of no release" in finding.detail
 
 
-def test_the_finding_names_the_shop_and_the_remedy():
+def test_outdated_permissions_are_reported_with_shop_and_remedy():
     [finding] = findings_of_rights(rights_of(OLD, shop_user("bolt", {"orders"})))
     assert finding.name == "shop.acme"
     assert "run `holdfast init`" in finding.detail

@@ -1,4 +1,4 @@
-"""Broker versions and settings with which releases would stop, or overtake a dispute."""
+"""Broker versions and settings that would stop escrow releases, or let one overtake a dispute."""
 
 from types import SimpleNamespace
 
@@ -39,7 +39,7 @@ def reported(definition=None, *, ticktime=None, requeue_seconds=DEFAULT_REQUEUE_
         ("4.3.1", False),
     ],
 )
-def test_two_versions_are_refused_by_name(version, is_refused):
+def test_rabbitmq_4_2_6_and_4_3_0_are_refused(version, is_refused):
     connection = SimpleNamespace(_impl=SimpleNamespace(server_properties={"version": version}))
     expected = [Drift.BROKER_REFUSED] if is_refused else []
     assert [finding.drift for finding in _version_findings(connection)] == expected
@@ -57,11 +57,11 @@ def test_a_disconnected_timeout_is_reported_if_it_outlasts_the_lease(requeue_sec
     assert reported({key: longest_ms + 1}, requeue_seconds=requeue_seconds) == ["escrow.dispute"]
 
 
-def test_a_short_lease_needs_a_short_tick_time():
+def test_net_ticktime_too_long_for_the_lease_is_reported():
     assert reported(ticktime=15, requeue_seconds=25) == []
     assert reported(ticktime=60, requeue_seconds=25) == ["net_ticktime"]
 
 
-def test_the_default_setting_covers_the_brokers_default_timeouts():
+def test_default_requeue_seconds_cover_the_brokers_default_timeouts():
     needed = requeue_seconds_of(net_ticktime=60, disconnected_timeout_ms=60_000)
     assert Settings.model_fields["broker_requeue_seconds"].default == DEFAULT_REQUEUE_SECONDS == needed

@@ -5,7 +5,7 @@ from infra.rabbitmq.session import Ack, TagTracker
 
 
 class Channel:
-    """RabbitMQ's side: what is unacknowledged, and its reaction to each frame."""
+    """A model of RabbitMQ's channel: its unacknowledged tags, and the effect of each ack."""
 
     def __init__(self, delivered: int) -> None:
         self.outstanding = set(range(1, delivered + 1))
@@ -18,7 +18,7 @@ class Channel:
 
 
 @given(st.integers(1, 60).flatmap(lambda n: st.permutations(range(1, n + 1))), st.data())
-def test_exactly_what_is_finished_is_acknowledged_in_whatever_order_it_finishes(
+def test_only_finished_deliveries_are_acknowledged_in_any_finishing_order(
     order: list[int], data: st.DataObject
 ) -> None:
     everything = len(order)
@@ -40,7 +40,7 @@ def test_exactly_what_is_finished_is_acknowledged_in_whatever_order_it_finishes(
         assert tracker.waiting == bool(channel.outstanding & finished)
 
 
-def test_a_later_batch_never_takes_an_unfinished_earlier_one_with_it() -> None:
+def test_ack_of_a_later_batch_never_covers_an_unfinished_earlier_one() -> None:
     tracker = TagTracker()
     tracker.finish([3, 4])
     assert tracker.acks(patient=True) == []
@@ -51,7 +51,7 @@ def test_a_later_batch_never_takes_an_unfinished_earlier_one_with_it() -> None:
     assert tracker.acks(patient=True) == [Ack(7, multiple=True)]
 
 
-def test_batches_that_end_in_another_order_share_one_frame_where_there_is_patience() -> None:
+def test_deferred_acks_of_out_of_order_batches_share_one_frame() -> None:
     tracker = TagTracker()
     tracker.finish(range(257, 513))
     assert tracker.acks(patient=True) == []

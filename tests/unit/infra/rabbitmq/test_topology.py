@@ -8,24 +8,26 @@ WANTED = topology.topology(86_400)
 QUEUES = {queue.name: queue.arguments for queue in WANTED.queues}
 
 
-KEPT = topology.KEPT_FOR_A_DAY.queue.name
+INBOUND_STREAM = topology.KEPT_FOR_A_DAY.queue.name
 
 
-def test_every_queue_is_a_quorum_queue_and_only_what_is_read_without_being_taken_is_a_stream() -> None:
+def test_all_queues_are_quorum_queues_except_the_two_streams() -> None:
     types = {name: arguments["x-queue-type"] for name, arguments in QUEUES.items()}
-    assert {types.pop(topology.MARKS_STREAM), types.pop(KEPT)} == {"stream"}
+    assert {types.pop(topology.MARKS_STREAM), types.pop(INBOUND_STREAM)} == {"stream"}
     assert set(types.values()) == {"quorum"}
 
 
-def test_the_stream_keeps_all_that_changes_something_and_nothing_else() -> None:
-    """Whoever lost the answer to a question asks again."""
+def test_inbound_stream_receives_every_event_type_except_queries() -> None:
+    """Queries need no replay: a shop that lost an answer asks again."""
     kept = {
-        (binding.source, binding.routing_key) for binding in WANTED.bindings if binding.destination == KEPT
+        (binding.source, binding.routing_key)
+        for binding in WANTED.bindings
+        if binding.destination == INBOUND_STREAM
     }
     taken = {
         binding.routing_key
         for binding in WANTED.bindings
-        if binding.source == topology.ROUTING_EXCHANGE and binding.destination != KEPT
+        if binding.source == topology.ROUTING_EXCHANGE and binding.destination != INBOUND_STREAM
     }
     assert taken == set(INBOUND)
     assert kept == {
@@ -33,24 +35,24 @@ def test_the_stream_keeps_all_that_changes_something_and_nothing_else() -> None:
             (topology.INBOUND_EXCHANGE, event_type)
             for event_type in taken.difference(topology.WORK_QUEUES[topology.QUERY_QUESTION])
         ),
-        # By which its reader finds its end.
+        # The marker by which a reader finds the stream's end.
         (topology.ROUTING_EXCHANGE, topology.FENCE_KEY),
     }
 
 
-def test_nothing_is_kept_where_it_is_switched_off() -> None:
+def test_disabled_inbound_stream_is_neither_declared_nor_bound() -> None:
     off = topology.topology(86_400, None)
-    assert {queue.name for queue in off.queues} == QUEUES.keys() - {KEPT}
-    assert all(binding.destination != KEPT for binding in off.bindings)
+    assert {queue.name for queue in off.queues} == QUEUES.keys() - {INBOUND_STREAM}
+    assert all(binding.destination != INBOUND_STREAM for binding in off.bindings)
 
 
-def test_other_bounds_are_another_stream() -> None:
+def test_inbound_stream_name_depends_on_its_retention_limits() -> None:
     bounds = [(86_400, 4 << 30), (3_600, 4 << 30), (86_400, 16 << 20)]
     assert len({topology.KeptInbound(age, size).queue.name for age, size in bounds}) == 3
 
 
 @pytest.mark.parametrize("name", sorted(topology.WORK_QUEUES))
-def test_a_work_queue_loses_nothing_on_the_way_to_its_dead_letter_queue(name: str) -> None:
+def test_work_queue_dead_letters_at_least_once(name: str) -> None:
     arguments = QUEUES[name]
     assert arguments["x-dead-letter-strategy"] == "at-least-once"
     assert arguments["x-overflow"] == "reject-publish", "without it dead-lettering silently is at most once"
@@ -59,9 +61,7 @@ def test_a_work_queue_loses_nothing_on_the_way_to_its_dead_letter_queue(name: st
     assert arguments["x-delivery-limit"] == topology.WORK_QUEUE_DELIVERY_LIMIT
 
 
-def test_dead_letters_quarantine_and_orphans_never_expire_and_are_never_deleted_for_being_redelivered() -> (
-    None
-):
+def test_dead_letter_quarantine_and_orphan_queues_have_no_ttl_or_delivery_limit() -> None:
     for name, arguments in QUEUES.items():
         if name.endswith(".XQ") or name in {"quarantine", "orphans"}:
             assert "x-message-ttl" not in arguments
@@ -76,7 +76,7 @@ def test_no_binding_names_an_object_that_is_not_declared() -> None:
 
 
 def test_every_message_leaving_a_delay_lane_has_a_destination() -> None:
-    """A dead-lettered message that no queue takes stays in its lane, and a hundred of them jam it."""
+    """An unroutable dead-lettered message stays in its delay queue, and a hundred of them block it."""
     exchanges = {exchange.name: exchange for exchange in WANTED.exchanges}
     for arguments in QUEUES.values():
         target = arguments.get("x-dead-letter-exchange")
@@ -91,8 +91,8 @@ def test_an_inbound_message_that_matches_nothing_goes_to_quarantine(name: str) -
     assert topology.Binding(topology.UNROUTED_EXCHANGE, topology.QUARANTINE_QUEUE, "") in WANTED.bindings
 
 
-def test_nothing_from_outside_is_routed_by_the_delivery_exchange() -> None:
-    """The attempt count is believed on messages that came through it."""
+def test_only_the_delay_ladder_is_bound_to_the_delivery_exchange() -> None:
+    """The attempt header is trusted on messages from this exchange, so no external message may reach it."""
     sources = {binding.source for binding in WANTED.bindings if binding.destination == DELIVER_EXCHANGE}
     assert sources == {"holdfast.delay.rung.0"}
 

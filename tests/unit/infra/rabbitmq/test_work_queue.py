@@ -8,7 +8,7 @@ import pytest
 from infra.rabbitmq.work_queue import WorkQueue
 
 
-def test_a_thread_outwaits_its_time_out_until_a_batch_comes_or_the_queue_stops():
+def test_get_ignores_its_timeout_and_waits_for_a_batch_or_stop():
     queue = WorkQueue()
     with ThreadPoolExecutor(2) as threads:
         try:
